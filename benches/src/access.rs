@@ -95,12 +95,7 @@ async fn service(root: &Http) -> anyhow::Result<Value> {
             "path \"secret/data/other-{number}/*\" {{ capabilities = [\"read\"] }}\n\
              path \"secret/data/app/*\" {{ capabilities = [\"create\", \"read\", \"update\"] }}"
         );
-        post(
-            root,
-            &format!("sys/policies/acl/{name}"),
-            json!({ "policy": rules }),
-        )
-        .await?;
+        post(root, &format!("sys/policies/acl/{name}"), json!({ "policy": rules })).await?;
         names.push(name);
     }
     post(root, "sys/auth/approle", json!({ "type": "approle" })).await?;

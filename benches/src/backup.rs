@@ -24,9 +24,7 @@ pub(crate) async fn measure_cost(span: Duration, results: &mut BenchResults) -> 
     let s3 = Seaweed::start(Path::new("weed")).await?;
     for (name, destination) in [("A directory", json!({})), ("S3", s3.schedule("cost"))] {
         for ratio in cost(destination, span).await? {
-            results
-                .table("Cost of a backup")
-                .add(name, &[("Writes with it ÷ without", ratio)]);
+            results.table("Cost of a backup").add(name, &[("Writes with it ÷ without", ratio)]);
         }
         progress("cost measured");
     }
@@ -38,25 +36,17 @@ pub(crate) async fn measure(
     span: Duration,
     results: &mut BenchResults,
 ) -> anyhow::Result<()> {
-    let (s3, title) = (
-        Seaweed::start(Path::new("weed")).await?,
-        "Continuous backup",
-    );
+    let (s3, title) = (Seaweed::start(Path::new("weed")).await?, "Continuous backup");
     let busy = async {
         for delay_ms in [0, 500, 1000, 2000, 4000] {
             let seconds = rpo(&s3, delay_ms, span).await?;
-            results
-                .table(title)
-                .add("RPO in seconds", &[("Result", seconds)]);
+            results.table(title).add("RPO in seconds", &[("Result", seconds)]);
         }
         progress("RPO measured");
         restore(&s3, transactions, results.table("Restore")).await
     };
     let (objects, ()) = tokio::try_join!(idle(), busy)?;
-    results.table(title).add(
-        "Objects per minute of an idle cluster",
-        &[("Result", objects)],
-    );
+    results.table(title).add("Objects per minute of an idle cluster", &[("Result", objects)]);
     Ok(())
 }
 
@@ -73,11 +63,7 @@ async fn write_rate(kv: Kv, span: Duration) -> f64 {
 async fn cost(destination: serde_json::Value, span: Duration) -> anyhow::Result<Vec<f64>> {
     let cluster = Cluster::ready_for_load(3).await;
     cluster.back_up_continuously(destination).await?;
-    let (kv, root, mut ratios) = (
-        Kv::of_holdfast(&cluster).await?,
-        cluster.root(1),
-        Vec::new(),
-    );
+    let (kv, root, mut ratios) = (Kv::of_holdfast(&cluster).await?, cluster.root(1), Vec::new());
     // Fills the version history of each secret.
     write_rate(kv.clone(), Duration::from_secs(15)).await;
     for round in 0..ROUNDS {
@@ -131,11 +117,8 @@ async fn rpo(s3: &Seaweed, delay_ms: u64, span: Duration) -> anyhow::Result<f64>
     // A light load is the worst case, because segments do not fill up.
     let writers = NumberedWriters::start(&cluster);
     tokio::time::sleep(span.max(Duration::from_millis(11_900))).await;
-    let writes = writers
-        .lose(&mut cluster, || {
-            tokio::time::sleep(Duration::from_millis(delay_ms))
-        })
-        .await;
+    let writes =
+        writers.lose(&mut cluster, || tokio::time::sleep(Duration::from_millis(delay_ms))).await;
     let (mut new, _) = restored(s3, &[&format!("s3://backups/{folder}/"), "--at=latest"]).await?;
     new.unseal_restored(cluster.keys.clone()).await?;
     Ok(writes.oldest_lost(&new).await?.as_secs_f64())
@@ -146,38 +129,22 @@ async fn restore(s3: &Seaweed, transactions: u64, table: &mut ResultTable) -> an
     let cluster = Cluster::configured_for_load(3).made_ready().await;
     cluster.back_up_continuously(s3.schedule("restore")).await?;
     send_all(&cluster, FILL_CLIENTS, 0..transactions, |n| {
-        (
-            format!("secret/data/{}/{n}", n / 1000),
-            json!({ "data": { "v": "a small secret" } }),
-        )
+        (format!("secret/data/{}/{n}", n / 1000), json!({ "data": { "v": "a small secret" } }))
     })
     .await?;
     cluster.wait_for_archive(1).await?;
     progress("transactions archived");
     let (dir, location) = (tempfile::tempdir()?, "s3://backups/restore/");
-    let bases = cluster
-        .snapshot(&["list", location, "--endpoint", &s3.endpoint])
-        .await?;
+    let bases = cluster.snapshot(&["list", location, "--endpoint", &s3.endpoint]).await?;
     ensure!(bases[1].is_null(), "the archive has a second base: {bases}");
     let file = dir.path().join("state.snap").display().to_string();
     let saved = cluster.snapshot(&["save", &file]).await?;
-    let bundle = cluster
-        .snapshot(&[
-            "verify",
-            location,
-            "--at=latest",
-            "--endpoint",
-            &s3.endpoint,
-        ])
-        .await?;
+    let bundle =
+        cluster.snapshot(&["verify", location, "--at=latest", "--endpoint", &s3.endpoint]).await?;
     drop(cluster);
     for (name, source, shown) in [
         ("A snapshot", &[file.as_str()][..], saved),
-        (
-            "A base and its segments",
-            &[location, "--at=latest"],
-            bundle,
-        ),
+        ("A base and its segments", &[location, "--at=latest"], bundle),
     ] {
         let (new, run) = restored(s3, source).await?;
         let what = format!(

@@ -45,9 +45,7 @@ pub(crate) async fn measure(results: &mut BenchResults) -> anyhow::Result<()> {
             ("÷ one day", requests / *first.get_or_insert(requests)),
             ("Peak MiB", run.peak_mib),
         ];
-        results
-            .table("verify --at latest")
-            .add(&format!("Days of segments: {days}"), &cells);
+        results.table("verify --at latest").add(&format!("Days of segments: {days}"), &cells);
         progress("archive searched");
     }
     Ok(())
@@ -58,20 +56,14 @@ fn add_history(s3: &BucketDouble, anchor: &str, days: usize) -> anyhow::Result<(
     let (folder, name) = anchor.rsplit_once('/').context("no folder")?;
     let (prefix, fingerprint) = folder.rsplit_once('.').context("no fingerprint")?;
     let parts = Vec::from_iter(name.split('-'));
-    let (end_s, count) = (
-        parts[3].parse::<usize>()? / 1000 - 10,
-        days * SEGMENTS_PER_DAY,
-    );
+    let (end_s, count) = (parts[3].parse::<usize>()? / 1000 - 10, days * SEGMENTS_PER_DAY);
     let (folder, timeline) = (folder.to_owned(), parts[4].to_owned());
     // Numbers count from the first possible segment, so that both lengths have the same names.
     let name = move |at: usize, length: usize, kind: &str| {
         let (seconds, index) = (end_s - 2 * (count - at), 90 * SEGMENTS_PER_DAY - count + at);
         let time = OffsetDateTime::from_unix_timestamp(seconds.try_into().unwrap_or_default());
         let form = format_description!("[year][month][day]T[hour][minute][second]Z");
-        let time = time
-            .ok()
-            .and_then(|time| time.format(form).ok())
-            .unwrap_or_default();
+        let time = time.ok().and_then(|time| time.format(form).ok()).unwrap_or_default();
         let upto = index + 1;
         let file = format!(
             "{folder}/{time}-{}-{upto}-{seconds}000-{timeline}-{:016}.{kind}",
@@ -83,10 +75,7 @@ fn add_history(s3: &BucketDouble, anchor: &str, days: usize) -> anyhow::Result<(
     let mut state = s3.state();
     for at in (0..count).step_by(SEGMENTS_PER_BASE) {
         let (anchor, time, index) = name(at, 0, "anchor");
-        for file in [
-            anchor,
-            format!("{prefix}-{time}-{index}-{fingerprint}.snap"),
-        ] {
+        for file in [anchor, format!("{prefix}-{time}-{index}-{fingerprint}.snap")] {
             state.files.insert(file, vec![Some(Vec::new())]);
         }
     }

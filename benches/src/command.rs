@@ -106,24 +106,14 @@ enum Part {
 
 /// A name to look up in `PATH`, or a path. That is made absolute, because the peers run in directories of their own.
 fn program(text: &str) -> std::io::Result<PathBuf> {
-    if text.contains('/') {
-        std::path::absolute(text)
-    } else {
-        Ok(text.into())
-    }
+    if text.contains('/') { std::path::absolute(text) } else { Ok(text.into()) }
 }
 
 /// Runs the parts that the arguments name.
 pub(crate) async fn run() -> anyhow::Result<()> {
     let args = Args::parse();
     let maximum = getrlimit(Resource::Nofile).maximum;
-    setrlimit(
-        Resource::Nofile,
-        Rlimit {
-            current: maximum,
-            maximum,
-        },
-    )?;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
     let mut all = BenchResults::default();
     // Each part is written at once, so that a failure of the next one does not lose it.
     for &part in &args.only {
@@ -131,10 +121,7 @@ pub(crate) async fn run() -> anyhow::Result<()> {
         Box::pin(measure(part, &args, &mut results)).await?;
         if part != Part::Nothing {
             let binary = holdfast_tests::binary();
-            let profile = binary
-                .parent()
-                .and_then(Path::file_name)
-                .unwrap_or_default();
+            let profile = binary.parent().and_then(Path::file_name).unwrap_or_default();
             results.measured_with(&format!(
                 "{}, {}; {}",
                 version(&binary)?,
@@ -159,10 +146,7 @@ pub(crate) async fn run() -> anyhow::Result<()> {
 }
 
 async fn measure(part: Part, args: &Args, results: &mut BenchResults) -> anyhow::Result<()> {
-    let (span, phases) = (
-        Duration::from_secs(args.seconds),
-        store::phases(args.clients),
-    );
+    let (span, phases) = (Duration::from_secs(args.seconds), store::phases(args.clients));
     let plan = &BenchPlan {
         rounds: args.rounds,
         span,

@@ -50,10 +50,7 @@ pub(crate) async fn measure(
     phases: &[Phase],
     results: &mut BenchResults,
 ) -> anyhow::Result<()> {
-    for program in [&plan.previous, &plan.vault, &plan.etcd]
-        .into_iter()
-        .flatten()
-    {
+    for program in [&plan.previous, &plan.vault, &plan.etcd].into_iter().flatten() {
         results.table(STEADY).beside(version(program)?);
     }
     let (mut clusters, mut audited, mut systems) = (Vec::new(), Vec::new(), Vec::new());
@@ -67,28 +64,16 @@ pub(crate) async fn measure(
     if let Some(program) = &plan.vault {
         vault = Vault::start(program).await?;
         audited.push(vault.servers.clone());
-        add(
-            "Vault",
-            AnyStore::Kv(vault.servers.kv.clone()),
-            Data::FOR_VAULT,
-        );
+        add("Vault", AnyStore::Kv(vault.servers.kv.clone()), Data::FOR_VAULT);
     }
     if let Some(program) = &plan.etcd {
-        add(
-            "etcd",
-            AnyStore::Etcd(Etcd::start(program).await?),
-            Data::STEADY,
-        );
+        add("etcd", AnyStore::Etcd(Etcd::start(program).await?), Data::STEADY);
     }
     for &phase in phases {
         for servers in &audited {
             servers.set_audit(phase.is_audited).await?;
         }
-        let count = if phase.is_audited {
-            audited.len()
-        } else {
-            systems.len()
-        };
+        let count = if phase.is_audited { audited.len() } else { systems.len() };
         for round in 0..plan.rounds {
             let measured = run_round(&mut systems[..count], phase, round, STEADY, results).await?;
             if phase == Phase::usual(phase.kind) {
@@ -111,17 +96,9 @@ pub(crate) async fn measure_read_leases(
     leased.wait_for_read_leases(&[1, 2, 3]).await?;
     let mut systems = Vec::new();
     for (name, cluster) in [("with leases", &leased), ("without", &plain)] {
-        systems.push(Loaded::new(
-            name,
-            Kv::of_holdfast(cluster).await?,
-            plan.span,
-            Data::STEADY,
-        ));
+        systems.push(Loaded::new(name, Kv::of_holdfast(cluster).await?, plan.span, Data::STEADY));
     }
-    for &phase in phases
-        .iter()
-        .filter(|it| it.has_small_values() && !it.is_audited)
-    {
+    for &phase in phases.iter().filter(|it| it.has_small_values() && !it.is_audited) {
         for round in 0..plan.rounds {
             run_round(&mut systems, phase, round, "With read leases", results).await?;
         }
@@ -146,21 +123,11 @@ async fn run_round<S: Store>(
     }
     let (table, row) = (results.table(title), phase.to_string());
     let failed = measured.iter().map(|it| it.failed).sum();
-    table.add(
-        &row,
-        &Latency {
-            failed,
-            ..measured[0]
-        }
-        .cells(),
-    );
+    table.add(&row, &Latency { failed, ..measured[0] }.cells());
     for (system, theirs) in systems.iter().zip(&measured).skip(1) {
         table.add(
             &row,
-            &[(
-                &format!("÷ {}", system.name),
-                measured[0].per_second / theirs.per_second,
-            )],
+            &[(&format!("÷ {}", system.name), measured[0].per_second / theirs.per_second)],
         );
     }
     Ok(measured)
@@ -174,10 +141,9 @@ fn add_costs(
 ) -> anyhow::Result<()> {
     for (system, Latency { usage, .. }) in systems.iter().zip(measured) {
         let cells: &[_] = match kind {
-            Kind::Read => &[
-                ("Read, CPU µs", usage.cpu_us),
-                ("Read, generator µs", usage.generator_us),
-            ],
+            Kind::Read => {
+                &[("Read, CPU µs", usage.cpu_us), ("Read, generator µs", usage.generator_us)]
+            }
             Kind::Write => &[
                 ("Write, CPU µs", usage.cpu_us),
                 ("kB written", usage.written_bytes / 1000.0),

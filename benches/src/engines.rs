@@ -56,12 +56,7 @@ pub(crate) async fn measure(plan: &BenchPlan, results: &mut BenchResults) -> any
 /// Creates keys and a certificate authority. Returns a signature to verify.
 async fn set_up(root: &Http) -> anyhow::Result<Value> {
     for engine in ["transit", "pki", "database"] {
-        post(
-            root,
-            &format!("sys/mounts/{engine}"),
-            json!({ "type": engine }),
-        )
-        .await?;
+        post(root, &format!("sys/mounts/{engine}"), json!({ "type": engine })).await?;
     }
     post(root, "transit/keys/data", json!({})).await?;
     post(root, "transit/keys/ed25519", json!({ "type": "ed25519" })).await?;
@@ -95,16 +90,11 @@ impl Redis {
             progress("no redis-server: database accounts are not measured");
             return None;
         };
-        until(
-            "redis-server listens",
-            Duration::from_secs(10),
-            async || TcpStream::connect(("127.0.0.1", port)).await,
-        )
-        .await;
-        Some(Self {
-            _process: process,
-            port,
+        until("redis-server listens", Duration::from_secs(10), async || {
+            TcpStream::connect(("127.0.0.1", port)).await
         })
+        .await;
+        Some(Self { _process: process, port })
     }
 
     async fn configure(&self, root: &Http) -> anyhow::Result<()> {

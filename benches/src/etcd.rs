@@ -59,14 +59,10 @@ async fn call<M: prost::Message + 'static>(
         return false;
     }
     let codec: ProstCodec<M, AnyResponse> = ProstCodec::default();
-    grpc.unary(
-        tonic::Request::new(message),
-        PathAndQuery::from_static(path),
-        codec,
-    )
-    .await
-    .inspect_err(explain_failure)
-    .is_ok()
+    grpc.unary(tonic::Request::new(message), PathAndQuery::from_static(path), codec)
+        .await
+        .inspect_err(explain_failure)
+        .is_ok()
 }
 
 /// A running cluster. It ends with the last copy.
@@ -79,9 +75,7 @@ pub(crate) struct Etcd {
 
 impl Etcd {
     pub(crate) async fn start(program: &Path) -> anyhow::Result<Self> {
-        let dir = tempfile::Builder::new()
-            .prefix("holdfast-bench-etcd-")
-            .tempdir()?;
+        let dir = tempfile::Builder::new().prefix("holdfast-bench-etcd-").tempdir()?;
         let ca = certificates(dir.path())?;
         let (processes, ports) = start(program, dir.path())?;
         let mut channels = Vec::new();
@@ -93,11 +87,7 @@ impl Etcd {
             let endpoint = Channel::from_shared(format!("https://127.0.0.1:{port}"))?;
             channels.push(endpoint.tls_config(tls)?.connect_lazy());
         }
-        let etcd = Self {
-            channels,
-            processes: Arc::new(processes),
-            _dir: Arc::new(dir),
-        };
+        let etcd = Self { channels, processes: Arc::new(processes), _dir: Arc::new(dir) };
         progress("starting etcd; requests fail until it is ready");
         until("etcd to accept a write", Duration::from_secs(30), || {
             let sent = etcd.write(0, 0, "");
@@ -114,10 +104,8 @@ impl Etcd {
 
 impl Store for Etcd {
     async fn write(&self, client: usize, key: u64, value: &str) -> bool {
-        let put = Put {
-            key: format!("bench/{key}").into_bytes(),
-            value: value.as_bytes().to_vec(),
-        };
+        let put =
+            Put { key: format!("bench/{key}").into_bytes(), value: value.as_bytes().to_vec() };
         call(self.channel(client), "/etcdserverpb.KV/Put", put).await
     }
 
@@ -177,8 +165,5 @@ fn start(program: &Path, dir: &Path) -> anyhow::Result<(Vec<Process>, Vec<u16>)>
             .spawn()?;
         children.push(Process(child));
     }
-    Ok((
-        children,
-        ports.into_iter().map(|(client, _)| client).collect(),
-    ))
+    Ok((children, ports.into_iter().map(|(client, _)| client).collect()))
 }

@@ -16,14 +16,8 @@ pub(crate) async fn measure(kills: usize, results: &mut BenchResults) {
     for round in 0..kills {
         let kill = kill_leader(&mut cluster, round).await;
         let table = results.table(TITLE);
-        table.add(
-            "From a kill of the leader to the next write",
-            &[("ms", kill.gap_ms)],
-        );
-        table.add(
-            "From a start to the first response",
-            &[("ms", kill.start_ms)],
-        );
+        table.add("From a kill of the leader to the next write", &[("ms", kill.gap_ms)]);
+        table.add("From a start to the first response", &[("ms", kill.start_ms)]);
         progress(&format!("leader kill {} of {kills} measured", round + 1));
     }
 }
@@ -57,10 +51,7 @@ pub(crate) async fn switchovers(count: usize, results: &mut BenchResults) {
             if stops {
                 node.signal("TERM");
             } else {
-                operator
-                    .send("PUT", "sys/step-down", None)
-                    .await
-                    .expect(204);
+                operator.send("PUT", "sys/step-down", None).await.expect(204);
             }
         };
         let (writes, ()) = tokio::join!(writes, switch);
@@ -69,20 +60,12 @@ pub(crate) async fn switchovers(count: usize, results: &mut BenchResults) {
             cluster.start(leader).await;
             cluster.unseal(leader).await;
         }
-        let name = if stops {
-            "SIGTERM to the leader"
-        } else {
-            "operator step-down"
-        };
+        let name = if stops { "SIGTERM to the leader" } else { "operator step-down" };
         results.table(TITLE).add(
             &format!("Longest write during {name}"),
             &[("ms", writes.longest_ms), ("Failed", writes.failed)],
         );
-        progress(&format!(
-            "switchover {} of {} measured",
-            round + 1,
-            count * 2
-        ));
+        progress(&format!("switchover {} of {} measured", round + 1, count * 2));
     }
 }
 
@@ -124,9 +107,6 @@ pub(crate) async fn kill_leader(cluster: &mut Cluster, round: usize) -> Kill {
 pub(crate) fn resident_mib(pid: u32, field: &str) -> anyhow::Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find(|line| line.starts_with(field));
-    let kib: f64 = line
-        .and_then(|line| line.split_whitespace().nth(1))
-        .unwrap_or("0")
-        .parse()?;
+    let kib: f64 = line.and_then(|line| line.split_whitespace().nth(1)).unwrap_or("0").parse()?;
     Ok(kib / 1024.0)
 }

@@ -27,20 +27,8 @@ pub(crate) async fn measure(
     for count in counts(secrets, &[100, 10, 1]) {
         let cluster = Cluster::ready_for_load(3).await;
         // So that every write drops a version in every step, without writing each secret eleven times.
-        post(
-            &cluster.root(1),
-            "secret/config",
-            json!({ "max_versions": 1 }),
-        )
-        .await?;
-        step(
-            cluster,
-            ("secrets", count),
-            span,
-            Data::STEADY.with_keys(count),
-            results,
-        )
-        .await?;
+        post(&cluster.root(1), "secret/config", json!({ "max_versions": 1 })).await?;
+        step(cluster, ("secrets", count), span, Data::STEADY.with_keys(count), results).await?;
     }
     for count in counts(leases, &[10, 1]) {
         let cluster = Cluster::ready_for_load(3).await;
@@ -57,21 +45,11 @@ pub(crate) async fn measure(
         send_all(&cluster, 1, 0..count, mount).await?;
         let policy = |n| {
             let rules = format!("path \"team-{n}/*\" {{ capabilities = [\"read\"] }}");
-            (
-                format!("sys/policies/acl/team-{n}"),
-                json!({ "policy": rules }),
-            )
+            (format!("sys/policies/acl/team-{n}"), json!({ "policy": rules }))
         };
         progress(&format!("creating {count} policies"));
         send_all(&cluster, FILL_CLIENTS, 0..count, policy).await?;
-        step(
-            cluster,
-            ("mounts and policies", count),
-            span,
-            Data::STEADY,
-            results,
-        )
-        .await?;
+        step(cluster, ("mounts and policies", count), span, Data::STEADY, results).await?;
     }
     Ok(())
 }
@@ -142,8 +120,6 @@ async fn step(
         ("Restart, ms", restart.as_secs_f64() * 1000.0),
         ("Unseal, ms", started.elapsed().as_secs_f64() * 1000.0),
     ];
-    results
-        .table("Growth")
-        .add(&format!("{count} {what}"), &cells);
+    results.table("Growth").add(&format!("{count} {what}"), &cells);
     Ok(())
 }

@@ -40,13 +40,7 @@ async fn count(program: &Path, rounds: u32) -> anyhow::Result<Vec<(&'static str,
     let mut cluster = cluster_of(program, 1);
     let profile = cluster.dir().join("calls");
     let out = format!("--callgrind-out-file={}", profile.display());
-    let launcher = [
-        "valgrind",
-        "--tool=callgrind",
-        "--instr-atstart=no",
-        "--fair-sched=yes",
-        &out,
-    ];
+    let launcher = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes", &out];
     cluster.node(1).launcher = launcher.map(str::to_owned).into();
     let cluster = cluster.made_ready().await;
     let mut servers = Servers::of(&cluster).await?;

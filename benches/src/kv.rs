@@ -43,9 +43,7 @@ impl Kv {
         let made = post(root, "auth/bench/login", login).await?;
         let token = made["auth"]["client_token"].as_str();
         let token = token.context("the login gave no token")?;
-        let nodes = nodes
-            .iter()
-            .map(|(node, pid)| (node.with_token(token), *pid));
+        let nodes = nodes.iter().map(|(node, pid)| (node.with_token(token), *pid));
         let (nodes, processes) = nodes.unzip();
         Ok(Self { nodes, processes })
     }

@@ -39,12 +39,7 @@ where
             tokio::spawn(async move {
                 let (mut took, mut failed) = (Vec::new(), 0u64);
                 while started.elapsed()
-                    < span
-                        * if counter.load(Ordering::Relaxed) < requests {
-                            SPANS_MAX
-                        } else {
-                            1
-                        }
+                    < span * if counter.load(Ordering::Relaxed) < requests { SPANS_MAX } else { 1 }
                 {
                     let began = Instant::now();
                     if operation(client, counter.fetch_add(1, Ordering::Relaxed)).await {

@@ -68,18 +68,10 @@ pub(crate) async fn measure(
         let cells = [
             ("Seconds", first.seconds),
             ("Repeated run", repeated.seconds),
-            (
-                "Peak MiB of the command",
-                first.peak_mib.max(repeated.peak_mib),
-            ),
-            (
-                "Of the node",
-                resident_mib(cluster.nodes[0].pid(), "VmHWM")?,
-            ),
+            ("Peak MiB of the command", first.peak_mib.max(repeated.peak_mib)),
+            ("Of the node", resident_mib(cluster.nodes[0].pid(), "VmHWM")?),
         ];
-        results
-            .table("Migration")
-            .add(&format!("{count} secrets"), &cells);
+        results.table("Migration").add(&format!("{count} secrets"), &cells);
     }
     Ok(())
 }
@@ -87,17 +79,13 @@ pub(crate) async fn measure(
 async fn fill(source: &Single, count: u64) -> anyhow::Result<()> {
     let mount = json!({ "type": "kv", "options": { "version": "2" } });
     source.write("sys/mounts/apps", mount).await?;
-    source
-        .write("apps/config", json!({ "max_versions": 10 }))
-        .await?;
+    source.write("apps/config", json!({ "max_versions": 10 })).await?;
     // So that the tokens of a kept snapshot do not expire.
     let ttl = json!({ "default_lease_ttl": "87600h", "max_lease_ttl": "87600h" });
     source.write("sys/auth/token/tune", ttl).await?;
     let nodes = std::slice::from_ref(&source.root);
     send_to(nodes, FILL_CLIENTS, 0..count, |n| {
-        let value: String = std::iter::repeat_with(fastrand::alphanumeric)
-            .take(256)
-            .collect();
+        let value: String = std::iter::repeat_with(fastrand::alphanumeric).take(256).collect();
         let path = format!("apps/data/app{}/{}", n / 1000, n % 1000);
         (path, json!({ "data": { "value": value } }))
     })
@@ -128,10 +116,7 @@ async fn run(cluster: &Cluster, snapshot: &Path, share: &Path) -> anyhow::Result
         .spawn()?;
     let (status, run) = Run::of(child).await?;
     let (report, log) = (fs::read_to_string(report)?, fs::read_to_string(log)?);
-    ensure!(
-        status.success(),
-        "holdfast migrate: {status}\n{log}{report}"
-    );
+    ensure!(status.success(), "holdfast migrate: {status}\n{log}{report}");
     let report: Value = serde_json::from_str(&report)?;
     let counts = report["counts"].as_object().context("no counts")?;
     let moved = counts.values().filter_map(|count| count["moved"].as_u64());

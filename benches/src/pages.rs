@@ -17,10 +17,7 @@ pub(crate) fn publish(root: &Path, run: &BenchResults) -> anyhow::Result<()> {
     let mut results = stored(root)?;
     results.update(run);
     // First, so that a mistake in a page loses no measurement.
-    fs::write(
-        root.join(RESULTS),
-        serde_json::to_string_pretty(&results)? + "\n",
-    )?;
+    fs::write(root.join(RESULTS), serde_json::to_string_pretty(&results)? + "\n")?;
     for (path, text) in rewritten(root, &results)? {
         fs::write(path, text)?;
     }
@@ -46,14 +43,9 @@ fn fill(page: &str, results: &BenchResults) -> anyhow::Result<String> {
     let mut filled = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (name, rest) = part.split_once(" -->").context("a comment is not closed")?;
-        let (_, rest) = rest
-            .split_once(END)
-            .with_context(|| format!("`{name}` has no `{END}`"))?;
+        let (_, rest) = rest.split_once(END).with_context(|| format!("`{name}` has no `{END}`"))?;
         let labels: Vec<&str> = name.split("; ").collect();
-        let table = results
-            .tables()
-            .iter()
-            .find(|table| table.title == labels[0]);
+        let table = results.tables().iter().find(|table| table.title == labels[0]);
         let text = match (table, &labels[1..]) {
             (Some(table), []) => table.markdown(),
             (Some(table), [row, column]) => table.figure(row, column).context(name.to_owned())?,
@@ -81,11 +73,7 @@ mod tests {
             );
         }
         for table in results.tables() {
-            assert!(
-                pages[0].1.contains(&table.markdown()),
-                "`{}` is not shown",
-                table.title
-            );
+            assert!(pages[0].1.contains(&table.markdown()), "`{}` is not shown", table.title);
         }
     }
 
@@ -94,10 +82,7 @@ mod tests {
         let mut results = BenchResults::default();
         results.table("t").add("r", &[("c", 0.49)]);
         let page = |name, value| format!("a {START}{name} -->{value}{END} b");
-        assert_eq!(
-            fill(&page("t; r; c", "0.84"), &results).unwrap(),
-            page("t; r; c", "0.49")
-        );
+        assert_eq!(fill(&page("t; r; c", "0.84"), &results).unwrap(), page("t; r; c", "0.49"));
         for name in ["u", "t; r", "t; r; d"] {
             assert!(fill(&page(name, "1"), &results).is_err(), "{name}");
         }

@@ -22,10 +22,7 @@ impl BenchPlan {
     /// This build, and then any previous one.
     pub(crate) fn builds(&self) -> Vec<(&'static str, PathBuf)> {
         let previous = self.previous.clone().map(|path| (PREVIOUS, path));
-        [("Holdfast", binary())]
-            .into_iter()
-            .chain(previous)
-            .collect()
+        [("Holdfast", binary())].into_iter().chain(previous).collect()
     }
 }
 
@@ -40,23 +37,12 @@ pub(crate) fn cluster_of(program: &Path, nodes: usize) -> Cluster {
 
 /// The name and version that a program prints, with Holdfast's commit.
 pub(crate) fn version(program: &Path) -> anyhow::Result<String> {
-    let advice = || {
-        format!(
-            "cannot run {}; `--help` shows how to name or skip it",
-            program.display()
-        )
-    };
-    let output = Command::new(program)
-        .arg("--version")
-        .output()
-        .with_context(advice)?;
+    let advice =
+        || format!("cannot run {}; `--help` shows how to name or skip it", program.display());
+    let output = Command::new(program).arg("--version").output().with_context(advice)?;
     ensure!(output.status.success(), advice());
     let text = String::from_utf8_lossy(&output.stdout).replace(" Version:", "");
-    let words = if text.starts_with("holdfast") {
-        usize::MAX
-    } else {
-        2
-    };
+    let words = if text.starts_with("holdfast") { usize::MAX } else { 2 };
     Ok(text
         .split_whitespace()
         .take(words)
@@ -68,9 +54,7 @@ pub(crate) fn version(program: &Path) -> anyhow::Result<String> {
 
 pub(crate) fn processors() -> anyhow::Result<String> {
     let text = std::fs::read_to_string("/proc/cpuinfo")?;
-    let model = text
-        .lines()
-        .find_map(|line| line.strip_prefix("model name\t: "));
+    let model = text.lines().find_map(|line| line.strip_prefix("model name\t: "));
     Ok(format!(
         "{} × {}",
         std::thread::available_parallelism()?,

@@ -24,8 +24,7 @@ impl Latency {
         took.sort_unstable();
         let at = |percent: usize| {
             let index = (took.len() * percent / 100).min(took.len().saturating_sub(1));
-            took.get(index)
-                .map_or(0.0, |value| value.as_secs_f64() * 1000.0)
+            took.get(index).map_or(0.0, |value| value.as_secs_f64() * 1000.0)
         };
         #[expect(clippy::cast_precision_loss, reason = "counts far below 2^52")]
         let (requests, failed) = (took.len() as f64, failed as f64);

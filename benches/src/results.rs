@@ -66,11 +66,7 @@ impl ResultTable {
     pub(crate) fn add(&mut self, row: &str, cells: &[(&str, f64)]) {
         for &(column, sample) in cells {
             assert!(sample.is_finite(), "{row}, {column}: nothing was measured");
-            match self
-                .figures
-                .iter_mut()
-                .find(|it| it.row == row && it.column == column)
-            {
+            match self.figures.iter_mut().find(|it| it.row == row && it.column == column) {
                 Some(figure) => figure.samples.push(sample),
                 None => self.figures.push(SampledFigure {
                     row: row.to_owned(),
@@ -95,17 +91,9 @@ impl ResultTable {
         let mut all = figure.context("there is no such figure")?.samples.clone();
         all.sort_unstable_by(f64::total_cmp);
         let last = all.len() - 1;
-        let [lowest, median, highest] = [
-            all[0],
-            all[last / 2].midpoint(all[all.len() / 2]),
-            all[last],
-        ]
-        .map(two_digits);
-        Ok(if lowest == highest {
-            median
-        } else {
-            format!("{median} ({lowest}–{highest})")
-        })
+        let [lowest, median, highest] =
+            [all[0], all[last / 2].midpoint(all[all.len() / 2]), all[last]].map(two_digits);
+        Ok(if lowest == highest { median } else { format!("{median} ({lowest}–{highest})") })
     }
 
     fn labels(&self, of: fn(&SampledFigure) -> &str) -> Vec<&str> {
@@ -125,44 +113,25 @@ impl ResultTable {
             format!("|---|{}", "--:|".repeat(columns.len())),
         ];
         for row in self.labels(|it| &it.row) {
-            let cells: Vec<_> = columns
-                .iter()
-                .map(|column| self.figure(row, column).unwrap_or_default())
-                .collect();
+            let cells: Vec<_> =
+                columns.iter().map(|column| self.figure(row, column).unwrap_or_default()).collect();
             lines.push(format!("| {row} | {} |", cells.join(" | ")));
         }
-        let samples = self
-            .figures
-            .iter()
-            .map(|it| it.samples.len())
-            .max()
-            .unwrap_or(0);
-        format!(
-            "\n\n{}\n\n<sub>n={samples}; {}</sub>\n",
-            lines.join("\n"),
-            self.sources.join("; ")
-        )
+        let samples = self.figures.iter().map(|it| it.samples.len()).max().unwrap_or(0);
+        format!("\n\n{}\n\n<sub>n={samples}; {}</sub>\n", lines.join("\n"), self.sources.join("; "))
     }
 }
 
 /// More digits would be noise.
 fn two_digits(number: f64) -> String {
-    let rounded: f64 = format!("{number:.1e}")
-        .parse()
-        .expect("it was just printed");
+    let rounded: f64 = format!("{number:.1e}").parse().expect("it was just printed");
     rounded.to_string()
 }
 
 /// The order in which a round measures `count` things. The speed of a shared machine changes from minute to minute, and each
 /// phase pays for the compactions of the one before, so every other round goes backward.
 pub(crate) fn turns(round: u32, count: usize) -> impl Iterator<Item = usize> {
-    (0..count).map(move |at| {
-        if round.is_multiple_of(2) {
-            at
-        } else {
-            count - 1 - at
-        }
-    })
+    (0..count).map(move |at| if round.is_multiple_of(2) { at } else { count - 1 - at })
 }
 
 #[cfg(test)]

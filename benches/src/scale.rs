@@ -36,10 +36,7 @@ pub(crate) async fn measure(count: u64, results: &mut BenchResults) -> anyhow::R
     cluster.start(3).await;
     cluster.unseal(3).await;
     serving(&cluster, 3).await;
-    table.add(
-        "A new node catches up",
-        &[("Seconds", started.elapsed().as_secs_f64())],
-    );
+    table.add("A new node catches up", &[("Seconds", started.elapsed().as_secs_f64())]);
     progress("new node measured");
 
     cluster.node(3).stop();
@@ -53,48 +50,25 @@ pub(crate) async fn measure(count: u64, results: &mut BenchResults) -> anyhow::R
 }
 
 async fn measure_snapshots(mut cluster: Cluster, table: &mut ResultTable) -> anyhow::Result<()> {
-    let (root, user) = (
-        cluster.root(1),
-        json!({ "password": "a long password", "token_policies": "op" }),
-    );
+    let (root, user) =
+        (cluster.root(1), json!({ "password": "a long password", "token_policies": "op" }));
     post(&root, "sys/auth/userpass", json!({ "type": "userpass" })).await?;
-    post(
-        &root,
-        "sys/policies/acl/op",
-        json!({ "policy": r#"path "*" { policy = "sudo" }"# }),
-    )
-    .await?;
+    post(&root, "sys/policies/acl/op", json!({ "policy": r#"path "*" { policy = "sudo" }"# }))
+        .await?;
     post(&root, "auth/userpass/users/op", user.clone()).await?;
     let file = cluster.dir().join("state.snapshot");
     let mut run = async |cluster: &Cluster, row: &str, args: &[&str]| {
         progress(row);
         forget_peaks(cluster)?;
         let seconds = snapshot(cluster, args, &file).await?;
-        table.add(
-            row,
-            &[
-                ("Seconds", seconds),
-                ("Peak MiB a node", peak_mib(cluster)?),
-            ],
-        );
+        table.add(row, &[("Seconds", seconds), ("Peak MiB a node", peak_mib(cluster)?)]);
         anyhow::Ok(())
     };
     run(&cluster, "Saving a snapshot", &["save"]).await?;
-    run(
-        &cluster,
-        "Preview of its restore",
-        &["restore", "--dry-run"],
-    )
-    .await?;
+    run(&cluster, "Preview of its restore", &["restore", "--dry-run"]).await?;
     post(&root, "sys/mounts/empty", json!({ "type": "kv" })).await?;
-    let (large, empty) = (
-        undelete_s(&root, "large").await?,
-        undelete_s(&root, "empty").await?,
-    );
-    let row = format!(
-        "Restore of its {} MiB",
-        std::fs::metadata(&file)?.len() >> 20
-    );
+    let (large, empty) = (undelete_s(&root, "large").await?, undelete_s(&root, "empty").await?);
+    let row = format!("Restore of its {} MiB", std::fs::metadata(&file)?.len() >> 20);
     run(&cluster, &row, &["restore", "--yes"]).await?;
     cluster.wait_for_sealed_nodes(&[1, 2, 3]).await;
     cluster.unseal(1).await;
@@ -103,12 +77,8 @@ async fn measure_snapshots(mut cluster: Cluster, table: &mut ResultTable) -> any
         .as_str()
         .unwrap_or_default()
         .clone_into(&mut cluster.keys.root_token);
-    run(
-        &cluster,
-        "Restore of the mount",
-        &["restore", "--mount=large", "--to=copy", "--yes"],
-    )
-    .await?;
+    run(&cluster, "Restore of the mount", &["restore", "--mount=large", "--to=copy", "--yes"])
+        .await?;
     table.add("Disabling and undeleting the mount", &[("Seconds", large)]);
     table.add("The same for an empty mount", &[("Seconds", empty)]);
     Ok(())

@@ -28,17 +28,10 @@ pub(crate) struct Data {
 impl Data {
     /// Eleven versions of each key: every further write drops an old version and an old outcome of a transaction. A phase
     /// includes several flushes and a compaction.
-    pub(crate) const STEADY: Self = Self {
-        keys: 10_000,
-        first_writes: 110_000,
-        phase_writes: 60_000,
-    };
+    pub(crate) const STEADY: Self =
+        Self { keys: 10_000, first_writes: 110_000, phase_writes: 60_000 };
     /// Vault would take too long for that. This favors it.
-    pub(crate) const FOR_VAULT: Self = Self {
-        keys: 2_000,
-        first_writes: 0,
-        phase_writes: 0,
-    };
+    pub(crate) const FOR_VAULT: Self = Self { keys: 2_000, first_writes: 0, phase_writes: 0 };
 
     pub(crate) const fn with_keys(self, keys: u64) -> Self {
         Self { keys, ..self }
@@ -77,12 +70,7 @@ pub(crate) struct Phase {
 
 impl Phase {
     pub(crate) const fn usual(kind: Kind) -> Self {
-        Self {
-            kind,
-            clients: CLIENTS[1],
-            bytes: SIZES[0],
-            is_audited: false,
-        }
+        Self { kind, clients: CLIENTS[1], bytes: SIZES[0], is_audited: false }
     }
 
     pub(crate) const fn has_small_values(self) -> bool {
@@ -103,27 +91,15 @@ impl fmt::Display for Phase {
 
 /// All phases. With `only`, each has that number of clients.
 pub(crate) fn phases(only: Option<usize>) -> Vec<Phase> {
-    let usual = |kind| Phase {
-        clients: only.unwrap_or(CLIENTS[1]),
-        ..Phase::usual(kind)
-    };
+    let usual = |kind| Phase { clients: only.unwrap_or(CLIENTS[1]), ..Phase::usual(kind) };
     let (both, mut phases) = ([Kind::Read, Kind::Write].map(usual), Vec::new());
     for phase in both {
-        phases.extend(CLIENTS.map(|count| Phase {
-            clients: only.unwrap_or(count),
-            ..phase
-        }));
+        phases.extend(CLIENTS.map(|count| Phase { clients: only.unwrap_or(count), ..phase }));
     }
     phases.dedup();
     phases.push(usual(Kind::Mixed));
-    phases.extend(both.map(|phase| Phase {
-        is_audited: true,
-        ..phase
-    }));
-    phases.extend(both.map(|phase| Phase {
-        bytes: SIZES[1],
-        ..phase
-    }));
+    phases.extend(both.map(|phase| Phase { is_audited: true, ..phase }));
+    phases.extend(both.map(|phase| Phase { bytes: SIZES[1], ..phase }));
     phases
 }
 
@@ -139,24 +115,14 @@ pub(crate) struct Loaded<S> {
 
 impl<S: Store> Loaded<S> {
     pub(crate) const fn new(name: &'static str, store: S, span: Duration, data: Data) -> Self {
-        Self {
-            name,
-            store,
-            span,
-            data,
-            bytes: 0,
-        }
+        Self { name, store, span, data, bytes: 0 }
     }
 
     /// Gives the store the values that a phase needs.
     pub(crate) async fn prepare(&mut self, phase: Phase) -> anyhow::Result<()> {
         let keys = self.data.keys.max(1);
         if self.bytes != phase.bytes {
-            let versions = if phase.has_small_values() {
-                self.data.first_writes
-            } else {
-                0
-            };
+            let versions = if phase.has_small_values() { self.data.first_writes } else { 0 };
             self.fill(phase.bytes, keys, versions.max(keys)).await?;
             self.bytes = phase.bytes;
         }
@@ -167,11 +133,7 @@ impl<S: Store> Loaded<S> {
         self.prepare(phase).await?;
         let keys = self.data.keys.max(1);
         let is_extended = phase == Phase::usual(Kind::Write);
-        let requests = if is_extended {
-            self.data.phase_writes
-        } else {
-            0
-        };
+        let requests = if is_extended { self.data.phase_writes } else { 0 };
         let (shared, values) = (self.store.clone(), Values::new(phase.bytes));
         let before = Usage::now(&self.store.processes());
         let mut latency =
@@ -206,10 +168,7 @@ impl<S: Store> Loaded<S> {
         let values = Values::new(bytes);
         let write = async |number: u64| {
             if number.is_multiple_of(20_000) {
-                progress(&format!(
-                    "{}, writing {number} of {writes} values",
-                    self.name
-                ));
+                progress(&format!("{}, writing {number} of {writes} values", self.name));
             }
             let client = usize::try_from(number).unwrap_or(0);
             for _ in 0..10 {
@@ -235,9 +194,8 @@ struct Values {
 
 impl Values {
     fn new(bytes: usize) -> Self {
-        let text: String = std::iter::repeat_with(fastrand::alphanumeric)
-            .take(bytes * 1024)
-            .collect();
+        let text: String =
+            std::iter::repeat_with(fastrand::alphanumeric).take(bytes * 1024).collect();
         let text = text.into();
         Self { text, bytes }
     }

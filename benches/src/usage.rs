@@ -54,13 +54,8 @@ fn cpu_us(process: u32) -> Option<f64> {
 
 /// Only of real devices, because one that is stacked on another counts the same requests.
 fn disk_counter(column: usize) -> f64 {
-    let disks = std::fs::read_dir("/sys/block")
-        .into_iter()
-        .flatten()
-        .flatten();
-    let real = disks
-        .map(|disk| disk.path())
-        .filter(|disk| disk.join("device").exists());
+    let disks = std::fs::read_dir("/sys/block").into_iter().flatten().flatten();
+    let real = disks.map(|disk| disk.path()).filter(|disk| disk.join("device").exists());
     let count = |disk: PathBuf| -> Option<f64> {
         let stat = read_to_string(disk.join("stat")).ok()?;
         stat.split_whitespace().nth(column)?.parse().ok()

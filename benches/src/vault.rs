@@ -92,22 +92,10 @@ impl Single {
         let node = Http::trusting(&address, Some(&ca));
         let shares = json!({ "secret_shares": 1, "secret_threshold": 1 });
         let keys = when_ready(&node, "sys/init", shares).await?;
-        let text = |value: &Value| {
-            value
-                .as_str()
-                .map(str::to_owned)
-                .context("Vault gave no keys")
-        };
+        let text = |value: &Value| value.as_str().map(str::to_owned).context("Vault gave no keys");
         let (share, token) = (text(&keys["keys_base64"][0])?, text(&keys["root_token"])?);
         when_ready(&node, "sys/unseal", json!({ "key": share })).await?;
-        Ok(Self {
-            root: node.with_token(&token),
-            share,
-            address,
-            token,
-            _process: process,
-            dir,
-        })
+        Ok(Self { root: node.with_token(&token), share, address, token, _process: process, dir })
     }
 
     /// Repeats a write until it succeeds.

@@ -18,9 +18,7 @@ async fn write_counter(
     while !stop.load(Ordering::Relaxed) {
         through += 1;
         let client = &clients[through % clients.len()];
-        let sent = client
-            .try_send("POST", &path, Some(json!({ "data": { "n": next } })))
-            .await;
+        let sent = client.try_send("POST", &path, Some(json!({ "data": { "n": next } }))).await;
         if matches!(&sent, Ok(answer) if answer.status == 200) {
             last = next;
             acked.fetch_add(1, Ordering::Relaxed);
@@ -49,10 +47,7 @@ async fn killed_leader_loses_no_acknowledged_write() {
             ))
         })
         .collect();
-    eventually("some writes", || async {
-        acked.load(Ordering::Relaxed) > 40
-    })
-    .await;
+    eventually("some writes", || async { acked.load(Ordering::Relaxed) > 40 }).await;
     cluster.node(leader).kill();
     let before = acked.load(Ordering::Relaxed);
     eventually("writes to continue without the old leader", || async {
@@ -64,10 +59,7 @@ async fn killed_leader_loses_no_acknowledged_write() {
     for (worker, handle) in workers.into_iter().enumerate() {
         let (last, next) = handle.await.expect("a worker");
         for client in &clients {
-            let read = client
-                .get(&format!("secret/data/counter/{worker}"))
-                .await
-                .expect(200);
+            let read = client.get(&format!("secret/data/counter/{worker}")).await.expect(200);
             let seen = read.body["data"]["data"]["n"].as_u64().expect("a number");
             assert!(
                 (last..next).contains(&seen),
@@ -78,11 +70,7 @@ async fn killed_leader_loses_no_acknowledged_write() {
     // The restarted node must serve linearizable reads with the latest state.
     cluster.start(leader).await;
     cluster.unseal(leader).await;
-    let here = cluster
-        .root(leader)
-        .get("secret/data/counter/0")
-        .await
-        .expect(200);
+    let here = cluster.root(leader).get("secret/data/counter/0").await.expect(200);
     let there = clients[0].get("secret/data/counter/0").await.expect(200);
     assert_eq!(here.body["data"], there.body["data"]);
 }
@@ -109,11 +97,7 @@ async fn killing_all_nodes_loses_no_acknowledged_write() {
         cluster.unseal(id).await;
     }
     for n in 0..30 {
-        let read = cluster
-            .root(n % 3 + 1)
-            .get(&format!("secret/data/k{n}"))
-            .await
-            .expect(200);
+        let read = cluster.root(n % 3 + 1).get(&format!("secret/data/k{n}")).await.expect(200);
         assert_eq!(read.body["data"]["data"]["n"], json!(n));
     }
 }
@@ -169,11 +153,7 @@ async fn sealed_follower_replicates_and_serves_after_unseal() {
 async fn without_quorum_only_stale_reads_succeed() {
     let mut cluster = Cluster::ready(3).await;
     let kept = cluster.followers().await[0];
-    cluster
-        .root(kept)
-        .post("secret/data/a", json!({ "data": { "a": "b" } }))
-        .await
-        .expect(200);
+    cluster.root(kept).post("secret/data/a", json!({ "data": { "a": "b" } })).await.expect(200);
     let root = cluster.root(kept);
     let old = root.with_header("X-Holdfast-Consistency", "stale");
     eventually("the node to learn how old its state is", || async {
@@ -191,9 +171,7 @@ async fn without_quorum_only_stale_reads_succeed() {
         async move { root.get("secret/data/a").await.status == 503 }
     })
     .await;
-    root.post("secret/data/a", json!({ "data": { "a": "c" } }))
-        .await
-        .expect(503);
+    root.post("secret/data/a", json!({ "data": { "a": "c" } })).await.expect(503);
     // Stale reads still work.
     let answer = old.get("secret/data/a").await.expect(200);
     let age = answer.header("x-holdfast-age-ms");

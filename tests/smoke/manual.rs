@@ -121,10 +121,7 @@ async fn follow(name: &str, with_curl: bool) {
             // It must be part of the SDK's README, which a doctest compiles.
             "rust" => {
                 let compiled = include_str!("../../crates/holdfast-client/README.md");
-                assert!(
-                    compiled.replace("\n    ", "\n").contains(&text),
-                    "{name}: {text}"
-                );
+                assert!(compiled.replace("\n    ", "\n").contains(&text), "{name}: {text}");
             }
             _ => panic!("{name} has a block that this test cannot check: {text}"),
         }

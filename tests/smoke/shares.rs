@@ -23,10 +23,7 @@ async fn shares_given_to_different_nodes_count_together() {
     let nodes = done["nodes"].as_array().expect("a list of nodes");
     assert_eq!(nodes.len(), 3);
     for (id, node) in (1..).zip(nodes) {
-        assert_eq!(
-            (&node["node_id"], &node["sealed"]),
-            (&json!(id), &json!(false))
-        );
+        assert_eq!((&node["node_id"], &node["sealed"]), (&json!(id), &json!(false)));
         cluster.root(id).get("sys/mounts").await.expect(200);
     }
 
@@ -86,10 +83,7 @@ async fn holder_sees_shares_given_for_a_restarted_node() {
     let addresses = addresses.collect::<Vec<_>>().join(",");
     let join = [&JOIN[..], &["--addr", addresses.as_str()]].concat();
     let joined = text(&run(&cluster, 1, &join, &shares[1]));
-    assert!(
-        joined.contains("1 of 2 holders have taken part"),
-        "{joined}"
-    );
+    assert!(joined.contains("1 of 2 holders have taken part"), "{joined}");
 }
 
 #[tokio::test]
@@ -114,10 +108,7 @@ async fn holders_are_guided_and_get_a_signed_transcript() {
     })
     .await;
     let second = text(&run(&cluster, 2, &JOIN, &shares[1]));
-    assert!(
-        second.contains("1 of 2 holders have taken part"),
-        "{second}"
-    );
+    assert!(second.contains("1 of 2 holders have taken part"), "{second}");
     let first = text(&first.wait_with_output().expect("an output"));
     assert!(first.contains("All nodes are unsealed"), "{first}");
 

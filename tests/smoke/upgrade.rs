@@ -100,10 +100,7 @@ async fn operator_waits_until_a_restarted_node_serves() {
     .await;
     let output = waiting.wait_with_output().unwrap();
     let list = String::from_utf8_lossy(&output.stdout);
-    assert!(
-        output.status.success() && list.contains("unsealed"),
-        "{list}"
-    );
+    assert!(output.status.success() && list.contains("unsealed"), "{list}");
 }
 
 #[tokio::test]
@@ -111,12 +108,8 @@ async fn members_show_the_commit_and_the_format_of_each_node() {
     let cluster = Cluster::ready(3).await;
     let run = |args: &[&str]| {
         let mut command = Command::new(binary());
-        command
-            .args(args)
-            .env("HOLDFAST_ADDR", &cluster.nodes[0].api);
-        let output = command
-            .env("HOLDFAST_TOKEN", &cluster.keys.root_token)
-            .output();
+        command.args(args).env("HOLDFAST_ADDR", &cluster.nodes[0].api);
+        let output = command.env("HOLDFAST_TOKEN", &cluster.keys.root_token).output();
         String::from_utf8(output.expect("holdfast starts").stdout).expect("text")
     };
     let (version, table) = (run(&["--version"]), run(&["operator", "members", "--wait"]));

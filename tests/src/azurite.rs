@@ -29,12 +29,8 @@ impl Azurite {
     pub async fn start(program: &Path, dir: &Path) -> anyhow::Result<Self> {
         std::fs::create_dir_all(dir)?;
         let (port, mut azurite) = (free_port(), Command::new(program));
-        azurite
-            .env_clear()
-            .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-        azurite
-            .env("AZURITE_ACCOUNTS", format!("{ACCOUNT}:{}", CREDENTIALS.1))
-            .current_dir(dir);
+        azurite.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        azurite.env("AZURITE_ACCOUNTS", format!("{ACCOUNT}:{}", CREDENTIALS.1)).current_dir(dir);
         azurite.args("--blobHost 127.0.0.1 --location . --silent --disableTelemetry --skipApiVersionCheck --blobPort".split(' '));
         azurite.arg(port.to_string());
         let _first_wins = rustls::crypto::aws_lc_rs::default_provider().install_default();
@@ -55,16 +51,13 @@ impl Azurite {
     /// # Errors
     /// If the server refuses.
     pub async fn add_file(&self, name: &str) -> anyhow::Result<()> {
-        self.put(&format!("/{}", name.replace('+', "%2B")), "")
-            .await
+        self.put(&format!("/{}", name.replace('+', "%2B")), "").await
     }
 
     /// Signs the request itself, so that no code of Holdfast prepares the store.
     async fn put(&self, path: &str, query: &str) -> anyhow::Result<()> {
-        let url = reqwest::Url::parse(&format!(
-            "{}/{ACCOUNT}/backups{path}?{query}",
-            self.endpoint
-        ))?;
+        let url =
+            reqwest::Url::parse(&format!("{}/{ACCOUNT}/backups{path}?{query}", self.endpoint))?;
         let headers = [
             ("x-ms-blob-type", "BlockBlob"),
             ("x-ms-date", "Fri, 01 Jan 2027 00:00:00 GMT"),
@@ -77,15 +70,9 @@ impl Azurite {
         let signature = STANDARD.encode(hmac::sign(&key, signed.as_bytes()));
         let request = headers
             .iter()
-            .fold(self.http.put(url), |request, (name, value)| {
-                request.header(*name, *value)
-            });
+            .fold(self.http.put(url), |request, (name, value)| request.header(*name, *value));
         let request = request.header("authorization", format!("SharedKey {ACCOUNT}:{signature}"));
-        request
-            .header("content-length", 0)
-            .send()
-            .await?
-            .error_for_status()?;
+        request.header("content-length", 0).send().await?.error_for_status()?;
         Ok(())
     }
 

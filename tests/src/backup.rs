@@ -24,8 +24,7 @@ impl Cluster {
     /// Gives all nodes the same snapshot directory, from their next start on.
     pub fn share_snapshot_directory(&mut self, directory: &Path) {
         for node in &mut self.nodes {
-            node.variables
-                .push(("HOLDFAST_SNAPSHOTS_DIRECTORY".into(), directory.into()));
+            node.variables.push(("HOLDFAST_SNAPSHOTS_DIRECTORY".into(), directory.into()));
         }
     }
 
@@ -39,10 +38,7 @@ impl Cluster {
         for (path, body) in [
             ("sys/mounts/numbered", json!({ "type": "kv" })),
             ("sys/auth/restorer", json!({ "type": "userpass" })),
-            (
-                "sys/policies/acl/restorer",
-                json!({ "policy": r#"path "*" { policy = "sudo" }"# }),
-            ),
+            ("sys/policies/acl/restorer", json!({ "policy": r#"path "*" { policy = "sudo" }"# })),
             (
                 "auth/restorer/users/op",
                 json!({ "password": PASSWORD, "token_policies": "restorer" }),
@@ -50,10 +46,7 @@ impl Cluster {
             ("sys/storage/raft/snapshot-auto/config/main", schedule),
         ] {
             let root = self.root(1);
-            try_until(path, STEP_MAX, || {
-                send(&root, "POST", path, Some(body.clone()))
-            })
-            .await?;
+            try_until(path, STEP_MAX, || send(&root, "POST", path, Some(body.clone()))).await?;
         }
         self.wait_for_archive(1).await
     }
@@ -77,17 +70,9 @@ impl Cluster {
         })
         .await?;
         try_until("the archive", STEP_MAX * 2, || async {
-            let probe = send(
-                &root,
-                "GET",
-                "sys/storage/raft/snapshot-auto/probe/main",
-                None,
-            )
-            .await?;
-            ensure!(
-                probe["data"]["archive"]["index"].as_u64() >= Some(index),
-                probe
-            );
+            let probe =
+                send(&root, "GET", "sys/storage/raft/snapshot-auto/probe/main", None).await?;
+            ensure!(probe["data"]["archive"]["index"].as_u64() >= Some(index), probe);
             Ok(())
         })
         .await
@@ -104,11 +89,7 @@ impl Cluster {
             .envs([azurite::CREDENTIALS]);
         let is_identity = |name: &std::ffi::OsStr| name == "GOOGLE_APPLICATION_CREDENTIALS";
         command.envs(
-            self.nodes[0]
-                .variables
-                .iter()
-                .filter(|(name, _)| is_identity(name.as_ref()))
-                .cloned(),
+            self.nodes[0].variables.iter().filter(|(name, _)| is_identity(name.as_ref())).cloned(),
         );
         command
             .env("AWS_EC2_METADATA_DISABLED", "true")
@@ -150,10 +131,8 @@ impl Cluster {
             Some(json!({ "password": PASSWORD })),
         )
         .await?;
-        self.keys.root_token = login["auth"]["client_token"]
-            .as_str()
-            .context("the login gave no token")?
-            .into();
+        self.keys.root_token =
+            login["auth"]["client_token"].as_str().context("the login gave no token")?.into();
         Ok(())
     }
 }
@@ -176,20 +155,14 @@ impl NumberedWriters {
             tasks.spawn(async move {
                 let mut pace = tokio::time::interval(WRITE_INTERVAL);
                 for path in (0_u64..).map(|number| format!("numbered/{id}-{number}")) {
-                    if send(&root, "POST", &path, Some(json!({ "path": path })))
-                        .await
-                        .is_ok()
-                    {
+                    if send(&root, "POST", &path, Some(json!({ "path": path }))).await.is_ok() {
                         drop(sender.send((Instant::now(), path)));
                     }
                     pace.tick().await;
                 }
             });
         }
-        Self {
-            _tasks: tasks,
-            acknowledged,
-        }
+        Self { _tasks: tasks, acknowledged }
     }
 
     /// Kills the leader, and after a delay all other nodes, while the clients write.
@@ -204,10 +177,7 @@ impl NumberedWriters {
         cluster.nodes.iter_mut().for_each(crate::Node::kill);
         let lost = Instant::now();
         AcknowledgedWrites(
-            self.acknowledged
-                .try_iter()
-                .map(|(at, path)| (lost - at, path))
-                .collect(),
+            self.acknowledged.try_iter().map(|(at, path)| (lost - at, path)).collect(),
         )
     }
 }

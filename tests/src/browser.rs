@@ -59,8 +59,7 @@ impl Browser {
 
     /// Empties a phone's authenticator.
     pub async fn lose_passkeys(&self) {
-        self.devtools("WebAuthn.clearCredentials", self.authenticator.clone())
-            .await;
+        self.devtools("WebAuthn.clearCredentials", self.authenticator.clone()).await;
     }
 
     /// A phone's requests since the last call, with headers and bodies.
@@ -103,14 +102,9 @@ impl Browser {
             "timeouts": { "script": 180_000 },
         } } });
         let started = until("chromedriver", WAIT, || async {
-            browser
-                .try_send(Method::POST, "session", Some(&wanted))
-                .await
+            browser.try_send(Method::POST, "session", Some(&wanted)).await
         });
-        let id = started.await["sessionId"]
-            .as_str()
-            .expect("a session")
-            .to_owned();
+        let id = started.await["sessionId"].as_str().expect("a session").to_owned();
         browser.session = format!("{}/session/{id}", browser.session);
         browser
     }
@@ -121,23 +115,15 @@ impl Browser {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, String> {
-        let mut request = self
-            .client
-            .request(method, format!("{}/{path}", self.session));
+        let mut request = self.client.request(method, format!("{}/{path}", self.session));
         if let Some(body) = body {
-            request = request
-                .header("content-type", "application/json")
-                .body(body.to_string());
+            request = request.header("content-type", "application/json").body(body.to_string());
         }
         let answer = request.send().await.map_err(|error| error.to_string())?;
         let succeeded = answer.status().is_success();
         let text = answer.text().await.map_err(|error| error.to_string())?;
         let mut answer: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
-        if succeeded {
-            Ok(answer["value"].take())
-        } else {
-            Err(text)
-        }
+        if succeeded { Ok(answer["value"].take()) } else { Err(text) }
     }
 
     async fn send(&self, path: &str, body: Value) -> Value {
@@ -156,17 +142,13 @@ impl Browser {
         let found = until(selector, WAIT, || async {
             self.try_send(Method::POST, "element", Some(&wanted)).await
         });
-        found.await[ELEMENT]
-            .as_str()
-            .expect("an element")
-            .to_owned()
+        found.await[ELEMENT].as_str().expect("an element").to_owned()
     }
 
     /// Clicks on an element.
     pub async fn click(&self, selector: &str) {
         let element = self.find(selector).await;
-        self.send(&format!("element/{element}/click"), json!({}))
-            .await;
+        self.send(&format!("element/{element}/click"), json!({})).await;
     }
 
     /// Clicks on an element, also a folded one, as soon as a script has shown and enabled it.
@@ -179,10 +161,8 @@ impl Browser {
     /// Types into a field.
     pub async fn fill(&self, selector: &str, text: &str) {
         let element = self.find(selector).await;
-        self.send(&format!("element/{element}/clear"), json!({}))
-            .await;
-        self.send(&format!("element/{element}/value"), json!({ "text": text }))
-            .await;
+        self.send(&format!("element/{element}/clear"), json!({})).await;
+        self.send(&format!("element/{element}/value"), json!({ "text": text })).await;
     }
 
     /// Waits until an element contains a text.
@@ -191,11 +171,7 @@ impl Browser {
         until(&format!("{selector} with {text}"), WAIT, || async {
             let shown = self.run(script, json!([selector])).await;
             let shown = shown.as_str().unwrap_or_default().to_owned();
-            if shown.contains(text) {
-                Ok(())
-            } else {
-                Err(shown)
-            }
+            if shown.contains(text) { Ok(()) } else { Err(shown) }
         })
         .await;
     }
@@ -204,8 +180,7 @@ impl Browser {
     pub async fn sign_in(&self, api: &str, token: &str, namespace: &str) {
         let page = format!("{api}/ui/sign-in?method=token&namespace={namespace}");
         self.open(&page).await;
-        self.devtools("Network.clearBrowserCookies", json!({}))
-            .await;
+        self.devtools("Network.clearBrowserCookies", json!({})).await;
         self.open(&page).await;
         self.fill("[name=token]", token).await;
         self.follow("button.primary").await;
@@ -253,11 +228,7 @@ impl Browser {
             self.unfold(&selector).await;
             if self.run(script, json!([selector, value])).await == false {
                 let element = self.find(&selector).await;
-                self.send(
-                    &format!("element/{element}/value"),
-                    json!({ "text": value }),
-                )
-                .await;
+                self.send(&format!("element/{element}/value"), json!({ "text": value })).await;
             }
         }
     }
@@ -265,8 +236,7 @@ impl Browser {
     /// Fills in the form with this ID, sends it, and waits for the next page.
     pub async fn submit(&self, form: &str, fields: &[(&str, &str)]) {
         self.set(form, fields).await;
-        self.follow(&format!("[data-do='{form}'] [data-submit]"))
-            .await;
+        self.follow(&format!("[data-do='{form}'] [data-submit]")).await;
     }
 
     /// Whether the page has an element now.
@@ -305,11 +275,7 @@ impl Browser {
             return;
         };
         std::fs::create_dir_all(&directory).expect("a directory for screenshots");
-        let looks = [
-            ("dark", "dark", 1280),
-            ("phone", "light", 390),
-            ("light", "light", 1280),
-        ];
+        let looks = [("dark", "dark", 1280), ("phone", "light", 390), ("light", "light", 1280)];
         for (look, scheme, width) in looks {
             let media = json!({ "features": [
                 { "name": "prefers-color-scheme", "value": scheme },
@@ -324,24 +290,18 @@ impl Browser {
             let file = Path::new(&directory).join(format!("{name}-{look}.png"));
             std::fs::write(file, image.expect("base64")).expect("the screenshot is saved");
         }
-        self.devtools("Emulation.clearDeviceMetricsOverride", json!({}))
-            .await;
+        self.devtools("Emulation.clearDeviceMetricsOverride", json!({})).await;
     }
 
     async fn resize(&self, width: u32, height: Value) {
         let size =
             json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
-        self.devtools("Emulation.setDeviceMetricsOverride", size)
-            .await;
+        self.devtools("Emulation.setDeviceMetricsOverride", size).await;
     }
 
     /// Runs a script in the page.
     pub async fn run(&self, script: &str, arguments: Value) -> Value {
-        self.send(
-            "execute/sync",
-            json!({ "script": script, "args": arguments }),
-        )
-        .await
+        self.send("execute/sync", json!({ "script": script, "args": arguments })).await
     }
 
     /// Everything in which a page can keep a value: its address, its source, its state and the browser's storage.
@@ -349,19 +309,14 @@ impl Browser {
         let script = "return JSON.stringify([location.href, document.documentElement.outerHTML, \
             [...document.querySelectorAll('input, textarea')].map((field) => field.value), \
             {...localStorage}, {...sessionStorage}, document.cookie, history.state])";
-        self.run(script, json!([]))
-            .await
-            .as_str()
-            .unwrap_or_default()
-            .to_owned()
+        self.run(script, json!([])).await.as_str().unwrap_or_default().to_owned()
     }
 
     /// Errors and warnings in the browser's console since the last call.
     pub async fn complaints(&self) -> Vec<Value> {
         let log = self.send("se/log", json!({ "type": "browser" })).await;
         let log = log.as_array().into_iter().flatten().cloned();
-        log.filter(|entry| entry["level"] != "INFO" && entry["level"] != "DEBUG")
-            .collect()
+        log.filter(|entry| entry["level"] != "INFO" && entry["level"] != "DEBUG").collect()
     }
 }
 

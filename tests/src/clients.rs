@@ -70,15 +70,11 @@ impl Cluster {
     ) -> anyhow::Result<(Process, String)> {
         let (root, dir) = (self.root(1), self.dir());
         let role = json!({ "role_id": "app", "token_policies": "app", "token_ttl": max_ttl, "token_max_ttl": max_ttl });
-        let _may_exist = root
-            .post("sys/auth/approle", json!({ "type": "approle" }))
-            .await;
+        let _may_exist = root.post("sys/auth/approle", json!({ "type": "approle" })).await;
         let policy = json!({ "policy": policy });
         root.post("sys/policies/acl/app", policy).await.expect(204);
         root.post("auth/approle/role/app", role).await.expect(204);
-        let issued = root
-            .post("auth/approle/role/app/secret-id", json!({}))
-            .await;
+        let issued = root.post("auth/approle/role/app/secret-id", json!({})).await;
         let secret_id = issued.body["data"]["secret_id"].as_str();
         fs::write(dir.join("role-id"), "app")?;
         fs::write(dir.join("secret-id"), secret_id.context("no secret ID")?)?;
@@ -150,9 +146,7 @@ impl Cluster {
 
 async fn agent_token(url: &str) -> anyhow::Result<String> {
     let proxy = Http::new(url);
-    let found = proxy
-        .try_send("GET", "auth/token/lookup-self", None)
-        .await?;
+    let found = proxy.try_send("GET", "auth/token/lookup-self", None).await?;
     let token = found.body["data"]["id"].as_str();
     Ok(token.context(found.status)?.to_owned())
 }

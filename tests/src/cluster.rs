@@ -87,10 +87,7 @@ impl Cluster {
             .output()
             .with_context(|| format!("cannot run {}", settings.binary.display()))?;
         let errors = String::from_utf8_lossy(&made.stderr);
-        ensure!(
-            made.status.success(),
-            "cannot create certificates: {errors}"
-        );
+        ensure!(made.status.success(), "cannot create certificates: {errors}");
         let scheme = if settings.tls { "https" } else { "http" };
         let mut nodes = Vec::new();
         for id in 1..=count {
@@ -110,9 +107,7 @@ impl Cluster {
             });
         }
         settings.write(&nodes)?;
-        let api_ca = settings
-            .tls
-            .then(|| fs::read_to_string(certs.join("ca.pem")));
+        let api_ca = settings.tls.then(|| fs::read_to_string(certs.join("ca.pem")));
         Ok(Self {
             nodes,
             api_ca: api_ca.transpose()?,
@@ -243,11 +238,8 @@ impl Cluster {
     fn temporary(count: usize, tls: bool, log_level: &'static str) -> Self {
         let dir = tempfile::Builder::new().prefix("holdfast-test-").tempdir();
         let dir = dir.expect("a temporary directory");
-        let member = |address| Member {
-            region: "test".to_owned(),
-            listen: address,
-            advertised: address,
-        };
+        let member =
+            |address| Member { region: "test".to_owned(), listen: address, advertised: address };
         let settings = Settings {
             binary: binary(),
             tls,
@@ -258,10 +250,7 @@ impl Cluster {
             members: (0..count).map(|_| member(free_address())).collect(),
         };
         let cluster = Self::create(dir.path(), &settings);
-        Self {
-            _temporary: Some(dir),
-            ..cluster.expect("a configured cluster")
-        }
+        Self { _temporary: Some(dir), ..cluster.expect("a configured cluster") }
     }
 
     /// Creates a configured cluster without starting it.
@@ -291,10 +280,7 @@ impl Cluster {
 
     /// Like [`Cluster::ready_with_tls`], with the log level and the timing of a new installation.
     pub async fn ready_for_load(count: usize) -> Self {
-        Self::configured_for_load(count)
-            .with_lan_timing()
-            .made_ready()
-            .await
+        Self::configured_for_load(count).with_lan_timing().made_ready().await
     }
 
     /// A cluster with TLS and the log level of a new installation, not yet started.
@@ -307,8 +293,7 @@ impl Cluster {
     #[must_use]
     pub fn with_lan_timing(mut self) -> Self {
         for node in &mut self.nodes {
-            node.variables
-                .push(("HOLDFAST_CLUSTER_TIMING".into(), "lan".into()));
+            node.variables.push(("HOLDFAST_CLUSTER_TIMING".into(), "lan".into()));
         }
         self
     }
@@ -401,20 +386,16 @@ impl Cluster {
     /// The id of the leader, once all running nodes agree on it.
     pub async fn leader(&self) -> usize {
         let running = || self.nodes.iter().filter(|node| node.runs());
-        until(
-            "all running nodes to agree on a leader",
-            STEP_MAX,
-            || async {
-                let mut seen = Vec::new();
-                for node in running() {
-                    let answer = self.http(node.id).try_send("GET", "sys/leader", None).await;
-                    seen.extend(answer.map(|answer| answer.body["leader_id"].clone()));
-                }
-                seen.dedup();
-                let leader = running().find(|node| seen == [json!(node.id)]);
-                leader.map(|node| node.id).ok_or(seen)
-            },
-        )
+        until("all running nodes to agree on a leader", STEP_MAX, || async {
+            let mut seen = Vec::new();
+            for node in running() {
+                let answer = self.http(node.id).try_send("GET", "sys/leader", None).await;
+                seen.extend(answer.map(|answer| answer.body["leader_id"].clone()));
+            }
+            seen.dedup();
+            let leader = running().find(|node| seen == [json!(node.id)]);
+            leader.map(|node| node.id).ok_or(seen)
+        })
         .await
     }
 
@@ -457,11 +438,7 @@ region = {region:?}
             let certificate =
                 format!(r#"cert_file = "certs/node-{id}.pem", key_file = "certs/node-{id}.key""#);
             let (_, api) = node.api.split_once("://").context("no URL")?;
-            let tls = if self.tls {
-                format!("{{ {certificate} }}")
-            } else {
-                r#""off""#.to_owned()
-            };
+            let tls = if self.tls { format!("{{ {certificate} }}") } else { r#""off""#.to_owned() };
             let text = format!(
                 r#"[node]
 id = {id}

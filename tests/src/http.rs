@@ -95,11 +95,8 @@ impl Http {
         path: &str,
         body: Option<Value>,
     ) -> Result<Response, reqwest::Error> {
-        let kind = if method == "PATCH" {
-            "application/merge-patch+json"
-        } else {
-            "application/json"
-        };
+        let kind =
+            if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
         let url = format!("{}/v1/{path}", self.base);
         let mut request = self.client.request(method, url);
@@ -141,11 +138,9 @@ impl Http {
     ) -> Result<reqwest::Response, reqwest::Error> {
         let url = format!("{}/v1/{path}", self.base);
         let request = match body {
-            Some(body) => self
-                .client
-                .post(url)
-                .header("content-type", "application/json")
-                .body(body),
+            Some(body) => {
+                self.client.post(url).header("content-type", "application/json").body(body)
+            }
             None => self.client.get(url),
         };
         let mut answer = request.headers(self.headers.clone()).send().await?;
@@ -204,11 +199,7 @@ impl Response {
     /// # Panics
     /// If the status is different.
     pub fn expect(self, status: u16) -> Self {
-        assert_eq!(
-            self.status, status,
-            "unexpected status; body: {}",
-            self.text
-        );
+        assert_eq!(self.status, status, "unexpected status; body: {}", self.text);
         self
     }
 }

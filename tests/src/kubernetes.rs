@@ -172,17 +172,13 @@ impl Kubernetes {
     pub async fn apply(&self, object: &Value) -> Value {
         let path = format!("{}?fieldManager=test&force=true", path_of(object));
         let kind = "application/apply-patch+yaml";
-        until(
-            "the API server to know the kind",
-            Duration::from_secs(15),
-            || async {
-                match self.try_send("PATCH", &path, Some((kind, object))).await {
-                    Ok((200 | 201, applied)) => Ok(applied),
-                    Ok((404, answer)) => Err(answer),
-                    other => panic!("{path}: {other:?}"),
-                }
-            },
-        )
+        until("the API server to know the kind", Duration::from_secs(15), || async {
+            match self.try_send("PATCH", &path, Some((kind, object))).await {
+                Ok((200 | 201, applied)) => Ok(applied),
+                Ok((404, answer)) => Err(answer),
+                other => panic!("{path}: {other:?}"),
+            }
+        })
         .await
     }
 
@@ -191,10 +187,7 @@ impl Kubernetes {
         let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token");
         let body = json!({ "spec": { "expirationSeconds": 3600 } });
         let made = self.send("POST", &path, "application/json", &body).await;
-        made["status"]["token"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned()
+        made["status"]["token"].as_str().unwrap_or_default().to_owned()
     }
 
     /// A directory with the files that a pod with this service account has.
@@ -205,11 +198,8 @@ impl Kubernetes {
         let dir = self.dir.path().join(format!("{namespace}-{account}"));
         std::fs::create_dir_all(&dir).expect("a directory");
         let token = self.token(namespace, account).await;
-        for (name, text) in [
-            ("token", &*token),
-            ("namespace", namespace),
-            ("ca.crt", &self.ca_pem),
-        ] {
+        for (name, text) in [("token", &*token), ("namespace", namespace), ("ca.crt", &self.ca_pem)]
+        {
             std::fs::write(dir.join(name), text).expect("a file");
         }
         dir
@@ -250,10 +240,7 @@ fn start_processes(programs: &Path, dir: &Path, port: u16) -> Vec<Process> {
         "--service-account-key-file=accounts.pub".to_owned(),
         "--service-account-signing-key-file=accounts.key".to_owned(),
     ];
-    vec![
-        start("etcd", "etcd.log", &etcd),
-        start("kube-apiserver", "api.log", &api),
-    ]
+    vec![start("etcd", "etcd.log", &etcd), start("kube-apiserver", "api.log", &api)]
 }
 
 /// Path of an object in the API.
@@ -263,13 +250,8 @@ fn path_of(object: &Value) -> String {
     let root = if version.contains('/') { "apis" } else { "api" };
     let mut plural = kind.to_lowercase();
     plural += if plural.ends_with('s') { "es" } else { "s" };
-    let is_global = [
-        "Namespace",
-        "ClusterRole",
-        "ClusterRoleBinding",
-        "CustomResourceDefinition",
-    ]
-    .contains(&&*kind)
+    let is_global = ["Namespace", "ClusterRole", "ClusterRoleBinding", "CustomResourceDefinition"]
+        .contains(&&*kind)
         || kind.ends_with("WebhookConfiguration");
     let namespace = match object["metadata"]["namespace"].as_str() {
         _ if is_global => String::new(),

@@ -41,9 +41,8 @@ impl Process {
     /// Waits until the process ends by itself, for at most twenty seconds. Returns the exit code.
     pub async fn exit_code(&mut self) -> Option<i32> {
         let limit = Duration::from_secs(20);
-        let ended = until("the process to end", limit, || {
-            ready(self.ended().ok_or("it still runs"))
-        });
+        let ended =
+            until("the process to end", limit, || ready(self.ended().ok_or("it still runs")));
         ended.await.code()
     }
 }

@@ -8,10 +8,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 /// The only credentials that it accepts.
-pub(crate) const CREDENTIALS: [(&str, &str); 2] = [
-    ("AWS_ACCESS_KEY_ID", "backup"),
-    ("AWS_SECRET_ACCESS_KEY", "secret of the test"),
-];
+pub(crate) const CREDENTIALS: [(&str, &str); 2] =
+    [("AWS_ACCESS_KEY_ID", "backup"), ("AWS_SECRET_ACCESS_KEY", "secret of the test")];
 
 /// The server. It ends when this is dropped.
 pub struct Seaweed {
@@ -63,9 +61,7 @@ impl Seaweed {
     /// # Errors
     /// If the server refuses.
     pub async fn send(&self, method: reqwest::Method, name: &str) -> reqwest::Result<()> {
-        let request = self
-            .http
-            .request(method, format!("{}/buckets/backups/{name}", self.filer));
+        let request = self.http.request(method, format!("{}/buckets/backups/{name}", self.filer));
         request.body("x").send().await?.error_for_status().map(drop)
     }
 

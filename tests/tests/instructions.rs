@@ -72,10 +72,7 @@ async fn requests_need_no_more_instructions_than_recorded() {
     }
     control(process, &["-i", "off"]);
     cluster.node(1).stop();
-    let found: String = counts
-        .iter()
-        .map(|(part, count)| format!("{part} {count}\n"))
-        .collect();
+    let found: String = counts.iter().map(|(part, count)| format!("{part} {count}\n")).collect();
     println!("{found}");
     for line in EXPECTED.lines().filter(|line| !line.starts_with('#')) {
         let (part, expected) = line.rsplit_once(' ').expect("a name and a number");
@@ -139,22 +136,14 @@ async fn send(root: &Http, method: &str) {
 async fn request(root: &Http, method: &str, name: &str) -> Response {
     let body = json!({ "data": { "v": "x".repeat(256) } });
     let body = (method == "POST").then_some(body);
-    root.send(method, &format!("secret/data/app/{name}"), body)
-        .await
+    root.send(method, &format!("secret/data/app/{name}"), body).await
 }
 
 fn control(process: u32, arguments: &[&str]) {
     let process = process.to_string();
-    let run = Command::new("callgrind_control")
-        .args(arguments)
-        .arg(process)
-        .output();
+    let run = Command::new("callgrind_control").args(arguments).arg(process).output();
     let run = run.expect("callgrind_control runs");
-    assert!(
-        run.status.success(),
-        "{}",
-        String::from_utf8_lossy(&run.stderr)
-    );
+    assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
 }
 
 /// Makes Valgrind write its counts and reset them. Returns the file's text.
@@ -174,17 +163,11 @@ fn per_request(busy: &Profile, idle: &Profile) -> [(&'static str, u64); 6] {
     let allocator = without_ticks(&|it| it.allocator_instructions);
     let calls = |name| without_ticks(&|it| it.of(name).calls) * 10 / REQUESTS;
     [
-        (
-            "allocations",
-            allocator * 10 / ALLOCATE_INSTRUCTIONS / REQUESTS,
-        ),
+        ("allocations", allocator * 10 / ALLOCATE_INSTRUCTIONS / REQUESTS),
         ("apply", instructions(APPLY)),
         ("http", instructions(HTTP) - instructions(REQUEST)),
         ("log", instructions(LOG)),
-        (
-            "request",
-            instructions(REQUEST) - instructions(QUOTA_REFRESH),
-        ),
+        ("request", instructions(REQUEST) - instructions(QUOTA_REFRESH)),
         ("syncs", calls("fdatasync") + calls("fsync")),
     ]
 }

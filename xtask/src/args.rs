@@ -106,10 +106,7 @@ impl Args {
 
     /// The first argument before `--`, unless it is a flag.
     pub(crate) fn first_word(&mut self) -> Option<String> {
-        let is_word = self
-            .words
-            .first()
-            .is_some_and(|word| !word.starts_with('-'));
+        let is_word = self.words.first().is_some_and(|word| !word.starts_with('-'));
         is_word.then(|| self.words.remove(0))
     }
 

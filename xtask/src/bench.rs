@@ -16,14 +16,12 @@ use crate::places::Places;
 pub(crate) fn run(places: &Places, mut args: Args) -> Result<ExitCode> {
     // Together, because linking each takes minutes on one processor.
     let (profile, packages) = match Profile::from_flags(&mut args)? {
-        Profile::Optimized => (
-            Profile::Optimized,
-            "--workspace --bin holdfast --bin holdfast-benches",
-        ),
-        Profile::Dev | Profile::Release => (
-            Profile::Release,
-            "--bins --package holdfast --package holdfast-benches",
-        ),
+        Profile::Optimized => {
+            (Profile::Optimized, "--workspace --bin holdfast --bin holdfast-benches")
+        }
+        Profile::Dev | Profile::Release => {
+            (Profile::Release, "--bins --package holdfast --package holdfast-benches")
+        }
     };
     cargo::build(places, "server and benchmarks", packages, profile)?;
     let mut path = env::var("PATH").unwrap_or_default();

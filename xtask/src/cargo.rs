@@ -119,9 +119,7 @@ pub(crate) fn ready(places: &Places, need: Need) -> Result<Command> {
     install(places, "build", &mut progress)?;
     let library = rocksdb::ensure(places, need)?;
     let mut command = plain(places);
-    command
-        .env("ROCKSDB_STATIC", "1")
-        .env("ROCKSDB_LIB_DIR", library);
+    command.env("ROCKSDB_STATIC", "1").env("ROCKSDB_LIB_DIR", library);
     Ok(command)
 }
 
@@ -174,11 +172,7 @@ fn remap_flags(metadata: &Value, target: &Path) -> Value {
     let packages = metadata["packages"].as_array().into_iter().flatten();
     let mut folders: BTreeSet<&Path> = packages
         .filter(|package| package["source"].is_string())
-        .filter_map(|package| {
-            Path::new(package["manifest_path"].as_str()?)
-                .parent()?
-                .parent()
-        })
+        .filter_map(|package| Path::new(package["manifest_path"].as_str()?).parent()?.parent())
         .collect();
     folders.insert(target);
     let flag = |folder: &Path| json!(format!("--remap-path-prefix={}=cargo", folder.display()));
@@ -197,9 +191,6 @@ mod tests {
             { "source": null, "manifest_path": "/clone/crates/c/Cargo.toml" },
         ] });
         let expected = ["/mirror", "/target"].map(|it| format!("--remap-path-prefix={it}=cargo"));
-        assert_eq!(
-            remap_flags(&metadata, Path::new("/target")),
-            json!(expected)
-        );
+        assert_eq!(remap_flags(&metadata, Path::new("/target")), json!(expected));
     }
 }

@@ -55,9 +55,7 @@ pub(crate) fn ci(places: &Places, shim: &OsStr, progress: &mut Progress) -> Resu
     harness.args(CI).arg("--out").arg(&out);
     let outcome = progress.run("chaos", CI_LIMIT, &mut harness)?;
     let report = out.join("index.html");
-    outcome
-        .require_success()
-        .with_context(|| format!("see {}", report.display()))?;
+    outcome.require_success().with_context(|| format!("see {}", report.display()))?;
     let lines = outcome.output.lines().map(str::trim);
     let notes =
         lines.filter(|line| line.ends_with("scenarios skipped") || line.starts_with("leader lost"));
@@ -98,10 +96,7 @@ fn harness(places: &Places, profile: Profile) -> Command {
 fn nightly(places: &Places, mut args: Args) -> Result<ExitCode> {
     let seeds: Option<String> = args.value("--seeds")?;
     let seeds = seeds.unwrap_or_else(|| "0..20000".to_owned());
-    ensure!(
-        is_range(&seeds),
-        "`--seeds` requires A..B with A less than B"
-    );
+    ensure!(is_range(&seeds), "`--seeds` requires A..B with A less than B");
     let minutes: Option<NonZeroU16> = args.value("--minutes")?;
     let minutes = minutes.map_or(180, NonZeroU16::get);
     args.finish()?;
@@ -134,10 +129,7 @@ fn nightly(places: &Places, mut args: Args) -> Result<ExitCode> {
     for mut part in parts {
         let status = part.status().context("cannot start a nightly stage")?;
         codes.push(status.code());
-        ensure!(
-            !stop.load(Ordering::Relaxed),
-            "the nightly run was interrupted"
-        );
+        ensure!(!stop.load(Ordering::Relaxed), "the nightly run was interrupted");
     }
     Ok(ExitCode::from(worst(&codes)))
 }

@@ -38,10 +38,7 @@ const COMPILERS: [(&str, &str); 3] = [
     ("rustc", r#"exec "$@""#),
     ("clippy", r#"exec clippy-driver "$@" -D warnings"#),
     // Set for cargo itself, the variable would make it compile most dependencies again.
-    (
-        "rustdoc",
-        r#"RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -D warnings -Z unstable-options --check"#,
-    ),
+    ("rustdoc", r#"RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -D warnings -Z unstable-options --check"#),
 ];
 /// A file whose modification time is this many seconds before its last change has been backdated.
 const BACKDATED_SECONDS_MIN: i64 = 2;
@@ -63,10 +60,7 @@ impl Checkout {
         fs::create_dir_all(&all).with_context(|| format!("cannot create {}", all.display()))?;
         let lock = File::create(build.join("checkouts.lock")).and_then(|it| it.lock().map(|()| it));
         let _lock = lock.with_context(|| format!("cannot lock {}", all.display()))?;
-        let at = |home: PathBuf| Self {
-            build: build.to_owned(),
-            home,
-        };
+        let at = |home: PathBuf| Self { build: build.to_owned(), home };
         for entry in fs::read_dir(&all)? {
             let other = at(entry?.path());
             if matches!(other.home.join("root").try_exists(), Ok(false)) {
@@ -77,12 +71,7 @@ impl Checkout {
         root.hash(&mut hasher);
         let this = at(all.join(format!("{:016x}", hasher.finish())));
         let touch = |file: &PathBuf| File::open(file)?.set_modified(SystemTime::now());
-        if this
-            .backdated_files(root)?
-            .iter()
-            .try_for_each(touch)
-            .is_err()
-        {
+        if this.backdated_files(root)?.iter().try_for_each(touch).is_err() {
             this.delete()?;
         }
         let registered = this.register(root);
@@ -124,10 +113,7 @@ impl Checkout {
                 fs::set_permissions(&file, Permissions::from_mode(0o755))?;
             }
         }
-        fs::write(
-            self.home.join("opened"),
-            "Its time is that of the last command.\n",
-        )
+        fs::write(self.home.join("opened"), "Its time is that of the last command.\n")
     }
 
     /// The files that have changed since the last command but claim to be older, as after `tar -x`, `cp -p` or `mv`.
@@ -141,9 +127,7 @@ impl Checkout {
                 && file.ctime() - file.mtime() >= BACKDATED_SECONDS_MIN
         };
         let files = sources::list(root)?.into_iter().map(|path| root.join(path));
-        Ok(files
-            .filter(|path| fs::metadata(path).is_ok_and(is_backdated))
-            .collect())
+        Ok(files.filter(|path| fs::metadata(path).is_ok_and(is_backdated)).collect())
     }
 
     /// Deletes everything that was compiled from this checkout.
@@ -161,11 +145,7 @@ impl Checkout {
 
 /// Removes a file or a directory, if it exists.
 pub(crate) fn remove(path: &Path) -> Result<()> {
-    let removed = if path.is_dir() {
-        fs::remove_dir_all(path)
-    } else {
-        fs::remove_file(path)
-    };
+    let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     match removed {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         other => other.with_context(|| format!("cannot remove {}", path.display())),
@@ -222,23 +202,14 @@ mod tests {
         /// The directories of the compiled units.
         fn results(&self) -> BTreeSet<PathBuf> {
             let entries = |path| fs::read_dir(path).unwrap().map(|it| it.unwrap().path());
-            entries(self.0.path().join("cache/build/debug/build"))
-                .flat_map(entries)
-                .collect()
+            entries(self.0.path().join("cache/build/debug/build")).flat_map(entries).collect()
         }
     }
 
     /// Whether the command succeeded, and its messages.
     fn run(mut cargo: Command, args: &str) -> (bool, String) {
-        let output = cargo
-            .args(args.split(' '))
-            .arg("--offline")
-            .output()
-            .unwrap();
-        (
-            output.status.success(),
-            String::from_utf8(output.stderr).unwrap(),
-        )
+        let output = cargo.args(args.split(' ')).arg("--offline").output().unwrap();
+        (output.status.success(), String::from_utf8(output.stderr).unwrap())
     }
 
     fn build(places: &Places) -> String {

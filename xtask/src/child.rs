@@ -102,9 +102,7 @@ impl Progress {
     ) -> Result<String> {
         // Concurrent commands in one checkout must not read each other's output.
         let out = format!("{name}-{}.out", std::process::id());
-        command
-            .stdout(self.create(&out)?)
-            .stderr(self.create(&format!("{name}.log"))?);
+        command.stdout(self.create(&out)?).stderr(self.create(&format!("{name}.log"))?);
         let outcome = self.wait(name, limit, command);
         let file = self.logs.join(&out);
         let output =
@@ -122,12 +120,7 @@ impl Progress {
                 .iter()
                 .any(|it| line.trim_start().starts_with(it))
         };
-        print_end(
-            &lines
-                .filter(|line| !is_status(line))
-                .collect::<Vec<_>>()
-                .join("\n"),
-        );
+        print_end(&lines.filter(|line| !is_status(line)).collect::<Vec<_>>().join("\n"));
     }
 
     fn create(&self, name: &str) -> Result<File> {
@@ -186,11 +179,7 @@ impl Progress {
 
     /// Updates the progress line if it is due.
     pub(crate) fn show(&mut self, detail: impl FnOnce() -> String) {
-        let interval = if self.terminal {
-            TERMINAL_INTERVAL
-        } else {
-            PLAIN_INTERVAL
-        };
+        let interval = if self.terminal { TERMINAL_INTERVAL } else { PLAIN_INTERVAL };
         if self.started.elapsed() < QUIET || self.shown.elapsed() < interval {
             return;
         }
@@ -217,11 +206,8 @@ impl Progress {
         self.clear();
         let took = duration(self.started.elapsed());
         let computed = (COMPUTED.get() - self.computed_before).as_secs();
-        let line = format!(
-            "{} {:<8} {took:>14} {computed:>5} CPU s  {note}",
-            mark(success),
-            self.label
-        );
+        let line =
+            format!("{} {:<8} {took:>14} {computed:>5} CPU s  {note}", mark(success), self.label);
         let line = line.trim_end().to_owned();
         eprintln!("{line}");
         line
@@ -263,15 +249,9 @@ pub(crate) fn count_processor_time(process: &Child) -> Option<Duration> {
 /// Runs a brief program that must succeed, without a log or a time limit. Returns its standard output.
 pub(crate) fn capture(command: &mut Command) -> Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
-    let output = command
-        .output()
-        .with_context(|| format!("cannot run {program}"))?;
+    let output = command.output().with_context(|| format!("cannot run {program}"))?;
     let (status, errors) = (output.status, String::from_utf8_lossy(&output.stderr));
-    ensure!(
-        status.success(),
-        "{program}: {status}\n{}",
-        errors.trim_end()
-    );
+    ensure!(status.success(), "{program}: {status}\n{}", errors.trim_end());
     Ok(String::from_utf8(output.stdout)?)
 }
 
@@ -337,9 +317,7 @@ mod tests {
         let places = Places::open(target.path(), target.path(), target.path()).unwrap();
         let mut progress = Progress::start(&places, "test");
         let mut command = Command::new("sh");
-        progress
-            .run("step", limit, command.args(["-c", script]))
-            .unwrap()
+        progress.run("step", limit, command.args(["-c", script])).unwrap()
     }
 
     #[test]
@@ -353,10 +331,7 @@ mod tests {
     #[test]
     fn processor_time_of_a_programs_children_is_counted() {
         // The kernel ends the loop after one processor second.
-        shell(
-            "(ulimit -t 1; while :; do :; done); true",
-            Duration::from_mins(1),
-        );
+        shell("(ulimit -t 1; while :; do :; done); true", Duration::from_mins(1));
         assert!(COMPUTED.get() > Duration::from_millis(500));
     }
 

@@ -21,11 +21,7 @@ use crate::suite::{Count, Suite};
 use crate::{cargo, chaos, deny, dist, sim, tidy};
 
 /// A name, a description, and a function that returns a note for the summary.
-type Step = (
-    &'static str,
-    &'static str,
-    fn(&mut Ci, &mut Progress) -> Result<String>,
-);
+type Step = (&'static str, &'static str, fn(&mut Ci, &mut Progress) -> Result<String>);
 
 /// Steps run in this order: fast ones first.
 const STEPS: [Step; 23] = [
@@ -44,20 +40,12 @@ const STEPS: [Step; 23] = [
     ("compile", "build the tests", Ci::compile),
     ("simbuild", "build the simulator", Ci::simbuild),
     ("tests", "run the tests that `test` has left", Ci::tests),
-    (
-        "interop",
-        "run the tests with large programs of others",
-        Ci::interop,
-    ),
+    ("interop", "run the tests with large programs of others", Ci::interop),
     ("packages", "make and install the packages", Ci::packages),
     ("chaos", "run fault-injection scenarios", Ci::chaos),
     ("mutants", "check that seeded bugs are found", Ci::mutants),
     ("binary", "check the server as users build it", Ci::binary),
-    (
-        "doctests",
-        "package the SDK, test its documentation",
-        Ci::doctests,
-    ),
+    ("doctests", "package the SDK, test its documentation", Ci::doctests),
     ("docs", "check the crates' documentation", Ci::docs),
     ("sim", "run simulations, check determinism", Ci::sim),
 ];
@@ -69,9 +57,8 @@ const INTEROP: [&str; 2] = ["setup", "interop"];
 /// These steps often wait for timers and other processes.
 const WAITING: [&str; 4] = ["tests", "interop", "packages", "chaos"];
 /// These steps only compute, so a busy machine cannot change their results.
-const COMPUTING: [&str; 8] = [
-    "clippy", "laptops", "docs", "binary", "doctests", "simbuild", "mutants", "sim",
-];
+const COMPUTING: [&str; 8] =
+    ["clippy", "laptops", "docs", "binary", "doctests", "simbuild", "mutants", "sim"];
 
 /// The scripts that shellcheck checks.
 const SCRIPTS: [&str; 6] = [
@@ -168,10 +155,7 @@ fn choose(args: &mut Args, is_full: bool) -> Result<Vec<Step>> {
         only => only.iter().any(|only| only == name),
     };
     let steps: Vec<Step> = steps.filter(is_chosen).collect();
-    if let Some(name) = only
-        .iter()
-        .find(|only| steps.iter().all(|(name, ..)| name != only))
-    {
+    if let Some(name) = only.iter().find(|only| steps.iter().all(|(name, ..)| name != only)) {
         bail!("`--from` leaves out the step `{name}`; pass only one of the two");
     }
     Ok(steps)
@@ -201,11 +185,7 @@ impl Ci {
             let ended = step(self, &mut progress);
             let success = ended.is_ok();
             let line = progress.end(success, ended.as_deref().unwrap_or_default());
-            results.push(Ended {
-                name,
-                success,
-                line,
-            });
+            results.push(Ended { name, success, line });
             if let Err(error) = ended {
                 eprintln!("error: step `{name}` failed: {error:#}");
                 if PREREQUISITES.contains(&name) {
@@ -218,17 +198,13 @@ impl Ci {
 
     /// Runs the computing steps beside the waiting ones, with the lowest priority.
     fn run_overlapping(&mut self, steps: &[Step]) -> Vec<Ended> {
-        let (mut computing, others): (Vec<Step>, Vec<Step>) = steps
-            .iter()
-            .partition(|(name, ..)| COMPUTING.contains(name));
+        let (mut computing, others): (Vec<Step>, Vec<Step>) =
+            steps.iter().partition(|(name, ..)| COMPUTING.contains(name));
         computing.sort_by_key(|(name, ..)| COMPUTING.iter().position(|other| other == name));
         let (waiting, first): (Vec<Step>, Vec<Step>) =
             others.iter().partition(|(name, ..)| WAITING.contains(name));
         let mut results = self.run_in_order(&first);
-        if results
-            .iter()
-            .any(|ended| !ended.success && PREREQUISITES.contains(&ended.name))
-        {
+        if results.iter().any(|ended| !ended.success && PREREQUISITES.contains(&ended.name)) {
             return results;
         }
         let mut beside = Self::new(&self.places);
@@ -342,11 +318,7 @@ impl Ci {
             ensure!(is_formatted, "not formatted; run `gofmt -w {module}`");
             let mut vet = Command::new(&go);
             vet.current_dir(&directory);
-            check(
-                progress,
-                "go-vet",
-                vet.args(["vet", "-mod=readonly", "./..."]),
-            )?;
+            check(progress, "go-vet", vet.args(["vet", "-mod=readonly", "./..."]))?;
         }
         Ok(String::new())
     }
@@ -359,23 +331,13 @@ impl Ci {
     fn clippy(&mut self, progress: &mut Progress) -> Result<String> {
         let mut command = cargo::ready(&self.places, Need::Optimised)?;
         self.places.checkout.use_clippy(&mut command);
-        command.args([
-            "check",
-            "--locked",
-            "--workspace",
-            "--all-targets",
-            "--keep-going",
-        ]);
+        command.args(["check", "--locked", "--workspace", "--all-targets", "--keep-going"]);
         check(progress, "clippy", &mut command)
     }
 
     fn deny(&mut self, progress: &mut Progress) -> Result<String> {
         let mut command = deny::command(&self.places, progress)?;
-        check(
-            progress,
-            "deny",
-            command.args(["bans", "licenses", "sources"]),
-        )
+        check(progress, "deny", command.args(["bans", "licenses", "sources"]))
     }
 
     /// Only a check: the tests build the server with the workspace's features, and a second build of all dependencies

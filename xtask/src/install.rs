@@ -37,13 +37,8 @@ const CLIENTS: [(&str, &str); 15] = [
 ];
 
 /// What the tests of `cargo xtask ci` ask for. `servers` are Debian's packages, except the browser.
-pub(crate) const PROGRAMS: &[&str] = &[
-    "servers",
-    "HOLDFAST_ACTIONLINT",
-    "HOLDFAST_CLIPPY",
-    "HOLDFAST_MOTO",
-    "HOLDFAST_RELEASE_BIN",
-];
+pub(crate) const PROGRAMS: &[&str] =
+    &["servers", "HOLDFAST_ACTIONLINT", "HOLDFAST_CLIPPY", "HOLDFAST_MOTO", "HOLDFAST_RELEASE_BIN"];
 /// What only the tests of `cargo xtask ci --interop` may ask for, because it takes long to install or to run.
 pub(crate) const INTEROP_PROGRAMS: &[&str] = &[
     "HOLDFAST_AZURITE",
@@ -91,10 +86,7 @@ pub(crate) fn install_for_test(
     progress: &mut Progress,
 ) -> Result<Option<(&'static str, OsString)>> {
     if program == sdk::VARIABLE {
-        return Ok(Some((
-            sdk::VARIABLE,
-            sdk::application(places, progress)?.into(),
-        )));
+        return Ok(Some((sdk::VARIABLE, sdk::application(places, progress)?.into())));
     }
     match CLIENTS.into_iter().find(|(_, name)| *name == program) {
         Some((client, name)) => Ok(Some((name, install(places, client, progress)?.into()))),

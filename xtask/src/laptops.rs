@@ -39,12 +39,7 @@ fn compile(places: &Places, target: &str, command: &mut Command) -> Result<()> {
 pub(crate) fn build_for_windows(places: &Places, profile: Profile) -> Result<PathBuf> {
     install(places, "mingw", &mut Progress::start(places, "MinGW"))?;
     let mut command = cargo::plain(places);
-    command.args([
-        "build",
-        "--profile",
-        profile.name(),
-        &cargo::remap_option(places)?,
-    ]);
+    command.args(["build", "--profile", profile.name(), &cargo::remap_option(places)?]);
     compile(places, WINDOWS, &mut command)?;
     let directory = places.target.join(WINDOWS).join(profile.directory());
     Ok(directory.join("holdfast-cli.exe"))

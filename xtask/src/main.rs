@@ -66,9 +66,7 @@ fn run(command: &str, mut args: Args) -> Result<ExitCode> {
         "release" => release::run(places, args)?,
         "windows" => args.finish().and_then(|()| laptops::test_windows(places))?,
         "rocksdb" => args.finish().and_then(|()| cargo::print_rocksdb(places))?,
-        "reference" => args
-            .finish()
-            .and_then(|()| suite::update_reference(places))?,
+        "reference" => args.finish().and_then(|()| suite::update_reference(places))?,
         "advisories" => deny::advisories(places, args)?,
         "semver" => args.finish().and_then(|()| sdk::semver(places))?,
         "test" | "unit" => suite::run(places, args)?,

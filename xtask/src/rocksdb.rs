@@ -168,10 +168,7 @@ fn crate_source<'a>(metadata: &'a Value, name: &str) -> Result<&'a Path> {
 /// Sources are dealt out in turn, so that the groups take about the same time.
 fn group_sources(list: &str, groups: usize) -> Vec<String> {
     let is_needed = |name: &&str| {
-        *name != GENERATED_SOURCE
-            && !UNUSED_SOURCES
-                .split(' ')
-                .any(|start| name.starts_with(start))
+        *name != GENERATED_SOURCE && !UNUSED_SOURCES.split(' ').any(|start| name.starts_with(start))
     };
     let sources = list.split_whitespace().filter(is_needed);
     let mut texts = vec![String::new(); groups];

@@ -47,12 +47,9 @@ pub(crate) fn application(places: &Places, progress: &mut Progress) -> Result<St
         git.current_dir(&places.root)
             .env("GIT_DIR", &repository)
             .env("GIT_WORK_TREE", &places.root);
-        git.env("GIT_CONFIG_GLOBAL", "/dev/null")
-            .env_remove("GIT_INDEX_FILE");
+        git.env("GIT_CONFIG_GLOBAL", "/dev/null").env_remove("GIT_INDEX_FILE");
         git.args(["-c", "user.name=xtask", "-c", "user.email=xtask@localhost"]);
-        progress
-            .run("sdk-git", cargo::LIMIT, git.args(step.split(' ')))?
-            .require_success()?;
+        progress.run("sdk-git", cargo::LIMIT, git.args(step.split(' ')))?.require_success()?;
     }
     fs::write(
         shop.join("Cargo.toml"),
@@ -64,16 +61,9 @@ pub(crate) fn application(places: &Places, progress: &mut Progress) -> Result<St
         shop.join("src/main.rs"),
     )?;
     progress
-        .run(
-            "sdk-shop",
-            cargo::LIMIT,
-            outside(places, &shop).arg("build"),
-        )?
+        .run("sdk-shop", cargo::LIMIT, outside(places, &shop).arg("build"))?
         .require_success()?;
-    Ok(home
-        .join("target/debug/shop")
-        .to_string_lossy()
-        .into_owned())
+    Ok(home.join("target/debug/shop").to_string_lossy().into_owned())
 }
 
 /// Checks that `cargo run -p holdfast-client --example`, which includes the dev-dependencies, parses JSON as an application does.
@@ -114,21 +104,14 @@ pub(crate) fn semver(places: &Places) -> Result<()> {
         let mut command = Command::new(install(places, "cargo-semver-checks", progress)?);
         command
             .args(["semver-checks", "--package", "holdfast-client"])
-            .args([
-                "--all-features",
-                "--color=never",
-                "--baseline-rev",
-                baseline,
-            ])
+            .args(["--all-features", "--color=never", "--baseline-rev", baseline])
             // Otherwise, a step such as 0.3 to 0.4 counts as major, and every check is skipped.
             .args(["--release-type", "minor"])
             .current_dir(&places.root)
             .env("CARGO_TARGET_DIR", &places.target)
             // Both versions share their compiled dependencies.
             .env("CARGO_BUILD_BUILD_DIR", places.target.join("semver-build"));
-        progress
-            .run("semver", cargo::LIMIT, &mut command)?
-            .require_success()?;
+        progress.run("semver", cargo::LIMIT, &mut command)?.require_success()?;
         Ok(format!("compatible with {baseline}"))
     })
 }
@@ -139,8 +122,6 @@ fn outside(places: &Places, directory: &Path) -> Command {
         .current_dir(directory)
         .env("CARGO_TARGET_DIR", &target)
         .env("CARGO_BUILD_BUILD_DIR", &target);
-    command
-        .env("CARGO_PROFILE_DEV_DEBUG", "false")
-        .env("CARGO_INCREMENTAL", "0");
+    command.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
     command
 }

@@ -70,10 +70,7 @@ pub(crate) fn with_hot_crates(mut args: String) -> String {
 
 /// Has a target directory of its own, so that a build with [`HOT_CRATES`] replaces no program that tests use.
 pub(crate) fn places_beside_tests(places: &Places) -> Places {
-    Places {
-        target: places.target.join("sim"),
-        ..places.clone()
-    }
+    Places { target: places.target.join("sim"), ..places.clone() }
 }
 
 /// Builds the simulator without replacing the one that running tests use, and checks that the seeded bugs still apply.
@@ -107,8 +104,7 @@ pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
     checkout::remove(&copy)?;
     fs::create_dir_all(&copy).with_context(|| format!("cannot create {}", copy.display()))?;
     let mut cp = Command::new("cp");
-    cp.args(["-a", "--parents", "--target-directory"])
-        .arg(&copy);
+    cp.args(["-a", "--parents", "--target-directory"]).arg(&copy);
     let files = sources::list(&places.root)?;
     capture(cp.args(&files).current_dir(&places.root))?;
     // A build script can depend on a directory.
@@ -138,11 +134,7 @@ pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
         let file = File::options().append(true).open(copy.join(path))?;
         file.set_modified(newest)?;
     }
-    Ok(Places {
-        root: copy,
-        target: places.target.join("mutants"),
-        ..places.clone()
-    })
+    Ok(Places { root: copy, target: places.target.join("mutants"), ..places.clone() })
 }
 
 /// The CI step `sim`: runs seeds and checks determinism. Returns a note for the table.
@@ -163,9 +155,7 @@ pub(crate) fn ci(program: &Path, is_full: bool, progress: &mut Progress) -> Resu
         virtual_ns += total["virtual_ns"].as_u64().unwrap_or(0);
     }
     let hours = virtual_ns / 3_600_000_000_000;
-    Ok(format!(
-        "{seeds} seeds ({hours} h simulated), {same} repeated with equal traces"
-    ))
+    Ok(format!("{seeds} seeds ({hours} h simulated), {same} repeated with equal traces"))
 }
 
 /// The CI step `mutants`: checks that some of the seeded bugs are found. The source decides which, so a commit always
@@ -219,10 +209,7 @@ mod tests {
             json!({ "seeds": traces.len(), "traces": traces })
         };
         let first = run(&[(0, "a"), (1, "b"), (2, "c")]);
-        assert_eq!(
-            compare_traces(&first, &run(&[(0, "a"), (1, "b")])).unwrap(),
-            2
-        );
+        assert_eq!(compare_traces(&first, &run(&[(0, "a"), (1, "b")])).unwrap(), 2);
         let error = compare_traces(&first, &run(&[(0, "a"), (1, "c")])).unwrap_err();
         assert!(error.to_string().contains(r#""seed":1"#), "{error}");
         assert!(compare_traces(&first, &run(&[(3, "d")])).is_err());

@@ -6,13 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 /// What `.gitignore` lists, and git's own directory.
-const IGNORED: [&str; 5] = [
-    ".git",
-    "target",
-    "chaos-reports",
-    "fuzz/artifacts",
-    "fuzz/corpus",
-];
+const IGNORED: [&str; 5] = [".git", "target", "chaos-reports", "fuzz/artifacts", "fuzz/corpus"];
 
 /// The paths of all files relative to the root, sorted. Links are not followed.
 pub(crate) fn list(root: &Path) -> Result<Vec<PathBuf>> {

@@ -34,12 +34,7 @@ pub(crate) fn run(places: &Places, args: Args) -> Result<ExitCode> {
     let state = folder("XDG_STATE_HOME").or_else(|| Some(env::home_dir()?.join(".local/state")));
     let state = state.context("HOME is not set")?.join("holdfast/dev");
     let given = args.rest();
-    child::exec(
-        Command::new(binary)
-            .arg("dev")
-            .args(default_flags(&given, &state))
-            .args(given),
-    )
+    child::exec(Command::new(binary).arg("dev").args(default_flags(&given, &state)).args(given))
 }
 
 /// The flags of `holdfast dev` that the user has left out. An existing cluster keeps its number of nodes.

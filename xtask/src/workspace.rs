@@ -62,9 +62,7 @@ impl Package {
         Some(Self {
             name: name(package)?,
             directory: PathBuf::from(
-                package["manifest_path"]
-                    .as_str()?
-                    .strip_suffix("/Cargo.toml")?,
+                package["manifest_path"].as_str()?.strip_suffix("/Cargo.toml")?,
             ),
             test_targets: tested
                 .filter_map(|target| {
@@ -105,9 +103,7 @@ impl Workspace {
     pub(crate) fn select(&self, packages: &[&str]) -> String {
         let selected = |it: &&Package| !it.has_library || packages.contains(&&*it.name);
         let selected = self.packages.iter().filter(selected);
-        let flags: Vec<String> = selected
-            .map(|it| format!("--package={}", it.name))
-            .collect();
+        let flags: Vec<String> = selected.map(|it| format!("--package={}", it.name)).collect();
         flags.join(" ")
     }
 

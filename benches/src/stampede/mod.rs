@@ -62,14 +62,12 @@ pub(crate) async fn measure(plan: &BenchPlan, results: &mut BenchResults) -> any
     for round in 0..plan.rounds {
         for at in turns(round, 2) {
             let (name, rows) = match (at, &plan.vault) {
-                (0, _) => (
-                    "Holdfast",
-                    crowds(&start_audited(&binary()).await?.1, plan.span).await?,
-                ),
-                (_, Some(program)) => (
-                    "Vault",
-                    crowds(&Vault::start(program).await?.servers, plan.span).await?,
-                ),
+                (0, _) => {
+                    ("Holdfast", crowds(&start_audited(&binary()).await?.1, plan.span).await?)
+                }
+                (_, Some(program)) => {
+                    ("Vault", crowds(&Vault::start(program).await?.servers, plan.span).await?)
+                }
                 (_, None) => continue,
             };
             for (row, value) in rows {
@@ -83,10 +81,7 @@ pub(crate) async fn measure(plan: &BenchPlan, results: &mut BenchResults) -> any
 /// Each round has a new cluster, because what a flood leaves in queues and in memory would count toward the next.
 async fn start_audited(program: &Path) -> anyhow::Result<(Cluster, Servers)> {
     let mut cluster = cluster_of(program, 3);
-    cluster
-        .node(1)
-        .variables
-        .push(("HOLDFAST_OUTBOUND_ALLOW".into(), "127.0.0.1/32".into()));
+    cluster.node(1).variables.push(("HOLDFAST_OUTBOUND_ALLOW".into(), "127.0.0.1/32".into()));
     let cluster = cluster.made_ready().await;
     let servers = Servers::of(&cluster).await?;
     servers.set_audit(true).await?;

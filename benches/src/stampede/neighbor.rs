@@ -27,17 +27,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 type FloodRequest = fn(usize) -> (String, Value);
 
 const FLOODS: [(&str, FloodRequest); 3] = [
-    ("Writes", |number| {
-        (
-            format!("noisy/kv/{number}"),
-            json!({ "v": "s".repeat(256) }),
-        )
-    }),
+    ("Writes", |number| (format!("noisy/kv/{number}"), json!({ "v": "s".repeat(256) }))),
     ("RSA-4096 keys", |number| {
-        (
-            format!("noisy/transit/keys/{number}"),
-            json!({ "type": "rsa-4096" }),
-        )
+        (format!("noisy/transit/keys/{number}"), json!({ "type": "rsa-4096" }))
     }),
     ("Hung LDAP logins", |number| {
         (
@@ -52,9 +44,7 @@ pub(crate) async fn measure(plan: &BenchPlan, results: &mut BenchResults) -> any
     for _ in 0..plan.rounds {
         let (_cluster, servers) = start_audited(&binary()).await?;
         for (flood, quiet) in run_floods(&servers, plan.span).await? {
-            results
-                .table("Flood of another tenant")
-                .add(flood, &quiet.cells());
+            results.table("Flood of another tenant").add(flood, &quiet.cells());
         }
     }
     Ok(())
@@ -68,15 +58,9 @@ async fn run_floods(
     socket.bind(([127, 0, 0, 1], 0).into())?;
     // The kernel accepts connections, and nobody answers.
     let directory = socket.listen(4096)?;
-    configure(
-        &servers.root,
-        &format!("ldap://{}", directory.local_addr()?),
-    )
-    .await?;
+    configure(&servers.root, &format!("ldap://{}", directory.local_addr()?)).await?;
     let made = post(&servers.root, "auth/token/create", json!({})).await?;
-    let token = made["auth"]["client_token"]
-        .as_str()
-        .context("no token was created")?;
+    let token = made["auth"]["client_token"].as_str().context("no token was created")?;
     let client = || Http::patient(&servers.addresses[0], &servers.ca).with_token(token);
     let mut rows = vec![("None", work(client(), span).await)];
     for (name, request) in FLOODS {
@@ -102,9 +86,7 @@ async fn run_floods(
 }
 
 async fn succeeds(client: &Http, path: &str, body: Option<Value>) -> bool {
-    let status = client
-        .status_only(path, body.map(|body| body.to_string()))
-        .await;
+    let status = client.status_only(path, body.map(|body| body.to_string())).await;
     status.is_ok_and(|status| status.is_success())
 }
 
@@ -122,12 +104,8 @@ async fn work(client: Http, span: Duration) -> Latency {
                     .await
                 }
                 1 => {
-                    succeeds(
-                        &client,
-                        &format!("quiet/kv/{number}"),
-                        Some(json!({ "v": "s" })),
-                    )
-                    .await
+                    succeeds(&client, &format!("quiet/kv/{number}"), Some(json!({ "v": "s" })))
+                        .await
                 }
                 _ => succeeds(&client, "quiet/kv/read", None).await,
             }
@@ -150,12 +128,7 @@ async fn configure(root: &Http, directory: &str) -> anyhow::Result<()> {
         post(root, path, body).await?;
     }
     for number in 0..DIRECTORIES {
-        post(
-            root,
-            &format!("noisy/sys/auth/ldap{number}"),
-            json!({ "type": "ldap" }),
-        )
-        .await?;
+        post(root, &format!("noisy/sys/auth/ldap{number}"), json!({ "type": "ldap" })).await?;
         let config = json!({ "url": directory, "userdn": "dc=example", "userattr": "uid" });
         post(root, &format!("noisy/auth/ldap{number}/config"), config).await?;
     }

@@ -59,27 +59,16 @@ async fn cheapest_answer_us(servers: &Servers, nodes: Arc<[Http]>, span: Duratio
     let closed = load::run(CLIENTS[2], span, move |_, _| {
         let nodes = Arc::clone(&nodes);
         counted.fetch_add(1, Ordering::Relaxed);
-        async move {
-            nodes[fastrand::usize(..nodes.len())]
-                .without_body("", None)
-                .await
-                .is_ok()
-        }
+        async move { nodes[fastrand::usize(..nodes.len())].without_body("", None).await.is_ok() }
     });
     closed.await;
     let answers = answers.load(Ordering::Relaxed).into();
-    Usage::now(&servers.kv.processes())
-        .per_request(before, answers)
-        .cpu_us
+    Usage::now(&servers.kv.processes()).per_request(before, answers).cpu_us
 }
 
 async fn new_token(servers: &Servers) -> anyhow::Result<Value> {
-    let mut made = post(
-        &servers.root,
-        "auth/token/create",
-        json!({ "policies": ["bench"] }),
-    )
-    .await?;
+    let mut made =
+        post(&servers.root, "auth/token/create", json!({ "policies": ["bench"] })).await?;
     Ok(made["auth"]["client_token"].take())
 }
 
@@ -110,19 +99,9 @@ pub(crate) async fn measure(plan: &BenchPlan, results: &mut BenchResults) -> any
 
 fn pin(process: u32, cores: Range<usize>) -> anyhow::Result<()> {
     let mut taskset = Command::new("taskset");
-    taskset.args([
-        "-acp",
-        &format!("{}-{}", cores.start, cores.end - 1),
-        &process.to_string(),
-    ]);
-    let output = taskset
-        .output()
-        .context("cannot run taskset; install util-linux")?;
-    ensure!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    taskset.args(["-acp", &format!("{}-{}", cores.start, cores.end - 1), &process.to_string()]);
+    let output = taskset.output().context("cannot run taskset; install util-linux")?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }
 
@@ -150,24 +129,15 @@ async fn measure_pinned(
         let matching = results
             .iter()
             .filter(|(result, time)| *result == wanted && (from..from + span).contains(&time.end));
-        Latency::of(
-            matching.map(|(_, time)| time.end - time.start).collect(),
-            span,
-            0,
-        )
+        Latency::of(matching.map(|(_, time)| time.end - time.start).collect(), span, 0)
     };
     let (served, refused) = (ended(WriteResult::Served), ended(WriteResult::Refused));
     let again = refusals_on_open_connections(&nodes, 3.0 * best_per_second, span / 2).await;
-    let failed: f64 = results
-        .iter()
-        .map(|(result, _)| f64::from(*result == WriteResult::Failed))
-        .sum();
+    let failed: f64 =
+        results.iter().map(|(result, _)| f64::from(*result == WriteResult::Failed)).sum();
     Ok(vec![
         ("Best rate, writes per second", best_per_second),
-        (
-            "Answered ÷ best rate",
-            (served.per_second + refused.per_second) / best_per_second,
-        ),
+        ("Answered ÷ best rate", (served.per_second + refused.per_second) / best_per_second),
         ("Served ÷ best rate", served.per_second / best_per_second),
         ("Served, p50 ms", served.p50_ms),
         ("Refused, p50 ms", refused.p50_ms),
@@ -182,10 +152,7 @@ async fn measure_pinned(
             failed + again.failed + operator.iter().map(|it| it.failed).sum::<f64>(),
         ),
         ("Peak MiB a node", peak_mib(servers)?),
-        (
-            "Cheapest answer, CPU µs",
-            cheapest_answer_us(servers, nodes, span / 4).await,
-        ),
+        ("Cheapest answer, CPU µs", cheapest_answer_us(servers, nodes, span / 4).await),
     ])
 }
 
@@ -200,11 +167,7 @@ async fn refusals_on_open_connections(
     let results = offer(nodes, per_second, Instant::now(), span).await;
     let of = |wanted| results.iter().filter(move |(result, _)| *result == wanted);
     let times = of(WriteResult::Refused).map(|(_, time)| time.end - time.start);
-    Latency::of(
-        times.collect(),
-        span,
-        of(WriteResult::Failed).count() as u64,
-    )
+    Latency::of(times.collect(), span, of(WriteResult::Failed).count() as u64)
 }
 
 async fn best_rate(nodes: &Arc<[Http]>, span: Duration) -> f64 {
@@ -259,10 +222,7 @@ async fn operate_all(
 ) -> Vec<Latency> {
     let requests = [
         ("sys/health?standbyok=true", vec![None; victims.len()]),
-        (
-            "sys/unseal",
-            vec![Some(json!({ "key": share })); victims.len()],
-        ),
+        ("sys/unseal", vec![Some(json!({ "key": share })); victims.len()]),
         ("auth/token/revoke", victims),
     ];
     futures::future::join_all(
@@ -283,11 +243,7 @@ async fn operate(
     for (round, body) in (0..).zip(bodies) {
         sleep_until(from + span * round / OPERATOR_ROUNDS).await;
         let began = Instant::now();
-        match servers
-            .root
-            .status_only(path, body.map(|body| body.to_string()))
-            .await
-        {
+        match servers.root.status_only(path, body.map(|body| body.to_string())).await {
             Ok(status) if status.is_success() => took.push(began.elapsed()),
             other => {
                 explain_failure(&(path, other));

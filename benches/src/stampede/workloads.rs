@@ -43,17 +43,12 @@ pub(super) async fn start(servers: &Servers) -> anyhow::Result<Started> {
     let began = Instant::now();
     let due = stream::iter(0..WORKLOADS).zip(stream::iter(servers.addresses.iter().cycle()));
     let running = due.map(|(number, address)| {
-        let (due, address, ca) = (
-            began + RAMP * number / WORKLOADS,
-            address.clone(),
-            Arc::clone(&ca),
-        );
+        let (due, address, ca) =
+            (began + RAMP * number / WORKLOADS, address.clone(), Arc::clone(&ca));
         tokio::spawn(async move {
             sleep_until(due).await;
             let client = Http::patient(&address, &ca);
-            run(&client, number % ACCOUNTS)
-                .await
-                .map(|()| due.elapsed())
+            run(&client, number % ACCOUNTS).await.map(|()| due.elapsed())
         })
     });
     let mut results = running.buffer_unordered(AT_ONCE);
@@ -88,19 +83,11 @@ async fn configure(servers: &Servers, reviews: &str) -> anyhow::Result<()> {
         "token_policies": "bench",
         "token_ttl": "1h",
     });
-    post(
-        &servers.root,
-        "sys/auth/kubernetes",
-        json!({ "type": "kubernetes" }),
-    )
-    .await?;
+    post(&servers.root, "sys/auth/kubernetes", json!({ "type": "kubernetes" })).await?;
     post(&servers.root, "auth/kubernetes/config", config).await?;
     post(&servers.root, "auth/kubernetes/role/app", role).await?;
     for key in 0..SECRETS {
-        ensure!(
-            servers.kv.write(0, key, &"s".repeat(256)).await,
-            "cannot write a secret"
-        );
+        ensure!(servers.kv.write(0, key, &"s".repeat(256)).await, "cannot write a secret");
     }
     Ok(())
 }
@@ -116,21 +103,13 @@ async fn run(client: &Http, account: u32) -> anyhow::Result<()> {
     });
     let parts = [r#"{"alg":"RS256"}"#, &claims.to_string(), &"s".repeat(256)]
         .map(|part| URL_SAFE_NO_PAD.encode(part));
-    let login = post(
-        client,
-        "auth/kubernetes/login",
-        json!({ "role": "app", "jwt": parts.join(".") }),
-    )
-    .await?;
-    let client = client.with_token(
-        login["auth"]["client_token"]
-            .as_str()
-            .context("the login gave no token")?,
-    );
-    for key in 0..SECRETS {
-        let status = client
-            .status_only(&format!("secret/data/bench/{key}"), None)
+    let login =
+        post(client, "auth/kubernetes/login", json!({ "role": "app", "jwt": parts.join(".") }))
             .await?;
+    let client = client
+        .with_token(login["auth"]["client_token"].as_str().context("the login gave no token")?);
+    for key in 0..SECRETS {
+        let status = client.status_only(&format!("secret/data/bench/{key}"), None).await?;
         ensure!(status == 200, "a read got {status}");
     }
     Ok(())
@@ -141,9 +120,7 @@ fn serve_reviews() -> anyhow::Result<String> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(([127, 0, 0, 1], 0).into())?;
     let url = format!("http://{}", socket.local_addr()?);
-    let listener = socket
-        .listen(4096)?
-        .tap_io(|stream| drop(stream.set_nodelay(true)));
+    let listener = socket.listen(4096)?.tap_io(|stream| drop(stream.set_nodelay(true)));
     let reviews = axum::Router::new().fallback(async |body: String| {
         sleep(REVIEW_TIME).await;
         review(&body).ok_or(axum::http::StatusCode::BAD_REQUEST)

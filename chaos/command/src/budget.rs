@@ -28,18 +28,12 @@ mod tests {
 
     #[test]
     fn budget_includes_nodes_already_broken() {
-        let mut view = ClusterView {
-            nodes: (1..=5).collect(),
-            ..ClusterView::default()
-        };
+        let mut view = ClusterView { nodes: (1..=5).collect(), ..ClusterView::default() };
         let allows =
             |view: &ClusterView, cost, chosen: &[u64]| allows(view, 2, &breaks(view, cost, chosen));
         assert!(allows(&view, Cost::Targets, &[1, 2]));
         assert!(!allows(&view, Cost::Targets, &[1, 2, 3]));
-        assert!(
-            allows(&view, Cost::Cut, &[1, 2, 3]),
-            "two nodes are on the smaller side"
-        );
+        assert!(allows(&view, Cost::Cut, &[1, 2, 3]), "two nodes are on the smaller side");
         view.broken = BTreeSet::from([4]);
         assert!(allows(&view, Cost::Lost, &[1]));
         assert!(!allows(&view, Cost::Lost, &[1, 2]));

@@ -113,16 +113,7 @@ const fn fault(
     about: &'static str,
     action: Action,
 ) -> Fault {
-    Fault {
-        name,
-        group,
-        cost,
-        about,
-        params: &[],
-        image: false,
-        shim: false,
-        action,
-    }
+    Fault { name, group, cost, about, params: &[], image: false, shim: false, action }
 }
 
 const fn process(name: &'static str, about: &'static str, action: Action) -> Fault {
@@ -440,14 +431,7 @@ const fn param(
     form: Form,
     [least, most, default]: [f64; 3],
 ) -> Param {
-    Param {
-        name,
-        about,
-        form,
-        least,
-        most,
-        default,
-    }
+    Param { name, about, form, least, most, default }
 }
 
 /// Longer than any fault lasts.
@@ -455,12 +439,7 @@ const LONG_MS: f64 = 600_000.0;
 /// 200 years, so that nanoseconds fit in 64 bits.
 const LONG_S: f64 = 200.0 * 366.0 * 86_400.0;
 
-static DELAY: Param = param(
-    "delay",
-    "delay of each packet",
-    Form::Time,
-    [0.0, LONG_MS, 0.0],
-);
+static DELAY: Param = param("delay", "delay of each packet", Form::Time, [0.0, LONG_MS, 0.0]);
 static JITTER: Param = param(
     "jitter",
     "maximum additional random delay of each packet; can reorder packets",
@@ -470,16 +449,9 @@ static JITTER: Param = param(
 static LOSS: Param = share("loss", "share of dropped packets");
 static DUPLICATE: Param = share("duplicate", "share of duplicated packets");
 static CORRUPT: Param = share("corrupt", "share of packets with flipped bits");
-static REORDER: Param = share(
-    "reorder",
-    "share of packets held back until later ones have arrived",
-);
-static SYNC_DELAY: Param = param(
-    "delay",
-    "delay of each sync",
-    Form::Time,
-    [1.0, LONG_MS, 200.0],
-);
+static REORDER: Param =
+    share("reorder", "share of packets held back until later ones have arrived");
+static SYNC_DELAY: Param = param("delay", "delay of each sync", Form::Time, [1.0, LONG_MS, 200.0]);
 static SHARE: Param = param(
     "share",
     "CPU time that remains, as a share of one processor",
@@ -492,12 +464,8 @@ static PERIOD: Param = param(
     Form::Time,
     [50.0, 1_000.0, 50.0],
 );
-static MIB: Param = param(
-    "mib",
-    "memory that can still be allocated, MiB",
-    Form::Whole,
-    [0.0, 1_048_576.0, 4.0],
-);
+static MIB: Param =
+    param("mib", "memory that can still be allocated, MiB", Form::Whole, [0.0, 1_048_576.0, 4.0]);
 static DESCRIPTORS: Param = param(
     "descriptors",
     "file descriptors that can still be opened",
@@ -507,33 +475,18 @@ static DESCRIPTORS: Param = param(
 static FILE: Param = param(
     "file",
     "file to damage",
-    Form::Word(&[
-        "log",
-        "table",
-        "log-manifest",
-        "state-manifest",
-        "watermark",
-    ]),
+    Form::Word(&["log", "table", "log-manifest", "state-manifest", "watermark"]),
     [0.0; 3],
 );
-static BITS: Param = param(
-    "bits",
-    "number of flipped bits",
-    Form::Whole,
-    [1.0, 4_096.0, 1.0],
-);
+static BITS: Param = param("bits", "number of flipped bits", Form::Whole, [1.0, 4_096.0, 1.0]);
 static OFFSET_S: Param = param(
     "offset_s",
     "offset of the clock, seconds; negative: back",
     Form::Whole,
     [-LONG_S, LONG_S, 3_600.0],
 );
-static SPEED: Param = param(
-    "speed",
-    "speed of the clock; 1 is normal",
-    Form::Number,
-    [0.0, 100.0, 2.0],
-);
+static SPEED: Param =
+    param("speed", "speed of the clock; 1 is normal", Form::Number, [0.0, 100.0, 2.0]);
 
 const fn share(name: &'static str, about: &'static str) -> Param {
     param(name, about, Form::Number, [0.0, 1.0, 0.0])
@@ -559,10 +512,7 @@ impl Param {
         given.unwrap_or(self.default)
     }
 
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "a whole number in the range"
-    )]
+    #[expect(clippy::cast_possible_truncation, reason = "a whole number in the range")]
     fn whole(&self, params: &Params) -> i64 {
         self.of(params) as i64
     }
@@ -580,10 +530,7 @@ impl Param {
     }
 
     /// A number as scenarios contain it.
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "a whole number in the range"
-    )]
+    #[expect(clippy::cast_possible_truncation, reason = "a whole number in the range")]
     fn written(&self, number: f64) -> Value {
         match self.form {
             Form::Number => json!(number),
@@ -639,12 +586,8 @@ mod tests {
             panic!("{name} is not a network fault");
         };
         let all: Vec<u64> = (1..=count).collect();
-        let pairs = all
-            .iter()
-            .flat_map(|from| all.iter().map(move |to| (*from, *to)));
-        pairs
-            .filter(|(from, to)| from != to && affects(&all, &[2], *from, *to))
-            .collect()
+        let pairs = all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to)));
+        pairs.filter(|(from, to)| from != to && affects(&all, &[2], *from, *to)).collect()
     }
 
     #[test]
@@ -669,10 +612,7 @@ mod tests {
             assert!(!cut.is_empty(), "{count} nodes: nothing is cut");
             for node in 1..=count {
                 let lost = cut.iter().filter(|(from, _)| *from == node).count() as u64;
-                assert!(
-                    (count - lost) * 2 > count,
-                    "{count} nodes: {node} reaches too few"
-                );
+                assert!((count - lost) * 2 > count, "{count} nodes: {node} reaches too few");
             }
         }
     }

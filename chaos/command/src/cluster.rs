@@ -71,11 +71,7 @@ impl Cluster {
         if !holders.is_empty() {
             servers.configure_read_leases(&holders)?;
         }
-        Ok(Self {
-            servers,
-            holders,
-            start_counts: StartCounts::new(1..=shape.nodes),
-        })
+        Ok(Self { servers, holders, start_counts: StartCounts::new(1..=shape.nodes) })
     }
 
     /// Starts all nodes, initialises the cluster and unseals it. Waits until the home region leads and all read leases
@@ -123,18 +119,11 @@ impl Cluster {
 
     /// Asks the leader to demote a follower that is not among these nodes. Returns the status of the response.
     pub(crate) async fn demote_another(&self, leader: u64, nodes: &[u64]) -> anyhow::Result<u16> {
-        let other = self
-            .ids()
-            .into_iter()
-            .find(|id| *id != leader && !nodes.contains(id));
+        let other = self.ids().into_iter().find(|id| *id != leader && !nodes.contains(id));
         let other = other.context("there is no other follower")?;
         let body = serde_json::json!({ "server_id": other.to_string() });
         let http = self.root(leader)?;
-        Ok(http
-            .try_send("POST", "sys/storage/raft/demote", Some(body))
-            .await?
-            .status
-            .as_u16())
+        Ok(http.try_send("POST", "sys/storage/raft/demote", Some(body)).await?.status.as_u16())
     }
 
     /// A client of one node, with the root token.
@@ -173,19 +162,12 @@ impl Cluster {
     /// The cluster as target of a workload.
     pub(crate) fn target(&self) -> Target {
         let keys = &self.servers.keys;
-        let nodes = self.nodes().map(|(id, node)| TargetNode {
-            id,
-            url: node.api.clone(),
-        });
+        let nodes = self.nodes().map(|(id, node)| TargetNode { id, url: node.api.clone() });
         Target {
             nodes: nodes.collect(),
             ca_pem: self.servers.api_ca.clone().map(String::into_bytes),
             root_token: Secret::new(&*keys.root_token),
-            shares: keys
-                .shares
-                .iter()
-                .map(|share| Secret::new(&**share))
-                .collect(),
+            shares: keys.shares.iter().map(|share| Secret::new(&**share)).collect(),
             threshold: keys.threshold,
         }
     }
@@ -229,9 +211,7 @@ async fn stop_within(node: &mut Node, limit: Duration) -> Result<(), String> {
     }
     let starting = node.started.elapsed() < STARTING;
     node.signal("TERM");
-    let ended = try_until("the process to end", limit, || {
-        ready(node.ended().ok_or("it runs"))
-    });
+    let ended = try_until("the process to end", limit, || ready(node.ended().ok_or("it runs")));
     match ended.await {
         Ok(status) if status.success() || (starting && status.signal() == Some(SIGTERM)) => Ok(()),
         Ok(status) => Err(status.to_string()),
@@ -258,12 +238,7 @@ mod tests {
             ("", Duration::ZERO, long, Ok(())),
             ("", STARTING, long, Err("signal: 15 (SIGTERM)")),
             ("trap 'exit 3' TERM", STARTING, long, Err("exit status: 3")),
-            (
-                "trap '' TERM",
-                STARTING,
-                Duration::ZERO,
-                Err("killed 0 s after SIGTERM"),
-            ),
+            ("trap '' TERM", STARTING, Duration::ZERO, Err("killed 0 s after SIGTERM")),
         ] {
             let dir = tempfile::tempdir().unwrap();
             let peer = SocketAddr::from(([127, 0, 0, 1], 1));

@@ -39,11 +39,7 @@ pub(crate) struct Capability {
 
 impl Capability {
     fn new(name: &'static str, seen: anyhow::Result<String>) -> Self {
-        Self {
-            name,
-            works: seen.is_ok(),
-            why: seen.unwrap_or_else(|error| format!("{error:#}")),
-        }
+        Self { name, works: seen.is_ok(), why: seen.unwrap_or_else(|error| format!("{error:#}")) }
     }
 }
 
@@ -139,19 +135,9 @@ impl Worker {
             .stderr(Stdio::null())
             .spawn()
             .context("starting a child process")?;
-        let target = Target {
-            node: 1,
-            process: Process::find(child.id()),
-            data,
-            disk: disk.cloned(),
-            shim,
-        };
-        let worker = Self {
-            child,
-            target,
-            output,
-            _dir: dir,
-        };
+        let target =
+            Target { node: 1, process: Process::find(child.id()), data, disk: disk.cloned(), shim };
+        let worker = Self { child, target, output, _dir: dir };
         until("a child process", EFFECT_TIMEOUT, || {
             fs::metadata(&worker.output).is_ok_and(|output| output.len() > 0)
         })?;
@@ -189,10 +175,7 @@ fn attempt(fault: &Fault, disk: &anyhow::Result<SmallDisk>) -> anyhow::Result<St
         Ok(small) => Some(&small.disk),
         Err(_) => return Err(anyhow!("disk images are not supported")),
     };
-    let params = fault
-        .params
-        .iter()
-        .map(|param| (param.name.to_owned(), param.least()));
+    let params = fault.params.iter().map(|param| (param.name.to_owned(), param.least()));
     let params: Params = params.collect();
     let mut worker = Worker::start(WORK, disk, fault.shim)?;
     let seen = match fault.action {
@@ -235,22 +218,11 @@ mod tests {
         for one in capabilities() {
             eprintln!("{:5} {:16} {}", one.works, one.name, one.why);
         }
-        for name in [
-            "memory-pressure",
-            "fd-exhaustion",
-            "wiped-disk",
-            "bit-flip",
-            "clock-jump",
-        ] {
+        for name in ["memory-pressure", "fd-exhaustion", "wiped-disk", "bit-flip", "clock-jump"] {
             let capability = capabilities().iter().find(|one| one.name == name).unwrap();
             assert!(capability.works, "{name}: {}", capability.why);
         }
-        for name in [
-            "leader-kill",
-            "leader-pause",
-            "partition-mix",
-            "rolling-restart",
-        ] {
+        for name in ["leader-kill", "leader-pause", "partition-mix", "rolling-restart"] {
             assert_eq!(missing(&Scenario::find(name).unwrap()), None, "{name}");
         }
         let images = capabilities().iter().find(|one| one.name == DISK_IMAGE);

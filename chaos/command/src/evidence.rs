@@ -78,10 +78,7 @@ impl Evidence {
             let printed = std::fs::read(&node.log).context("reading the log of a node")?;
             let printed = String::from_utf8_lossy(&printed);
             // Count panics without quoting them: a panic message may contain secrets.
-            let times = printed
-                .lines()
-                .filter(|line| line.contains("panicked"))
-                .count();
+            let times = printed.lines().filter(|line| line.contains("panicked")).count();
             if times > 0 {
                 panics.push(format!("node {id} panicked {times} times; see its log"));
             }
@@ -129,11 +126,7 @@ impl Evidence {
     /// Adds the state digests of the stopped nodes to the last sample of each node. Nodes that were damaged on purpose
     /// are left out: their state may be wrong as long as they do not serve it.
     pub(crate) fn add_digests(&self, samples: &mut [NodeSample], damaged: &BTreeSet<u64>) {
-        for (node, data) in self
-            .nodes
-            .iter()
-            .filter(|(node, _)| !damaged.contains(node))
-        {
+        for (node, data) in self.nodes.iter().filter(|(node, _)| !damaged.contains(node)) {
             let last = samples.iter_mut().rev().find(|sample| sample.node == *node);
             if let Some(last) = last {
                 last.digests.extend(data.digests.iter().cloned());
@@ -179,9 +172,7 @@ pub(crate) fn read(node: u64, dir: &Path, scan: Scan<'_>) -> anyhow::Result<Node
     let applied = stores.state.applied().position.index;
     log.committed = log.committed.max(applied);
     let checkpoints = stores.state.checkpoints();
-    let checkpoints = checkpoints
-        .iter()
-        .map(|mark| (mark.index, hex::encode(mark.summary)));
+    let checkpoints = checkpoints.iter().map(|mark| (mark.index, hex::encode(mark.summary)));
     let mut digests: Vec<(u64, String)> = checkpoints.collect();
     let changes_state = |record: &&LogRecord| {
         record.index <= applied && matches!(record.payload, Payload::Transaction { .. })
@@ -235,12 +226,7 @@ fn read_log(
 /// Converts an entry for the checkers.
 fn record(stored: Bytes, records: &mut Vec<RecordSeen>) -> anyhow::Result<LogRecord> {
     let hash = blake3::hash(&stored).to_hex().to_string();
-    let LogEntry {
-        index,
-        term,
-        leader,
-        payload,
-    } = read_entry(stored)?;
+    let LogEntry { index, term, leader, payload } = read_entry(stored)?;
     let payload = match payload {
         EntryPayload::Blank => Payload::Blank,
         EntryPayload::Membership => Payload::Membership,
@@ -258,13 +244,7 @@ fn record(stored: Bytes, records: &mut Vec<RecordSeen>) -> anyhow::Result<LogRec
             }
         }
     };
-    Ok(LogRecord {
-        index,
-        term,
-        leader,
-        hash,
-        payload,
-    })
+    Ok(LogRecord { index, term, leader, hash, payload })
 }
 
 fn read_state(

@@ -61,11 +61,7 @@ fn main() -> ExitCode {
         Err(shown) => {
             // An error while printing help does not change the exit code.
             drop(shown.print());
-            if shown.use_stderr() {
-                Exit::Harness
-            } else {
-                Exit::Pass
-            }
+            if shown.use_stderr() { Exit::Harness } else { Exit::Pass }
         }
     };
     exit.into()

@@ -10,15 +10,11 @@ use std::path::Path;
 /// An error does not repeat the content, because it may be secret.
 pub(crate) fn read(path: &Path) -> Result<Vec<MutantRow>> {
     let text = fs::read_to_string(path)?;
-    let rows: Option<Vec<MutantRow>> = text
-        .lines()
-        .map(|line| serde_json::from_str(line).ok())
-        .collect();
+    let rows: Option<Vec<MutantRow>> =
+        text.lines().map(|line| serde_json::from_str(line).ok()).collect();
     let rows = rows.context("it is not a result of `cargo xtask sim --mutant all --json`")?;
     let row_of = |mutant: &Mutant| {
-        let row = rows
-            .iter()
-            .find(|row| row.name == mutant.name && row.checker == mutant.checker);
+        let row = rows.iter().find(|row| row.name == mutant.name && row.checker == mutant.checker);
         row.cloned().unwrap_or_else(|| MutantRow {
             name: mutant.name.to_owned(),
             checker: mutant.checker.to_owned(),

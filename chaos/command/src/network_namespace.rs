@@ -22,11 +22,7 @@ pub(crate) fn enter() -> anyhow::Result<()> {
         return Ok(());
     }
     let program = std::env::current_exe().context("finding this program")?;
-    let error = unshare()
-        .arg(program)
-        .args(std::env::args_os().skip(1))
-        .env(INSIDE, "1")
-        .exec();
+    let error = unshare().arg(program).args(std::env::args_os().skip(1)).env(INSIDE, "1").exec();
     Err(error).context("entering a network namespace")
 }
 

@@ -26,10 +26,7 @@ pub(crate) fn environment(
     let processors = std::thread::available_parallelism().map_or(0, usize::from);
     let shape = &plan.scenario.cluster;
     let facts = [
-        (
-            "server",
-            String::from_utf8_lossy(&version.stdout).trim().to_owned(),
-        ),
+        ("server", String::from_utf8_lossy(&version.stdout).trim().to_owned()),
         ("kernel", kernel.trim().to_owned()),
         ("processors", processors.to_string()),
         ("nodes", shape.nodes.to_string()),
@@ -66,9 +63,7 @@ pub(crate) fn notes(
     }
     let mut unexpected: BTreeMap<(u64, String), u64> = BTreeMap::new();
     for answer in &facts.unexpected.kept {
-        *unexpected
-            .entry((answer.node, answer.describe()))
-            .or_default() += 1;
+        *unexpected.entry((answer.node, answer.describe())).or_default() += 1;
     }
     let unexpected = unexpected.into_iter().map(|((node, what), times)| {
         format!("undocumented answer of node {node}: {what} ({times} times)")
@@ -78,9 +73,7 @@ pub(crate) fn notes(
     notes.extend(leftovers.map(|path| format!("removed what an earlier run had left: {path}")));
     if options.keep == Keep::Always {
         let dir = dir.display();
-        notes.push(format!(
-            "the files of the nodes are kept in {dir}, except for disk images"
-        ));
+        notes.push(format!("the files of the nodes are kept in {dir}, except for disk images"));
     }
     notes
 }
@@ -93,11 +86,7 @@ pub(crate) fn write_file(dir: &Path, name: &str, text: String) -> anyhow::Result
 /// Writes the files for people and for CI.
 pub(crate) fn write_pages(run: &Run, out: &Path) -> anyhow::Result<()> {
     write_file(out, "report.html", holdfast_report::html(run))?;
-    write_file(
-        out,
-        "junit.xml",
-        holdfast_report::junit(std::slice::from_ref(run)),
-    )
+    write_file(out, "junit.xml", holdfast_report::junit(std::slice::from_ref(run)))
 }
 
 /// Writes all files.
@@ -105,11 +94,7 @@ pub(crate) fn write(run: &Run, plan: &RunPlan, out: &Path) -> anyhow::Result<()>
     std::fs::create_dir_all(out).with_context(|| format!("creating {}", out.display()))?;
     write_file(out, "history.ndjson", run.history.to_ndjson())?;
     write_file(out, "run.json", holdfast_report::json_complete(run))?;
-    write_file(
-        out,
-        "repro.json",
-        serde_json::to_string_pretty(plan)? + "\n",
-    )?;
+    write_file(out, "repro.json", serde_json::to_string_pretty(plan)? + "\n")?;
     write_pages(run, out)
 }
 
@@ -129,10 +114,7 @@ pub(crate) fn keep_logs(run: &Run, testbed: &Testbed, out: &Path) -> anyhow::Res
 /// The summary for the terminal.
 pub(crate) fn summary(run: &Run, out: &Path) -> String {
     let word = Exit::from(run.ruling()).word();
-    let mut text = format!(
-        "{word}  {}  seed {}\n{}\n\n",
-        run.scenario, run.seed, run.title
-    );
+    let mut text = format!("{word}  {}  seed {}\n{}\n\n", run.scenario, run.seed, run.title);
     text += &verdicts(&run.verdicts);
     text += &format!("\n{}", table(2, &figures(run)));
     let regions = regions(run);
@@ -159,12 +141,7 @@ pub(crate) fn verdicts(verdicts: &[Verdict]) -> String {
             Ruling::Inconclusive => "inconclusive",
         };
         let (checker, summary) = (verdict.checker.clone(), verdict.summary.clone());
-        [
-            word.to_owned(),
-            checker,
-            verdict.checked.to_string(),
-            summary,
-        ]
+        [word.to_owned(), checker, verdict.checked.to_string(), summary]
     };
     let mut text = table(2, &verdicts.iter().map(row).collect::<Vec<_>>());
     for verdict in verdicts {
@@ -191,17 +168,14 @@ fn figures(run: &Run) -> Vec<[String; 2]> {
         *all += 1;
         *effective += u64::from(fault.verified);
     }
-    let faults = faults
-        .iter()
-        .map(|(kind, (all, effective))| format!("{kind} {effective} of {all}"));
+    let faults =
+        faults.iter().map(|(kind, (all, effective))| format!("{kind} {effective} of {all}"));
     let faults: Vec<String> = faults.collect();
     let operations = format!("{done} done, {refused} refused, {unknown} unknown");
     let mut rows = vec![("operations", operations), ("faults", faults.join(", "))];
     let losses = leader_losses(Summary::of(run).first_acks_ns);
     rows.extend(losses.map(|losses| ("leader lost", losses)));
-    rows.into_iter()
-        .map(|(name, value)| [name.to_owned(), value])
-        .collect()
+    rows.into_iter().map(|(name, value)| [name.to_owned(), value]).collect()
 }
 
 /// How often a leader was lost, and the times until the next acknowledged write; `None` if none was lost.
@@ -214,11 +188,7 @@ pub(crate) fn leader_losses(mut first_acks_ns: Vec<Option<u64>>) -> Option<Strin
     first_acks_ns.sort_by_key(|time| time.unwrap_or(u64::MAX));
     let percentile = |percent: usize| millis(first_acks_ns[(count * percent).div_ceil(100) - 1]);
     let [median, p99, worst] = [50, 99, 100].map(percentile);
-    let count = if count == 1 {
-        "once".to_owned()
-    } else {
-        format!("{count} times")
-    };
+    let count = if count == 1 { "once".to_owned() } else { format!("{count} times") };
     Some(format!(
         "{count}; to the first acknowledged write: median {median}, p99 {p99}, worst {worst}"
     ))
@@ -251,7 +221,5 @@ fn regions(run: &Run) -> Vec<[String; 7]> {
         ]
     };
     let rows = region_times(&run.nodes, &run.history).into_iter().map(row);
-    std::iter::once(headings.map(str::to_owned))
-        .chain(rows)
-        .collect()
+    std::iter::once(headings.map(str::to_owned)).chain(rows).collect()
 }

@@ -68,10 +68,7 @@ pub(crate) unsafe extern "C" fn clock_gettime(clock: clockid_t, into: *mut times
 }
 
 fn wall() -> timespec {
-    let mut now = timespec {
-        tv_sec: 0,
-        tv_nsec: 0,
-    };
+    let mut now = timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `now` is a local variable.
     unsafe { clock_gettime(libc::CLOCK_REALTIME, &raw mut now) };
     now

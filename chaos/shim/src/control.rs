@@ -17,14 +17,12 @@ static DIR: OnceLock<OsString> = OnceLock::new();
 
 /// The value of a word; 0 if no file is mapped.
 pub(crate) fn get(at: usize) -> u64 {
-    PAGE.get()
-        .map_or(0, |page| page[at].load(Ordering::Acquire))
+    PAGE.get().map_or(0, |page| page[at].load(Ordering::Acquire))
 }
 
 /// Increases a counter. Returns its former value.
 pub(crate) fn count(at: usize) -> u64 {
-    PAGE.get()
-        .map_or(0, |page| page[at].fetch_add(1, Ordering::Relaxed))
+    PAGE.get().map_or(0, |page| page[at].fetch_add(1, Ordering::Relaxed))
 }
 
 /// Maps the control file that the environment names. Called once, before `main`.
@@ -103,6 +101,5 @@ fn is_affected(fd: i32) -> bool {
     // SAFETY: the link ends with a zero byte, and the buffer has this length.
     let length = unsafe { libc::readlink(link.as_ptr().cast(), into, path.len()) };
     let path = usize::try_from(length).map_or(&[][..], |length| &path[..length]);
-    DIR.get()
-        .is_some_and(|dir| path.starts_with(dir.as_bytes()))
+    DIR.get().is_some_and(|dir| path.starts_with(dir.as_bytes()))
 }

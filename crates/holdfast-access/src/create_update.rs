@@ -14,11 +14,7 @@ pub struct MountedRoutes(BTreeMap<String, bool>);
 impl MountedRoutes {
     /// Adds those of a mount. Both paths are empty or end with a slash.
     pub fn add(&mut self, routes: &[SwitchedRoute], namespace: &str, mount: &str, kind: &str) {
-        let class = if mount.starts_with("auth/") {
-            "auth/"
-        } else {
-            ""
-        };
+        let class = if mount.starts_with("auth/") { "auth/" } else { "" };
         for route in routes {
             if route.kind.strip_prefix(class) == Some(kind) {
                 let full = format!("{namespace}{mount}{}", route.pattern);

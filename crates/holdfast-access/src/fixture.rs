@@ -61,30 +61,17 @@ impl Answer {
 
     /// The created or renewed token.
     pub(crate) fn token(&self) -> String {
-        let auth = self
-            .reply
-            .auth
-            .as_ref()
-            .unwrap_or_else(|| panic!("{}: {}", self.status, self.error));
+        let auth =
+            self.reply.auth.as_ref().unwrap_or_else(|| panic!("{}: {}", self.status, self.error));
         auth.client_token.clone()
     }
 
     pub(crate) fn accessor(&self) -> String {
-        self.reply
-            .auth
-            .as_ref()
-            .expect("an auth object")
-            .accessor
-            .clone()
+        self.reply.auth.as_ref().expect("an auth object").accessor.clone()
     }
 
     pub(crate) fn policies(&self) -> Vec<String> {
-        self.reply
-            .auth
-            .as_ref()
-            .expect("an auth object")
-            .policies
-            .clone()
+        self.reply.auth.as_ref().expect("an auth object").policies.clone()
     }
 }
 
@@ -97,22 +84,14 @@ impl TestNode {
             Arc::clone(&replica) as Arc<dyn Replica>,
             Arc::clone(&clock) as Arc<dyn Environment>,
         );
-        let options = InitOptions {
-            cluster_name: "test".to_owned(),
-            shares: 1,
-            threshold: 1,
-        };
+        let options = InitOptions { cluster_name: "test".to_owned(), shares: 1, threshold: 1 };
         let first = |txn: &mut Txn| {
             write_default_policy(txn, NS)?;
             create_root_token_as(txn, ROOT).map_err(|_| TxnError::Corrupt("root token"))
         };
         let made = block_on(barrier.initialize(&options, DEADLINE, first)).unwrap();
         block_on(barrier.submit_share(&made.shares[0].to_hex(), None)).unwrap();
-        let node = Self {
-            replica,
-            clock,
-            barrier,
-        };
+        let node = Self { replica, clock, barrier };
         node.advance_ms(0);
         node
     }
@@ -121,8 +100,7 @@ impl TestNode {
     pub(crate) fn advance_ms(&self, for_ms: u64) {
         let now_ms = self.clock.0.fetch_add(for_ms, Ordering::Relaxed) + for_ms;
         self.replica.set_time_ms(now_ms);
-        self.replica
-            .commit_elsewhere(Command::Tick { proposed_at_ms: 0 });
+        self.replica.commit_elsewhere(Command::Tick { proposed_at_ms: 0 });
     }
 
     pub(crate) fn txn(&self) -> Txn {
@@ -154,9 +132,7 @@ impl TestNode {
                 .batch()
                 .len();
         }
-        self.txn()
-            .count_below(&Name::new(NS, class), ScanGuard::PointInTime)
-            .unwrap()
+        self.txn().count_below(&Name::new(NS, class), ScanGuard::PointInTime).unwrap()
     }
 
     pub(crate) fn write(&self, token: &str, path: &str, body: Json) -> Answer {
@@ -179,11 +155,7 @@ impl TestNode {
                 let empty =
                     reply.data.is_none() && reply.auth.is_none() && reply.warnings.is_empty();
                 let status = reply.status.unwrap_or(if empty { 204 } else { 200 });
-                Answer {
-                    status,
-                    error: String::new(),
-                    reply,
-                }
+                Answer { status, error: String::new(), reply }
             }
             Err(refusal) => {
                 let status = match refusal {
@@ -193,11 +165,7 @@ impl TestNode {
                     Refusal::Unsupported => 405,
                     _ => 500,
                 };
-                Answer {
-                    status,
-                    error: refusal.to_string(),
-                    reply: Reply::none(),
-                }
+                Answer { status, error: refusal.to_string(), reply: Reply::none() }
             }
         }
     }
@@ -239,17 +207,12 @@ pub(crate) fn evaluate(
     path: &str,
     body: Json,
 ) -> Result<Reply, Refusal> {
-    let Json::Object(body) = body else {
-        panic!("a body is an object")
-    };
+    let Json::Object(body) = body else { panic!("a body is an object") };
     let path = CanonPath::parse(path).unwrap();
     static SYS: &[&[Route]] = &[POLICY_ROUTES];
     let (routes, rest) = match path.strip_prefix("auth/token") {
         Some(rest) => (TOKENS.routes, rest),
-        None => (
-            SYS,
-            path.strip_prefix("sys").expect("a route of this crate"),
-        ),
+        None => (SYS, path.strip_prefix("sys").expect("a route of this crate")),
     };
     let (caller, _) = authenticate(txn, token, None)?;
     let matched = route_call(routes, operation, &rest)?;
@@ -260,28 +223,15 @@ pub(crate) fn evaluate(
         _ => Capability::Update,
     };
     let (fields, warnings) = decode(matched.route, &matched.params, &[], body)?;
-    let inputs = Inputs {
-        route: matched.route,
-        fields: &fields,
-        wrap_ttl: None,
-    };
+    let inputs = Inputs { route: matched.route, fields: &fields, wrap_ttl: None };
     let decision = acl_of(txn, NS, &caller.policies, None)?.check(&path, capability, &inputs);
     if !decision.allowed || matched.route.guard == Guard::Sudo && !decision.sudo {
         return Err(Refusal::Denied);
     }
-    let call = Call {
-        operation,
-        path: rest,
-        params: matched.params,
-        fields,
-    };
+    let call = Call { operation, path: rest, params: matched.params, fields };
     let mut mount = MountEntry::new(txn, "auth/token", &TOKENS);
     mount.id = mounts::TOKEN;
-    let Method {
-        run: Run::InTransaction(handler),
-        ..
-    } = matched.method
-    else {
+    let Method { run: Run::InTransaction(handler), .. } = matched.method else {
         panic!("a handler")
     };
     let no_modules: Arc<dyn KeyModules> = Arc::new(NoModules);

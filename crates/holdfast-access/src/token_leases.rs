@@ -93,10 +93,8 @@ impl TokenLeases {
         };
         let valid = validate(txn, key.to_owned())?;
         let lease = valid.and_then(|valid| self.lease(valid.key, (*valid.record).clone()));
-        let Some(issuer) = lease
-            .as_ref()
-            .filter(|lease| lease.id != id)
-            .map(|lease| &lease.record.issuer)
+        let Some(issuer) =
+            lease.as_ref().filter(|lease| lease.id != id).map(|lease| &lease.record.issuer)
         else {
             return Ok(lease);
         };
@@ -104,9 +102,7 @@ impl TokenLeases {
             .as_ref()
             .map(|issuer| mounts::by_id(txn, self.namespace, issuer.mount))
             .transpose()?;
-        let has_moved = mount
-            .flatten()
-            .is_some_and(|(mount, _)| !mount.moved_from.is_empty());
+        let has_moved = mount.flatten().is_some_and(|(mount, _)| !mount.moved_from.is_empty());
         Ok(lease.filter(|_| has_moved))
     }
 
@@ -116,9 +112,7 @@ impl TokenLeases {
     /// As [`TokenLease::revoke`].
     pub fn lineage(&self, txn: &mut Txn, key: &str) -> Result<Vec<TokenLease>, TxnError> {
         let found = lineage(txn, key)?.into_iter();
-        Ok(found
-            .filter_map(|(key, record)| self.lease(key, record))
-            .collect())
+        Ok(found.filter_map(|(key, record)| self.lease(key, record)).collect())
     }
 
     /// The `wanted` leases among the next tokens after `cursor`, which is empty at first. Also
@@ -132,9 +126,7 @@ impl TokenLeases {
         cursor: &mut Vec<u8>,
         wanted: impl Fn(&TokenLease) -> bool,
     ) -> Result<(Vec<TokenLease>, bool), TxnError> {
-        self.next_valid(txn, cursor, |this, key, record| {
-            this.lease(key, record).filter(&wanted)
-        })
+        self.next_valid(txn, cursor, |this, key, record| this.lease(key, record).filter(&wanted))
     }
 
     /// Like [`Self::next_page`], for the tokens of all namespaces, and also for root tokens.

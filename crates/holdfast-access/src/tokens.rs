@@ -164,9 +164,7 @@ pub fn search(
     wanted: impl Fn(&TokenRecord) -> bool,
 ) -> Result<ControlFlow<Bounded<TokenRecords>, Reply>, TxnError> {
     let search: TokenSearch = ctx.progress().unwrap_or_default();
-    Ok(search
-        .examine(ctx, EXAMINED_AT_ONCE, limit, wanted)?
-        .map_continue(Reply::again_with))
+    Ok(search.examine(ctx, EXAMINED_AT_ONCE, limit, wanted)?.map_continue(Reply::again_with))
 }
 
 /// Like [`search`], within one transaction.
@@ -178,12 +176,10 @@ pub fn search_once(
     limit: usize,
     wanted: impl Fn(&TokenRecord) -> bool,
 ) -> Result<Bounded<TokenRecords>, TxnError> {
-    Ok(
-        match TokenSearch::default().examine(ctx, EXAMINED_MAX, limit, wanted)? {
-            ControlFlow::Break(found) => found,
-            ControlFlow::Continue(search) => Bounded::Part(search.found),
-        },
-    )
+    Ok(match TokenSearch::default().examine(ctx, EXAMINED_MAX, limit, wanted)? {
+        ControlFlow::Break(found) => found,
+        ControlFlow::Continue(search) => Bounded::Part(search.found),
+    })
 }
 
 /// The number of tokens that an auth method has issued; with a role, in the form of [`role_of`], only those of its logins.

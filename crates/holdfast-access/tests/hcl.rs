@@ -6,10 +6,7 @@ use proptest::prelude::*;
 
 fn any_path() -> impl Strategy<Value = String> {
     let segment = "[a-zA-Z0-9 _.#/\"\\\\é-]{1,8}";
-    (
-        prop::collection::vec(segment, 1..4),
-        prop::sample::select(vec!["", "*"]),
-    )
+    (prop::collection::vec(segment, 1..4), prop::sample::select(vec!["", "*"]))
         .prop_map(|(segments, end)| format!("p{}{end}", segments.join("/+/")))
 }
 
@@ -18,10 +15,8 @@ fn any_capabilities() -> impl Strategy<Value = Vec<Capability>> {
 }
 
 fn block(path: &str, capabilities: &[Capability], more: &[Attribute]) -> Block {
-    let names: Vec<Expression> = capabilities
-        .iter()
-        .map(|c| Expression::from(c.as_str()))
-        .collect();
+    let names: Vec<Expression> =
+        capabilities.iter().map(|c| Expression::from(c.as_str())).collect();
     Block::builder("path")
         .add_label(path)
         .add_attribute(("capabilities", Expression::from(names)))

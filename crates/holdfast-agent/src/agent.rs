@@ -144,9 +144,7 @@ fn identified(
     let auth = config.auto_auth.as_ref();
     let device = auth.and_then(|auth| auth.device.clone());
     let mut connection = connection;
-    connection
-        .namespace
-        .take_if(|namespace| namespace.is_empty());
+    connection.namespace.take_if(|namespace| namespace.is_empty());
     let is_overridden = connection.namespace.is_some();
     let mut connection = connection.or(&config.server, device.as_ref());
     // Flags and variables override both namespaces. Each of the two is the default of the other.
@@ -255,11 +253,7 @@ pub(crate) async fn stopped(signals: &mut Signals) -> Result<u8, Error> {
 
 fn pid_file(path: PathBuf) -> Result<Removed, Error> {
     let failed = Error::io(format!("write {}", path.display()));
-    OutputFile::save(
-        &path,
-        WriteMode::Public,
-        format!("{}\n", std::process::id()),
-    )
-    .map_err(failed)?;
+    OutputFile::save(&path, WriteMode::Public, format!("{}\n", std::process::id()))
+        .map_err(failed)?;
     Ok(Removed(path))
 }

@@ -81,11 +81,9 @@ impl Child {
         if program.masks_stderr {
             command.stderr(Stdio::piped());
         }
-        let (mut process, group) =
-            ProcessGroup::spawn(&mut command).map_err(|source| Error::Start {
-                program: name.to_string_lossy().into_owned(),
-                source,
-            })?;
+        let (mut process, group) = ProcessGroup::spawn(&mut command).map_err(|source| {
+            Error::Start { program: name.to_string_lossy().into_owned(), source }
+        })?;
         let mut outputs = Vec::new();
         if let Some(stdout) = process.stdout.take() {
             outputs.push(Output::relay(stdout, io::stdout(), &program.hidden));
@@ -93,12 +91,7 @@ impl Child {
         if let Some(stderr) = process.stderr.take() {
             outputs.push(Output::relay(stderr, io::stderr(), &program.hidden));
         }
-        Ok(Self {
-            process,
-            group,
-            has_ended: false,
-            outputs,
-        })
+        Ok(Self { process, group, has_ended: false, outputs })
     }
 
     /// Hides further values in the output.
@@ -204,11 +197,7 @@ impl Output {
             relay(from, to, &used, &runtime, ended);
             let _nobody_waits = end.send(());
         });
-        Self {
-            masker,
-            running: Some(running),
-            written: Some(written),
-        }
+        Self { masker, running: Some(running), written: Some(written) }
     }
 }
 
@@ -252,16 +241,12 @@ fn relay(
 /// The exit code as a shell reports it.
 fn exit_code(status: ExitStatus) -> u8 {
     let code = holdfast_os::exit_code(status);
-    code.and_then(|code| u8::try_from(code).ok())
-        .unwrap_or(u8::MAX)
+    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
 }
 
 /// Runs a command to its end, at most for this time. Returns why it failed.
 pub(crate) async fn run_command(command: &[OsString], time: Duration) -> Result<(), String> {
-    let program = Program {
-        command,
-        ..Program::default()
-    };
+    let program = Program { command, ..Program::default() };
     let mut child = Child::start(&program).map_err(|error| crate::error::chain(&error))?;
     match timeout(time, child.wait()).await {
         Ok(0) => Ok(()),
@@ -285,10 +270,7 @@ mod tests {
     async fn exit_code_is_that_of_a_shell() {
         for (script, code) in [("exit 7", 7), ("kill -TERM $$", 143)] {
             let command = command(&["sh", "-c", script]);
-            let program = Program {
-                command: &command,
-                ..Program::default()
-            };
+            let program = Program { command: &command, ..Program::default() };
             assert_eq!(Child::start(&program).unwrap().wait().await, code);
         }
     }
@@ -296,10 +278,7 @@ mod tests {
     #[tokio::test]
     async fn process_that_ignores_signals_is_killed() {
         let command = command(&["sh", "-c", "trap '' TERM; while :; do sleep 1; done"]);
-        let program = Program {
-            command: &command,
-            ..Program::default()
-        };
+        let program = Program { command: &command, ..Program::default() };
         let mut child = Child::start(&program).unwrap();
         let code = child.stop(Signal::TERM, Duration::from_millis(300)).await;
         assert!([137, 143].contains(&code), "{code}");

@@ -143,22 +143,15 @@ impl Connection {
 pub(crate) fn default_proxy() -> Result<HttpProxy, Error> {
     let proxy =
         HttpProxy::from_variables(&|name| std::env::var(name).ok(), &["HOLDFAST_", "VAULT_"]);
-    Ok(proxy
-        .map_err(Error::sdk("use the proxy"))?
-        .unwrap_or_default())
+    Ok(proxy.map_err(Error::sdk("use the proxy"))?.unwrap_or_default())
 }
 
 /// Advice for a failed connection, if the user may expect a proxy that is not used.
 #[must_use]
 pub fn proxy_hint() -> Option<&'static str> {
     let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    let is_chosen = [
-        "HOLDFAST_PROXY_ADDR",
-        "VAULT_PROXY_ADDR",
-        "VAULT_HTTP_PROXY",
-    ]
-    .iter()
-    .any(is_set);
+    let is_chosen =
+        ["HOLDFAST_PROXY_ADDR", "VAULT_PROXY_ADDR", "VAULT_HTTP_PROXY"].iter().any(is_set);
     (["HTTPS_PROXY", "https_proxy"].iter().any(is_set) && !is_chosen).then_some("`holdfast` does not follow HTTPS_PROXY: to connect through a proxy, set HOLDFAST_PROXY_ADDR or VAULT_PROXY_ADDR.")
 }
 

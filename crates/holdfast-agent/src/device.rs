@@ -140,9 +140,7 @@ impl Key {
     /// A certificate from the device itself, with which it shows its key the first time.
     fn own_certificate(&self) -> Result<String, Error> {
         let mut params = CertificateParams::default();
-        params
-            .distinguished_name
-            .push(DnType::CommonName, "new device");
+        params.distinguished_name.push(DnType::CommonName, "new device");
         let made = match self {
             Self::File(key) => params.self_signed(key),
             Self::Tpm(key) => params.self_signed(&**key),
@@ -219,10 +217,7 @@ impl Device {
         let settings = serde_json::from_slice(&text);
         let settings =
             settings.map_err(|_| Error::invalid(format!("{} is damaged", path.display())))?;
-        Ok(Some(Self {
-            directory: directory.to_owned(),
-            settings,
-        }))
+        Ok(Some(Self { directory: directory.to_owned(), settings }))
     }
 
     /// Exchanges the code of an invitation for an identity. Can be repeated if the answer was lost.
@@ -278,15 +273,9 @@ impl Device {
             "namespace": invitation.namespace,
             "addresses": invitation.addresses,
         });
-        write(
-            &directory.join("device.json"),
-            settings.to_string().as_bytes(),
-        )?;
+        write(&directory.join("device.json"), settings.to_string().as_bytes())?;
         Ok(Enrolled {
-            device: Self {
-                directory: directory.to_owned(),
-                settings,
-            },
+            device: Self { directory: directory.to_owned(), settings },
             name: text("name"),
             expire_time: text("expire_time"),
             unverified,
@@ -349,10 +338,7 @@ impl Device {
         if certificate.is_empty() {
             return Err(Error::invalid("the response has no certificate"));
         }
-        write(
-            &self.directory.join("certificate.pem"),
-            certificate.as_bytes(),
-        )
+        write(&self.directory.join("certificate.pem"), certificate.as_bytes())
     }
 
     /// Whether the device may send its token to these addresses: it was enrolled there, or it recognises its cluster by the authority
@@ -373,10 +359,7 @@ impl Device {
         let stored = Zeroizing::new(stored);
         let stored: Json = serde_json::from_slice(&stored).ok()?;
         let is_valid = stored["ends"].as_u64()? > now_s() + TOKEN_LEFT_S;
-        stored["token"]
-            .as_str()
-            .filter(|_| is_valid)
-            .map(Token::new)
+        stored["token"].as_str().filter(|_| is_valid).map(Token::new)
     }
 
     /// Logs in and stores the token for other commands. The client must show the key of the device.
@@ -473,7 +456,5 @@ async fn prove(client: &Client, invitation: &Invitation, key: &TpmKey) -> Result
     let credential = STANDARD.decode(credential);
     let credential = credential.map_err(|_| Error::invalid("the response has no credential"))?;
     let secret = key.activate(&credential);
-    Ok(hex::encode(
-        secret.map_err(Error::io("prove that the key is in the TPM"))?,
-    ))
+    Ok(hex::encode(secret.map_err(Error::io("prove that the key is in the TPM"))?))
 }

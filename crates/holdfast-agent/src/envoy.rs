@@ -40,10 +40,7 @@ const SECRET_TYPE: &str = "type.googleapis.com/envoy.extensions.transport_socket
 pub(crate) async fn serve(config: Envoy, sources: Arc<Sources>) -> Result<u8, Error> {
     let socket = Socket::open(config.address, "the service for Envoy").await?;
     let service = SecretDiscoveryServiceServer::new(Service {
-        secrets: Arc::new(Secrets {
-            certificates: config.certificates,
-            sources,
-        }),
+        secrets: Arc::new(Secrets { certificates: config.certificates, sources }),
         places: Arc::new(Semaphore::new(STREAMS_MAX as usize)),
     });
     let service = service.max_decoding_message_size(REQUEST_BYTES_MAX);
@@ -51,10 +48,7 @@ pub(crate) async fn serve(config: Envoy, sources: Arc<Sources>) -> Result<u8, Er
         let connection = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .max_concurrent_streams(STREAMS_MAX)
-            .serve_connection(
-                TokioIo::new(stream),
-                TowerToHyperService::new(service.clone()),
-            );
+            .serve_connection(TokioIo::new(stream), TowerToHyperService::new(service.clone()));
         async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "envoy connection failed");
@@ -178,14 +172,9 @@ impl Secrets {
         }
         let mut resources = Vec::new();
         for name in names {
-            let secret = Secret {
-                name: name.clone(),
-                r#type: Some(self.find(name).await?),
-            };
-            resources.push(Resource {
-                type_url: SECRET_TYPE.to_owned(),
-                value: secret.encode_to_vec(),
-            });
+            let secret = Secret { name: name.clone(), r#type: Some(self.find(name).await?) };
+            resources
+                .push(Resource { type_url: SECRET_TYPE.to_owned(), value: secret.encode_to_vec() });
         }
         Ok(resources)
     }
@@ -261,11 +250,9 @@ impl Secrets {
         if trusted.inline_bytes.is_empty() {
             return Err(FetchError::Missing(format!("{first}/issuers")));
         }
-        Ok(Some(Type::ValidationContext(
-            CertificateValidationContext {
-                trusted_ca: Some(trusted),
-            },
-        )))
+        Ok(Some(Type::ValidationContext(CertificateValidationContext {
+            trusted_ca: Some(trusted),
+        })))
     }
 }
 
@@ -275,7 +262,5 @@ fn pem<'a>(parts: impl Iterator<Item = &'a Json>) -> DataSource {
         text.push_str(part.trim_end());
         text.push('\n');
     }
-    DataSource {
-        inline_bytes: text.into_bytes(),
-    }
+    DataSource { inline_bytes: text.into_bytes() }
 }

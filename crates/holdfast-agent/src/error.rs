@@ -47,10 +47,7 @@ impl Error {
     /// For `map_err`. `attempted` follows "cannot".
     pub(crate) fn io(attempted: impl Into<String>) -> impl Fn(io::Error) -> Self {
         let attempted = attempted.into();
-        move |source| Self::Io {
-            attempted: attempted.clone(),
-            source,
-        }
+        move |source| Self::Io { attempted: attempted.clone(), source }
     }
 
     /// For `map_err`. `attempted` follows "cannot".
@@ -72,10 +69,9 @@ impl From<FetchError> for Error {
     fn from(error: FetchError) -> Self {
         match error {
             FetchError::Missing(_) => Self::Invalid(error.to_string()),
-            FetchError::Call { path, source } => Self::Call {
-                attempted: format!("read {path}"),
-                source,
-            },
+            FetchError::Call { path, source } => {
+                Self::Call { attempted: format!("read {path}"), source }
+            }
         }
     }
 }

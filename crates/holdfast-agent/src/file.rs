@@ -37,9 +37,7 @@ fn id(name: &str, file: &str, kind: &str) -> Result<Option<u32>, String> {
         let mut fields = line.split(':');
         (fields.next() == Some(name)).then(|| fields.nth(1)?.parse().ok())?
     });
-    found
-        .map(Some)
-        .ok_or_else(|| format!("there is no {kind} {name} in {file}"))
+    found.map(Some).ok_or_else(|| format!("there is no {kind} {name} in {file}"))
 }
 
 /// Opens the file that will be replaced, if there is one that can be trusted.
@@ -57,9 +55,7 @@ pub(crate) fn open_present(path: &Path, owner: Option<u32>) -> Option<(File, fs:
 
 /// Opens a log, which is created if it is absent.
 pub(crate) fn append(path: &Path) -> io::Result<File> {
-    OutputFile::open(path, WriteMode::Append)?
-        .as_file()
-        .try_clone()
+    OutputFile::open(path, WriteMode::Append)?.as_file().try_clone()
 }
 
 /// A file that is replaced when its content changes.
@@ -135,9 +131,7 @@ fn send(path: &Path, content: &[u8]) -> io::Result<bool> {
 }
 
 fn parent(path: &Path) -> &Path {
-    let parent = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty());
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     parent.unwrap_or_else(|| Path::new("."))
 }
 
@@ -148,9 +142,8 @@ fn write(path: &Path, content: &[u8], mode: u32, owner: Owner, must_own: bool) -
     if !file.is_atomic() {
         return file.finish();
     }
-    let (user, group) = access(&file.as_file().metadata()?)
-        .map(|made| (made.user, made.group))
-        .unzip();
+    let (user, group) =
+        access(&file.as_file().metadata()?).map(|made| (made.user, made.group)).unzip();
     let is_other = |wanted: Option<u32>, has| wanted.is_some() && wanted != has;
     if is_other(owner.user, user) || is_other(owner.group, group) {
         let changed = set_owner(file.as_file(), owner.user, owner.group);

@@ -66,24 +66,14 @@ impl LogSettings {
         };
         let failed = Error::io(format!("write the log to {}", path.display()));
         let file = Mutex::new(LogFile::open(path, self).map_err(failed)?);
-        start(
-            level,
-            self.is_json,
-            BoxMakeWriter::new(file.and(io::stderr)),
-            false,
-        );
+        start(level, self.is_json, BoxMakeWriter::new(file.and(io::stderr)), false);
         Ok(())
     }
 }
 
 /// Starts logging to standard error.
 pub fn start_logging(level: &str, is_json: bool) {
-    start(
-        level,
-        is_json,
-        BoxMakeWriter::new(io::stderr),
-        io::stderr().is_terminal(),
-    );
+    start(level, is_json, BoxMakeWriter::new(io::stderr), io::stderr().is_terminal());
 }
 
 /// Libraries log only errors, because their other messages may contain secrets.
@@ -95,11 +85,8 @@ fn start(level: &str, is_json: bool, writer: BoxMakeWriter, has_colors: bool) {
         // It would report a closed standard error to standard error, and panic.
         .log_internal_errors(false)
         .with_writer(writer);
-    let _already_set = if is_json {
-        builder.json().try_init()
-    } else {
-        builder.with_ansi(has_colors).try_init()
-    };
+    let _already_set =
+        if is_json { builder.json().try_init() } else { builder.with_ansi(has_colors).try_init() };
 }
 
 /// `agent.log`, which becomes `agent-NANOSECONDS.log` when it is rotated.
@@ -182,20 +169,15 @@ mod tests {
     #[test]
     fn full_file_is_rotated_and_the_oldest_are_removed() {
         let dir = tempfile::tempdir().unwrap();
-        let settings = LogSettings {
-            rotate_bytes: Some(2),
-            kept_files: Some(1),
-            ..LogSettings::default()
-        };
+        let settings =
+            LogSettings { rotate_bytes: Some(2), kept_files: Some(1), ..LogSettings::default() };
         let mut log = LogFile::open(dir.path(), &settings).unwrap();
         fs::write(dir.path().join("agent-2.log"), "other").unwrap();
         for line in ["a", "b", "c", "d", "e"] {
             log.write_all(line.as_bytes()).unwrap();
         }
         let files = fs::read_dir(dir.path()).unwrap().flatten();
-        let mut texts: Vec<_> = files
-            .map(|one| fs::read_to_string(one.path()).unwrap())
-            .collect();
+        let mut texts: Vec<_> = files.map(|one| fs::read_to_string(one.path()).unwrap()).collect();
         texts.sort();
         assert_eq!(texts, ["cd", "e", "other"]);
         assert_eq!(fs::read(dir.path().join("agent.log")).unwrap(), b"e");

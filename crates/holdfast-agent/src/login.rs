@@ -30,14 +30,8 @@ impl Login {
     pub(crate) fn channel() -> (LoginSender, Self) {
         let (sender, current) = watch::channel(None);
         let kept = KeptClient::default();
-        let login = Self {
-            current,
-            kept: Arc::clone(&kept),
-        };
-        let sender = LoginSender {
-            current: sender,
-            kept,
-        };
+        let login = Self { current, kept: Arc::clone(&kept) };
+        let sender = LoginSender { current: sender, kept };
         (sender, login)
     }
 
@@ -86,9 +80,7 @@ impl Login {
 
     /// Reports that the server refused a token. Returns its successor if it is no longer valid.
     pub(crate) async fn replace_token(&self, refused: &Token) -> Option<Token> {
-        timeout(LOGIN_WAIT_MAX, self.kept()?.replace_token(refused))
-            .await
-            .ok()?
+        timeout(LOGIN_WAIT_MAX, self.kept()?.replace_token(refused)).await.ok()?
     }
 }
 

@@ -39,11 +39,7 @@ impl MemoryFiles {
         lock.lock().map_err(&failed)?;
         let files = dir.path().join(FILES);
         create_private_dir(&files, false).map_err(failed)?;
-        Ok(Self {
-            files,
-            _dir: dir,
-            _lock: lock,
-        })
+        Ok(Self { files, _dir: dir, _lock: lock })
     }
 
     pub(crate) fn path(&self) -> &Path {

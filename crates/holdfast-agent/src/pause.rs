@@ -4,9 +4,7 @@ use std::time::Duration;
 
 /// Pause after a number of failures in a row: doubled each time, up to a limit. Half of it is random.
 pub(crate) fn after_failures(failures: u32, min: Duration, max: Duration) -> Duration {
-    let ceiling = min
-        .saturating_mul(2u32.saturating_pow(failures.min(20)))
-        .min(max);
+    let ceiling = min.saturating_mul(2u32.saturating_pow(failures.min(20))).min(max);
     half_random(ceiling)
 }
 

@@ -104,9 +104,7 @@ pub async fn run(client: Client, options: &RunOptions) -> Result<u8, Error> {
             on_change,
         };
         let collect = async || collect(&sources, options).await;
-        let code = supervisor
-            .run(variables, changes, &mut signals, collect)
-            .await;
+        let code = supervisor.run(variables, changes, &mut signals, collect).await;
         tasks.shutdown().await;
         code
     };
@@ -137,9 +135,7 @@ async fn collect(sources: &Sources, options: &RunOptions) -> Result<Variables, E
     let mut all = Variables::new();
     let mut add = |name: String, value: &Json| {
         if all.contains_key(&name) {
-            return Err(Error::invalid(format!(
-                "two secrets set {name}: use --prefix or --env"
-            )));
+            return Err(Error::invalid(format!("two secrets set {name}: use --prefix or --env")));
         }
         all.insert(name, text(value));
         Ok(())
@@ -174,12 +170,7 @@ fn text(value: &Json) -> Zeroizing<String> {
 
 fn variable_name(options: &RunOptions, key: &str) -> String {
     let valid = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
-    let mut name: String = options
-        .prefix
-        .chars()
-        .chain(key.chars())
-        .map(valid)
-        .collect();
+    let mut name: String = options.prefix.chars().chain(key.chars()).map(valid).collect();
     if options.uppercase {
         name.make_ascii_uppercase();
     }
@@ -198,11 +189,7 @@ fn check_name(
     inherited: impl Fn(&str) -> Option<OsString>,
 ) -> Result<(), String> {
     // With files, `SSL_CERT` sets `SSL_CERT_FILE` to a file with the writer's content.
-    let name = if options.files {
-        format!("{name}_FILE")
-    } else {
-        name.to_owned()
-    };
+    let name = if options.files { format!("{name}_FILE") } else { name.to_owned() };
     let mut allowed = options.allowed.iter();
     if allowed.any(|pattern| variable_names::matches(pattern, &name)) {
         return Ok(());

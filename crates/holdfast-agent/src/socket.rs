@@ -36,10 +36,7 @@ pub(crate) struct Socket(Accepts);
 
 enum Accepts {
     Tcp(TcpListener, Option<Arc<Tls>>),
-    Unix {
-        listener: holdfast_os::UnixListener,
-        _file: SocketFile,
-    },
+    Unix { listener: holdfast_os::UnixListener, _file: SocketFile },
 }
 
 /// Removes a socket's file when the agent ends.
@@ -72,9 +69,7 @@ impl Socket {
                 let shown = path.display().to_string();
                 let failed = Error::io(format!("listen on {shown}"));
                 if holdfast_os::connect_socket(&path).await.is_ok() {
-                    return Err(Error::invalid(format!(
-                        "another process listens on {shown}"
-                    )));
+                    return Err(Error::invalid(format!("another process listens on {shown}")));
                 }
                 let known = std::fs::metadata(&path);
                 if known.is_ok_and(|known| !holdfast_os::is_socket(&known)) {
@@ -82,9 +77,7 @@ impl Socket {
                     return Err(Error::invalid(text));
                 }
                 // Nobody else can connect before the socket has its mode and owner.
-                let parent = path
-                    .parent()
-                    .filter(|parent| !parent.as_os_str().is_empty());
+                let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
                 let parent = parent.unwrap_or_else(|| std::path::Path::new("."));
                 let private = holdfast_os::runtime_dir(parent, ".holdfast-").map_err(&failed)?;
                 let first = private.path().join("s");
@@ -93,10 +86,7 @@ impl Socket {
                 let id = holdfast_os::file_id(&std::fs::metadata(&first).map_err(&failed)?);
                 std::fs::rename(&first, &path).map_err(failed)?;
                 tracing::info!(path = shown, service = user, "service listens");
-                Accepts::Unix {
-                    listener,
-                    _file: SocketFile { path, id },
-                }
+                Accepts::Unix { listener, _file: SocketFile { path, id } }
             }
         };
         Ok(Self(accepts))
@@ -221,11 +211,8 @@ fn read(files: &TlsFiles) -> Result<Arc<ServerConfig>, Error> {
             Arc::new(verifier.ok_or_else(missing)?)
         }
     };
-    let versions: Vec<_> = files
-        .cipher_suites
-        .iter()
-        .map(rustls::SupportedCipherSuite::version)
-        .collect();
+    let versions: Vec<_> =
+        files.cipher_suites.iter().map(rustls::SupportedCipherSuite::version).collect();
     let config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)
         .map_err(|_| invalid())?

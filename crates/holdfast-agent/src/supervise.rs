@@ -95,10 +95,7 @@ impl Supervisor<'_> {
         let files = self.write(variables)?;
         let mut program = Program {
             command: self.command,
-            variables: files
-                .iter()
-                .map(|(name, path)| (name.as_str(), path.as_str()))
-                .collect(),
+            variables: files.iter().map(|(name, path)| (name.as_str(), path.as_str())).collect(),
             removed: self.removed,
             output: self.output,
             masks_stdout: self.masks_stdout,

@@ -77,16 +77,9 @@ pub(crate) fn effect(name: &str, has_prefix: bool) -> Option<&'static str> {
         (LOADS_CODE, loads_code),
         (REDIRECTS, "can redirect the traffic of programs"),
         (CHANGES_TRUST, "can change which servers programs trust"),
-        (
-            conventions,
-            "can change what programs load, contact or trust",
-        ),
+        (conventions, "can change what programs load, contact or trust"),
     ]
     .into_iter()
-    .find(|(patterns, _)| {
-        patterns
-            .split_whitespace()
-            .any(|pattern| matches(pattern, &name))
-    })
+    .find(|(patterns, _)| patterns.split_whitespace().any(|pattern| matches(pattern, &name)))
     .map(|(_, effect)| effect)
 }

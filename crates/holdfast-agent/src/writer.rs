@@ -35,21 +35,13 @@ impl TemplateText {
 
 /// Reads the files of all templates.
 pub(crate) fn load(config: &mut Config) -> Result<(), Error> {
-    let files = config
-        .templates
-        .iter_mut()
-        .map(|template| &mut template.source);
-    let variables = config
-        .env_templates
-        .iter_mut()
-        .map(|template| &mut template.source);
+    let files = config.templates.iter_mut().map(|template| &mut template.source);
+    let variables = config.env_templates.iter_mut().map(|template| &mut template.source);
     let mut all: Vec<&mut TemplateText> = files.chain(variables).collect();
     all.iter_mut().try_for_each(|template| template.load())?;
     let calls = |template: &&mut TemplateText| -> BTreeSet<String> {
         let calls = template.source.certificates();
-        calls
-            .map(|call| call.split_whitespace().collect())
-            .collect()
+        calls.map(|call| call.split_whitespace().collect()).collect()
     };
     let calls: Vec<BTreeSet<String>> = all.iter().map(calls).collect();
     for (template, own) in all.into_iter().zip(&calls) {
@@ -73,10 +65,7 @@ impl Attempts {
 
     /// The pause after a failure. An error if there were too many, or if none will help.
     fn next_pause(&mut self, is_temporary: bool) -> Result<Duration, Error> {
-        if self
-            .max
-            .is_some_and(|max| self.failures >= max || !is_temporary)
-        {
+        if self.max.is_some_and(|max| self.failures >= max || !is_temporary) {
             return Err(Error::invalid(
                 "a template could not be rendered, and exit_on_retry_failure is set",
             ));
@@ -252,10 +241,7 @@ mod tests {
     #[test]
     fn changes_delay_a_template_up_to_its_longest_wait() {
         let (start, seconds) = (Instant::now(), Duration::from_secs);
-        let wait = Wait {
-            min: seconds(2),
-            max: seconds(5),
-        };
+        let wait = Wait { min: seconds(2), max: seconds(5) };
         let mut due = None;
         for (change, expected) in [(0, 2), (1, 3), (4, 5)] {
             let next = Due::after_change(due, wait, start + seconds(change));

@@ -206,9 +206,7 @@ async fn identify(
     if is_other {
         // Released first, so that a full pool need not evict another connection.
         client.slot.revoke();
-        client.slot = shared
-            .connection_slot(peer)
-            .ok_or("connection limit reached")?;
+        client.slot = shared.connection_slot(peer).ok_or("connection limit reached")?;
     }
     Ok(())
 }
@@ -282,10 +280,8 @@ where
 {
     let origin = client.origin(certificates, shared.tls.is_some());
     let service = service_fn(|request: Request<Incoming>| {
-        let mut origin = Origin {
-            running: Some(Arc::new(Running::begin(activity))),
-            ..origin.clone()
-        };
+        let mut origin =
+            Origin { running: Some(Arc::new(Running::begin(activity))), ..origin.clone() };
         let shared = Arc::clone(shared);
         let receiver = Receiver::of(&origin);
         let stopping = client.stopping.clone();
@@ -296,10 +292,7 @@ where
         // In a box of its own, so that a refused request takes little memory until its answer is sent.
         let answer = place.map(|place| {
             let shared = Arc::clone(&shared);
-            let origin = Origin {
-                place: Some(Arc::clone(&place)),
-                ..origin
-            };
+            let origin = Origin { place: Some(Arc::clone(&place)), ..origin };
             Box::pin(async move {
                 tokio::select! {
                     biased; // an answer that is there is given, even if the place was just taken away
@@ -364,10 +357,7 @@ impl Activity {
     fn new(limits: &Limits, first_request_due: Instant) -> Self {
         Self {
             idle_time: limits.idle_time,
-            state: Mutex::new(ActivityState {
-                running: 0,
-                due: first_request_due,
-            }),
+            state: Mutex::new(ActivityState { running: 0, due: first_request_due }),
         }
     }
 

@@ -42,10 +42,7 @@ fn preflight(cors: &Cors, request: &Request<Body>) -> Response<Body> {
     }
     let mut response = Response::new(Body::empty());
     let headers = response.headers_mut();
-    headers.insert(
-        ACCESS_CONTROL_ALLOW_METHODS,
-        HeaderValue::from_static(METHODS),
-    );
+    headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static(METHODS));
     headers.insert(ACCESS_CONTROL_MAX_AGE, CACHE_S.into());
     let allowed = format!("{},X-Vault-Namespace", cors.headers().join(","));
     if let Ok(allowed) = HeaderValue::from_bytes(allowed.as_bytes()) {

@@ -112,14 +112,8 @@ impl Pipeline for Core {
 }
 
 /// Routes that show a node's state, unseal it or recover the cluster. They have a pool of their own.
-const RESERVED: [&str; 6] = [
-    "sys/health",
-    "sys/seal-status",
-    "sys/unseal",
-    "sys/init",
-    "sys/leader",
-    "sys/recover",
-];
+const RESERVED: [&str; 6] =
+    ["sys/health", "sys/seal-status", "sys/unseal", "sys/init", "sys/leader", "sys/recover"];
 /// Routes whose bodies can be larger than memory.
 const UPLOADS: [&str; 6] = [
     "sys/restore/contents",
@@ -303,10 +297,7 @@ impl Dispatch {
             // Refusals will take some of the pace.
             delay: self.limits.queue_time * 2 / 3,
         };
-        if self
-            .queue
-            .sheds(lane, share, Some(network(origin.remote.ip())), burst)
-        {
+        if self.queue.sheds(lane, share, Some(network(origin.remote.ip())), burst) {
             self.load.turn_away();
             return Err(too_many());
         }
@@ -314,12 +305,8 @@ impl Dispatch {
     }
 
     async fn run(&self, mut incoming: Incoming, origin: &Origin) -> Result<Answer, Refusal> {
-        let (lane, share) = self.admit(
-            incoming.operation,
-            &incoming.namespace,
-            incoming.path.as_str(),
-            origin,
-        )?;
+        let (lane, share) =
+            self.admit(incoming.operation, &incoming.namespace, incoming.path.as_str(), origin)?;
         if lane.has_tenants() {
             self.wait_for_index(&mut incoming, origin).await?;
         }
@@ -338,11 +325,8 @@ impl Dispatch {
             Some(place) => Some(place.in_use().ok_or_else(busy)?),
             None => None,
         };
-        let occupied = (
-            SlotGuard(incoming.client.slot.clone()),
-            connection,
-            Arc::clone(&origin.body),
-        );
+        let occupied =
+            (SlotGuard(incoming.client.slot.clone()), connection, Arc::clone(&origin.body));
         let pipeline = Arc::clone(&self.pipeline);
         let time = match incoming.client.upload {
             Some(_) => UPLOAD_TIME,
@@ -373,16 +357,10 @@ impl Dispatch {
         let deadline = Instant::now() + self.limits.queue_time;
         let own = self.permit(lane, share, origin, deadline).await?;
         let general = match lane {
-            SlotLane::Write => Some(
-                self.permit(SlotLane::General, share, origin, deadline)
-                    .await?,
-            ),
+            SlotLane::Write => Some(self.permit(SlotLane::General, share, origin, deadline).await?),
             _ => None,
         };
-        Some(RequestSlot::new(
-            (general, own, self.load.request()),
-            origin.body.weight(),
-        ))
+        Some(RequestSlot::new((general, own, self.load.request()), origin.body.weight()))
     }
 
     /// The number of general slots now. Those that are withheld lengthen the queue, so that a burst still fits.
@@ -406,13 +384,9 @@ impl Dispatch {
         origin: &Origin,
         deadline: Instant,
     ) -> Option<LaneTicket<SlotLane>> {
-        let (permits, source) = (
-            lane.permits(&self.limits, self.slots()),
-            network(origin.remote.ip()),
-        );
-        let mut ticket = self
-            .queue
-            .join(lane, permits, share, Some(source), origin.body.weight());
+        let (permits, source) =
+            (lane.permits(&self.limits, self.slots()), network(origin.remote.ip()));
+        let mut ticket = self.queue.join(lane, permits, share, Some(source), origin.body.weight());
         if timeout_at(deadline, ticket.is_granted()).await == Ok(true) {
             return Some(ticket);
         }
@@ -433,10 +407,7 @@ impl Dispatch {
         if self.pipeline.reaches(index, Duration::ZERO).await {
             return Ok(());
         }
-        if !matches!(
-            incoming.operation,
-            Operation::Read | Operation::List | Operation::Scan
-        ) {
+        if !matches!(incoming.operation, Operation::Read | Operation::List | Operation::Scan) {
             // Writes do not wait for an index. A POST that only reads is linearizable instead, which includes every
             // index that the cluster has given out.
             incoming.freshness = Freshness::Linearizable;

@@ -66,10 +66,7 @@ impl Handshake {
         let asks = text("upgrade").is_some_and(|to| to.eq_ignore_ascii_case("websocket"))
             && text("sec-websocket-version") == Some("13");
         let key = text("sec-websocket-key").filter(|_| asks)?;
-        Some(Self {
-            accept: derive_accept_key(key.as_bytes()),
-            upgrade,
-        })
+        Some(Self { accept: derive_accept_key(key.as_bytes()), upgrade })
     }
 }
 
@@ -112,10 +109,7 @@ async fn serve(upgrade: OnUpgrade, mut notices: Box<dyn Notices>, stopping: watc
     let upgraded = TokioIo::new(upgraded);
     let mut socket = WebSocketStream::from_raw_socket(upgraded, Role::Server, Some(config)).await;
     if let Some((code, reason)) = exchange(&mut socket, &mut *notices, stopping).await {
-        let frame = CloseFrame {
-            code,
-            reason: reason.into(),
-        };
+        let frame = CloseFrame { code, reason: reason.into() };
         let _client_may_be_gone = timeout(CLOSE_TIME, async {
             socket.close(Some(frame)).await?;
             while let Some(Ok(_)) = socket.next().await {}

@@ -27,9 +27,7 @@ pub(crate) fn delimiter(headers: &HeaderMap) -> Option<String> {
         return None;
     }
     let kind = headers.get(CONTENT_TYPE)?.to_str().ok()?;
-    let boundary = kind
-        .split(';')
-        .find_map(|part| part.trim().strip_prefix("boundary="))?;
+    let boundary = kind.split(';').find_map(|part| part.trim().strip_prefix("boundary="))?;
     Some(format!("\r\n--{}", boundary.trim_matches('"')))
 }
 

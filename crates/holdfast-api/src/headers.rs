@@ -53,9 +53,7 @@ pub(crate) fn token(headers: &HeaderMap) -> Result<Option<String>, Refusal> {
 pub(crate) fn basic(headers: &HeaderMap) -> Option<(String, String)> {
     let value = headers.get(AUTHORIZATION)?.to_str().ok()?;
     let scheme = value.get(..6)?;
-    scheme
-        .eq_ignore_ascii_case("basic ")
-        .then(|| (BASIC.to_owned(), value.to_owned()))
+    scheme.eq_ignore_ascii_case("basic ").then(|| (BASIC.to_owned(), value.to_owned()))
 }
 
 /// The headers with the URL that the client used: `host`, which HTTP/2 sends in another place, and `x-forwarded-proto`,
@@ -69,9 +67,7 @@ pub(crate) fn with_url(parts: &Parts, origin: &Origin) -> HeaderMap {
         headers.entry(HOST).or_insert(host);
     }
     let scheme = if origin.tls { "https" } else { "http" };
-    headers
-        .entry(FORWARDED_PROTO)
-        .or_insert(HeaderValue::from_static(scheme));
+    headers.entry(FORWARDED_PROTO).or_insert(HeaderValue::from_static(scheme));
     headers
 }
 
@@ -80,9 +76,7 @@ pub(crate) fn client(mut headers: HeaderMap, origin: &Origin) -> Client {
     for name in CREDENTIALS {
         headers.remove(name);
     }
-    let inline = headers
-        .keys()
-        .filter(|name| name.as_str().starts_with(inline_auth::PREFIX));
+    let inline = headers.keys().filter(|name| name.as_str().starts_with(inline_auth::PREFIX));
     for name in inline.cloned().collect::<Vec<_>>() {
         headers.remove(name);
     }
@@ -121,9 +115,9 @@ pub(crate) fn freshness(headers: &HeaderMap) -> Result<Freshness, Refusal> {
     let mut seen = None;
     for value in headers.get_all(INDEX) {
         let found = value.to_str().ok().and_then(index::decode);
-        seen = seen.max(Some(found.ok_or_else(|| {
-            refuse("X-Vault-Index", "is not an index of this cluster")
-        })?));
+        seen = seen.max(Some(
+            found.ok_or_else(|| refuse("X-Vault-Index", "is not an index of this cluster"))?,
+        ));
     }
     let forward = match text(headers, INCONSISTENT, "X-Vault-Inconsistent")? {
         None | Some("" | "fail" | "await-state") => false,
@@ -135,9 +129,8 @@ pub(crate) fn freshness(headers: &HeaderMap) -> Result<Freshness, Refusal> {
             ));
         }
     };
-    let wanted = text(headers, CONSISTENCY, "X-Holdfast-Consistency")?
-        .map(consistency)
-        .transpose()?;
+    let wanted =
+        text(headers, CONSISTENCY, "X-Holdfast-Consistency")?.map(consistency).transpose()?;
     Ok(match (wanted, seen) {
         (Some(Freshness::Linearizable), _) => Freshness::Linearizable,
         (_, Some(_)) if forward => Freshness::Linearizable,
@@ -153,18 +146,10 @@ fn consistency(value: &str) -> Result<Freshness, Refusal> {
         "stale" => return Ok(Freshness::Stale),
         _ => {}
     }
-    let age = value
-        .trim()
-        .strip_prefix("bounded=")
-        .and_then(|age| parse_duration(age).ok());
-    age.and_then(|age| u64::try_from(age.as_millis()).ok())
-        .map(Freshness::BoundedMs)
-        .ok_or_else(|| {
-            refuse(
-                "X-Holdfast-Consistency",
-                "must be linearizable, stale or bounded=DURATION",
-            )
-        })
+    let age = value.trim().strip_prefix("bounded=").and_then(|age| parse_duration(age).ok());
+    age.and_then(|age| u64::try_from(age.as_millis()).ok()).map(Freshness::BoundedMs).ok_or_else(
+        || refuse("X-Holdfast-Consistency", "must be linearizable, stale or bounded=DURATION"),
+    )
 }
 
 /// Requested time to live of a wrapped response; `None` if the response must not be wrapped.
@@ -184,20 +169,12 @@ pub(crate) fn require_merge_patch(headers: &HeaderMap) -> Result<(), Refusal> {
     {
         return Ok(());
     }
-    Err(Refusal::MediaType(
-        "PATCH requires Content-Type: application/merge-patch+json".to_owned(),
-    ))
+    Err(Refusal::MediaType("PATCH requires Content-Type: application/merge-patch+json".to_owned()))
 }
 
 /// The content type without parameters.
 pub(crate) fn media_type(headers: &HeaderMap) -> Option<&str> {
-    headers
-        .get(CONTENT_TYPE)?
-        .to_str()
-        .ok()?
-        .split(';')
-        .next()
-        .map(str::trim)
+    headers.get(CONTENT_TYPE)?.to_str().ok()?.split(';').next().map(str::trim)
 }
 
 fn text<'a>(
@@ -237,18 +214,9 @@ mod tests {
     #[test]
     fn token_is_read_from_two_headers() {
         let found = |pairs: &[(&'static str, &str)]| token(&headers(pairs)).unwrap();
-        assert_eq!(
-            found(&[("x-vault-token", "hvs.a")]).as_deref(),
-            Some("hvs.a")
-        );
-        assert_eq!(
-            found(&[("authorization", "Bearer hvs.b")]).as_deref(),
-            Some("hvs.b")
-        );
-        assert_eq!(
-            found(&[("authorization", "bearer hvs.b")]).as_deref(),
-            Some("hvs.b")
-        );
+        assert_eq!(found(&[("x-vault-token", "hvs.a")]).as_deref(), Some("hvs.a"));
+        assert_eq!(found(&[("authorization", "Bearer hvs.b")]).as_deref(), Some("hvs.b"));
+        assert_eq!(found(&[("authorization", "bearer hvs.b")]).as_deref(), Some("hvs.b"));
         assert_eq!(
             found(&[("authorization", "Bearer b"), ("x-vault-token", "a")]).as_deref(),
             Some("a")
@@ -268,33 +236,21 @@ mod tests {
             fresh(&[("x-vault-index", &nine), ("x-vault-index", &seven)]),
             Some(Freshness::AtLeast(9))
         );
-        assert_eq!(
-            fresh(&[("x-holdfast-consistency", "stale")]),
-            Some(Freshness::Stale)
-        );
+        assert_eq!(fresh(&[("x-holdfast-consistency", "stale")]), Some(Freshness::Stale));
         assert_eq!(
             fresh(&[("x-holdfast-consistency", "bounded=250ms")]),
             Some(Freshness::BoundedMs(250))
         );
         assert_eq!(
-            fresh(&[
-                ("x-vault-index", &seven),
-                ("x-holdfast-consistency", "stale")
-            ]),
+            fresh(&[("x-vault-index", &seven), ("x-holdfast-consistency", "stale")]),
             Some(Freshness::AtLeast(7))
         );
         assert_eq!(
-            fresh(&[
-                ("x-vault-index", &seven),
-                ("x-holdfast-consistency", "linearizable")
-            ]),
+            fresh(&[("x-vault-index", &seven), ("x-holdfast-consistency", "linearizable")]),
             Some(Freshness::Linearizable)
         );
         assert_eq!(
-            fresh(&[
-                ("x-vault-index", &seven),
-                ("x-vault-inconsistent", "forward-active-node")
-            ]),
+            fresh(&[("x-vault-index", &seven), ("x-vault-inconsistent", "forward-active-node")]),
             Some(Freshness::Linearizable)
         );
         for bad in [
@@ -309,14 +265,9 @@ mod tests {
 
     #[test]
     fn patch_requires_merge_patch_content_type() {
-        for good in [
-            "application/merge-patch+json",
-            "Application/Merge-Patch+JSON; charset=utf-8",
-        ] {
-            assert!(
-                require_merge_patch(&headers(&[("content-type", good)])).is_ok(),
-                "{good}"
-            );
+        for good in ["application/merge-patch+json", "Application/Merge-Patch+JSON; charset=utf-8"]
+        {
+            assert!(require_merge_patch(&headers(&[("content-type", good)])).is_ok(), "{good}");
         }
         for bad in ["application/json", ""] {
             let refused = require_merge_patch(&headers(&[("content-type", bad)]));

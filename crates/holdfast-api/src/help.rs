@@ -28,11 +28,7 @@ pub(crate) async fn answer(dispatch: &Dispatch, incoming: Incoming, origin: &Ori
         return refused(&incoming, Refusal::NotFound);
     };
     let description = dispatch.answer(request, origin).await;
-    let Ok(Reply {
-        data: Some(document),
-        ..
-    }) = &description.result
-    else {
+    let Ok(Reply { data: Some(document), .. }) = &description.result else {
         return description;
     };
     let (mut prefix, mut rest) = ("/sys".to_owned(), path.strip_prefix("sys"));
@@ -54,10 +50,7 @@ pub(crate) async fn answer(dispatch: &Dispatch, incoming: Incoming, origin: &Ori
     }
     let rest = rest.unwrap_or_default().trim_matches('/');
     match fragment(document, &prefix, rest) {
-        Some(help) => Answer {
-            result: Ok(Reply::bare(help)),
-            ..description
-        },
+        Some(help) => Answer { result: Ok(Reply::bare(help)), ..description },
         None => refused(&incoming, Refusal::NoRoute("unsupported path".to_owned())),
     }
 }
@@ -149,10 +142,7 @@ fn text(value: &Json) -> &str {
 }
 
 fn entry(title: &str, described: &Json) -> String {
-    format!(
-        "\n    {title}\n        {}\n",
-        text(&described["description"])
-    )
+    format!("\n    {title}\n        {}\n", text(&described["description"]))
 }
 
 /// The parameters in the path, the query and the body, sorted.
@@ -202,14 +192,8 @@ mod tests {
     fn template_matches_its_paths() {
         assert!(matches("/sys/health", "/sys/health"));
         assert!(matches("/sys/policies/acl/{name}", "/sys/policies/acl/a"));
-        assert!(matches(
-            "/{kv_v2_mount_path}/data/{path}",
-            "/{kv_v2_mount_path}/data/a/b"
-        ));
-        assert!(!matches(
-            "/{kv_v2_mount_path}/data/{path}",
-            "/{kv_v1_mount_path}/data/a"
-        ));
+        assert!(matches("/{kv_v2_mount_path}/data/{path}", "/{kv_v2_mount_path}/data/a/b"));
+        assert!(!matches("/{kv_v2_mount_path}/data/{path}", "/{kv_v1_mount_path}/data/a"));
         assert!(!matches("/sys/health", "/sys/health/x"));
         assert!(!matches("/sys/policies/acl/{name}", "/sys/policies/acl"));
         assert!(!matches("/sys/mounts", "/sys/policies"));
@@ -238,14 +222,7 @@ mod tests {
     #[test]
     fn path_below_a_mount_uses_the_type() {
         for (at, kind, accessor, version, path, prefix) in [
-            (
-                "t/kv/",
-                "kv",
-                "kv_1",
-                Some("2"),
-                "t/kv/a",
-                "/{kv_v2_mount_path}",
-            ),
+            ("t/kv/", "kv", "kv_1", Some("2"), "t/kv/a", "/{kv_v2_mount_path}"),
             ("ca/", "pki", "pki_1", None, "ca/a", "/pki"),
             ("us/", "jwt", "auth_jwt_1", None, "auth/us/a", "/auth/jwt"),
         ] {

@@ -55,16 +55,10 @@ impl HttpFront {
     ) -> Result<Response<Body>, Refusal> {
         let handshake = Handshake::of(&mut parts);
         let deadline = Instant::now() + self.request_time;
-        let RequestLine {
-            action,
-            path,
-            query,
-        } = verb::read(&parts.method, &parts.uri)?;
+        let RequestLine { action, path, query } = verb::read(&parts.method, &parts.uri)?;
         let namespace = headers::namespace(&parts.headers)?;
         if let Action::Do(operation) = action
-            && let Err(refusal) = self
-                .dispatch
-                .admit(operation, &namespace, path.as_str(), &origin)
+            && let Err(refusal) = self.dispatch.admit(operation, &namespace, path.as_str(), &origin)
         {
             // Also for HTTP/2, where many reset streams can end the connection.
             self.bodies.skip(body).await;
@@ -90,13 +84,8 @@ impl HttpFront {
         };
         incoming.operation = operation;
         if let Some(login) = InlineLogin::of(&parts.headers)? {
-            let done = Box::pin(inline_auth::log_in(
-                &self.dispatch,
-                login,
-                &mut incoming,
-                &origin,
-            ))
-            .await;
+            let done =
+                Box::pin(inline_auth::log_in(&self.dispatch, login, &mut incoming, &origin)).await;
             if let Err(refusal) = done {
                 let mut response = render::refusal(refusal).map(Body::from);
                 let failed = HeaderValue::from_static("true");
@@ -104,8 +93,7 @@ impl HttpFront {
                 return Ok(response);
             }
         }
-        self.read_body(body, &parts.headers, &mut incoming, &mut origin, deadline)
-            .await?;
+        self.read_body(body, &parts.headers, &mut incoming, &mut origin, deadline).await?;
         let answer = self.dispatch.answer(incoming, &origin).await;
         respond(answer, operation, handshake, &origin)
     }

@@ -113,9 +113,7 @@ pub(crate) async fn log_in(
         request_id: incoming.request_id.clone(),
         operation: login.operation,
         path: login.path,
-        namespace: login
-            .namespace
-            .unwrap_or_else(|| incoming.namespace.clone()),
+        namespace: login.namespace.unwrap_or_else(|| incoming.namespace.clone()),
         token: None,
         body: login.parameters,
         query: Vec::new(),

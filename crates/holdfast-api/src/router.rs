@@ -30,11 +30,7 @@ impl Router {
             bodies: Arc::new(BodyBudget::new(limits)),
             request_time: limits.request_time,
         };
-        Self {
-            grpc: GrpcFront::new(&http, limits),
-            http,
-            pipeline,
-        }
+        Self { grpc: GrpcFront::new(&http, limits), http, pipeline }
     }
 
     pub(crate) fn bodies(&self) -> &BodyBudget {

@@ -63,11 +63,7 @@ struct SourceSlots {
 
 impl SlotPool {
     pub(crate) fn new(total: usize, per_source: usize) -> Arc<Self> {
-        Arc::new(Self {
-            total,
-            per_source,
-            state: Mutex::default(),
-        })
+        Arc::new(Self { total, per_source, state: Mutex::default() })
     }
 
     /// A pool of which one source takes at most half.
@@ -78,10 +74,7 @@ impl SlotPool {
     /// Takes a free slot, or the one that has been idle longest. `None` when all are in use.
     pub(crate) fn take(self: &Arc<Self>, source: Source) -> Option<Arc<Slot>> {
         let mut state = self.state.lock();
-        let own = state
-            .sources
-            .get(&source)
-            .filter(|_| source != Source::PROXY);
+        let own = state.sources.get(&source).filter(|_| source != Source::PROXY);
         if let Some(own) = own.filter(|own| own.taken >= self.per_source) {
             let (_, longest) = *own.idle.first()?;
             state.revoke(longest);
@@ -91,11 +84,7 @@ impl SlotPool {
         }
         let revoked = Arc::new(Notify::new());
         let id = state.take(source, Arc::clone(&revoked));
-        Some(Arc::new(Slot {
-            pool: Arc::clone(self),
-            id,
-            revoked,
-        }))
+        Some(Arc::new(Slot { pool: Arc::clone(self), id, revoked }))
     }
 
     /// How many holders there are. This includes those who have not noticed yet that their slot was taken away.
@@ -116,12 +105,7 @@ impl State {
     fn take(&mut self, source: Source, revoked: Arc<Notify>) -> u64 {
         self.events += 1;
         let id = self.events;
-        let taken = Taken {
-            source,
-            uses: 0,
-            idle_since: id,
-            revoked,
-        };
+        let taken = Taken { source, uses: 0, idle_since: id, revoked };
         self.taken.insert(id, taken);
         self.sources.entry(source).or_default().taken += 1;
         self.set_idle(source, (id, id), true);
@@ -242,10 +226,7 @@ mod tests {
         // Used since, so the second is now idle longest.
         drop(slots[0].in_use());
         let fourth = pool.take(source(4)).unwrap();
-        assert_eq!(
-            slots.each_ref().map(|slot| is_revoked(slot)),
-            [false, true, false]
-        );
+        assert_eq!(slots.each_ref().map(|slot| is_revoked(slot)), [false, true, false]);
         assert!(slots[1].in_use().is_none());
         drop((slots, fourth));
         let state = pool.state.lock();

@@ -15,18 +15,10 @@ pub(crate) struct Codes {
 }
 
 const fn codes(http: u16, grpc: Code) -> Codes {
-    Codes {
-        http,
-        grpc,
-        retry: false,
-    }
+    Codes { http, grpc, retry: false }
 }
 
-const BUSY: Codes = Codes {
-    http: 503,
-    grpc: Code::Unavailable,
-    retry: true,
-};
+const BUSY: Codes = Codes { http: 503, grpc: Code::Unavailable, retry: true };
 const INTERNAL: Codes = codes(500, Code::Internal);
 
 /// The table.
@@ -41,18 +33,10 @@ pub(crate) const fn of(refusal: &Refusal) -> Codes {
         Refusal::Misdirected(_) => codes(404, Code::NotFound),
         Refusal::Precondition { .. } => codes(400, Code::FailedPrecondition),
         Refusal::Unsupported => codes(405, Code::Unimplemented),
-        Refusal::Behind => Codes {
-            http: 412,
-            grpc: Code::Unavailable,
-            retry: true,
-        },
+        Refusal::Behind => Codes { http: 412, grpc: Code::Unavailable, retry: true },
         Refusal::TooLarge(_) => codes(413, Code::ResourceExhausted),
         Refusal::MediaType(_) => codes(415, Code::InvalidArgument),
-        Refusal::RateLimited(_) => Codes {
-            http: 429,
-            grpc: Code::ResourceExhausted,
-            retry: true,
-        },
+        Refusal::RateLimited(_) => Codes { http: 429, grpc: Code::ResourceExhausted, retry: true },
         Refusal::Sealed | Refusal::Unavailable(_) => BUSY,
         Refusal::Upstream(_) => codes(502, Code::Unavailable),
         Refusal::Internal(_) | Refusal::Waiting => INTERNAL,
@@ -109,42 +93,17 @@ mod tests {
             (Refusal::NotFound, 404, Code::NotFound, false),
             (Refusal::Unsupported, 405, Code::Unimplemented, false),
             (Refusal::Behind, 412, Code::Unavailable, true),
-            (
-                Refusal::TooLarge(text()),
-                413,
-                Code::ResourceExhausted,
-                false,
-            ),
-            (
-                Refusal::MediaType(text()),
-                415,
-                Code::InvalidArgument,
-                false,
-            ),
-            (
-                Refusal::RateLimited(text()),
-                429,
-                Code::ResourceExhausted,
-                true,
-            ),
+            (Refusal::TooLarge(text()), 413, Code::ResourceExhausted, false),
+            (Refusal::MediaType(text()), 415, Code::InvalidArgument, false),
+            (Refusal::RateLimited(text()), 429, Code::ResourceExhausted, true),
             (Refusal::Sealed, 503, Code::Unavailable, true),
             (Refusal::Unavailable(text()), 503, Code::Unavailable, true),
             (Refusal::Internal("x"), 500, Code::Internal, false),
             (TxnError::Sealed.into(), 503, Code::Unavailable, true),
-            (
-                TxnError::TooLarge("x").into(),
-                413,
-                Code::ResourceExhausted,
-                false,
-            ),
+            (TxnError::TooLarge("x").into(), 413, Code::ResourceExhausted, false),
             (TxnError::Corrupt("x").into(), 500, Code::Internal, false),
             (CommitError::Conflict.into(), 503, Code::Unavailable, true),
-            (
-                CommitError::Unknown(text()).into(),
-                503,
-                Code::Unknown,
-                false,
-            ),
+            (CommitError::Unknown(text()).into(), 503, Code::Unknown, false),
         ] {
             assert_eq!(of(&refusal), Codes { http, grpc, retry }, "{refusal}");
         }
@@ -154,18 +113,9 @@ mod tests {
     fn internal_errors_have_one_text() {
         let fault: Refusal = TxnError::Storage(StorageFault("canary".to_owned())).into();
         assert_eq!(message(&fault).as_deref(), Some("internal error"));
-        assert_eq!(
-            message(&Refusal::Internal("canary")).as_deref(),
-            Some("internal error")
-        );
-        assert_eq!(
-            message(&Refusal::Denied).as_deref(),
-            Some("permission denied")
-        );
-        assert_eq!(
-            message(&Refusal::Sealed).as_deref(),
-            Some("Vault is sealed")
-        );
+        assert_eq!(message(&Refusal::Internal("canary")).as_deref(), Some("internal error"));
+        assert_eq!(message(&Refusal::Denied).as_deref(), Some("permission denied"));
+        assert_eq!(message(&Refusal::Sealed).as_deref(), Some("Vault is sealed"));
         assert_eq!(message(&Refusal::NotFound), None);
     }
 }

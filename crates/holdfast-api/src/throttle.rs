@@ -25,11 +25,7 @@ pub(crate) struct SlotThrottle {
 
 impl SlotThrottle {
     pub(crate) fn new(configured: usize) -> Self {
-        Self {
-            slots: configured,
-            configured,
-            changed_at: Instant::now(),
-        }
+        Self { slots: configured, configured, changed_at: Instant::now() }
     }
 
     /// Adapts the slots if that is due, and returns whether it was. `scheduler` gives the backlog and the number of workers.

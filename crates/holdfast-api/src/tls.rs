@@ -143,9 +143,5 @@ fn verifier(clients: &ClientCerts) -> Result<Arc<dyn ClientCertVerifier>, TlsErr
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     let pem = holdfast_text::read_pem(path);
-    pem.map(|pem| pem.to_vec())
-        .map_err(|source| TlsError::Read {
-            path: path.to_owned(),
-            source,
-        })
+    pem.map(|pem| pem.to_vec()).map_err(|source| TlsError::Read { path: path.to_owned(), source })
 }

@@ -20,10 +20,7 @@ impl<T: Send + 'static> Future for ToItsEnd<T> {
     type Output = Option<T>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
-        let future = self
-            .0
-            .as_mut()
-            .expect("a future is not polled after its end");
+        let future = self.0.as_mut().expect("a future is not polled after its end");
         let output = match catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context))) {
             Ok(Poll::Pending) => return Poll::Pending,
             Ok(Poll::Ready(output)) => Some(output),
@@ -62,9 +59,6 @@ mod tests {
 
     #[tokio::test]
     async fn panic_ends_only_the_future() {
-        assert_eq!(
-            ToItsEnd::<()>::new(async { panic!("in a handler") }).await,
-            None
-        );
+        assert_eq!(ToItsEnd::<()>::new(async { panic!("in a handler") }).await, None);
     }
 }

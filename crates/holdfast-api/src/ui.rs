@@ -66,11 +66,7 @@ pub(crate) async fn answer(
             _ => BodyClass::WithoutToken,
         };
         let deadline = Instant::now() + front.request_time;
-        match front
-            .bodies
-            .read(body, class, origin.source(), deadline)
-            .await
-        {
+        match front.bodies.read(body, class, origin.source(), deadline).await {
             Ok(whole) => {
                 bytes = whole.bytes;
                 // Requests that wait for a quorum must not occupy what unsealing needs. These forms are as small as headers.
@@ -90,11 +86,8 @@ pub(crate) async fn answer(
     };
     let answering = Box::pin(holdfast_ui::answer(&api, Request::from_parts(parts, bytes)));
     // Changes that have begun are completed. The API has its own, longer limit for an upload.
-    let answered = if has_file {
-        Ok(answering.await)
-    } else {
-        timeout(front.request_time, answering).await
-    };
+    let answered =
+        if has_file { Ok(answering.await) } else { timeout(front.request_time, answering).await };
     drop(memory);
     // A browser shows the response only if the file that it is still sending is read.
     drop(api.upload.into_inner().map(transfer::receive));
@@ -126,10 +119,9 @@ fn refused(refusal: &Refusal, version: Version) -> Response<Body> {
 pub(crate) fn append_headers(headers: &mut HeaderMap, custom: &UiHeaders) {
     for (name, value) in custom.sent() {
         // Both were validated when they were written.
-        if let (Ok(name), Ok(value)) = (
-            HeaderName::try_from(name),
-            HeaderValue::from_bytes(value.as_bytes()),
-        ) {
+        if let (Ok(name), Ok(value)) =
+            (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes()))
+        {
             headers.append(name, value);
         }
     }
@@ -142,9 +134,7 @@ fn passed_on(headers: &HeaderMap) -> HeaderMap {
         !DROPPED.contains(&name) && !sets.iter().any(|prefix| name.starts_with(prefix))
     };
     let passed = headers.iter().filter(|(name, _)| is_passed(name));
-    passed
-        .map(|(name, value)| (name.clone(), value.clone()))
-        .collect()
+    passed.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 /// The API for one request of a browser.

@@ -39,11 +39,7 @@ impl BodyFate {
         let may_be_skipped = !request.headers().contains_key(EXPECT);
         let fate = Arc::new(Mutex::new(Fate::Unfinished));
         let request = request.map(|body| {
-            Body::new(Tracked {
-                body: Some(body),
-                fate: Arc::clone(&fate),
-                may_be_skipped,
-            })
+            Body::new(Tracked { body: Some(body), fate: Arc::clone(&fate), may_be_skipped })
         });
         (request, Self(Some(fate)))
     }

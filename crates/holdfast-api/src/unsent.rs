@@ -56,10 +56,7 @@ pub(crate) struct Receiver {
 
 impl Receiver {
     pub(crate) fn of(origin: &Origin) -> Self {
-        Self {
-            connection: Arc::clone(&origin.connection),
-            _running: origin.running.clone(),
-        }
+        Self { connection: Arc::clone(&origin.connection), _running: origin.running.clone() }
     }
 }
 
@@ -78,11 +75,7 @@ impl Unsent {
         if body.is_end_stream() {
             return body;
         }
-        Body::new(Watched {
-            body,
-            unsent: Arc::clone(self),
-            receiver,
-        })
+        Body::new(Watched { body, unsent: Arc::clone(self), receiver })
     }
 
     /// Ends the connections of clients that take too long.
@@ -120,11 +113,7 @@ impl Unsent {
         let number = state.count;
         state.parts.insert(number, waiting);
         drop(state);
-        Bytes::from_owner(Part {
-            bytes,
-            number,
-            unsent: Arc::clone(self),
-        })
+        Bytes::from_owner(Part { bytes, number, unsent: Arc::clone(self) })
     }
 }
 
@@ -189,10 +178,7 @@ mod tests {
         let pool = SlotPool::new(N, N);
         lengths.map(|length| {
             let connection = pool.take(Source::of([127, 0, 0, 1].into())).unwrap();
-            let receiver = Receiver {
-                connection: Arc::clone(&connection),
-                _running: None,
-            };
+            let receiver = Receiver { connection: Arc::clone(&connection), _running: None };
             let part = unsent.part(Bytes::from(vec![0; length]), &receiver);
             (part, connection)
         })

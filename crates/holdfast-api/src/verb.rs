@@ -29,11 +29,8 @@ pub(crate) enum Action {
 /// # Errors
 /// 404 outside `/v1/`, 405 for an unknown method, 400 for an invalid path or query.
 pub(crate) fn read(method: &Method, uri: &Uri) -> Result<RequestLine, Refusal> {
-    let rest = uri
-        .path()
-        .strip_prefix("/v1/")
-        .filter(|rest| !rest.is_empty())
-        .ok_or(Refusal::NotFound)?;
+    let rest =
+        uri.path().strip_prefix("/v1/").filter(|rest| !rest.is_empty()).ok_or(Refusal::NotFound)?;
     let mut flags = Flags::default();
     let mut query = parameters(uri.query().unwrap_or_default(), &mut flags)?;
     let action = action(method, &flags)?;
@@ -48,15 +45,9 @@ pub(crate) fn read(method: &Method, uri: &Uri) -> Result<RequestLine, Refusal> {
         None => parsed.map_err(|why| Refusal::Invalid(why.to_string()))?,
     };
     if path.is_directory() && matches!(action, Action::Do(Operation::Write | Operation::Patch)) {
-        return Err(Refusal::Invalid(
-            "cannot write to a path ending in '/'".to_owned(),
-        ));
+        return Err(Refusal::Invalid("cannot write to a path ending in '/'".to_owned()));
     }
-    Ok(RequestLine {
-        action,
-        path,
-        query,
-    })
+    Ok(RequestLine { action, path, query })
 }
 
 /// The path and the request of an OCSP request with GET. Its base 64 can end in a slash or have two
@@ -107,10 +98,7 @@ fn action(method: &Method, flags: &Flags) -> Result<Action, Refusal> {
         "HELP" => return Ok(Action::Help),
         _ => return Err(Refusal::Unsupported),
     };
-    if !matches!(
-        operation,
-        Operation::Read | Operation::List | Operation::Scan
-    ) {
+    if !matches!(operation, Operation::Read | Operation::List | Operation::Scan) {
         return Ok(Action::Do(operation));
     }
     let list = operation == Operation::List || boolean("list", flags.list.as_deref())?;
@@ -119,9 +107,7 @@ fn action(method: &Method, flags: &Flags) -> Result<Action, Refusal> {
         return Ok(Action::Help);
     }
     match (list, scan) {
-        (true, true) => Err(Refusal::Invalid(
-            "list and scan cannot be used together".to_owned(),
-        )),
+        (true, true) => Err(Refusal::Invalid("list and scan cannot be used together".to_owned())),
         (true, false) => Ok(Action::Do(Operation::List)),
         (false, true) => Ok(Action::Do(Operation::Scan)),
         (false, false) => Ok(Action::Do(Operation::Read)),
@@ -142,10 +128,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn ask(method: &str, uri: &str) -> Result<RequestLine, Refusal> {
-        read(
-            &Method::from_bytes(method.as_bytes()).unwrap(),
-            &uri.parse().unwrap(),
-        )
+        read(&Method::from_bytes(method.as_bytes()).unwrap(), &uri.parse().unwrap())
     }
 
     fn operation(method: &str, uri: &str) -> Action {
@@ -167,19 +150,12 @@ mod tests {
             ("PATCH", "/v1/a", Operation::Patch),
             ("DELETE", "/v1/a/", Operation::Delete),
         ] {
-            assert_eq!(
-                operation(method, uri),
-                Action::Do(expected),
-                "{method} {uri}"
-            );
+            assert_eq!(operation(method, uri), Action::Do(expected), "{method} {uri}");
         }
         assert_eq!(operation("HELP", "/v1/a"), Action::Help);
         assert_eq!(operation("GET", "/v1/a?help=1"), Action::Help);
         for method in ["OPTIONS", "TRACE", "CONNECT", "FOO"] {
-            assert!(
-                matches!(ask(method, "/v1/a"), Err(Refusal::Unsupported)),
-                "{method}"
-            );
+            assert!(matches!(ask(method, "/v1/a"), Err(Refusal::Unsupported)), "{method}");
         }
     }
 
@@ -209,9 +185,7 @@ mod tests {
             ("GET", "/v1/canary/../b", "relative"),
             ("GET", "/v1/canary%00", "control character"),
         ] {
-            let Err(Refusal::Invalid(text)) = ask(method, uri) else {
-                panic!("{method} {uri}")
-            };
+            let Err(Refusal::Invalid(text)) = ask(method, uri) else { panic!("{method} {uri}") };
             assert!(text.contains(part) && !text.contains("canary"), "{text}");
         }
         for uri in ["/", "/ui/", "/v1", "/v1/", "/v2/a", "/v1a/b"] {
@@ -223,10 +197,8 @@ mod tests {
     fn query_is_decoded_without_its_flags() {
         let line = ask("GET", "/v1/a%20b?list=true&after=x%2Fy&limit=3&help=").unwrap();
         assert_eq!(line.path.as_str(), "a b");
-        let expected = [
-            ("after".to_owned(), "x/y".to_owned()),
-            ("limit".to_owned(), "3".to_owned()),
-        ];
+        let expected =
+            [("after".to_owned(), "x/y".to_owned()), ("limit".to_owned(), "3".to_owned())];
         assert_eq!(line.query, expected);
         assert!(ask("GET", &format!("/v1/a?{}", "b&".repeat(257))).is_err());
     }

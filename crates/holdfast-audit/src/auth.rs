@@ -39,14 +39,8 @@ pub struct TokenDetails<'a> {
 impl TokenDetails<'_> {
     pub(crate) fn add_to(&self, auth: &mut Members, uses_name: &'static str) {
         auth.add("token_policies", self.policies);
-        auth.add_pairs(
-            "metadata",
-            self.metadata.iter().map(|(name, value)| (name, value)),
-        );
-        auth.add_safe(
-            "token_type",
-            if self.is_batch { "batch" } else { "service" },
-        );
+        auth.add_pairs("metadata", self.metadata.iter().map(|(name, value)| (name, value)));
+        auth.add_safe("token_type", if self.is_batch { "batch" } else { "service" });
         auth.add("token_ttl", &self.ttl_s);
         if let Some(ms) = self.created_ms {
             auth.add_safe(

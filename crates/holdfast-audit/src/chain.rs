@@ -29,10 +29,7 @@ pub(crate) struct Link {
 
 impl Default for Link {
     fn default() -> Self {
-        Self {
-            seq: 0,
-            hash: START.to_owned(),
-        }
+        Self { seq: 0, hash: START.to_owned() }
     }
 }
 
@@ -41,10 +38,7 @@ impl Link {
     pub(crate) fn after(line: &[u8]) -> Option<Self> {
         let record: Json = serde_json::from_slice(line).ok()?;
         let seq = record.get("seq")?.as_u64()?;
-        Some(Self {
-            seq,
-            hash: hash(line),
-        })
+        Some(Self { seq, hash: hash(line) })
     }
 
     /// Appends a record, which is a JSON object, and its line break.
@@ -138,13 +132,7 @@ pub(crate) fn check_signature(record: &Json) -> Option<(String, u64, String)> {
     let key = text(checkpoint, "key")?;
     let signature = BASE64.decode(text(checkpoint, "signature")?).ok()?;
     let seq = record.get("seq")?.as_u64()?;
-    let signed = signed_text(
-        &device,
-        node,
-        seq,
-        &text(record, "prev")?,
-        &text(record, "time")?,
-    );
+    let signed = signed_text(&device, node, seq, &text(record, "prev")?, &text(record, "time")?);
     UnparsedPublicKey::new(&ED25519, BASE64.decode(&key).ok()?)
         .verify(signed.as_bytes(), &signature)
         .ok()?;

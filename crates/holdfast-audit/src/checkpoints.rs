@@ -14,9 +14,7 @@ fn names() -> Name {
 /// # Errors
 /// When the state cannot be read.
 pub fn store_checkpoint(txn: &mut Txn, checkpoint: &Checkpoint) -> Result<(), TxnError> {
-    let name = names()
-        .with(&checkpoint.device)
-        .with(checkpoint.node.to_string());
+    let name = names().with(&checkpoint.device).with(checkpoint.node.to_string());
     let known = txn.load::<Checkpoint>(&name)?;
     if known.is_some_and(|known| known.seq >= checkpoint.seq) {
         return Ok(());

@@ -60,9 +60,8 @@ pub(crate) fn steps_since(directory: &Path, since_ms: u64) -> Result<Vec<u64>> {
     }
     let mut steps = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
-        let Some((Ok(seq), Ok(latest_ms))) = line
-            .split_once(' ')
-            .map(|(seq, time)| (seq.parse(), time.parse::<u64>()))
+        let Some((Ok(seq), Ok(latest_ms))) =
+            line.split_once(' ').map(|(seq, time)| (seq.parse(), time.parse::<u64>()))
         else {
             return Err(Error::other(format!("line {number} of {FILE} is damaged")));
         };

@@ -124,10 +124,7 @@ impl Device {
                 (Sink::Stream(Stream::new(to, position)), None)
             }
             Target::Discard => (Sink::Discard, None),
-            Target::Network {
-                mut to,
-                spool_bytes,
-            } => {
+            Target::Network { mut to, spool_bytes } => {
                 if let Endpoint::Unix(name) = &mut to.endpoint {
                     *name = allowed.place(entry, name);
                 }
@@ -156,12 +153,7 @@ impl Device {
         std::thread::Builder::new()
             .name("audit".to_owned())
             .spawn(move || writer.run(&jobs, &shared))?;
-        Ok(Self {
-            entry: entry.clone(),
-            queue,
-            load,
-            spool: waiting,
-        })
+        Ok(Self { entry: entry.clone(), queue, load, spool: waiting })
     }
 
     pub(crate) fn state(&self) -> DeviceState {
@@ -285,11 +277,7 @@ impl Writer {
             }
             failing = written.is_err();
             load.failing.store(failing, Ordering::Relaxed);
-            let count = if failing {
-                &load.failures
-            } else {
-                &load.records
-            };
+            let count = if failing { &load.failures } else { &load.records };
             let records = batch.iter().map(|job| job.records.len() as u64);
             count.fetch_add(records.sum(), Ordering::Relaxed);
             if failing {
@@ -346,12 +334,7 @@ impl Writer {
             checkpoint = Some(signer.append(&mut link, &mut lines, now_ms()));
         }
         // Growing would copy and wipe the lines.
-        lines.reserve(
-            batch
-                .iter()
-                .map(|job| job.bytes() + CHAIN_BYTES * job.records.len())
-                .sum(),
-        );
+        lines.reserve(batch.iter().map(|job| job.bytes() + CHAIN_BYTES * job.records.len()).sum());
         for record in batch.iter().flat_map(|job| &job.records) {
             link.append(record, &mut lines);
             since += 1;
@@ -362,10 +345,7 @@ impl Writer {
         }
         match &mut self.sink {
             Sink::File(log) => {
-                let next = Stamp {
-                    seq: self.last.seq + 1,
-                    time_ms: now_ms(),
-                };
+                let next = Stamp { seq: self.last.seq + 1, time_ms: now_ms() };
                 if self.spool.is_none()
                     && let Err(error) = self.clock.observe(&self.place.directory, &log.path, next)
                 {

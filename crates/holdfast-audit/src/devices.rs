@@ -62,10 +62,7 @@ impl Devices {
     pub fn new(directory: Option<PathBuf>) -> Self {
         let (checkpoints, receiver) = mpsc::channel(CHECKPOINTS_MAX);
         Self {
-            directories: Directories {
-                own: directory,
-                more: Vec::new(),
-            },
+            directories: Directories { own: directory, more: Vec::new() },
             running: RwLock::default(),
             draining: Mutex::default(),
             checkpoints,
@@ -119,11 +116,7 @@ impl Devices {
     #[must_use]
     pub fn is_failing(&self) -> bool {
         let running = self.running.read();
-        let mut required = running
-            .devices
-            .iter()
-            .filter(|device| device.entry.required)
-            .peekable();
+        let mut required = running.devices.iter().filter(|device| device.entry.required).peekable();
         (running.incomplete || required.peek().is_some()) && !required.any(|device| device.stores())
     }
 
@@ -278,16 +271,12 @@ impl Devices {
             self.directories.own.clone().ok_or_else(|| {
                 std::io::Error::other("this node has no directory for audit devices")
             })?;
-        let place = Place {
-            directory,
-            node,
-            checkpoints: self.checkpoints.clone(),
-        };
+        let place = Place { directory, node, checkpoints: self.checkpoints.clone() };
         let is_own = |known: &&Checkpoint| known.device == entry.accessor && known.node == node.0;
-        let last = known.iter().find(is_own).map(|known| Link {
-            seq: known.seq,
-            hash: known.hash.clone(),
-        });
+        let last = known
+            .iter()
+            .find(is_own)
+            .map(|known| Link { seq: known.seq, hash: known.hash.clone() });
         Device::start(entry, &self.directories, place, last)
     }
 

@@ -39,10 +39,6 @@ impl Directories {
     /// The path of a device's file or socket, absolute or relative to the audit directory. A node
     /// that does not allow the path keeps the records itself: without a device it could not serve.
     pub(crate) fn place(&self, entry: &Entry, given: &str) -> String {
-        if self.admit(entry).is_ok() {
-            given.to_owned()
-        } else {
-            format!("{}.log", entry.accessor)
-        }
+        if self.admit(entry).is_ok() { given.to_owned() } else { format!("{}.log", entry.accessor) }
     }
 }

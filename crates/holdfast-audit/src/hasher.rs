@@ -46,11 +46,7 @@ impl Hasher {
         let mut digits = [0; 64];
         hex::encode_to_slice(mac.finalize().into_bytes(), &mut digits)
             .expect("two digits for each byte");
-        [
-            "hmac-sha256:",
-            str::from_utf8(&digits).expect("digits are ASCII"),
-        ]
-        .concat()
+        ["hmac-sha256:", str::from_utf8(&digits).expect("digits are ASCII")].concat()
     }
 
     /// Like [`Self::text`], but an empty string stays empty.
@@ -116,11 +112,7 @@ pub(crate) fn is_short(value: &Json) -> bool {
 
 /// Most values that the record of a request contains singly.
 pub(crate) const fn leaves_max(has_caller: bool) -> usize {
-    if has_caller {
-        LEAVES_MAX
-    } else {
-        STRANGERS_LEAVES_MAX
-    }
+    if has_caller { LEAVES_MAX } else { STRANGERS_LEAVES_MAX }
 }
 
 /// Whether members are too many for a record.
@@ -171,28 +163,20 @@ mod tests {
     fn only_names_of_members_stay_readable() {
         let key = SecretKey::from_bytes(&mut [7; 32]);
         let hasher = Hasher::new(AuditKey::new(&key), "file_1");
-        let hidden = hide(
-            &hasher,
-            &json!({ "a": ["canary", 4711, true, null], "b": { "c": 0.5 } }),
-        );
+        let hidden =
+            hide(&hasher, &json!({ "a": ["canary", 4711, true, null], "b": { "c": 0.5 } }));
         assert_eq!(hidden["a"][0], hasher.text("canary"));
         assert_eq!(hidden["a"][1], hasher.text("4711"));
         assert_eq!(hidden["b"]["c"], hasher.text("0.5"));
         let text = hidden.to_string();
         assert!(!text.contains("canary") && !text.contains("4711") && !text.contains("true"));
-        assert_ne!(
-            Hasher::new(AuditKey::new(&key), "file_2").text("a"),
-            hasher.text("a")
-        );
+        assert_ne!(Hasher::new(AuditKey::new(&key), "file_2").text("a"), hasher.text("a"));
         assert_eq!(hide(&Hasher::without_key(), &json!("canary")), Json::Null);
     }
 
     #[test]
     fn large_values_become_one_hash() {
-        let hasher = Hasher::new(
-            AuditKey::new(&SecretKey::from_bytes(&mut [7; 32])),
-            "file_1",
-        );
+        let hasher = Hasher::new(AuditKey::new(&SecretKey::from_bytes(&mut [7; 32])), "file_1");
         let many: Json = (0..=LEAVES_MAX).map(Json::from).collect();
         assert!(hide(&hasher, &many).is_string());
         let name = json!({ "n".repeat(NAMES_BYTES_MAX + 1): 1 });

@@ -84,10 +84,7 @@ impl Stamp {
             time: String,
         }
         let Members { seq, time } = serde_json::from_slice(line).ok()?;
-        Some(Self {
-            seq,
-            time_ms: parse_time(&time)?,
-        })
+        Some(Self { seq, time_ms: parse_time(&time)? })
     }
 }
 
@@ -98,9 +95,7 @@ impl AuditFile {
             return Ok(None);
         }
         let file = File::open(&self.path)?;
-        let block = Lines::new(&file, 0..file.metadata()?.len())
-            .before()?
-            .unwrap_or_default();
+        let block = Lines::new(&file, 0..file.metadata()?.len()).before()?.unwrap_or_default();
         Ok(block.rsplit(|byte| *byte == b'\n').find_map(Stamp::of))
     }
 }
@@ -128,23 +123,16 @@ pub(crate) struct Section {
 pub(crate) fn sections(file: &File, steps: &[u64]) -> Result<Vec<Section>> {
     let (mut at, length, mut all) = (0, file.metadata()?.len(), Vec::new());
     for step in steps {
-        let start = bisect(file, at..length, |line| {
-            line.seq >= step.saturating_sub(QUEUED_RECORDS)
-        })?
-        .start;
-        let end = bisect(file, start..length, |line| {
-            line.seq > step.saturating_add(QUEUED_RECORDS)
-        })?
-        .end;
+        let start =
+            bisect(file, at..length, |line| line.seq >= step.saturating_sub(QUEUED_RECORDS))?.start;
+        let end =
+            bisect(file, start..length, |line| line.seq > step.saturating_add(QUEUED_RECORDS))?.end;
         all.extend([(at..start, true), (start..end, false)]);
         at = end;
     }
     all.push((at..length, true));
     all.retain(|(bytes, _)| !bytes.is_empty());
-    Ok(all
-        .into_iter()
-        .map(|(bytes, is_ordered)| Section { bytes, is_ordered })
-        .collect())
+    Ok(all.into_iter().map(|(bytes, is_ordered)| Section { bytes, is_ordered }).collect())
 }
 
 /// Narrows whole lines to a few, such that `is_later` holds for all lines after them, and for none before.
@@ -173,11 +161,7 @@ pub(crate) struct Lines<'a> {
 
 impl<'a> Lines<'a> {
     pub(crate) const fn new(file: &'a File, unread: Range<u64>) -> Self {
-        Self {
-            file,
-            unread,
-            rest: Vec::new(),
-        }
+        Self { file, unread, rest: Vec::new() }
     }
 
     /// The next complete lines before those that were read, oldest first. At the end of the file, the last one may be incomplete.
@@ -271,27 +255,17 @@ mod tests {
     #[test]
     fn only_rotated_files_belong_to_a_device() {
         let dir = tempfile::tempdir().unwrap();
-        let names = [
-            "audit.log",
-            "audit.log.1",
-            "audit.log-20260504.gz",
-            "audit.log.other",
-            "audit.logs",
-        ];
+        let names =
+            ["audit.log", "audit.log.1", "audit.log-20260504.gz", "audit.log.other", "audit.logs"];
         for name in names {
             std::fs::write(dir.path().join(name), "").unwrap();
         }
         std::os::unix::fs::symlink("audit.logs", dir.path().join("audit.log.2")).unwrap();
         let found = rotated(&dir.path().join("audit.log")).unwrap();
         assert_eq!(found[0].name, "audit.log");
-        let mut rest: Vec<_> = found[1..]
-            .iter()
-            .map(|file| (&*file.name, file.is_compressed))
-            .collect();
+        let mut rest: Vec<_> =
+            found[1..].iter().map(|file| (&*file.name, file.is_compressed)).collect();
         rest.sort_unstable();
-        assert_eq!(
-            rest,
-            [("audit.log-20260504.gz", true), ("audit.log.1", false)]
-        );
+        assert_eq!(rest, [("audit.log-20260504.gz", true), ("audit.log.1", false)]);
     }
 }

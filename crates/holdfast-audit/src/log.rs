@@ -31,11 +31,7 @@ struct Open {
 
 impl Log {
     pub(crate) const fn new(path: PathBuf) -> Self {
-        Self {
-            path,
-            mode: None,
-            open: None,
-        }
+        Self { path, mode: None, open: None }
     }
 
     /// Opens the file if that is necessary: at first, after an error, and when it was deleted, renamed or emptied. Then
@@ -51,10 +47,7 @@ impl Log {
         }
         self.open = None;
         if let Some(directory) = self.path.parent() {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(directory)?;
+            DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         }
         // `O_NONBLOCK`: opening a named pipe must not block.
         let mut file = OpenOptions::new()
@@ -90,10 +83,8 @@ impl Log {
     /// The position at the end of the rotated files, as far as they can be read.
     pub(crate) fn rotated_end(&self) -> Option<Link> {
         let files = rotated(&self.path).ok()?;
-        let newest = files
-            .iter()
-            .find(|file| file.path != self.path)
-            .filter(|file| !file.is_compressed)?;
+        let newest =
+            files.iter().find(|file| file.path != self.path).filter(|file| !file.is_compressed)?;
         last_line(&mut File::open(&newest.path).ok()?).ok()?.0
     }
 
@@ -128,10 +119,7 @@ pub(crate) fn lock(file: &File) -> Result<()> {
                 std::thread::sleep(Duration::from_millis(5));
             }
             Err(TryLockError::WouldBlock) => {
-                return Err(Error::new(
-                    ErrorKind::ResourceBusy,
-                    "used by another device",
-                ));
+                return Err(Error::new(ErrorKind::ResourceBusy, "used by another device"));
             }
             Err(TryLockError::Error(error)) => return Err(error),
         }
@@ -140,8 +128,7 @@ pub(crate) fn lock(file: &File) -> Result<()> {
 
 /// Makes a new file's name durable.
 pub(crate) fn sync_directory(path: &Path) -> Result<()> {
-    path.parent()
-        .map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
 /// The position after the last complete line, and where that line ends.

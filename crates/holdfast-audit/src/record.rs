@@ -90,9 +90,8 @@ impl Record {
     pub fn new(subject: &Subject<'_>, hasher: &Hasher, device: &Entry) -> Self {
         let mount = subject.mount.clone().unwrap_or_default();
         let rest = subject.path.strip_prefix(mount.path.trim_end_matches('/'));
-        let matched = rest
-            .as_ref()
-            .and_then(|rest| route_call(mount.routes, subject.operation, rest).ok());
+        let matched =
+            rest.as_ref().and_then(|rest| route_call(mount.routes, subject.operation, rest).ok());
         let mut shown_mount = Members::with_capacity(PART_BYTES);
         shown_mount.add_present("mount_point", mount.path);
         shown_mount.add_present("mount_type", mount.kind);
@@ -194,10 +193,7 @@ impl Record {
         }
         let mut data = Vec::new();
         for (name, value) in reply.data.iter().flatten() {
-            let shown = match value
-                .as_array()
-                .filter(|_| self.elide_lists && name == "keys")
-            {
+            let shown = match value.as_array().filter(|_| self.elide_lists && name == "keys") {
                 Some(keys) => Some(Shown::Summary(keys.len().into())),
                 None => hasher.hide(name, value, &self.plain_response),
             };
@@ -226,14 +222,8 @@ impl Record {
         refusal: Option<&Refusal>,
         now_ms: u64,
     ) -> String {
-        let parts = [
-            ("auth", auth),
-            ("request", Some(&self.request)),
-            ("response", response),
-        ];
-        let parts = parts
-            .iter()
-            .filter_map(|(name, part)| Some((name, (*part)?)));
+        let parts = [("auth", auth), ("request", Some(&self.request)), ("response", response)];
+        let parts = parts.iter().filter_map(|(name, part)| Some((name, (*part)?)));
         let bytes: usize = parts.clone().map(|(_, part)| part.bytes()).sum();
         let mut record = Members::with_capacity(bytes + 128);
         record.add_safe("time", &rfc3339(Date::from_unix_ms(now_ms)));
@@ -285,10 +275,7 @@ fn ecs(text: &str) -> String {
         "user",
         &json!({ "id": record.auth["entity_id"], "name": record.auth["display_name"] }),
     );
-    shown.add(
-        "source",
-        &json!({ "ip": request.remote_address, "port": request.remote_port }),
-    );
+    shown.add("source", &json!({ "ip": request.remote_address, "port": request.remote_port }));
     shown.add("url", &json!({ "path": request.path }));
     if let Some(message) = &record.error {
         shown.add("error", &json!({ "message": message }));
@@ -378,9 +365,7 @@ fn path(subject: &Subject<'_>, matched: Option<&Matched>, hasher: &Hasher) -> St
         };
     };
     let shown = |part: &str| {
-        let name = part
-            .strip_prefix('{')
-            .and_then(|part| part.strip_suffix('}'));
+        let name = part.strip_prefix('{').and_then(|part| part.strip_suffix('}'));
         let Some(name) = name.map(|name| name.trim_end_matches('*')) else {
             return part.to_owned();
         };
@@ -494,10 +479,7 @@ mod tests {
             "error": "permission denied",
         });
         let shown: Json = serde_json::from_str(&ecs(&record.to_string())).unwrap();
-        assert_eq!(
-            (&shown["@timestamp"], &shown["url"]["path"]),
-            (&json!("t"), &json!("kv/a"))
-        );
+        assert_eq!((&shown["@timestamp"], &shown["url"]["path"]), (&json!("t"), &json!("kv/a")));
         assert_eq!(shown["event"]["outcome"], "failure");
         assert_eq!(shown["event"]["type"], json!(["access"]));
         assert_eq!(shown["user"]["name"], "ann");

@@ -23,16 +23,11 @@ const OPTIONS_MAX: usize = 32;
 /// Options that are never shown: credentials, and what the operator has not set.
 const HIDDEN_OPTIONS: [&str; 2] = ["authorization", IS_STREAM];
 
-const PATH: Field = Field::new("path", FieldKind::Text, "Path of the audit device.")
-    .public()
-    .in_path();
+const PATH: Field =
+    Field::new("path", FieldKind::Text, "Path of the audit device.").public().in_path();
 
-const LOCAL: Field = Field::inert(
-    "local",
-    FieldKind::Boolean,
-    "false",
-    "There is no replication between clusters.",
-);
+const LOCAL: Field =
+    Field::inert("local", FieldKind::Boolean, "false", "There is no replication between clusters.");
 
 /// The inert fields of a device. They are not in [`Settings`], which every request reads.
 #[derive(Serialize, Deserialize)]
@@ -43,9 +38,7 @@ impl Stored for InertSettings {
 }
 
 fn inert_name(path: &str) -> Name {
-    Name::new(NamespaceId::ROOT, Class::Config)
-        .with("audit-inert")
-        .with(path)
+    Name::new(NamespaceId::ROOT, Class::Config).with("audit-inert").with(path)
 }
 
 /// The routes, for the mount of `sys/`.
@@ -180,10 +173,7 @@ fn enable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let options = call.fields.text_map("options").unwrap_or_default();
     let is_long = |(name, value): &(String, String)| name.len() + value.len() > TEXT_BYTES_MAX;
     if options.len() > OPTIONS_MAX || options.iter().any(is_long) {
-        return Err(Refusal::field(
-            "options",
-            "has too many or too long members",
-        ));
+        return Err(Refusal::field("options", "has too many or too long members"));
     }
     if description.len() > TEXT_BYTES_MAX {
         return Err(Refusal::field("description", "is too long"));
@@ -193,20 +183,14 @@ fn enable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::Invalid(text));
     }
     if settings.devices.iter().any(|device| device.path == path) {
-        return Err(Refusal::field(
-            "path",
-            "is already in use: path already in use",
-        ));
+        return Err(Refusal::field("path", "is already in use: path already in use"));
     }
     let required = options.iter().find(|(name, _)| name == "required");
     let required = match required.map(|(_, value)| value.as_str()) {
         None | Some("true") => true,
         Some("false") => false,
         Some(_) => {
-            return Err(Refusal::field(
-                "options",
-                "`required` must be true or false",
-            ));
+            return Err(Refusal::field("options", "`required` must be true or false"));
         }
     };
     // From the first key, so that a device that is enabled again after a rotation continues its log.
@@ -229,15 +213,11 @@ fn enable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     entry.check_format(ctx.txn)?;
     let same = |device: &Entry| device.target().is_ok_and(|known| known == target);
     if settings.devices.iter().any(same) {
-        return Err(Refusal::field(
-            "options",
-            "another device already writes there",
-        ));
+        return Err(Refusal::field("options", "another device already writes there"));
     }
     let mut inert = InertFields::default();
     inert.update(&[LOCAL], &call.fields);
-    ctx.txn
-        .store(&inert_name(&entry.path), &InertSettings(inert))?;
+    ctx.txn.store(&inert_name(&entry.path), &InertSettings(inert))?;
     settings.devices.push(entry);
     settings.store(ctx.txn)?;
     Ok(Reply::none())
@@ -265,9 +245,8 @@ fn hash(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let hasher = Hasher::new(ctx.txn.audit_key(), &device.accessor);
     let input = call.fields.text("input").unwrap_or_default();
     let mut shown = json!({ "hash": hasher.text(input) });
-    let retired = ctx
-        .txn
-        .with_retired_audit_keys(|key| Hasher::new(key, &device.accessor).text(input))?;
+    let retired =
+        ctx.txn.with_retired_audit_keys(|key| Hasher::new(key, &device.accessor).text(input))?;
     if !retired.is_empty() {
         shown["retired_hashes"] = retired.into();
     }
@@ -292,9 +271,7 @@ fn list_checkpoints(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal
 }
 
 fn shown_headers<'a>(headers: impl Iterator<Item = (&'a str, bool)>) -> Object {
-    headers
-        .map(|(name, hash)| (name.to_owned(), json!({ "hmac": hash })))
-        .collect()
+    headers.map(|(name, hash)| (name.to_owned(), json!({ "hmac": hash }))).collect()
 }
 
 fn list_headers(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {

@@ -41,9 +41,7 @@ enum Link {
 
 /// Starts the thread that sends. It ends when the spool is closed.
 pub(crate) fn start(spool: Arc<Spool>, to: Remote, directory: PathBuf) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let work = move || {
         let host = syslog::host();
         let mut link = None;
@@ -55,9 +53,7 @@ pub(crate) fn start(spool: Arc<Spool>, to: Remote, directory: PathBuf) -> Result
                 runtime.block_on(async { timeout(SEND_TIME, send).await })??;
                 Ok(Some(lines.len()))
             });
-            spool
-                .is_undeliverable
-                .store(sent.is_err(), Ordering::Relaxed);
+            spool.is_undeliverable.store(sent.is_err(), Ordering::Relaxed);
             match sent {
                 Ok(None) => break,
                 Ok(Some(bytes)) => {
@@ -80,9 +76,7 @@ pub(crate) fn start(spool: Arc<Spool>, to: Remote, directory: PathBuf) -> Result
             }
         }
     };
-    std::thread::Builder::new()
-        .name("audit-send".to_owned())
-        .spawn(work)?;
+    std::thread::Builder::new().name("audit-send".to_owned()).spawn(work)?;
     Ok(())
 }
 
@@ -96,9 +90,7 @@ async fn send(
     if let Endpoint::Tcp(address) | Endpoint::Tls(address) | Endpoint::Http(address, _) =
         &to.endpoint
     {
-        check_blocked(|| HostPort::of(address))
-            .await
-            .map_err(Error::other)?;
+        check_blocked(|| HostPort::of(address)).await.map_err(Error::other)?;
     }
     if let Some(Link::Stream(stream)) = link {
         // Writing to a connection that the other side has closed succeeds once, and the records would be lost.
@@ -112,9 +104,7 @@ async fn send(
         Some(link) => link,
         None => connect(to, directory).await?,
     };
-    let records = lines
-        .split(|byte| *byte == b'\n')
-        .filter(|line| !line.is_empty());
+    let records = lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
     let message = |record: &[u8]| match &to.syslog {
         Some((facility, tag)) => syslog::message(*facility, host, tag, record),
         None => record.to_vec(),
@@ -220,10 +210,8 @@ async fn post(client: &reqwest::Client, to: &Endpoint, lines: &[u8]) -> Result<(
     let Endpoint::Http(url, authorization) = to else {
         return Err(ErrorKind::InvalidInput.into());
     };
-    let mut request = client
-        .post(url)
-        .header(CONTENT_TYPE, "application/x-ndjson")
-        .body(lines.to_vec());
+    let mut request =
+        client.post(url).header(CONTENT_TYPE, "application/x-ndjson").body(lines.to_vec());
     if !authorization.is_empty() {
         let mut value = HeaderValue::from_bytes(authorization.as_bytes()).map_err(Error::other)?;
         value.set_sensitive(true);
@@ -233,10 +221,7 @@ async fn post(client: &reqwest::Client, to: &Endpoint, lines: &[u8]) -> Result<(
     if response.status().is_success() {
         Ok(())
     } else {
-        Err(Error::other(format!(
-            "status {}",
-            response.status().as_u16()
-        )))
+        Err(Error::other(format!("status {}", response.status().as_u16())))
     }
 }
 

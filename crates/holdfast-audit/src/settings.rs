@@ -90,9 +90,7 @@ impl Entry {
     #[must_use]
     pub fn option(&self, name: &str) -> Option<&str> {
         let mut options = self.options.iter();
-        options
-            .find(|(key, _)| key == name)
-            .map(|(_, value)| value.as_str())
+        options.find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// Whether an option is set to true.
@@ -130,9 +128,7 @@ impl Entry {
         }
         if target == Target::Discard {
             if self.is_set("required") {
-                return Err(wrong(
-                    "a device that discards its records cannot be required",
-                ));
+                return Err(wrong("a device that discards its records cannot be required"));
             }
             // Otherwise requests would go on although no other device has stored their records.
             self.required = false;
@@ -220,13 +216,7 @@ pub(crate) enum Endpoint {
     Http(String, String),
 }
 
-const COMMON: &[&str] = &[
-    "required",
-    "format",
-    "hmac_accessor",
-    "log_raw",
-    "elide_list_responses",
-];
+const COMMON: &[&str] = &["required", "format", "hmac_accessor", "log_raw", "elide_list_responses"];
 /// Options of Vault that are accepted with a value that changes nothing. A new device is always
 /// tested, so `skip_test` can have any.
 const INERT: [&str; 5] = ["skip_test", "prefix", "filter", "exclude", "fallback"];
@@ -277,9 +267,7 @@ impl Target {
             }
         }
         if !matches!(option("format"), "" | "json" | "ecs") || entry.is_set("log_raw") {
-            return Err(wrong(
-                "`format` must be json or ecs, and `log_raw` is not supported",
-            ));
+            return Err(wrong("`format` must be json or ecs, and `log_raw` is not supported"));
         }
         if !matches!(option("hmac_accessor"), "" | "true") {
             return Err(wrong(
@@ -341,9 +329,7 @@ fn remote(entry: &Entry) -> Result<Remote, Refusal> {
         let url = reqwest::Url::parse(option("url"));
         let url = url.map_err(|_| wrong("`url` must be a URL"))?;
         if !matches!(url.scheme(), "http" | "https") || !url.username().is_empty() {
-            return Err(wrong(
-                "`url` must begin with https:// or http://, without a user",
-            ));
+            return Err(wrong("`url` must begin with https:// or http://, without a user"));
         }
         let authorization = option("authorization").to_owned();
         return Ok(Remote {
@@ -364,9 +350,7 @@ fn remote(entry: &Entry) -> Result<Remote, Refusal> {
         "" | "tcp" if is_host(&address) => Endpoint::Tcp(address),
         "tls" if is_host(&address) && !ca_pem.is_empty() => Endpoint::Tls(address),
         "tls" => {
-            return Err(wrong(
-                "`tls` needs `address` with host and port, and `ca_cert`",
-            ));
+            return Err(wrong("`tls` needs `address` with host and port, and `ca_cert`"));
         }
         "" | "tcp" => return Err(wrong("`address` must be a host and a port")),
         _ => return Err(wrong("`socket_type` must be tcp, tls or unix")),
@@ -385,11 +369,7 @@ fn remote(entry: &Entry) -> Result<Remote, Refusal> {
     } else {
         None
     };
-    Ok(Remote {
-        endpoint,
-        syslog,
-        ca_pem,
-    })
+    Ok(Remote { endpoint, syslog, ca_pem })
 }
 
 #[cfg(test)]
@@ -412,11 +392,7 @@ mod tests {
 
     #[test]
     fn files_cannot_leave_the_audit_directory() {
-        assert!(
-            entry("file", &[("file_path", "audit.log")])
-                .target()
-                .is_ok()
-        );
+        assert!(entry("file", &[("file_path", "audit.log")]).target().is_ok());
         for path in [
             "",
             ".",
@@ -468,10 +444,7 @@ mod tests {
             ("canary", &[] as &[(&str, &str)]),
             ("file", &[("file_path", "a"), ("canary", "1")]),
             ("file", &[("file_path", "a"), ("log_raw", "true")]),
-            (
-                "file",
-                &[("file_path", "a"), ("prefix", "#!/bin/sh canary")],
-            ),
+            ("file", &[("file_path", "a"), ("prefix", "#!/bin/sh canary")]),
             ("file", &[("file_path", "a"), ("mode", "0777")]),
             ("http", &[("url", "file:///canary")]),
             ("http", &[("url", "https://canary:1@host/")]),
@@ -479,9 +452,7 @@ mod tests {
             ("syslog", &[("facility", "canary")]),
             ("socket", &[("address", "a:1"), ("socket_type", "tls")]),
         ] {
-            let Err(refusal) = entry(kind, options).target() else {
-                panic!("{kind} was accepted")
-            };
+            let Err(refusal) = entry(kind, options).target() else { panic!("{kind} was accepted") };
             assert!(!refusal.to_string().contains("canary"), "{refusal}");
         }
     }

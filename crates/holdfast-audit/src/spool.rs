@@ -158,11 +158,7 @@ mod tests {
 
     fn write(spool: &Spool, bytes: &[u8]) {
         spool.make_room().unwrap();
-        let mut file = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&spool.path)
-            .unwrap();
+        let mut file = OpenOptions::new().create(true).append(true).open(&spool.path).unwrap();
         file.write_all(bytes).unwrap();
         spool.written(file.metadata().unwrap().len());
     }
@@ -195,10 +191,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let spool = Spool::new(dir.path().join(".spool-a"), 10);
         write(&spool, b"0123456789\n");
-        assert_eq!(
-            spool.make_room().unwrap_err().kind(),
-            ErrorKind::StorageFull
-        );
+        assert_eq!(spool.make_room().unwrap_err().kind(), ErrorKind::StorageFull);
         spool.sent(11);
         spool.make_room().unwrap();
     }

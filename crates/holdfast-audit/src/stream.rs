@@ -31,11 +31,7 @@ pub(crate) struct Stream {
 impl Stream {
     /// `path` is the file for the position.
     pub(crate) const fn new(to: Standard, path: PathBuf) -> Self {
-        Self {
-            to,
-            path,
-            position: None,
-        }
+        Self { to, path, position: None }
     }
 
     /// Returns the position of the last line that was written, the first time only.
@@ -53,9 +49,7 @@ impl Stream {
             .open(&self.path)?;
         lock(&file)?;
         let mut stored = Vec::new();
-        (&file)
-            .take(POSITION_BYTES as u64)
-            .read_to_end(&mut stored)?;
+        (&file).take(POSITION_BYTES as u64).read_to_end(&mut stored)?;
         let is_null = match self.to {
             Standard::Output => is_null_device(stdout().as_fd()),
             Standard::Error => is_null_device(stderr().as_fd()),
@@ -91,10 +85,7 @@ impl Stream {
 
 fn parse(stored: &[u8]) -> Option<Link> {
     let (seq, hash) = str::from_utf8(stored).ok()?.trim_end().split_once(' ')?;
-    Some(Link {
-        seq: seq.parse().ok()?,
-        hash: hash.to_owned(),
-    })
+    Some(Link { seq: seq.parse().ok()?, hash: hash.to_owned() })
 }
 
 fn is_null_device(stream: BorrowedFd<'_>) -> Result<bool> {

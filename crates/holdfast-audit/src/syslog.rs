@@ -11,9 +11,7 @@ const SEVERITY: u8 = 6;
 /// The number of a facility. By default `AUTH`, as in Vault.
 pub(crate) fn facility(name: &str) -> Option<u8> {
     let name = if name.is_empty() { "AUTH" } else { name };
-    let found = FACILITIES
-        .iter()
-        .position(|known| known.eq_ignore_ascii_case(name))?;
+    let found = FACILITIES.iter().position(|known| known.eq_ignore_ascii_case(name))?;
     u8::try_from(found).ok()
 }
 
@@ -57,15 +55,8 @@ mod tests {
         let text = String::from_utf8(message.clone()).unwrap();
         let fields: Vec<&str> = text.splitn(8, ' ').collect();
         let process = std::process::id().to_string();
-        let expected = [
-            "<134>1",
-            "2026-01-02T03:04:05Z",
-            "node-1",
-            "holdfast",
-            &process,
-            "audit",
-            "-",
-        ];
+        let expected =
+            ["<134>1", "2026-01-02T03:04:05Z", "node-1", "holdfast", &process, "audit", "-"];
         assert_eq!(fields[..7], expected);
         assert_eq!(fields[7].as_bytes(), record);
         let frame = counted(&message);

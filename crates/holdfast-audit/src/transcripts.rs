@@ -105,19 +105,13 @@ impl SignedTranscripts {
         if !is_same || !signed.is_valid() {
             return Err(TranscriptsError::Signature);
         }
-        let lines: Vec<&str> = lines
-            .iter()
-            .map(|line| line.trim_end_matches('\n'))
-            .collect();
+        let lines: Vec<&str> = lines.iter().map(|line| line.trim_end_matches('\n')).collect();
         let mut pairs = (1..).zip(lines.iter().zip(&signed.lines));
         if let Some((number, _)) = pairs.find(|(_, (line, signed))| hash(line) != **signed) {
             return Err(TranscriptsError::Line(number));
         }
         if lines.len() != signed.lines.len() {
-            return Err(TranscriptsError::Count {
-                found: lines.len(),
-                signed: signed.lines.len(),
-            });
+            return Err(TranscriptsError::Count { found: lines.len(), signed: signed.lines.len() });
         }
         Ok((lines, signed))
     }
@@ -194,10 +188,7 @@ mod tests {
         let (_, last) = rest.split_once('\n').unwrap();
         let only = format!("{first}\n{last}");
         let removed = SignedTranscripts::verify(&only).unwrap_err();
-        let expected = TranscriptsError::Count {
-            found: 1,
-            signed: 2,
-        };
+        let expected = TranscriptsError::Count { found: 1, signed: 2 };
         assert_eq!(removed, expected);
         for text in ["", "\n", "{}\n", first, &file[..file.len() - 1]] {
             let refused = SignedTranscripts::verify(text).unwrap_err();

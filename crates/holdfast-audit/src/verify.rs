@@ -52,10 +52,7 @@ impl Verifier {
     /// A verifier that also compares the records with the cluster's checkpoints.
     #[must_use]
     pub fn new(known: Vec<Checkpoint>) -> Self {
-        Self {
-            known,
-            ..Self::default()
-        }
+        Self { known, ..Self::default() }
     }
 
     /// Number of the last record.
@@ -127,11 +124,7 @@ impl Verifier {
     /// When the cluster knows later records, or its key for the node is another one.
     pub fn finish(&self) -> Result<(), Problem> {
         for known in self.known_here() {
-            if self
-                .source
-                .as_ref()
-                .is_some_and(|(_, _, key)| *key != known.key)
-            {
+            if self.source.as_ref().is_some_and(|(_, _, key)| *key != known.key) {
                 return Err(Problem::Signature(self.checkpoint));
             }
             if known.seq > self.last.seq {
@@ -197,10 +190,7 @@ mod tests {
         let half = changed(&|lines| lines[5].truncate(9));
         assert_eq!(half, Problem::CutOff(6));
         assert_eq!(changed(&|lines| lines.swap(2, 3)), Problem::Missing(3, 3));
-        assert_eq!(
-            changed(&|lines| lines[1] = b"{}\n".to_vec()),
-            Problem::NotARecord(2)
-        );
+        assert_eq!(changed(&|lines| lines[1] = b"{}\n".to_vec()), Problem::NotARecord(2));
     }
 
     #[test]
@@ -208,10 +198,7 @@ mod tests {
         let (_, known) = lines();
         let (forged, other) = lines();
         assert_eq!(verify(&forged, &known), Err(Problem::Differs(6)));
-        let known = Checkpoint {
-            key: known.key,
-            ..other
-        };
+        let known = Checkpoint { key: known.key, ..other };
         assert_eq!(verify(&forged, &known), Err(Problem::Signature(6)));
     }
 }

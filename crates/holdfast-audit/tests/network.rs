@@ -1,8 +1,5 @@
 //! Devices that send records to other systems, with the other side in this process.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail the test that calls them")]
 
 use holdfast_audit::{Device, Devices, Entry, Settings, write};
 use holdfast_types::NodeId;
@@ -21,11 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Starts one device.
 fn device(directory: &Path, kind: &str, options: &[(&str, &str)]) -> Arc<[Arc<Device>]> {
-    follow(
-        &Devices::new(Some(directory.to_owned())),
-        1,
-        &settings(kind, options),
-    )
+    follow(&Devices::new(Some(directory.to_owned())), 1, &settings(kind, options))
 }
 
 fn settings(kind: &str, options: &[(&str, &str)]) -> Settings {
@@ -34,31 +27,21 @@ fn settings(kind: &str, options: &[(&str, &str)]) -> Settings {
         path: kind.to_owned(),
         kind: kind.to_owned(),
         description: String::new(),
-        options: options
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-            .collect(),
+        options: options.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         accessor: format!("{kind}_1"),
         required: true,
     };
-    Settings {
-        generation: 1,
-        devices: vec![entry],
-        headers: Vec::new(),
-    }
+    Settings { generation: 1, devices: vec![entry], headers: Vec::new() }
 }
 
 fn follow(devices: &Devices, unseal: u64, settings: &Settings) -> Arc<[Arc<Device>]> {
-    let started = devices.follow(unseal, settings, || {
-        Ok::<_, Infallible>((NodeId(1), Vec::new()))
-    });
+    let started = devices.follow(unseal, settings, || Ok::<_, Infallible>((NodeId(1), Vec::new())));
     started.unwrap().unwrap()
 }
 
 async fn record(devices: &[Arc<Device>], number: u64) {
     let record = json!({ "time": "2026-01-02T03:04:05Z", "number": number }).to_string();
-    let records = devices
-        .iter()
-        .map(|device| (Arc::clone(device), vec![record.clone()]));
+    let records = devices.iter().map(|device| (Arc::clone(device), vec![record.clone()]));
     write(records.collect(), false).await.unwrap();
 }
 
@@ -84,10 +67,7 @@ fn parsed(message: &[u8]) -> Json {
     let [priority, _time, _host, tag, process, id, data, record] = fields[..] else {
         panic!("{text}")
     };
-    assert_eq!(
-        (priority, tag, id, data),
-        ("<38>1", "holdfast", "audit", "-")
-    );
+    assert_eq!((priority, tag, id, data), ("<38>1", "holdfast", "audit", "-"));
     assert_eq!(process, std::process::id().to_string());
     serde_json::from_str(record).unwrap()
 }
@@ -157,11 +137,7 @@ async fn syslog_messages_arrive_over_tls() {
     let address = format!("localhost:{}", listener.local_addr().unwrap().port());
     let dir = tempfile::tempdir().unwrap();
     let pem = cert.pem();
-    let options = [
-        ("address", &*address),
-        ("socket_type", "tls"),
-        ("ca_cert", &pem),
-    ];
+    let options = [("address", &*address), ("socket_type", "tls"), ("ca_cert", &pem)];
     let devices = device(dir.path(), "syslog", &options);
     record(&devices, 7).await;
     let (stream, _) = timeout(PATIENCE, listener.accept()).await.unwrap().unwrap();
@@ -215,10 +191,7 @@ async fn http_batches_are_repeated_until_accepted() {
         let mut body = vec![0; length];
         stream.read_exact(&mut body).await.unwrap();
         let lines = String::from_utf8(body).unwrap();
-        assert!(
-            lines.lines().count() == 2 && lines.contains(r#""number":7"#),
-            "{lines}"
-        );
+        assert!(lines.lines().count() == 2 && lines.contains(r#""number":7"#), "{lines}");
         let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
         stream.write_all(answer.as_bytes()).await.unwrap();
     }
@@ -262,10 +235,7 @@ async fn rsyslog_stores_records_unchanged() {
     };
     process.kill().unwrap();
     process.wait().unwrap();
-    let record = stored
-        .lines()
-        .nth(1)
-        .and_then(|line| line.strip_prefix("holdfast local1 "));
+    let record = stored.lines().nth(1).and_then(|line| line.strip_prefix("holdfast local1 "));
     let record: Json = serde_json::from_str(record.unwrap().trim()).unwrap();
     assert_eq!((&record["number"], &record["seq"]), (&json!(7), &json!(2)));
 }

@@ -34,12 +34,7 @@ pub(crate) const ROTATION_FIELDS: [Field; 5] = [
     Field::refused("rotation_schedule", FieldKind::Text, "\"\"", NO_ROTATION).public(),
     Field::refused("rotation_window", FieldKind::Duration, "0", NO_ROTATION).public(),
     Field::refused("rotation_policy", FieldKind::Text, "\"\"", NO_ROTATION).public(),
-    Field::inert(
-        "disable_automated_rotation",
-        FieldKind::Boolean,
-        "false",
-        NO_ROTATION,
-    ),
+    Field::inert("disable_automated_rotation", FieldKind::Boolean, "false", NO_ROTATION),
 ];
 
 /// One of [`LOGIN_FIELDS`].
@@ -60,11 +55,7 @@ pub(crate) const fn login_fields_with(
 /// Does not compile for an unknown name.
 const fn position(name: &str) -> usize {
     let mut at = 0;
-    while !LOGIN_FIELDS[at]
-        .name
-        .as_bytes()
-        .eq_ignore_ascii_case(name.as_bytes())
-    {
+    while !LOGIN_FIELDS[at].name.as_bytes().eq_ignore_ascii_case(name.as_bytes()) {
         at += 1;
     }
     at
@@ -72,10 +63,7 @@ const fn position(name: &str) -> usize {
 
 /// Declares a field that has an effect, but that earlier releases have stored as an inert one.
 pub(crate) const fn enforced(stored: Field) -> Field {
-    Field {
-        support: Support::Enforced,
-        ..stored
-    }
+    Field { support: Support::Enforced, ..stored }
 }
 
 /// The stored text of an inert field, or its default.
@@ -137,10 +125,7 @@ impl CustomMetadata {
     }
 
     pub(crate) fn show(&self, data: &mut Object) {
-        data.insert(
-            ALIAS_METADATA.name.to_owned(),
-            self.0.iter().cloned().collect(),
-        );
+        data.insert(ALIAS_METADATA.name.to_owned(), self.0.iter().cloned().collect());
     }
 
     pub(crate) fn pairs(&self) -> Vec<(String, String)> {

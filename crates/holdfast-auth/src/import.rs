@@ -31,12 +31,7 @@ type Put = fn(&mut Context<'_>, &str, &Json) -> Result<(), Refusal>;
 
 /// The import, with [`put`] or with a function that also takes what the method's routes do not.
 pub(crate) const fn record(put: Put) -> Import {
-    Import {
-        name: "record",
-        state,
-        put,
-        remove,
-    }
+    Import { name: "record", state, put, remove }
 }
 
 /// The description of a record.
@@ -91,12 +86,8 @@ pub(crate) fn request(
     if let Some(name) = fields.payload().keys().next() {
         return Err(Refusal::field(short("fields", name)?, "is unknown"));
     }
-    let call = Call {
-        operation: Operation::Write,
-        path: matched.path,
-        params: matched.params,
-        fields,
-    };
+    let call =
+        Call { operation: Operation::Write, path: matched.path, params: matched.params, fields };
     Ok((handler, call))
 }
 

@@ -81,10 +81,8 @@ mod tests {
     use futures::executor::block_on;
 
     fn verify(password: &str, hash: Option<&str>) -> bool {
-        let question = Verify {
-            password: Zeroizing::new(password.to_owned()),
-            hash: hash.map(str::to_owned),
-        };
+        let question =
+            Verify { password: Zeroizing::new(password.to_owned()), hash: hash.map(str::to_owned) };
         block_on(question.run()).unwrap()
     }
 
@@ -98,10 +96,7 @@ mod tests {
     #[test]
     fn unknown_users_never_match() {
         assert!(!verify("no user has this hash", None));
-        assert!(
-            verify("no user has this hash", Some(NOBODY)),
-            "it is a valid hash"
-        );
+        assert!(verify("no user has this hash", Some(NOBODY)), "it is a valid hash");
     }
 
     #[test]

@@ -11,10 +11,9 @@ const LIST_MAX: usize = 4096;
 /// A list from the request, if it is given.
 pub(crate) fn texts(fields: &Fields, name: &str) -> Result<Option<Vec<String>>, Refusal> {
     match fields.texts(name) {
-        Some(list) if list.len() > LIST_MAX => Err(Refusal::field(
-            name,
-            &format!("has more than {LIST_MAX} entries"),
-        )),
+        Some(list) if list.len() > LIST_MAX => {
+            Err(Refusal::field(name, &format!("has more than {LIST_MAX} entries")))
+        }
         list => Ok(list.map(<[String]>::to_vec)),
     }
 }

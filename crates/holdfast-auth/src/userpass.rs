@@ -19,24 +19,17 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// The kind.
-pub(crate) static USERPASS: Kind = Kind::new(
-    "userpass",
-    Class::Auth,
-    "Log in with a username and password.",
-    &[ROUTES],
-)
-.held(&[HELD])
-.imports(&[&[crate::import::record(crate::import::put)]])
-.renew_login(renew)
-.resume_login(resume);
+pub(crate) static USERPASS: Kind =
+    Kind::new("userpass", Class::Auth, "Log in with a username and password.", &[ROUTES])
+        .held(&[HELD])
+        .imports(&[&[crate::import::record(crate::import::put)]])
+        .renew_login(renew)
+        .resume_login(resume);
 
 const USERNAME: Field = public("username", FieldKind::Name, "Name of the user.").in_path();
 const PASSWORD: Field = Field::new("password", FieldKind::Text, "The user's password.");
-const PASSWORD_HASH: Field = Field::new(
-    "password_hash",
-    FieldKind::Text,
-    "A bcrypt hash instead of the password.",
-);
+const PASSWORD_HASH: Field =
+    Field::new("password_hash", FieldKind::Text, "A bcrypt hash instead of the password.");
 
 static USER: [Field; 3 + LOGIN_FIELDS.len()] =
     join([USERNAME, PASSWORD, PASSWORD_HASH], LOGIN_FIELDS);
@@ -47,11 +40,7 @@ static ROUTES: &[Route] = &[
         "users/{username}",
         "A user: password and settings of issued tokens.",
         &USER,
-        &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
-        ],
+        &[Method::read(read), Method::write(write), Method::delete(delete)],
     )
     .merges()
     .exists(exists),
@@ -67,13 +56,8 @@ static ROUTES: &[Route] = &[
         &[USERNAME, TOKEN_POLICIES],
         &[Method::write(change_policies)],
     ),
-    Route::new(
-        "login/{username}",
-        "Logs in.",
-        &[USERNAME, PASSWORD],
-        &[Method::write(login)],
-    )
-    .guard(Guard::Open),
+    Route::new("login/{username}", "Logs in.", &[USERNAME, PASSWORD], &[Method::write(login)])
+        .guard(Guard::Open),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -87,14 +71,8 @@ struct User {
 impl Stored for User {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::ALIAS_METADATA,
-            members: &["alias_metadata"],
-        },
-        Appended {
-            format: FormatGate::WRITTEN_FORMS,
-            members: &["written"],
-        },
+        Appended { format: FormatGate::ALIAS_METADATA, members: &["alias_metadata"] },
+        Appended { format: FormatGate::WRITTEN_FORMS, members: &["written"] },
     ];
 }
 
@@ -130,10 +108,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     user.settings.show(&mut data);
     user.alias_metadata.show(&mut data);
     // Older clients read these names.
-    data.insert(
-        "policies".to_owned(),
-        Json::from(user.settings.policies.clone()),
-    );
+    data.insert("policies".to_owned(), Json::from(user.settings.policies.clone()));
     data.insert("ttl".to_owned(), Json::from(user.settings.ttl_s));
     data.insert("max_ttl".to_owned(), Json::from(user.settings.max_ttl_s));
     user.written.show(&mut data, &[]);
@@ -212,9 +187,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let username = username(call)?.to_owned();
     let password = call.fields.text("password").unwrap_or_default();
     if password.is_empty() || password.len() > PASSWORD_BYTES_MAX {
-        return Err(Refusal::Invalid(
-            "invalid credentials: missing password".to_owned(),
-        ));
+        return Err(Refusal::Invalid("invalid credentials: missing password".to_owned()));
     }
     if ctx.is_locked_out(&username)? {
         return Err(Refusal::Denied);
@@ -227,10 +200,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     };
     let matches = *ctx.lookup(&question)?;
     let Some(user) = user.filter(|_| matches) else {
-        return Err(Refusal::LoginFailed {
-            alias: username,
-            text: "invalid username or password",
-        });
+        return Err(Refusal::LoginFailed { alias: username, text: "invalid username or password" });
     };
     Ok(Reply::login(Login {
         display_name: display_name(ctx, &username),
@@ -245,13 +215,8 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 /// Changes with the password. Reveals nothing about it.
 fn password_id(ctx: &Context<'_>, user: &User) -> String {
-    let id = ctx
-        .txn
-        .hmac(MountHmac::UserpassPassword, &[user.hash.as_bytes()]);
-    id.iter()
-        .take(12)
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    let id = ctx.txn.hmac(MountHmac::UserpassPassword, &[user.hash.as_bytes()]);
+    id.iter().take(12).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// A new password ends logins that wait for MFA codes.
@@ -265,9 +230,7 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
     let user = load(ctx, &issuer.alias)?;
     let user = user.ok_or_else(|| Refusal::Invalid("the user no longer exists".to_owned()))?;
     if user.settings.policies != issuer.policies {
-        return Err(Refusal::Invalid(
-            "policies have changed, not renewing".to_owned(),
-        ));
+        return Err(Refusal::Invalid("policies have changed, not renewing".to_owned()));
     }
     Ok(user.settings.clone())
 }

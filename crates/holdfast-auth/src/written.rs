@@ -68,9 +68,7 @@ impl Written {
         for (name, older) in DEPRECATED {
             if fields.has(name) {
                 let is_used = older.iter().any(|old| fields.written(old).is_some());
-                let value = shown
-                    .remove(name)
-                    .filter(|value| is_used && !is_empty(value));
+                let value = shown.remove(name).filter(|value| is_used && !is_empty(value));
                 self.set(older[0], value);
             }
         }

@@ -266,10 +266,7 @@ impl Barrier {
         change: impl Fn(&mut SealConfig, &SecretKey) -> Result<(), AutomaticSealError>,
     ) -> Result<(), AutomaticSealError> {
         let not_proposed = AutomaticSealError::NotProposed;
-        self.replica()
-            .read_index(deadline)
-            .await
-            .map_err(not_proposed)?;
+        self.replica().read_index(deadline).await.map_err(not_proposed)?;
         for _ in 0..ATTEMPTS {
             let keys = self.open_keys().ok_or(AutomaticSealError::Sealed)?;
             let (index, put) = {
@@ -287,11 +284,7 @@ impl Barrier {
                     continue;
                 }
                 change(&mut config, &keys.root_key)?;
-                let put = Put {
-                    key,
-                    replaces: row.written_at,
-                    value: config.encode(),
-                };
+                let put = Put { key, replaces: row.written_at, value: config.encode() };
                 (view.position().index, put)
             };
             match self.propose_put(index, Vec::new(), put, deadline).await {
@@ -327,9 +320,7 @@ impl Barrier {
                 name: seal.name.clone(),
                 kind: seal.kind.clone(),
                 created_ms: Some(seal.created_ms),
-                state: states
-                    .remove(&seal.name)
-                    .unwrap_or(SealState::NotConfigured),
+                state: states.remove(&seal.name).unwrap_or(SealState::NotConfigured),
             })
             .collect();
         for provider in self.automatic.providers() {
@@ -357,10 +348,7 @@ impl Barrier {
         let reports = self.seal_reports().await.unwrap_or_default();
         let mut health = self.automatic.health.lock();
         let before = std::mem::take(&mut *health);
-        for SealReport {
-            name: seal, state, ..
-        } in reports
-        {
+        for SealReport { name: seal, state, .. } in reports {
             let has_failed = before.get(&seal) == Some(&false);
             match &state {
                 SealState::NotConfigured | SealState::NotAdded => continue,

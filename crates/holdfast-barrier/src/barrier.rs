@@ -198,14 +198,7 @@ impl Barrier {
             if written_at == keys.epoch_written_at {
                 keys.learn_restore(&*view)?;
                 let (wall_ms, calendar) = (self.environment.wall_ms(), Calendar::of(&*view)?);
-                return Ok(Txn::new(
-                    view,
-                    keys,
-                    linearizable,
-                    age_ms,
-                    wall_ms,
-                    calendar,
-                ));
+                return Ok(Txn::new(view, keys, linearizable, age_ms, wall_ms, calendar));
             }
             // If another request has followed a newer view meanwhile, this takes a newer one too.
             self.follow(&*view)?;
@@ -215,11 +208,7 @@ impl Barrier {
 
     fn why_sealed(&self) -> Result<BeginError, StorageFault> {
         let initialized = self.config()?.is_some();
-        Ok(if initialized {
-            BeginError::Sealed
-        } else {
-            BeginError::Uninitialized
-        })
+        Ok(if initialized { BeginError::Sealed } else { BeginError::Uninitialized })
     }
 
     /// How often an event was committed through this node since its start.

@@ -13,11 +13,7 @@ pub enum Bounded<T> {
 impl<T> Bounded<T> {
     /// For a scan that knows whether it has reached the end.
     pub const fn new(found: T, is_all: bool) -> Self {
-        if is_all {
-            Self::All(found)
-        } else {
-            Self::Part(found)
-        }
+        if is_all { Self::All(found) } else { Self::Part(found) }
     }
 
     /// For a report, which must show `complete`. A part clears it.

@@ -30,11 +30,7 @@ impl Cached {
         plain_len: usize,
         value: Arc<T>,
     ) -> Self {
-        Self {
-            written_at,
-            plain_len,
-            value,
-        }
+        Self { written_at, plain_len, value }
     }
 }
 
@@ -73,22 +69,14 @@ impl ValueCache {
     /// The value of the row that was written at index `written_at`.
     pub(crate) fn get<T: Any + Send + Sync>(&self, key: &Key, written_at: u64) -> Option<Arc<T>> {
         let found = self.find(key, written_at);
-        let count = if found.is_some() {
-            &self.hits
-        } else {
-            &self.misses
-        };
+        let count = if found.is_some() { &self.hits } else { &self.misses };
         count.fetch_add(1, Ordering::Relaxed);
         found
     }
 
     fn find<T: Any + Send + Sync>(&self, key: &Key, written_at: u64) -> Option<Arc<T>> {
         let hit = self.values.get(key)?;
-        if hit.written_at == written_at {
-            hit.value.downcast().ok()
-        } else {
-            None
-        }
+        if hit.written_at == written_at { hit.value.downcast().ok() } else { None }
     }
 
     /// Adds a value. A transaction on an old view may replace a newer value; `get` compares the index.

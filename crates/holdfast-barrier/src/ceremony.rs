@@ -44,10 +44,7 @@ impl CeremonyKind {
             Self::Rekey => "rekey",
         };
         match proposer {
-            Some(holder) => ceremonies()
-                .with("proposals")
-                .with(kind)
-                .with(&holder.fingerprint),
+            Some(holder) => ceremonies().with("proposals").with(kind).with(&holder.fingerprint),
             None => ceremonies().with(kind),
         }
     }
@@ -110,10 +107,8 @@ pub struct Ceremony {
 
 impl Stored for Ceremony {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::KEY_HOLDERS,
-        members: &["holders"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::KEY_HOLDERS, members: &["holders"] }];
 }
 
 /// How long a ceremony stays open.
@@ -126,13 +121,7 @@ impl Ceremony {
         let mut id = [0; 16];
         txn.fill_random(&mut id);
         let expires_ms = txn.now_ms().saturating_add(LIFETIME_MS);
-        Self {
-            id,
-            expires_ms,
-            task,
-            holders: Vec::new(),
-            proposer: None,
-        }
+        Self { id, expires_ms, task, holders: Vec::new(), proposer: None }
     }
 
     fn record(&self) -> Name {
@@ -175,9 +164,7 @@ impl Ceremony {
     /// # Errors
     /// When the state cannot be read.
     pub fn in_same_record(&self, txn: &mut Txn) -> Result<Option<Arc<Self>>, TxnError> {
-        Ok(txn
-            .load::<Self>(&self.record())?
-            .filter(|one| txn.now_ms() < one.expires_ms))
+        Ok(txn.load::<Self>(&self.record())?.filter(|one| txn.now_ms() < one.expires_ms))
     }
 
     /// Whether it has not ended.
@@ -185,17 +172,13 @@ impl Ceremony {
     /// # Errors
     /// When the state cannot be read.
     pub fn is_open(&self, txn: &mut Txn) -> Result<bool, TxnError> {
-        Ok(self
-            .in_same_record(txn)?
-            .is_some_and(|one| one.id == self.id))
+        Ok(self.in_same_record(txn)?.is_some_and(|one| one.id == self.id))
     }
 
     /// Whether this named holder started it.
     #[must_use]
     pub fn is_proposal_of(&self, holder: &KeyHolder) -> bool {
-        self.proposer
-            .as_ref()
-            .is_some_and(|own| own.fingerprint == holder.fingerprint)
+        self.proposer.as_ref().is_some_and(|own| own.fingerprint == holder.fingerprint)
     }
 
     /// Its kind.
@@ -261,9 +244,7 @@ impl Contribution {
     /// When the state cannot be read.
     pub fn conclude(&self, txn: &mut Txn) -> Result<bool, TxnError> {
         let config = txn.trusted_seal_config()?;
-        Ok(self
-            .authorised_by
-            .is_some_and(|set| config.threshold_of(set) > 0)
+        Ok(self.authorised_by.is_some_and(|set| config.threshold_of(set) > 0)
             && self.ceremony.end(txn)?)
     }
 }
@@ -330,10 +311,7 @@ impl Barrier {
         from: Option<IpAddr>,
     ) -> Result<Contribution, CeremonyError> {
         // Checked first: anyone can call this, and it must not cost a quorum round.
-        let config = self
-            .config()
-            .map_err(UnsealError::from)?
-            .ok_or(UnsealError::Uninitialized)?;
+        let config = self.config().map_err(UnsealError::from)?.ok_or(UnsealError::Uninitialized)?;
         let share = ValidShare::parse(&config, share)?;
         let ceremony = self.select(kind, nonce).await?;
         let given = Given {
@@ -357,10 +335,8 @@ impl Barrier {
         kind: CeremonyKind,
         nonce: &str,
     ) -> Result<Arc<Ceremony>, CeremonyError> {
-        let open = Ceremony::open(
-            &mut self.begin(Freshness::Linearizable, READ_WAIT).await?,
-            kind,
-        )?;
+        let open =
+            Ceremony::open(&mut self.begin(Freshness::Linearizable, READ_WAIT).await?, kind)?;
         match (open.len(), nonce) {
             (0, _) => Err(CeremonyError::None),
             (2.., "") => Err(CeremonyError::Ambiguous),
@@ -381,10 +357,7 @@ impl Barrier {
         nonce: &str,
         share: &str,
     ) -> Result<Vec<NodeSeal>, CeremonyError> {
-        let config = self
-            .config()
-            .map_err(UnsealError::from)?
-            .ok_or(UnsealError::Uninitialized)?;
+        let config = self.config().map_err(UnsealError::from)?.ok_or(UnsealError::Uninitialized)?;
         let shares = vec![ValidShare::parse(&config, share)?];
         // A node of an earlier release would count the share.
         if !self.begin_local()?.supports(FormatGate::HOLDER_PROPOSALS)? {
@@ -393,14 +366,7 @@ impl Barrier {
         let id = self.select(kind, nonce).await?.id;
         self.forget_for(id, &shares);
         Ok(self
-            .distribute(
-                &Given {
-                    shares,
-                    sealed_at: 0,
-                    ceremony: Some(id),
-                },
-                Change::Remove,
-            )
+            .distribute(&Given { shares, sealed_at: 0, ceremony: Some(id) }, Change::Remove)
             .await)
     }
 
@@ -449,20 +415,13 @@ impl Barrier {
     pub fn ceremony_progress(&self, ceremony: &Ceremony) -> Option<(u8, u8)> {
         let config = self.config().ok()??;
         let (seal, participants) = config.nearest(&self.ceremony_participants(ceremony));
-        Some((
-            u8::try_from(participants.len()).unwrap_or(u8::MAX),
-            seal.shares.threshold(),
-        ))
+        Some((u8::try_from(participants.len()).unwrap_or(u8::MAX), seal.shares.threshold()))
     }
 
     /// Whose shares there are for a ceremony, of all sets.
     #[must_use]
     pub fn ceremony_participants(&self, ceremony: &Ceremony) -> Vec<Participant> {
-        self.ceremonies
-            .lock()
-            .get(&ceremony.id)
-            .map(Collected::everybody)
-            .unwrap_or_default()
+        self.ceremonies.lock().get(&ceremony.id).map(Collected::everybody).unwrap_or_default()
     }
 
     /// Whether a ceremony is open, according to the local state.

@@ -109,10 +109,7 @@ impl Barrier {
             return Ok(None);
         }
         let rewritten = txn.encrypt_name(rewritten)?.key.clone();
-        let mut changes = Changes {
-            transactions: Vec::new(),
-            upto: log.upto,
-        };
+        let mut changes = Changes { transactions: Vec::new(), upto: log.upto };
         for (index, transaction) in log.transactions {
             let mut writes = transaction.writes.iter();
             if !writes.clone().any(is_of_engine) || writes.any(|write| write.key() == rewritten) {
@@ -122,9 +119,7 @@ impl Barrier {
             match outcome_of(&*txn.view, transaction.txn_id)? {
                 None => return Ok(None),
                 Some((at, Outcome::Applied { .. })) if at == index => {
-                    changes
-                        .transactions
-                        .push(txn.decrypt_changes(index, transaction)?);
+                    changes.transactions.push(txn.decrypt_changes(index, transaction)?);
                 }
                 Some(_) => {}
             }
@@ -161,10 +156,7 @@ impl Txn {
                         _ => RecordChange::Replaced,
                     },
                     key: put.key,
-                    row: Some(Row {
-                        written_at: index,
-                        value: put.value,
-                    }),
+                    row: Some(Row { written_at: index, value: put.value }),
                 },
                 Write::Delete(delete) => ChangedRecord {
                     segments: name.segments().map(str::to_owned).collect(),
@@ -175,11 +167,7 @@ impl Txn {
                 },
             });
         }
-        Ok(CommittedChanges {
-            index,
-            at_ms: transaction.proposed_at_ms,
-            records,
-        })
+        Ok(CommittedChanges { index, at_ms: transaction.proposed_at_ms, records })
     }
 
     fn decrypt_name(&mut self, key: &[u8]) -> Result<Name, TxnError> {

@@ -52,10 +52,7 @@ impl Txn {
 
     /// The stored keys of the rows that it writes, and whether each write is blind.
     pub fn written_keys(&self) -> impl Iterator<Item = (&[u8], bool)> {
-        let records = self
-            .writes
-            .iter()
-            .map(|(key, pending)| (key.as_slice(), pending.is_blind));
+        let records = self.writes.iter().map(|(key, pending)| (key.as_slice(), pending.is_blind));
         records.chain(self.system.iter().map(|write| (write.key(), false)))
     }
 
@@ -65,10 +62,7 @@ impl Txn {
             .writes
             .into_iter()
             .map(|(key, pending)| (key, (!pending.is_blind).then_some(pending.replaces)));
-        let system = self
-            .system
-            .iter()
-            .map(|write| (write.key().to_vec(), Some(write.replaces())));
+        let system = self.system.iter().map(|write| (write.key().to_vec(), Some(write.replaces())));
         RowVersions {
             read: self.asserts,
             derived: self.derived,
@@ -162,19 +156,10 @@ impl Barrier {
             CommitError::Conflict
         })?;
         let derived = versions.derived.iter().flat_map(|reads| reads.iter());
-        let written = versions
-            .written
-            .iter()
-            .filter_map(|(key, at)| Some((key, at.as_ref()?)));
+        let written = versions.written.iter().filter_map(|(key, at)| Some((key, at.as_ref()?)));
         let used = versions.optional.iter().filter_map(|read| read.if_used());
         let mut changed = BTreeSet::new();
-        for (key, at) in versions
-            .read
-            .iter()
-            .chain(derived)
-            .chain(used)
-            .chain(written)
-        {
+        for (key, at) in versions.read.iter().chain(derived).chain(used).chain(written) {
             if view.written_at(key).map_err(TxnError::from)? != *at {
                 changed.extend(KeyHash::exclusive(key));
             }

@@ -192,15 +192,10 @@ impl KeyAdmin<'_> {
         *self.written_seal_config().ok_or_else(unwritten)?.1 = config.encode();
         self.pass_on_revival(&config)?;
         self.change_custody(|custody| {
-            let mut proofs: Vec<_> = custody
-                .shares
-                .iter()
-                .flat_map(|one| one.proofs.clone())
-                .collect();
+            let mut proofs: Vec<_> =
+                custody.shares.iter().flat_map(|one| one.proofs.clone()).collect();
             proofs.sort_by_key(|(_, time_ms)| *time_ms);
-            custody
-                .shares
-                .retain(|one| config.threshold_of(one.set) > 0);
+            custody.shares.retain(|one| config.threshold_of(one.set) > 0);
             for (at, share) in shares.iter().enumerate() {
                 let entry = custody.entry((set, share.index()), custody_key(share));
                 entry.holder = holders.get(at).cloned();
@@ -208,10 +203,7 @@ impl KeyAdmin<'_> {
                 let keys = entry.holder.iter().flat_map(|(holder, _)| &holder.keys);
                 entry.proofs = keys
                     .filter_map(|key| {
-                        proofs
-                            .iter()
-                            .rfind(|(with, _)| *with == key.recipient)
-                            .cloned()
+                        proofs.iter().rfind(|(with, _)| *with == key.recipient).cloned()
                     })
                     .collect();
                 entry.proofs.sort_by_key(|(_, time_ms)| *time_ms);
@@ -244,9 +236,7 @@ impl KeyAdmin<'_> {
     /// When the state cannot be read.
     pub fn keep_token(&mut self, token: KeptToken) -> Result<(), TxnError> {
         self.change_custody(|custody| {
-            custody
-                .tokens
-                .retain(|one| one.recipient != token.recipient);
+            custody.tokens.retain(|one| one.recipient != token.recipient);
             custody.tokens.push(token);
         })
     }

@@ -105,10 +105,7 @@ impl Txn {
 
 /// It begins with byte 0, so it is not the key of a row.
 fn cache_key(namespace: NamespaceId, names: &[String]) -> Key {
-    let bytes: usize = names
-        .iter()
-        .map(|name| size_of::<usize>() + name.len())
-        .sum();
+    let bytes: usize = names.iter().map(|name| size_of::<usize>() + name.len()).sum();
     let mut key = Vec::with_capacity(1 + namespace.0.len() + bytes);
     key.push(0);
     key.extend_from_slice(&namespace.0);

@@ -27,10 +27,7 @@ const EXAMINED: usize = 4;
 /// Two numbers.
 fn decode(value: &[u8]) -> Option<(u64, u64)> {
     let (first, rest) = value.split_first_chunk()?;
-    Some((
-        u64::from_be_bytes(*first),
-        u64::from_be_bytes(rest.try_into().ok()?),
-    ))
+    Some((u64::from_be_bytes(*first), u64::from_be_bytes(rest.try_into().ok()?)))
 }
 
 impl Txn {
@@ -62,9 +59,7 @@ impl Txn {
         let earlier = row.and_then(|row| decode(&row.value)).unwrap_or_default();
         // Whatever the clocks say, it ends after it was created, and so did earlier credentials of this name.
         let ended_ms = self.stamp_ms().max(created_ms).max(earlier.0);
-        let value = [ended_ms, until_ms.max(earlier.1)]
-            .map(u64::to_be_bytes)
-            .concat();
+        let value = [ended_ms, until_ms.max(earlier.1)].map(u64::to_be_bytes).concat();
         // An earlier call may have deleted the row as expired.
         self.system.retain(|write| write.key() != key.to_bytes());
         self.replace_system_row(key, value)?;
@@ -73,9 +68,7 @@ impl Txn {
         }
         // Hashes are random, so in the long run this examines all rows. Missing one now is harmless.
         let from = [key.to_bytes().as_slice(), &[0]].concat();
-        let found = self
-            .view
-            .scan(&SystemKey::ended_prefix(), &from, EXAMINED)?;
+        let found = self.view.scan(&SystemKey::ended_prefix(), &from, EXAMINED)?;
         for (key, row) in found {
             let is_needed = decode(&row.value).is_none_or(|(_, until_ms)| until_ms > now_ms);
             if !is_needed && self.system.iter().all(|write| write.key() != key) {
@@ -131,10 +124,7 @@ impl Txn {
         let all_ended_at = self.view.written_at(&SystemKey::EndedBefore.to_bytes())?;
         let prefix = SystemKey::ended_prefix();
         let has_any = all_ended_at > 0 || !self.view.scan_keys(&prefix, &prefix, 1)?.is_empty();
-        Ok(
-            has_any
-                .then(|| self.hmac(HmacPurpose::DENIALS, &[all_ended_at.to_string().as_bytes()])),
-        )
+        Ok(has_any.then(|| self.hmac(HmacPurpose::DENIALS, &[all_ended_at.to_string().as_bytes()])))
     }
 
     /// Ends all credentials from before the last restore. Returns false if no snapshot was restored.

@@ -41,18 +41,12 @@ impl HmacPurpose {
 
     /// For tokens, codes and nonces, which a restore must end.
     const fn until_restore(label: &'static [u8]) -> Self {
-        Self {
-            label,
-            survives_restore: false,
-        }
+        Self { label, survives_restore: false }
     }
 
     /// For credentials that operators manage, and for the names of records.
     const fn lasting(label: &'static [u8]) -> Self {
-        Self {
-            label,
-            survives_restore: true,
-        }
+        Self { label, survives_restore: true }
     }
 }
 
@@ -60,11 +54,7 @@ impl Txn {
     /// HMAC-SHA-256 of the concatenated parts.
     #[must_use]
     pub fn hmac(&self, purpose: HmacPurpose, parts: &[&[u8]]) -> [u8; 32] {
-        let salt = if purpose.survives_restore {
-            &[]
-        } else {
-            self.keys.restore_salt()
-        };
+        let salt = if purpose.survives_restore { &[] } else { self.keys.restore_salt() };
         self.keys.keyring.token_hmac(&[salt, purpose.label], parts)
     }
 }

@@ -101,10 +101,7 @@ impl Barrier {
         if self.config().map_err(TxnError::from)?.is_some() {
             return Err(InitError::Already);
         }
-        self.replica()
-            .read_index(deadline)
-            .await
-            .map_err(InitError::Unavailable)?;
+        self.replica().read_index(deadline).await.map_err(InitError::Unavailable)?;
         let mut cluster = [0; 16];
         self.environment().fill(&mut cluster);
         let cluster = ClusterId(cluster);
@@ -139,9 +136,7 @@ impl Barrier {
             }
             tokio::time::sleep(PROPOSAL_PAUSE).await;
         }
-        Err(ProposeError::Unknown(
-            uncertain.unwrap_or(Unavailable::NoQuorum),
-        ))
+        Err(ProposeError::Unknown(uncertain.unwrap_or(Unavailable::NoQuorum)))
     }
 
     fn build(
@@ -191,9 +186,8 @@ impl Barrier {
         let wraps = Wraps::new(&config, &root_key, &seal_key, entropy);
         config.active.wrapped_root = wraps.root;
         config.active.wrapped_recipient = wraps.recipient;
-        config.automatic = (seals.iter())
-            .map(|seal| seal.entry(&config, &root_key, wall_ms, entropy))
-            .collect();
+        config.automatic =
+            (seals.iter()).map(|seal| seal.entry(&config, &root_key, wall_ms, entropy)).collect();
         let wrapped_keyring = holdfast_crypto::wrap_bytes(
             &root_key,
             &config.keyring_context(),
@@ -201,22 +195,14 @@ impl Barrier {
             entropy,
         );
 
-        let keys = OpenKeys::new(
-            cluster,
-            root_key,
-            keyring,
-            self.shared_environment(),
-            epoch_written_at,
-        );
+        let keys =
+            OpenKeys::new(cluster, root_key, keyring, self.shared_environment(), epoch_written_at);
         // Only an initialized cluster can have an offset.
         let (keys, calendar) = (std::sync::Arc::new(keys), Calendar::default());
         let mut txn = Txn::new(view, keys, true, Some(0), wall_ms, calendar);
         txn.is_first = true;
         let [config_key, keyring_key] = rows;
-        txn.system = vec![
-            put(config_key, config.encode()),
-            put(keyring_key, wrapped_keyring),
-        ];
+        txn.system = vec![put(config_key, config.encode()), put(keyring_key, wrapped_keyring)];
         first(&mut txn, &shares)?;
         let transaction = txn.encrypt(Vec::new())?.expect("it has writes");
         Ok((transaction, Initialized { cluster, shares }))
@@ -230,11 +216,7 @@ impl Barrier {
 }
 
 const fn put(key: Key, value: Vec<u8>) -> Write {
-    Write::Put(Put {
-        key,
-        replaces: 0,
-        value,
-    })
+    Write::Put(Put { key, replaces: 0, value })
 }
 
 /// Checks the number of shares and the threshold.
@@ -246,10 +228,7 @@ pub const fn check_share_counts(shares: u8, threshold: u8) -> Result<(), InitErr
         return Err(InitError::Options("secret_shares", "must be 1 to 255"));
     }
     if threshold == 0 || threshold > shares {
-        return Err(InitError::Options(
-            "secret_threshold",
-            "must be 1 to the number of shares",
-        ));
+        return Err(InitError::Options("secret_threshold", "must be 1 to the number of shares"));
     }
     if threshold == 1 && shares > 1 {
         return Err(InitError::Options(
@@ -267,11 +246,7 @@ impl Barrier {
         use std::sync::Arc;
         let replica = Arc::new(holdfast_machine::testing::MemoryReplica::new());
         let barrier = Self::new(replica, Arc::new(crate::SystemEnvironment));
-        let options = InitOptions {
-            cluster_name: String::new(),
-            shares: 1,
-            threshold: 1,
-        };
+        let options = InitOptions { cluster_name: String::new(), shares: 1, threshold: 1 };
         let made = barrier.initialize(&options, Duration::from_secs(5), |_| Ok(()));
         let share = made.await.unwrap().shares[0].to_hex();
         barrier.submit_share(&share, None).await.unwrap();

@@ -48,17 +48,12 @@ fn openers<'a>(
     sets: impl Iterator<Item = &'a ShareSeal>,
 ) -> BTreeMap<String, String> {
     let keys = sets.flat_map(|set| &set.holders).flat_map(|holder| {
-        holder
-            .keys
-            .iter()
-            .map(|key| (key.recipient.clone(), holder.name.clone()))
+        holder.keys.iter().map(|key| (key.recipient.clone(), holder.name.clone()))
     });
-    let seals = config.automatic.iter().map(|seal| {
-        (
-            format!("seal {}", seal.name),
-            format!("the automatic seal {}", seal.name),
-        )
-    });
+    let seals = config
+        .automatic
+        .iter()
+        .map(|seal| (format!("seal {}", seal.name), format!("the automatic seal {}", seal.name)));
     keys.chain(seals).collect()
 }
 
@@ -76,10 +71,7 @@ impl Txn {
     /// # Errors
     /// When the state cannot be read.
     pub fn key_history(&mut self) -> Result<KeyHistory, TxnError> {
-        Ok(self
-            .load(&record())?
-            .map(Arc::unwrap_or_clone)
-            .unwrap_or_default())
+        Ok(self.load(&record())?.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
     /// While a revived share set is valid: the names of the holders and seals whose keys had been removed.
@@ -88,15 +80,11 @@ impl Txn {
     /// When the state cannot be read.
     pub fn revived_holders(&mut self) -> Result<Option<Vec<String>>, TxnError> {
         let (history, config) = (self.key_history()?, self.trusted_seal_config()?);
-        let is_revived = config
-            .seals()
-            .any(|seal| history.revived_sets.contains(&seal.shares.set_id()));
+        let is_revived =
+            config.seals().any(|seal| history.revived_sets.contains(&seal.shares.set_id()));
         let mut all = openers(&config, config.seals());
-        let names: BTreeSet<_> = history
-            .revived_openers
-            .iter()
-            .filter_map(|key| all.remove(key))
-            .collect();
+        let names: BTreeSet<_> =
+            history.revived_openers.iter().filter_map(|key| all.remove(key)).collect();
         Ok(is_revived.then(|| Vec::from_iter(names)))
     }
 
@@ -155,13 +143,8 @@ impl Txn {
             return Ok(());
         };
         let (mut history, new) = (self.key_history()?, openers(config, config.next.iter()));
-        if history
-            .revived_openers
-            .iter()
-            .any(|key| new.contains_key(key))
-            && history
-                .revived_sets
-                .contains(&config.active.shares.set_id())
+        if history.revived_openers.iter().any(|key| new.contains_key(key))
+            && history.revived_sets.contains(&config.active.shares.set_id())
         {
             history.revived_sets = vec![config.active.shares.set_id(), next.shares.set_id()];
             self.store(&record(), &history)?;
@@ -203,10 +186,7 @@ impl KeyAdmin<'_> {
     /// When the state cannot be read.
     pub fn accept_revived_keys(&mut self) -> Result<(), TxnError> {
         self.change_key_history(|history| {
-            *history = KeyHistory {
-                rotated_ms: history.rotated_ms,
-                ..KeyHistory::default()
-            }
+            *history = KeyHistory { rotated_ms: history.rotated_ms, ..KeyHistory::default() }
         })
     }
 }

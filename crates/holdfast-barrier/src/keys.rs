@@ -37,11 +37,7 @@ pub(crate) fn class_prefix(namespace: NamespaceId, class: Class) -> Key {
 
 /// The offset of the first segment in keys of this class.
 pub(crate) const fn segments_start(class: Class) -> usize {
-    if class.is_ordered() {
-        CLASS_END + 8
-    } else {
-        CLASS_END
-    }
+    if class.is_ordered() { CLASS_END + 8 } else { CLASS_END }
 }
 
 impl KeyPath {
@@ -82,9 +78,8 @@ pub(crate) fn decrypt_segment(
     parent: &ParentIv,
     ciphertext: &[u8],
 ) -> Result<(String, ParentIv), TxnError> {
-    let (plain, iv) = cipher
-        .decrypt_segment(parent, ciphertext)
-        .map_err(|_| TxnError::Corrupt("key"))?;
+    let (plain, iv) =
+        cipher.decrypt_segment(parent, ciphertext).map_err(|_| TxnError::Corrupt("key"))?;
     let text = std::str::from_utf8(&plain).map_err(|_| TxnError::Corrupt("key"))?;
     Ok((text.to_owned(), iv))
 }

@@ -68,11 +68,7 @@ impl Txn {
                 if key.get(..end) != Some(current.as_slice()) {
                     let (segment, _) = decrypt_segment(&keys.names, &path.iv, ciphertext)?;
                     current = key.get(..end).unwrap_or_default().to_vec();
-                    children.push(Child {
-                        segment,
-                        leaf,
-                        folder: !leaf,
-                    });
+                    children.push(Child { segment, leaf, folder: !leaf });
                 } else if let Some(child) = children.last_mut() {
                     child.leaf |= leaf;
                     child.folder |= !leaf;
@@ -193,9 +189,7 @@ impl Txn {
         limit: usize,
         guard: ScanGuard<'_>,
     ) -> Result<Vec<(String, T)>, TxnError> {
-        let found = self
-            .read_paths_below(name, cursor, limit, guard)?
-            .into_iter();
+        let found = self.read_paths_below(name, cursor, limit, guard)?.into_iter();
         let last = |(mut path, value): (Vec<String>, T)| (path.pop().unwrap_or_default(), value);
         Ok(found.map(last).collect())
     }
@@ -316,9 +310,7 @@ impl Txn {
         let mut found = Vec::new();
         for key in self.view.scan_keys(&prefix, &from, limit)? {
             let order = key.get(start - 8..start).ok_or(TxnError::Corrupt("key"))?;
-            let order = order
-                .iter()
-                .fold(0u64, |sum, byte| (sum << 8) | u64::from(*byte));
+            let order = order.iter().fold(0u64, |sum, byte| (sum << 8) | u64::from(*byte));
             if order > up_to {
                 break;
             }
@@ -365,9 +357,7 @@ impl Txn {
         };
         let (mut count, mut from) = (0, Cow::from(&prefix));
         loop {
-            let keys = self
-                .view
-                .scan_keys(&prefix, &from, (limit - count).min(COUNTED_AT_ONCE))?;
+            let keys = self.view.scan_keys(&prefix, &from, (limit - count).min(COUNTED_AT_ONCE))?;
             count += keys.len();
             match keys.last() {
                 Some(last) if keys.len() == COUNTED_AT_ONCE && count < limit => {
@@ -393,9 +383,7 @@ impl Txn {
         let keys = self.namespace_keys(name.namespace)?;
         let path = self.encrypt_name(name)?;
         let mut found: Vec<String> = Vec::new();
-        let rows = self
-            .view
-            .scan_keys(&path.key, &path.key, limit.saturating_add(1))?;
+        let rows = self.view.scan_keys(&path.key, &path.key, limit.saturating_add(1))?;
         let mut is_all = true;
         for key in Bounded::first(rows, limit).reported(&mut is_all) {
             if key.len() > path.key.len() {

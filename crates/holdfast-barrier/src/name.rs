@@ -24,36 +24,22 @@ impl Name {
     /// A name without segments. Add them with [`Name::with`].
     #[must_use]
     pub const fn new(namespace: NamespaceId, class: Class) -> Self {
-        Self {
-            namespace,
-            class,
-            order: 0,
-            segments: Vec::new(),
-            recurs: false,
-        }
+        Self { namespace, class, order: 0, segments: Vec::new(), recurs: false }
     }
 
     /// A name in an ordered class. Scans return names with a lower `order` first. The order is stored in plaintext.
     #[must_use]
     pub fn ordered(namespace: NamespaceId, class: Class, order: u64) -> Self {
         debug_assert!(class.is_ordered(), "the class must be ordered");
-        Self {
-            namespace,
-            class,
-            order,
-            segments: Vec::new(),
-            recurs: false,
-        }
+        Self { namespace, class, order, segments: Vec::new(), recurs: false }
     }
 
     /// Appends a segment.
     #[must_use]
     pub fn with(mut self, segment: impl AsRef<str>) -> Self {
         let segment = segment.as_ref().as_bytes();
-        self.segments
-            .reserve(USUAL_BYTES.saturating_sub(self.segments.len()));
-        self.segments
-            .extend_from_slice(&segment.len().to_be_bytes());
+        self.segments.reserve(USUAL_BYTES.saturating_sub(self.segments.len()));
+        self.segments.extend_from_slice(&segment.len().to_be_bytes());
         self.segments.extend_from_slice(segment);
         self
     }
@@ -80,8 +66,7 @@ impl Name {
 
     /// The segments.
     pub fn segments(&self) -> impl Iterator<Item = &str> {
-        self.segment_bytes()
-            .map(|bytes| str::from_utf8(bytes).expect("segments are text"))
+        self.segment_bytes().map(|bytes| str::from_utf8(bytes).expect("segments are text"))
     }
 
     pub(crate) fn segment_bytes(&self) -> impl Iterator<Item = &[u8]> {

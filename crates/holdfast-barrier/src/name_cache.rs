@@ -47,10 +47,8 @@ impl RecentSegments {
         segment: &str,
     ) -> Result<Arc<KeyPath>, TxnError> {
         // Equal paths can have different keys, but one allocation cannot.
-        if let Some((.., child)) = self
-            .0
-            .iter()
-            .find(|(known, text, _)| Arc::ptr_eq(known, &parent) && **text == *segment)
+        if let Some((.., child)) =
+            self.0.iter().find(|(known, text, _)| Arc::ptr_eq(known, &parent) && **text == *segment)
         {
             return Ok(Arc::clone(child));
         }
@@ -91,10 +89,7 @@ impl NameCache {
     ) -> Result<Arc<KeyPath>, TxnError> {
         let root = (keys.fingerprint, name.namespace, name.class);
         let first = |count| {
-            let lengths = name
-                .segment_bytes()
-                .take(count)
-                .map(|it| LENGTH_BYTES + it.len());
+            let lengths = name.segment_bytes().take(count).map(|it| LENGTH_BYTES + it.len());
             &name.segments[..lengths.sum()]
         };
         let count = name.segment_bytes().count();
@@ -107,8 +102,7 @@ impl NameCache {
             let segment = str::from_utf8(segment).expect("segments are text");
             if at < cached {
                 path = Arc::new(path.child(&keys.names, segment)?);
-                self.0
-                    .insert((root, first(at + 1).into()), Arc::clone(&path));
+                self.0.insert((root, first(at + 1).into()), Arc::clone(&path));
             } else {
                 path = recent.child(keys, path, segment)?;
             }

@@ -28,14 +28,8 @@ impl NamespaceKeys {
         let names = NameCipher::new(name_key);
         let (empty, _) =
             names.encrypt_segment(&names.root(NamespaceId::ROOT, Class::Namespace), &[]);
-        let fingerprint = *empty
-            .first_chunk()
-            .expect("an encrypted segment begins with its IV");
-        Self {
-            names,
-            seed,
-            fingerprint,
-        }
+        let fingerprint = *empty.first_chunk().expect("an encrypted segment begins with its IV");
+        Self { names, seed, fingerprint }
     }
 }
 
@@ -65,9 +59,7 @@ impl Stored for KeyRecord {
 }
 
 fn record_name(namespace: NamespaceId) -> Name {
-    Name::new(NamespaceId::ROOT, Class::Namespace)
-        .with("key")
-        .with(namespace.to_string())
+    Name::new(NamespaceId::ROOT, Class::Namespace).with("key").with(namespace.to_string())
 }
 
 impl Txn {
@@ -79,11 +71,7 @@ impl Txn {
         if self.has_namespace(namespace)? {
             return Err(TxnError::Invariant("it replaces the keys of a namespace"));
         }
-        let mut record = KeyRecord {
-            name_key: [0; 32],
-            seed: [0; 32],
-            keys: None,
-        };
+        let mut record = KeyRecord { name_key: [0; 32], seed: [0; 32], keys: None };
         self.fill_random(&mut record.name_key);
         self.fill_random(&mut record.seed);
         self.store(&record_name(namespace), &record)

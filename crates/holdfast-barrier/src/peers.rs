@@ -132,10 +132,9 @@ impl PeerHandler for Barrier {
     fn handle(&self, from: NodeId, message: Vec<u8>) -> BoxFuture<'_, Vec<u8>> {
         Box::pin(async move {
             let answer = match postcard::from_bytes(&message) {
-                Ok(Ask::Key) => Ok(Answer::Key {
-                    public: self.peers.key.public(),
-                    sealed: self.is_sealed(),
-                }),
+                Ok(Ask::Key) => {
+                    Ok(Answer::Key { public: self.peers.key.public(), sealed: self.is_sealed() })
+                }
                 Ok(Ask::Shares(message)) => self.receive_shares(from, message).await,
                 Ok(Ask::RootKey(reply_to)) => self.give_root_key(from, &reply_to).await,
                 Ok(Ask::Probe(value)) => self.has_probe(value).await.map(Answer::Probe),
@@ -205,13 +204,7 @@ impl Barrier {
             )?,
         });
         let answer = self.ask(node, &message, SHARES_WAIT).await?;
-        let Answer::Shares {
-            sealed,
-            progress,
-            threshold,
-            missing,
-        } = answer
-        else {
+        let Answer::Shares { sealed, progress, threshold, missing } = answer else {
             return Err(UNEXPECTED.to_owned());
         };
         if !missing.is_empty() {
@@ -219,17 +212,10 @@ impl Barrier {
             let missing = shares::decode(&config, &missing);
             match given.ceremony {
                 Some(id) => drop(self.collect_for(id, missing, self.origin(node, None))),
-                None => drop(
-                    self.collect(missing, self.origin(node, None))
-                        .map_err(text)?,
-                ),
+                None => drop(self.collect(missing, self.origin(node, None)).map_err(text)?),
             }
         }
-        Ok(NodeProgress {
-            sealed,
-            progress,
-            threshold,
-        })
+        Ok(NodeProgress { sealed, progress, threshold })
     }
 
     async fn receive_shares(&self, from: NodeId, message: Shares) -> Result<Answer, String> {
@@ -470,9 +456,7 @@ impl Barrier {
     ) -> Result<Answer, String> {
         let config = self.initialized()?;
         let question = self.decrypt_from(&config, from, RELAY, question)?;
-        let answer = self
-            .run_pipeline(from, [RELAYED, &question].concat())
-            .await?;
+        let answer = self.run_pipeline(from, [RELAYED, &question].concat()).await?;
         (self.encrypt_to(&config, from, RELAY, reply_to, &answer)).map(Answer::Pipeline)
     }
 
@@ -515,10 +499,5 @@ const fn message(
     to: NodeId,
     purpose: &'static str,
 ) -> NodeMessage {
-    NodeMessage {
-        cluster,
-        from,
-        to,
-        purpose,
-    }
+    NodeMessage { cluster, from, to, purpose }
 }

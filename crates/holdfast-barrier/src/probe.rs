@@ -60,11 +60,7 @@ impl Barrier {
             let failed = written.is_err();
             if step == ProbeStep::Write || failed {
                 let node = self.replica().status().node;
-                results.push(Probed {
-                    step,
-                    node,
-                    result: written,
-                });
+                results.push(Probed { step, node, result: written });
             }
             if failed {
                 break;

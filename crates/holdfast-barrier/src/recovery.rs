@@ -47,11 +47,7 @@ impl Approvals {
     /// Forgets approvals of another plan, and old ones.
     fn keep_for(&mut self, plan: &str, now_ms: u64) {
         if !self.are_valid_for(plan, now_ms) {
-            *self = Self {
-                plan: plan.to_owned(),
-                holders: BTreeMap::new(),
-                since_ms: now_ms,
-            };
+            *self = Self { plan: plan.to_owned(), holders: BTreeMap::new(), since_ms: now_ms };
         }
     }
 }
@@ -92,12 +88,7 @@ impl Barrier {
     pub fn recovery_participants(&self, plan: &str) -> Vec<Participant> {
         let approvals = self.approvals.lock();
         let are_valid = approvals.are_valid_for(plan, self.environment().wall_ms());
-        approvals
-            .holders
-            .values()
-            .copied()
-            .filter(|_| are_valid)
-            .collect()
+        approvals.holders.values().copied().filter(|_| are_valid).collect()
     }
 }
 
@@ -133,10 +124,7 @@ mod tests {
         let (shares, _) = create_next_shares(&mut txn.key_admin(), &new, &authorised).unwrap();
         barrier.commit(txn, soon).await.unwrap();
         let approve = |at: usize| barrier.approve_recovery("plan", &shares[at].to_hex());
-        let first = Approved {
-            count: 1,
-            required: 2,
-        };
+        let first = Approved { count: 1, required: 2 };
         assert_eq!(approve(0), Ok(first));
         assert!(!approve(0).unwrap().is_enough(), "the same holder again");
         assert!(approve(1).unwrap().is_enough());
@@ -146,16 +134,12 @@ mod tests {
     fn approvals_of_another_plan_do_not_count() {
         let mut approvals = Approvals::default();
         approvals.keep_for("a", 1_000);
-        approvals
-            .holders
-            .insert(([0; 16], 1), Participant::default());
+        approvals.holders.insert(([0; 16], 1), Participant::default());
         approvals.keep_for("a", 1_000 + VALID_MS);
         assert_eq!(approvals.holders.len(), 1);
         approvals.keep_for("b", 1_000 + VALID_MS);
         assert_eq!(approvals.holders.len(), 0);
-        approvals
-            .holders
-            .insert(([0; 16], 1), Participant::default());
+        approvals.holders.insert(([0; 16], 1), Participant::default());
         approvals.keep_for("b", 1_001 + 2 * VALID_MS);
         assert_eq!(approvals.holders.len(), 0, "too old");
     }

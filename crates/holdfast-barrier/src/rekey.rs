@@ -153,10 +153,7 @@ fn load(txn: &Txn) -> Result<SealConfig, TxnError> {
 
 /// Every change of the share sets ends here, so no set is retired without its keys.
 fn store(txn: &mut Txn, config: &SealConfig) -> Result<(), TxnError> {
-    if load(txn)?
-        .seals()
-        .any(|seal| config.threshold_of(seal.shares.set_id()) == 0)
-    {
+    if load(txn)?.seals().any(|seal| config.threshold_of(seal.shares.set_id()) == 0) {
         return txn.retire_keys(config);
     }
     txn.replace_system_row(SystemKey::SealConfig, config.encode())

@@ -128,47 +128,33 @@ pub struct HistoryLoss {
 impl Txn {
     /// The last quorum recovery. It begins only after seconds of silence, so no later timestamp is as early as `at_ms`.
     fn last_recovery(&self) -> Option<HistoryLoss> {
-        let row = self
-            .view
-            .get(&SystemKey::RecoveredAt.to_bytes())
-            .transpose()?;
+        let row = self.view.get(&SystemKey::RecoveredAt.to_bytes()).transpose()?;
         // An unreadable row must not look like no recovery.
         let bytes = row.ok().and_then(|row| row.value.try_into().ok());
         let after_ms = bytes.map_or_else(|| self.now_ms(), u64::from_be_bytes);
-        Some(HistoryLoss {
-            at_ms: after_ms.saturating_add(STAMP_AHEAD_MS_MAX),
-            after_ms,
-        })
+        Some(HistoryLoss { at_ms: after_ms.saturating_add(STAMP_AHEAD_MS_MAX), after_ms })
     }
 
     /// The later of the last restore and the last quorum recovery.
     #[must_use]
     pub fn history_loss(&self) -> Option<HistoryLoss> {
         let restored = self.keys.last_restore.get().filter(|last| last.at_ms > 0);
-        let restored = restored.map(|last| HistoryLoss {
-            at_ms: last.at_ms,
-            after_ms: last.snapshot_ms,
-        });
-        restored
-            .into_iter()
-            .chain(self.last_recovery())
-            .max_by_key(|loss| loss.at_ms)
+        let restored =
+            restored.map(|last| HistoryLoss { at_ms: last.at_ms, after_ms: last.snapshot_ms });
+        restored.into_iter().chain(self.last_recovery()).max_by_key(|loss| loss.at_ms)
     }
 
     /// Whether history was lost after this time of [`Txn::now_ms`].
     #[must_use]
     pub fn has_lost_history_since(&self, time_ms: u64) -> bool {
-        self.history_loss()
-            .is_some_and(|loss| loss.at_ms >= time_ms)
+        self.history_loss().is_some_and(|loss| loss.at_ms >= time_ms)
     }
 
     /// Whether uses of a credential can be among the lost history.
     #[must_use]
     pub fn may_have_lost_uses(&self, after_restore: RestoreId, created_ms: u64) -> bool {
         self.predates_restore(after_restore, created_ms)
-            || self
-                .last_recovery()
-                .is_some_and(|loss| loss.at_ms >= created_ms)
+            || self.last_recovery().is_some_and(|loss| loss.at_ms >= created_ms)
     }
 
     /// Whether a record has not been written since the last restore, not even with a new key.

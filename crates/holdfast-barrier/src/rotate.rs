@@ -142,8 +142,7 @@ impl KeyAdmin<'_> {
     pub fn rotate_keyring(&mut self) -> Result<u32, TxnError> {
         let now_ms = self.stamp_ms();
         self.change_keyring(|ring, entropy| {
-            ring.rotate(entropy, now_ms)
-                .map_err(|_| TxnError::TooLarge("key ring"))
+            ring.rotate(entropy, now_ms).map_err(|_| TxnError::TooLarge("key ring"))
         })
     }
 
@@ -156,8 +155,7 @@ impl KeyAdmin<'_> {
             let old: Vec<TermInfo> = ring.terms().collect();
             for term in old {
                 if term.state == TermState::DecryptOnly {
-                    ring.retire(term.term)
-                        .map_err(|_| TxnError::Corrupt("key ring"))?;
+                    ring.retire(term.term).map_err(|_| TxnError::Corrupt("key ring"))?;
                 }
             }
             Ok(())
@@ -251,11 +249,7 @@ impl NextRootKeys {
 
 /// Each root key encrypts only one other root key, so there is no need to bind the epoch.
 const fn next_context(config: &SealConfig) -> WrapContext {
-    WrapContext {
-        purpose: "next root key",
-        cluster: config.cluster,
-        epoch: 0,
-    }
+    WrapContext { purpose: "next root key", cluster: config.cluster, epoch: 0 }
 }
 
 impl Barrier {
@@ -319,10 +313,7 @@ mod tests {
         let (barrier, _) = Barrier::unsealed_for_test().await;
         let mut txn = barrier.begin_local().unwrap();
         txn.key_admin().rotate_root_key().unwrap();
-        assert!(matches!(
-            txn.key_admin().rotate_keyring(),
-            Err(TxnError::Invariant(_))
-        ));
+        assert!(matches!(txn.key_admin().rotate_keyring(), Err(TxnError::Invariant(_))));
     }
 
     #[tokio::test]
@@ -330,10 +321,7 @@ mod tests {
         let soon = Duration::from_secs(5);
         let (barrier, share) = Barrier::unsealed_for_test().await;
         let mut txn = barrier.begin_local().unwrap();
-        let (old_root, old) = (
-            txn.keys.root_key.duplicate(),
-            barrier.config().unwrap().unwrap(),
-        );
+        let (old_root, old) = (txn.keys.root_key.duplicate(), barrier.config().unwrap().unwrap());
         txn.key_admin().rotate_root_key().unwrap();
         barrier.commit(txn, soon).await.unwrap();
 

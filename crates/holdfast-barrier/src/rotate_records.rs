@@ -92,10 +92,7 @@ impl Barrier {
         let prefix = [Space::Record as u8];
         let (mut count, mut from) = (0, prefix.to_vec());
         loop {
-            let keys = self
-                .replica()
-                .view()?
-                .scan_keys(&prefix, &from, COUNT_PAGE)?;
+            let keys = self.replica().view()?.scan_keys(&prefix, &from, COUNT_PAGE)?;
             count += keys.len() as u64;
             match keys.into_iter().nth(COUNT_PAGE - 1) {
                 Some(last) => from = [&last[..], &[0]].concat(),

@@ -117,29 +117,17 @@ impl SealConfig {
 
     /// What the wrap of the root key binds.
     pub(crate) const fn root_context(&self) -> WrapContext {
-        WrapContext {
-            purpose: "root key",
-            cluster: self.cluster,
-            epoch: self.root_epoch,
-        }
+        WrapContext { purpose: "root key", cluster: self.cluster, epoch: self.root_epoch }
     }
 
     /// What the wrap of a seal key's recipient binds.
     pub(crate) const fn seal_key_context(&self) -> WrapContext {
-        WrapContext {
-            purpose: "seal key",
-            cluster: self.cluster,
-            epoch: self.root_epoch,
-        }
+        WrapContext { purpose: "seal key", cluster: self.cluster, epoch: self.root_epoch }
     }
 
     /// What the wrap of the key ring binds.
     pub(crate) const fn keyring_context(&self) -> WrapContext {
-        WrapContext {
-            purpose: "key ring",
-            cluster: self.cluster,
-            epoch: self.root_epoch,
-        }
+        WrapContext { purpose: "key ring", cluster: self.cluster, epoch: self.root_epoch }
     }
 
     /// The configuration in a view.
@@ -316,12 +304,9 @@ impl Barrier {
             return Ok(SealCause::Restore(Calendar::of(view)?.date(restored.at_ms)));
         }
         let row = view.get(&SystemKey::SealedAt.to_bytes())?;
-        let date = row
-            .filter(|row| row.written_at == index)
-            .and_then(|row| row.value.try_into().ok());
-        Ok(SealCause::Operator(
-            date.map(u64::from_be_bytes).map(Date::from_unix_ms),
-        ))
+        let date =
+            row.filter(|row| row.written_at == index).and_then(|row| row.value.try_into().ok());
+        Ok(SealCause::Operator(date.map(u64::from_be_bytes).map(Date::from_unix_ms)))
     }
 
     /// Like [`Barrier::seal_cluster`], with a transcript in the same commit. Nothing that prevents the transcript prevents
@@ -386,7 +371,6 @@ impl Barrier {
             let view = self.replica().view().map_err(fault)?;
             (view.position().index, put_seal(&*view).map_err(fault)?)
         };
-        self.propose_put(view_index, Vec::new(), put, deadline)
-            .await
+        self.propose_put(view_index, Vec::new(), put, deadline).await
     }
 }

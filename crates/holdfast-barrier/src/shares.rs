@@ -66,11 +66,7 @@ impl ValidShare {
     }
 
     fn duplicate(&self) -> Self {
-        Self {
-            share: self.share.duplicate(),
-            nodes: self.nodes.clone(),
-            ..*self
-        }
+        Self { share: self.share.duplicate(), nodes: self.nodes.clone(), ..*self }
     }
 
     pub(crate) fn covers(&self, node: NodeId) -> bool {
@@ -117,11 +113,7 @@ impl Collected {
 
     /// Adds a share. The same share again only adds the nodes that it covers.
     pub(crate) fn add(&mut self, valid: ValidShare, from: Origin) {
-        if let Some(known) = self
-            .shares
-            .iter_mut()
-            .find(|held| held.valid.id() == valid.id())
-        {
+        if let Some(known) = self.shares.iter_mut().find(|held| held.valid.id() == valid.id()) {
             if known.valid.nodes.is_empty() || valid.nodes.is_empty() {
                 known.valid.nodes.clear();
             } else {
@@ -130,19 +122,14 @@ impl Collected {
         } else {
             let mut participant = Participant::from(&valid);
             participant.given = Some((from.node, from.time_ms));
-            self.shares.push(Held {
-                valid,
-                from,
-                participant,
-            });
+            self.shares.push(Held { valid, from, participant });
         }
     }
 
     /// Removes and returns the unnamed shares that came from an address.
     pub(crate) fn take_from(&mut self, address: Option<IpAddr>) -> Vec<ValidShare> {
-        let taken = self.shares.extract_if(.., |held| {
-            !held.valid.is_named && held.from.address == address
-        });
+        let taken =
+            self.shares.extract_if(.., |held| !held.valid.is_named && held.from.address == address);
         taken.map(|held| held.valid).collect()
     }
 

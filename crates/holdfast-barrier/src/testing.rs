@@ -24,11 +24,7 @@ pub fn opens_newer_snapshot(shares: &[String], older: &[u8], newer: &[u8]) -> Op
         let parts = std::iter::from_fn(|| reader.next_rows().ok().filter(|rows| !rows.is_empty()));
         let mut rows: BTreeMap<_, _> = parts.flatten().collect();
         let config = SealConfig::decode(&rows.remove(&SystemKey::SealConfig.to_bytes())?.value)?;
-        Some((
-            config,
-            rows.remove(&SystemKey::Keyring.to_bytes())?.value,
-            rows,
-        ))
+        Some((config, rows.remove(&SystemKey::Keyring.to_bytes())?.value, rows))
     };
     let (config, ring, _) = keys_of(older)?;
     let (_, root) = root_key_behind(&config, shares)?;
@@ -65,10 +61,7 @@ impl Barrier {
         let ring = open_keyring(&root, &config, &wrapped)?;
         let (_, batch) = ring.batch_key();
         let keys = [&seal_key, &root, batch, ring.name_key()].into_iter();
-        Some(
-            keys.map(|key| Zeroizing::new(key.expose().to_vec()))
-                .collect(),
-        )
+        Some(keys.map(|key| Zeroizing::new(key.expose().to_vec())).collect())
     }
 
     /// The log index at which the seal configuration or the key ring was last written. `None` if there are none, because

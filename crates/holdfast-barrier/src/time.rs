@@ -28,9 +28,7 @@ impl ClockStatus {
     /// The last jump of time in milliseconds, while it is unconfirmed; otherwise 0.
     #[must_use]
     pub fn unconfirmed_jump_ms(&self) -> i64 {
-        self.calendar
-            .unconfirmed_jump(self.now_ms)
-            .map_or(0, |jump| jump.by_ms)
+        self.calendar.unconfirmed_jump(self.now_ms).map_or(0, |jump| jump.by_ms)
     }
 }
 
@@ -44,11 +42,7 @@ impl Barrier {
         let (calendar, now_ms) = (Calendar::of(&*view)?, view.position().time_ms);
         let wall = self.replica().wall_clock().filter(|_| now_ms > 0);
         let gap_ms = wall.map_or(0, |wall| wall.latest.ms_after(calendar.date(now_ms)));
-        Ok(ClockStatus {
-            calendar,
-            now_ms,
-            gap_ms,
-        })
+        Ok(ClockStatus { calendar, now_ms, gap_ms })
     }
 
     /// A read index that also waits until an entry has recorded the time of a shutdown or an outage.
@@ -56,9 +50,7 @@ impl Barrier {
         let (replica, started) = (self.replica(), Instant::now());
         let mut index = replica.read_index(deadline).await?;
         while replica.time_lag_ms() > 0 {
-            let left = deadline
-                .checked_sub(started.elapsed())
-                .ok_or(Unavailable::Behind)?;
+            let left = deadline.checked_sub(started.elapsed()).ok_or(Unavailable::Behind)?;
             index = replica.wait_applied(index + 1, left).await?;
         }
         Ok(())
@@ -76,16 +68,11 @@ impl Txn {
     }
 
     const fn stamp_ahead_ms_max(&self) -> u64 {
-        if self.is_first {
-            u64::MAX
-        } else {
-            STAMP_AHEAD_MS_MAX
-        }
+        if self.is_first { u64::MAX } else { STAMP_AHEAD_MS_MAX }
     }
 
     fn indicated_ms(&self) -> u64 {
-        self.calendar()
-            .indicated_ms(Date::from_unix_ms(self.wall_ms))
+        self.calendar().indicated_ms(Date::from_unix_ms(self.wall_ms))
     }
 
     /// The cluster time to write into what is made now: by this node's clock, held to within two seconds after
@@ -107,15 +94,13 @@ impl Txn {
     #[must_use]
     pub fn rough_stamp_ms(&self) -> u64 {
         let now = self.view.position().time_ms;
-        self.indicated_ms()
-            .clamp(now, now.saturating_add(self.stamp_ahead_ms_max()))
+        self.indicated_ms().clamp(now, now.saturating_add(self.stamp_ahead_ms_max()))
     }
 
     /// The age of the view in milliseconds. Without contact to a leader since this node's start, only its clock tells.
     #[must_use]
     pub fn estimated_age_ms(&self) -> u64 {
-        self.age_ms()
-            .unwrap_or_else(|| self.indicated_ms().abs_diff(self.view.position().time_ms))
+        self.age_ms().unwrap_or_else(|| self.indicated_ms().abs_diff(self.view.position().time_ms))
     }
 
     /// This node's own clock, which dates ceremonies, because sealed nodes take part in them.
@@ -142,24 +127,15 @@ impl Txn {
     /// # Errors
     /// While the cluster's date and the clocks disagree.
     pub fn checked_date(&self, time_ms: u64) -> Result<Date, TxnError> {
-        if let Some(wall) = self
-            .replica
-            .as_ref()
-            .and_then(|replica| replica.wall_clock())
-        {
-            let gap_ms = wall
-                .latest
-                .ms_after(self.date(self.view.position().time_ms))
-                .unsigned_abs();
+        if let Some(wall) = self.replica.as_ref().and_then(|replica| replica.wall_clock()) {
+            let gap_ms =
+                wall.latest.ms_after(self.date(self.view.position().time_ms)).unsigned_abs();
             if gap_ms > DATE_GAP_MS_MAX {
                 return Err(TxnError::UnknownDate(gap_ms / 1000));
             }
         }
         // A request can have taken its time before a correction.
-        let error_ms = self
-            .calendar()
-            .indicated_ms(self.date(time_ms))
-            .abs_diff(time_ms);
+        let error_ms = self.calendar().indicated_ms(self.date(time_ms)).abs_diff(time_ms);
         if error_ms > DATE_GAP_MS_MAX && time_ms < self.calendar().changed_ms() {
             return Err(TxnError::UnknownDate(error_ms / 1000));
         }
@@ -169,8 +145,7 @@ impl Txn {
     /// The jumps of time that nobody has confirmed. Meanwhile nothing but keys and expired credentials is deleted for its age.
     #[must_use]
     pub fn unconfirmed_jump(&self) -> Option<TimeJump> {
-        self.calendar()
-            .unconfirmed_jump(self.view.position().time_ms)
+        self.calendar().unconfirmed_jump(self.view.position().time_ms)
     }
 
     /// Confirms the jumps of time.

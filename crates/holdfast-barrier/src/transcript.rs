@@ -155,10 +155,7 @@ impl Txn {
         };
         let all = Transcripts::load(self)?;
         let since_ms = self.wall_ms.saturating_sub(TOGETHER_MS);
-        let last = all
-            .kept
-            .iter()
-            .rfind(|one| !one.ceremony.starts_with(PROOF));
+        let last = all.kept.iter().rfind(|one| !one.ceremony.starts_with(PROOF));
         let is_known = last.is_some_and(|last| {
             last.ceremony == UNSEAL
                 && last.time_ms >= since_ms
@@ -186,9 +183,7 @@ impl KeyAdmin<'_> {
         all.last += 1;
         let before = SealConfig::of(&*self.view)?;
         let before = before.as_ref().map(fingerprints).unwrap_or_default();
-        let after = self
-            .written_seal_config()
-            .map(|(config, _)| fingerprints(&config));
+        let after = self.written_seal_config().map(|(config, _)| fingerprints(&config));
         let mut result: serde_json::Value = serde_json::from_str(&done.result)
             .map_err(|_| TxnError::Invariant("a result is not JSON"))?;
         let custody = self.custody()?;
@@ -285,10 +280,7 @@ mod tests {
         assert_eq!((all.kept.len(), all.kept[0].number), (KEPT_MAX, 51));
         for number in 200..500 {
             let ceremony = PROOF.to_owned();
-            all.add(Transcript {
-                ceremony,
-                ..transcript(number, 0)
-            });
+            all.add(Transcript { ceremony, ..transcript(number, 0) });
         }
         assert_eq!((all.kept.len(), all.kept[0].number), (2 * KEPT_MAX, 51));
         all.kept.truncate(KEPT_MAX);

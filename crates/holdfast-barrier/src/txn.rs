@@ -306,8 +306,7 @@ impl Txn {
             return Ok(pending.plaintext.clone());
         }
         let row = self.read_row(&path.key)?;
-        row.map(|row| self.decrypt(name.namespace, name.class, &path.key, &row))
-            .transpose()
+        row.map(|row| self.decrypt(name.namespace, name.class, &path.key, &row)).transpose()
     }
 
     /// The committed plaintext of a record, which does not join the read set or count toward its
@@ -318,8 +317,7 @@ impl Txn {
     pub fn peek(&mut self, name: &Name) -> Result<Option<Zeroizing<Vec<u8>>>, TxnError> {
         let path = self.encrypt_name(name)?;
         let row = self.view.get(&path.key)?;
-        row.map(|row| self.decrypt(name.namespace, name.class, &path.key, &row))
-            .transpose()
+        row.map(|row| self.decrypt(name.namespace, name.class, &path.key, &row)).transpose()
     }
 
     /// A typed value; kept decoded while the row stays as it is.
@@ -329,10 +327,7 @@ impl Txn {
     pub fn load<T: Stored>(&mut self, name: &Name) -> Result<Option<Arc<T>>, TxnError> {
         let path = self.encrypt_name(name)?;
         if let Some(pending) = self.writes.get(&path.key) {
-            let decoded = pending
-                .plaintext
-                .as_ref()
-                .map(|bytes| stored::decode::<T>(bytes));
+            let decoded = pending.plaintext.as_ref().map(|bytes| stored::decode::<T>(bytes));
             return decoded
                 .map(|value| value.map(Arc::new).ok_or(TxnError::Corrupt("value")))
                 .transpose();
@@ -485,11 +480,7 @@ impl Txn {
     ) -> Result<(), TxnError> {
         let key: Key = key.to_bytes();
         let row = self.view.get(&key)?;
-        let put = Put {
-            replaces: row.map_or(0, |row| row.written_at),
-            key,
-            value,
-        };
+        let put = Put { replaces: row.map_or(0, |row| row.written_at), key, value };
         if self.system.iter().any(|write| write.key() == put.key) {
             return Err(TxnError::Invariant("it replaces a system row twice"));
         }
@@ -499,9 +490,7 @@ impl Txn {
 
     pub(crate) fn encrypt_name(&mut self, name: &Name) -> Result<Arc<KeyPath>, TxnError> {
         let keys = self.namespace_keys(name.namespace)?;
-        self.keys
-            .names
-            .encrypt(&keys, name, &mut self.recent_segments)
+        self.keys.names.encrypt(&keys, name, &mut self.recent_segments)
     }
 
     fn keyring(&self) -> &Keyring {
@@ -554,12 +543,7 @@ impl Txn {
     ) -> Result<Zeroizing<Vec<u8>>, TxnError> {
         let header = RecordHeader::parse(&row.value).map_err(|_| TxnError::Corrupt("record"))?;
         let record_key = self.record_key(header.term, namespace)?;
-        let context = RecordContext {
-            cluster: self.keys.cluster,
-            namespace,
-            class,
-            key,
-        };
+        let context = RecordContext { cluster: self.keys.cluster, namespace, class, key };
         holdfast_crypto::decrypt_record(&record_key, &context, &row.value)
             .map_err(|_| TxnError::Corrupt("record"))
     }
@@ -688,11 +672,7 @@ fn write_without_value((key, pending): (&Key, &Pending)) -> Option<Write> {
     match &pending.plaintext {
         Some(_) => Some(Write::Put(Put {
             key,
-            replaces: if pending.is_blind {
-                ANY_INDEX
-            } else {
-                replaces
-            },
+            replaces: if pending.is_blind { ANY_INDEX } else { replaces },
             value: Vec::new(),
         })),
         None if replaces == 0 => None,

@@ -91,11 +91,7 @@ pub(crate) struct Given {
 
 impl Given {
     const fn to_unseal(shares: Vec<ValidShare>, sealed_at: u64) -> Self {
-        Self {
-            shares,
-            sealed_at,
-            ceremony: None,
-        }
+        Self { shares, sealed_at, ceremony: None }
     }
 }
 
@@ -145,18 +141,13 @@ impl Barrier {
     ) -> Result<SealStatus, UnsealError> {
         let config = self.config()?.ok_or(UnsealError::Uninitialized)?;
         // An invalid share causes no traffic between nodes, because anyone can submit one.
-        let share = ValidShare {
-            nodes,
-            ..ValidShare::parse(&config, text)?
-        };
+        let share = ValidShare { nodes, ..ValidShare::parse(&config, text)? };
         let was_sealed = self.is_sealed();
         // Other nodes may lack it, so it is passed on all the same.
         let repeated = self.attempt.lock().collected.contains(&share);
         let mut given = self.collect(vec![share], self.own_origin(from))?;
-        let (opened, mut nodes) = tokio::join!(
-            self.open_if_complete(),
-            self.distribute(&given, Change::Add)
-        );
+        let (opened, mut nodes) =
+            tokio::join!(self.open_if_complete(), self.distribute(&given, Change::Add));
         opened?;
         // Others may have had shares that were missing here.
         let all = self.attempt.lock().collected.copies();
@@ -288,11 +279,7 @@ impl Barrier {
             let (root_key, set, participants) = opened?;
             self.open_with_root_key(&*view, &config, root_key)?;
             let required = config.threshold_of(set);
-            Used {
-                set,
-                required,
-                participants,
-            }
+            Used { set, required, participants }
         };
         tracing::info!("unsealed");
         // A seal applied after the view was taken found no keys to forget, and the watch may never wake again.
@@ -347,11 +334,7 @@ impl Barrier {
     /// A share that this node gets now.
     pub(crate) fn origin(&self, node: NodeId, address: Option<IpAddr>) -> Origin {
         let time_ms = self.environment().wall_ms();
-        Origin {
-            address,
-            node,
-            time_ms,
-        }
+        Origin { address, node, time_ms }
     }
 
     /// Whose shares this node has to unseal itself, of all sets.

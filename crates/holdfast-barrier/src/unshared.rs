@@ -19,9 +19,7 @@ pub(crate) struct OptionalRead {
 
 impl OptionalRead {
     pub(crate) fn if_used(&self) -> Option<(&Key, &u64)> {
-        self.is_used
-            .load(Ordering::Relaxed)
-            .then_some((&self.key, &self.written_at))
+        self.is_used.load(Ordering::Relaxed).then_some((&self.key, &self.written_at))
     }
 }
 
@@ -109,11 +107,7 @@ impl Txn {
         let txn = txn_of(holder);
         txn.has_scanned = true;
         // Cached keys stand for a read of their namespace, so they are set aside too.
-        let outer = (
-            take(&mut txn.asserts),
-            take(&mut txn.derived),
-            take(&mut txn.namespaces),
-        );
+        let outer = (take(&mut txn.asserts), take(&mut txn.derived), take(&mut txn.namespaces));
         let writes = txn.write_count();
         let result = read(holder);
         let txn = txn_of(holder);
@@ -140,10 +134,7 @@ impl Txn {
             is_used: AtomicBool::new(false),
         });
         self.optional.push(Arc::clone(&read));
-        Ok(AssertedOnUse {
-            value,
-            read: Some(read),
-        })
+        Ok(AssertedOnUse { value, read: Some(read) })
     }
 
     /// Stores a value with a blind write: the last writer wins, and only readers of the record conflict. It is an ordinary

@@ -9,65 +9,35 @@ pub const CHECKERS: &[(&str, &str)] = &[
         "linearizability",
         "the operations on each secret have a linear order consistent with real time",
     ),
-    (
-        "wgl",
-        "a second algorithm confirms linearizability for a sample of the secrets",
-    ),
+    ("wgl", "a second algorithm confirms linearizability for a sample of the secrets"),
     (
         "durability",
         "every acknowledged write is in the merged logs and visible to reads after healing",
     ),
-    (
-        "duplicates",
-        "no write was applied twice, and versions have no gaps",
-    ),
+    ("duplicates", "no write was applied twice, and versions have no gaps"),
     (
         "cas",
         "at most one conditional write per version was acknowledged, and it created the next version",
     ),
     ("stale-reads", "no read returned data older than requested"),
-    (
-        "phantoms",
-        "no read returned data that was never written or whose write was refused",
-    ),
-    (
-        "revocation",
-        "every node refused revoked tokens and accepted valid ones",
-    ),
-    (
-        "single-use",
-        "secret IDs for one login and wrapping tokens were accepted exactly once",
-    ),
+    ("phantoms", "no read returned data that was never written or whose write was refused"),
+    ("revocation", "every node refused revoked tokens and accepted valid ones"),
+    ("single-use", "secret IDs for one login and wrapping tokens were accepted exactly once"),
     ("sealed", "a sealed node returned no data"),
     ("digests", "nodes had equal states at equal indexes"),
-    (
-        "election-safety",
-        "no two leaders wrote the same log position, and no vote was lost",
-    ),
-    (
-        "log-matching",
-        "logs that agree on an entry agree on all earlier entries",
-    ),
+    ("election-safety", "no two leaders wrote the same log position, and no vote was lost"),
+    ("log-matching", "logs that agree on an entry agree on all earlier entries"),
     (
         "committed-immutable",
         "committed entries are equal on all nodes, never change, and later leaders have them",
     ),
-    (
-        "monotonic",
-        "terms and indexes of a node never decreased while its process ran",
-    ),
+    ("monotonic", "terms and indexes of a node never decreased while its process ran"),
     (
         "liveness",
         "after healing, every node accepted writes, all nodes converged, and throughput recovered",
     ),
-    (
-        "coverage",
-        "the run reached the minimum counts that it claims to test",
-    ),
-    (
-        "canaries",
-        "no secret, name, token or share was found in plaintext",
-    ),
+    ("coverage", "the run reached the minimum counts that it claims to test"),
+    ("canaries", "no secret, name, token or share was found in plaintext"),
     ("nonces", "no nonce was used twice with the same key"),
 ];
 
@@ -181,9 +151,7 @@ mod tests {
     fn stale_read_is_visible_at_its_response() {
         let read = |version| {
             let written = "1 put 7 =1 -> i5 v1; 1 put 7 =2 -> i6 v2";
-            history(&format!(
-                "{written}; 2 get 7 -> i6 v{version} ={version}; 1 get 7 -> i6 v2 =2"
-            ))
+            history(&format!("{written}; 2 get 7 -> i6 v{version} ={version}; 1 get 7 -> i6 v2 =2"))
         };
         let visible = |version, checker| first_visible_ns(&read(version), checker);
         assert_eq!(visible(2, "linearizability"), None);

@@ -47,10 +47,7 @@ pub fn duplicates(history: &History) -> Verdict {
         }
     }
     shared_indexes(history, &mut verdict);
-    let summary = format!(
-        "{} secret versions, each created by exactly one write",
-        verdict.total()
-    );
+    let summary = format!("{} secret versions, each created by exactly one write", verdict.total());
     verdict.finish(summary)
 }
 

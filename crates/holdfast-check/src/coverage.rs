@@ -40,11 +40,7 @@ pub fn coverage(history: &History, claims: &Claims) -> Verdict {
         .collect();
     let changes = count(leaders.len()).saturating_sub(1);
     let mut wants = vec![
-        (
-            "successful operations".to_owned(),
-            answered(|_| true),
-            claims.operations,
-        ),
+        ("successful operations".to_owned(), answered(|_| true), claims.operations),
         ("leader changes".to_owned(), changes, claims.leader_changes),
         (
             "acknowledged seals".to_owned(),
@@ -59,11 +55,7 @@ pub fn coverage(history: &History, claims: &Claims) -> Verdict {
     ];
     if claims.follower_reads > 0 {
         let reads = follower_reads(history);
-        wants.push((
-            "linearizable follower reads".to_owned(),
-            reads,
-            claims.follower_reads,
-        ));
+        wants.push(("linearizable follower reads".to_owned(), reads, claims.follower_reads));
     }
     if claims.local_reads > 0 {
         let reads = count(history.operations.iter().filter(|op| op.is_local()).count());
@@ -99,9 +91,7 @@ fn follower_reads(history: &History) -> u64 {
         samples.insert((sample.node, sample.at_ns), sample.state);
     }
     let by_follower = |op: &&crate::Operation| {
-        let before = samples
-            .range((op.node, 0)..=(op.node, op.invoked_ns))
-            .next_back();
+        let before = samples.range((op.node, 0)..=(op.node, op.invoked_ns)).next_back();
         op.is_ok()
             && op.consistency() == Some(crate::Consistency::Linearizable)
             && before.is_some_and(|(_, state)| *state == NodeState::Follower)

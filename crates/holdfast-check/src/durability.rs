@@ -61,10 +61,7 @@ pub fn durability(history: &History) -> Verdict {
             merged.committed.len()
         ),
     };
-    let summary = format!(
-        "{} acknowledged writes, none lost; {basis}",
-        verdict.total()
-    );
+    let summary = format!("{} acknowledged writes, none lost; {basis}", verdict.total());
     verdict.finish(summary)
 }
 
@@ -97,11 +94,7 @@ impl<'a> MergedLog<'a> {
         let mut merged = Self {
             committed: BTreeMap::new(),
             last: known.unwrap_or(0).max(purged),
-            spans: history
-                .logs
-                .iter()
-                .map(|log| (log.purged, log.committed))
-                .collect(),
+            spans: history.logs.iter().map(|log| (log.purged, log.committed)).collect(),
         };
         // After a loss, other entries are committed at the same indexes.
         for log in &history.logs {
@@ -126,9 +119,8 @@ impl<'a> MergedLog<'a> {
         let last = self.last;
         for log in &history.logs {
             for record in log.records.iter().filter(|r| r.index > last) {
-                let held = holders
-                    .entry((record.index, record.hash.as_str()))
-                    .or_insert((0, record));
+                let held =
+                    holders.entry((record.index, record.hash.as_str())).or_insert((0, record));
                 held.0 += 1;
             }
         }
@@ -215,18 +207,12 @@ fn check_read(number: u64, key: &Key<'_>, read: Read<'_>, verdict: &mut VerdictB
     let Some(newest) = newest else { return };
     let id = read.op.id;
     let lost = |put: &Put<'_>, how: String| {
-        let what = format!(
-            "secret {number}: acknowledged write {} is lost: {how}",
-            put.op.id
-        );
+        let what = format!("secret {number}: acknowledged write {} is lost: {how}", put.op.id);
         by_operations(what, &[put.op, read.op])
     };
     if read.seen.version.is_none() && read.seen.value.is_none() {
         if key.deletes.is_empty() {
-            verdict.add_violation(lost(
-                newest,
-                format!("read {id} after healing found nothing"),
-            ));
+            verdict.add_violation(lost(newest, format!("read {id} after healing found nothing")));
         }
         return;
     }
@@ -296,10 +282,7 @@ fn must_exist(key: &Key<'_>, put: &Put<'_>, version: u64, read: &Operation) -> b
     let highest = key.puts.iter().filter_map(Put::version).max().unwrap_or(0);
     // Writes with unknown outcome may have created versions that were never acknowledged.
     let unacknowledged = key.puts.iter().filter(|put| put.version().is_none());
-    let newer = key
-        .puts
-        .iter()
-        .filter(|other| other.version() > Some(version));
+    let newer = key.puts.iter().filter(|other| other.version() > Some(version));
     let replaced_ns = newer.map(|newer| newer.op.end_ns()).min();
     // A delete that may have taken effect while this version was the latest.
     let deletes = |delete: &&Operation| {

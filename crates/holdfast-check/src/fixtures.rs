@@ -19,8 +19,7 @@ impl Rng {
 
     pub(crate) fn pick<T: Copy>(&mut self, all: &[T]) -> Option<T> {
         let length = u64::try_from(all.len()).unwrap();
-        all.get(usize::try_from(self.below(length)).unwrap())
-            .copied()
+        all.get(usize::try_from(self.below(length)).unwrap()).copied()
     }
 }
 
@@ -71,12 +70,7 @@ struct Store {
 
 /// Generates a correct history: each operation takes effect at its own moment, in the order of their ids.
 pub(crate) fn correct(shape: Shape, seed: u64) -> History {
-    let mut store = Store {
-        shape,
-        rng: Rng(seed),
-        index: 10,
-        secrets: BTreeMap::new(),
-    };
+    let mut store = Store { shape, rng: Rng(seed), index: 10, secrets: BTreeMap::new() };
     let mut operations: Vec<Operation> = Vec::new();
     for id in 0..shape.operations {
         let action = store.action(id);
@@ -99,9 +93,7 @@ pub(crate) fn correct(shape: Shape, seed: u64) -> History {
         node,
         purged: 0,
         committed: store.index,
-        records: (1..=store.index)
-            .map(|index| record(index, 1, 1, index))
-            .collect(),
+        records: (1..=store.index).map(|index| record(index, 1, 1, index)).collect(),
     };
     let sample = |node| NodeSample {
         leader: Some(1),
@@ -134,18 +126,11 @@ impl Store {
             _ => Consistency::Stale,
         };
         match self.rng.below(20) {
-            0..6 => Action::Put {
-                key,
-                value,
-                cas: None,
-            },
+            0..6 => Action::Put { key, value, cas: None },
             6..9 => Action::Put { key, value, cas },
             9 => Action::Delete { key },
             10..13 => Action::Get { key, consistency },
-            _ => Action::Get {
-                key,
-                consistency: Consistency::Linearizable,
-            },
+            _ => Action::Get { key, consistency: Consistency::Linearizable },
         }
     }
 
@@ -155,11 +140,8 @@ impl Store {
         let unknown = is_write && self.rng.below(1_000) < self.shape.unknown;
         // A write without response may take effect late, or never.
         let before = self.shape.at_once * if unknown { 10 } else { 1 };
-        let outcome = if unknown && self.rng.below(2) == 0 {
-            Outcome::Unknown
-        } else {
-            self.apply(&action)
-        };
+        let outcome =
+            if unknown && self.rng.below(2) == 0 { Outcome::Unknown } else { self.apply(&action) };
         let at_ns = (id + 1) * STEP_NS;
         let invoked_ns = at_ns.saturating_sub(1 + self.rng.below(before * STEP_NS));
         let returned_ns = at_ns + 1 + self.rng.below(self.shape.at_once * STEP_NS);
@@ -233,10 +215,7 @@ pub(crate) fn record(index: u64, term: u64, leader: u64, content: u64) -> LogRec
         term,
         leader,
         hash: format!("{content:x}"),
-        payload: Payload::Transaction {
-            id: format!("{content:x}"),
-            writes: 1,
-        },
+        payload: Payload::Transaction { id: format!("{content:x}"), writes: 1 },
     }
 }
 
@@ -245,11 +224,7 @@ pub(crate) fn sample(node: u64, at_ns: u64) -> NodeSample {
         node,
         life: 1,
         at_ns,
-        state: if node == 1 {
-            NodeState::Leader
-        } else {
-            NodeState::Follower
-        },
+        state: if node == 1 { NodeState::Leader } else { NodeState::Follower },
         sealed: false,
         term: 1,
         leader: None,
@@ -272,10 +247,7 @@ pub(crate) fn history(script: &str) -> History {
     let steps = script.split(';').map(str::trim);
     let steps = steps.filter(|step| !step.is_empty());
     History {
-        operations: steps
-            .zip(0..)
-            .map(|(step, id)| operation(step, id))
-            .collect(),
+        operations: steps.zip(0..).map(|(step, id)| operation(step, id)).collect(),
         ended_ns: 1_000_000,
         ..History::default()
     }
@@ -320,20 +292,9 @@ fn action(
     let (key, token, credential) = (label, label, label);
     let kind = SingleUse::WrappingToken;
     match verb {
-        "put" => Action::Put {
-            key,
-            value: asked("=").unwrap(),
-            cas: asked("cas="),
-        },
-        "version" => Action::GetVersion {
-            key,
-            version: asked("v").unwrap(),
-            consistency,
-        },
-        "create" => Action::CreateToken {
-            token,
-            parent: asked("of="),
-        },
+        "put" => Action::Put { key, value: asked("=").unwrap(), cas: asked("cas=") },
+        "version" => Action::GetVersion { key, version: asked("v").unwrap(), consistency },
+        "create" => Action::CreateToken { token, parent: asked("of=") },
         "get" => Action::Get { key, consistency },
         "delete" => Action::Delete { key },
         "list" => Action::List { consistency },
@@ -376,8 +337,5 @@ pub(crate) fn expect(verdict: &Verdict, words: &str) {
     }
     assert_eq!(verdict.ruling, Ruling::Violation, "{verdict:#?}");
     let mut found = verdict.violations.iter();
-    assert!(
-        found.any(|one| one.what.contains(words)),
-        "{words}: {verdict:#?}"
-    );
+    assert!(found.any(|one| one.what.contains(words)), "{words}: {verdict:#?}");
 }

@@ -53,11 +53,7 @@ pub(crate) fn by_key(history: &History) -> BTreeMap<u64, Key<'_>> {
         match op.action {
             Action::Put { key, value, cas } => {
                 let key = keys.entry(key).or_default();
-                let puts = if op.may_have_happened() {
-                    &mut key.puts
-                } else {
-                    &mut key.refused
-                };
+                let puts = if op.may_have_happened() { &mut key.puts } else { &mut key.refused };
                 puts.push(Put { op, value, cas });
             }
             Action::Delete { key } if op.may_have_happened() => {

@@ -17,10 +17,7 @@ pub struct LivenessBounds {
 
 impl Default for LivenessBounds {
     fn default() -> Self {
-        Self {
-            first_write_ms: 30_000,
-            throughput_percent: 50,
-        }
+        Self { first_write_ms: 30_000, throughput_percent: 50 }
     }
 }
 
@@ -66,10 +63,7 @@ pub fn throughput_recovered(history: &History, bounds: LivenessBounds) -> bool {
 }
 
 fn is_write(op: &Operation) -> bool {
-    matches!(
-        op.action,
-        Action::Put { .. } | Action::Delete { .. } | Action::CreateToken { .. }
-    )
+    matches!(op.action, Action::Put { .. } | Action::Delete { .. } | Action::CreateToken { .. })
 }
 
 fn first_writes(
@@ -156,12 +150,7 @@ fn throughput(
         count(history.operations.iter().filter(within).count())
     };
     let acknowledged = |op: &&Operation| is_write(op) && op.is_ok();
-    let began = history
-        .operations
-        .iter()
-        .filter(acknowledged)
-        .map(|op| op.invoked_ns)
-        .min();
+    let began = history.operations.iter().filter(acknowledged).map(|op| op.invoked_ns).min();
     // Measure until the end of the load, not until the last acknowledged write: a service that stopped responding is
     // slow, not finished early.
     let asked = history.operations.iter().filter(|op| is_write(op));

@@ -102,9 +102,7 @@ impl Operation {
     pub fn is_linearizable(&self) -> bool {
         match self.action {
             Action::Seal | Action::Unseal => false,
-            _ => self
-                .consistency()
-                .is_none_or(|asked| asked == Consistency::Linearizable),
+            _ => self.consistency().is_none_or(|asked| asked == Consistency::Linearizable),
         }
     }
 
@@ -131,11 +129,8 @@ impl Operation {
             // A write was checked against the state before its index.
             None => self.index().and_then(|index| index.checked_sub(1)),
         };
-        self.since_ns()
-            .is_some_and(|since_ns| earlier.end_ns() < since_ns)
-            || earlier
-                .index()
-                .is_some_and(|earlier| index >= Some(earlier))
+        self.since_ns().is_some_and(|since_ns| earlier.end_ns() < since_ns)
+            || earlier.index().is_some_and(|earlier| index >= Some(earlier))
     }
 
     /// Whether the node answered under its read lease.
@@ -446,11 +441,6 @@ pub struct Violation {
 impl From<String> for Violation {
     /// Creates a violation without separate time, operations or nodes.
     fn from(what: String) -> Self {
-        Self {
-            what,
-            at_ns: None,
-            operations: Vec::new(),
-            nodes: Vec::new(),
-        }
+        Self { what, at_ns: None, operations: Vec::new(), nodes: Vec::new() }
     }
 }

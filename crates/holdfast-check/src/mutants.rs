@@ -111,18 +111,11 @@ pub static MUTANTS: [Mutant; 45] = [
 ];
 
 const fn mutant(name: &'static str, checker: &'static str) -> Mutant {
-    Mutant {
-        name,
-        checker,
-        needs_leases: false,
-    }
+    Mutant { name, checker, needs_leases: false }
 }
 
 const fn lease_mutant(name: &'static str, checker: &'static str) -> Mutant {
-    Mutant {
-        needs_leases: true,
-        ..mutant(name, checker)
-    }
+    Mutant { needs_leases: true, ..mutant(name, checker) }
 }
 
 /// The index of the active one in [`MUTANTS`].

@@ -124,9 +124,6 @@ fn read<T: DeserializeOwned>(line: usize, event: &RawValue) -> Result<T, NdjsonE
         let missing = missing.and_then(|rest| rest.split('`').next());
         let field = format!("{}.{}", why.path(), missing.unwrap_or_default());
         let field = field.trim_matches('.');
-        refuse(
-            line,
-            format!("field `{field}` of the event is missing or not valid"),
-        )
+        refuse(line, format!("field `{field}` of the event is missing or not valid"))
     })
 }

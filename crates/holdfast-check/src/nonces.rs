@@ -28,10 +28,7 @@ impl Nonces {
     pub fn see(&mut self, key_term: u32, context: &[u8], nonce: &[u8], record_hash: &[u8]) {
         self.records += 1;
         let place = (key_term, context.to_vec(), nonce.to_vec());
-        let first = self
-            .seen
-            .entry(place)
-            .or_insert_with(|| record_hash.to_vec());
+        let first = self.seen.entry(place).or_insert_with(|| record_hash.to_vec());
         if first != record_hash && crate::verdict::count(self.repeats.len()) < REPEATS_MAX {
             self.repeats.push((key_term, self.records));
         }

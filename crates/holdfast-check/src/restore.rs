@@ -47,11 +47,8 @@ fn combine(one: Verdict, other: Verdict) -> Verdict {
         Ruling::Inconclusive => 1,
         Ruling::Violation => 2,
     };
-    let (mut worst, rest) = if severity(&other) > severity(&one) {
-        (other, one)
-    } else {
-        (one, other)
-    };
+    let (mut worst, rest) =
+        if severity(&other) > severity(&one) { (other, one) } else { (one, other) };
     worst.checked += rest.checked;
     worst.violations.extend(rest.violations);
     worst
@@ -85,22 +82,14 @@ fn after(history: &History, restore: &Restore) -> History {
             (Action::Issue { .. } | Action::Redeem { .. }, _) => !is_earlier(op),
             // It may be part of the snapshot.
             (_, Outcome::Unknown) => true,
-            _ => {
-                !is_earlier(op)
-                    || op
-                        .index()
-                        .is_some_and(|index| index <= restore.snapshot_index)
-            }
+            _ => !is_earlier(op) || op.index().is_some_and(|index| index <= restore.snapshot_index),
         };
         if is_kept {
             operations.push(op.clone());
         }
         operations.extend(ended.filter(|_| is_earlier(op)));
     }
-    History {
-        operations,
-        ..history.clone()
-    }
+    History { operations, ..history.clone() }
 }
 
 /// The operation by which a restore ends the token or credential that this one created.
@@ -116,11 +105,7 @@ fn ended_by_restore(op: &Operation, restore: &Restore) -> Option<Operation> {
         invoked_ns: restore.from_ns,
         returned_ns: Some(restore.until_ns),
         action,
-        outcome: Outcome::Ok(Seen {
-            index: Some(restore.index),
-            value,
-            ..Seen::default()
-        }),
+        outcome: Outcome::Ok(Seen { index: Some(restore.index), value, ..Seen::default() }),
         ..op.clone()
     })
 }
@@ -137,17 +122,9 @@ mod tests {
     fn only_the_state_of_the_snapshot_remains() {
         let before = "1 put 1 =1 -> i10 v1; 1 create 1 -> i11; 1 issue 1 -> i12; \
                       1 put 1 =2 -> i20 v2; 2 get 1 -> i20 v2 =2";
-        let restore = Restore {
-            from_ns: 56,
-            until_ns: 66,
-            index: 30,
-            snapshot_index: 15,
-        };
+        let restore = Restore { from_ns: 56, until_ns: 66, index: 30, snapshot_index: 15 };
         for (after, expected) in [
-            (
-                "2 get 1 -> i31 v1 =1; 1 put 1 =3 -> i32 v2; 2 get 1 -> i33 v2 =3",
-                [Ok, Ok, Ok],
-            ),
+            ("2 get 1 -> i31 v1 =1; 1 put 1 =3 -> i32 v2; 2 get 1 -> i33 v2 =3", [Ok, Ok, Ok]),
             ("2 get 1 -> i31 v0", [Violation, Ok, Ok]),
             ("2 get 1 -> i31 v2 =2", [Violation, Ok, Ok]),
             ("2 use 1 -> denied; 2 redeem 1 -> denied", [Ok, Ok, Ok]),

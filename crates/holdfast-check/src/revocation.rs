@@ -27,10 +27,7 @@ struct Token<'a> {
 pub fn revocation(history: &History) -> Verdict {
     let mut verdict = VerdictBuilder::new("revocation");
     for op in history.operations.iter().filter(|op| refused_root(op)) {
-        let what = format!(
-            "node {} refused the root token in operation {}",
-            op.node, op.id
-        );
+        let what = format!("node {} refused the root token in operation {}", op.node, op.id);
         verdict.add_violation(by_operations(what, &[op]));
     }
     let (tokens, returned) = (tokens(history), Returned::of(history));
@@ -45,10 +42,7 @@ pub fn revocation(history: &History) -> Verdict {
         check_revoked(*label, token, &revokes, &returned, &mut verdict);
         check_denied(*label, token, &revokes, &mut verdict);
     }
-    let summary = format!(
-        "{} token uses were accepted or refused correctly",
-        verdict.total()
-    );
+    let summary = format!("{} token uses were accepted or refused correctly", verdict.total());
     verdict.finish(summary)
 }
 
@@ -94,9 +88,7 @@ fn refused_root(op: &Operation) -> bool {
 /// A token and all its ancestors.
 fn lineage(label: u64, tokens: &BTreeMap<u64, Token<'_>>) -> Vec<u64> {
     let above = |label: &u64| tokens.get(label).and_then(|token| token.parent);
-    std::iter::successors(Some(label), above)
-        .take(DEPTH_MAX)
-        .collect()
+    std::iter::successors(Some(label), above).take(DEPTH_MAX).collect()
 }
 
 fn check_revoked(
@@ -142,9 +134,7 @@ fn check_denied(
     }
     let made = token.created;
     let after_creation = |used: &&&Operation| made.is_none_or(|made| made.is_before(used));
-    let first = denied()
-        .filter(after_creation)
-        .min_by_key(|used| (used.end_ns(), used.id));
+    let first = denied().filter(after_creation).min_by_key(|used| (used.end_ns(), used.id));
     let Some(first) = first else { return };
     for used in linearizable().filter(|used| used.is_ok() && first.is_before(used)) {
         let what = format!(

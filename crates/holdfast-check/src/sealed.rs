@@ -69,10 +69,7 @@ impl<'a> Node<'a> {
     /// The earliest time at or after `since_ns` at which the node may have been unsealed by a request still in
     /// progress then or sent later.
     fn unsealed_from_ns(&self, since_ns: u64) -> u64 {
-        let unsealed = self
-            .unseals
-            .iter()
-            .find(|op| self.unseal_end_ns(op) >= since_ns);
+        let unsealed = self.unseals.iter().find(|op| self.unseal_end_ns(op) >= since_ns);
         unsealed.map_or(u64::MAX, |op| op.invoked_ns.max(since_ns))
     }
 
@@ -85,9 +82,7 @@ impl<'a> Node<'a> {
         // Its response, or the replacement of the process that received it. The process may have started since the last
         // sample, so the first sample after the request identifies it. A sample at exactly the time of the request may
         // predate that process.
-        let requested = self
-            .samples
-            .partition_point(|sample| sample.at_ns <= unseal.invoked_ns);
+        let requested = self.samples.partition_point(|sample| sample.at_ns <= unseal.invoked_ns);
         let after = &self.samples[requested..];
         let replaced = after.first().and_then(|requested| {
             let mut later = after.iter();
@@ -101,9 +96,7 @@ impl<'a> Node<'a> {
         let sealed_ns = seal.end_ns();
         // An unseal that overlapped with the seal may have taken effect after it.
         let until_ns = self.unsealed_from_ns(seal.invoked_ns);
-        let from = self
-            .answered
-            .partition_point(|op| op.invoked_ns <= sealed_ns);
+        let from = self.answered.partition_point(|op| op.invoked_ns <= sealed_ns);
         for op in &self.answered[from..] {
             if op.invoked_ns >= until_ns {
                 break;
@@ -124,12 +117,8 @@ impl<'a> Node<'a> {
 
     /// No response may fall into a period in which the node continuously reported being sealed.
     fn check_samples(&self, verdict: &mut VerdictBuilder) {
-        let samples: Vec<&NodeSample> = self
-            .samples
-            .iter()
-            .filter(|sample| sample.state != NodeState::Down)
-            .copied()
-            .collect();
+        let samples: Vec<&NodeSample> =
+            self.samples.iter().filter(|sample| sample.state != NodeState::Down).copied().collect();
         let same = |a: &&NodeSample, b: &&NodeSample| a.sealed == b.sealed && a.life == b.life;
         for run in samples.chunk_by(same).filter(|run| run[0].sealed) {
             verdict.add_checked(run.len());
@@ -139,18 +128,10 @@ impl<'a> Node<'a> {
                 continue;
             };
             let until_ns = self.unsealed_from_ns(first.at_ns).min(last.at_ns);
-            let from = self
-                .answered
-                .partition_point(|op| op.invoked_ns < second.at_ns);
+            let from = self.answered.partition_point(|op| op.invoked_ns < second.at_ns);
             let within = |op: &&&Operation| op.end_ns() <= until_ns;
             let upto = self.answered.partition_point(|op| op.invoked_ns < until_ns);
-            for op in self
-                .answered
-                .get(from..upto)
-                .unwrap_or_default()
-                .iter()
-                .filter(within)
-            {
+            for op in self.answered.get(from..upto).unwrap_or_default().iter().filter(within) {
                 let what = format!(
                     "node {} answered operation {} while it reported being sealed",
                     op.node, op.id
@@ -184,11 +165,7 @@ impl Node<'_> {
                 let what = format!(
                     "node {} is unsealed, but no unseal was requested since it {}",
                     unsealed.node,
-                    if before.life == unsealed.life {
-                        "was sealed"
-                    } else {
-                        "restarted"
-                    }
+                    if before.life == unsealed.life { "was sealed" } else { "restarted" }
                 );
                 verdict.add_violation(by_nodes(what, Some(unsealed.at_ns), &[unsealed.node]));
             }

@@ -145,10 +145,7 @@ pub fn phantoms(history: &History) -> Verdict {
             }
         }
     }
-    let summary = format!(
-        "{} reads and lists returned only written data",
-        verdict.total()
-    );
+    let summary = format!("{} reads and lists returned only written data", verdict.total());
     verdict.finish(summary)
 }
 
@@ -192,10 +189,8 @@ fn check_listed(
 ) {
     let puts = keys.get(&listed).map_or(&[][..], |key| &key.puts);
     if !puts.iter().any(|put| !op.is_before(put.op)) {
-        let what = format!(
-            "list {} included secret {listed}, which cannot have been written yet",
-            op.id
-        );
+        let what =
+            format!("list {} included secret {listed}, which cannot have been written yet", op.id);
         verdict.add_violation(by_operations(what, &[op]));
     }
 }

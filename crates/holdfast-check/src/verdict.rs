@@ -19,13 +19,7 @@ impl VerdictBuilder {
     /// Starts a verdict for the named checker.
     #[must_use]
     pub const fn new(checker: &'static str) -> Self {
-        Self {
-            checker,
-            checked: 0,
-            found: 0,
-            violations: Vec::new(),
-            inconclusive: None,
-        }
+        Self { checker, checked: 0, found: 0, violations: Vec::new(), inconclusive: None }
     }
 
     /// Adds to the number of checked items.
@@ -108,12 +102,7 @@ pub(crate) fn by_operations(what: String, operations: &[&Operation]) -> Violatio
 /// A violation demonstrated by the state of nodes.
 pub(crate) fn by_nodes(what: String, at_ns: Option<u64>, nodes: &[u64]) -> Violation {
     let nodes: BTreeSet<u64> = nodes.iter().copied().collect();
-    Violation {
-        what,
-        at_ns,
-        operations: Vec::new(),
-        nodes: nodes.into_iter().collect(),
-    }
+    Violation { what, at_ns, operations: Vec::new(), nodes: nodes.into_iter().collect() }
 }
 
 pub(crate) fn count(number: usize) -> u64 {

@@ -32,10 +32,7 @@ pub(crate) struct Version<'a> {
 
 impl<'a> Version<'a> {
     fn add_evidence(&mut self, op: &'a Operation) {
-        if self
-            .shown_by
-            .is_none_or(|first| op.end_ns() < first.end_ns())
-        {
+        if self.shown_by.is_none_or(|first| op.end_ns() < first.end_ns()) {
             self.shown_by = Some(op);
         }
     }
@@ -85,9 +82,8 @@ impl<'a> Versions<'a> {
             versions.read(*read, &by_value, &refused, key.deletes.is_empty());
         }
         let unplaced = key.puts.iter().copied();
-        versions.unplaced = unplaced
-            .filter(|put| !versions.placed.contains_key(&put.value))
-            .collect();
+        versions.unplaced =
+            unplaced.filter(|put| !versions.placed.contains_key(&put.value)).collect();
         versions
     }
 
@@ -122,11 +118,7 @@ impl<'a> Versions<'a> {
             self.add_anomaly(Anomaly::Repeated, what, &[put.op, by]);
             return false;
         }
-        if number == 0
-            || put
-                .cas
-                .is_some_and(|cas| cas.checked_add(1) != Some(number))
-        {
+        if number == 0 || put.cas.is_some_and(|cas| cas.checked_add(1) != Some(number)) {
             let what = format!(
                 "write {} required version {} but created version {number}",
                 put.op.id,
@@ -241,10 +233,7 @@ pub(crate) fn first_unexplained(
         if conditional.range(fits).next().is_some() {
             continue;
         }
-        if unconditional
-            .next_if(|invoked| *invoked <= latest)
-            .is_none()
-        {
+        if unconditional.next_if(|invoked| *invoked <= latest).is_none() {
             return Some(number);
         }
     }

@@ -50,9 +50,7 @@ pub fn wgl(history: &History) -> Verdict {
 /// Checks one secret with a step limit.
 #[must_use]
 pub fn wgl_key(history: &History, key: u64, steps: u64) -> Ruling {
-    by_key(history)
-        .get(&key)
-        .map_or(Ruling::Ok, |key| search(key, steps))
+    by_key(history).get(&key).map_or(Ruling::Ok, |key| search(key, steps))
 }
 
 /// What an operation requires of the secret and how it changes it.
@@ -80,16 +78,14 @@ impl Step {
     fn apply(self, (version, value): State) -> Option<State> {
         let is = |other: Option<u64>, wanted| other.is_none_or(|other| other == wanted);
         let (fits, after) = match self {
-            Self::Put { value, cas, made } => (
-                is(cas, version) && is(made, version + 1),
-                (version + 1, Some(value)),
-            ),
+            Self::Put { value, cas, made } => {
+                (is(cas, version) && is(made, version + 1), (version + 1, Some(value)))
+            }
             Self::Mismatch(cas) => (cas != version, (version, value)),
             Self::Delete => (true, (version, None)),
-            Self::Read {
-                value: seen,
-                version: shown,
-            } => (seen == value && is(shown, version), (version, value)),
+            Self::Read { value: seen, version: shown } => {
+                (seen == value && is(shown, version), (version, value))
+            }
         };
         fits.then_some(after)
     }
@@ -111,11 +107,7 @@ impl Key<'_> {
         let mut tasks: Vec<Task> = Vec::new();
         let mut add = |op: &Operation, step| {
             let (invoked_ns, end_ns) = (op.invoked_ns, op.end_ns());
-            tasks.push(Task {
-                step,
-                invoked_ns,
-                end_ns,
-            });
+            tasks.push(Task { step, invoked_ns, end_ns });
         };
         for put in &self.puts {
             let (value, cas, made) = (put.value, put.cas, put.version());
@@ -183,9 +175,7 @@ fn search(key: &Key<'_>, steps_max: u64) -> Ruling {
 /// A Zobrist hash: the XOR of the hashes of a set of tasks identifies the set.
 fn task_hash(task: u64) -> u128 {
     let half = |salt: u64| {
-        let mut z = (task + 1)
-            .wrapping_mul(0x9e37_79b9_7f4a_7c15)
-            .wrapping_add(salt);
+        let mut z = (task + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(salt);
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         z ^ (z >> 31)

@@ -49,13 +49,7 @@ pub(crate) struct Cli {
 pub struct Global {
     /// Node URL, such as https://10.0.0.1:8200, or unix:///PATH for the socket of an agent.
     /// Several comma-separated addresses are tried in turn.
-    #[arg(
-        long,
-        alias = "address",
-        global = true,
-        value_name = "URL",
-        value_delimiter = ','
-    )]
+    #[arg(long, alias = "address", global = true, value_name = "URL", value_delimiter = ',')]
     pub(crate) addr: Vec<String>,
     /// Token. Other local users can see arguments, so prefer HOLDFAST_TOKEN or `holdfast login`.
     #[arg(long, global = true, value_name = "TOKEN", hide_env_values = true)]
@@ -192,18 +186,13 @@ pub(crate) fn parse(
     server: ServerCommands,
 ) -> Result<Cli, ExitCode> {
     let args: Vec<OsString> = args.into_iter().collect();
-    let dialect = args
-        .first()
-        .map(|name| Dialect::of(name))
-        .unwrap_or_default();
+    let dialect = args.first().map(|name| Dialect::of(name)).unwrap_or_default();
     let mut command = crate::help::command(server, dialect).args_override_self(dialect.is_vault());
     let args = match dialect.is_vault() {
         true => vault::args::translated(&command, args),
         false => with_double_dashes(args),
     };
-    let is_known = args
-        .get(1)
-        .is_some_and(|name| command.find_subcommand(name).is_some());
+    let is_known = args.get(1).is_some_and(|name| command.find_subcommand(name).is_some());
     let matches = command.try_get_matches_from_mut(args);
     let mut levels =
         std::iter::successors(matches.as_ref().ok(), |level| Some(level.subcommand()?.1));
@@ -237,11 +226,7 @@ fn with_double_dashes(args: impl IntoIterator<Item = OsString>) -> Vec<OsString>
         let text = arg.to_str().unwrap_or_default();
         let name = text.strip_prefix('-').unwrap_or_default();
         let long = name.len() > 1 && name.starts_with(|first: char| first.is_ascii_alphabetic());
-        if long && !literal {
-            OsString::from(format!("-{text}"))
-        } else {
-            arg
-        }
+        if long && !literal { OsString::from(format!("-{text}")) } else { arg }
     };
     args.into_iter().map(convert).collect()
 }
@@ -261,10 +246,7 @@ mod tests {
         let converted = with_double_dashes(
             ["-mount=a", "-h", "-", "--cas", "k=-x", "-5", "--", "-raw"].map(OsString::from),
         );
-        assert_eq!(
-            converted,
-            ["--mount=a", "-h", "-", "--cas", "k=-x", "-5", "--", "-raw"]
-        );
+        assert_eq!(converted, ["--mount=a", "-h", "-", "--cas", "k=-x", "-5", "--", "-raw"]);
     }
 
     #[test]

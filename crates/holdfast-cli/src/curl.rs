@@ -13,10 +13,9 @@ pub(crate) fn options(global: &Global) -> Vec<String> {
     }
     // The URL has the TLS server name in place of the host.
     let address = global.addr.first().and_then(|text| Url::parse(text).ok());
-    if let (Some(_), Some(host)) = (
-        &global.tls_server_name,
-        address.as_ref().and_then(Url::host_str),
-    ) {
+    if let (Some(_), Some(host)) =
+        (&global.tls_server_name, address.as_ref().and_then(Url::host_str))
+    {
         options.push(format!("--connect-to {}", word(&format!("::{host}:"))));
     }
     let authority = global.ca_cert.as_deref();
@@ -70,10 +69,7 @@ fn capitalized(name: &str) -> String {
 
 /// One word for a shell.
 fn word(text: &str) -> String {
-    if text
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "/:._-%".contains(c))
-    {
+    if text.chars().all(|c| c.is_ascii_alphanumeric() || "/:._-%".contains(c)) {
         return text.to_owned();
     }
     format!("'{}'", text.replace('\'', r#"'"'"'"#))

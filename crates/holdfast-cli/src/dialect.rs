@@ -46,11 +46,7 @@ impl Dialect {
 
     /// The name in the help, the man pages and the completions, which a link does not change.
     pub(crate) const fn own_name(self) -> &'static str {
-        if self.is_vault() {
-            "holdfast"
-        } else {
-            self.program()
-        }
+        if self.is_vault() { "holdfast" } else { self.program() }
     }
 
     /// Whether the program was called as `vault` or `bao`.
@@ -92,9 +88,7 @@ impl Dialect {
         };
         let own = HttpProxy::from_variables(env, prefixes)
             .map_err(|error| Failure::local(error.to_string()))?;
-        Ok(own
-            .or_else(|| self.is_vault().then(|| HttpProxy::ambient(env)))
-            .unwrap_or_default())
+        Ok(own.or_else(|| self.is_vault().then(|| HttpProxy::ambient(env))).unwrap_or_default())
     }
 
     /// Like [`Self::variable`], in another environment than that of the process.

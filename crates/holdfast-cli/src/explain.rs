@@ -65,12 +65,7 @@ const ENGINES: [&str; 11] = [
 fn is_login(path: &str) -> bool {
     let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
     match segments[..] {
-        [
-            "auth",
-            ..,
-            "role" | "roles" | "users" | "groups" | "certs",
-            "login",
-        ] => false,
+        ["auth", .., "role" | "roles" | "users" | "groups" | "certs", "login"] => false,
         ["auth", _, .., "login"] | ["auth", _, .., "login", _] => true,
         _ => false,
     }
@@ -157,10 +152,7 @@ mod tests {
     fn missing_mounts_are_named_with_their_command() {
         for (path, command) in [
             ("auth/userpass/users/a", "`holdfast auth enable userpass`"),
-            (
-                "auth/people/users/a",
-                "`holdfast auth enable --path people TYPE`",
-            ),
+            ("auth/people/users/a", "`holdfast auth enable --path people TYPE`"),
             ("database/config/pg", "`holdfast secrets enable database`"),
             ("secret/app", "`holdfast secrets enable --path secret TYPE`"),
         ] {

@@ -34,12 +34,7 @@ impl Failure {
     }
 
     pub(crate) fn new(code: u8, text: impl Into<String>) -> Self {
-        Self {
-            code,
-            text: text.into(),
-            body: None,
-            of_vault: None,
-        }
+        Self { code, text: text.into(), body: None, of_vault: None }
     }
 
     /// A local error with its causes; `attempted` says what failed.
@@ -183,17 +178,9 @@ fn refused(refusal: ServerRefusal) -> Failure {
         405 => "This path does not support the operation.",
         _ => "",
     };
-    let of_vault = VaultFailure {
-        code: EXIT_REFUSED,
-        text: vault::text::refusal(&refusal),
-    };
-    Failure {
-        code: EXIT_REFUSED,
-        text,
-        body: refusal.body,
-        of_vault: Some(Box::new(of_vault)),
-    }
-    .with_hint(hint)
+    let of_vault = VaultFailure { code: EXIT_REFUSED, text: vault::text::refusal(&refusal) };
+    Failure { code: EXIT_REFUSED, text, body: refusal.body, of_vault: Some(Box::new(of_vault)) }
+        .with_hint(hint)
 }
 
 /// Go's clients accept such a certificate, and rustls does not.
@@ -217,14 +204,9 @@ fn connection_hint(text: &str) -> &'static str {
         hint
     } else if text.contains("certificate not valid for name") {
         "Connect to a name that the certificate has, or add this one to it: `holdfast cluster settings --tls-names`, or `peer.tls_names` for one node."
-    } else if [
-        "certificate expired",
-        "not valid yet",
-        "Expired",
-        "NotValidYet",
-    ]
-    .iter()
-    .any(|cause| text.contains(cause))
+    } else if ["certificate expired", "not valid yet", "Expired", "NotValidYet"]
+        .iter()
+        .any(|cause| text.contains(cause))
     {
         "The server's certificate has expired or is not valid yet: check the clocks of both machines. A node renews its own certificate when it is unsealed: see \"Expired certificates\" in docs/operations/tls.md."
     } else if text.contains("CaUsedAsEndEntity") {
@@ -264,17 +246,8 @@ mod tests {
     use super::*;
 
     fn refusal(status: u16, error: &str) -> CallError {
-        let errors = if error.is_empty() {
-            vec![]
-        } else {
-            vec![error.to_owned()]
-        };
-        CallError::Refused(Box::new(ServerRefusal {
-            status,
-            errors,
-            warnings: vec![],
-            body: None,
-        }))
+        let errors = if error.is_empty() { vec![] } else { vec![error.to_owned()] };
+        CallError::Refused(Box::new(ServerRefusal { status, errors, warnings: vec![], body: None }))
     }
 
     #[test]
@@ -302,10 +275,7 @@ mod tests {
         // These have a cause already, or get one from `explain`.
         for (status, error) in [
             (404, ""),
-            (
-                403,
-                "the MFA code is wrong, expired or already used; try the next one",
-            ),
+            (403, "the MFA code is wrong, expired or already used; try the next one"),
             (403, "permission denied"),
             (503, "no leader is known"),
             (503, "work is paused; run `holdfast operator resume`"),

@@ -15,17 +15,8 @@ use std::path::{Path, PathBuf};
 /// Maximum number of files and subdirectories in a directory tree that a command reads.
 const ENTRIES_MAX: usize = 100_000;
 /// Directories of other programs. They are not opened.
-const TOOL_DIRECTORIES: [&str; 9] = [
-    ".circleci",
-    ".git",
-    ".github",
-    ".gitlab",
-    ".hg",
-    ".idea",
-    ".jj",
-    ".svn",
-    ".vscode",
-];
+const TOOL_DIRECTORIES: [&str; 9] =
+    [".circleci", ".git", ".github", ".gitlab", ".hg", ".idea", ".jj", ".svn", ".vscode"];
 const DOCUMENTATION_EXTENSIONS: [&str; 4] = ["adoc", "markdown", "md", "rst"];
 /// Files that repositories and file managers add, in lower case and without `.txt`.
 const USUAL_FILES: [&str; 8] = [
@@ -86,9 +77,7 @@ impl Unread {
         exclude: &Exclude,
     ) -> Result<Vec<PathBuf>, Failure> {
         let excluded = exclude.matcher(root)?;
-        let real_root = root
-            .canonicalize()
-            .map_err(|error| unreadable(root, &error))?;
+        let real_root = root.canonicalize().map_err(|error| unreadable(root, &error))?;
         let mut visited = BTreeSet::from([real_root.clone()]);
         let (mut files, mut count) = (Vec::new(), 0);
         // With whether the directory is hidden, or inside one that is.
@@ -111,9 +100,7 @@ impl Unread {
                     files.extend(self.file(path, extensions, is_in_hidden));
                     continue;
                 }
-                let real = path
-                    .canonicalize()
-                    .map_err(|error| unreadable(&path, &error))?;
+                let real = path.canonicalize().map_err(|error| unreadable(&path, &error))?;
                 if real != real_root && real_root.starts_with(&real) {
                     self.leave_out(path, "it links to a parent directory");
                 } else if is_in_hidden || name.starts_with('.') {
@@ -216,9 +203,7 @@ fn unreadable(directory: &Path, error: &std::io::Error) -> Failure {
 fn entries(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
     let failed = |error| unreadable(directory, &error);
     let entries = std::fs::read_dir(directory).map_err(failed)?;
-    let paths = entries
-        .take(ENTRIES_MAX + 1)
-        .map(|entry| entry.map(|entry| entry.path()));
+    let paths = entries.take(ENTRIES_MAX + 1).map(|entry| entry.map(|entry| entry.path()));
     let mut paths: Vec<PathBuf> = paths.collect::<Result<_, _>>().map_err(failed)?;
     paths.sort_unstable();
     Ok(paths)
@@ -239,28 +224,16 @@ mod tests {
             std::fs::create_dir_all(file.parent().unwrap()).unwrap();
             std::fs::write(file, "").unwrap();
         }
-        for (target, link) in [
-            ("../shared", "linked"),
-            (".", "loop"),
-            ("..", "up"),
-            ("none", "broken.hcl"),
-        ] {
+        for (target, link) in
+            [("../shared", "linked"), (".", "loop"), ("..", "up"), ("none", "broken.hcl")]
+        {
             symlink(target, root.join(link)).unwrap();
         }
-        let exclude = Exclude {
-            patterns: vec!["*.sh".to_owned(), "/staging/".to_owned()],
-        };
+        let exclude = Exclude { patterns: vec!["*.sh".to_owned(), "/staging/".to_owned()] };
         let mut unread = Unread::default();
         let files = unread.walk(&root, &["hcl"], &exclude).ok().unwrap();
-        assert_eq!(
-            files,
-            ["A.HCL", "linked/c.hcl", "sub/deep/b.hcl"].map(|name| root.join(name))
-        );
-        let left_out: Vec<PathBuf> = unread
-            .left_out
-            .iter()
-            .map(|(path, _)| path.clone())
-            .collect();
+        assert_eq!(files, ["A.HCL", "linked/c.hcl", "sub/deep/b.hcl"].map(|name| root.join(name)));
+        let left_out: Vec<PathBuf> = unread.left_out.iter().map(|(path, _)| path.clone()).collect();
         assert_eq!(
             left_out,
             ["broken.hcl", "f.hcl.txt", "up", ".old/e.hcl"].map(|name| root.join(name))

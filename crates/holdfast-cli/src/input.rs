@@ -160,9 +160,7 @@ pub(crate) fn confirm(question: &str, skip: bool) -> Result<(), Failure> {
     let unreadable = |error| Failure::caused_by("cannot read from the terminal", &error);
     write!(std::io::stderr(), "{question} [y/N] ").map_err(unreadable)?;
     let mut answer = String::new();
-    std::io::stdin()
-        .read_line(&mut answer)
-        .map_err(unreadable)?;
+    std::io::stdin().read_line(&mut answer).map_err(unreadable)?;
     if is_yes(&answer) {
         return Ok(());
     }
@@ -206,11 +204,7 @@ struct Builder<'a> {
 
 impl Builder<'_> {
     fn new(purpose: Purpose) -> Self {
-        Self {
-            purpose,
-            stdin: Some(&stdin_bytes),
-            prompts: std::io::stdin().is_terminal(),
-        }
+        Self { purpose, stdin: Some(&stdin_bytes), prompts: std::io::stdin().is_terminal() }
     }
 
     fn object(&mut self, args: &[String]) -> Result<Map<String, Json>, Failure> {
@@ -316,10 +310,7 @@ pub(crate) fn text_pairs(pairs: &[String], flag: &str) -> Result<Map<String, Jso
         Some((key.to_owned(), Json::from(value)))
     };
     let invalid = || Failure::local(format!("{flag} takes key=value"));
-    pairs
-        .iter()
-        .map(|pair| split(pair).ok_or_else(invalid))
-        .collect()
+    pairs.iter().map(|pair| split(pair).ok_or_else(invalid)).collect()
 }
 
 #[cfg(test)]
@@ -344,27 +335,14 @@ mod tests {
         std::fs::write(&file, r#"{"n": 1.10}"#).unwrap();
         let at = file.display().to_string();
         let pair = format!("k=@{at}");
-        let object = built(
-            &[
-                "a=b=c",
-                &pair,
-                &format!("@{at}"),
-                "l=1",
-                "l=2",
-                "lit=\\@x",
-                "s=-",
-            ],
-            "in\n",
-        )
-        .unwrap();
+        let object =
+            built(&["a=b=c", &pair, &format!("@{at}"), "l=1", "l=2", "lit=\\@x", "s=-"], "in\n")
+                .unwrap();
         assert_eq!(
             Json::Object(object).to_string(),
             r#"{"a":"b=c","k":"{\"n\": 1.10}","n":1.10,"l":["1","2"],"lit":"@x","s":"in"}"#
         );
-        assert_eq!(
-            built(&["-"], r#"{"x": {"y": null}}"#).unwrap()["x"]["y"],
-            Json::Null
-        );
+        assert_eq!(built(&["-"], r#"{"x": {"y": null}}"#).unwrap()["x"]["y"], Json::Null);
     }
 
     #[test]
@@ -380,13 +358,7 @@ mod tests {
             assert_eq!(warned.is_none(), warning.is_empty());
             assert!(warned.unwrap_or_default().contains(warning));
         }
-        assert!(
-            exact(b"caf\xe9", "f")
-                .err()
-                .unwrap()
-                .text
-                .contains("base64")
-        );
+        assert!(exact(b"caf\xe9", "f").err().unwrap().text.contains("base64"));
     }
 
     #[test]

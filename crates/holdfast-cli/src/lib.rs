@@ -33,10 +33,7 @@ use std::process::ExitCode;
 pub fn run(server: ServerCommands, commit: &'static str) -> ExitCode {
     version::COMMIT.get_or_init(|| commit);
     // A node has no moment in which SIGHUP ends it, and parsing takes milliseconds.
-    if std::env::args_os()
-        .nth(1)
-        .is_some_and(|arg| arg == "server")
-    {
+    if std::env::args_os().nth(1).is_some_and(|arg| arg == "server") {
         signals::survive();
     }
     let cli = match cli::parse(std::env::args_os(), server) {

@@ -7,8 +7,5 @@ use std::process::ExitCode;
 static ALLOCATOR: holdfast_memory::ZeroizingAllocator = holdfast_memory::ZeroizingAllocator;
 
 fn main() -> ExitCode {
-    holdfast_cli::run(
-        holdfast_cli::server_commands::UNAVAILABLE,
-        holdfast_commit::commit!(),
-    )
+    holdfast_cli::run(holdfast_cli::server_commands::UNAVAILABLE, holdfast_commit::commit!())
 }

@@ -42,10 +42,7 @@ impl NewFile {
                 "this device would not keep the content; name a file or a pipe",
             )));
         }
-        Ok(Self {
-            path: path.to_owned(),
-            output,
-        })
+        Ok(Self { path: path.to_owned(), output })
     }
 
     /// Writes the text, and waits until it is on disk.

@@ -96,21 +96,13 @@ impl Output {
 
     /// Prints a value. Only a terminal gets a line break after it, so that a file contains exactly the value.
     pub(crate) fn value(self, text: &str) -> Result<(), Failure> {
-        let end = if std::io::stdout().is_terminal() {
-            "\n"
-        } else {
-            ""
-        };
+        let end = if std::io::stdout().is_terminal() { "\n" } else { "" };
         write_data(&format!("{text}{end}"), printable_file)
     }
 
     /// Prints a confirmation; nothing with `--json`.
     pub(crate) fn done(self, text: &str) -> Result<(), Failure> {
-        if self.is_json() {
-            Ok(())
-        } else {
-            self.line(text)
-        }
+        if self.is_json() { Ok(()) } else { self.line(text) }
     }
 
     /// Like [`Self::done`]. As `vault`, prints Vault's confirmation, which appears in every format.
@@ -176,14 +168,7 @@ pub(crate) fn plain_text(value: &Json) -> String {
         Json::String(text) => text.clone(),
         Json::Null => "n/a".to_owned(),
         Json::Array(items) if items.iter().all(Json::is_string) => {
-            format!(
-                "[{}]",
-                items
-                    .iter()
-                    .filter_map(Json::as_str)
-                    .collect::<Vec<_>>()
-                    .join(", ")
-            )
+            format!("[{}]", items.iter().filter_map(Json::as_str).collect::<Vec<_>>().join(", "))
         }
         other => other.to_string(),
     }
@@ -191,11 +176,7 @@ pub(crate) fn plain_text(value: &Json) -> String {
 
 /// Writes data exactly, unless a terminal gets it.
 fn write_data(text: &str, escape: fn(&str) -> String) -> Result<(), Failure> {
-    if std::io::stdout().is_terminal() {
-        write_out(&escape(text))
-    } else {
-        write_out(text)
-    }
+    if std::io::stdout().is_terminal() { write_out(&escape(text)) } else { write_out(text) }
 }
 
 fn printable_file(text: &str) -> String {
@@ -220,12 +201,7 @@ fn records(headings: &[&str], rows: &[Vec<String>], terminal: Option<usize>) -> 
     let Some(width) = terminal.filter(is_too_narrow) else {
         return whole;
     };
-    let indent = headings
-        .iter()
-        .map(|heading| heading.len())
-        .max()
-        .unwrap_or(0)
-        + GAP.len();
+    let indent = headings.iter().map(|heading| heading.len()).max().unwrap_or(0) + GAP.len();
     let block = |row: &Vec<String>| {
         let mut block = String::new();
         for (heading, cell) in headings.iter().zip(row) {
@@ -258,17 +234,15 @@ fn write_out(text: &str) -> Result<(), Failure> {
 
 fn write_bytes(bytes: &[u8]) -> Result<(), Failure> {
     let mut out = holdfast_agent::OutputFile::messages();
-    out.write_all(bytes)
-        .and_then(|()| out.flush())
-        .map_err(|error| {
-            // `| head` closes the pipe early, which needs no message.
-            let text = if error.kind() == ErrorKind::BrokenPipe {
-                String::new()
-            } else {
-                format!("cannot write to standard output: {error}")
-            };
-            Failure::local(text)
-        })
+    out.write_all(bytes).and_then(|()| out.flush()).map_err(|error| {
+        // `| head` closes the pipe early, which needs no message.
+        let text = if error.kind() == ErrorKind::BrokenPipe {
+            String::new()
+        } else {
+            format!("cannot write to standard output: {error}")
+        };
+        Failure::local(text)
+    })
 }
 
 /// Makes the widest columns narrower until the table fits into a line. The last one stays: it often has text, which the
@@ -302,19 +276,12 @@ fn shortened(text: &str, width: usize) -> String {
 }
 
 fn table(headings: &[&str], rows: &[Vec<String>], terminal: Option<usize>) -> String {
-    let mut cells: Vec<Vec<String>> = rows
-        .iter()
-        .map(|row| row.iter().map(|cell| one_line(cell)).collect())
-        .collect();
+    let mut cells: Vec<Vec<String>> =
+        rows.iter().map(|row| row.iter().map(|cell| one_line(cell)).collect()).collect();
     let width = |column: usize| {
-        let of_rows = cells
-            .iter()
-            .filter_map(|row| row.get(column))
-            .map(|cell| cell.chars().count())
-            .max();
-        of_rows
-            .unwrap_or(0)
-            .max(headings.get(column).map_or(0, |heading| heading.len()))
+        let of_rows =
+            cells.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
+        of_rows.unwrap_or(0).max(headings.get(column).map_or(0, |heading| heading.len()))
     };
     let mut widths: Vec<usize> = (0..headings.len()).map(width).collect();
     if let Some(terminal) = terminal {
@@ -346,10 +313,7 @@ fn table(headings: &[&str], rows: &[Vec<String>], terminal: Option<usize>) -> St
 }
 
 fn underlines(headings: &[&str]) -> Vec<String> {
-    headings
-        .iter()
-        .map(|heading| "-".repeat(heading.len()))
-        .collect()
+    headings.iter().map(|heading| "-".repeat(heading.len())).collect()
 }
 
 #[cfg(test)]
@@ -358,10 +322,8 @@ mod tests {
 
     #[test]
     fn table_aligns_columns() {
-        let rows = vec![
-            vec!["a".to_owned(), "1".to_owned()],
-            vec!["longer".to_owned(), "22".to_owned()],
-        ];
+        let rows =
+            vec![vec!["a".to_owned(), "1".to_owned()], vec!["longer".to_owned(), "22".to_owned()]];
         assert_eq!(
             table(&["Key", "Value"], &rows, Some(80)),
             "Key       Value\n---       -----\na         1\nlonger    22\n"
@@ -371,10 +333,7 @@ mod tests {
     #[test]
     fn table_accepts_long_values() {
         let long = "x".repeat(70_000);
-        let rows = [
-            vec!["a".to_owned(), long.clone()],
-            vec!["b".to_owned(), "1".to_owned()],
-        ];
+        let rows = [vec!["a".to_owned(), long.clone()], vec!["b".to_owned(), "1".to_owned()]];
         assert!(table(&["Key", "Value"], &rows, Some(80)).contains(&long));
     }
 
@@ -387,10 +346,7 @@ mod tests {
         let text = table(&headings, &rows, Some(80));
         let line = text.lines().last().unwrap();
         assert_eq!(line.chars().count(), 80, "{line}");
-        assert!(
-            line.starts_with("secret/xx") && line.contains("x…x"),
-            "{line}"
-        );
+        assert!(line.starts_with("secret/xx") && line.contains("x…x"), "{line}");
         assert!(line.contains("/password    kv"), "{line}");
         // Too narrow for all columns.
         let text = table(&headings, &rows, Some(10));
@@ -412,10 +368,7 @@ mod tests {
     #[test]
     fn text_cannot_add_a_row() {
         let row = vec!["a\nforged\t\u{202e}".to_owned()];
-        assert_eq!(
-            table(&["Key"], &[row], None),
-            "Key\n---\na\\nforged\\t\\u{202e}\n"
-        );
+        assert_eq!(table(&["Key"], &[row], None), "Key\n---\na\\nforged\\t\\u{202e}\n");
         let fields = serde_json::json!({ "a": "1\nb    2" });
         let rows = pair_rows(fields.as_object().unwrap());
         assert!(table(&["Key", "Value"], &rows, None).ends_with("\na      1\n       b    2\n"));
@@ -425,10 +378,7 @@ mod tests {
     fn records_are_wrapped_and_never_shortened() {
         let rows = [vec!["ann".to_owned(), "0123456789abcdef".to_owned()]];
         let headings = ["Who", "Reason"];
-        assert_eq!(
-            records(&headings, &rows, Some(80)),
-            table(&headings, &rows, None)
-        );
+        assert_eq!(records(&headings, &rows, Some(80)), table(&headings, &rows, None));
         assert_eq!(
             records(&headings, &rows, Some(20)),
             "Who       ann\nReason    012345678\n          9abcdef\n"

@@ -23,9 +23,7 @@ pub struct ServerCommands {
 /// For a program without the server: hides these commands, and rejects them whatever their arguments are.
 pub const UNAVAILABLE: ServerCommands = ServerCommands {
     declare: |command| {
-        let any = Arg::new("arguments")
-            .num_args(0..)
-            .allow_hyphen_values(true);
+        let any = Arg::new("arguments").num_args(0..).allow_hyphen_values(true);
         command
             .about(NEEDS_SERVER)
             .hide(true)

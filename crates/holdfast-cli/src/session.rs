@@ -34,14 +34,9 @@ pub(crate) fn lockout(result: &Result<Response, CallError>) -> Option<String> {
     let Err(CallError::Refused(refusal)) = result else {
         return None;
     };
-    let text = refusal
-        .errors
-        .first()
-        .filter(|text| text.starts_with("this change would lock you out"))?;
-    Some(format!(
-        "warning: {}",
-        crate::output::one_line(text.split(". To change").next()?)
-    ))
+    let text =
+        refusal.errors.first().filter(|text| text.starts_with("this change would lock you out"))?;
+    Some(format!("warning: {}", crate::output::one_line(text.split(". To change").next()?)))
 }
 
 /// Connection settings.
@@ -116,9 +111,7 @@ impl Session {
                 .iter()
                 .any(|end| name.ends_with(end))
         };
-        Self::open_with(global, &|name| {
-            std::env::var(name).ok().filter(|_| !is_file(name))
-        })
+        Self::open_with(global, &|name| std::env::var(name).ok().filter(|_| !is_file(name)))
     }
 
     fn open_with(global: Global, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Failure> {
@@ -128,11 +121,7 @@ impl Session {
 
     fn new(settings: Settings, out: Output) -> Result<Self, Failure> {
         let client = settings.client(&settings.addresses)?;
-        Ok(Self {
-            client,
-            out,
-            settings,
-        })
+        Ok(Self { client, out, settings })
     }
 
     pub(crate) const fn dialect(&self) -> Dialect {
@@ -172,19 +161,13 @@ impl Session {
 
     /// The same user in the root namespace.
     pub(crate) fn in_root_namespace(&self) -> Result<Self, Failure> {
-        let settings = Settings {
-            namespace: String::new(),
-            ..self.settings.clone()
-        };
+        let settings = Settings { namespace: String::new(), ..self.settings.clone() };
         Self::new(settings, self.out)
     }
 
     /// The same user, for a response that the command itself needs.
     pub(crate) fn without_wrapping(&self) -> Result<Self, Failure> {
-        let settings = Settings {
-            wrap_ttl: String::new(),
-            ..self.settings.clone()
-        };
+        let settings = Settings { wrap_ttl: String::new(), ..self.settings.clone() };
         Self::new(settings, self.out)
     }
 
@@ -201,10 +184,7 @@ impl Session {
     /// The same user at each address alone.
     pub(crate) fn at_each_address(&self) -> Result<Vec<Self>, Failure> {
         let at = |address: &String| {
-            let settings = Settings {
-                addresses: vec![address.clone()],
-                ..self.settings.clone()
-            };
+            let settings = Settings { addresses: vec![address.clone()], ..self.settings.clone() };
             Self::new(settings, self.out)
         };
         self.settings.addresses.iter().map(at).collect()
@@ -236,9 +216,7 @@ impl Session {
         holdfast_gameday::Connection {
             addresses: settings.addresses.clone(),
             token: settings.token.clone(),
-            headers: headers
-                .map(|(name, value)| (name.clone(), plain_text(value)))
-                .collect(),
+            headers: headers.map(|(name, value)| (name.clone(), plain_text(value))).collect(),
             environment,
             program: std::env::current_exe().unwrap_or_else(|_| "holdfast".into()),
             builder: Arc::new(move || settings.builder().wrap_ttl("").namespace("")),
@@ -279,19 +257,13 @@ impl Session {
             ..self.settings.clone()
         };
         let client = settings.client(&settings.addresses)?;
-        device
-            .log_in(&client)
-            .await
-            .map_err(|error| self.failure(error))
+        device.log_in(&client).await.map_err(|error| self.failure(error))
     }
 
     /// Whether the cluster accepts the token of this command; `None` if it does not say.
     pub(crate) async fn has_valid_token(&self) -> Option<bool> {
-        let settings = Settings {
-            namespace: String::new(),
-            wrap_ttl: String::new(),
-            ..self.settings.clone()
-        };
+        let settings =
+            Settings { namespace: String::new(), wrap_ttl: String::new(), ..self.settings.clone() };
         let client = settings.client(&settings.addresses).ok()?;
         // Some policies do not allow the first request. The second one needs no policy, but only Holdfast has it.
         for path in ["auth/token/lookup-self", "sys/cluster/nodes"] {
@@ -327,10 +299,7 @@ impl Session {
     /// One client per address, for requests that every node must receive.
     pub(crate) fn node_clients(&self) -> Result<Vec<(String, Client)>, Failure> {
         let client = |address: &String| {
-            Ok((
-                address.clone(),
-                self.settings.client(std::slice::from_ref(address))?,
-            ))
+            Ok((address.clone(), self.settings.client(std::slice::from_ref(address))?))
         };
         self.settings.addresses.iter().map(client).collect()
     }
@@ -347,11 +316,7 @@ impl Session {
         let can_ask = std::io::stdin().is_terminal() && !self.is_vault() && !self.prints_curl();
         let mut result = self
             .client
-            .call(if can_ask {
-                request.clone().refusing_lockout()
-            } else {
-                request.clone()
-            })
+            .call(if can_ask { request.clone().refusing_lockout() } else { request.clone() })
             .await;
         // Cluster settings are confirmed with a field.
         if can_ask
@@ -385,12 +350,7 @@ impl Session {
                 if refusal.warnings.is_empty() && refusal.data().is_none_or(Map::is_empty) {
                     return Ok(None);
                 }
-                Response {
-                    status: refusal.status,
-                    index: None,
-                    body: refusal.body,
-                    text: None,
-                }
+                Response { status: refusal.status, index: None, body: refusal.body, text: None }
             }
             Ok(response) if response.status == 204 => return Ok(None),
             answer => answer.map_err(|error| self.failure(error))?,
@@ -413,11 +373,7 @@ impl Session {
             .as_ref()
             .and_then(|body| body.get("warnings"))
             .and_then(|list| list.as_array());
-        for warning in warnings
-            .into_iter()
-            .flatten()
-            .filter_map(|warning| warning.as_str())
-        {
+        for warning in warnings.into_iter().flatten().filter_map(|warning| warning.as_str()) {
             print_stderr(&format!("warning: {warning}"));
         }
         if path.starts_with("sys/wrapping/") {
@@ -461,24 +417,14 @@ fn parsed_variable<T, E>(
     expected: &str,
     parse: impl Fn(&str) -> Result<T, E>,
 ) -> Result<Option<T>, Failure> {
-    let value = dialect
-        .variable_in(env, name)
-        .map(|text| parse(&text))
-        .transpose();
-    value.map_err(|_| {
-        Failure::local(format!(
-            "HOLDFAST_{name} or VAULT_{name} must be {expected}"
-        ))
-    })
+    let value = dialect.variable_in(env, name).map(|text| parse(&text)).transpose();
+    value.map_err(|_| Failure::local(format!("HOLDFAST_{name} or VAULT_{name} must be {expected}")))
 }
 
 /// The agent through which a client connects. The agent itself must ignore this variable.
 fn agent_address(global: &Global, env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
     let is_default = global.addr.is_empty() && env("HOLDFAST_ADDR").is_none();
-    let default = global
-        .dialect
-        .variable_in(env, "AGENT_ADDR")
-        .filter(|_| is_default);
+    let default = global.dialect.variable_in(env, "AGENT_ADDR").filter(|_| is_default);
     global.agent_address.clone().or(default)
 }
 
@@ -514,9 +460,7 @@ impl Settings {
         let device_directory = Device::directory(env);
         let device = device_directory.as_deref().map(Device::load).transpose()?;
         // Other clusters must not get its token, and need other settings.
-        let device = device
-            .flatten()
-            .filter(|device| device.is_for(&addresses, by_own_authority));
+        let device = device.flatten().filter(|device| device.is_for(&addresses, by_own_authority));
         let own = device.as_ref().map(Device::connection).unwrap_or_default();
         if addresses.is_empty() {
             addresses = own.addresses;
@@ -576,9 +520,7 @@ impl Settings {
             builder = builder.ca_cert(pem.clone()).reload_ca_from(file);
         }
         if let Some(pem) = &self.client_pem {
-            builder = builder
-                .client_cert(pem.to_vec())
-                .reload_client_cert_from(&self.client_files);
+            builder = builder.client_cert(pem.to_vec()).reload_client_cert_from(&self.client_files);
         }
         if let Some(name) = &self.server_name {
             builder = builder.tls_server_name(name);
@@ -613,9 +555,7 @@ mod tests {
         line.extend(flags);
         let global = Cli::try_parse_from(line).ok().unwrap().global;
         let lookup = |name: &str| {
-            env.iter()
-                .find(|(key, _)| *key == name)
-                .map(|(_, value)| (*value).to_owned())
+            env.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned())
         };
         Settings::resolve(global, &lookup).ok().unwrap()
     }
@@ -628,17 +568,11 @@ mod tests {
             ("VAULT_TOKEN", "vt"),
         ];
         assert_eq!(resolved(&[], &env).addresses, ["http://a", "http://b"]);
-        assert_eq!(
-            resolved(&["--addr", "http://f"], &env).addresses,
-            ["http://f"]
-        );
+        assert_eq!(resolved(&["--addr", "http://f"], &env).addresses, ["http://f"]);
         assert_eq!(resolved(&[], &env[..1]).addresses, ["http://v"]);
         assert_eq!(resolved(&[], &[]).addresses, [DEFAULT_ADDR]);
         assert_eq!(resolved(&[], &env).token.unwrap().expose(), "vt");
-        assert_eq!(
-            resolved(&["--token", "ft"], &env).token.unwrap().expose(),
-            "ft"
-        );
+        assert_eq!(resolved(&["--token", "ft"], &env).token.unwrap().expose(), "ft");
         assert!(resolved(&[], &[("VAULT_SKIP_VERIFY", "true")]).skip_verify);
         assert!(!resolved(&[], &[("VAULT_SKIP_VERIFY", "0")]).skip_verify);
         assert_eq!(resolved(&[], &[("VAULT_NAMESPACE", "n")]).namespace, "n");
@@ -669,20 +603,14 @@ mod tests {
     fn identity_is_used_only_for_its_cluster() {
         let dir = tempfile::tempdir().unwrap();
         let settings = r#"{ "addresses": ["https://a"], "namespace": "team" }"#;
-        for (name, content) in [
-            ("device.json", settings),
-            ("certificate.pem", ""),
-            ("key.pem", ""),
-        ] {
+        for (name, content) in [("device.json", settings), ("certificate.pem", ""), ("key.pem", "")]
+        {
             std::fs::write(dir.path().join(name), content).unwrap();
         }
         let env = [("HOLDFAST_DEVICE", dir.path().to_str().unwrap())];
         let own = resolved(&[], &env);
         assert!(own.device.is_some());
-        assert_eq!(
-            (own.addresses[0].as_str(), own.namespace.as_str()),
-            ("https://a", "team")
-        );
+        assert_eq!((own.addresses[0].as_str(), own.namespace.as_str()), ("https://a", "team"));
         assert!(resolved(&["--token", "t"], &env).device.is_none());
         let other = resolved(&["--addr", "https://b"], &env);
         assert!(other.device.is_none() && other.client_pem.is_none());
@@ -691,10 +619,6 @@ mod tests {
         std::fs::write(dir.path().join("authority.pem"), "").unwrap();
         assert!(resolved(&["--addr", "https://b"], &env).device.is_some());
         assert!(resolved(&["--addr", "http://b"], &env).device.is_none());
-        assert!(
-            resolved(&["--addr", "https://b", "--skip-verify"], &env)
-                .device
-                .is_none()
-        );
+        assert!(resolved(&["--addr", "https://b", "--skip-verify"], &env).device.is_none());
     }
 }

@@ -21,9 +21,7 @@ pub(crate) fn read(home: &Path, dialect: Dialect) -> Option<Token> {
     if dialect.is_vault() {
         return from_helper(home, dialect).unwrap_or_else(file);
     }
-    read_own(home)
-        .or_else(|| from_helper(home, dialect).flatten())
-        .or_else(file)
+    read_own(home).or_else(|| from_helper(home, dialect).flatten()).or_else(file)
 }
 
 /// The token of the helper; `None` without a helper. A failure causes only a warning, because the
@@ -38,11 +36,7 @@ fn from_helper(home: &Path, dialect: Dialect) -> Option<Option<Token>> {
 
 /// Reads the token that `login` has stored under the program's current name.
 pub(crate) fn read_login(home: &Path, dialect: Dialect) -> Option<Token> {
-    if dialect.is_vault() {
-        read(home, dialect)
-    } else {
-        read_own(home)
-    }
+    if dialect.is_vault() { read(home, dialect) } else { read_own(home) }
 }
 
 /// Reads the token that `holdfast login` has stored.
@@ -83,19 +77,11 @@ pub(crate) fn erase(home: &Path, dialect: Dialect) -> Result<(), Failure> {
 }
 
 fn helper_of_login(home: &Path, dialect: Dialect) -> Result<Option<TokenHelper>, Failure> {
-    if dialect.is_vault() {
-        TokenHelper::configured(home, dialect)
-    } else {
-        Ok(None)
-    }
+    if dialect.is_vault() { TokenHelper::configured(home, dialect) } else { Ok(None) }
 }
 
 fn file_of_login(home: &Path, dialect: Dialect) -> PathBuf {
-    home.join(if dialect.is_vault() {
-        VAULT_FILE
-    } else {
-        HOLDFAST_FILE
-    })
+    home.join(if dialect.is_vault() { VAULT_FILE } else { HOLDFAST_FILE })
 }
 
 #[cfg(test)]
@@ -108,26 +94,15 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         assert!(read(home.path(), Dialect::Holdfast).is_none());
         std::fs::write(home.path().join(VAULT_FILE), "hvs.old\n").unwrap();
-        assert_eq!(
-            read(home.path(), Dialect::Holdfast).unwrap().expose(),
-            "hvs.old"
-        );
+        assert_eq!(read(home.path(), Dialect::Holdfast).unwrap().expose(), "hvs.old");
         std::fs::write(home.path().join(HOLDFAST_FILE), "x").unwrap();
         std::fs::set_permissions(
             home.path().join(HOLDFAST_FILE),
             std::fs::Permissions::from_mode(0o644),
         )
         .unwrap();
-        let path = write(home.path(), &Token::new("hvs.new"), Dialect::Holdfast)
-            .ok()
-            .unwrap();
-        assert_eq!(
-            read(home.path(), Dialect::Holdfast).unwrap().expose(),
-            "hvs.new"
-        );
-        assert_eq!(
-            std::fs::metadata(path).unwrap().permissions().mode() & 0o777,
-            0o600
-        );
+        let path = write(home.path(), &Token::new("hvs.new"), Dialect::Holdfast).ok().unwrap();
+        assert_eq!(read(home.path(), Dialect::Holdfast).unwrap().expose(), "hvs.new");
+        assert_eq!(std::fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
     }
 }

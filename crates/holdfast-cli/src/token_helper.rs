@@ -60,10 +60,7 @@ impl TokenHelper {
             .stdout(Stdio::piped())
             .spawn()
             .map_err(failed)?;
-        let written = child
-            .stdin
-            .take()
-            .map(|mut pipe| pipe.write_all(input.as_bytes()));
+        let written = child.stdin.take().map(|mut pipe| pipe.write_all(input.as_bytes()));
         let output = child.wait_with_output().map_err(failed)?;
         let printed = Zeroizing::new(output.stdout);
         if !output.status.success() {

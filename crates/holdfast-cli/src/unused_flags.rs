@@ -99,10 +99,7 @@ pub(crate) fn check(root: &Command, mut matches: &ArgMatches) -> Result<Vec<Stri
     };
     let mut warnings = Vec::new();
     for (_, ids, mode) in UNUSED.iter().filter(|(end, ..)| path.ends_with(end)) {
-        for id in ids
-            .split(' ')
-            .filter(|id| source(id) == Some(ValueSource::CommandLine))
-        {
+        for id in ids.split(' ').filter(|id| source(id) == Some(ValueSource::CommandLine)) {
             warnings.extend(reason(*mode).map(|why| format!("{} has no effect {why}", shown(id))));
         }
     }

@@ -88,10 +88,7 @@ fn token_is_printed_although_the_ca_file_is_lost() {
     let output = Command::new(env!("CARGO_BIN_EXE_holdfast-cli"))
         .args(["print", "token"])
         .env_clear()
-        .envs([
-            ("HOLDFAST_TOKEN", "s3cret"),
-            ("HOLDFAST_CACERT", "lost.pem"),
-        ])
+        .envs([("HOLDFAST_TOKEN", "s3cret"), ("HOLDFAST_CACERT", "lost.pem")])
         .output()
         .unwrap();
     assert_eq!(output.stdout, b"s3cret\n");

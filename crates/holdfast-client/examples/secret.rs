@@ -18,9 +18,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     client.discover().await?;
 
     let secrets = client.kv2("secret");
-    let written = secrets
-        .put("example/db", &json!({ "user": "app" }), None)
-        .await?;
+    let written = secrets.put("example/db", &json!({ "user": "app" }), None).await?;
     println!("wrote version {}", written.version);
 
     let found = secrets.get("example/db", None).await?;

@@ -101,18 +101,14 @@ impl Manager for Connections {
     ) -> RecycleResult<Error> {
         match self.0.current() {
             Ok(current) if Arc::ptr_eq(&current, account) && !database.is_closed() => Ok(()),
-            _ => Err(RecycleError::message(
-                "the account or the connection has ended",
-            )),
+            _ => Err(RecycleError::message("the account or the connection has ended")),
         }
     }
 }
 
 async fn connect(account: Arc<DatabaseAccount>) -> Result<Connection> {
     let mut config: tokio_postgres::Config = var("DATABASE")?.parse()?;
-    config
-        .user(&account.username)
-        .password(account.password.expose());
+    config.user(&account.username).password(account.password.expose());
     let (database, connection) = config.connect(tokio_postgres::NoTls).await?;
     tokio::spawn(connection);
     Ok((database, account))

@@ -435,35 +435,19 @@ mod tests {
             "https://h/path",
             "unix://run/agent.sock",
         ] {
-            let built = Client::builder()
-                .addr("http://127.0.0.1:8200")
-                .addr(bad)
-                .build();
-            assert!(
-                matches!(built, Err(BuildError::Address { index: 1 })),
-                "{bad}"
-            );
+            let built = Client::builder().addr("http://127.0.0.1:8200").addr(bad).build();
+            assert!(matches!(built, Err(BuildError::Address { index: 1 })), "{bad}");
         }
-        assert!(matches!(
-            Client::builder().build(),
-            Err(BuildError::Addresses)
-        ));
+        assert!(matches!(Client::builder().build(), Err(BuildError::Addresses)));
         let both = ["http://127.0.0.1:8200", "unix:///run/agent.sock"];
-        assert!(matches!(
-            Client::builder().addrs(both).build(),
-            Err(BuildError::Socket)
-        ));
+        assert!(matches!(Client::builder().addrs(both).build(), Err(BuildError::Socket)));
     }
 
     #[test]
     fn ca_path_joins_the_text_files_of_all_subdirectories() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("more")).unwrap();
-        for (name, bytes) in [
-            ("a", &b"\xef\xbb\xbfA"[..]),
-            ("more/b", b"B"),
-            ("z", b"\xfe"),
-        ] {
+        for (name, bytes) in [("a", &b"\xef\xbb\xbfA"[..]), ("more/b", b"B"), ("z", b"\xfe")] {
             std::fs::write(dir.path().join(name), bytes).unwrap();
         }
         let builder = Client::builder().ca_path(dir.path()).unwrap();
@@ -473,10 +457,7 @@ mod tests {
 
     #[test]
     fn invalid_ca_certificate_is_refused() {
-        let built = Client::builder()
-            .addr("https://h")
-            .ca_cert("no PEM")
-            .build();
+        let built = Client::builder().addr("https://h").ca_cert("no PEM").build();
         assert!(matches!(built, Err(BuildError::Authority)));
     }
 }

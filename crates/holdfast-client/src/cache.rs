@@ -56,11 +56,7 @@ struct CacheSlot {
 impl CacheSlot {
     fn unrotated(&self) -> Option<&(Instant, Arc<Secret>)> {
         self.value.as_ref().filter(|(at, secret)| {
-            secret
-                .data
-                .as_ref()
-                .and_then(rotation_in)
-                .is_none_or(|ttl| at.elapsed() < ttl)
+            secret.data.as_ref().and_then(rotation_in).is_none_or(|ttl| at.elapsed() < ttl)
         })
     }
 }
@@ -77,12 +73,8 @@ pub(crate) struct Caches(Mutex<Vec<Weak<Mutex<CacheState>>>>);
 
 impl Caches {
     fn each(&self, change: impl Fn(&mut CacheState)) {
-        lock(&self.0).retain(|cache| {
-            cache
-                .upgrade()
-                .map(|cache| change(&mut lock(&cache)))
-                .is_some()
-        });
+        lock(&self.0)
+            .retain(|cache| cache.upgrade().map(|cache| change(&mut lock(&cache))).is_some());
     }
 
     pub(crate) fn denied(&self, client: &Client, path: &str, kind: ErrorKind) {
@@ -103,35 +95,21 @@ impl WriteInFlight<'_> {
     /// A write that had no effect leaves the values that an outage needs.
     pub(crate) fn failed(mut self, kind: ErrorKind) {
         self.path.take_if(|_| {
-            matches!(
-                kind,
-                ErrorKind::Unavailable | ErrorKind::Sealed | ErrorKind::RateLimited
-            )
+            matches!(kind, ErrorKind::Unavailable | ErrorKind::Sealed | ErrorKind::RateLimited)
         });
     }
 }
 
 impl Drop for WriteInFlight<'_> {
     fn drop(&mut self) {
-        if let Self {
-            client,
-            path: Some(path),
-        } = self
-        {
-            client
-                .shared
-                .caches
-                .each(|cache| cache.forget(&key(client, path)));
+        if let Self { client, path: Some(path) } = self {
+            client.shared.caches.each(|cache| cache.forget(&key(client, path)));
         }
     }
 }
 
 fn key(client: &Client, path: &str) -> String {
-    let key = format!(
-        "{}/{}",
-        client.namespace.trim_matches('/'),
-        path.trim_matches('/')
-    );
+    let key = format!("{}/{}", client.namespace.trim_matches('/'), path.trim_matches('/'));
     key.trim_start_matches('/').to_owned()
 }
 
@@ -139,21 +117,11 @@ impl CacheState {
     /// Forgets a path, and the other routes to the same KV secret.
     fn forget(&mut self, path: &str) {
         self.slots.remove(path);
-        let routes = [
-            "/data/",
-            "/metadata/",
-            "/delete/",
-            "/undelete/",
-            "/destroy/",
-        ];
+        let routes = ["/data/", "/metadata/", "/delete/", "/undelete/", "/destroy/"];
         for (at, _) in path.match_indices('/') {
-            if let Some(name) = routes
-                .iter()
-                .find_map(|route| path[at..].strip_prefix(route))
-            {
+            if let Some(name) = routes.iter().find_map(|route| path[at..].strip_prefix(route)) {
                 for route in ["data", "metadata", "subkeys"] {
-                    self.slots
-                        .remove(&format!("{}/{route}/{name}", &path[..at]));
+                    self.slots.remove(&format!("{}/{route}/{name}", &path[..at]));
                 }
             }
         }
@@ -201,10 +169,7 @@ impl Cache {
         };
         let (flight, before) = {
             let slot = lock(&slot);
-            (
-                Arc::clone(&slot.flight),
-                slot.value.as_ref().map(|(at, _)| *at),
-            )
+            (Arc::clone(&slot.flight), slot.value.as_ref().map(|(at, _)| *at))
         };
         let first = flight.try_write();
         if first.is_err() {
@@ -251,23 +216,17 @@ impl Cache {
         let found = lock(slot);
         let usable = found.unrotated().filter(|(at, _)| {
             trust.is_some_and(|(since, age)| *at >= since && at.elapsed() < age)
-                || found
-                    .failed_at
-                    .is_some_and(|failed| failed.elapsed() < OUTAGE_WAIT)
+                || found.failed_at.is_some_and(|failed| failed.elapsed() < OUTAGE_WAIT)
                     && at.elapsed() < self.stale_age_max
         });
-        usable
-            .map(|(_, secret)| Arc::clone(secret))
-            .ok_or_else(|| Arc::clone(slot))
+        usable.map(|(_, secret)| Arc::clone(secret)).ok_or_else(|| Arc::clone(slot))
     }
 
     fn stale(&self, key: &str) -> Option<Arc<Secret>> {
         let state = lock(&self.state);
         let mut slot = lock(state.slots.get(key)?);
-        let (_, secret) = slot
-            .unrotated()
-            .cloned()
-            .filter(|(at, _)| at.elapsed() < self.stale_age_max)?;
+        let (_, secret) =
+            slot.unrotated().cloned().filter(|(at, _)| at.elapsed() < self.stale_age_max)?;
         slot.failed_at = Some(Instant::now());
         tracing::warn!("the cluster is unavailable, serving a stale secret");
         Some(secret)

@@ -47,10 +47,7 @@ impl IssuingPath {
             [mount @ .., "issuer", reference] if !mount.is_empty() => (mount, *reference),
             mount => (mount, "default"),
         };
-        Some(Self {
-            mount: mount.join("/"),
-            reference: reference.to_owned(),
-        })
+        Some(Self { mount: mount.join("/"), reference: reference.to_owned() })
     }
 
     /// `None` if a request does not ask for an X.509 certificate. SSH and transit mounts have `sign` too.
@@ -88,9 +85,7 @@ impl IssuingPath {
 async fn data(client: &Client, request: Request) -> Result<Json, CallError> {
     let request = request.repeatable().consistency(Consistency::Linearizable);
     // A failed request would spend a use. Without a token, a child namespace hides why it failed.
-    let anonymous = client
-        .has_limited_token()
-        .then(|| client.with_token(Token::new("")));
+    let anonymous = client.has_limited_token().then(|| client.with_token(Token::new("")));
     let response = anonymous.as_ref().unwrap_or(client).call(request).await?;
     let body = response.body.unwrap_or_default();
     Ok(body["data"].clone())
@@ -164,10 +159,7 @@ impl CertificateCheck {
                 self.named = Some(now.certificate);
                 true
             }
-            _ => {
-                self.find_issuer(client, stored["issuer_id"].as_str())
-                    .await?
-            }
+            _ => self.find_issuer(client, stored["issuer_id"].as_str()).await?,
         };
         Ok(match is_trusted {
             true => Verdict::Valid,
@@ -193,10 +185,7 @@ impl CertificateCheck {
             all => all?,
         };
         for id in all["keys"].as_array().map_or(&[][..], Vec::as_slice) {
-            if self
-                .try_issuer(client, id.as_str().unwrap_or_default())
-                .await?
-            {
+            if self.try_issuer(client, id.as_str().unwrap_or_default()).await? {
                 return Ok(true);
             }
         }
@@ -236,11 +225,7 @@ impl SshCheck {
     /// Whether the mount has another CA now. A certificate contains the key of its CA.
     pub(crate) async fn is_superseded(&self, client: &Client) -> bool {
         let request = Request::get(&self.route).consistency(Consistency::Linearizable);
-        let text = client
-            .call(request)
-            .await
-            .ok()
-            .and_then(|response| response.text);
+        let text = client.call(request).await.ok().and_then(|response| response.text);
         let ca = text.as_deref().and_then(ssh_blob);
         ca.is_some_and(|ca| !self.certificate.windows(ca.len()).any(|part| part == ca))
     }

@@ -77,10 +77,7 @@ impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = self.shared.nodes();
         f.debug_struct("Client")
-            .field(
-                "addresses",
-                &Vec::from_iter(nodes.addresses.iter().map(shown)),
-            )
+            .field("addresses", &Vec::from_iter(nodes.addresses.iter().map(shown)))
             .field("namespace", &self.namespace)
             .finish_non_exhaustive()
     }
@@ -96,30 +93,19 @@ impl Client {
     /// A client with another token that shares the connections.
     #[must_use]
     pub fn with_token(&self, token: Token) -> Self {
-        Self {
-            token: Some(token),
-            source: None,
-            inline_login: Arc::default(),
-            ..self.clone()
-        }
+        Self { token: Some(token), source: None, inline_login: Arc::default(), ..self.clone() }
     }
 
     /// A client that shares the connections, but uses another namespace.
     #[must_use]
     pub fn with_namespace(&self, namespace: impl Into<String>) -> Self {
-        Self {
-            namespace: namespace.into(),
-            ..self.clone()
-        }
+        Self { namespace: namespace.into(), ..self.clone() }
     }
 
     /// A client that shares the connections, but has its responses wrapped for this time.
     #[must_use]
     pub fn with_wrap_ttl(&self, ttl: impl Into<String>) -> Self {
-        Self {
-            wrap_ttl: ttl.into(),
-            ..self.clone()
-        }
+        Self { wrap_ttl: ttl.into(), ..self.clone() }
     }
 
     /// The token that the client was given. After [`Self::login`], see [`Self::current_token`].
@@ -134,9 +120,9 @@ impl Client {
     /// When the server refuses or cannot be reached.
     pub async fn read(&self, path: &str) -> Result<Option<Secret>, CallError> {
         match self.call(Request::get(path)).await {
-            Ok(response) if response.text.is_some() => Err(CallError::Malformed(
-                "not JSON; use `read_bytes` for this path",
-            )),
+            Ok(response) if response.text.is_some() => {
+                Err(CallError::Malformed("not JSON; use `read_bytes` for this path"))
+            }
             Ok(response) => self.envelope(response),
             Err(CallError::Refused(refusal)) if refusal.status == 404 && refusal.is_bare() => {
                 Ok(None)

@@ -41,20 +41,14 @@ impl DatabaseAccount {
 }
 
 fn account(body: &Json) -> Result<DatabaseAccount, SdkError> {
-    Ok(DatabaseAccount {
-        lease: decode(body)?,
-        ..decode(&body["data"])?
-    })
+    Ok(DatabaseAccount { lease: decode(body)?, ..decode(&body["data"])? })
 }
 
 impl Client {
     /// A database mount.
     #[must_use]
     pub fn database<'a>(&'a self, mount: &str) -> Database<'a> {
-        Database {
-            client: self,
-            mount: mount.trim_matches('/').to_owned(),
-        }
+        Database { client: self, mount: mount.trim_matches('/').to_owned() }
     }
 }
 
@@ -70,12 +64,7 @@ impl Database<'_> {
 
     /// The current credentials of a static role.
     pub async fn static_credentials(&self, role: &str) -> Result<DatabaseAccount, SdkError> {
-        account(
-            &self
-                .client
-                .typed(self.request("static-creds", role), "")
-                .await?,
-        )
+        account(&self.client.typed(self.request("static-creds", role), "").await?)
     }
 
     /// The credentials of a static role, which are read again at each rotation and every [`crate::ClientBuilder::poll_interval`].

@@ -39,11 +39,7 @@ impl Client {
     /// # Errors
     /// When no node answers.
     pub async fn discover(&self) -> Result<usize, CallError> {
-        let in_root = Self {
-            namespace: String::new(),
-            wrap_ttl: String::new(),
-            ..self.clone()
-        };
+        let in_root = Self { namespace: String::new(), wrap_ttl: String::new(), ..self.clone() };
         let data = match in_root.call(Request::get("sys/cluster/nodes")).await {
             Ok(answer) => answer.data().cloned().unwrap_or_default(),
             Err(error) if is_unsupported(&in_root, error.status()).await => serde_json::Map::new(),

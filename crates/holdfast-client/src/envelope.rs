@@ -44,9 +44,7 @@ impl Response {
     /// # Errors
     /// When the body does not match the type.
     pub fn parse<T: DeserializeOwned>(self) -> Result<T, CallError> {
-        let body = self
-            .body
-            .ok_or(CallError::Malformed("an answer without a body"))?;
+        let body = self.body.ok_or(CallError::Malformed("an answer without a body"))?;
         serde_json::from_value(body)
             .map_err(|_| CallError::Malformed("a member is missing or has the wrong type"))
     }
@@ -60,15 +58,8 @@ impl Response {
     /// The names in the answer to LIST or SCAN.
     #[must_use]
     pub fn keys(&self) -> Vec<String> {
-        let keys = self
-            .data()
-            .and_then(|data| data.get("keys"))
-            .and_then(Json::as_array);
-        keys.into_iter()
-            .flatten()
-            .filter_map(Json::as_str)
-            .map(str::to_owned)
-            .collect()
+        let keys = self.data().and_then(|data| data.get("keys")).and_then(Json::as_array);
+        keys.into_iter().flatten().filter_map(Json::as_str).map(str::to_owned).collect()
     }
 }
 

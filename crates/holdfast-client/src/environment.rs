@@ -43,9 +43,7 @@ fn invalid(why: &str) -> SdkError {
 
 fn from_variables(env: &dyn Fn(&str) -> Option<String>) -> Result<ClientBuilder, SdkError> {
     let set = |name: &str| {
-        env(name)
-            .filter(|value| !value.is_empty())
-            .map(|value| (name.to_owned(), value))
+        env(name).filter(|value| !value.is_empty()).map(|value| (name.to_owned(), value))
     };
     let prefixes: &[&str] = match (set("HOLDFAST_ADDR"), set("BAO_ADDR")) {
         (None, Some(_)) => &["HOLDFAST_", "BAO_", "VAULT_"],
@@ -56,9 +54,8 @@ fn from_variables(env: &dyn Fn(&str) -> Option<String>) -> Result<ClientBuilder,
         let mut names = prefixes.iter().map(|prefix| format!("{prefix}{name}"));
         set(&names.find(|name| env(name).is_some())?)
     };
-    let addresses = set("HOLDFAST_ADDR")
-        .or_else(|| variable("AGENT_ADDR"))
-        .or_else(|| variable("ADDR"));
+    let addresses =
+        set("HOLDFAST_ADDR").or_else(|| variable("AGENT_ADDR")).or_else(|| variable("ADDR"));
     let (name, list) = addresses
         .ok_or_else(|| invalid("set HOLDFAST_ADDR or VAULT_ADDR to the addresses of the nodes"))?;
     if let Some(index) = list.split(',').position(|text| address(text).is_none()) {
@@ -75,9 +72,8 @@ fn from_variables(env: &dyn Fn(&str) -> Option<String>) -> Result<ClientBuilder,
         builder = builder.patience(DEFAULT_PATIENCE);
     }
     let key = variable("CLIENT_KEY").map(|(_, path)| path);
-    let authority = ["CACERT", "CACERT_BYTES", "CAPATH"]
-        .into_iter()
-        .find(|name| variable(name).is_some());
+    let authority =
+        ["CACERT", "CACERT_BYTES", "CAPATH"].into_iter().find(|name| variable(name).is_some());
     let others =
         "TOKEN NAMESPACE CLIENT_CERT TLS_SERVER_NAME SKIP_VERIFY CLIENT_TIMEOUT MAX_RETRIES"
             .split(' ');
@@ -99,18 +95,13 @@ fn apply(
     Ok(match setting {
         "TOKEN" => builder.token(Token::new(value)),
         "NAMESPACE" => builder.namespace(value),
-        "CACERT" => builder
-            .ca_cert(read_text(value.as_ref())?.as_str())
-            .reload_ca_from(value),
+        "CACERT" => builder.ca_cert(read_text(value.as_ref())?.as_str()).reload_ca_from(value),
         "CACERT_BYTES" => builder.ca_cert(value),
-        "CAPATH" => builder
-            .ca_path(value)
-            .map_err(|error| SdkError::new(ErrorKind::Config, error))?,
+        "CAPATH" => {
+            builder.ca_path(value).map_err(|error| SdkError::new(ErrorKind::Config, error))?
+        }
         "CLIENT_CERT" => builder
-            .client_cert(read_identity(
-                value.as_ref(),
-                key.unwrap_or(value).as_ref(),
-            )?)
+            .client_cert(read_identity(value.as_ref(), key.unwrap_or(value).as_ref())?)
             .reload_client_cert_from([value, key.unwrap_or(value)]),
         "TLS_SERVER_NAME" => builder.tls_server_name(value),
         "SKIP_VERIFY" => match &*value.to_lowercase() {
@@ -163,29 +154,12 @@ mod tests {
     #[test]
     fn variables_have_an_order_and_errors_name_them() {
         let own = client("HOLDFAST_ADDR=http://a,http://b BAO_ADDR=http://c BAO_TOKEN=b VAULT_TOKEN=v VAULT_CLIENT_TIMEOUT=1m500ms").unwrap();
-        assert_eq!(
-            (
-                own.shared.nodes().addresses.len(),
-                own.token.unwrap().expose()
-            ),
-            (2, "v")
-        );
+        assert_eq!((own.shared.nodes().addresses.len(), own.token.unwrap().expose()), (2, "v"));
         assert_eq!(own.pools.settings.timeout.as_millis(), 60_500);
-        for name in [
-            "ADDR",
-            "CACERT",
-            "SKIP_VERIFY",
-            "CLIENT_TIMEOUT",
-            "MAX_RETRIES",
-            "PROXY_ADDR",
-        ] {
-            let error = client(&format!("VAULT_{name}=no://x VAULT_ADDR=http://a"))
-                .err()
-                .unwrap();
-            assert!(
-                error.to_string().starts_with(&format!("VAULT_{name}: ")),
-                "{error}"
-            );
+        for name in ["ADDR", "CACERT", "SKIP_VERIFY", "CLIENT_TIMEOUT", "MAX_RETRIES", "PROXY_ADDR"]
+        {
+            let error = client(&format!("VAULT_{name}=no://x VAULT_ADDR=http://a")).err().unwrap();
+            assert!(error.to_string().starts_with(&format!("VAULT_{name}: ")), "{error}");
         }
     }
 }

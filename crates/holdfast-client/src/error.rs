@@ -78,10 +78,7 @@ impl fmt::Display for ServerRefusal {
         if self.errors.is_empty() {
             let meaning = if self.status == 404 {
                 "nothing there"
-            } else if self
-                .data()
-                .is_some_and(|data| data.contains_key("batch_results"))
-            {
+            } else if self.data().is_some_and(|data| data.contains_key("batch_results")) {
                 "items of the batch failed; their errors are in `batch_results` of the JSON response"
             } else {
                 "no reason given"

@@ -56,9 +56,7 @@ impl Ended {
 
     /// Whether it is a 503 with these words.
     fn says(&self, words: &[u8]) -> bool {
-        self.outcome
-            .as_ref()
-            .is_ok_and(|raw| raw.status == 503 && raw.says(words))
+        self.outcome.as_ref().is_ok_and(|raw| raw.status == 503 && raw.says(words))
     }
 
     /// A cluster that has not reached the index of a key was restored or recovered since.
@@ -97,10 +95,7 @@ impl Ended {
             // The cluster, and not a proxy before it, has used up the key.
             (_, Tried::Status(403..=405, _))
                 if key.settles()
-                    && self
-                        .outcome
-                        .as_ref()
-                        .is_ok_and(|raw| raw.bytes.starts_with(b"{")) =>
+                    && self.outcome.as_ref().is_ok_and(|raw| raw.bytes.starts_with(b"{")) =>
             {
                 self
             }
@@ -189,10 +184,7 @@ impl RetryPlan<'_> {
             }
             let tried = ended.tried;
             key.is_pending |= key.is_set() && tried.is_uncertain();
-            let is_answer = ended
-                .outcome
-                .as_ref()
-                .is_ok_and(|raw| (self.is_answer)(raw.status));
+            let is_answer = ended.outcome.as_ref().is_ok_and(|raw| (self.is_answer)(raw.status));
             let is_final = is_answer && !key.is_pending || ended.says(b"cannot be repeated");
             made += 1;
             if let Tried::Status(_, Some(asked)) = tried {
@@ -221,10 +213,7 @@ impl RetryPlan<'_> {
             }
             key.prepare_repetition(client);
         }
-        reported
-            .expect("the first attempt is made")
-            .report(&nodes.addresses, key.fence)
-            .await
+        reported.expect("the first attempt is made").report(&nodes.addresses, key.fence).await
     }
 
     /// Waits for the next attempt, and returns whether there is one.
@@ -243,15 +232,7 @@ impl RetryPlan<'_> {
     fn attempt_time(&self, client: &Client, replay: Replay, addresses: u32) -> Option<Duration> {
         let until = self.until.filter(|_| replay == Replay::Safe)?;
         let left = until.saturating_duration_since(Instant::now());
-        let part = client
-            .shared
-            .deadline
-            .filter(|_| addresses == 1)
-            .map_or(left, |time| time / 3);
-        Some(
-            left.min(part)
-                .min(client.pools.settings.timeout)
-                .max(ATTEMPT_TIME_MIN),
-        )
+        let part = client.shared.deadline.filter(|_| addresses == 1).map_or(left, |time| time / 3);
+        Some(left.min(part).min(client.pools.settings.timeout).max(ATTEMPT_TIME_MIN))
     }
 }

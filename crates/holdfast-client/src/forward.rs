@@ -57,9 +57,7 @@ impl Client {
             let http = own.clone().unwrap_or_else(|| self.pools.http());
             Some(http.request(head.method.clone(), url).body(body.clone()))
         };
-        Ok(Box::pin(self.stream(plan, head.headers.clone(), build))
-            .await?
-            .0)
+        Ok(Box::pin(self.stream(plan, head.headers.clone(), build)).await?.0)
     }
 
     /// Follows a plan as long as `build` gives a request. Also returns the address that answered.
@@ -74,36 +72,24 @@ impl Client {
         if raw.bytes.len() > ANSWER_BYTES_MAX {
             return Err(CallError::Malformed("larger than 64 MiB"));
         }
-        Ok((
-            *raw.unread.expect("each attempt keeps its response"),
-            address,
-        ))
+        Ok((*raw.unread.expect("each attempt keeps its response"), address))
     }
 }
 
 async fn begin(request: RequestBuilder) -> reqwest::Result<Raw> {
     let answer = request.timeout(TRANSFER_TIME).send().await?;
-    let is_small = answer
-        .content_length()
-        .is_some_and(|bytes| (1..=BUFFERED_BYTES).contains(&bytes));
+    let is_small =
+        answer.content_length().is_some_and(|bytes| (1..=BUFFERED_BYTES).contains(&bytes));
     if !is_small && !answer.status().is_server_error() {
         let head = Raw::head(&answer);
-        return Ok(Raw {
-            unread: Some(Box::new(answer)),
-            ..head
-        });
+        return Ok(Raw { unread: Some(Box::new(answer)), ..head });
     }
     let copy = http::Response::builder()
         .status(answer.status())
         .version(answer.version())
         .url(answer.url().clone());
     let raw = read(answer).await?;
-    let mut copy = copy
-        .body(raw.bytes.clone())
-        .expect("its parts were received");
+    let mut copy = copy.body(raw.bytes.clone()).expect("its parts were received");
     copy.headers_mut().clone_from(&raw.headers);
-    Ok(Raw {
-        unread: Some(Box::new(copy.into())),
-        ..raw
-    })
+    Ok(Raw { unread: Some(Box::new(copy.into())), ..raw })
 }

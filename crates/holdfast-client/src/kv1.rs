@@ -18,10 +18,7 @@ pub struct Kv1<'a> {
 
 impl<'a> Kv1<'a> {
     pub(crate) fn new(client: &'a Client, mount: &str) -> Self {
-        Self {
-            client,
-            mount: mount.trim_matches('/').to_owned(),
-        }
+        Self { client, mount: mount.trim_matches('/').to_owned() }
     }
 
     fn at(&self, path: &str) -> String {
@@ -47,9 +44,7 @@ impl<'a> Kv1<'a> {
 
     /// Like [`Self::put`], for your type.
     pub async fn write(&self, path: &str, value: &impl Serialize) -> Result<(), SdkError> {
-        self.client
-            .done(Request::post(&self.at(path), encode(value)?).once())
-            .await
+        self.client.done(Request::post(&self.at(path), encode(value)?).once()).await
     }
 
     /// Reads the value; `None` when there is none.
@@ -74,10 +69,7 @@ impl<'a> Kv1<'a> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn put(&self, path: &str, value: &Json) -> Result<(), CallError> {
-        self.client
-            .call(Request::post(&self.at(path), value.clone()).once())
-            .await
-            .map(drop)
+        self.client.call(Request::post(&self.at(path), value.clone()).once()).await.map(drop)
     }
 
     /// Deletes the value.
@@ -85,10 +77,7 @@ impl<'a> Kv1<'a> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn delete(&self, path: &str) -> Result<(), CallError> {
-        self.client
-            .call(Request::delete(&self.at(path)).once())
-            .await
-            .map(drop)
+        self.client.call(Request::delete(&self.at(path)).once()).await.map(drop)
     }
 
     /// Lists the names below a path.

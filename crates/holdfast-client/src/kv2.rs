@@ -46,10 +46,7 @@ pub struct VersionMetadata {
 
 impl<'a> Kv2<'a> {
     pub(crate) fn new(client: &'a Client, mount: &str) -> Self {
-        Self {
-            client,
-            mount: mount.trim_matches('/').to_owned(),
-        }
+        Self { client, mount: mount.trim_matches('/').to_owned() }
     }
 
     fn at(&self, kind: &str, path: &str) -> String {
@@ -170,10 +167,7 @@ impl<'a> Kv2<'a> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn delete(&self, path: &str) -> Result<(), CallError> {
-        self.client
-            .call(Request::delete(&self.at("data", path)).once())
-            .await
-            .map(drop)
+        self.client.call(Request::delete(&self.at("data", path)).once()).await.map(drop)
     }
 
     /// Deletes versions. They can be restored.
@@ -202,10 +196,7 @@ impl<'a> Kv2<'a> {
 
     async fn on_versions(&self, kind: &str, path: &str, versions: &[u64]) -> Result<(), CallError> {
         let body = json!({ "versions": versions });
-        self.client
-            .call(Request::post(&self.at(kind, path), body).once())
-            .await
-            .map(drop)
+        self.client.call(Request::post(&self.at(kind, path), body).once()).await.map(drop)
     }
 
     /// Lists the names below a path.
@@ -221,11 +212,7 @@ impl<'a> Kv2<'a> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn metadata(&self, path: &str) -> Result<Option<Map<String, Json>>, CallError> {
-        Ok(self
-            .client
-            .read(&self.at("metadata", path))
-            .await?
-            .and_then(|secret| secret.data))
+        Ok(self.client.read(&self.at("metadata", path)).await?.and_then(|secret| secret.data))
     }
 
     /// Sets `max_versions`, `cas_required`, `delete_version_after` or `custom_metadata`.
@@ -233,10 +220,7 @@ impl<'a> Kv2<'a> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn put_metadata(&self, path: &str, settings: Json) -> Result<(), CallError> {
-        self.client
-            .call(Request::post(&self.at("metadata", path), settings).once())
-            .await
-            .map(drop)
+        self.client.call(Request::post(&self.at("metadata", path), settings).once()).await.map(drop)
     }
 
     /// Erases all versions and the metadata for good.
@@ -244,10 +228,7 @@ impl<'a> Kv2<'a> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn delete_metadata(&self, path: &str) -> Result<(), CallError> {
-        self.client
-            .call(Request::delete(&self.at("metadata", path)).once())
-            .await
-            .map(drop)
+        self.client.call(Request::delete(&self.at("metadata", path)).once()).await.map(drop)
     }
 }
 
@@ -259,10 +240,7 @@ fn versioned(value: &Json, cas: Option<u64>) -> Json {
 }
 
 fn metadata_of(response: Response) -> Result<VersionMetadata, CallError> {
-    let data = response
-        .data()
-        .cloned()
-        .ok_or(CallError::Malformed("an answer without data"))?;
+    let data = response.data().cloned().ok_or(CallError::Malformed("an answer without data"))?;
     serde_json::from_value(Json::Object(data))
         .map_err(|_| CallError::Malformed("not a version's metadata"))
 }

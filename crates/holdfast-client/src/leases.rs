@@ -41,9 +41,7 @@ impl Leases<'_> {
         if let Some(ttl) = ttl {
             body["increment"] = ttl_text(ttl).into();
         }
-        self.0
-            .typed(Request::post("sys/leases/renew", body).repeatable(), "")
-            .await
+        self.0.typed(Request::post("sys/leases/renew", body).repeatable(), "").await
     }
 
     /// The time until a lease expires. For one that has ended, the error is [`crate::ErrorKind::InvalidRequest`].

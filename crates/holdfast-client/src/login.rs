@@ -32,11 +32,10 @@ impl Client {
             None => login.await,
         };
         match auth.inspect(|auth| note_uses(self, auth)) {
-            Ok(auth) if auth["mfa_requirement"].is_object() => Err(SdkError::new(
-                ErrorKind::LoginFailed,
-                "the login needs an MFA code",
-            )
-            .about(path)),
+            Ok(auth) if auth["mfa_requirement"].is_object() => {
+                Err(SdkError::new(ErrorKind::LoginFailed, "the login needs an MFA code")
+                    .about(path))
+            }
             Ok(auth) => crate::typed::decode(&auth),
             Err(mut error) => {
                 if matches!(
@@ -55,18 +54,13 @@ impl Client {
 
 fn note_uses(client: &Client, token: &Json) {
     if token["num_uses"].as_i64().is_some_and(|uses| uses != 0) {
-        client
-            .shared
-            .has_limited_token
-            .store(true, Ordering::Relaxed);
+        client.shared.has_limited_token.store(true, Ordering::Relaxed);
     }
 }
 
 /// What the client's token is good for.
 pub(crate) async fn look_up(client: &Client) -> Result<Auth, SdkError> {
-    let data: Json = client
-        .typed(Request::get("auth/token/lookup-self"), "/data")
-        .await?;
+    let data: Json = client.typed(Request::get("auth/token/lookup-self"), "/data").await?;
     note_uses(client, &data);
     let ttl = data["ttl"].as_u64().unwrap_or(0);
     Ok(Auth {
@@ -118,12 +112,7 @@ struct LoginForm {
 
 impl LoginForm {
     fn new(mount: &str, fields: Vec<(&'static str, Credential)>) -> Self {
-        Self {
-            mount: mount.to_owned(),
-            route: "login".to_owned(),
-            fields,
-            identity: None,
-        }
+        Self { mount: mount.to_owned(), route: "login".to_owned(), fields, identity: None }
     }
 
     async fn send(&self, client: &mut Client) -> Result<Auth, SdkError> {
@@ -138,14 +127,8 @@ impl LoginForm {
             body[name] = value.read()?;
         }
         let Self { mount, route, .. } = self;
-        let prefix = if format!("/{mount}").contains("/auth/") {
-            ""
-        } else {
-            "auth/"
-        };
-        client
-            .authenticate(&format!("{prefix}{mount}/{route}"), body)
-            .await
+        let prefix = if format!("/{mount}").contains("/auth/") { "" } else { "auth/" };
+        client.authenticate(&format!("{prefix}{mount}/{route}"), body).await
     }
 }
 
@@ -214,10 +197,7 @@ impl Kubernetes {
 impl Jwt {
     /// A JWT expires, so a program that runs for long needs a [`Credential::file`].
     pub fn new(role: &str, jwt: impl Into<Credential>) -> Self {
-        Self(LoginForm::new(
-            "jwt",
-            vec![("role", role.into()), ("jwt", jwt.into())],
-        ))
+        Self(LoginForm::new("jwt", vec![("role", role.into()), ("jwt", jwt.into())]))
     }
 }
 
@@ -241,10 +221,7 @@ impl Userpass {
     /// A login of this user.
     pub fn new(username: &str, password: impl Into<Credential>) -> Self {
         let form = LoginForm::new("userpass", vec![("password", password.into())]);
-        Self(LoginForm {
-            route: format!("login/{username}"),
-            ..form
-        })
+        Self(LoginForm { route: format!("login/{username}"), ..form })
     }
 }
 
@@ -260,9 +237,7 @@ impl TokenFile {
 
 impl LoginMethod for TokenFile {
     async fn log_in(&mut self, client: &mut Client) -> Result<Auth, SdkError> {
-        Token::new(read_text(&self.0)?.as_str())
-            .log_in(client)
-            .await
+        Token::new(read_text(&self.0)?.as_str()).log_in(client).await
     }
 }
 

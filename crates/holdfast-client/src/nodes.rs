@@ -82,8 +82,7 @@ impl Nodes {
         let mut order = (first..first + count).map(|next| next % count);
         let next = order.find(|next| !hangs(*next)).unwrap_or((at + 1) % count);
         let _has_moved =
-            self.preferred
-                .compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed);
+            self.preferred.compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed);
         next
     }
 
@@ -138,9 +137,7 @@ impl Nodes {
             let start = || {
                 // A task, so that it also ends if every caller has a shorter timeout.
                 let task = tokio::spawn(Arc::clone(self).check(client.clone(), at));
-                task.map(|health| health.unwrap_or(NodeHealth::Serving))
-                    .boxed()
-                    .shared()
+                task.map(|health| health.unwrap_or(NodeHealth::Serving)).boxed().shared()
             };
             state.check.get_or_insert_with(start).clone()
         };
@@ -155,10 +152,7 @@ impl Nodes {
                 None => health = NodeHealth::Serving,
             }
         }
-        *lock(&self.states[at]) = NodeState {
-            last: Some((Instant::now(), health)),
-            check: None,
-        };
+        *lock(&self.states[at]) = NodeState { last: Some((Instant::now(), health)), check: None };
         health
     }
 
@@ -182,13 +176,7 @@ pub(crate) async fn probe(client: &Client, address: &Url) -> NodeHealth {
     };
     let mut url = url(address, "/v1/sys/health");
     url.set_query(Some("standbyok=true"));
-    match http
-        .get(url)
-        .headers(headers)
-        .timeout(PROBE_TIME)
-        .send()
-        .await
-    {
+    match http.get(url).headers(headers).timeout(PROBE_TIME).send().await {
         Ok(answer) if !matches!(answer.status().as_u16(), 472 | 474 | 500..) => NodeHealth::Serving,
         Err(error) if error.is_timeout() => NodeHealth::Hung,
         _ => NodeHealth::Unfit,

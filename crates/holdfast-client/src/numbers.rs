@@ -26,10 +26,7 @@ fn parse_with_exact_floats(mut rest: &[u8]) -> Result<Option<Json>, CallError> {
         in_string ^= byte == b'"';
         let is_number = !in_string && matches!(byte, b'-' | b'0'..=b'9');
         let length = match is_number {
-            true => rest
-                .iter()
-                .take_while(|byte| b"0123456789+-.eE".contains(byte))
-                .count(),
+            true => rest.iter().take_while(|byte| b"0123456789+-.eE".contains(byte)).count(),
             false => 1 + usize::from(byte == b'\\'),
         };
         let token = rest.split_off(..length).expect("the JSON is valid");
@@ -47,11 +44,8 @@ fn parse_with_exact_floats(mut rest: &[u8]) -> Result<Option<Json>, CallError> {
             Json::Array(items) => pending.extend(items),
             Json::Object(members) => pending.extend(members.values_mut()),
             Json::Number(number) if number.is_f64() => {
-                let index: usize = number
-                    .to_string()
-                    .replace(".0", "")
-                    .parse()
-                    .expect("each float is an index");
+                let index: usize =
+                    number.to_string().replace(".0", "").parse().expect("each float is an index");
                 number.clone_from(&floats[index]);
             }
             _ => {}
@@ -69,10 +63,7 @@ fn float(text: &str) -> Result<Option<Number>, CallError> {
     // Rounding cannot change the exponent alone.
     let digits = |text: &str| {
         let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
-        mantissa
-            .replace(['-', '.'], "")
-            .trim_matches('0')
-            .to_owned()
+        mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
     };
     let number = text.parse().ok().and_then(Number::from_f64);
     let exact = number.filter(|number| digits(&number.to_string()) == digits(text));
@@ -89,12 +80,7 @@ mod tests {
         let kept = br#"[1.50, -0, 1E3, {"b": 94.52706955539223, "a": 0.1}, 9007199254740993, "\"1e999\\", "1e999", true]"#;
         let expected = json!([1.5, -0.0, 1e3, { "b": 94.52706955539223, "a": 0.1 }, 9007199254740993_u64, "\"1e999\\", "1e999", true]);
         assert_eq!(parse_with_exact_floats(kept).unwrap().unwrap(), expected);
-        for number in [
-            "100000000000000000000",
-            "0.12345678901234567890",
-            "1e999",
-            "1e-999",
-        ] {
+        for number in ["100000000000000000000", "0.12345678901234567890", "1e999", "1e-999"] {
             assert!(
                 parse_with_exact_floats(format!(r#"{{"\\":{number}}}"#).as_bytes()).is_err(),
                 "{number}"

@@ -134,11 +134,7 @@ impl WriteKey {
     }
 
     pub(crate) fn replay(&self, without_key: Replay) -> Replay {
-        if self.is_set() && self.kind == KeyUse::Kv {
-            Replay::Safe
-        } else {
-            without_key
-        }
+        if self.is_set() && self.kind == KeyUse::Kv { Replay::Safe } else { without_key }
     }
 
     pub(crate) fn headers(&self) -> HeaderMap {
@@ -147,8 +143,7 @@ impl WriteKey {
 
     pub(crate) fn prepare_repetition(&mut self, client: &Client) {
         if self.is_pending {
-            self.headers
-                .insert(ATTEMPT, HeaderValue::from_static("repeated"));
+            self.headers.insert(ATTEMPT, HeaderValue::from_static("repeated"));
         } else if self.kind != KeyUse::Kv {
             // A request with several steps can be refused after its first, which has used the key.
             self.choose(client);
@@ -173,17 +168,10 @@ impl WriteKey {
         };
         let mut random = [0; 16];
         getrandom::fill(&mut random).expect("the system has random numbers, which TLS needs too");
-        let key = format!(
-            "{}.{:032x}",
-            at.index.unwrap_or(0),
-            u128::from_be_bytes(random)
-        );
-        self.headers
-            .insert(KEY, key.parse().expect("it has digits and a dot"));
+        let key = format!("{}.{:032x}", at.index.unwrap_or(0), u128::from_be_bytes(random));
+        self.headers.insert(KEY, key.parse().expect("it has digits and a dot"));
         let Some(time_ms) = at.time_ms else { return };
-        let left = self
-            .until
-            .map_or(Duration::ZERO, |until| until - Instant::now());
+        let left = self.until.map_or(Duration::ZERO, |until| until - Instant::now());
         // A write that was too slow for the retry deadline gets the whole timeout.
         let time = match self.kind == KeyUse::AnyRoute
             || self.until.is_none()
@@ -195,12 +183,9 @@ impl WriteKey {
         let ahead = time.max(DEADLINE_MIN).saturating_add(at.received.elapsed());
         let deadline_ms = time_ms.saturating_add(ahead.as_millis().try_into().unwrap_or(u64::MAX));
         self.headers.insert(DEADLINE, deadline_ms.into());
-        self.headers
-            .insert(ATTEMPT, HeaderValue::from_static("first"));
+        self.headers.insert(ATTEMPT, HeaderValue::from_static("first"));
         let waits = self.kind == KeyUse::Forwarded && self.until.is_some();
-        self.fence = Instant::now()
-            .checked_add(time.max(DEADLINE_MIN))
-            .filter(|_| waits);
+        self.fence = Instant::now().checked_add(time.max(DEADLINE_MIN)).filter(|_| waits);
     }
 }
 
@@ -231,20 +216,16 @@ fn ask(client: &Client) -> BoxFuture<'_, Result<LogPosition, CallError>> {
             namespace: String::new(),
             ..client.with_token(Token::new(""))
         };
-        let raw = send(&bare, &Request::get("sys/leader"), None)
-            .await
-            .map_err(|error| match error {
+        let raw =
+            send(&bare, &Request::get("sys/leader"), None).await.map_err(|error| match error {
                 // The write itself was not sent.
-                CallError::NoAnswer { address, source } => CallError::Unreachable {
-                    addresses: address,
-                    source,
-                },
+                CallError::NoAnswer { address, source } => {
+                    CallError::Unreachable { addresses: address, source }
+                }
                 other => other,
             })?;
         let body: Json = serde_json::from_slice(&raw.bytes).unwrap_or_default();
-        let index = body
-            .get("leader_id")
-            .and(body["raft_applied_index"].as_u64());
+        let index = body.get("leader_id").and(body["raft_applied_index"].as_u64());
         let is_foreign = raw.status == 200 && index.is_none();
         let mut found = LogPosition {
             received: Instant::now(),
@@ -265,12 +246,7 @@ fn ask(client: &Client) -> BoxFuture<'_, Result<LogPosition, CallError>> {
         }
         *last = Some((
             found,
-            Instant::now()
-                + if is_foreign {
-                    UNSUPPORTED_TIME
-                } else {
-                    INDEX_AGE_MAX
-                },
+            Instant::now() + if is_foreign { UNSUPPORTED_TIME } else { INDEX_AGE_MAX },
         ));
         Ok(found)
     }

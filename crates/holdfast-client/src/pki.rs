@@ -69,10 +69,7 @@ impl Client {
     /// A PKI mount.
     #[must_use]
     pub fn pki<'a>(&'a self, mount: &str) -> Pki<'a> {
-        Pki {
-            client: self,
-            mount: mount.trim_matches('/').to_owned(),
-        }
+        Pki { client: self, mount: mount.trim_matches('/').to_owned() }
     }
 }
 
@@ -87,9 +84,7 @@ impl Pki<'_> {
         role: &str,
         wanted: &CertificateRequest,
     ) -> Result<IssuedCertificate, SdkError> {
-        self.client
-            .typed(self.request("issue", role, wanted), "/data")
-            .await
+        self.client.typed(self.request("issue", role, wanted), "/data").await
     }
 
     /// Signs a CSR in PEM. The request is not repeated if its answer is lost.
@@ -100,9 +95,7 @@ impl Pki<'_> {
         wanted: &CertificateRequest,
     ) -> Result<IssuedCertificate, SdkError> {
         let wanted = wanted.clone().parameter("csr", csr);
-        self.client
-            .typed(self.request("sign", role, &wanted), "/data")
-            .await
+        self.client.typed(self.request("sign", role, &wanted), "/data").await
     }
 
     /// A certificate that is replaced, with a new key, soon after half of its lifetime. So is one that is revoked, or whose

@@ -65,10 +65,7 @@ impl CurrentPools {
 
 impl ConnectionPools {
     pub(crate) fn new(settings: HttpSettings) -> Result<Arc<Self>, BuildError> {
-        Ok(Arc::new(Self {
-            current: Mutex::new(CurrentPools::new(settings.clone())?),
-            settings,
-        }))
+        Ok(Arc::new(Self { current: Mutex::new(CurrentPools::new(settings.clone())?), settings }))
     }
 
     /// Other pools, with a client certificate.
@@ -106,10 +103,7 @@ impl ConnectionPools {
         if current.http1.is_none() {
             current.http1 = current.settings.client(true).ok();
         }
-        current
-            .http1
-            .clone()
-            .ok_or(CallError::InvalidRequest("cannot set up HTTP and TLS"))
+        current.http1.clone().ok_or(CallError::InvalidRequest("cannot set up HTTP and TLS"))
     }
 }
 
@@ -124,19 +118,17 @@ impl PartialEq<&str> for AnyHost {
 /// Sends a request again only if a `GOAWAY` has excluded it. reqwest would also trust `REFUSED_STREAM`, but HAProxy sends
 /// that when a node fails in the middle of a request.
 fn http2_retries() -> reqwest::retry::Builder {
-    reqwest::retry::for_host(AnyHost)
-        .no_budget()
-        .classify_fn(|attempt| {
-            let mut causes = std::iter::successors(attempt.error(), |cause| (*cause).source());
-            let cause = causes.find_map(|cause| cause.downcast_ref::<h2::Error>());
-            match cause
-                .filter(|cause| cause.is_go_away() && cause.is_remote())
-                .and_then(h2::Error::reason)
-            {
-                Some(h2::Reason::NO_ERROR) => attempt.retryable(),
-                _ => attempt.success(),
-            }
-        })
+    reqwest::retry::for_host(AnyHost).no_budget().classify_fn(|attempt| {
+        let mut causes = std::iter::successors(attempt.error(), |cause| (*cause).source());
+        let cause = causes.find_map(|cause| cause.downcast_ref::<h2::Error>());
+        match cause
+            .filter(|cause| cause.is_go_away() && cause.is_remote())
+            .and_then(h2::Error::reason)
+        {
+            Some(h2::Reason::NO_ERROR) => attempt.retryable(),
+            _ => attempt.success(),
+        }
+    })
 }
 
 /// Settings of connections.
@@ -209,9 +201,8 @@ impl HttpSettings {
             };
         }
         if self.pings {
-            http = http
-                .http2_keep_alive_interval(PING_INTERVAL)
-                .http2_keep_alive_timeout(PROBE_TIME);
+            http =
+                http.http2_keep_alive_interval(PING_INTERVAL).http2_keep_alive_timeout(PROBE_TIME);
         }
         if http1_only {
             http = http.http1_only();
@@ -325,10 +316,7 @@ mod tests {
     fn damaged_tls_file_does_not_hold_back_the_other() {
         let generate = || {
             let made = rcgen::generate_simple_self_signed([]).unwrap();
-            [
-                made.cert.pem(),
-                made.cert.pem() + &made.signing_key.serialize_pem(),
-            ]
+            [made.cert.pem(), made.cert.pem() + &made.signing_key.serialize_pem()]
         };
         let dir = tempfile::tempdir().unwrap();
         let files = ["ca", "identity"].map(|name| dir.path().join(name));
@@ -349,18 +337,10 @@ mod tests {
                 std::fs::remove_file(&files[bad]).unwrap();
             }
             assert!(pools.reload().is_err());
-            let used = [
-                pools.settings.ca_pem.unwrap(),
-                pools.settings.client_pem.unwrap().to_vec(),
-            ];
-            assert!(
-                used[good].starts_with(new[good].as_bytes()),
-                "{good} {is_deleted}"
-            );
-            assert!(
-                used[bad].starts_with(old[bad].as_bytes()),
-                "{bad} {is_deleted}"
-            );
+            let used =
+                [pools.settings.ca_pem.unwrap(), pools.settings.client_pem.unwrap().to_vec()];
+            assert!(used[good].starts_with(new[good].as_bytes()), "{good} {is_deleted}");
+            assert!(used[bad].starts_with(old[bad].as_bytes()), "{bad} {is_deleted}");
         }
     }
 }

@@ -36,10 +36,7 @@ pub(crate) fn intercept(
     {
         return Ok(());
     }
-    let mut url = url(
-        &client.shared.nodes().addresses[0],
-        &request.encoded_path()?,
-    );
+    let mut url = url(&client.shared.nodes().addresses[0], &request.encoded_path()?);
     if !request.query.is_empty() {
         url.query_pairs_mut().extend_pairs(&request.query);
     }

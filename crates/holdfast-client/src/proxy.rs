@@ -18,11 +18,7 @@ impl HttpProxy {
     /// One proxy for all addresses: `http://[USER:PASSWORD@]HOST:PORT`, or the same with `https`.
     pub fn new(url: &str) -> Result<Self, SdkError> {
         let url = Some(parse(url)?);
-        Ok(Self {
-            for_http: url.clone(),
-            for_https: url,
-            exceptions: String::new(),
-        })
+        Ok(Self { for_http: url.clone(), for_https: url, exceptions: String::new() })
     }
 
     /// The proxy in `PROXY_ADDR` or `HTTP_PROXY` with the first of these prefixes, such as `VAULT_`, that has one.
@@ -34,9 +30,7 @@ impl HttpProxy {
             .iter()
             .flat_map(|prefix| ["PROXY_ADDR", "HTTP_PROXY"].map(|name| format!("{prefix}{name}")));
         let found = names.find_map(|name| Some((env(&name).filter(|url| !url.is_empty())?, name)));
-        found
-            .map(|(url, name)| Self::new(&url).map_err(|error| error.about(name)))
-            .transpose()
+        found.map(|(url, name)| Self::new(&url).map_err(|error| error.about(name))).transpose()
     }
 
     /// Follows `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` as Vault does: loopback addresses are reached directly.
@@ -68,19 +62,12 @@ impl HttpProxy {
 
     /// `host` replaces that of the address, which can be a TLS server name.
     pub(crate) fn choose(&self, address: &Url, host: Option<&str>) -> Option<Url> {
-        let proxy = if address.scheme() == "https" {
-            &self.for_https
-        } else {
-            &self.for_http
-        }
-        .as_ref()?;
+        let proxy =
+            if address.scheme() == "https" { &self.for_https } else { &self.for_http }.as_ref()?;
         let host = host.or(address.host_str())?.trim_matches(['[', ']']);
         let port = format!(":{}", address.port_or_known_default()?);
         let matches = |entry: &str| {
-            let entry = entry
-                .strip_suffix(&port)
-                .unwrap_or(entry)
-                .trim_matches(['[', ']']);
+            let entry = entry.strip_suffix(&port).unwrap_or(entry).trim_matches(['[', ']']);
             let domain = entry.trim_start_matches(['*', '.']);
             match host.parse::<IpAddr>() {
                 _ if entry == "*" => true,
@@ -100,13 +87,12 @@ impl HttpProxy {
 fn parse(text: &str) -> Result<Url, SdkError> {
     let scheme = if text.contains("://") { "" } else { "http://" };
     let url = Url::parse(&format!("{scheme}{}", text.trim())).ok();
-    url.filter(|url| matches!(url.scheme(), "http" | "https"))
-        .ok_or_else(|| {
-            SdkError::new(
-                ErrorKind::Config,
-                "a proxy must have the form http://HOST:PORT or https://HOST:PORT",
-            )
-        })
+    url.filter(|url| matches!(url.scheme(), "http" | "https")).ok_or_else(|| {
+        SdkError::new(
+            ErrorKind::Config,
+            "a proxy must have the form http://HOST:PORT or https://HOST:PORT",
+        )
+    })
 }
 
 #[cfg(test)]
@@ -120,26 +106,15 @@ mod tests {
             "NO_PROXY" => Some("A.test, *.b.test,c.test:8200,10.0.0.0/8,".to_owned()),
             _ => None,
         });
-        let is_proxied = |host| {
-            proxy
-                .choose(&format!("https://{host}").parse().unwrap(), None)
-                .is_some()
-        };
-        for direct in [
-            "a.test",
-            "x.a.test",
-            "x.b.test",
-            "c.test:8200",
-            "10.1.1.1",
-            "[::1]",
-            "localhost",
-        ] {
+        let is_proxied =
+            |host| proxy.choose(&format!("https://{host}").parse().unwrap(), None).is_some();
+        for direct in
+            ["a.test", "x.a.test", "x.b.test", "c.test:8200", "10.1.1.1", "[::1]", "localhost"]
+        {
             assert!(!is_proxied(direct), "{direct}");
         }
         assert!(
-            ["xa.test", "b.test", "c.test", "192.0.2.1", "d.test."]
-                .into_iter()
-                .all(is_proxied)
+            ["xa.test", "b.test", "c.test", "192.0.2.1", "d.test."].into_iter().all(is_proxied)
         );
     }
 }

@@ -11,11 +11,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The pauses after each refusal. By default, five failures lock a user out, unless 15 minutes lie between two of them.
-const PAUSES: [Duration; 3] = [
-    Duration::from_secs(10),
-    Duration::from_mins(2),
-    Duration::from_mins(16),
-];
+const PAUSES: [Duration; 3] =
+    [Duration::from_secs(10), Duration::from_mins(2), Duration::from_mins(16)];
 
 /// The last password or secret ID that the server has refused.
 #[derive(Default)]
@@ -36,10 +33,7 @@ impl Client {
     /// Until then, [`Self::authenticate`] repeats the error. A changed one is sent at once. [`Self::login`] implies this.
     #[must_use]
     pub fn with_lockout_protection(&self) -> Self {
-        Self {
-            refused_login: Some(Arc::default()),
-            ..self.clone()
-        }
+        Self { refused_login: Some(Arc::default()), ..self.clone() }
     }
 }
 
@@ -52,10 +46,7 @@ impl RefusedLogin {
     ) -> Result<Json, SdkError> {
         let request = self.hasher.hash_one((path, body));
         let mut repetitions = 0;
-        if let Some(last) = lock(&self.last)
-            .as_ref()
-            .filter(|last| last.request == request)
-        {
+        if let Some(last) = lock(&self.last).as_ref().filter(|last| last.request == request) {
             if let Some(left) = last.next.checked_duration_since(Instant::now()) {
                 let text = format!(
                     "to avoid a lockout, the same credential is not sent for {} s",

@@ -50,9 +50,7 @@ impl Renewal {
     }
 
     fn of(client: Client, mut lifetime: Lifetime) -> Self {
-        Self::start(lifetime.expiry.clone(), async move {
-            lifetime.keep(&client).await
-        })
+        Self::start(lifetime.expiry.clone(), async move { lifetime.keep(&client).await })
     }
 
     /// Whether the last TTL that the server granted has passed.
@@ -78,9 +76,7 @@ impl Renewal {
         let mut end = self.end.clone();
         async move {
             let end = end.wait_for(Option::is_some).await;
-            end.ok()
-                .and_then(|end| end.clone())
-                .unwrap_or(RenewalEnd::Outage)
+            end.ok().and_then(|end| end.clone()).unwrap_or(RenewalEnd::Outage)
         }
     }
 
@@ -181,11 +177,7 @@ impl Lifetime {
     pub(crate) fn of_token(auth: &Auth, expiry: Expiry) -> Self {
         Self {
             renewable: auth.renewable,
-            ..Self::fixed(
-                Moment::now(),
-                Duration::from_secs(auth.lease_duration),
-                expiry,
-            )
+            ..Self::fixed(Moment::now(), Duration::from_secs(auth.lease_duration), expiry)
         }
     }
 
@@ -248,10 +240,7 @@ impl Lifetime {
                 ),
                 "/lease_duration",
             ),
-            None => (
-                Request::post("auth/token/renew-self", json!({})),
-                "/auth/lease_duration",
-            ),
+            None => (Request::post("auth/token/renew-self", json!({})), "/auth/lease_duration"),
         };
         let mut failures = 0;
         loop {

@@ -58,11 +58,7 @@ impl Replay {
             ("GET" | "HEAD" | "LIST" | "SCAN", _) => Self::Safe,
             (
                 _,
-                [
-                    "sys",
-                    "init" | "rekey" | "rotate" | "generate-root" | "generate-root-token",
-                    ..,
-                ]
+                ["sys", "init" | "rekey" | "rotate" | "generate-root" | "generate-root-token", ..]
                 | [.., "sys", "wrapping", "unwrap" | "rewrap"],
             ) => Self::Irreplaceable,
             _ => Self::Unsafe,
@@ -132,20 +128,13 @@ impl Request {
     /// POST with a JSON object.
     #[must_use]
     pub fn post(path: &str, body: Json) -> Self {
-        Self {
-            body: Some(body),
-            ..Self::new(reqwest::Method::POST, path)
-        }
+        Self { body: Some(body), ..Self::new(reqwest::Method::POST, path) }
     }
 
     /// PATCH with a JSON merge patch.
     #[must_use]
     pub fn patch(path: &str, body: Json) -> Self {
-        Self {
-            body: Some(body),
-            merge_patch: true,
-            ..Self::new(reqwest::Method::PATCH, path)
-        }
+        Self { body: Some(body), merge_patch: true, ..Self::new(reqwest::Method::PATCH, path) }
     }
 
     /// DELETE.
@@ -223,9 +212,7 @@ impl Request {
     pub(crate) fn encoded_path(&self) -> Result<String, CallError> {
         let path = self.path.trim_start_matches('/');
         if path.split('/').any(|segment| matches!(segment, "." | "..")) {
-            return Err(CallError::InvalidRequest(
-                "a path must not contain \".\" or \"..\"",
-            ));
+            return Err(CallError::InvalidRequest("a path must not contain \".\" or \"..\""));
         }
         let mut out = String::from("/v1/");
         for (at, segment) in path.split('/').enumerate() {
@@ -239,11 +226,7 @@ impl Request {
 }
 
 /// Everything except the unreserved characters of RFC 3986.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'~');
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 #[cfg(test)]
 mod tests {
@@ -278,9 +261,7 @@ mod tests {
     fn default_consistency_sends_no_header() {
         assert_eq!(Consistency::Linearizable.header(), None);
         assert_eq!(
-            Consistency::Bounded(Duration::from_millis(250))
-                .header()
-                .unwrap(),
+            Consistency::Bounded(Duration::from_millis(250)).header().unwrap(),
             "bounded=250ms"
         );
     }

@@ -30,11 +30,7 @@ pub(crate) enum Tried {
 
 impl Tried {
     pub(crate) fn unless_mismatched(self, other: Self) -> Self {
-        if self == Self::Mismatched {
-            other
-        } else {
-            self
-        }
+        if self == Self::Mismatched { other } else { self }
     }
 
     /// Whether the request may or may not have been carried out.

@@ -123,12 +123,7 @@ impl SdkError {
         let cause = Arc::new(cause.into());
         let deeper = std::iter::successors(cause.source(), |cause| (*cause).source());
         let text = deeper.fold(cause.to_string(), |text, cause| format!("{text}: {cause}"));
-        Self {
-            kind,
-            text,
-            cause,
-            wrap_info: None,
-        }
+        Self { kind, text, cause, wrap_info: None }
     }
 
     /// Names the path, file or variable that the error is about.
@@ -153,9 +148,7 @@ impl SdkError {
     pub fn into_call_error(self) -> Result<CallError, Self> {
         let taken =
             Arc::try_unwrap(self.cause).and_then(|cause| cause.downcast().map_err(Arc::new));
-        taken
-            .map(|error| *error)
-            .map_err(|cause| Self { cause, ..self })
+        taken.map(|error| *error).map_err(|cause| Self { cause, ..self })
     }
 
     /// For [`ErrorKind::Wrapped`], the token that gives the response.

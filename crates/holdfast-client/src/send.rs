@@ -55,15 +55,8 @@ pub(crate) fn is_unsent(error: &reqwest::Error) -> bool {
 
 /// With TLS 1.3 the client learns this only after it has sent its request, which the server has not read.
 fn is_refused_certificate(error: &reqwest::Error) -> bool {
-    let alerts = [
-        "Certificate",
-        "BadCertificate",
-        "UnsupportedCertificate",
-        "UnknownCA",
-    ];
-    alerts
-        .iter()
-        .any(|name| has_cause(error, &format!("received fatal alert: {name}")))
+    let alerts = ["Certificate", "BadCertificate", "UnsupportedCertificate", "UnknownCA"];
+    alerts.iter().any(|name| has_cause(error, &format!("received fatal alert: {name}")))
 }
 
 /// Whether an unsent request failed because of the scheme, a certificate or the proxy's password.
@@ -90,25 +83,12 @@ pub(crate) async fn send(
         avoided: request.avoided(),
         shows_health: path != "/v1/sys/leader",
         is_answer: &|status| request.any_status || is_health && status == 429,
-        key: KeyUse::of(
-            client,
-            &request.method,
-            request.replay,
-            request.once,
-            &headers,
-        ),
+        key: KeyUse::of(client, &request.method, request.replay, request.once, &headers),
         ..RetryPlan::of(client, request.replay)
     };
     let attempt = |address: Url, headers, time| {
         Some(async move {
-            Exchange {
-                client,
-                request,
-                headers: &headers,
-                time,
-            }
-            .with(&address, path)
-            .await
+            Exchange { client, request, headers: &headers, time }.with(&address, path).await
         })
     };
     Ok(plan.run(client, headers, attempt).await?.0)
@@ -122,10 +102,7 @@ pub(crate) fn failed(source: reqwest::Error, addresses: &[Url], at: usize) -> Ca
             source: source.without_url(),
         };
     }
-    CallError::NoAnswer {
-        address: shown(&addresses[at]).to_owned(),
-        source: source.without_url(),
-    }
+    CallError::NoAnswer { address: shown(&addresses[at]).to_owned(), source: source.without_url() }
 }
 
 /// The URL of a path. A Unix socket has no name, so its requests are for `localhost`.
@@ -149,15 +126,10 @@ pub(crate) fn own_headers(client: &Client) -> Result<HeaderMap, CallError> {
         let header = HeaderName::try_from(name).ok();
         let (name, value) = header
             .zip(HeaderValue::from_bytes(value.as_bytes()).ok())
-            .ok_or(CallError::InvalidRequest(
-                "a header has characters that are not allowed",
-            ))?;
+            .ok_or(CallError::InvalidRequest("a header has characters that are not allowed"))?;
         headers.append(name, value);
     }
-    headers.insert(
-        HeaderName::from_static("x-vault-request"),
-        HeaderValue::from_static("true"),
-    );
+    headers.insert(HeaderName::from_static("x-vault-request"), HeaderValue::from_static("true"));
     Ok(headers)
 }
 
@@ -168,10 +140,7 @@ pub(crate) fn headers(
 ) -> Result<HeaderMap, CallError> {
     let mut headers = own_headers(client)?;
     if request.refuses_lockout {
-        headers.insert(
-            "x-holdfast-refuse-lockout",
-            HeaderValue::from_static("true"),
-        );
+        headers.insert("x-holdfast-refuse-lockout", HeaderValue::from_static("true"));
     }
     headers.extend((*client.inline_login).clone());
     if let Some(token) = token.filter(|token| !token.is_empty()) {
@@ -247,9 +216,7 @@ impl Exchange<'_> {
         let own = (request.replay == Replay::Irreplaceable && pools.settings.pings)
             .then(|| pools.http1());
         let http = own.and_then(Result::ok).unwrap_or_else(|| pools.http());
-        let mut sent = http
-            .request(request.method.clone(), url)
-            .headers(self.headers.clone());
+        let mut sent = http.request(request.method.clone(), url).headers(self.headers.clone());
         if let Some(time) = self.time {
             sent = sent.timeout(time);
         }
@@ -259,9 +226,7 @@ impl Exchange<'_> {
             } else {
                 "application/json"
             };
-            sent = sent
-                .header(reqwest::header::CONTENT_TYPE, kind)
-                .body(body.to_string());
+            sent = sent.header(reqwest::header::CONTENT_TYPE, kind).body(body.to_string());
         }
         read(sent.send().await?).await
     }
@@ -276,10 +241,7 @@ pub(crate) async fn read(mut answer: reqwest::Response) -> Result<Raw, reqwest::
             break;
         }
     }
-    Ok(Raw {
-        bytes,
-        ..Raw::head(&answer)
-    })
+    Ok(Raw { bytes, ..Raw::head(&answer) })
 }
 
 pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
@@ -309,11 +271,8 @@ pub(crate) fn accept(raw: Raw, any_status: bool) -> Result<Raw, CallError> {
 
 pub(crate) fn parse(raw: Raw) -> Result<Response, CallError> {
     let json = parse_json(&raw.bytes)?;
-    let index = raw
-        .headers
-        .get("x-vault-index")
-        .and_then(|value| value.to_str().ok())
-        .map(str::to_owned);
+    let index =
+        raw.headers.get("x-vault-index").and_then(|value| value.to_str().ok()).map(str::to_owned);
     let text = match &json {
         None if !raw.bytes.is_empty() => Some(
             String::from_utf8(raw.bytes)
@@ -321,32 +280,19 @@ pub(crate) fn parse(raw: Raw) -> Result<Response, CallError> {
         ),
         _ => None,
     };
-    Ok(Response {
-        status: raw.status,
-        index,
-        body: json,
-        text,
-    })
+    Ok(Response { status: raw.status, index, body: json, text })
 }
 
 pub(crate) fn refusal(status: u16, body: Option<Json>) -> ServerRefusal {
     let texts = |name: &str| -> Vec<String> {
-        let list = body
-            .as_ref()
-            .and_then(|body| body.get(name))
-            .and_then(Json::as_array);
+        let list = body.as_ref().and_then(|body| body.get(name)).and_then(Json::as_array);
         list.into_iter()
             .flatten()
             .filter_map(Json::as_str)
             .map(|text| text.trim().to_owned())
             .collect()
     };
-    ServerRefusal {
-        status,
-        errors: texts("errors"),
-        warnings: texts("warnings"),
-        body,
-    }
+    ServerRefusal { status, errors: texts("errors"), warnings: texts("warnings"), body }
 }
 
 #[cfg(test)]
@@ -355,11 +301,8 @@ mod tests {
 
     #[test]
     fn headers_can_have_text_that_is_not_ascii() {
-        let client = Client::builder()
-            .addr("http://127.0.0.1:1")
-            .header("x-team", "café")
-            .build()
-            .unwrap();
+        let client =
+            Client::builder().addr("http://127.0.0.1:1").header("x-team", "café").build().unwrap();
         let sent = headers(&client.with_namespace("équipe"), &Request::get("a"), None).unwrap();
         assert_eq!(sent["x-vault-namespace"].as_bytes(), "équipe".as_bytes());
         assert_eq!(sent["x-team"].as_bytes(), "café".as_bytes());
@@ -375,14 +318,9 @@ mod tests {
         let tls = Url::parse("https://a:8200/v1/x").unwrap();
         assert!(redirected(&tls, &headers("http://b:8200/v1/x")).is_none());
         assert_eq!(
-            redirected(&tls, &headers("https://b:8200/v1/x?list=true"))
-                .unwrap()
-                .as_str(),
+            redirected(&tls, &headers("https://b:8200/v1/x?list=true")).unwrap().as_str(),
             "https://b:8200/v1/x"
         );
-        assert_eq!(
-            redirected(&tls, &headers("/v1/y")).unwrap().as_str(),
-            "https://a:8200/v1/y"
-        );
+        assert_eq!(redirected(&tls, &headers("/v1/y")).unwrap().as_str(), "https://a:8200/v1/y");
     }
 }

@@ -29,13 +29,8 @@ impl ServerName {
         let Ok(Host::Domain(name)) = Host::parse(name) else {
             return Err(BuildError::ServerName);
         };
-        url.set_host(Some(&name))
-            .map_err(|_| BuildError::ServerName)?;
-        Ok(Some(Self {
-            address: url.into(),
-            name,
-            host: host.trim_matches(['[', ']']).to_owned(),
-        }))
+        url.set_host(Some(&name)).map_err(|_| BuildError::ServerName)?;
+        Ok(Some(Self { address: url.into(), name, host: host.trim_matches(['[', ']']).to_owned() }))
     }
 
     /// The address with the name in place of the host.

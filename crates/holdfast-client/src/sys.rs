@@ -81,9 +81,7 @@ impl Sys<'_> {
     /// # Errors
     /// When the share is not valid, or the server cannot be reached.
     pub async fn unseal(&self, share: &str) -> Result<SealStatus, CallError> {
-        self.post("sys/unseal", json!({ "key": share }))
-            .await?
-            .parse()
+        self.post("sys/unseal", json!({ "key": share })).await?.parse()
     }
 
     /// Cancels the unseal attempt: the node forgets the shares submitted so far. Within ten minutes of a share this
@@ -112,15 +110,9 @@ impl Sys<'_> {
     /// # Errors
     /// When the server cannot be reached.
     pub async fn health(&self) -> Result<Health, CallError> {
-        let response = self
-            .client
-            .call(Request::get("sys/health").any_status())
-            .await?;
+        let response = self.client.call(Request::get("sys/health").any_status()).await?;
         let status = response.status;
-        Ok(Health {
-            status,
-            ..response.parse()?
-        })
+        Ok(Health { status, ..response.parse()? })
     }
 
     /// The current leader.
@@ -154,10 +146,8 @@ impl Sys<'_> {
     /// When the server refuses or cannot be reached.
     pub async fn mounts(&self) -> Result<BTreeMap<String, Mount>, CallError> {
         let response = self.client.call(Request::get("sys/mounts")).await?;
-        let data = response
-            .data()
-            .cloned()
-            .ok_or(CallError::Malformed("an answer without data"))?;
+        let data =
+            response.data().cloned().ok_or(CallError::Malformed("an answer without data"))?;
         serde_json::from_value(Json::Object(data))
             .map_err(|_| CallError::Malformed("not a table of mounts"))
     }
@@ -167,14 +157,10 @@ impl Sys<'_> {
     /// # Errors
     /// When the token has no access there, or the server cannot be reached.
     pub async fn mount_of(&self, path: &str) -> Result<Mount, CallError> {
-        let response = self
-            .client
-            .call(Request::get(&format!("sys/internal/ui/mounts/{path}")))
-            .await?;
-        let data = response
-            .data()
-            .cloned()
-            .ok_or(CallError::Malformed("an answer without data"))?;
+        let response =
+            self.client.call(Request::get(&format!("sys/internal/ui/mounts/{path}"))).await?;
+        let data =
+            response.data().cloned().ok_or(CallError::Malformed("an answer without data"))?;
         serde_json::from_value(Json::Object(data)).map_err(|_| CallError::Malformed("not a mount"))
     }
 
@@ -191,10 +177,7 @@ impl Sys<'_> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn disable(&self, path: &str) -> Result<(), CallError> {
-        self.client
-            .call(Request::delete(&mount_path(path)))
-            .await
-            .map(drop)
+        self.client.call(Request::delete(&mount_path(path))).await.map(drop)
     }
 
     /// Changes a mount's settings.
@@ -202,9 +185,7 @@ impl Sys<'_> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn tune(&self, path: &str, settings: Json) -> Result<(), CallError> {
-        self.post(&format!("{}/tune", mount_path(path)), settings)
-            .await
-            .map(drop)
+        self.post(&format!("{}/tune", mount_path(path)), settings).await.map(drop)
     }
 
     /// Lists the names of all policies.
@@ -220,10 +201,7 @@ impl Sys<'_> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn policy(&self, name: &str) -> Result<Option<String>, CallError> {
-        let found = self
-            .client
-            .read(&format!("sys/policies/acl/{name}"))
-            .await?;
+        let found = self.client.read(&format!("sys/policies/acl/{name}")).await?;
         let text =
             |data: Map<String, Json>| data.get("policy").and_then(Json::as_str).map(str::to_owned);
         Ok(found.and_then(|secret| secret.data).and_then(text))
@@ -234,12 +212,7 @@ impl Sys<'_> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn put_policy(&self, name: &str, text: &str) -> Result<(), CallError> {
-        self.post(
-            &format!("sys/policies/acl/{name}"),
-            json!({ "policy": text }),
-        )
-        .await
-        .map(drop)
+        self.post(&format!("sys/policies/acl/{name}"), json!({ "policy": text })).await.map(drop)
     }
 
     /// Deletes a policy.
@@ -247,10 +220,7 @@ impl Sys<'_> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn delete_policy(&self, name: &str) -> Result<(), CallError> {
-        self.client
-            .call(Request::delete(&format!("sys/policies/acl/{name}")))
-            .await
-            .map(drop)
+        self.client.call(Request::delete(&format!("sys/policies/acl/{name}"))).await.map(drop)
     }
 }
 

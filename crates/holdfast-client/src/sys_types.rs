@@ -130,13 +130,7 @@ impl Mount {
     /// Version of a KV mount; 1 unless the options set another.
     #[must_use]
     pub fn kv_version(&self) -> u64 {
-        let version = self
-            .options
-            .as_ref()
-            .and_then(|options| options.get("version"));
-        version
-            .and_then(Json::as_str)
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(1)
+        let version = self.options.as_ref().and_then(|options| options.get("version"));
+        version.and_then(Json::as_str).and_then(|text| text.parse().ok()).unwrap_or(1)
     }
 }

@@ -13,18 +13,13 @@ const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 pub(crate) fn read_text(path: &Path) -> Result<Zeroizing<String>, SdkError> {
     let read = || {
         let mut bytes = Zeroizing::new(Vec::with_capacity(8192));
-        if File::open(path)?
-            .take(FILE_BYTES_MAX)
-            .read_to_end(&mut bytes)? as u64
-            == FILE_BYTES_MAX
+        if File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)? as u64 == FILE_BYTES_MAX
         {
             return Err(io::Error::other("the file must be smaller than 4 MiB"));
         }
         let utf16 = |unit: fn([u8; 2]) -> u16| {
             let units = bytes.as_chunks().0.iter().copied().map(unit);
-            char::decode_utf16(units)
-                .collect::<Result<String, _>>()
-                .ok()
+            char::decode_utf16(units).collect::<Result<String, _>>().ok()
         };
         let text = match bytes[..] {
             [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
@@ -44,9 +39,7 @@ pub(crate) fn read_text(path: &Path) -> Result<Zeroizing<String>, SdkError> {
 /// A certificate with its key, in PEM.
 pub(crate) fn read_identity(certificate: &Path, key: &Path) -> Result<Vec<u8>, SdkError> {
     let key = (key != certificate).then(|| read_text(key)).transpose()?;
-    Ok([&read_text(certificate)?, "\n", &key.unwrap_or_default()]
-        .concat()
-        .into_bytes())
+    Ok([&read_text(certificate)?, "\n", &key.unwrap_or_default()].concat().into_bytes())
 }
 
 #[cfg(test)]
@@ -62,9 +55,6 @@ mod tests {
         };
         assert_eq!(read(b"\xef\xbb\xbfid\r\n").unwrap(), "id");
         assert_eq!(read(b"\xff\xfei\0d\0\r\0\n\0").unwrap(), "id");
-        assert_eq!(
-            [read(b"\n"), read(b"i\0d\0"), read(b"\xe4")],
-            [None, None, None]
-        );
+        assert_eq!([read(b"\n"), read(b"i\0d\0"), read(b"\xe4")], [None, None, None]);
     }
 }

@@ -50,27 +50,19 @@ impl TlsFiles {
 
 fn differs(new: &[u8], old: Option<&Vec<u8>>) -> bool {
     let is_visible = |byte: &&u8| byte.is_ascii_graphic();
-    new.iter()
-        .filter(is_visible)
-        .ne(old.into_iter().flatten().filter(is_visible))
+    new.iter().filter(is_visible).ne(old.into_iter().flatten().filter(is_visible))
 }
 
 /// The settings with the present CA; `None` if it is unchanged.
 pub(crate) fn reloaded_ca(old: &HttpSettings) -> io::Result<Option<HttpSettings>> {
     let pem = old.files.read(old.files.authority.as_slice())?;
     let changed = pem.filter(|new| differs(new, old.ca_pem.as_ref()));
-    Ok(changed.map(|pem| HttpSettings {
-        ca_pem: Some(pem.to_vec()),
-        ..old.clone()
-    }))
+    Ok(changed.map(|pem| HttpSettings { ca_pem: Some(pem.to_vec()), ..old.clone() }))
 }
 
 /// The settings with the present client certificate; `None` if it is unchanged.
 pub(crate) fn reloaded_identity(old: &HttpSettings) -> io::Result<Option<HttpSettings>> {
     let pem = old.files.read(&old.files.identity)?;
     let changed = pem.filter(|new| differs(new, old.client_pem.as_deref()));
-    Ok(changed.map(|pem| HttpSettings {
-        client_pem: Some(pem),
-        ..old.clone()
-    }))
+    Ok(changed.map(|pem| HttpSettings { client_pem: Some(pem), ..old.clone() }))
 }

@@ -24,8 +24,7 @@ impl TokenAuth<'_> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn create(&self, settings: Json) -> Result<Auth, CallError> {
-        self.auth(Request::post("auth/token/create", settings))
-            .await
+        self.auth(Request::post("auth/token/create", settings)).await
     }
 
     /// Looks up the client's own token.
@@ -33,14 +32,8 @@ impl TokenAuth<'_> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn lookup_self(&self) -> Result<Map<String, Json>, CallError> {
-        let response = self
-            .client
-            .call(Request::get("auth/token/lookup-self"))
-            .await?;
-        response
-            .data()
-            .cloned()
-            .ok_or(CallError::Malformed("an answer without data"))
+        let response = self.client.call(Request::get("auth/token/lookup-self")).await?;
+        response.data().cloned().ok_or(CallError::Malformed("an answer without data"))
     }
 
     /// Renews the client's own token.
@@ -57,9 +50,6 @@ impl TokenAuth<'_> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn revoke_self(&self) -> Result<(), CallError> {
-        self.client
-            .call(Request::post("auth/token/revoke-self", json!({})))
-            .await
-            .map(drop)
+        self.client.call(Request::post("auth/token/revoke-self", json!({}))).await.map(drop)
     }
 }

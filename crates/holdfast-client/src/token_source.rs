@@ -70,10 +70,7 @@ impl Client {
     /// Logs in, and returns a client that renews its token and logs in again automatically. Its clones, caches, watches and
     /// live values share the token. Renewals end when the last of them is dropped.
     pub async fn login(&self, mut method: impl LoginMethod) -> Result<Self, SdkError> {
-        let bare = Self {
-            token: None,
-            ..self.with_token(Token::new(""))
-        };
+        let bare = Self { token: None, ..self.with_token(Token::new("")) };
         let mut client = bare.with_wrap_ttl("").with_lockout_protection();
         let auth = method.log_in(&mut client).await?;
         let state = watch::Sender::new(TokenState {
@@ -84,17 +81,10 @@ impl Client {
             settled: 0,
             failure: None,
         });
-        let keeper = TokenKeeper {
-            client,
-            state: state.clone(),
-        };
+        let keeper = TokenKeeper { client, state: state.clone() };
         let task = OwnedTask::spawn(keeper.run(method, auth));
         Ok(Self {
-            source: Some(Arc::new(TokenSource {
-                state,
-                task,
-                end: Expiry::default(),
-            })),
+            source: Some(Arc::new(TokenSource { state, task, end: Expiry::default() })),
             ..bare
         })
     }
@@ -111,12 +101,10 @@ impl Client {
                 former.clone_from(&state.former);
             });
         }
-        let current = self
-            .current_token()
-            .map_or_else(|| self.clone(), |token| self.with_token(token));
-        let former = former
-            .into_iter()
-            .map(|(token, expiry)| revoke_former(self.with_token(token), expiry));
+        let current =
+            self.current_token().map_or_else(|| self.clone(), |token| self.with_token(token));
+        let former =
+            former.into_iter().map(|(token, expiry)| revoke_former(self.with_token(token), expiry));
         let (current, former) = tokio::join!(revoke(&current), join_all(former));
         self.shared.caches.denied(self, "", ErrorKind::InvalidToken);
         Ok(current.and(former.into_iter().collect::<Result<(), _>>())?)
@@ -126,12 +114,7 @@ impl Client {
     pub(crate) fn expiry_of(&self, token: &Token) -> Option<Expiry> {
         let state = self.source.as_ref()?.state.borrow();
         let former = state.former.iter().find(|(former, _)| former.is(token));
-        state
-            .token
-            .is(token)
-            .then_some(&state.expiry)
-            .or(former.map(|(_, expiry)| expiry))
-            .cloned()
+        state.token.is(token).then_some(&state.expiry).or(former.map(|(_, expiry)| expiry)).cloned()
     }
 
     /// Whether a token of [`Self::login`] has expired or was found revoked; `None` for another token.
@@ -145,9 +128,7 @@ impl Client {
     pub async fn replace_token(&self, refused: &Token) -> Option<Token> {
         let source = self.source.as_ref()?;
         let mut state = source.state.subscribe();
-        source
-            .state
-            .send_modify(|state| state.doubts += u64::from(state.token.is(refused)));
+        source.state.send_modify(|state| state.doubts += u64::from(state.token.is(refused)));
         let doubt = state.borrow().doubts;
         let settled = state.wait_for(|state| state.settled >= doubt || !state.token.is(refused));
         drop(timeout(self.wait_time(), settled).await);
@@ -166,13 +147,9 @@ impl Client {
     /// Waits until the client has another token than this one.
     pub(crate) async fn token_replaced(&self, old: Option<&Token>) {
         match self.source.as_ref().zip(old) {
-            Some((source, old)) => drop(
-                source
-                    .state
-                    .subscribe()
-                    .wait_for(|state| !state.token.is(old))
-                    .await,
-            ),
+            Some((source, old)) => {
+                drop(source.state.subscribe().wait_for(|state| !state.token.is(old)).await)
+            }
             None => std::future::pending().await,
         }
     }
@@ -200,9 +177,7 @@ impl Client {
         }
         let state = source.state.borrow();
         if let (Some(failure), CallError::Refused(refusal)) = (&state.failure, &mut error) {
-            refusal
-                .errors
-                .push(format!("cannot log in again: {failure}"));
+            refusal.errors.push(format!("cannot log in again: {failure}"));
         }
         Err(error)
     }
@@ -222,10 +197,7 @@ async fn revoke_former(client: Client, expiry: Expiry) -> Result<(), CallError> 
 }
 
 async fn revoke(client: &Client) -> Result<(), CallError> {
-    match client
-        .call(Request::post("auth/token/revoke-self", json!({})).repeatable())
-        .await
-    {
+    match client.call(Request::post("auth/token/revoke-self", json!({})).repeatable()).await {
         Err(error) if error.kind() == ErrorKind::InvalidToken => Ok(()),
         revoked => revoked.map(drop),
     }
@@ -262,17 +234,11 @@ impl TokenKeeper {
     }
 
     async fn doubted(&self) {
-        drop(
-            self.state
-                .subscribe()
-                .wait_for(|state| state.doubts > state.settled)
-                .await,
-        );
+        drop(self.state.subscribe().wait_for(|state| state.doubts > state.settled).await);
     }
 
     fn settle(&self, doubts: u64) {
-        self.state
-            .send_modify(|state| state.settled = state.settled.max(doubts));
+        self.state.send_modify(|state| state.settled = state.settled.max(doubts));
     }
 
     /// Settles doubts until one is right.
@@ -293,10 +259,7 @@ impl TokenKeeper {
                         || kind == ErrorKind::PermissionDenied && may_look_up && is_doubted =>
                 {
                     tracing::warn!("the token is no longer valid");
-                    client
-                        .shared
-                        .caches
-                        .denied(client, "", ErrorKind::InvalidToken);
+                    client.shared.caches.denied(client, "", ErrorKind::InvalidToken);
                     return kind;
                 }
                 _ => self.settle(doubts),

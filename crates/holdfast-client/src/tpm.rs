@@ -90,25 +90,14 @@ impl TpmKey {
     pub fn create() -> Result<Self> {
         let dir = tempfile::tempdir()?;
         run(dir.path(), "tpm2_createprimary", &PARENT, &[])?;
-        let key = [
-            "-C",
-            "parent",
-            "-G",
-            "ecc256:ecdsa-sha256",
-            "-a",
-            ATTRIBUTES,
-        ];
+        let key = ["-C", "parent", "-G", "ecc256:ecdsa-sha256", "-a", ATTRIBUTES];
         let files = ["-u", "public", "-r", "private"];
         run(dir.path(), "tpm2_create", &[&key[..], &files].concat(), &[])?;
         let public = std::fs::read(dir.path().join("public"))?;
         let private = std::fs::read(dir.path().join("private"))?;
         let der = encode(&public, &private).map_err(Error::other)?;
         let pem = pem_rfc7468::encode_string(LABEL, LineEnding::LF, &der);
-        Ok(Self {
-            public,
-            pem: pem.map_err(Error::other)?,
-            dir: Mutex::new(dir),
-        })
+        Ok(Self { public, pem: pem.map_err(Error::other)?, dir: Mutex::new(dir) })
     }
 
     /// The key in a PEM text, which may also contain other things. `None` if it contains no such key.
@@ -117,9 +106,7 @@ impl TpmKey {
     /// When the key is damaged, or a file cannot be written.
     pub fn from_pem(text: &[u8]) -> Result<Option<Self>> {
         let text = str::from_utf8(text).unwrap_or_default();
-        let Some((body, _)) = text
-            .split_once(BEGIN)
-            .and_then(|(_, rest)| rest.split_once(END))
+        let Some((body, _)) = text.split_once(BEGIN).and_then(|(_, rest)| rest.split_once(END))
         else {
             return Ok(None);
         };
@@ -157,16 +144,7 @@ impl TpmKey {
     /// # Errors
     /// When the TPM refuses.
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>> {
-        let args = [
-            "-c",
-            "key",
-            "-g",
-            "sha256",
-            "-f",
-            "plain",
-            "-o",
-            "signature",
-        ];
+        let args = ["-c", "key", "-g", "sha256", "-f", "plain", "-o", "signature"];
         self.with_key(|dir| {
             run(dir, "tpm2_sign", &args, message)?;
             std::fs::read(dir.join("signature"))
@@ -180,28 +158,13 @@ impl TpmKey {
     pub fn activate(&self, credential: &[u8]) -> Result<Vec<u8>> {
         self.with_key(|dir| {
             std::fs::write(dir.join("credential"), credential)?;
-            run(
-                dir,
-                "tpm2_createek",
-                &["-c", "endorsement", "-G", "rsa"],
-                &[],
-            )?;
-            run(
-                dir,
-                "tpm2_startauthsession",
-                &["--policy-session", "-S", "session"],
-                &[],
-            )?;
+            run(dir, "tpm2_createek", &["-c", "endorsement", "-G", "rsa"], &[])?;
+            run(dir, "tpm2_startauthsession", &["--policy-session", "-S", "session"], &[])?;
             let policy = ["-S", "session", "-c", "e"];
             let keys = ["-c", "key", "-C", "endorsement", "-P", "session:session"];
             let files = ["-i", "credential", "-o", "secret"];
             let activated = run(dir, "tpm2_policysecret", &policy, &[]).and_then(|()| {
-                run(
-                    dir,
-                    "tpm2_activatecredential",
-                    &[&keys[..], &files].concat(),
-                    &[],
-                )
+                run(dir, "tpm2_activatecredential", &[&keys[..], &files].concat(), &[])
             });
             // The TPM has room for few sessions.
             let ended = run(dir, "tpm2_flushcontext", &["session"], &[]);
@@ -250,10 +213,7 @@ fn run(dir: &Path, program: &str, args: &[&str], input: &[u8]) -> Result<()> {
     command.stdin(Stdio::piped()).stdout(Stdio::null());
     let child = command.stderr(Stdio::piped()).spawn();
     let mut child = child.map_err(|error| {
-        Error::new(
-            error.kind(),
-            format!("cannot start {program} (package tpm2-tools): {error}"),
-        )
+        Error::new(error.kind(), format!("cannot start {program} (package tpm2-tools): {error}"))
     })?;
     if let Some(mut stdin) = child.stdin.take() {
         // It may end without reading, and then its exit code says why.
@@ -313,11 +273,7 @@ mod tests {
 
     #[test]
     fn damaged_keys_are_refused() {
-        assert!(
-            TpmKey::from_pem(b"-----BEGIN PRIVATE KEY-----")
-                .unwrap()
-                .is_none()
-        );
+        assert!(TpmKey::from_pem(b"-----BEGIN PRIVATE KEY-----").unwrap().is_none());
         let damaged = format!("{BEGIN}\nMAMCAQA=\n{END}\n");
         assert!(TpmKey::from_pem(damaged.as_bytes()).is_err());
     }

@@ -163,19 +163,10 @@ impl Client {
                 url.query_pairs_mut().extend_pairs(&request.query);
             }
             let sent = http.request(request.method.clone(), url);
-            Some(if has_body {
-                sent.body(reqwest::Body::wrap(body.take()?))
-            } else {
-                sent
-            })
+            Some(if has_body { sent.body(reqwest::Body::wrap(body.take()?)) } else { sent })
         };
-        let replay = if has_body {
-            Replay::Irreplaceable
-        } else {
-            request.replay
-        };
-        self.stream(RetryPlan::one_round(replay), headers, build)
-            .await
+        let replay = if has_body { Replay::Irreplaceable } else { request.replay };
+        self.stream(RetryPlan::one_round(replay), headers, build).await
     }
 }
 

@@ -30,11 +30,7 @@ impl Client {
     /// A transit mount.
     #[must_use]
     pub fn transit<'a>(&'a self, mount: &str) -> Transit<'a> {
-        Transit {
-            client: self,
-            mount: mount.trim_matches('/').to_owned(),
-            context: None,
-        }
+        Transit { client: self, mount: mount.trim_matches('/').to_owned(), context: None }
     }
 }
 
@@ -77,11 +73,7 @@ impl Transit<'_> {
         ciphertext: &str,
     ) -> Result<Zeroizing<Vec<u8>>, SdkError> {
         let body = json!({ "ciphertext": ciphertext });
-        bytes(
-            &self
-                .compute("decrypt", key, body, "/data/plaintext")
-                .await?,
-        )
+        bytes(&self.compute("decrypt", key, body, "/data/plaintext").await?)
     }
 
     /// Encrypts a ciphertext again with the latest version of its key.
@@ -92,9 +84,7 @@ impl Transit<'_> {
 
     /// Generates a 256-bit key.
     pub async fn data_key(&self, key: &str) -> Result<DataKey, SdkError> {
-        let data: Json = self
-            .compute("datakey/plaintext", key, json!({}), "/data")
-            .await?;
+        let data: Json = self.compute("datakey/plaintext", key, json!({}), "/data").await?;
         Ok(DataKey {
             plaintext: bytes(&decode(&data["plaintext"])?)?,
             ciphertext: decode(&data["ciphertext"])?,

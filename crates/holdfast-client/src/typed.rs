@@ -66,10 +66,7 @@ impl Client {
         let path = request.path.clone();
         let decoded = async {
             let (raw, token) = self.exchange(&request).await?;
-            let grant = Grant {
-                asked: raw.asked,
-                token,
-            };
+            let grant = Grant { asked: raw.asked, token };
             let response = parse(raw)?;
             let is_wrapped = response.is_wrapped();
             let body = response.body.unwrap_or_default();
@@ -123,9 +120,7 @@ pub(crate) fn encode(value: &impl Serialize) -> Result<Json, SdkError> {
     }
     // `to_value` would turn 0.1_f32 into 0.10000000149011612.
     let text = Zeroizing::new(serde_json::to_vec(value).unwrap_or_default());
-    let value = parse_json(&text)
-        .map_err(|_| invalid(ROUNDED))?
-        .filter(Json::is_object);
+    let value = parse_json(&text).map_err(|_| invalid(ROUNDED))?.filter(Json::is_object);
     value.ok_or_else(|| invalid("a secret must be a struct, or a map with string keys"))
 }
 
@@ -170,9 +165,6 @@ mod tests {
         let number = decode::<BTreeMap<String, u16>>(&secret).unwrap_err();
         assert_eq!(number.to_string(), "field `port` is a string; expected u16");
         let variant = decode::<BTreeMap<String, Mode>>(&secret).unwrap_err();
-        assert_eq!(
-            format!("{variant:?}"),
-            "Decode: field `port` does not fit its type"
-        );
+        assert_eq!(format!("{variant:?}"), "Decode: field `port` does not fit its type");
     }
 }

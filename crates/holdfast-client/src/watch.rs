@@ -261,11 +261,8 @@ impl Watch {
     /// Like [`Self::step`], but it pauses after a refusal, until there is another token at the latest.
     pub(crate) async fn step_or_wait(&mut self) -> Result<Step, CallError> {
         if self.retry_at > Instant::now() && !self.is_connected() {
-            let _either = timeout_at(
-                self.retry_at,
-                self.client.token_replaced(self.token.as_ref()),
-            )
-            .await;
+            let _either =
+                timeout_at(self.retry_at, self.client.token_replaced(self.token.as_ref())).await;
             self.retry_at = Instant::now();
         }
         let step = self.step().await;
@@ -331,9 +328,7 @@ impl Watch {
     }
 
     async fn recover(&mut self, error: CallError) -> Result<(), CallError> {
-        self.client
-            .recover("sys/events", self.token.as_ref(), error)
-            .await
+        self.client.recover("sys/events", self.token.as_ref(), error).await
     }
 
     async fn open(&mut self) -> Result<(), Broken> {
@@ -391,9 +386,7 @@ impl Watch {
             .header("sec-websocket-version", "13")
             .header("sec-websocket-key", &key)
             .send();
-        let sent = nodes
-            .guard(&self.client, at, Replay::Safe.gives_up(), sent)
-            .await;
+        let sent = nodes.guard(&self.client, at, Replay::Safe.gives_up(), sent).await;
         let lost = |source: reqwest::Error| {
             Broken::ForNow(CallError::NoAnswer {
                 address: shown(address).to_owned(),

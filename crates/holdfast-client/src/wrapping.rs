@@ -66,11 +66,7 @@ impl Client {
 impl Wrapping<'_> {
     /// Wraps a struct or map.
     pub async fn wrap(&self, value: &impl Serialize, ttl: Duration) -> Result<WrapInfo, SdkError> {
-        self.call(
-            Request::post("sys/wrapping/wrap", encode(value)?).repeatable(),
-            ttl,
-        )
-        .await
+        self.call(Request::post("sys/wrapping/wrap", encode(value)?).repeatable(), ttl).await
     }
 
     /// Sends any request, and has its response wrapped.
@@ -83,18 +79,14 @@ impl Wrapping<'_> {
     pub async fn creation_path(&self, token: &Token) -> Result<String, SdkError> {
         let request =
             Request::post("sys/wrapping/lookup", json!({ "token": token.expose() })).repeatable();
-        self.0
-            .with_wrap_ttl("")
-            .typed(request, "/data/creation_path")
-            .await
+        self.0.with_wrap_ttl("").typed(request, "/data/creation_path").await
     }
 
     /// Uses up a token, and returns the response. [`Secret::decode`] gives its data a type.
     pub async fn unwrap(&self, token: &Token) -> Result<Secret, SdkError> {
         let client = self.0.with_wrap_ttl("").with_token(token.clone());
-        let secret: Option<Secret> = client
-            .typed(Request::post("sys/wrapping/unwrap", json!({})), "")
-            .await?;
+        let secret: Option<Secret> =
+            client.typed(Request::post("sys/wrapping/unwrap", json!({})), "").await?;
         Ok(secret.unwrap_or_default())
     }
 }

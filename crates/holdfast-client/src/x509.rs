@@ -43,9 +43,7 @@ fn extension<'a>(fields: &[AnyRef<'a>], oid: &[u8]) -> Option<&'a [u8]> {
     let tagged = fields.last().copied();
     let tagged = tagged.filter(|last| last.tag().is_context_specific())?;
     let all = values(first(tagged.value())?)?;
-    let found = all
-        .into_iter()
-        .find(|one| first(one.value()) == Some(oid))?;
+    let found = all.into_iter().find(|one| first(one.value()) == Some(oid))?;
     first(values(found.value())?.pop()?.value())
 }
 

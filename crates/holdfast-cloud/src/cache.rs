@@ -26,11 +26,7 @@ impl<T> Expiring<T> {
     /// Credentials without an expiry are reused only during the pause of a cache.
     #[must_use]
     pub const fn new(value: T, expires: Option<SystemTime>) -> Self {
-        Self {
-            value,
-            expires,
-            is_discarded: AtomicBool::new(false),
-        }
+        Self { value, expires, is_discarded: AtomicBool::new(false) }
     }
 
     /// Makes the cache ask for new credentials, because an API has refused these.
@@ -44,8 +40,7 @@ impl<T> Expiring<T> {
 
     /// Whether they are valid for longer than this.
     fn lasts(&self, time: Duration) -> bool {
-        self.expires
-            .is_some_and(|expires| expires > SystemTime::now() + time)
+        self.expires.is_some_and(|expires| expires > SystemTime::now() + time)
     }
 }
 
@@ -76,10 +71,7 @@ impl<K: PartialEq, T, E: Clone + Display> Cache<K, T, E> {
     /// An empty cache. Any result, also a failure, is reused for `pause`.
     #[must_use]
     pub const fn new(pause: Duration) -> Self {
-        Self {
-            pause,
-            slots: Mutex::new(Vec::new()),
-        }
+        Self { pause, slots: Mutex::new(Vec::new()) }
     }
 
     /// The cached credentials, or else those of `fetch`.
@@ -109,10 +101,7 @@ impl<K: PartialEq, T, E: Clone + Display> Cache<K, T, E> {
             }
             (fetched, _) => fetched.map(Arc::new),
         };
-        *slot = Some(Known {
-            result: result.clone(),
-            at: Instant::now(),
-        });
+        *slot = Some(Known { result: result.clone(), at: Instant::now() });
         result
     }
 

@@ -62,12 +62,7 @@ impl Call {
         for (name, value) in &head.headers {
             headers.push((name.clone(), value.to_str().unwrap_or_default().to_owned()));
         }
-        Self {
-            method: head.method,
-            url: head.uri.to_string(),
-            headers,
-            body: body.to_vec(),
-        }
+        Self { method: head.method, url: head.uri.to_string(), headers, body: body.to_vec() }
     }
 }
 
@@ -124,12 +119,7 @@ pub(crate) fn accepted((status, body): (u16, Vec<u8>)) -> Result<Vec<u8>, String
     }
     let body: Json = serde_json::from_slice(&body).unwrap_or_default();
     let error = &body["error"];
-    let texts = [
-        &error["message"],
-        &body["error_description"],
-        &body["message"],
-        error,
-    ];
+    let texts = [&error["message"], &body["error_description"], &body["message"], error];
     let text = texts.into_iter().find_map(Json::as_str);
     match text.and_then(|text| text.lines().next()) {
         Some(line) => Err(format!("status {status}: {}", shortened(line))),
@@ -153,9 +143,7 @@ async fn send(call: Call, is_metadata: bool) -> Result<(u16, Vec<u8>), String> {
     let mut body = Vec::new();
     while let Some(chunk) = answer.chunk().await.map_err(cause)? {
         if body.len() + chunk.len() > ANSWER_BYTES_MAX {
-            return Err(format!(
-                "the response is larger than {ANSWER_BYTES_MAX} bytes"
-            ));
+            return Err(format!("the response is larger than {ANSWER_BYTES_MAX} bytes"));
         }
         body.extend_from_slice(&chunk);
     }
@@ -166,19 +154,15 @@ async fn send(call: Call, is_metadata: bool) -> Result<(u16, Vec<u8>), String> {
 fn client(has_tls: bool, is_metadata: bool) -> reqwest::Result<reqwest::Client> {
     // Fails only when a provider is already installed, which is then used.
     drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
-    let mut builder = reqwest::Client::builder()
-        .tls_backend_rustls()
-        .redirect(Policy::none())
-        .timeout(TIMEOUT);
+    let mut builder =
+        reqwest::Client::builder().tls_backend_rustls().redirect(Policy::none()).timeout(TIMEOUT);
     if !has_tls {
         // Otherwise the client needs the system's CA certificates, which a container may lack.
         builder = builder.tls_certs_only(Vec::<reqwest::Certificate>::new());
     }
     if is_metadata || !has_tls {
-        builder = builder
-            .no_proxy()
-            .connect_timeout(METADATA_CONNECT_TIMEOUT)
-            .timeout(METADATA_TIMEOUT);
+        builder =
+            builder.no_proxy().connect_timeout(METADATA_CONNECT_TIMEOUT).timeout(METADATA_TIMEOUT);
     }
     builder.build()
 }

@@ -19,9 +19,8 @@ pub fn commit(_: TokenStream) -> TokenStream {
     let commit = commit.get(..DIGITS).filter(is_hash).unwrap_or_default();
     // Cargo compiles the caller again when an included file changes. The bytes do not reach the program.
     let files = files.iter().filter_map(|file| file.to_str());
-    let included: String = files
-        .map(|file| format!("const _: &[u8] = include_bytes!({file:?});"))
-        .collect();
+    let included: String =
+        files.map(|file| format!("const _: &[u8] = include_bytes!({file:?});")).collect();
     let block = format!("{{ {included} {commit:?} }}");
     block.parse().expect("a block with string literals")
 }

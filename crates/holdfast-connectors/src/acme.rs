@@ -243,17 +243,9 @@ mod tests {
 
     #[tokio::test]
     async fn tenant_reads_no_page_on_loopback() {
-        let port = serve(
-            "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n".to_owned(),
-            None,
-        );
+        let port = serve("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n".to_owned(), None);
         let url = format!("http://127.0.0.1:{port}");
-        assert!(
-            Asker::process()
-                .scope(page(&url, None, |_| true, SOON))
-                .await
-                .is_some()
-        );
+        assert!(Asker::process().scope(page(&url, None, |_| true, SOON)).await.is_some());
         let asker = tenant(serde_json::json!({}));
         assert_eq!(asker.scope(page(&url, None, |_| true, SOON)).await, None);
     }

@@ -15,18 +15,9 @@ struct Type<T> {
     parse: fn(&[u8]) -> Option<T>,
 }
 
-static A: Type<IpAddr> = Type {
-    number: 1,
-    parse: address,
-};
-static AAAA: Type<IpAddr> = Type {
-    number: 28,
-    parse: address,
-};
-static TXT: Type<String> = Type {
-    number: 16,
-    parse: text,
-};
+static A: Type<IpAddr> = Type { number: 1, parse: address };
+static AAAA: Type<IpAddr> = Type { number: 28, parse: address };
+static TXT: Type<String> = Type { number: 16, parse: text };
 /// Maximum number of the operating system's DNS servers that are queried. Others are ignored.
 const SERVERS_MAX: usize = 3;
 /// Longest time to wait for an answer over UDP, which may be lost.
@@ -66,10 +57,8 @@ pub async fn addresses(name: &str, server: Option<SocketAddr>, time: Duration) -
             _ => Vec::new(),
         };
     }
-    let (old, new) = tokio::join!(
-        records(name, &A, server, time),
-        records(name, &AAAA, server, time)
-    );
+    let (old, new) =
+        tokio::join!(records(name, &A, server, time), records(name, &AAAA, server, time));
     [new, old].into_iter().flatten().flatten().collect()
 }
 
@@ -160,9 +149,7 @@ async fn exchange(query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
 fn read<T>(query: &[u8], answer: &[u8], kind: &Type<T>) -> Option<Vec<T>> {
     let number = |at: usize| Some(u16::from_be_bytes([*answer.get(at)?, *answer.get(at + 1)?]));
     let question = query.get(12..)?;
-    let same = answer
-        .get(12..12 + question.len())?
-        .eq_ignore_ascii_case(question);
+    let same = answer.get(12..12 + question.len())?.eq_ignore_ascii_case(question);
     let code = answer.get(3)? & 0x0f;
     // 3 means that the domain does not exist.
     if answer.get(..2)? != query.get(..2)? || !same || ![0, 3].contains(&code) {

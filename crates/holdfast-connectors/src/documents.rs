@@ -82,16 +82,9 @@ impl Document {
             let fetched = self.fetch(has_copy).await;
             let failure = fetched.as_ref().err().cloned();
             if let Ok(json) = fetched {
-                *slot.copy.lock() = Some(Copy {
-                    json: Arc::new(json),
-                    fetched: Instant::now(),
-                });
+                *slot.copy.lock() = Some(Copy { json: Arc::new(json), fetched: Instant::now() });
             }
-            *last = Some(Attempt {
-                at: Instant::now(),
-                failure,
-                for_missing,
-            });
+            *last = Some(Attempt { at: Instant::now(), failure, for_missing });
         }
         match last.as_ref().and_then(|last| last.failure.clone()) {
             Some(failure) if slot.read(STALE_MAX, |_| Some(())).is_none() => Err(failure),
@@ -100,10 +93,8 @@ impl Document {
     }
 
     async fn fetch(&self, has_copy: bool) -> Result<Json, Error> {
-        let mut request = Request::get(&self.url)
-            .trust(&self.ca_pem)
-            .timeout(TIMEOUT)
-            .follow_redirects();
+        let mut request =
+            Request::get(&self.url).trust(&self.ca_pem).timeout(TIMEOUT).follow_redirects();
         if has_copy {
             request = request.without_retries();
         }
@@ -112,9 +103,7 @@ impl Document {
 
     fn slot(&self, filter: Filter) -> Arc<Slot> {
         let mut cache = CACHE.lock();
-        let known = cache
-            .iter()
-            .position(|(other, by, _)| other == self && *by == filter);
+        let known = cache.iter().position(|(other, by, _)| other == self && *by == filter);
         let found = match known {
             Some(at) => cache.remove(at),
             None => (self.clone(), filter, Arc::default()),
@@ -198,12 +187,8 @@ mod tests {
 
     /// Moves the times of a cached document into the past.
     async fn grow_older(document: &Document, by: Duration) {
-        let slot = document.slot(
-            Asker::process()
-                .scope(async { Filter::current() })
-                .await
-                .unwrap(),
-        );
+        let slot =
+            document.slot(Asker::process().scope(async { Filter::current() }).await.unwrap());
         if let Some(copy) = slot.copy.lock().as_mut() {
             copy.fetched -= by;
         }

@@ -51,17 +51,11 @@ pub async fn until_change<F: Future + Unpin>(
 ) -> Option<F::Output> {
     poll_fn(|context| {
         // Later changes need another check.
-        let gate = if std::mem::take(&mut is_allowed) {
-            Gate::Open
-        } else {
-            Gate::Closed
-        };
-        GATE.sync_scope(Cell::new(gate), || {
-            match Pin::new(&mut *work).poll(context) {
-                Poll::Ready(result) => Poll::Ready(Some(result)),
-                Poll::Pending if GATE.with(Cell::get) == Gate::Reached => Poll::Ready(None),
-                Poll::Pending => Poll::Pending,
-            }
+        let gate = if std::mem::take(&mut is_allowed) { Gate::Open } else { Gate::Closed };
+        GATE.sync_scope(Cell::new(gate), || match Pin::new(&mut *work).poll(context) {
+            Poll::Ready(result) => Poll::Ready(Some(result)),
+            Poll::Pending if GATE.with(Cell::get) == Gate::Reached => Poll::Ready(None),
+            Poll::Pending => Poll::Pending,
         })
     })
     .await

@@ -35,10 +35,7 @@ impl Repository {
         let request = Request::new(method, format!("{}/{name}", self.url))
             .trust(&self.ca_pem)
             .bearer(&self.token)
-            .header(
-                HeaderName::from_static("x-github-api-version"),
-                "2022-11-28",
-            );
+            .header(HeaderName::from_static("x-github-api-version"), "2022-11-28");
         request.optional_json(body).send().await
     }
 }
@@ -77,9 +74,8 @@ impl Secrets for Repository {
         let answer = self.call(Method::GET, "public-key", None).await?;
         let Key { key_id, key } = answer.successful()?.json()?;
         let ciphertext = encrypt(&key, value.as_bytes());
-        let ciphertext = ciphertext.ok_or(Error::Value(
-            "GitHub has sent a public key that is not valid",
-        ))?;
+        let ciphertext =
+            ciphertext.ok_or(Error::Value("GitHub has sent a public key that is not valid"))?;
         let mut body = json!({ "encrypted_value": ciphertext, "key_id": key_id });
         if !self.visibility.is_empty() {
             body["visibility"] = json!(self.visibility);

@@ -89,10 +89,7 @@ impl Api {
     /// # Errors
     /// When GitHub does not answer as expected.
     pub async fn membership(&self, token: &str, organization_id: i64) -> Result<Membership, Error> {
-        let answer = Request::get(self.url(&["user"])?)
-            .bearer(token)
-            .send()
-            .await?;
+        let answer = Request::get(self.url(&["user"])?).bearer(token).send().await?;
         if answer.status == 401 {
             return Ok(Membership::BadToken);
         }
@@ -120,9 +117,7 @@ impl Api {
                 1 => first.clone(),
                 _ => format!("{first}&page={page}"),
             };
-            let request = Request::get(url)
-                .bearer(token)
-                .answer_bytes_max(PAGE_BYTES_MAX);
+            let request = Request::get(url).bearer(token).answer_bytes_max(PAGE_BYTES_MAX);
             let answer = request.send().await?.successful()?;
             if !answer.body.is_empty() {
                 all.extend(answer.json::<Vec<T>>()?);
@@ -140,18 +135,12 @@ impl Api {
             base => base,
         };
         let mut url = Url::parse(base).map_err(|_| http::Error::Url)?;
-        url.path_segments_mut()
-            .map_err(|()| http::Error::Url)?
-            .pop_if_empty()
-            .extend(segments);
+        url.path_segments_mut().map_err(|()| http::Error::Url)?.pop_if_empty().extend(segments);
         Ok(url.into())
     }
 }
 
 fn has_next(answer: &Response) -> bool {
     let mut links = answer.headers.get_all(LINK).iter();
-    links.any(|link| {
-        link.to_str()
-            .is_ok_and(|link| link.contains("rel=\"next\""))
-    })
+    links.any(|link| link.to_str().is_ok_and(|link| link.contains("rel=\"next\"")))
 }

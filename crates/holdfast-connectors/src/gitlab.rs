@@ -99,11 +99,7 @@ impl Secrets for Variables {
         if !self.variable_type.is_empty() {
             body["variable_type"] = json!(self.variable_type);
         }
-        let (method, path) = if is_new {
-            (Method::POST, "")
-        } else {
-            (Method::PUT, name)
-        };
+        let (method, path) = if is_new { (Method::POST, "") } else { (Method::PUT, name) };
         let answer = self.call(method, path, Some(&body)).await?;
         answer.successful()?;
         Ok(Content::Value(value.clone()))

@@ -39,9 +39,8 @@ const ES512: &str = "ES512";
 const P521_BYTES: usize = 66;
 
 /// The names of all supported algorithms.
-pub const ALGORITHMS: [&str; 10] = [
-    "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", ES512, "EdDSA",
-];
+pub const ALGORITHMS: [&str; 10] =
+    ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", ES512, "EdDSA"];
 
 /// The keys that may have signed a token.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -122,11 +122,7 @@ impl Provider {
     fn other_issuer(&self, named: &str) -> String {
         let start = "the issuer in its metadata does not match oidc_discovery_url";
         if named.trim_end_matches('/') == self.issuer.trim_end_matches('/') {
-            let with = if named.ends_with('/') {
-                "with"
-            } else {
-                "without"
-            };
+            let with = if named.ends_with('/') { "with" } else { "without" };
             return format!("{start}; write the URL {with} a slash at the end");
         }
         let named: String = named.chars().take(ISSUER_CHARS_MAX).collect();
@@ -142,10 +138,7 @@ impl Provider {
     }
 
     fn key_set(&self, metadata: &Metadata) -> Keys {
-        Keys::Set(Document {
-            url: metadata.jwks_uri.clone(),
-            ca_pem: self.ca_pem.clone(),
-        })
+        Keys::Set(Document { url: metadata.jwks_uri.clone(), ca_pem: self.ca_pem.clone() })
     }
 
     /// Exchanges a grant for the user's claims.
@@ -160,11 +153,7 @@ impl Provider {
         }
         let metadata = self.metadata().await?;
         let fields: &[(&str, &str)] = match grant {
-            Grant::Code {
-                code,
-                redirect_uri,
-                verifier,
-            } => &[
+            Grant::Code { code, redirect_uri, verifier } => &[
                 ("grant_type", "authorization_code"),
                 ("code", code.as_str()),
                 ("redirect_uri", redirect_uri),
@@ -235,9 +224,8 @@ impl Provider {
         {
             fields.entry("verification_uri").or_insert(page);
         }
-        let device = serde_json::from_value(found).map_err(|_| Error::Malformed {
-            host: self.issuer.clone(),
-        });
+        let device = serde_json::from_value(found)
+            .map_err(|_| Error::Malformed { host: self.issuer.clone() });
         device.map(Some)
     }
 

@@ -77,11 +77,7 @@ impl Server {
         if !matches!(url.scheme(), "https" | "http") || !is_plain || url.query().is_some() {
             return Err(Error::Uri);
         }
-        url.path_segments_mut()
-            .map_err(|()| Error::Uri)?
-            .pop_if_empty()
-            .push("api")
-            .extend(path);
+        url.path_segments_mut().map_err(|()| Error::Uri)?.pop_if_empty().push("api").extend(path);
         Ok(url)
     }
 
@@ -133,11 +129,7 @@ impl Server {
                 .as_str()
                 .is_some_and(|tags| tags.split(',').any(|tag| tag.trim() == "administrator")),
         };
-        if is_administrator {
-            Ok(())
-        } else {
-            Err(Error::NoAdministrator)
-        }
+        if is_administrator { Ok(()) } else { Err(Error::NoAdministrator) }
     }
 
     /// Creates an account. Can be repeated.
@@ -158,8 +150,7 @@ impl Server {
                 "permissions"
             };
             let what = "a permission; does the virtual host exist?";
-            self.put(what, &[kind, &permission.vhost, name], &body)
-                .await?;
+            self.put(what, &[kind, &permission.vhost, name], &body).await?;
         }
         Ok(())
     }
@@ -169,10 +160,7 @@ impl Server {
     /// # Errors
     /// When the server does not answer, or refuses.
     pub async fn remove(&self, name: &str) -> Result<(), Error> {
-        let status = self
-            .send(Method::DELETE, &["users", name], None)
-            .await?
-            .status;
+        let status = self.send(Method::DELETE, &["users", name], None).await?.status;
         if (200..300).contains(&status) {
             return Ok(());
         }
@@ -190,11 +178,7 @@ mod tests {
     use super::*;
 
     fn server(uri: &str) -> Server {
-        Server {
-            uri: uri.to_owned(),
-            username: String::new(),
-            password: Zeroizing::default(),
-        }
+        Server { uri: uri.to_owned(), username: String::new(), password: Zeroizing::default() }
     }
 
     #[test]
@@ -202,10 +186,7 @@ mod tests {
         let path = ["permissions", "/", "a/b?c"];
         for uri in ["https://h:1/rabbit", "https://h:1/rabbit/"] {
             let url = server(uri).url(&path).unwrap();
-            assert_eq!(
-                url.as_str(),
-                "https://h:1/rabbit/api/permissions/%2F/a%2Fb%3Fc"
-            );
+            assert_eq!(url.as_str(), "https://h:1/rabbit/api/permissions/%2F/a%2Fb%3Fc");
         }
     }
 

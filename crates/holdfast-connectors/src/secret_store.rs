@@ -99,18 +99,9 @@ impl Error {
     #[must_use]
     pub fn brief(&self) -> String {
         match self {
-            Self::Aws(aws::Error::Refused {
-                action,
-                status,
-                code,
-                ..
-            }) => {
+            Self::Aws(aws::Error::Refused { action, status, code, .. }) => {
                 let is_word = code.len() <= 60 && code.chars().all(char::is_alphabetic);
-                let code = if is_word {
-                    code.as_str()
-                } else {
-                    "unknown reason"
-                };
+                let code = if is_word { code.as_str() } else { "unknown reason" };
                 format!("AWS refused {action} with status {status}: {code}")
             }
             Self::Http(http::Error::Refused { host, status, .. }) => {
@@ -182,11 +173,7 @@ impl SecretStore {
                 Ok(secrets) => act_all(&secrets, actions).await,
                 Err(why) => refused(why),
             },
-            Self::Google {
-                account,
-                project,
-                options,
-            } => match account.client().await {
+            Self::Google { account, project, options } => match account.client().await {
                 Ok(client) => {
                     let secrets = Project::new(client, project).with_options(options);
                     act_all(&secrets, actions).await
@@ -205,11 +192,7 @@ mod tests {
     fn brief_errors_contain_no_message() {
         let host = "10.0.0.1".to_owned();
         let why = "canary".to_owned();
-        let http = http::Error::Refused {
-            host,
-            status: 403,
-            why,
-        };
+        let http = http::Error::Refused { host, status: 403, why };
         let aws = |code: &str| aws::Error::Refused {
             action: "GetSecretValue",
             status: 400,
@@ -222,10 +205,7 @@ mod tests {
                 aws("AccessDeniedException").into(),
                 "AWS refused GetSecretValue with status 400: AccessDeniedException",
             ),
-            (
-                aws("canary 1").into(),
-                "AWS refused GetSecretValue with status 400: unknown reason",
-            ),
+            (aws("canary 1").into(), "AWS refused GetSecretValue with status 400: unknown reason"),
         ];
         for (error, expected) in cases {
             assert_eq!(error.brief(), expected);

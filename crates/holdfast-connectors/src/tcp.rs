@@ -44,9 +44,6 @@ mod tests {
         // A listener with a full backlog drops packets.
         let _queued = TcpStream::connect(addresses[0]).await.unwrap();
         let connected = tokio::time::timeout(ATTEMPT_DELAY * 40, connect(&addresses[..])).await;
-        assert_eq!(
-            connected.unwrap().unwrap().peer_addr().unwrap(),
-            addresses[1]
-        );
+        assert_eq!(connected.unwrap().unwrap().peer_addr().unwrap(), addresses[1]);
     }
 }

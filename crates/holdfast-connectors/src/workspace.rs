@@ -78,11 +78,7 @@ impl Directory {
         ]);
         let answer = request.trust(&self.ca_pem).idempotent().send().await?;
         let granted: Granted = answer.accepted()?.json()?;
-        Ok(Session {
-            directory: self,
-            base,
-            token: Zeroizing::new(granted.access_token),
-        })
+        Ok(Session { directory: self, base, token: Zeroizing::new(granted.access_token) })
     }
 
     fn assertion(&self, file: &KeyFile) -> Option<Zeroizing<String>> {
@@ -156,11 +152,8 @@ impl Session<'_> {
             #[serde(default, rename = "customSchemas")]
             schemas: Map<String, Json>,
         }
-        let query = [
-            ("projection", "custom"),
-            ("customFieldMask", schemas),
-            ("fields", "customSchemas"),
-        ];
+        let query =
+            [("projection", "custom"), ("customFieldMask", schemas), ("fields", "customSchemas")];
         let found: User = self.get(&["users", user], &query).await?;
         Ok(found.schemas)
     }
@@ -172,9 +165,7 @@ impl Session<'_> {
         query: &[(&str, &str)],
     ) -> Result<T, http::Error> {
         let mut url = self.base.clone();
-        url.path_segments_mut()
-            .map_err(|()| http::Error::Url)?
-            .extend(path);
+        url.path_segments_mut().map_err(|()| http::Error::Url)?.extend(path);
         for (name, value) in query {
             if !value.is_empty() {
                 url.query_pairs_mut().append_pair(name, value);

@@ -1,9 +1,6 @@
 //! Requests through the outbound proxy, which is a setting of the whole process. The proxy is a
 //! double on loopback that also plays the servers behind it, so no name is resolved.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail the test that calls them")]
 
 use holdfast_connectors::http::{Error, Request, Response};
 use holdfast_connectors::outbound::{self, Asker, Rules, Trust};

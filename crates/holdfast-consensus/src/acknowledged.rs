@@ -58,18 +58,12 @@ mod tests {
     use crate::raft_types::LeaderId;
 
     fn id(index: u64) -> LogId {
-        let leader_id = LeaderId {
-            term: 1,
-            node_id: 1,
-        };
+        let leader_id = LeaderId { term: 1, node_id: 1 };
         LogId { leader_id, index }
     }
 
     fn vote(term: u64) -> Vote {
-        Vote {
-            leader_id: LeaderId { term, node_id: 1 },
-            committed: true,
-        }
+        Vote { leader_id: LeaderId { term, node_id: 1 }, committed: true }
     }
 
     #[test]

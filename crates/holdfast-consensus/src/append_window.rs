@@ -26,10 +26,7 @@ pub(crate) struct AppendWindow {
 impl AppendWindow {
     /// `fast`: a response within this time lets the window grow.
     pub(crate) const fn new(fast: Duration) -> Self {
-        Self {
-            fast,
-            bytes: WINDOW_INITIAL,
-        }
+        Self { fast, bytes: WINDOW_INITIAL }
     }
 
     /// Whether a request that carries `carried` bytes has room for an entry of `more` bytes. The first entry always
@@ -42,11 +39,7 @@ impl AppendWindow {
     pub(crate) fn deadline(&self, entries: usize, carried: usize) -> Duration {
         let millis = carried * 1_000 / LINK_RATE_MIN;
         let transfer = Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX));
-        let transfer_max = if entries > 1 {
-            TRANSFER_TIME_MAX
-        } else {
-            Duration::MAX
-        };
+        let transfer_max = if entries > 1 { TRANSFER_TIME_MAX } else { Duration::MAX };
         self.fast.saturating_add(transfer.min(transfer_max))
     }
 
@@ -102,10 +95,7 @@ mod tests {
         window.on_disconnect();
         window.on_timeout(10 * 1024 * 1024);
         assert_eq!(window.bytes, WINDOW_MIN, "a large entry must not widen it");
-        assert!(
-            window.has_room(0, 10 * 1024 * 1024),
-            "the first entry always fits"
-        );
+        assert!(window.has_room(0, 10 * 1024 * 1024), "the first entry always fits");
         assert!(window.has_room(WINDOW_MIN - 1, 1));
         assert!(!window.has_room(WINDOW_MIN, 1));
     }

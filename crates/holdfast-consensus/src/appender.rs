@@ -85,10 +85,8 @@ impl AnswerWait {
         }
         let mut copies = FuturesUnordered::new();
         loop {
-            let (call, is_copy) = (
-                link.call(target, channel, body.clone(), self.deadline),
-                !copies.is_empty(),
-            );
+            let (call, is_copy) =
+                (link.call(target, channel, body.clone(), self.deadline), !copies.is_empty());
             copies.push(async move { (call.await, is_copy) });
             if let Ok(Some(called)) = tokio::time::timeout(self.interval, copies.next()).await {
                 return called;
@@ -107,17 +105,8 @@ impl Appender {
         fast: Duration,
     ) -> Self {
         // Only for a hint. Raft does not start with an ID that cannot be decoded.
-        let committed = log
-            .committed()
-            .and_then(|bytes| codec::to_log_id_bytes(&bytes).ok());
-        Self {
-            link,
-            log,
-            peers,
-            target,
-            window: AppendWindow::new(fast),
-            committed,
-        }
+        let committed = log.committed().and_then(|bytes| codec::to_log_id_bytes(&bytes).ok());
+        Self { link, log, peers, target, window: AppendWindow::new(fast), committed }
     }
 
     /// Sends a heartbeat, and a copy after each `interval` without an answer. Raft sends one at a time, so a lost one
@@ -129,10 +118,7 @@ impl Appender {
         deadline: Duration,
     ) -> Appended {
         let (sent, body) = self.prepare(rpc, 0)?;
-        let wait = AnswerWait {
-            interval,
-            deadline: deadline.min(interval * COPIES_MAX),
-        };
+        let wait = AnswerWait { interval, deadline: deadline.min(interval * COPIES_MAX) };
         let call = wait.call(&self.link, self.target, Channel::Heartbeat, body);
         self.record(&sent, self.decode(&sent, call.await.0)?)
     }
@@ -249,8 +235,7 @@ impl Appender {
             Ok(Some(last)) if sent.last == Some(*last) => {
                 link.acknowledged.record(target, sent.vote, *last);
                 let leader = sent.vote.leader_id;
-                link.leases
-                    .acknowledge(leader, target, last.index, sent.lease_clock);
+                link.leases.acknowledge(leader, target, last.index, sent.lease_clock);
             }
             Err(AppendError::Conflict { log_id, hint }) => {
                 if link.acknowledged.is_lost(target, sent.vote, *log_id) {

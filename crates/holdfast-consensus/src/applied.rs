@@ -11,9 +11,7 @@ pub(crate) struct AppliedIndex {
 
 impl AppliedIndex {
     pub(crate) fn new(index: u64) -> Self {
-        Self {
-            sender: watch::Sender::new(index),
-        }
+        Self { sender: watch::Sender::new(index) }
     }
 
     /// Publishes that `index` is applied.
@@ -61,10 +59,7 @@ mod tests {
     async fn reach_waits_for_the_index() {
         let applied = Arc::new(AppliedIndex::new(3));
         assert_eq!(applied.reach(3, Duration::ZERO).await, Ok(3));
-        assert_eq!(
-            applied.reach(4, Duration::from_millis(1)).await,
-            Err(Unavailable::Behind)
-        );
+        assert_eq!(applied.reach(4, Duration::from_millis(1)).await, Err(Unavailable::Behind));
         let waiting = {
             let applied = Arc::clone(&applied);
             tokio::spawn(async move { applied.reach(5, Duration::from_secs(5)).await })

@@ -92,12 +92,7 @@ impl<T, R> Batcher<T, R> {
             if waiting.len() >= WAITING_MAX {
                 return Err(Unanswered::Full);
             }
-            waiting.push_back(Waiter {
-                item,
-                bytes,
-                until,
-                done,
-            });
+            waiting.push_back(Waiter { item, bytes, until, done });
             waiting.len() == 1
         };
         if is_first {

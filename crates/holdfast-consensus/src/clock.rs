@@ -46,11 +46,7 @@ pub(crate) struct TrustedTime {
 impl TrustedTime {
     /// A majority agrees with the wall clock, which shows `ms`.
     fn confirm(&mut self, at: Instant, ms: u64) {
-        *self = Self {
-            last: Some(Stamped { ms, at }),
-            by_majority: true,
-            differs_since: None,
-        };
+        *self = Self { last: Some(Stamped { ms, at }), by_majority: true, differs_since: None };
     }
 
     /// A majority disagrees with the wall clock: the time is `ms`. The oldest of its readings was taken at `oldest`.
@@ -84,14 +80,8 @@ impl TrustedTime {
         let Some(last) = self.last else {
             return wall_ms;
         };
-        let expected = last
-            .ms
-            .saturating_add(millis(now.saturating_duration_since(last.at)));
-        if wall_ms.abs_diff(expected) > millis(tolerance) {
-            expected
-        } else {
-            wall_ms
-        }
+        let expected = last.ms.saturating_add(millis(now.saturating_duration_since(last.at)));
+        if wall_ms.abs_diff(expected) > millis(tolerance) { expected } else { wall_ms }
     }
 }
 
@@ -137,9 +127,7 @@ impl ClockCheck {
     }
 
     pub(crate) fn may_stamp(&self, sole_voter: bool) -> bool {
-        let waited = self
-            .first_at
-            .is_some_and(|at| at.elapsed() >= Self::MAJORITY_WAIT);
+        let waited = self.first_at.is_some_and(|at| at.elapsed() >= Self::MAJORITY_WAIT);
         !self.must_hand_over() && (sole_voter || self.had_majority || waited)
     }
 
@@ -204,9 +192,7 @@ fn skew_from_median(peers: &[i64], members: usize, limit: i64) -> Option<i64> {
     // Of the two medians of an even number, the one nearer to this node's clock is used.
     let (low, high) = (all[(all.len() - 1) / 2], all[all.len() / 2]);
     let median = if low.abs() <= high.abs() { low } else { high };
-    let agree = all
-        .iter()
-        .filter(|skew| skew.abs_diff(median) <= limit.unsigned_abs());
+    let agree = all.iter().filter(|skew| skew.abs_diff(median) <= limit.unsigned_abs());
     (!peers.is_empty() && agree.count() * 2 > members).then_some(-median)
 }
 
@@ -219,11 +205,7 @@ mod tests {
         let (start, tolerance) = (Instant::now(), Duration::from_secs(5));
         let after = |seconds| start + Duration::from_secs(seconds);
         let mut trusted = TrustedTime::default();
-        assert_eq!(
-            trusted.time_ms(start, 7, tolerance),
-            7,
-            "no trusted time yet"
-        );
+        assert_eq!(trusted.time_ms(start, 7, tolerance), 7, "no trusted time yet");
         trusted.confirm(start, 1_000_000);
         assert_eq!(trusted.time_ms(after(2), 1_003_000, tolerance), 1_003_000);
         for jumped in [9_000_000, 0] {
@@ -249,22 +231,13 @@ mod tests {
             let stamped = check.trusted.time_ms(at(ms), wall_ms, tolerance);
             (error, stamped)
         };
-        assert_eq!(
-            update(0, 1_000_000, &[(0, 9_000_000), (0, 1)]),
-            (None, 1_000_000)
-        );
+        assert_eq!(update(0, 1_000_000, &[(0, 9_000_000), (0, 1)]), (None, 1_000_000));
         // Ahead by 5 000 s: between the peer that was 9 000 s ahead and the correct one.
         let old = (0, 4_000_000);
         let disputed = Some(ClockError::Disputed(5_000_000));
-        assert_eq!(
-            update(1_000, 6_001_000, &[old, (1_000, -5_000_000)]),
-            (disputed, 1_001_000)
-        );
+        assert_eq!(update(1_000, 6_001_000, &[old, (1_000, -5_000_000)]), (disputed, 1_001_000));
         let right = (1_500, -5_000_000);
-        assert_eq!(
-            update(1_600, 6_001_600, &[old, right]),
-            (disputed, 1_001_600)
-        );
+        assert_eq!(update(1_600, 6_001_600, &[old, right]), (disputed, 1_001_600));
         let both = [(1_900, -5_000_001), right];
         let wrong = Some(ClockError::Wrong(5_000_000));
         assert_eq!(update(2_000, 6_002_000, &both), (wrong, 1_002_000));

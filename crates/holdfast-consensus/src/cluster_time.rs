@@ -79,8 +79,7 @@ impl RunningClock {
         let is_near = |other_ms: i64| lead_ms.abs_diff(other_ms) <= millis(tolerance);
         let same = self.apart.filter(|(known_ms, _)| is_near(*known_ms));
         self.apart = (!is_near(0)).then(|| same.unwrap_or((lead_ms, sample.now)));
-        self.apart
-            .is_some_and(|(_, since)| sample.now >= since + SETTLE_TIME)
+        self.apart.is_some_and(|(_, since)| sample.now >= since + SETTLE_TIME)
     }
 }
 
@@ -118,10 +117,7 @@ pub(crate) fn trusted_wall(inner: &Inner) -> Date {
 
 /// An older version neither waits for the jump nor reports the time.
 fn has_older_peer(inner: &Inner) -> bool {
-    let mut views = inner
-        .members()
-        .into_keys()
-        .filter_map(|id| inner.peers.get(id));
+    let mut views = inner.members().into_keys().filter_map(|id| inner.peers.get(id));
     views.any(|view| !FormatGate::CALENDAR.is_open_at(view.newest_format))
 }
 
@@ -130,10 +126,7 @@ pub(crate) fn must_resume(inner: &Inner) -> bool {
     if inner.running_clock.lock().has_resumed {
         return false;
     }
-    let mut views = inner
-        .members()
-        .into_keys()
-        .filter_map(|id| inner.peers.get(id));
+    let mut views = inner.members().into_keys().filter_map(|id| inner.peers.get(id));
     inner.unsealed.load(Ordering::Relaxed)
         || views.any(|view| view.unsealed)
         || has_older_peer(inner)
@@ -143,9 +136,7 @@ pub(crate) fn must_resume(inner: &Inner) -> bool {
 fn has_applied_own_term(raft: &Raft) -> bool {
     let watched = raft.metrics();
     let metrics = watched.borrow_watched();
-    metrics
-        .last_applied
-        .is_some_and(|id| id.leader_id.term == metrics.current_term)
+    metrics.last_applied.is_some_and(|id| id.leader_id.term == metrics.current_term)
 }
 
 /// The leader's next stamp; `None` if it cannot tell yet.
@@ -170,11 +161,7 @@ pub(crate) fn stamp(inner: &Inner, raft: &Raft) -> Option<u64> {
 pub(crate) fn reported_ms(inner: &Inner) -> u64 {
     let applied_ms = inner.state.applied().position.time_ms;
     let clock = inner.running_clock.lock();
-    if clock.has_resumed {
-        clock.time_ms(inner.link.leases.now(), applied_ms)
-    } else {
-        0
-    }
+    if clock.has_resumed { clock.time_ms(inner.link.leases.now(), applied_ms) } else { 0 }
 }
 
 /// Takes the time that the leader has reported, or any member if this process has not resumed.
@@ -200,13 +187,10 @@ pub(crate) fn lag_ms(inner: &Inner) -> u64 {
         return u64::MAX;
     };
     let resumed_ms = Some(reported_ms(inner)).filter(|time_ms| *time_ms > 0);
-    let lag_ms = resumed_ms
-        .unwrap_or_else(|| sample.indicated_ms())
-        .saturating_sub(sample.applied_ms);
+    let lag_ms =
+        resumed_ms.unwrap_or_else(|| sample.indicated_ms()).saturating_sub(sample.applied_ms);
     if lag_ms <= millis(inner.clock_skew_max) {
-        inner
-            .has_current_time
-            .store(resumed_ms.is_some(), Ordering::Release);
+        inner.has_current_time.store(resumed_ms.is_some(), Ordering::Release);
         return 0;
     }
     if has_older_peer(inner) { 0 } else { lag_ms }
@@ -217,11 +201,7 @@ fn is_alone(inner: &Inner, raft: &Raft) -> bool {
     let now = leadership(raft);
     now.leads
         && now.sole_voter
-        && inner
-            .peers
-            .all()
-            .values()
-            .all(|view| view.answered_at.elapsed() >= ANSWER_AGE_MAX)
+        && inner.peers.all().values().all(|view| view.answered_at.elapsed() >= ANSWER_AGE_MAX)
 }
 
 /// Compares the clocks, on every node. Returns whether a leader should [`correct_offset`].
@@ -247,19 +227,11 @@ pub(crate) async fn correct_offset(inner: &Inner, raft: &Raft) -> Result<(), Sto
     {
         return Ok(());
     }
-    let replaces = inner
-        .state
-        .view()
-        .written_at(&SystemKey::Calendar.to_bytes())?;
-    let TimeSample {
-        mut calendar, wall, ..
-    } = TimeSample::take(inner)?;
+    let replaces = inner.state.view().written_at(&SystemKey::Calendar.to_bytes())?;
+    let TimeSample { mut calendar, wall, .. } = TimeSample::take(inner)?;
     let now_ms = reported_ms(inner);
     let by_ms = wall.ms_after(calendar.date(now_ms));
-    tracing::warn!(
-        by_ms,
-        "the clocks were changed; correcting the cluster's dates"
-    );
+    tracing::warn!(by_ms, "the clocks were changed; correcting the cluster's dates");
     calendar.correct(now_ms, wall);
     records::put_row(inner, SystemKey::Calendar, replaces, calendar.encode()).await;
     Ok(())
@@ -273,25 +245,15 @@ mod tests {
 
     /// Steps the wall clock, and stamps for 20 s. Returns how far stamps advance, and when the offset is due.
     fn after_step(step_ms: i64, has_offsets: bool) -> (u64, Option<u64>) {
-        let mut clock = RunningClock {
-            has_resumed: true,
-            ..RunningClock::default()
-        };
+        let mut clock = RunningClock { has_resumed: true, ..RunningClock::default() };
         clock.set(Duration::ZERO, START_MS);
         let (mut applied_ms, mut due, tolerance) = (START_MS, None, Duration::from_secs(5));
         for now in (0..=80_000).map(|count| Duration::from_micros(count * 250)) {
             let wall = Date::from_unix_ms((START_MS + millis(now)).saturating_add_signed(step_ms));
-            let sample = TimeSample {
-                now,
-                wall,
-                applied_ms,
-                calendar: Calendar::default(),
-                has_offsets,
-            };
+            let sample =
+                TimeSample { now, wall, applied_ms, calendar: Calendar::default(), has_offsets };
             applied_ms = clock.stamp(&sample, tolerance);
-            due = due.or(clock
-                .stays_apart(&sample, tolerance)
-                .then_some(now.as_secs()));
+            due = due.or(clock.stays_apart(&sample, tolerance).then_some(now.as_secs()));
         }
         (applied_ms - START_MS, due)
     }

@@ -27,25 +27,16 @@ type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;
 pub(crate) struct Malformed(pub(crate) &'static str);
 
 pub(crate) fn leader_id(id: &LeaderId) -> pb::LeaderId {
-    pb::LeaderId {
-        term: id.term,
-        node: id.node_id,
-    }
+    pb::LeaderId { term: id.term, node: id.node_id }
 }
 
 pub(crate) fn log_id(id: &LogId) -> pb::LogId {
-    pb::LogId {
-        leader: Some(leader_id(&id.leader_id)),
-        index: id.index,
-    }
+    pb::LogId { leader: Some(leader_id(&id.leader_id)), index: id.index }
 }
 
 pub(crate) fn to_log_id(id: &pb::LogId) -> Result<LogId, Malformed> {
     let leader = id.leader.as_ref().ok_or(Malformed("log id"))?;
-    Ok(LogId {
-        leader_id: to_leader_id(leader),
-        index: id.index,
-    })
+    Ok(LogId { leader_id: to_leader_id(leader), index: id.index })
 }
 
 pub(crate) fn to_log_id_opt(id: Option<&pb::LogId>) -> Result<Option<LogId>, Malformed> {
@@ -53,26 +44,17 @@ pub(crate) fn to_log_id_opt(id: Option<&pb::LogId>) -> Result<Option<LogId>, Mal
 }
 
 fn to_leader_id(id: &pb::LeaderId) -> LeaderId {
-    LeaderId {
-        term: id.term,
-        node_id: id.node,
-    }
+    LeaderId { term: id.term, node_id: id.node }
 }
 
 pub(crate) fn vote(vote: &Vote) -> pb::Vote {
-    pb::Vote {
-        leader: Some(leader_id(&vote.leader_id)),
-        committed: vote.committed,
-    }
+    pb::Vote { leader: Some(leader_id(&vote.leader_id)), committed: vote.committed }
 }
 
 pub(crate) fn to_vote(vote: Option<&pb::Vote>) -> Result<Vote, Malformed> {
     let vote = vote.ok_or(Malformed("vote"))?;
     let leader = vote.leader.as_ref().ok_or(Malformed("vote"))?;
-    Ok(Vote {
-        leader_id: to_leader_id(leader),
-        committed: vote.committed,
-    })
+    Ok(Vote { leader_id: to_leader_id(leader), committed: vote.committed })
 }
 
 pub(crate) fn member(id: u64, info: &MemberInfo) -> pb::Member {
@@ -100,23 +82,15 @@ pub(crate) fn membership(membership: &Membership) -> pb::Membership {
         configs: membership
             .get_joint_config()
             .iter()
-            .map(|set| pb::VoterSet {
-                voters: set.iter().copied().collect(),
-            })
+            .map(|set| pb::VoterSet { voters: set.iter().copied().collect() })
             .collect(),
-        members: membership
-            .nodes()
-            .map(|(id, info)| member(*id, info))
-            .collect(),
+        members: membership.nodes().map(|(id, info)| member(*id, info)).collect(),
     }
 }
 
 pub(crate) fn to_membership(message: &pb::Membership) -> Result<Membership, Malformed> {
-    let configs: Vec<BTreeSet<u64>> = message
-        .configs
-        .iter()
-        .map(|set| set.voters.iter().copied().collect())
-        .collect();
+    let configs: Vec<BTreeSet<u64>> =
+        message.configs.iter().map(|set| set.voters.iter().copied().collect()).collect();
     let nodes: BTreeMap<u64, MemberInfo> = message.members.iter().map(to_member).collect();
     // Only the initial, empty membership has no configuration.
     if configs.is_empty() && nodes.is_empty() {
@@ -152,10 +126,7 @@ pub(crate) fn snapshot_meta(header: &SnapshotHeader) -> Result<SnapshotMeta, Mal
         Some(bytes) => to_stored_membership(bytes)?,
         None => StoredMembership::default(),
     };
-    Ok(SnapshotMeta {
-        last_log_id,
-        last_membership,
-    })
+    Ok(SnapshotMeta { last_log_id, last_membership })
 }
 
 pub(crate) fn entry(entry: &Entry) -> pb::Entry {
@@ -164,10 +135,7 @@ pub(crate) fn entry(entry: &Entry) -> pb::Entry {
         Payload::Normal(command) => pb::entry::Payload::Command(command.0.clone()),
         Payload::Membership(m) => pb::entry::Payload::Membership(membership(m)),
     };
-    pb::Entry {
-        id: Some(log_id(&entry.log_id())),
-        payload: Some(payload),
-    }
+    pb::Entry { id: Some(log_id(&entry.log_id())), payload: Some(payload) }
 }
 
 pub(crate) fn to_entry(message: pb::Entry) -> Result<Entry, Malformed> {
@@ -201,9 +169,7 @@ pub(crate) fn vote_bytes(value: &Vote) -> Bytes {
 }
 
 pub(crate) fn to_vote_bytes(bytes: &[u8]) -> Result<Vote, Malformed> {
-    to_vote(Some(
-        &pb::Vote::decode(bytes).map_err(|_| Malformed("vote"))?,
-    ))
+    to_vote(Some(&pb::Vote::decode(bytes).map_err(|_| Malformed("vote"))?))
 }
 
 pub(crate) fn append_request(message: pb::AppendRequest) -> Result<AppendRequest, Malformed> {
@@ -231,9 +197,7 @@ pub(crate) fn append_response(result: &AppendResult) -> pb::AppendResponse {
         Err(AppendError::Conflict { .. }) => R::Conflict(pb::Done {}),
         Err(AppendError::HigherVote(higher)) => R::HigherVote(vote(higher)),
     };
-    pb::AppendResponse {
-        result: Some(result),
-    }
+    pb::AppendResponse { result: Some(result) }
 }
 
 /// Decodes the answer to a request with the entries after `prev` up to `last`.
@@ -253,20 +217,14 @@ pub(crate) fn to_append_result(
             }
             Ok(matching)
         }
-        R::Conflict(_) => Err(AppendError::Conflict {
-            log_id: prev.ok_or(WHAT)?,
-            hint: None,
-        }),
+        R::Conflict(_) => Err(AppendError::Conflict { log_id: prev.ok_or(WHAT)?, hint: None }),
         R::HigherVote(higher) => Err(AppendError::HigherVote(to_vote(Some(higher))?)),
     })
 }
 
 /// The message does not name the leader that began a transfer, so the receiver must add it.
 pub(crate) fn vote_request(message: &pb::VoteRequest) -> Result<VoteRequest, Malformed> {
-    Ok(VoteRequest::new(
-        to_vote(message.vote.as_ref())?,
-        to_log_id_opt(message.last.as_ref())?,
-    ))
+    Ok(VoteRequest::new(to_vote(message.vote.as_ref())?, to_log_id_opt(message.last.as_ref())?))
 }
 
 pub(crate) fn vote_response(response: &VoteResponse) -> pb::VoteResponse {
@@ -289,11 +247,7 @@ pub(crate) fn own_view(view: OwnView) -> pb::OwnView {
 
 pub(crate) fn to_own_view(view: &pb::OwnView) -> OwnView {
     OwnView {
-        contact_ms: view
-            .contacts
-            .iter()
-            .map(|one| (one.peer, one.age_ms))
-            .collect(),
+        contact_ms: view.contacts.iter().map(|one| (one.peer, one.age_ms)).collect(),
         staleness_ms: view.staleness_ms,
         clock_wrong: view.clock_wrong,
         audit_failing: view.audit_failing,
@@ -306,10 +260,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn id(term: u64, node: u64, index: u64) -> LogId {
-        let leader_id = LeaderId {
-            term,
-            node_id: node,
-        };
+        let leader_id = LeaderId { term, node_id: node };
         LogId { leader_id, index }
     }
 
@@ -320,14 +271,8 @@ mod tests {
     #[test]
     fn stored_forms_match_golden_bytes() {
         let log_id = id(3, 2, 300);
-        assert_eq!(
-            hex(&log_id_bytes(&log_id)),
-            "0a0408031002".to_owned() + "10ac02"
-        );
-        let voted = Vote {
-            leader_id: log_id.leader_id,
-            committed: true,
-        };
+        assert_eq!(hex(&log_id_bytes(&log_id)), "0a0408031002".to_owned() + "10ac02");
+        let voted = Vote { leader_id: log_id.leader_id, committed: true };
         assert_eq!(hex(&vote_bytes(&voted)), "0a04080310021001");
         let command = Payload::Normal(CommandBytes(Bytes::from_static(b"abc")));
         let bytes = entry_bytes(&Entry::new(log_id, command));

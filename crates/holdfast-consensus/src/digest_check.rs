@@ -45,8 +45,6 @@ async fn scan(inner: &Inner) -> Option<Result<(), VerifyError>> {
             ended => return Some(ended.map(drop)),
         };
         tokio::time::sleep(PAUSE).await;
-        progress = host::blocking(move || check.step(STEP_ROWS, STEP_BYTES))
-            .await
-            .ok()?;
+        progress = host::blocking(move || check.step(STEP_ROWS, STEP_BYTES)).await.ok()?;
     }
 }

@@ -44,10 +44,7 @@ pub(crate) struct Disks {
 
 /// Runs until aborted.
 pub(crate) async fn run(inner: Arc<Inner>) {
-    let mut snapshot = LastSnapshot {
-        index: 0,
-        at: Instant::now(),
-    };
+    let mut snapshot = LastSnapshot { index: 0, at: Instant::now() };
     loop {
         measure(&inner).await;
         if let Ok(raft) = inner.raft() {
@@ -98,10 +95,7 @@ pub(crate) fn is_exhausted(inner: &Inner) -> bool {
 /// Whether a snapshot of this size can be received.
 pub(crate) fn fits(inner: &Inner, bytes: u64) -> bool {
     let own = inner.disks.lock().own;
-    let after = own.map(|space| DiskSpace {
-        free: space.free.saturating_sub(bytes),
-        ..space
-    });
+    let after = own.map(|space| DiskSpace { free: space.free.saturating_sub(bytes), ..space });
     room(after) < DiskRoom::Exhausted
 }
 
@@ -109,10 +103,7 @@ async fn measure(inner: &Inner) {
     let query = Arc::clone(&inner.disk_space);
     let (log, state) = (Arc::clone(&inner.log), Arc::clone(&inner.state));
     let measured = host::blocking(move || {
-        let stored = StoredBytes {
-            log: log.disk_bytes(),
-            state: state.disk_bytes(),
-        };
+        let stored = StoredBytes { log: log.disk_bytes(), state: state.disk_bytes() };
         (query(), stored)
     });
     let (own, stored) = measured.await.unwrap_or_default();
@@ -135,9 +126,7 @@ fn describe(space: DiskSpace) -> Option<String> {
         DiskRoom::Exhausted => "this node stores nothing until there is more",
     };
     let (free, total) = (space.free >> 20, space.total >> 20);
-    Some(format!(
-        "this node's disk has {free} of {total} MiB left: {consequence}"
-    ))
+    Some(format!("this node's disk has {free} of {total} MiB left: {consequence}"))
 }
 
 fn voters(inner: &Inner, own: Option<DiskSpace>) -> Vec<VoterDisk> {
@@ -157,11 +146,7 @@ fn voters(inner: &Inner, own: Option<DiskSpace>) -> Vec<VoterDisk> {
     let voters = metrics.membership_config.membership().voter_ids();
     let voters = voters.map(|id| {
         let (answers, space) = voter(id);
-        VoterDisk {
-            id: NodeId(id),
-            answers,
-            room: room(space),
-        }
+        VoterDisk { id: NodeId(id), answers, room: room(space) }
     });
     voters.collect()
 }
@@ -176,17 +161,11 @@ async fn compact(inner: &Inner, raft: &Raft, last: &mut LastSnapshot) {
     let metrics = metrics(raft);
     let index = metrics.snapshot.map_or(0, |id| id.index);
     if index != last.index {
-        *last = LastSnapshot {
-            index,
-            at: Instant::now(),
-        };
+        *last = LastSnapshot { index, at: Instant::now() };
     }
     let is_low = room(inner.disks.lock().own) >= DiskRoom::Low;
     let (bytes_max, every) = if is_low {
-        (
-            LOG_BYTES_MAX_LOW.min(inner.log_bytes_max),
-            SNAPSHOT_EVERY_LOW,
-        )
+        (LOG_BYTES_MAX_LOW.min(inner.log_bytes_max), SNAPSHOT_EVERY_LOW)
     } else {
         (inner.log_bytes_max, SNAPSHOT_EVERY)
     };

@@ -60,18 +60,12 @@ impl DurabilityReports {
     /// This node's report. It includes a batch that was lost, because peers may have restarted since it was reported.
     pub(crate) fn own(&self, log: &LogStore) -> pb::Promise {
         let reported = self.batch_reported.load(Ordering::Relaxed);
-        pb::Promise {
-            life: self.process,
-            batch: log.batches().durable.max(reported),
-        }
+        pb::Promise { life: self.process, batch: log.batches().durable.max(reported) }
     }
 
     /// This process and the last durable batch that it found when it started.
     pub(crate) const fn own_start(&self) -> pb::Promise {
-        pb::Promise {
-            life: self.process,
-            batch: self.batch_at_start,
-        }
+        pb::Promise { life: self.process, batch: self.batch_at_start }
     }
 
     /// Remembers a peer's report.
@@ -79,9 +73,8 @@ impl DurabilityReports {
         let mut by_peer = self.by_peer.lock();
         let reports = by_peer.entry(peer).or_default();
         let mut batch = report.batch;
-        let known = reports
-            .iter()
-            .position(|known| known.store == store && known.process == report.life);
+        let known =
+            reports.iter().position(|known| known.store == store && known.process == report.life);
         if let Some(known) = known {
             batch = batch.max(reports.remove(known).batch);
         } else if reports.len() == PROCESSES_MAX {
@@ -92,11 +85,7 @@ impl DurabilityReports {
                 other.batch = other.batch.max(dropped.batch);
             }
         }
-        reports.push(Report {
-            store,
-            process: report.life,
-            batch,
-        });
+        reports.push(Report { store, process: report.life, batch });
     }
 
     /// The highest batch that a peer's data directory had reported in another process than this one; 0 if none did.
@@ -113,10 +102,7 @@ impl DurabilityReports {
         let reports = by_peer.get(&peer).into_iter().flatten();
         let messages = reports.map(|one| pb::Told {
             store_id: Bytes::copy_from_slice(&one.store.0),
-            promise: Some(pb::Promise {
-                life: one.process,
-                batch: one.batch,
-            }),
+            promise: Some(pb::Promise { life: one.process, batch: one.batch }),
         });
         messages.collect()
     }
@@ -165,10 +151,7 @@ mod tests {
     const STORE: StoreId = StoreId([1; 16]);
 
     fn report(process: u64, batch: u64) -> pb::Promise {
-        pb::Promise {
-            life: process,
-            batch,
-        }
+        pb::Promise { life: process, batch }
     }
 
     #[test]

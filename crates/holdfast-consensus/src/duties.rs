@@ -45,11 +45,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
     let mut last = LastDone {
         tick: now,
         checkpoint: now,
-        checkpoint_index: inner
-            .state
-            .checkpoints()
-            .last()
-            .map_or(0, |mark| mark.index),
+        checkpoint_index: inner.state.checkpoints().last().map_or(0, |mark| mark.index),
         records: None,
         outranked: Outranked::default(),
     };
@@ -83,10 +79,7 @@ async fn lead(inner: &Inner, raft: &Raft, last: &mut LastDone) {
         hand_over(inner, raft, successor.map(|(id, _)| id)).await;
         return;
     }
-    if last
-        .records
-        .is_none_or(|at| at.elapsed() >= RECORDS_INTERVAL)
-    {
+    if last.records.is_none_or(|at| at.elapsed() >= RECORDS_INTERVAL) {
         finish_change(inner, raft).await;
         records::update_all(inner, raft).await;
         recovery::give_votes(inner, raft).await;

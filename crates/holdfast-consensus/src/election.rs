@@ -64,9 +64,7 @@ async fn standing(raft: &Raft) -> Option<Standing> {
     let standing = raft.with_raft_state(|state| Standing {
         vote: *state.vote_ref(),
         leads: state.server_state == ServerState::Leader,
-        silence: state
-            .vote_last_modified()
-            .map_or(Duration::MAX, |at| at.elapsed()),
+        silence: state.vote_last_modified().map_or(Duration::MAX, |at| at.elapsed()),
         voters: state.membership_state.effective().voter_ids().collect(),
     });
     standing.await.ok()
@@ -99,19 +97,14 @@ async fn follow(inner: &Inner, raft: &Raft, retry_at: &mut Instant) -> Option<Du
     let (now, timing) = (Instant::now(), &inner.timing);
     inner.patience.observe(now - asked_at, now);
     // A vote that is not committed belongs to an election in progress.
-    let leader = standing
-        .vote
-        .committed
-        .then_some(standing.vote.leader_id.node_id);
+    let leader = standing.vote.committed.then_some(standing.vote.leader_id.node_id);
     let timeout = leader.map_or(timing.election_min, |_| timing.election_max);
     if standing.silence < timeout {
         return Some(timeout - standing.silence);
     }
     let overdue = standing.silence - timeout;
     let others = standing.voters.iter().copied();
-    let others: Vec<u64> = others
-        .filter(|id| *id != inner.node() && Some(*id) != leader)
-        .collect();
+    let others: Vec<u64> = others.filter(|id| *id != inner.node() && Some(*id) != leader).collect();
     let (ahead, round_trip) = leader_rank::competitors(inner, &others);
     // A pre-vote, the vote request, and the time for the candidate's disk.
     let slot = round_trip.min(timing.heartbeat) * 2 + timing.heartbeat / 2;

@@ -20,10 +20,7 @@ pub(crate) struct Freshness {
 
 impl Default for Freshness {
     fn default() -> Self {
-        Self {
-            started_at: Instant::now(),
-            state: Mutex::default(),
-        }
+        Self { started_at: Instant::now(), state: Mutex::default() }
     }
 }
 
@@ -57,11 +54,7 @@ impl Freshness {
     /// Age of the state if `applied` is applied; `None` if it was never known to be current.
     pub(crate) fn age(&self, applied: u64, now: Instant) -> Option<Duration> {
         let mut state = self.state.lock();
-        let State {
-            current_at,
-            pending,
-            ..
-        } = &mut *state;
+        let State { current_at, pending, .. } = &mut *state;
         pending.retain(|(index, as_of)| {
             let reached = *index <= applied;
             if reached {

@@ -124,10 +124,7 @@ pub(crate) async fn ping(inner: &Arc<Inner>, peer: u64, thorough: bool) -> bool 
         if let Some(report) = &pong.promise {
             inner.link.durability.record(peer, store_id, report);
         }
-        let lacks_batch = inner
-            .link
-            .durability
-            .lacks_remembered(pong.you_had_promised);
+        let lacks_batch = inner.link.durability.lacks_remembered(pong.you_had_promised);
         if lacks_batch || pong.you_lost_entries {
             quarantine::enter(inner, quarantine::LOST_ENTRIES);
         }
@@ -135,11 +132,7 @@ pub(crate) async fn ping(inner: &Arc<Inner>, peer: u64, thorough: bool) -> bool 
             quarantine::enter(inner, quarantine::OTHER_STORE);
         }
     }
-    let reply = PingReply {
-        pong,
-        store_id,
-        round_trip,
-    };
+    let reply = PingReply { pong, store_id, round_trip };
     inner.peers.update(peer, &reply);
     true
 }
@@ -206,9 +199,7 @@ fn check_round_trips(inner: &Inner, views: &BTreeMap<u64, PeerView>) {
         .find_map(|(id, view)| inner.timing.check_round_trip(*id, view.rtt).err())
         .map(|error| error.to_string());
     let mut far_since = inner.far_since.lock();
-    let since = too_slow
-        .as_ref()
-        .map(|_| far_since.unwrap_or_else(Instant::now));
+    let since = too_slow.as_ref().map(|_| far_since.unwrap_or_else(Instant::now));
     *far_since = since;
     drop(far_since);
     let lasts = since.is_some_and(|since| since.elapsed() >= FAR_TIME);
@@ -226,14 +217,9 @@ fn check_clock(inner: &Inner, views: &BTreeMap<u64, PeerView>) {
         .collect();
     // A quorum must be able to agree on the time without the non-voters that are down.
     let first_at = inner.clock_check.lock().first_at;
-    let membership = inner
-        .raft()
-        .ok()
-        .map(|raft| metrics(&raft).membership_config);
+    let membership = inner.raft().ok().map(|raft| metrics(&raft).membership_config);
     let is_voter = |id: u64| {
-        membership
-            .as_ref()
-            .is_none_or(|known| known.voter_ids().any(|voter| voter == id))
+        membership.as_ref().is_none_or(|known| known.voter_ids().any(|voter| voter == id))
     };
     if first_at.is_some_and(|at| at.elapsed() >= ANSWER_AGE_MAX) {
         members.retain(|id| views.contains_key(id) || is_voter(*id));
@@ -246,10 +232,8 @@ fn check_clock(inner: &Inner, views: &BTreeMap<u64, PeerView>) {
     let is_right = |view: &PeerView| {
         Duration::from_millis(view.skew_ms(right_ms, now).unsigned_abs()) <= tolerance
     };
-    check.has_no_better_voter = check.is_wrong
-        && !views
-            .iter()
-            .any(|(id, view)| is_voter(*id) && is_right(view));
+    check.has_no_better_voter =
+        check.is_wrong && !views.iter().any(|(id, view)| is_voter(*id) && is_right(view));
     drop(check);
     inner.set_warning(Warning::Clock, error.map(|error| error.to_string()));
 }
@@ -269,23 +253,13 @@ fn check_digest(inner: &Arc<Inner>, views: &BTreeMap<u64, PeerView>) {
     let Phase::Running(raft) = inner.phase.borrow().clone() else {
         return;
     };
-    let voters: BTreeSet<u64> = metrics(&raft)
-        .membership_config
-        .membership()
-        .voter_ids()
-        .collect();
-    let peers: BTreeMap<u64, &PeerView> = views
-        .iter()
-        .filter(|(id, _)| voters.contains(id))
-        .map(|(id, view)| (*id, view))
-        .collect();
+    let voters: BTreeSet<u64> = metrics(&raft).membership_config.membership().voter_ids().collect();
+    let peers: BTreeMap<u64, &PeerView> =
+        views.iter().filter(|(id, _)| voters.contains(id)).map(|(id, view)| (*id, view)).collect();
     let mut undecided = None;
     for own in inner.state.checkpoints() {
         let summaries = peers.values().filter_map(|view| {
-            view.checkpoints
-                .iter()
-                .find(|mark| mark.index == own.index)
-                .map(|mark| &mark.summary)
+            view.checkpoints.iter().find(|mark| mark.index == own.index).map(|mark| &mark.summary)
         });
         let mut count: BTreeMap<&[u8], usize> = BTreeMap::new();
         for summary in summaries {

@@ -18,9 +18,7 @@ pub(crate) async fn answer(
     let vote = request.vote;
     let result = raft.append_entries(request).await?;
     if result.is_ok() && !is_useful(inner, vote) {
-        let last = raft
-            .with_raft_state(|state| state.log_ids.last().copied())
-            .await?;
+        let last = raft.with_raft_state(|state| state.log_ids.last().copied()).await?;
         // Raft may never report another leader's entry as durable under this vote.
         let last = last.filter(|id| id.leader_id == vote.leader_id);
         raft.watch_log_progress()

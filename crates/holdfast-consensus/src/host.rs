@@ -68,8 +68,7 @@ tokio::task_local! {
 }
 
 fn current() -> Arc<dyn Host> {
-    HOST.try_with(Arc::clone)
-        .unwrap_or_else(|_| Arc::clone(&SYSTEM))
+    HOST.try_with(Arc::clone).unwrap_or_else(|_| Arc::clone(&SYSTEM))
 }
 
 /// Runs a future on `host`, together with the tasks that it spawns.
@@ -288,10 +287,7 @@ mod tests {
         let ran = Arc::new(AtomicBool::new(false));
         let mark = Arc::clone(&ran);
         let paused: Arc<dyn Host> = host.clone();
-        let task = tokio::spawn(hosted(
-            paused,
-            async move { mark.store(true, Ordering::SeqCst) },
-        ));
+        let task = tokio::spawn(hosted(paused, async move { mark.store(true, Ordering::SeqCst) }));
         while host.waiting.lock().is_empty() {
             tokio::task::yield_now().await;
         }

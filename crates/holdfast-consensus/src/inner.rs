@@ -219,9 +219,7 @@ impl Inner {
             return Some(false);
         }
         let (check, wall_ms) = (*self.clock_check.lock(), self.clock.now_ms());
-        let trusted_ms = check
-            .trusted
-            .time_ms(Instant::now(), wall_ms, self.clock_skew_max);
+        let trusted_ms = check.trusted.time_ms(Instant::now(), wall_ms, self.clock_skew_max);
         (check.may_stamp(false) && trusted_ms == wall_ms).then_some(true)
     }
 
@@ -252,9 +250,7 @@ impl Inner {
             return last.clone();
         }
         let configured = self.configured.iter();
-        configured
-            .map(|member| (member.id.0, member.info.clone()))
-            .collect()
+        configured.map(|member| (member.id.0, member.info.clone())).collect()
     }
 
     /// The members by the last membership that is known to be committed; empty if there is none. After a crash that may be an
@@ -341,10 +337,7 @@ impl Inner {
     /// The details of all warnings that hold now.
     pub(crate) fn troubles(&self) -> BTreeMap<&'static str, String> {
         let warnings = self.warnings.lock();
-        warnings
-            .iter()
-            .map(|(warning, details)| (warning.kind(), details.clone()))
-            .collect()
+        warnings.iter().map(|(warning, details)| (warning.kind(), details.clone())).collect()
     }
 
     /// Stops this node and asks the process to exit. The first reason is kept.
@@ -369,10 +362,7 @@ pub(crate) fn leadership(raft: &Raft) -> Leadership {
         leader: metrics.current_leader,
         leads: metrics.state == ServerState::Leader,
         term: metrics.vote.leader_id.term,
-        sole_voter: metrics
-            .membership_config
-            .voter_ids()
-            .all(|voter| voter == metrics.id),
+        sole_voter: metrics.membership_config.voter_ids().all(|voter| voter == metrics.id),
     }
 }
 

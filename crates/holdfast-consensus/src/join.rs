@@ -39,12 +39,8 @@ pub(crate) async fn join(inner: Arc<Inner>) {
             return;
         }
         let views = inner.peers.all();
-        let others: Vec<u64> = inner
-            .configured
-            .iter()
-            .map(|member| member.id.0)
-            .filter(|id| *id != own_id)
-            .collect();
+        let others: Vec<u64> =
+            inner.configured.iter().map(|member| member.id.0).filter(|id| *id != own_id).collect();
         let answers: BTreeMap<u64, &PeerView> = others
             .iter()
             .filter_map(|id| Some((*id, views.get(id)?)))
@@ -100,17 +96,11 @@ fn voters(inner: &Inner) -> BTreeSet<u64> {
 /// Creates a cluster of the configured members: writes the first log entry. `Raft::initialize` would give all of them a
 /// vote.
 async fn create_cluster(inner: &Inner) -> Result<(), String> {
-    let members: BTreeMap<u64, _> = inner
-        .configured
-        .iter()
-        .map(|member| (member.id.0, member.info.clone()))
-        .collect();
+    let members: BTreeMap<u64, _> =
+        inner.configured.iter().map(|member| (member.id.0, member.info.clone())).collect();
     let membership = Membership::new(vec![voters(inner)], members);
     let membership = membership.map_err(|error| error.to_string())?;
-    let leader = LeaderId {
-        term: 0,
-        node_id: inner.node(),
-    };
+    let leader = LeaderId { term: 0, node_id: inner.node() };
     let mut payloads = vec![Payload::Membership(membership)];
     payloads.extend(format::of_new_cluster(inner));
     log_edit::append(&inner.log, leader, payloads).await?;
@@ -161,14 +151,8 @@ pub(crate) async fn serve(
         let unavailable = |why: holdfast_machine::Unavailable| {
             crate::link::refusal(pb::refusal::Reason::Unavailable, why.to_string())
         };
-        let index = read_index::round(inner, LEADER_WAIT)
-            .await
-            .map_err(unavailable)?;
-        inner
-            .applied
-            .reach(index, LEADER_WAIT)
-            .await
-            .map_err(unavailable)?;
+        let index = read_index::round(inner, LEADER_WAIT).await.map_err(unavailable)?;
+        inner.applied.reach(index, LEADER_WAIT).await.map_err(unavailable)?;
         let record = records::get(inner, from).map_err(unavailable)?;
         let members = metrics(raft).membership_config;
         let is_member = members.membership().get_node(&from).is_some();
@@ -184,9 +168,7 @@ pub(crate) async fn serve(
             Verdict::Free(pb::Done {})
         }
     } else {
-        Verdict::NotLeader(pb::NotLeader {
-            leader: now.leader.unwrap_or(0),
-        })
+        Verdict::NotLeader(pb::NotLeader { leader: now.leader.unwrap_or(0) })
     };
     let result = Some(result);
     Ok(Answer::Join(pb::JoinResponse { result }))

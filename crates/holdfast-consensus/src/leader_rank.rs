@@ -40,10 +40,7 @@ impl HomeRegion {
     /// A home region that gets leadership back after 30 seconds.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
-        Self {
-            name: name.into(),
-            return_after: Duration::from_secs(30),
-        }
+        Self { name: name.into(), return_after: Duration::from_secs(30) }
     }
 }
 
@@ -65,10 +62,7 @@ pub(crate) struct Rank {
 impl Rank {
     /// Whether this voter could do more than the other one, wherever it is.
     fn is_abler_than(self, other: Self) -> bool {
-        let ability = |rank: Self| Self {
-            at_home: false,
-            ..rank
-        };
+        let ability = |rank: Self| Self { at_home: false, ..rank };
         ability(self) > ability(other)
     }
 }
@@ -126,11 +120,7 @@ pub(crate) fn successors(inner: &Inner, raft: &Raft) -> Vec<(Rank, u64)> {
         })
         .collect();
     successors.sort_unstable();
-    successors
-        .into_iter()
-        .rev()
-        .map(|(rank, _, Reverse(id))| (rank, id))
-        .collect()
+    successors.into_iter().rev().map(|(rank, _, Reverse(id))| (rank, id)).collect()
 }
 
 /// How many of these voters answer and should stand for election before this node, and the longest round trip to one that
@@ -155,9 +145,7 @@ fn reaches_quorum(inner: &Inner, raft: &Raft, id: u64) -> bool {
     };
     let config = metrics(raft).membership_config;
     let hears = |voter: &u64| {
-        view.contact_ms
-            .get(voter)
-            .is_some_and(|ms| Duration::from_millis(*ms) < ANSWER_AGE_MAX)
+        view.contact_ms.get(voter).is_some_and(|ms| Duration::from_millis(*ms) < ANSWER_AGE_MAX)
     };
     let voters = || config.membership().voter_ids();
     (voters().filter(hears).count() + 1) * 2 > voters().count()
@@ -165,20 +153,14 @@ fn reaches_quorum(inner: &Inner, raft: &Raft, id: u64) -> bool {
 
 /// The best voter if it ranks higher than this leader, and for how long it must do so before it gets leadership.
 pub(crate) fn higher_ranked(inner: &Inner, raft: &Raft) -> Option<(u64, Duration)> {
-    let is_responsive = |id| {
-        inner
-            .peers
-            .disk_delay(id)
-            .is_none_or(disk_stall::is_responsive)
-    };
+    let is_responsive = |id| inner.peers.disk_delay(id).is_none_or(disk_stall::is_responsive);
     let (rank, id) = successors(inner, raft)
         .into_iter()
         .find(|(_, id)| is_responsive(*id) && reaches_quorum(inner, raft, *id))?;
     let own = own_rank(inner);
     let home = inner.home_region.as_ref();
-    let wait = home
-        .filter(|_| !rank.is_abler_than(own))
-        .map_or(OUTRANKED_FOR, |home| home.return_after);
+    let wait =
+        home.filter(|_| !rank.is_abler_than(own)).map_or(OUTRANKED_FOR, |home| home.return_after);
     (rank > own).then_some((id, wait))
 }
 
@@ -214,11 +196,7 @@ mod tests {
 
     #[test]
     fn clock_weighs_more_than_seal() {
-        let rank = |correct_clock, unsealed| Rank {
-            correct_clock,
-            unsealed,
-            ..Rank::default()
-        };
+        let rank = |correct_clock, unsealed| Rank { correct_clock, unsealed, ..Rank::default() };
         assert!(rank(true, false) > rank(false, true));
         assert!(rank(true, true) > rank(true, false));
         assert!(rank(false, true) > Rank::default());
@@ -226,14 +204,8 @@ mod tests {
 
     #[test]
     fn home_region_decides_between_equally_able_voters() {
-        let home = Rank {
-            at_home: true,
-            ..Rank::default()
-        };
-        let unsealed = Rank {
-            unsealed: true,
-            ..Rank::default()
-        };
+        let home = Rank { at_home: true, ..Rank::default() };
+        let unsealed = Rank { unsealed: true, ..Rank::default() };
         assert!(home > Rank::default() && !home.is_abler_than(Rank::default()));
         assert!(unsealed > home && unsealed.is_abler_than(home));
     }
@@ -250,10 +222,7 @@ mod tests {
         let again = start + OUTRANKED_FOR;
         assert!(!outranked.is_due(higher, again));
         assert!(outranked.is_due(higher, again + OUTRANKED_FOR));
-        assert!(
-            !outranked.is_due(higher, again + OUTRANKED_FOR),
-            "starts again"
-        );
+        assert!(!outranked.is_due(higher, again + OUTRANKED_FOR), "starts again");
     }
 
     #[test]

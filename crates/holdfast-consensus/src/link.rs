@@ -159,10 +159,7 @@ impl Link {
         body: pb::request::Body,
         deadline: Duration,
     ) -> Result<pb::response::Body, LinkError> {
-        let any_store = matches!(
-            body,
-            pb::request::Body::Ping(_) | pb::request::Body::Join(_)
-        );
+        let any_store = matches!(body, pb::request::Body::Ping(_) | pb::request::Body::Join(_));
         let response = self.exchange(to, channel, body, deadline).await?;
         if let Err(refusal) = self.check(response.header.as_ref(), to, any_store) {
             return Err(LinkError::Unknown(refusal.text));
@@ -185,14 +182,10 @@ impl Link {
         deadline: Duration,
     ) -> Result<(pb::PingResponse, StoreId), LinkError> {
         let body = pb::request::Body::Ping(request);
-        let response = self
-            .exchange(to, Channel::Heartbeat, body, deadline)
-            .await?;
+        let response = self.exchange(to, Channel::Heartbeat, body, deadline).await?;
         self.check(response.header.as_ref(), to, true)
             .map_err(|refusal| LinkError::Refused(refusal.text))?;
-        let store = response
-            .header
-            .and_then(|h| <[u8; 16]>::try_from(&*h.store_id).ok());
+        let store = response.header.and_then(|h| <[u8; 16]>::try_from(&*h.store_id).ok());
         match (response.body, store) {
             (Some(pb::response::Body::Ping(pong)), Some(store)) => Ok((pong, StoreId(store))),
             (Some(pb::response::Body::Refusal(refusal)), _) => {
@@ -209,15 +202,9 @@ impl Link {
         body: pb::request::Body,
         deadline: Duration,
     ) -> Result<pb::Response, LinkError> {
-        let request = pb::Request {
-            header: Some(self.header(to)),
-            body: Some(body),
-        };
+        let request = pb::Request { header: Some(self.header(to)), body: Some(body) };
         let bytes = Bytes::from(request.encode_to_vec());
-        let answer = self
-            .transport
-            .call(NodeId(to), channel, bytes, deadline)
-            .await?;
+        let answer = self.transport.call(NodeId(to), channel, bytes, deadline).await?;
         pb::Response::decode(answer).map_err(|_| malformed())
     }
 }
@@ -228,10 +215,7 @@ pub(crate) fn malformed() -> LinkError {
 }
 
 pub(crate) fn refusal(reason: pb::refusal::Reason, text: impl Into<String>) -> pb::Refusal {
-    pb::Refusal {
-        reason: reason.into(),
-        text: text.into(),
-    }
+    pb::Refusal { reason: reason.into(), text: text.into() }
 }
 
 #[cfg(test)]
@@ -303,9 +287,6 @@ mod tests {
         // A record overrides the first message.
         two.known.replace(BTreeMap::from([(1, StoreId([9; 16]))]));
         assert_eq!(reason(two.check(Some(&wiped), 1, false)), None);
-        assert_eq!(
-            reason(two.check(Some(&one.header(2)), 1, false)),
-            Some(Reason::WrongStore)
-        );
+        assert_eq!(reason(two.check(Some(&one.header(2)), 1, false)), Some(Reason::WrongStore));
     }
 }

@@ -59,9 +59,7 @@ impl LogAdapter {
             let _ = done.send(result);
         });
         let encode = |entry: &Entry| (entry.index(), codec::entry_bytes(entry));
-        self.log
-            .append(entries.iter().map(encode).collect(), on_durable)
-            .map_err(io::Error::other)
+        self.log.append(entries.iter().map(encode).collect(), on_durable).map_err(io::Error::other)
     }
 
     async fn read(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
@@ -149,10 +147,7 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
         let stored = self.log.vote();
-        stored
-            .map(|bytes| codec::to_vote_bytes(&bytes))
-            .transpose()
-            .map_err(io::Error::other)
+        stored.map(|bytes| codec::to_vote_bytes(&bytes)).transpose().map_err(io::Error::other)
     }
 }
 
@@ -169,17 +164,13 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         let last = match bounds.last {
             Some(index) => {
                 let mut entries = self.read(index, index + 1, usize::MAX).await?;
-                let entry = entries
-                    .pop()
-                    .ok_or_else(|| io::Error::other("the last entry is missing"))?;
+                let entry =
+                    entries.pop().ok_or_else(|| io::Error::other("the last entry is missing"))?;
                 Some(entry.log_id)
             }
             None => None,
         };
-        Ok(LogState {
-            last_purged_log_id,
-            last_log_id: last.or(last_purged_log_id),
-        })
+        Ok(LogState { last_purged_log_id, last_log_id: last.or(last_purged_log_id) })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -192,9 +183,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             // The receiver is dropped only while the node stops.
             let _ = done.send(result);
         });
-        self.log
-            .save_vote(codec::vote_bytes(vote), on_durable)
-            .map_err(io::Error::other)?;
+        self.log.save_vote(codec::vote_bytes(vote), on_durable).map_err(io::Error::other)?;
         match saved.await {
             Ok(result) => result.map_err(io::Error::other),
             Err(_) => Err(io::Error::other("the log was closed")),
@@ -209,10 +198,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let stored = self.log.committed();
-        stored
-            .map(|bytes| codec::to_log_id_bytes(&bytes))
-            .transpose()
-            .map_err(io::Error::other)
+        stored.map(|bytes| codec::to_log_id_bytes(&bytes)).transpose().map_err(io::Error::other)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
@@ -226,32 +212,23 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         {
             return self.append_with_leases(Arc::clone(leases), &entries, callback);
         }
-        let entries = entries
-            .into_iter()
-            .map(|entry| (entry.index(), codec::entry_bytes(&entry)))
-            .collect();
+        let entries =
+            entries.into_iter().map(|entry| (entry.index(), codec::entry_bytes(&entry))).collect();
         let on_durable = Box::new(move |result: Result<(), _>| {
             callback.io_completed(result.map_err(io::Error::other));
         });
-        self.log
-            .append(entries, on_durable)
-            .map_err(io::Error::other)
+        self.log.append(entries, on_durable).map_err(io::Error::other)
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         if let Some(leases) = &self.leases {
             leases.note_truncation(last.map_or(0, |id| id.index));
         }
-        self.log
-            .truncate_after(last.map(|id| id.index))
-            .map_err(io::Error::other)
+        self.log.truncate_after(last.map(|id| id.index)).map_err(io::Error::other)
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        let purged = Purged {
-            index: upto.index,
-            log_id: codec::log_id_bytes(&upto),
-        };
+        let purged = Purged { index: upto.index, log_id: codec::log_id_bytes(&upto) };
         self.log.purge(purged).map_err(io::Error::other)
     }
 }

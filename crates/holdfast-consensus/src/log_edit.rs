@@ -20,16 +20,10 @@ pub(crate) async fn append(
     leader: LeaderId,
     payloads: Vec<Payload>,
 ) -> Result<(), String> {
-    let vote = Vote {
-        leader_id: leader,
-        committed: true,
-    };
+    let vote = Vote { leader_id: leader, committed: true };
     let first = last(log)?.map_or(0, |id| id.index + 1);
     let entry = |(index, payload)| {
-        let id = LogId {
-            leader_id: leader,
-            index,
-        };
+        let id = LogId { leader_id: leader, index };
         (index, codec::entry_bytes(&Entry::new(id, payload)))
     };
     let entries = (first..).zip(payloads).map(entry).collect();
@@ -37,8 +31,7 @@ pub(crate) async fn append(
     // Entries must not be newer than the vote, so it is written first; the log keeps the order. The first entry of a
     // cluster is not: with a vote alone, a node would no longer count as new, and nobody would create the cluster.
     if leader.term > 0 {
-        log.save_vote(codec::vote_bytes(&vote), Box::new(|_| {}))
-            .map_err(fault)?;
+        log.save_vote(codec::vote_bytes(&vote), Box::new(|_| {})).map_err(fault)?;
     }
     let (done, appended) = oneshot::channel();
     let on_durable = Box::new(move |result| {
@@ -77,9 +70,8 @@ pub(crate) fn last(log: &LogStore) -> Result<Option<LogId>, String> {
 pub(crate) fn last_time_ms(log: &LogStore, applied: Position) -> Result<u64, String> {
     let mut time_ms = applied.time_ms;
     for index in applied.index + 1..=log.bounds().last.unwrap_or(0) {
-        for (_, bytes) in log
-            .read(index, index + 1, usize::MAX)
-            .map_err(|fault| fault.to_string())?
+        for (_, bytes) in
+            log.read(index, index + 1, usize::MAX).map_err(|fault| fault.to_string())?
         {
             let entry = codec::to_entry_bytes(bytes).map_err(|error| error.to_string())?;
             if let Payload::Normal(bytes) = &entry.payload

@@ -123,14 +123,8 @@ mod tests {
 
     #[test]
     fn unknown_and_malformed_records_are_refused() {
-        assert_eq!(
-            NodeRecord::from_bytes(&[2, 0]),
-            Err(NodeRecordError::Format)
-        );
+        assert_eq!(NodeRecord::from_bytes(&[2, 0]), Err(NodeRecordError::Format));
         assert_eq!(NodeRecord::from_bytes(&[]), Err(NodeRecordError::Malformed));
-        assert_eq!(
-            NodeRecord::from_bytes(&[1, 0]),
-            Err(NodeRecordError::Malformed)
-        );
+        assert_eq!(NodeRecord::from_bytes(&[1, 0]), Err(NodeRecordError::Malformed));
     }
 }

@@ -67,11 +67,7 @@ pub(crate) async fn change(
     }
     let leader = now.leader.ok_or(Unavailable::NoLeader)?;
     let body = pb::request::Body::Members(encode(&change, deadline));
-    match inner
-        .link
-        .call(leader, Channel::Forward, body, deadline)
-        .await
-    {
+    match inner.link.call(leader, Channel::Forward, body, deadline).await {
         Ok(_) => Ok(()),
         Err(crate::link::LinkError::Forbidden(text)) => Err(MembersError::Refused(text)),
         Err(_) => Err(Unavailable::NoQuorum.into()),
@@ -86,10 +82,7 @@ fn encode(change: &MemberChange, deadline: Duration) -> pb::MembersRequest {
         MemberChange::Demote(id) => Change::Demote(id.0),
         MemberChange::Remove(id) => Change::Remove(id.0),
     };
-    pb::MembersRequest {
-        change: Some(change),
-        deadline_ms: millis(deadline),
-    }
+    pb::MembersRequest { change: Some(change), deadline_ms: millis(deadline) }
 }
 
 /// Decodes a peer's request. `None` if it is malformed.
@@ -98,10 +91,7 @@ pub(crate) fn decode(request: &pb::MembersRequest) -> Option<(MemberChange, Dura
     let change = match request.change.as_ref()? {
         Change::Add(member) => {
             let (id, info) = codec::to_member(member);
-            MemberChange::Add(Member {
-                id: NodeId(id),
-                info,
-            })
+            MemberChange::Add(Member { id: NodeId(id), info })
         }
         Change::Promote(id) => MemberChange::Promote(NodeId(*id)),
         Change::Demote(id) => MemberChange::Demote(NodeId(*id)),
@@ -153,12 +143,7 @@ pub(crate) async fn finish(raft: &Raft) -> Result<(), MembersError> {
 
 /// Whether the configuration is joint.
 fn is_joint(metrics: &Metrics) -> bool {
-    metrics
-        .membership_config
-        .membership()
-        .get_joint_config()
-        .len()
-        > 1
+    metrics.membership_config.membership().get_joint_config().len() > 1
 }
 
 /// Whether the current membership is known to be committed and no change is in progress.
@@ -172,12 +157,7 @@ async fn add(inner: &Inner, raft: &Raft, member: Member) -> Result<(), MembersEr
     if members >= NODES_MAX {
         return Err(refused("the cluster has the maximum number of nodes"));
     }
-    if metrics(raft)
-        .membership_config
-        .membership()
-        .get_node(&id)
-        .is_some()
-    {
+    if metrics(raft).membership_config.membership().get_node(&id).is_some() {
         return Err(refused("there is a member with this id"));
     }
     if records::get(inner, id)?.is_some() {
@@ -351,17 +331,12 @@ pub(crate) async fn write(
     change: ChangeMembers<u64, MemberInfo>,
     retain: bool,
 ) -> Result<(), MembersError> {
-    let after = |last_membership_log_id| {
-        [Precondition::LastMembershipLogId {
-            last_membership_log_id,
-        }]
-    };
+    let after =
+        |last_membership_log_id| [Precondition::LastMembershipLogId { last_membership_log_id }];
     let current = seen.membership_config.membership();
     let mut last = *seen.membership_config.log_id();
-    let goal = change
-        .clone()
-        .apply(current, retain)
-        .map_err(|error| refused(&error.to_string()))?;
+    let goal =
+        change.clone().apply(current, retain).map_err(|error| refused(&error.to_string()))?;
     if goal.get_joint_config() != current.get_joint_config() {
         let joint = raft.append_membership(current.joint_with(&goal), Payload::Blank, after(last));
         last = Some(written(joint.await)?.log_id);

@@ -139,9 +139,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Appended {
-        self.appender
-            .heartbeat(&rpc, self.heartbeat, option.hard_ttl())
-            .await
+        self.appender.heartbeat(&rpc, self.heartbeat, option.hard_ttl()).await
     }
 
     fn stream_append<'s, S>(
@@ -207,11 +205,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         req: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
-        if !self
-            .link
-            .leases
-            .end_for_transfer(req.from_leader().leader_id)
-        {
+        if !self.link.leases.end_for_transfer(req.from_leader().leader_id) {
             return Err(Unreachable::from_string("read leases have not ended yet").into());
         }
         let body = Ask::Transfer(pb::TransferRequest {
@@ -219,9 +213,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             to_node: *req.to_node_id(),
             last: req.last_log_id().map(codec::log_id),
         });
-        let answer = self
-            .call(Channel::Heartbeat, body, option.hard_ttl())
-            .await?;
+        let answer = self.call(Channel::Heartbeat, body, option.hard_ttl()).await?;
         let Answer::Transfer(answer) = answer else {
             return Err(malformed_answer());
         };

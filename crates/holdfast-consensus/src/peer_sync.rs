@@ -69,19 +69,13 @@ pub(crate) async fn run(inner: Arc<Inner>) {
         // By id, not by address: a node whose name cannot be resolved now is still a peer.
         inner.link.durability.retain(|id| names.contains_key(&id));
         for (id, name) in names {
-            let addresses = resolvers
-                .entry(id)
-                .or_default()
-                .poll(&name, resolver::look_up);
+            let addresses = resolvers.entry(id).or_default().poll(&name, resolver::look_up);
             if !addresses.is_empty() {
                 peers.insert(NodeId(id), addresses.to_vec());
             }
         }
         inner.peers.retain(|id| peers.contains_key(&NodeId(id)));
-        inner
-            .link
-            .known
-            .retain(|id| peers.contains_key(&NodeId(id)));
+        inner.link.known.retain(|id| peers.contains_key(&NodeId(id)));
         if current.as_ref() != Some(&peers) {
             let left_behind = inner.recovery.lock().left_behind.clone();
             let pinged = peers.keys().map(|id| id.0);

@@ -85,18 +85,11 @@ impl PeerView {
 impl Peers {
     /// Stores an answer.
     pub(crate) fn update(&self, node: u64, reply: &PingReply) {
-        let PingReply {
-            pong,
-            store_id,
-            round_trip,
-        } = reply;
+        let PingReply { pong, store_id, round_trip } = reply;
         let mut views = self.views.lock();
         let before = views.get(&node);
         let rtt = before.map_or(*round_trip, |view| (view.rtt * 3 + *round_trip) / 4);
-        let info = pong
-            .member
-            .as_ref()
-            .map(|member| codec::to_member(member).1);
+        let info = pong.member.as_ref().map(|member| codec::to_member(member).1);
         // Only answers to thorough pings have checkpoints.
         let checkpoints = match before {
             Some(view) if pong.checkpoints.is_empty() => view.checkpoints.clone(),
@@ -119,10 +112,8 @@ impl Peers {
             unsealed: pong.unsealed,
             holds_read_lease: pong.holds_read_lease,
             quarantined: pong.phase() == pb::ping_response::Phase::Quarantined,
-            disk: (pong.disk_total > 0).then_some(DiskSpace {
-                free: pong.disk_free,
-                total: pong.disk_total,
-            }),
+            disk: (pong.disk_total > 0)
+                .then_some(DiskSpace { free: pong.disk_free, total: pong.disk_total }),
             disk_delay: pong.disk_delay_ms.map(Duration::from_millis),
             last_index: pong.last_index,
             leader: Some(pong.leader).filter(|id| *id != 0),
@@ -159,10 +150,7 @@ impl Peers {
     /// Milliseconds since each peer's last answer.
     pub(crate) fn contact_ms(&self) -> BTreeMap<u64, u64> {
         let views = self.views.lock();
-        views
-            .iter()
-            .map(|(id, view)| (*id, millis(view.answered_at.elapsed())))
-            .collect()
+        views.iter().map(|(id, view)| (*id, millis(view.answered_at.elapsed()))).collect()
     }
 
     pub(crate) fn all(&self) -> BTreeMap<u64, PeerView> {

@@ -83,11 +83,7 @@ impl<'a> Proposal<'a> {
         let mut pause = RETRY_PAUSE_MIN;
         loop {
             let now = Instant::now();
-            let until = if self.uncertain {
-                self.until
-            } else {
-                self.leader_until
-            };
+            let until = if self.uncertain { self.until } else { self.leader_until };
             if now >= until {
                 return Err(self.give_up());
             }
@@ -191,10 +187,7 @@ impl<'a> Proposal<'a> {
     /// Waits until this node has applied the entry too.
     async fn finish(self, answer: Answer) -> Result<Outcome, ProposeError> {
         let rest = self.until.saturating_duration_since(Instant::now());
-        match (
-            self.inner.applied.reach(answer.index, rest).await,
-            answer.outcome,
-        ) {
+        match (self.inner.applied.reach(answer.index, rest).await, answer.outcome) {
             // An earlier attempt may have been applied.
             (Ok(_), Some(Outcome::OutsideWindow)) if self.uncertain => {
                 Err(ProposeError::Unknown(self.last_known))

@@ -88,21 +88,14 @@ pub(crate) async fn send(inner: &Inner, batch: Vec<Queued>, time: Duration) -> V
 
 async fn to_leader(inner: &Inner, leader: u64, batch: &[Queued], time: Duration) -> Vec<Attempt> {
     if leader == inner.node() {
-        let commands = batch
-            .iter()
-            .map(|queued| Command::borrow_from(&queued.command));
+        let commands = batch.iter().map(|queued| Command::borrow_from(&queued.command));
         let commands = commands.map(|command| command.expect("this node has encoded it"));
         let takes_turns = batch.iter().map(|queued| queued.takes_turns);
         write_in_turn(inner, leader, commands.zip(takes_turns).collect(), time).await
     } else if inner.peers.accepts_batches(leader) {
         forward(inner, leader, batch, time).await
     } else {
-        join_all(
-            batch
-                .iter()
-                .map(|one| forward_one(inner, leader, one, time)),
-        )
-        .await
+        join_all(batch.iter().map(|one| forward_one(inner, leader, one, time))).await
     }
 }
 
@@ -134,10 +127,7 @@ async fn write_in_turn(
     if admitted.is_empty() {
         return attempts;
     }
-    for (position, attempt) in positions
-        .into_iter()
-        .zip(write(inner, admitted, time).await)
-    {
+    for (position, attempt) in positions.into_iter().zip(write(inner, admitted, time).await) {
         if let Attempt::Applied(answer) = &attempt {
             in_flight.applied = answer.index;
         }
@@ -234,10 +224,9 @@ async fn forward_one(inner: &Inner, leader: u64, queued: &Queued, time: Duration
 fn received(answer: pb::ProposeResponse) -> Attempt {
     match answer.result {
         Some(Answered::Applied(applied)) => match postcard::from_bytes(&applied.outcome) {
-            Ok(outcome) => Attempt::Applied(Answer {
-                index: applied.index,
-                outcome: Some(outcome),
-            }),
+            Ok(outcome) => {
+                Attempt::Applied(Answer { index: applied.index, outcome: Some(outcome) })
+            }
             Err(_) => Attempt::Unknown,
         },
         Some(Answered::NotLeader(other)) => {
@@ -283,22 +272,17 @@ pub(crate) async fn serve(
 
 fn response(attempt: Attempt) -> pb::ProposeResponse {
     let result = match attempt {
-        Attempt::Applied(Answer {
-            index,
-            outcome: Some(outcome),
-        }) => {
+        Attempt::Applied(Answer { index, outcome: Some(outcome) }) => {
             let outcome = postcard::to_vec(&outcome).expect("an outcome always encodes");
             let outcome = outcome.into();
             Answered::Applied(pb::Applied { index, outcome })
         }
-        Attempt::NotLeader(leader) => Answered::NotLeader(pb::NotLeader {
-            leader: leader.unwrap_or(0),
-        }),
+        Attempt::NotLeader(leader) => {
+            Answered::NotLeader(pb::NotLeader { leader: leader.unwrap_or(0) })
+        }
         Attempt::Busy => Answered::Busy(pb::Done {}),
         Attempt::Reserved => Answered::Reserved(pb::Done {}),
         Attempt::Applied(_) | Attempt::Unknown => Answered::Unknown(pb::Done {}),
     };
-    pb::ProposeResponse {
-        result: Some(result),
-    }
+    pb::ProposeResponse { result: Some(result) }
 }

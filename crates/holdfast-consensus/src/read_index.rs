@@ -89,11 +89,7 @@ pub(crate) async fn round(inner: &Inner, time: Duration) -> Result<u64, Unavaila
             Reply::NotLeader(next) if next != leader => hint = next,
             Reply::NotLeader(_) | Reply::NoQuorum => {}
         }
-        let wait = if hint.is_some() {
-            RETRY_PAUSE_MIN
-        } else {
-            pause
-        };
+        let wait = if hint.is_some() { RETRY_PAUSE_MIN } else { pause };
         tokio::select! {
             biased;
             _ = leader_after(&raft, known.unwrap_or(0)) => pause = RETRY_PAUSE_MIN,
@@ -125,11 +121,7 @@ async fn ask(inner: &Inner, leader: u64, time: Duration) -> Reply {
         deadline_ms: millis(time),
         vote: vote.as_ref().map(codec::vote),
     });
-    match inner
-        .link
-        .call(leader, Channel::Heartbeat, body, time)
-        .await
-    {
+    match inner.link.call(leader, Channel::Heartbeat, body, time).await {
         Ok(pb::response::Body::ReadIndex(answer)) => match answer.result {
             Some(Answered::Index(index)) => Reply::Index(index),
             Some(Answered::NotLeader(other)) => {
@@ -185,12 +177,10 @@ pub(crate) async fn serve(
     };
     let result = match reply {
         Reply::Index(index) => Answered::Index(index),
-        Reply::NotLeader(leader) => Answered::NotLeader(pb::NotLeader {
-            leader: leader.unwrap_or(0),
-        }),
+        Reply::NotLeader(leader) => {
+            Answered::NotLeader(pb::NotLeader { leader: leader.unwrap_or(0) })
+        }
         Reply::NoQuorum => Answered::NoQuorum(pb::Done {}),
     };
-    Ok(pb::ReadIndexResponse {
-        result: Some(result),
-    })
+    Ok(pb::ReadIndexResponse { result: Some(result) })
 }

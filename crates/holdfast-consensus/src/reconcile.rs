@@ -31,8 +31,7 @@ pub(crate) fn reconcile(log: &LogStore, state: &StateStore) -> Result<(), String
         ));
     }
     tracing::warn!(%applied, %logged, "removing uncommitted entries from the end of the log");
-    log.truncate_after(applied.index.checked_sub(1))
-        .map_err(|fault| fault.to_string())
+    log.truncate_after(applied.index.checked_sub(1)).map_err(|fault| fault.to_string())
 }
 
 fn entry_at(log: &LogStore, index: u64) -> Result<Option<LogId>, String> {

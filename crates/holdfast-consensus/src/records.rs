@@ -46,9 +46,7 @@ pub(crate) fn all(inner: &Inner) -> Result<BTreeMap<u64, (u64, Option<NodeRecord
     let rows = inner.state.view().scan(&prefix, &prefix, NODES_MAX * 64);
     let mut records = BTreeMap::new();
     for (key, row) in rows.map_err(|error| Unavailable::Stopped(error.to_string()))? {
-        let id = key
-            .get(prefix.len()..)
-            .and_then(|id| <[u8; 8]>::try_from(id).ok());
+        let id = key.get(prefix.len()..).and_then(|id| <[u8; 8]>::try_from(id).ok());
         if let Some(id) = id {
             let record = NodeRecord::from_bytes(&row.value).ok();
             records.insert(u64::from_be_bytes(id), (row.written_at, record));
@@ -61,9 +59,8 @@ pub(crate) fn all(inner: &Inner) -> Result<BTreeMap<u64, (u64, Option<NodeRecord
 pub(crate) fn stores(inner: &Inner) -> Result<(BTreeMap<u64, StoreId>, bool), Unavailable> {
     let records = all(inner)?;
     let complete = records.values().all(|(_, record)| record.is_some());
-    let bound = records
-        .into_iter()
-        .filter_map(|(id, (_, record))| Some((id, record?.bound_store()?)));
+    let bound =
+        records.into_iter().filter_map(|(id, (_, record))| Some((id, record?.bound_store()?)));
     Ok((bound.collect(), complete))
 }
 
@@ -73,10 +70,7 @@ pub(crate) fn are_all_applied(inner: &Inner) -> bool {
     let bounds = inner.log.bounds();
     let purged = bounds.purged.map(|purged| purged.index);
     let last = bounds.last.max(purged).unwrap_or(0);
-    let in_service = matches!(
-        &*inner.phase.borrow(),
-        Phase::Joining(_) | Phase::Running(_)
-    );
+    let in_service = matches!(&*inner.phase.borrow(), Phase::Joining(_) | Phase::Running(_));
     in_service && has_all(inner.state.applied().position.index, last)
 }
 
@@ -104,9 +98,7 @@ pub(crate) async fn update_all(inner: &Inner, raft: &Raft) {
             None => put(inner, *id, 0, &record).await,
             Some((_, Some(old))) if *old == record || old.removed => {}
             Some((written_at, Some(old)))
-                if old
-                    .bound_store()
-                    .is_none_or(|store| store == record.store_id) =>
+                if old.bound_store().is_none_or(|store| store == record.store_id) =>
             {
                 put(inner, *id, *written_at, &record).await;
             }
@@ -119,10 +111,7 @@ pub(crate) async fn update_all(inner: &Inner, raft: &Raft) {
             && settled
             && membership.get_node(&id).is_none()
         {
-            let removed = NodeRecord {
-                removed: true,
-                ..record
-            };
+            let removed = NodeRecord { removed: true, ..record };
             put(inner, id, written_at, &removed).await;
         }
     }
@@ -211,11 +200,7 @@ pub(crate) fn row_command(index: u64, key: SystemKey, replaces: u64, value: Vec<
         txn_id: TxnId::new(index, random),
         proposed_at_ms: 0,
         asserts: Vec::new(),
-        writes: vec![Write::Put(Put {
-            key: key.to_bytes(),
-            replaces,
-            value,
-        })],
+        writes: vec![Write::Put(Put { key: key.to_bytes(), replaces, value })],
     })
 }
 

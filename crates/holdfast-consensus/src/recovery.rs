@@ -47,7 +47,7 @@ impl Remains {
         let raft = inner.raft().map_err(|why| why.to_string())?;
         if !unknown_peers::has_no_leader(inner) {
             return Err(
-                "there is nothing to recover: this node has a leader, or no cluster".to_owned(),
+                "there is nothing to recover: this node has a leader, or no cluster".to_owned()
             );
         }
         let metrics = metrics(&raft);
@@ -91,12 +91,7 @@ impl Remains {
         if membership.get_joint_config().iter().all(has_majority) {
             return Err("there is nothing to recover: a majority of the voters answers".to_owned());
         }
-        Ok(Self {
-            last,
-            term,
-            left,
-            lost,
-        })
+        Ok(Self { last, term, left, lost })
     }
 
     fn plan_id(&self, inner: &Inner) -> String {
@@ -157,16 +152,14 @@ pub(crate) async fn change_log(
     let remains = Remains::of(inner)?;
     if remains.plan_id(inner) != approved {
         return Err(
-            "the nodes that answer, or their logs, have changed: approve the new plan".to_owned(),
+            "the nodes that answer, or their logs, have changed: approve the new plan".to_owned()
         );
     }
     let raft = inner.raft().map_err(|why| why.to_string())?;
     tracing::warn!(lost = ?remains.lost.keys(), last = %remains.last, "forming a new cluster");
     // The peers stay the same while Raft is stopped.
     *inner.last_members.lock() = inner.members();
-    if !inner.set_phase(Phase::Joining(
-        "this node is forming a new cluster".to_owned(),
-    )) {
+    if !inner.set_phase(Phase::Joining("this node is forming a new cluster".to_owned())) {
         return Err("this node is stopping".to_owned());
     }
     if raft.shutdown().await.is_err() {
@@ -195,12 +188,8 @@ async fn write(inner: &Inner, remains: &Remains) -> Result<RecoveryRecord, Strin
     };
     let membership = Membership::new(vec![BTreeSet::from([own])], remains.left.clone());
     let membership = membership.map_err(|error| error.to_string())?;
-    let mut command = records::row_command(
-        remains.last.index,
-        SystemKey::Recovery,
-        replaces,
-        record.to_bytes(),
-    );
+    let mut command =
+        records::row_command(remains.last.index, SystemKey::Recovery, replaces, record.to_bytes());
     if let Command::Transaction(txn) = &mut command {
         txn.writes.push(Write::Put(recovered_at(inner)?));
     }
@@ -208,10 +197,7 @@ async fn write(inner: &Inner, remains: &Remains) -> Result<RecoveryRecord, Strin
         Payload::Membership(membership),
         Payload::Normal(CommandBytes(command.to_bytes().into())),
     ];
-    let leader = LeaderId {
-        term: remains.term + 1,
-        node_id: own,
-    };
+    let leader = LeaderId { term: remains.term + 1, node_id: own };
     log_edit::append(&inner.log, leader, payloads).await?;
     Ok(record)
 }
@@ -221,9 +207,7 @@ fn recovered_at(inner: &Inner) -> Result<Put, String> {
     let (key, view) = (SystemKey::RecoveredAt.to_bytes(), inner.state.view());
     Ok(Put {
         replaces: view.written_at(&key).map_err(|fault| fault.to_string())?,
-        value: log_edit::last_time_ms(&inner.log, view.position())?
-            .to_be_bytes()
-            .to_vec(),
+        value: log_edit::last_time_ms(&inner.log, view.position())?.to_be_bytes().to_vec(),
         key,
     })
 }
@@ -287,11 +271,7 @@ pub(crate) fn refresh(inner: &Inner) {
 /// The number of the recovery that left a node behind; 0 if none did.
 pub(crate) fn number_for(inner: &Inner, node: u64) -> u64 {
     let record = inner.recovery.lock();
-    if record.left_behind.contains_key(&node) {
-        record.number
-    } else {
-        0
-    }
+    if record.left_behind.contains_key(&node) { record.number } else { 0 }
 }
 
 /// Handles a member's answer that recovery `number` left this node behind. 0: none did.

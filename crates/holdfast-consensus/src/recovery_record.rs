@@ -43,9 +43,7 @@ pub(crate) fn read(inner: &Inner) -> Result<(u64, RecoveryRecord), Unavailable> 
     };
     match RecoveryRecord::from_bytes(&row.value) {
         Some(record) => Ok((row.written_at, record)),
-        None => Err(Unavailable::Stopped(
-            "the recovery record is unreadable".to_owned(),
-        )),
+        None => Err(Unavailable::Stopped("the recovery record is unreadable".to_owned())),
     }
 }
 

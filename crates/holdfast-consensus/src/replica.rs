@@ -143,22 +143,14 @@ impl Replica for Consensus {
     fn read_log(&self, after: u64, bytes: usize) -> Result<Option<AppliedLog>, StorageFault> {
         let applied = self.inner.applied.now();
         if after >= applied {
-            return Ok(Some(AppliedLog {
-                transactions: Vec::new(),
-                upto: after,
-                time_ms: 0,
-            }));
+            return Ok(Some(AppliedLog { transactions: Vec::new(), upto: after, time_ms: 0 }));
         }
         let stored = self.inner.log.read(after + 1, applied + 1, bytes)?;
         // The log was purged up to a later entry, or replaced by a snapshot.
         if stored.first().is_none_or(|(first, _)| *first != after + 1) {
             return Ok(None);
         }
-        let mut part = AppliedLog {
-            transactions: Vec::new(),
-            upto: after,
-            time_ms: 0,
-        };
+        let mut part = AppliedLog { transactions: Vec::new(), upto: after, time_ms: 0 };
         for (index, entry) in stored {
             let entry = read_entry(entry).map_err(|why| StorageFault(why.to_string()))?;
             if let EntryPayload::Command(command) = &entry.payload {
@@ -238,11 +230,7 @@ impl Replica for Consensus {
         to: Option<NodeId>,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<(), Unavailable>> {
-        Box::pin(step_down::step_down(
-            &self.inner,
-            to.map(|id| id.0),
-            deadline,
-        ))
+        Box::pin(step_down::step_down(&self.inner, to.map(|id| id.0), deadline))
     }
 
     fn change_members(

@@ -104,10 +104,7 @@ impl Reservations {
             deadline_ms: millis(deadline),
         };
         let (granted, reservation) = oneshot::channel();
-        self.wanted
-            .send(WantedKeys { request, granted })
-            .await
-            .ok()?;
+        self.wanted.send(WantedKeys { request, granted }).await.ok()?;
         reservation.await.ok()
     }
 
@@ -120,11 +117,7 @@ impl Reservations {
             batches.open.insert(number);
             false
         });
-        BatchInFlight {
-            reservations: self,
-            number,
-            applied: 0,
-        }
+        BatchInFlight { reservations: self, number, applied: 0 }
     }
 
     /// Whether a node's command writes a key that is reserved for another node.
@@ -133,8 +126,7 @@ impl Reservations {
             return false;
         };
         let hash = |write: &Write<_>| KeyHash::of_write(write.key(), write.replaces() == ANY_INDEX);
-        self.queues
-            .is_held_against(txn.writes.iter().map(hash), node)
+        self.queues.is_held_against(txn.writes.iter().map(hash), node)
     }
 
     pub(crate) fn release(&self, node: u64, number: u64) {
@@ -161,11 +153,7 @@ pub(crate) async fn grant(
         return None;
     }
     let reservations = &inner.reservations;
-    let priority = if request.revokes {
-        Priority::Revocation
-    } else {
-        Priority::Normal
-    };
+    let priority = if request.revokes { Priority::Revocation } else { Priority::Normal };
     let ticket = reservations.queues.ticket(priority, Some(node));
     ticket.queue_for(&request.keys.iter().copied().map(KeyHash).collect());
     let turn = timeout(Duration::from_millis(request.deadline_ms), async {
@@ -217,10 +205,7 @@ async fn hold(inner: &Inner, wanted: WantedKeys) -> Option<()> {
     };
     if inner.applied.reach(index, RELEASE_TIME).await.is_ok() {
         let (release, released) = oneshot::channel();
-        let turn = NodeTurn {
-            ends: Instant::now() + inner.timing.heartbeat,
-            _release: release,
-        };
+        let turn = NodeTurn { ends: Instant::now() + inner.timing.heartbeat, _release: release };
         // If the request has given up, this releases the keys at once.
         drop(wanted.granted.send(Arc::new(turn)));
         let _dropped = released.await;
@@ -230,9 +215,7 @@ async fn hold(inner: &Inner, wanted: WantedKeys) -> Option<()> {
         return Some(());
     }
     let body = pb::request::Body::Release(number);
-    let released = inner
-        .link
-        .call(leader, Channel::Forward, body, RELEASE_TIME);
+    let released = inner.link.call(leader, Channel::Forward, body, RELEASE_TIME);
     released.await.ok().map(drop)
 }
 

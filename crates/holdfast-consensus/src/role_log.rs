@@ -187,12 +187,7 @@ struct History {
 
 impl History {
     const fn new(first_reason: &'static str, failover: Duration) -> Self {
-        Self {
-            first_reason,
-            failover,
-            last: None,
-            lacks_quorum: false,
-        }
+        Self { first_reason, failover, last: None, lacks_quorum: false }
     }
 
     /// The messages for an observation, each with its reason.
@@ -288,48 +283,24 @@ mod tests {
 
     #[test]
     fn each_change_has_its_reason() {
-        let transfer = |observed| Observed {
-            is_transfer: true,
-            ..observed
-        };
+        let transfer = |observed| Observed { is_transfer: true, ..observed };
         let timeout = (ROLE_CHANGED, "election timeout");
         let mut history = History::new("start", FAILOVER);
         for (observed, expected) in [
             (seen(Learner, 4, Some(2)), vec![(ROLE_CHANGED, "start")]),
-            (
-                seen(Follower, 4, Some(2)),
-                vec![(ROLE_CHANGED, "membership change")],
-            ),
+            (seen(Follower, 4, Some(2)), vec![(ROLE_CHANGED, "membership change")]),
             (seen(Follower, 4, Some(2)), vec![]),
             (seen(Candidate, 5, None), vec![timeout]),
             (seen(Candidate, 6, None), vec![timeout]),
-            (
-                seen(Follower, 7, None),
-                vec![(ROLE_CHANGED, "saw a higher term")],
-            ),
-            (
-                seen(Follower, 7, Some(2)),
-                vec![(NEW_LEADER, "election by another node")],
-            ),
-            (
-                seen(Follower, 8, Some(2)),
-                vec![(NEW_LEADER, "election by another node")],
-            ),
+            (seen(Follower, 7, None), vec![(ROLE_CHANGED, "saw a higher term")]),
+            (seen(Follower, 7, Some(2)), vec![(NEW_LEADER, "election by another node")]),
+            (seen(Follower, 8, Some(2)), vec![(NEW_LEADER, "election by another node")]),
             (
                 seen(Leader, 9, Some(1)),
-                vec![
-                    (ROLE_CHANGED, "election won"),
-                    (NEW_LEADER, "election timeout"),
-                ],
+                vec![(ROLE_CHANGED, "election won"), (NEW_LEADER, "election timeout")],
             ),
-            (
-                transfer(seen(Follower, 10, None)),
-                vec![(ROLE_CHANGED, "leadership transfer")],
-            ),
-            (
-                transfer(seen(Follower, 10, Some(3))),
-                vec![(NEW_LEADER, "leadership transfer")],
-            ),
+            (transfer(seen(Follower, 10, None)), vec![(ROLE_CHANGED, "leadership transfer")]),
+            (transfer(seen(Follower, 10, Some(3))), vec![(NEW_LEADER, "leadership transfer")]),
         ] {
             assert_eq!(history.add(observed, Instant::now()), expected);
         }
@@ -338,10 +309,7 @@ mod tests {
     #[test]
     fn lost_quorum_is_logged_once_and_not_for_a_new_leader() {
         let (mut history, start) = (History::new("start", FAILOVER), Instant::now());
-        let alone = Observed {
-            is_unconfirmed: true,
-            ..seen(Leader, 2, Some(1))
-        };
+        let alone = Observed { is_unconfirmed: true, ..seen(Leader, 2, Some(1)) };
         history.add(alone, start);
         assert!(history.add(alone, start + FAILOVER).is_empty());
         assert_eq!(history.add(alone, start + FAILOVER * 2)[0].0, NO_QUORUM);

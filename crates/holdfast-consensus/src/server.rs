@@ -47,10 +47,8 @@ impl Handler for Server {
                 Ok(answer) => answer,
                 Err(refusal) => Answer::Refusal(refusal),
             };
-            let response = pb::Response {
-                header: Some(self.inner.link.header(from.0)),
-                body: Some(answer),
-            };
+            let response =
+                pb::Response { header: Some(self.inner.link.header(from.0)), body: Some(answer) };
             Ok(response.encode_to_vec().into())
         }))
     }
@@ -62,10 +60,7 @@ impl Handler for Server {
         source: Box<dyn FrameSource>,
     ) -> BoxFuture<'_, ()> {
         let host = Arc::clone(&self.inner.host);
-        Box::pin(hosted(
-            host,
-            snapshot_in::serve(&self.inner, from.0, sink, source),
-        ))
+        Box::pin(hosted(host, snapshot_in::serve(&self.inner, from.0, sink, source)))
     }
 
     fn on_unknown_peer(&self, from: NodeId, address: SocketAddr) -> BoxFuture<'_, ()> {
@@ -106,17 +101,14 @@ impl Server {
         match body {
             // Heartbeats have no entries.
             Ask::Append(request) if !request.entries.is_empty() && disk::is_exhausted(inner) => {
-                Err(refusal(
-                    Reason::Unavailable,
-                    "the disk of this node is full",
-                ))
+                Err(refusal(Reason::Unavailable, "the disk of this node is full"))
             }
             Ask::Append(request) => append(inner, &raft, request).await,
             Ask::Vote(request) => vote(inner, &raft, &request).await,
             Ask::PreVote(request) => pre_vote(inner, &raft, &request).await,
-            Ask::Lease(request) => Ok(Answer::Lease(
-                lease::serve_request(inner, &raft, from, request).await,
-            )),
+            Ask::Lease(request) => {
+                Ok(Answer::Lease(lease::serve_request(inner, &raft, from, request).await))
+            }
             Ask::Recall(round) => lease::serve_recall(inner, from, round)
                 .map(Answer::Done)
                 .ok_or_else(|| malformed(Malformed("recall"))),
@@ -170,10 +162,7 @@ impl Server {
     async fn barrier(&self, from: u64, request: pb::BarrierMessage) -> Result<Answer, pb::Refusal> {
         let handler = self.inner.peer_handler.lock().clone();
         let Some(handler) = handler.and_then(|handler| handler.upgrade()) else {
-            return Err(refusal(
-                Reason::Unavailable,
-                "this node is starting or stopping",
-            ));
+            return Err(refusal(Reason::Unavailable, "this node is starting or stopping"));
         };
         let message = handler.handle(NodeId(from), request.message.into()).await;
         let message = message.into();
@@ -253,10 +242,7 @@ async fn vote(
     let candidate = request.vote.leader_id;
     if is_transfer {
         // Raft ignores only the lease of the leader that began the transfer, whose term is before the candidate's.
-        let own = raft
-            .with_raft_state(|state| *state.vote_ref())
-            .await
-            .map_err(stopped)?;
+        let own = raft.with_raft_state(|state| *state.vote_ref()).await.map_err(stopped)?;
         request.leadership_transfer_from = (own.leader_id.term < candidate.term).then_some(own);
     } else if !leases.promise_left().is_zero() {
         return Err(promised());
@@ -285,10 +271,7 @@ async fn pre_vote(
 }
 
 fn promised() -> pb::Refusal {
-    refusal(
-        Reason::Unavailable,
-        "this node has promised not to vote yet",
-    )
+    refusal(Reason::Unavailable, "this node has promised not to vote yet")
 }
 
 async fn transfer(raft: &Raft, request: &pb::TransferRequest) -> Result<Answer, pb::Refusal> {
@@ -296,11 +279,7 @@ async fn transfer(raft: &Raft, request: &pb::TransferRequest) -> Result<Answer, 
     let from_leader = codec::to_vote(request.from_leader.as_ref()).map_err(malformed)?;
     let last = codec::to_log_id_opt(request.last.as_ref()).map_err(malformed)?;
     let request = openraft::raft::TransferLeaderRequest::new(from_leader, request.to_node, last);
-    let result = match raft
-        .handle_transfer_leader(request)
-        .await
-        .map_err(stopped)?
-    {
+    let result = match raft.handle_transfer_leader(request).await.map_err(stopped)? {
         Ok(()) => Transferred::Accepted(pb::Done {}),
         Err(TransferLeaderError::VoteChanged { actual, .. }) => {
             Transferred::VoteChanged(codec::vote(&actual))
@@ -388,10 +367,7 @@ fn add_stored_state(inner: &Inner, pong: &mut pb::PingResponse) {
     pong.known_stores_complete = applied && read;
     pong.known_stores = stores
         .into_iter()
-        .map(|(node, store)| pb::KnownStore {
-            node,
-            store_id: Bytes::copy_from_slice(&store.0),
-        })
+        .map(|(node, store)| pb::KnownStore { node, store_id: Bytes::copy_from_slice(&store.0) })
         .collect();
 }
 

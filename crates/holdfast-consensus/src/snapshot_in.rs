@@ -61,9 +61,7 @@ async fn receive(
         let text = "this node does not know you as a member or leader";
         return Err(refusal(Reason::NotServing, text));
     }
-    let raft = inner
-        .raft()
-        .map_err(|why| refusal(Reason::NotServing, why.to_string()))?;
+    let raft = inner.raft().map_err(|why| refusal(Reason::NotServing, why.to_string()))?;
     let vote = codec::to_vote(open.vote.as_ref()).map_err(|_| malformed())?;
     let possible = inner.link.check_term(vote.leader_id.term);
     possible.map_err(|_| malformed())?;
@@ -90,11 +88,9 @@ async fn receive(
         }
     }
     // Raft stops if an installation fails, so it gets only a snapshot whose rows were read.
-    let handle = blocking(move || writer.finish())
-        .await
-        .inspect_err(|refused| {
-            tracing::warn!(peer = from, reason = refused.text, "snapshot not installed");
-        })?;
+    let handle = blocking(move || writer.finish()).await.inspect_err(|refused| {
+        tracing::warn!(peer = from, reason = refused.text, "snapshot not installed");
+    })?;
     install(&raft, vote, handle).await.map(Some)
 }
 
@@ -108,10 +104,7 @@ async fn write(
         _ => Some(<[u8; 32]>::try_from(&*chunk.file_hash).map_err(|_| malformed())?),
     };
     let chunk = SnapshotChunk {
-        at: SnapshotCursor {
-            file: at.file,
-            offset: at.offset,
-        },
+        at: SnapshotCursor { file: at.file, offset: at.offset },
         bytes: chunk.bytes.into(),
         file_hash,
     };
@@ -121,10 +114,7 @@ async fn write(
 
 async fn install(raft: &Raft, vote: Vote, handle: SnapshotHandle) -> Result<Vote, pb::Refusal> {
     let meta = codec::snapshot_meta(handle.header()).map_err(|_| malformed())?;
-    let snapshot = Snapshot {
-        meta,
-        snapshot: handle,
-    };
+    let snapshot = Snapshot { meta, snapshot: handle };
     match raft.install_full_snapshot(vote, snapshot).await {
         Ok(response) => Ok(response.vote),
         Err(fatal) => Err(refusal(Reason::NotServing, fatal.to_string())),
@@ -132,10 +122,7 @@ async fn install(raft: &Raft, vote: Vote, handle: SnapshotHandle) -> Result<Vote
 }
 
 fn to_cursor(cursor: SnapshotCursor) -> pb::SnapshotCursor {
-    pb::SnapshotCursor {
-        file: cursor.file,
-        offset: cursor.offset,
-    }
+    pb::SnapshotCursor { file: cursor.file, offset: cursor.offset }
 }
 
 fn malformed() -> pb::Refusal {
@@ -162,9 +149,6 @@ async fn blocking<T: Send + 'static>(
     match host::blocking(work).await {
         Ok(Ok(done)) => Ok(done),
         Ok(Err(error)) => Err(refusal(Reason::Unavailable, error.to_string())),
-        Err(_) => Err(refusal(
-            Reason::Unavailable,
-            "receiving the snapshot failed",
-        )),
+        Err(_) => Err(refusal(Reason::Unavailable, "receiving the snapshot failed")),
     }
 }

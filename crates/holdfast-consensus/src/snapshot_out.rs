@@ -46,10 +46,7 @@ pub(crate) async fn send(
     };
     send_frame(&mut *sink, Frame::Open(open)).await?;
     let from = match reply(&mut *source, OPEN_WAIT).await? {
-        Reply::ResumeAt(cursor) => SnapshotCursor {
-            file: cursor.file,
-            offset: cursor.offset,
-        },
+        Reply::ResumeAt(cursor) => SnapshotCursor { file: cursor.file, offset: cursor.offset },
         Reply::Vote(vote) => return to_vote(link, &vote),
         Reply::Refusal(refusal) => return Err(LinkError::Refused(refusal.text)),
     };
@@ -70,11 +67,7 @@ pub(crate) async fn send(
         }
         Reply::Refusal(refusal) => {
             if refusal.reason() == pb::refusal::Reason::Unavailable {
-                tracing::warn!(
-                    peer = target,
-                    reason = refusal.text,
-                    "peer refused the snapshot"
-                );
+                tracing::warn!(peer = target, reason = refusal.text, "peer refused the snapshot");
                 link.snapshot_doubted.notify_one();
                 tokio::time::sleep(DOUBT_PAUSE).await;
             }
@@ -96,15 +89,9 @@ fn unreadable() -> LinkError {
 
 fn to_chunk(chunk: SnapshotChunk) -> pb::SnapshotChunk {
     pb::SnapshotChunk {
-        at: Some(pb::SnapshotCursor {
-            file: chunk.at.file,
-            offset: chunk.at.offset,
-        }),
+        at: Some(pb::SnapshotCursor { file: chunk.at.file, offset: chunk.at.offset }),
         bytes: chunk.bytes.into(),
-        file_hash: chunk
-            .file_hash
-            .map(|hash| Bytes::copy_from_slice(&hash))
-            .unwrap_or_default(),
+        file_hash: chunk.file_hash.map(|hash| Bytes::copy_from_slice(&hash)).unwrap_or_default(),
     }
 }
 

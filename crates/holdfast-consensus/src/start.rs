@@ -218,10 +218,7 @@ impl Consensus {
         elect_sole_voter(&inner).await;
         tasks.spawn(on_current_host(run_reads(Arc::clone(&inner), queues.0)));
         tasks.spawn(on_current_host(run_writes(Arc::clone(&inner), queues.1)));
-        tasks.spawn(on_current_host(reservations::run(
-            Arc::clone(&inner),
-            queues.2,
-        )));
+        tasks.spawn(on_current_host(reservations::run(Arc::clone(&inner), queues.2)));
         tasks.spawn(on_current_host(disk::reclaim(Arc::clone(&inner))));
         tasks.spawn(on_current_host(election::run(Arc::clone(&inner))));
         tasks.spawn(on_current_host(lease::run(Arc::clone(&inner))));
@@ -229,17 +226,9 @@ impl Consensus {
         tasks.spawn(on_current_host(watch_raft(Arc::clone(&inner))));
         tasks.spawn(on_current_host(disk::run(Arc::clone(&inner))));
         tasks.spawn(on_current_host(disk_stall::run(Arc::clone(&inner))));
-        tasks.spawn(on_current_host(digest_check::run(
-            Arc::clone(&inner),
-            check_after,
-        )));
-        tasks.spawn(on_current_host(damage::check_doubted_snapshots(
-            Arc::clone(&inner),
-        )));
-        tasks.spawn(on_current_host(erasure::run(
-            Arc::clone(&inner),
-            erase_every,
-        )));
+        tasks.spawn(on_current_host(digest_check::run(Arc::clone(&inner), check_after)));
+        tasks.spawn(on_current_host(damage::check_doubted_snapshots(Arc::clone(&inner))));
+        tasks.spawn(on_current_host(erasure::run(Arc::clone(&inner), erase_every)));
         tasks.spawn(on_current_host(stop_on_storage_fault(Arc::clone(&inner))));
         let tasks = Arc::new(Mutex::new(tasks));
         Ok(Self { inner, tasks })
@@ -309,11 +298,7 @@ fn check(options: &Options) -> Result<(), StartError> {
 
 type Rounds = Batches<(), Result<u64, Unavailable>>;
 /// The receiving ends of [`Inner::reads`], [`Inner::writes`] and [`Inner::reservations`].
-type Queues = (
-    Rounds,
-    Batches<Queued, Attempt>,
-    tokio::sync::mpsc::Receiver<WantedKeys>,
-);
+type Queues = (Rounds, Batches<Queued, Attempt>, tokio::sync::mpsc::Receiver<WantedKeys>);
 
 /// Assembles the parts and starts answering and pinging peers. Raft is not started yet.
 pub(crate) fn serve_peers(options: Options) -> (Arc<Inner>, Queues, JoinSet<()>) {
@@ -322,9 +307,7 @@ pub(crate) fn serve_peers(options: Options) -> (Arc<Inner>, Queues, JoinSet<()>)
     let mut tasks = JoinSet::new();
     // Before the first message, so that a peer with another data directory than recorded is not believed.
     peer_sync::read_known_stores(&inner);
-    transport.serve(Arc::new(Server {
-        inner: Arc::clone(&inner),
-    }));
+    transport.serve(Arc::new(Server { inner: Arc::clone(&inner) }));
     tasks.spawn(on_current_host(peer_sync::run(Arc::clone(&inner))));
     (inner, queues, tasks)
 }
@@ -433,11 +416,8 @@ pub(crate) async fn start_raft(inner: &Arc<Inner>) -> Option<Raft> {
         heartbeat: inner.timing.heartbeat,
     };
     let log = LogAdapter::new(Arc::clone(&inner.log)).with_leases(&inner.link.leases);
-    let state = StateAdapter::new(
-        Arc::clone(&inner.state),
-        Arc::clone(&inner.applied),
-        inner.formats,
-    );
+    let state =
+        StateAdapter::new(Arc::clone(&inner.state), Arc::clone(&inner.applied), inner.formats);
     let started = Raft::new(inner.node(), config, network, log, state).await;
     lease::resume(inner);
     match started {

@@ -38,11 +38,7 @@ impl StateAdapter {
         applied: Arc<AppliedIndex>,
         formats: Formats,
     ) -> Self {
-        Self {
-            state,
-            applied,
-            formats,
-        }
+        Self { state, applied, formats }
     }
 
     /// Checks a committed command. Fails if a newer version wrote it, or if it gives the cluster a format that this

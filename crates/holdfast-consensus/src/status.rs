@@ -27,11 +27,8 @@ pub(crate) fn leader_freshness(metrics: &Metrics) -> Option<(u64, Duration)> {
     }
     let mut voters = metrics.membership_config.membership().voter_ids();
     let sole_voter = voters.next() == Some(metrics.id) && voters.next().is_none();
-    let age = if sole_voter {
-        Duration::ZERO
-    } else {
-        metrics.last_quorum_acked.as_ref()?.elapsed()
-    };
+    let age =
+        if sole_voter { Duration::ZERO } else { metrics.last_quorum_acked.as_ref()?.elapsed() };
     Some((committed.index, age))
 }
 
@@ -175,8 +172,7 @@ fn measured(inner: &Inner, id: u64) -> MemberStatus {
         newest_format: if is_self {
             Some(inner.formats.newest)
         } else {
-            view.map(|view| view.newest_format)
-                .filter(|format| *format > 0)
+            view.map(|view| view.newest_format).filter(|format| *format > 0)
         },
         last_index: if is_self {
             inner.log.bounds().last

@@ -38,11 +38,7 @@ pub(crate) async fn step_down(
         to: to.unwrap_or(0),
         deadline_ms: millis(deadline),
     });
-    match inner
-        .link
-        .call(leader, Channel::Forward, body, deadline)
-        .await
-    {
+    match inner.link.call(leader, Channel::Forward, body, deadline).await {
         Ok(_) => Ok(()),
         Err(_) => Err(Unavailable::NoQuorum),
     }
@@ -71,10 +67,7 @@ pub(crate) async fn hand_over(
     tracing::info!(to = target, "transferring leadership");
     inner.last_transfer.note(leadership(raft).term);
     let stopped = |_| Unavailable::Stopped("Raft has stopped".to_owned());
-    raft.trigger()
-        .transfer_leader(target)
-        .await
-        .map_err(stopped)?;
+    raft.trigger().transfer_leader(target).await.map_err(stopped)?;
     let mut server = raft.server_metrics();
     loop {
         let now = leadership(raft);
@@ -85,12 +78,7 @@ pub(crate) async fn hand_over(
             Ok(Ok(())) => {}
             Ok(Err(_)) => return Err(Unavailable::Stopped("Raft has stopped".to_owned())),
             // With a stalled disk, Raft cannot save its vote, and only pings show the new leader.
-            Err(_)
-                if inner
-                    .peers
-                    .get(target)
-                    .is_some_and(|view| view.leader == Some(target)) =>
-            {
+            Err(_) if inner.peers.get(target).is_some_and(|view| view.leader == Some(target)) => {
                 return Ok(());
             }
             Err(_) => return Err(Unavailable::NoQuorum),
@@ -110,10 +98,7 @@ async fn reachable_target(inner: &Inner, raft: &Raft, to: Option<u64>) -> Option
 
 async fn is_reachable(inner: &Inner, target: u64) -> bool {
     let request = pb::PingRequest::default();
-    let pong = inner
-        .link
-        .ping(target, request, inner.timing.heartbeat * 2)
-        .await;
+    let pong = inner.link.ping(target, request, inner.timing.heartbeat * 2).await;
     pong.is_ok_and(|(pong, _)| {
         pong.phase() == pb::ping_response::Phase::Member
             && !disk_stall::is_stall(Duration::from_millis(pong.disk_delay_ms()))

@@ -128,9 +128,7 @@ impl Timing {
     /// the disk.
     #[must_use]
     pub fn round_trip_max(&self) -> Duration {
-        self.heartbeat
-            .saturating_sub(DISK_MARGIN)
-            .mul_f64(1.0 / 1.4)
+        self.heartbeat.saturating_sub(DISK_MARGIN).mul_f64(1.0 / 1.4)
     }
 
     /// Checks the heartbeat against the measured round trip to a peer.
@@ -209,10 +207,7 @@ pub struct Snapshots {
 
 impl Default for Snapshots {
     fn default() -> Self {
-        Self {
-            every: SNAPSHOT_EVERY,
-            keep_behind: KEEP_BEHIND_SNAPSHOT,
-        }
+        Self { every: SNAPSHOT_EVERY, keep_behind: KEEP_BEHIND_SNAPSHOT }
     }
 }
 
@@ -250,10 +245,7 @@ mod tests {
         assert_eq!(wan.check_round_trip(2, Duration::from_millis(200)), Ok(()));
         let error = wan.check_round_trip(2, Duration::from_millis(250));
         let text = error.expect_err("too far").to_string();
-        assert!(
-            text.contains("move the node") && !text.contains("wan"),
-            "{text}"
-        );
+        assert!(text.contains("move the node") && !text.contains("wan"), "{text}");
     }
 
     #[test]

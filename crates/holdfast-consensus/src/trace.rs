@@ -13,9 +13,6 @@ pub struct TraceLinks {
 
 impl Default for TraceLinks {
     fn default() -> Self {
-        Self {
-            current: String::new,
-            set_parent: |_, _| {},
-        }
+        Self { current: String::new, set_parent: |_, _| {} }
     }
 }

@@ -36,10 +36,7 @@ impl UnknownPeers {
     fn insert(&self, id: u64, address: SocketAddr) -> bool {
         let mut peers = self.0.lock();
         let keep_until = Instant::now() + KEEP_MIN;
-        let peer = UnknownPeer {
-            address,
-            keep_until,
-        };
+        let peer = UnknownPeer { address, keep_until };
         peers.len() < NODES_MAX && peers.insert(id, peer).is_none()
     }
 }
@@ -81,10 +78,7 @@ pub(crate) fn on_unknown_peer(inner: &Inner, from: u64, address: SocketAddr) {
         return;
     }
     if inner.unknown_peers.insert(from, address) {
-        tracing::info!(
-            node = from,
-            "no leader: accepting messages from an unknown peer"
-        );
+        tracing::info!(node = from, "no leader: accepting messages from an unknown peer");
     }
 }
 
@@ -101,10 +95,7 @@ pub(crate) fn current(inner: &Inner, members: &BTreeSet<u64>) -> BTreeMap<u64, S
         let needed = no_leader || leader == Some(*id) || peer.keep_until > Instant::now();
         needed && !members.contains(id) && !was_removed(inner, *id)
     });
-    peers
-        .iter()
-        .map(|(id, peer)| (*id, peer.address.to_string()))
-        .collect()
+    peers.iter().map(|(id, peer)| (*id, peer.address.to_string())).collect()
 }
 
 /// Whether this node knows that a node was removed. An unreadable record counts as removed.

@@ -64,12 +64,10 @@ pub(crate) fn check(
 /// After a migration, the first leader replaces the logs of the others with its own. Until it has finished, their logs
 /// do not show which writes they had acknowledged. The floor does.
 fn reaches_floor(floor: Option<&[u8]>, last: Option<&pb::LogId>) -> bool {
-    floor.is_none_or(
-        |floor| match (codec::to_log_id_bytes(floor), codec::to_log_id_opt(last)) {
-            (Ok(floor), Ok(last)) => last >= Some(floor),
-            _ => false,
-        },
-    )
+    floor.is_none_or(|floor| match (codec::to_log_id_bytes(floor), codec::to_log_id_opt(last)) {
+        (Ok(floor), Ok(last)) => last >= Some(floor),
+        _ => false,
+    })
 }
 
 #[cfg(test)]
@@ -92,11 +90,7 @@ mod tests {
             (Some(id(256, 71, 4)), true),
             (Some(id(513, 1, 4)), true),
         ] {
-            assert_eq!(
-                reaches_floor(Some(&floor), last.as_ref()),
-                reaches,
-                "{last:?}"
-            );
+            assert_eq!(reaches_floor(Some(&floor), last.as_ref()), reaches, "{last:?}");
             assert!(reaches_floor(None, last.as_ref()));
         }
     }

@@ -129,10 +129,7 @@ impl Call {
     /// A path parameter; empty if the route's pattern does not contain it.
     #[must_use]
     pub fn param(&self, name: &str) -> &str {
-        self.params
-            .iter()
-            .find(|(key, _)| *key == name)
-            .map_or("", |(_, value)| value)
+        self.params.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
     }
 
     /// The only name in the path, in the case in which the client wrote it. Policies ignore that
@@ -159,12 +156,7 @@ impl Fields {
     /// Decoded values, and the members of the body that the route does not declare.
     #[must_use]
     pub const fn new(values: Vec<(&'static str, Value)>, undeclared: Map<String, Json>) -> Self {
-        Self {
-            values,
-            undeclared,
-            written: Vec::new(),
-            notations: Vec::new(),
-        }
+        Self { values, undeclared, written: Vec::new(), notations: Vec::new() }
     }
 
     /// Replaces the text of a field, if it has one, as if the client had sent the new one.
@@ -200,10 +192,7 @@ impl Fields {
     /// The value, if the client sent it and it was not null.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Value> {
-        self.values
-            .iter()
-            .find(|(key, _)| *key == name)
-            .map(|(_, value)| value)
+        self.values.iter().find(|(key, _)| *key == name).map(|(_, value)| value)
     }
 
     /// Whether the client sent it.

@@ -196,9 +196,7 @@ impl Context<'_> {
     /// failed.
     pub fn lookup<Q: Lookup>(&mut self, question: &Q) -> Result<Arc<Q::Answer>, Refusal> {
         if Q::WORK == Work::Change && !self.lookups.changes {
-            return Err(Refusal::Internal(
-                "change of another system outside a lease or job",
-            ));
+            return Err(Refusal::Internal("change of another system outside a lease or job"));
         }
         if !self.lookups.is_waiting() {
             self.lookups.asker = Some(self.namespace);

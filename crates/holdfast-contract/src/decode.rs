@@ -106,10 +106,7 @@ pub fn ignored_warning(members: &Map<String, Json>) -> Option<String> {
     if members.len() > names.len() {
         names.push(format!("and {} more", members.len() - names.len()));
     }
-    Some(format!(
-        "Endpoint ignored these unrecognized parameters: [{}]",
-        names.join(" ")
-    ))
+    Some(format!("Endpoint ignored these unrecognized parameters: [{}]", names.join(" ")))
 }
 
 /// The warning about a map such as `a=1,b=2`, whose author may have meant two pairs.
@@ -167,11 +164,8 @@ fn from_input(
 
 /// The value of a query parameter; a list if the parameter is repeated.
 fn from_query(query: &[(String, String)], name: &str) -> Option<Json> {
-    let mut found: Vec<&str> = query
-        .iter()
-        .filter(|(known, _)| known == name)
-        .map(|(_, value)| value.as_str())
-        .collect();
+    let mut found: Vec<&str> =
+        query.iter().filter(|(known, _)| known == name).map(|(_, value)| value.as_str()).collect();
     match found.len() {
         0 => None,
         1 => found.pop().map(Json::from),
@@ -232,17 +226,9 @@ fn typed(field: &Field, raw: Json) -> Result<Value, Refusal> {
     let raw = if is_zero { Json::from(0) } else { raw };
     let is_negative =
         field.kind == FieldKind::Duration && text(&raw).is_some_and(|text| text.starts_with('-'));
-    let detail = if is_negative {
-        " (cannot provide negative value)"
-    } else {
-        ""
-    };
-    let wrong = || {
-        Refusal::field(
-            field.name,
-            &format!("must be {}{detail}", field.kind.describe()),
-        )
-    };
+    let detail = if is_negative { " (cannot provide negative value)" } else { "" };
+    let wrong =
+        || Refusal::field(field.name, &format!("must be {}{detail}", field.kind.describe()));
     value_of(field.kind, raw).ok_or_else(wrong)
 }
 
@@ -254,9 +240,9 @@ pub fn value_of(kind: FieldKind, raw: Json) -> Option<Value> {
         FieldKind::Name => text(&raw).map(|text| Value::Text(normal_name(&text))),
         FieldKind::Integer => integer(&raw).map(Value::Integer),
         FieldKind::Boolean => boolean(&raw).map(Value::Boolean),
-        FieldKind::Duration => text(&raw)
-            .and_then(|text| parse_duration(&text).ok())
-            .map(Value::Duration),
+        FieldKind::Duration => {
+            text(&raw).and_then(|text| parse_duration(&text).ok()).map(Value::Duration)
+        }
         FieldKind::TextList => {
             let texts = text_list(&raw)?;
             let texts = texts.iter().map(|text| text.trim().to_owned()).collect();
@@ -318,9 +304,7 @@ fn boolean(raw: &Json) -> Option<bool> {
 }
 
 fn split_commas(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',')
-        .map(str::trim)
-        .filter(|part| !part.is_empty())
+    text.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
 fn text_list(raw: &Json) -> Option<Vec<String>> {
@@ -404,15 +388,8 @@ mod tests {
     };
 
     fn run(body: Json) -> Result<(Fields, Vec<String>), Refusal> {
-        let Json::Object(body) = body else {
-            panic!("an object")
-        };
-        decode(
-            &ROUTE,
-            &[("name", "n".to_owned())],
-            &[("ttl".to_owned(), "5m".to_owned())],
-            body,
-        )
+        let Json::Object(body) = body else { panic!("an object") };
+        decode(&ROUTE, &[("name", "n".to_owned())], &[("ttl".to_owned(), "5m".to_owned())], body)
     }
 
     #[test]
@@ -426,15 +403,9 @@ mod tests {
         assert_eq!(fields.duration("ttl").unwrap().as_secs(), 300);
         assert_eq!(fields.texts("policies").unwrap(), ["a", "b"]);
         assert_eq!(fields.integers("versions").unwrap(), [1, 2]);
-        assert_eq!(
-            fields.text_map("meta").unwrap(),
-            [("k".to_owned(), "1".to_owned())]
-        );
+        assert_eq!(fields.text_map("meta").unwrap(), [("k".to_owned(), "1".to_owned())]);
         assert_eq!(fields.boolean("renewable"), Some(false));
-        assert_eq!(
-            warnings,
-            ["Endpoint ignored these unrecognized parameters: [odd]"]
-        );
+        assert_eq!(warnings, ["Endpoint ignored these unrecognized parameters: [odd]"]);
     }
 
     #[test]
@@ -445,11 +416,7 @@ mod tests {
             (FieldKind::TextList, json!([" a "]), json!(["a"])),
             (FieldKind::TextList, json!({}), json!([])),
             (FieldKind::TextMap, json!({"a": null}), json!({"a": ""})),
-            (
-                FieldKind::TextMap,
-                json!([{"a": 1}, {"b": "c"}]),
-                json!({"a": "1", "b": "c"}),
-            ),
+            (FieldKind::TextMap, json!([{"a": 1}, {"b": "c"}]), json!({"a": "1", "b": "c"})),
             (FieldKind::Object, json!([]), json!({})),
             (FieldKind::Object, json!([{"a": 1}]), json!({"a": 1})),
         ] {
@@ -464,9 +431,7 @@ mod tests {
         static LISTS: Route = Route::new(
             "",
             "",
-            &[Field::new("new", FieldKind::TextList, "")
-                .formerly(&["old"])
-                .public()],
+            &[Field::new("new", FieldKind::TextList, "").formerly(&["old"]).public()],
             &[],
         );
         for (body, length, is_older) in [
@@ -484,21 +449,15 @@ mod tests {
 
     #[test]
     fn older_names_are_decoded_as_the_current_one() {
-        static RENAMED: Route = Route::new(
-            "",
-            "",
-            &[Field::new("type", FieldKind::Text, "").formerly(&["kind"])],
-            &[],
-        );
+        static RENAMED: Route =
+            Route::new("", "", &[Field::new("type", FieldKind::Text, "").formerly(&["kind"])], &[]);
         for (body, expected) in [
             (json!({ "kind": "a" }), "a"),
             (json!({ "type": "b", "kind": "a" }), "b"),
             (json!({ "type": "", "kind": "a" }), "a"),
             (json!({ "type": null, "kind": "" }), ""),
         ] {
-            let Json::Object(body) = body else {
-                panic!("an object")
-            };
+            let Json::Object(body) = body else { panic!("an object") };
             let decoded = decode(&RENAMED, &[], &[], body);
             let (fields, warnings) = decoded.unwrap_or_else(|why| panic!("{why}"));
             assert_eq!(fields.text("type"), Some(expected));
@@ -559,9 +518,7 @@ mod tests {
             (json!({"policies": [], "renewable": "canary"}), "renewable"),
             (json!({"policies": [], "ttl": "canary"}), "ttl"),
         ] {
-            let Err(refusal) = run(body) else {
-                panic!("{field} was accepted")
-            };
+            let Err(refusal) = run(body) else { panic!("{field} was accepted") };
             let text = refusal.to_string();
             assert!(text.contains(field) && !text.contains("canary"), "{text}");
         }

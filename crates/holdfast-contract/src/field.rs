@@ -299,9 +299,7 @@ impl Value {
             Self::IntegerList(list) => Json::from(list.clone()),
             Self::TextMap(pairs) => {
                 let pairs = pairs.iter();
-                pairs
-                    .map(|(key, value)| (key.clone(), Json::from(value.as_str())))
-                    .collect()
+                pairs.map(|(key, value)| (key.clone(), Json::from(value.as_str()))).collect()
             }
             Self::Json(json) => json.clone(),
         }

@@ -63,9 +63,7 @@ impl HeldSecret {
         path: impl Into<String>,
         values: impl IntoIterator<Item = V>,
     ) -> Self {
-        let values = values
-            .into_iter()
-            .map(|value| Zeroizing::new(value.as_ref().to_vec()));
+        let values = values.into_iter().map(|value| Zeroizing::new(value.as_ref().to_vec()));
         Self {
             since: HeldSince::Values(values.filter(|value| !value.is_empty()).collect()),
             ..Self::since(kind, path, 0)
@@ -104,11 +102,7 @@ impl HeldSecret {
     /// Names the write that replaces or revokes it.
     #[must_use]
     pub fn ended_by(mut self, path: impl Into<String>, fields: Json) -> Self {
-        self.remedy = Some(Remedy {
-            path: path.into(),
-            is_deletion: false,
-            fields,
-        });
+        self.remedy = Some(Remedy { path: path.into(), is_deletion: false, fields });
         self
     }
 }
@@ -138,15 +132,11 @@ impl HeldScan {
     ) -> Result<Vec<(String, T)>, Refusal> {
         let name = ctx.root().with_all(folder.split('/'));
         let page =
-            ctx.txn
-                .read_paths_below(&name, &mut self.cursor, limit, ScanGuard::PointInTime)?;
+            ctx.txn.read_paths_below(&name, &mut self.cursor, limit, ScanGuard::PointInTime)?;
         if page.len() < limit {
             self.cursor.clear();
         }
-        Ok(page
-            .into_iter()
-            .map(|(path, record)| (path.join("/"), record))
-            .collect())
+        Ok(page.into_iter().map(|(path, record)| (path.join("/"), record)).collect())
     }
 
     /// Describes the next [`Self::records`].
@@ -160,9 +150,6 @@ impl HeldScan {
         describe: impl Fn(&str, &T) -> HeldSecret,
     ) -> Result<Vec<HeldSecret>, Refusal> {
         let records = self.records(ctx, folder)?;
-        Ok(records
-            .iter()
-            .map(|(path, record)| describe(path, record))
-            .collect())
+        Ok(records.iter().map(|(path, record)| describe(path, record)).collect())
     }
 }

@@ -21,17 +21,11 @@ pub struct Substitution<'a> {
 
 impl<'a> Substitution<'a> {
     pub const fn for_policies(identity: Option<&'a Identity>) -> Self {
-        Self {
-            identity,
-            bytes_left: Cell::new(POLICY_BYTES_MAX),
-        }
+        Self { identity, bytes_left: Cell::new(POLICY_BYTES_MAX) }
     }
 
     pub const fn for_setting(identity: Option<&'a Identity>) -> Self {
-        Self {
-            identity,
-            bytes_left: Cell::new(SETTING_BYTES_MAX),
-        }
+        Self { identity, bytes_left: Cell::new(SETTING_BYTES_MAX) }
     }
 
     /// Whether no template has a value.
@@ -121,11 +115,8 @@ impl Template {
             if let Some((name, modifier)) = name.rsplit_once('|')
                 && let Some(count) = modifier.trim_start().strip_prefix("segments ")
             {
-                let count = count
-                    .trim()
-                    .parse()
-                    .ok()
-                    .filter(|count| (1..=SEGMENTS_MAX).contains(count));
+                let count =
+                    count.trim().parse().ok().filter(|count| (1..=SEGMENTS_MAX).contains(count));
                 segments = Segments::Exactly(count.ok_or(TemplateError)?);
                 selector = Selector::parse(name.trim()).ok_or(TemplateError)?;
             }
@@ -160,13 +151,10 @@ impl Template {
         values: &'a Substitution<'a>,
         forbidden: &'static [char],
     ) -> impl Iterator<Item = Option<&'a str>> {
-        let pieces = self
-            .parts
-            .iter()
-            .flat_map(move |(before, selector, segments)| {
-                let usable = |value: &&str| segments.admits(value, forbidden);
-                [Some(before.as_str()), values.value(selector).filter(usable)]
-            });
+        let pieces = self.parts.iter().flat_map(move |(before, selector, segments)| {
+            let usable = |value: &&str| segments.admits(value, forbidden);
+            [Some(before.as_str()), values.value(selector).filter(usable)]
+        });
         pieces.chain([Some(self.tail.as_str())])
     }
 
@@ -308,11 +296,7 @@ mod tests {
             id: "e-1".to_owned(),
             name: "ann".to_owned(),
             metadata: pairs(&[("team.a", "red"), ("glob", "*"), ("none", "")]),
-            aliases: vec![
-                alias("auth_a", "one"),
-                alias("auth_b", "x"),
-                alias("auth_b", "y"),
-            ],
+            aliases: vec![alias("auth_a", "one"), alias("auth_b", "x"), alias("auth_b", "y")],
             groups: vec![group("g-1", "dev.ops")],
             policies: Vec::new(),
         };
@@ -330,10 +314,7 @@ mod tests {
             ("{{identity.entity.aliases.auth_a.id}}", "id-of-one"),
             ("{{identity.entity.aliases.auth_a.name}}", "one"),
             ("{{identity.entity.aliases.auth_a.metadata.ns}}", "web"),
-            (
-                "{{identity.entity.aliases.auth_a.custom_metadata.cost.centre}}",
-                "7",
-            ),
+            ("{{identity.entity.aliases.auth_a.custom_metadata.cost.centre}}", "7"),
             ("{{identity.groups.ids.g-1.name}}", "dev.ops"),
             ("{{identity.groups.ids.g-1.metadata.region}}", "eu"),
             ("{{identity.groups.names.dev.ops.id}}", "g-1"),

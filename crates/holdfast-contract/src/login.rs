@@ -127,11 +127,7 @@ impl LockoutSettings {
     /// Number of failed logins after which a user is locked out.
     #[must_use]
     pub const fn threshold(&self) -> u32 {
-        if self.threshold == 0 {
-            5
-        } else {
-            self.threshold
-        }
+        if self.threshold == 0 { 5 } else { self.threshold }
     }
 
     /// Duration of a lockout in seconds.
@@ -159,9 +155,7 @@ impl Lockout {
     /// Where the lockouts of an auth method are stored.
     #[must_use]
     pub fn names(namespace: NamespaceId, mount: MountId) -> Name {
-        Name::new(namespace, Class::Auth)
-            .with(mount.to_string())
-            .with("locked")
+        Name::new(namespace, Class::Auth).with(mount.to_string()).with("locked")
     }
 
     /// Whether a user is locked out.
@@ -225,10 +219,7 @@ impl TokenType {
             "" | "default" => Ok(Self::Default),
             "service" | "default-service" => Ok(Self::Service),
             "batch" | "default-batch" => Ok(Self::Batch),
-            _ => Err(Refusal::field(
-                "token_type",
-                "must be default, service or batch",
-            )),
+            _ => Err(Refusal::field("token_type", "must be default, service or batch")),
         }
     }
 
@@ -293,12 +284,9 @@ pub const TOKEN_FIELDS: [Field; 9] = [
 ];
 
 /// The field with the policies, for routes that change only these.
-pub const TOKEN_POLICIES: Field = public(
-    "token_policies",
-    FieldKind::NameList,
-    "Policies of issued tokens.",
-)
-.formerly(&["policies"]);
+pub const TOKEN_POLICIES: Field =
+    public("token_policies", FieldKind::NameList, "Policies of issued tokens.")
+        .formerly(&["policies"]);
 
 impl TokenSettings {
     /// Changes the settings for which the call has a field.
@@ -334,10 +322,7 @@ impl TokenSettings {
         for (target, given) in [
             (&mut self.ttl_s, seconds("token_ttl")),
             (&mut self.max_ttl_s, seconds("token_max_ttl")),
-            (
-                &mut self.explicit_max_ttl_s,
-                seconds("token_explicit_max_ttl"),
-            ),
+            (&mut self.explicit_max_ttl_s, seconds("token_explicit_max_ttl")),
             (&mut self.period_s, seconds("token_period")),
         ] {
             *target = given.unwrap_or(*target);
@@ -356,11 +341,8 @@ impl TokenSettings {
             self.no_default_policy = flag;
         }
         if self.token_type == TokenType::Batch && (self.period_s > 0 || self.num_uses > 0) {
-            let tokens = if self.period_s > 0 {
-                "periodic tokens"
-            } else {
-                "tokens with limited use count"
-            };
+            let tokens =
+                if self.period_s > 0 { "periodic tokens" } else { "tokens with limited use count" };
             let text = format!(
                 "cannot be batch with token_period or token_num_uses ('token_type' cannot be 'batch' \
                  or 'default_batch' when set to generate {tokens})"
@@ -380,10 +362,7 @@ impl TokenSettings {
         put("token_period", self.period_s.into());
         put("token_num_uses", self.num_uses.into());
         put("token_no_default_policy", self.no_default_policy.into());
-        put(
-            "token_bound_cidrs",
-            shown_networks(&self.bound_cidrs).into(),
-        );
+        put("token_bound_cidrs", shown_networks(&self.bound_cidrs).into());
         put("token_type", self.token_type.name().into());
     }
 
@@ -441,9 +420,7 @@ pub fn shown_networks(cidrs: &[String]) -> Vec<String> {
 
 fn network(text: &str) -> Option<IpNet> {
     let single = || text.parse::<IpAddr>().ok().map(IpNet::from);
-    let block = text
-        .parse()
-        .or_else(|_| holdfast_types::normal_cidr(text).parse());
+    let block = text.parse().or_else(|_| holdfast_types::normal_cidr(text).parse());
     block.ok().or_else(single)
 }
 
@@ -464,10 +441,7 @@ mod tests {
     fn stored_network_with_leading_zeros_keeps_its_meaning() {
         let list = |text: &str| [text.to_owned()];
         assert!(admits(&list("10.010.0.0/16"), "10.10.0.1".parse().ok()));
-        assert!(!contains_networks(
-            &list("10.010.0.0/16"),
-            &list("10.8.0.1")
-        ));
+        assert!(!contains_networks(&list("10.010.0.0/16"), &list("10.8.0.1")));
         assert!(!contains_networks(&list("unreadable"), &list("10.8.0.1")));
     }
 

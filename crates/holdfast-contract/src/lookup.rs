@@ -121,11 +121,7 @@ impl Answered {
     /// Answers a question with an error, for example after the deadline.
     #[must_use]
     pub fn failed(question: Box<dyn Any + Send>, why: LookupError) -> Self {
-        Self {
-            question,
-            answer: Err(why),
-            lease_data: None,
-        }
+        Self { question, answer: Err(why), lease_data: None }
     }
 }
 

@@ -79,12 +79,7 @@ macro_rules! forward {
 
 impl<'a> MountTxn<'a> {
     pub fn new(txn: &'a mut Txn, namespace: NamespaceId, mount: MountId) -> Self {
-        Self {
-            has_earlier_writes: txn.has_writes(),
-            txn,
-            namespace,
-            mount,
-        }
+        Self { has_earlier_writes: txn.has_writes(), txn, namespace, mount }
     }
 
     /// The parent name of everything that the mount stores.

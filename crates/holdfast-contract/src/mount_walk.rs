@@ -72,16 +72,11 @@ impl<T: Clone + Default + Send + Sync + 'static> MountWalk<T> {
             };
             let namespace = namespaces::by_id(txn, id)?;
             if namespace.is_some() && self.mounts.is_none() {
-                let enabled = mounts::committed(txn, id)?
-                    .into_iter()
-                    .map(|one| (one, false));
+                let enabled = mounts::committed(txn, id)?.into_iter().map(|one| (one, false));
                 let removed = mounts::removed(txn, id)?.into_iter().map(|one| (one, true));
                 self.mounts = Some(enabled.chain(removed).collect());
             }
-            let next = self
-                .mounts
-                .as_ref()
-                .and_then(|all| all.get(self.next_mount));
+            let next = self.mounts.as_ref().and_then(|all| all.get(self.next_mount));
             let Some((namespace, (mount, is_removed))) = namespace.zip(next) else {
                 self.namespaces.pop();
                 (self.mounts, self.next_mount, self.cursor) = (None, 0, Vec::new());

@@ -49,10 +49,8 @@ const MOUNTS_MAX: u64 = 20_000;
 const NESTING_SLOTS: u32 = 4093;
 /// Number of mounts up to which a commit verifies each entry of a listing.
 const VERIFIED_MOUNTS: usize = 2_000;
-const _: () = assert!(
-    VERIFIED_MOUNTS * 2 <= TXN_ASSERTS_MAX,
-    "the verified mounts fit a transaction"
-);
+const _: () =
+    assert!(VERIFIED_MOUNTS * 2 <= TXN_ASSERTS_MAX, "the verified mounts fit a transaction");
 
 /// A mount.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -114,14 +112,8 @@ pub struct MountEntry {
 impl Stored for MountEntry {
     const VERSION: u8 = 5;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::MOUNT_TYPE_ALIASES,
-            members: &["type_alias", "inert"],
-        },
-        Appended {
-            format: FormatGate::KV_UPGRADE_TIME,
-            members: &["upgraded_ms"],
-        },
+        Appended { format: FormatGate::MOUNT_TYPE_ALIASES, members: &["type_alias", "inert"] },
+        Appended { format: FormatGate::KV_UPGRADE_TIME, members: &["upgraded_ms"] },
         Appended {
             format: FormatGate::UNDO,
             members: &["generation", "history_lost_ms", "original", "is_paused"],
@@ -156,12 +148,7 @@ pub enum MountTokenType {
 }
 
 impl MountTokenType {
-    const ALL: [Self; 4] = [
-        Self::DefaultService,
-        Self::DefaultBatch,
-        Self::Service,
-        Self::Batch,
-    ];
+    const ALL: [Self; 4] = [Self::DefaultService, Self::DefaultBatch, Self::Service, Self::Batch];
 
     /// The name in requests and responses.
     #[must_use]
@@ -224,11 +211,8 @@ impl MountEntry {
         txn.fill_random(&mut id);
         let mut tail = [0; 4];
         txn.fill_random(&mut tail);
-        let prefix = if kind.class == KindClass::Auth || path.starts_with("auth/") {
-            "auth_"
-        } else {
-            ""
-        };
+        let prefix =
+            if kind.class == KindClass::Auth || path.starts_with("auth/") { "auth_" } else { "" };
         let options = if kind.version.is_empty() {
             Vec::new()
         } else {
@@ -247,10 +231,7 @@ impl MountEntry {
             listing_visibility: String::new(),
             created_ms: txn.stamp_ms(),
             token_type: MountTokenType::default(),
-            lockout: LockoutSettings {
-                disabled: !kind.lockout,
-                ..LockoutSettings::default()
-            },
+            lockout: LockoutSettings { disabled: !kind.lockout, ..LockoutSettings::default() },
             audit_non_hmac_request_keys: Vec::new(),
             audit_non_hmac_response_keys: Vec::new(),
             passthrough_request_headers: Vec::new(),
@@ -320,9 +301,7 @@ impl MountEntry {
     #[must_use]
     pub fn option(&self, name: &str) -> Option<&str> {
         let mut options = self.options.iter();
-        options
-            .find(|(key, _)| key == name)
-            .map(|(_, value)| value.as_str())
+        options.find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 }
 
@@ -522,9 +501,7 @@ pub fn removed(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<MountEntry>,
 /// [`Refusal::Invalid`] when the path is in use, or there are too many mounts.
 pub fn add(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Result<(), Refusal> {
     check_free(txn, namespace, entry.path.trim_end_matches('/'))?;
-    if !change_count(txn, namespace, entry.id, |count, txn| {
-        count.take(txn, MOUNTS_MAX)
-    })? {
+    if !change_count(txn, namespace, entry.id, |count, txn| count.take(txn, MOUNTS_MAX))? {
         let text = format!("a namespace can have at most {MOUNTS_MAX} mounts");
         return Err(Refusal::Invalid(text));
     }
@@ -540,9 +517,7 @@ pub fn add_in_place(
     namespace: NamespaceId,
     entry: &MountEntry,
 ) -> Result<(), TxnError> {
-    change_count(txn, namespace, entry.id, |count, txn| {
-        count.force(txn, MOUNTS_MAX)
-    })?;
+    change_count(txn, namespace, entry.id, |count, txn| count.force(txn, MOUNTS_MAX))?;
     insert(txn, namespace, entry)
 }
 
@@ -574,12 +549,8 @@ fn nesting_guard(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<Na
         return Ok(generation_name(namespace));
     }
     let bytes = path.bytes().filter(|byte| *byte != b'/');
-    let slot = bytes.fold(0, |hash, byte| {
-        (hash * 257 + u32::from(byte)) % NESTING_SLOTS
-    });
-    Ok(Name::new(namespace, Class::Mount)
-        .with("nesting")
-        .with(slot.to_string()))
+    let slot = bytes.fold(0, |hash, byte| (hash * 257 + u32::from(byte)) % NESTING_SLOTS);
+    Ok(Name::new(namespace, Class::Mount).with("nesting").with(slot.to_string()))
 }
 
 /// Whether there is a mount at a path or below it. The commit verifies this.
@@ -587,15 +558,9 @@ fn nesting_guard(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<Na
 /// # Errors
 /// As [`find`].
 pub fn any_within(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<bool, TxnError> {
-    let (name, guard) = (
-        entry_name(namespace, path),
-        nesting_guard(txn, namespace, path)?,
-    );
+    let (name, guard) = (entry_name(namespace, path), nesting_guard(txn, namespace, path)?);
     let mut cursor = Vec::new();
-    while let Some(rest) = txn
-        .next_below(&name, &mut cursor, 1, ScanGuard::Row(&guard))?
-        .pop()
-    {
+    while let Some(rest) = txn.next_below(&name, &mut cursor, 1, ScanGuard::Row(&guard))?.pop() {
         // This transaction may have removed it.
         if txn.contains(&name.clone().with_all(rest.iter().map(String::as_str)))? {
             return Ok(true);
@@ -616,11 +581,8 @@ pub fn relocate(
 ) -> Result<(), Refusal> {
     txn.delete(&entry_name(namespace, &entry.path))?;
     check_free(txn, namespace, path)?;
-    let moved = MountEntry {
-        path: format!("{path}/"),
-        moved_from: entry.path.clone(),
-        ..entry.clone()
-    };
+    let moved =
+        MountEntry { path: format!("{path}/"), moved_from: entry.path.clone(), ..entry.clone() };
     Ok(insert(txn, namespace, &moved)?)
 }
 
@@ -686,9 +648,7 @@ pub fn replace(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Res
 /// As [`find`].
 pub fn remove(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Result<(), TxnError> {
     if txn.has_unshared_rows()? {
-        change_count(txn, namespace, entry.id, |count, txn| {
-            count.subtract(txn, 1)
-        })?;
+        change_count(txn, namespace, entry.id, |count, txn| count.subtract(txn, 1))?;
     }
     change_generation(txn, namespace)?;
     txn.delete(&entry_name(namespace, &entry.path))?;
@@ -705,10 +665,7 @@ pub fn store_removed(
     namespace: NamespaceId,
     entry: &MountEntry,
 ) -> Result<(), TxnError> {
-    txn.store(
-        &place_name(namespace, entry.id),
-        &Place::Removed(Box::new(entry.clone())),
-    )
+    txn.store(&place_name(namespace, entry.id), &Place::Removed(Box::new(entry.clone())))
 }
 
 /// Deletes the entry of a removed mount, after its data was deleted.
@@ -720,9 +677,7 @@ pub fn forget(txn: &mut Txn, namespace: NamespaceId, id: MountId) -> Result<(), 
 }
 
 fn imported_name(namespace: NamespaceId, accessor: &str) -> Name {
-    Name::new(namespace, Class::Mount)
-        .with("imported")
-        .with(accessor)
+    Name::new(namespace, Class::Mount).with("imported").with(accessor)
 }
 
 /// Whether a mount with this accessor exists that came from another server.
@@ -746,10 +701,7 @@ pub fn mark_imported(
     namespace: NamespaceId,
     accessor: &str,
 ) -> Result<(), TxnError> {
-    txn.put(
-        &imported_name(namespace, accessor),
-        Zeroizing::new(Vec::new()),
-    )
+    txn.put(&imported_name(namespace, accessor), Zeroizing::new(Vec::new()))
 }
 
 /// See [`is_imported`].
@@ -814,10 +766,7 @@ mod tests {
         // The entry of a removed mount has no version of its own. Up to format 14, it is four bytes shorter, and a
         // release ignores the members that follow those it knows.
         let removed = postcard::to_vec(&Place::Removed(Box::new(entry.clone()))).unwrap();
-        for bytes in [
-            &removed[..removed.len() - 4],
-            &[&removed[..], &[0; 4]].concat(),
-        ] {
+        for bytes in [&removed[..removed.len() - 4], &[&removed[..], &[0; 4]].concat()] {
             assert!(
                 matches!(Place::decode(2, bytes), Some(Place::Removed(found)) if *found == entry)
             );

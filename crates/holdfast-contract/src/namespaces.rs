@@ -23,15 +23,7 @@ const SEGMENT_BYTES_MAX: usize = 128;
 /// Maximum number of namespaces per cluster.
 const NAMESPACES_MAX: usize = 10_000;
 /// Names that a namespace cannot have, because they are mounts of every namespace or mean the root.
-const RESERVED: [&str; 7] = [
-    "sys",
-    "auth",
-    "audit",
-    "cubbyhole",
-    "identity",
-    "root",
-    "v1",
-];
+const RESERVED: [&str; 7] = ["sys", "auth", "audit", "cubbyhole", "identity", "root", "v1"];
 
 /// A namespace: an own set of mounts, policies, identities and tokens.
 #[derive(Clone, Serialize, Deserialize)]
@@ -154,9 +146,7 @@ pub fn find_mount(
             return Ok(Err(namespace));
         };
         namespace = below;
-        path = path
-            .strip_prefix(&first)
-            .ok_or(TxnError::Corrupt("namespace"))?;
+        path = path.strip_prefix(&first).ok_or(TxnError::Corrupt("namespace"))?;
     }
 }
 
@@ -200,15 +190,9 @@ pub fn lock(
     lock: String,
     home: &str,
 ) -> Result<(), TxnError> {
-    let locker = Locker {
-        lock: lock.clone(),
-        home: home.to_owned(),
-    };
+    let locker = Locker { lock: lock.clone(), home: home.to_owned() };
     txn.store(&locker_name(namespace), &locker)?;
-    let locked = Namespace {
-        lock,
-        ..namespace.clone()
-    };
+    let locked = Namespace { lock, ..namespace.clone() };
     replace(txn, &locked)
 }
 
@@ -223,9 +207,7 @@ pub fn locked_from(txn: &mut Txn, namespace: &Namespace) -> Result<Option<String
     }
     let locker = txn.load::<Locker>(&locker_name(namespace))?;
     let locker = locker.filter(|locker| locker.lock == namespace.lock);
-    Ok(Some(
-        locker.map_or_else(String::new, |locker| locker.home.clone()),
-    ))
+    Ok(Some(locker.map_or_else(String::new, |locker| locker.home.clone())))
 }
 
 /// A namespace and all above it, from the inside out; empty if it was removed.

@@ -231,56 +231,38 @@ impl Reply {
     /// Asks the pipeline to commit the transaction and to call the handler again.
     #[must_use]
     pub fn again() -> Self {
-        Self {
-            again: true,
-            ..Self::default()
-        }
+        Self { again: true, ..Self::default() }
     }
 
     /// Like [`Reply::again`], with a value for [`crate::SysContext::progress`].
     #[must_use]
     pub fn again_with(progress: impl Send + Sync + 'static) -> Self {
-        Self {
-            progress: Some(Arc::new(progress)),
-            ..Self::again()
-        }
+        Self { progress: Some(Arc::new(progress)), ..Self::again() }
     }
 
     /// 502 for a failure of another system. Unlike with [`Refusal::Upstream`], the transaction is
     /// committed.
     #[must_use]
     pub fn bad_gateway(error: &str) -> Self {
-        Self {
-            status: Some(502),
-            ..Self::bare(serde_json::json!({ "errors": [error] }))
-        }
+        Self { status: Some(502), ..Self::bare(serde_json::json!({ "errors": [error] })) }
     }
 
     /// A response with a data object.
     #[must_use]
     pub fn data(data: Map<String, Json>) -> Self {
-        Self {
-            data: Some(data),
-            ..Self::default()
-        }
+        Self { data: Some(data), ..Self::default() }
     }
 
     /// A response with a new token for a login.
     #[must_use]
     pub fn login(login: Login) -> Self {
-        Self {
-            follow_up: Some(FollowUp::Login(Box::new(login))),
-            ..Self::default()
-        }
+        Self { follow_up: Some(FollowUp::Login(Box::new(login))), ..Self::default() }
     }
 
     /// A response with a leased secret. The data may be empty if [`crate::LeaseHandlers::create`] returns it.
     #[must_use]
     pub fn leased(data: Map<String, Json>, lease: NewLease) -> Self {
-        Self {
-            follow_up: Some(FollowUp::Lease(Box::new(lease))),
-            ..Self::data(data)
-        }
+        Self { follow_up: Some(FollowUp::Lease(Box::new(lease))), ..Self::data(data) }
     }
 
     /// A response with a data object, given as JSON.
@@ -298,19 +280,13 @@ impl Reply {
     /// Like [`Self::json`], with [`Form::Bare`].
     #[must_use]
     pub fn bare(value: Json) -> Self {
-        Self {
-            form: Form::Bare,
-            ..Self::json(value)
-        }
+        Self { form: Form::Bare, ..Self::json(value) }
     }
 
     /// Like [`Self::json`], with [`Form::Doubled`].
     #[must_use]
     pub fn doubled(value: Json) -> Self {
-        Self {
-            form: Form::Doubled,
-            ..Self::json(value)
-        }
+        Self { form: Form::Doubled, ..Self::json(value) }
     }
 
     /// A response with [`Form::Text`].
@@ -328,20 +304,14 @@ impl Reply {
     /// A response with a body in parts.
     #[must_use]
     pub fn parts(content_type: &str, parts: Parts) -> Self {
-        Self {
-            parts: Some(parts),
-            ..Self::binary(content_type, "")
-        }
+        Self { parts: Some(parts), ..Self::binary(content_type, "") }
     }
 
     fn raw(form: Form, content_type: &str, name: &str, body: String) -> Self {
         let mut data = Map::new();
         data.insert("content_type".to_owned(), Json::from(content_type));
         data.insert(name.to_owned(), Json::from(body));
-        Self {
-            form,
-            ..Self::data(data)
-        }
+        Self { form, ..Self::data(data) }
     }
 
     /// The response to LIST.
@@ -360,9 +330,7 @@ impl Reply {
     /// Adds a member to the data object.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl Into<Json>) -> Self {
-        self.data
-            .get_or_insert_default()
-            .insert(name.to_owned(), value.into());
+        self.data.get_or_insert_default().insert(name.to_owned(), value.into());
         self
     }
 

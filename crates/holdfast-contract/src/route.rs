@@ -253,21 +253,13 @@ pub struct Method {
 
 impl Method {
     const fn new(operation: Operation, effect: Effect, handler: RouteFn<Reply>) -> Self {
-        Self {
-            operation,
-            effect,
-            run: Run::InTransaction(handler),
-        }
+        Self { operation, effect, run: Run::InTransaction(handler) }
     }
 
     /// An operation of the node itself.
     #[must_use]
     pub const fn node(operation: Operation, action: NodeAction) -> Self {
-        Self {
-            operation,
-            effect: operation.usual_effect(),
-            run: Run::OnNode(action),
-        }
+        Self { operation, effect: operation.usual_effect(), run: Run::OnNode(action) }
     }
 }
 

@@ -34,11 +34,7 @@ pub fn route_call(
             return matched(route, method, path, params);
         }
     }
-    Err(if known {
-        Refusal::Unsupported
-    } else {
-        Refusal::NotFound
-    })
+    Err(if known { Refusal::Unsupported } else { Refusal::NotFound })
 }
 
 fn matched(
@@ -63,12 +59,7 @@ fn matched(
     } else {
         path.clone()
     };
-    Ok(Matched {
-        route,
-        method,
-        path,
-        params,
-    })
+    Ok(Matched { route, method, path, params })
 }
 
 /// Whether a parameter of the path is a name without regard to case.
@@ -109,9 +100,7 @@ fn fill(
     directory: bool,
 ) -> Result<CanonPath, Refusal> {
     let part = |part: &str| {
-        let name = part
-            .strip_prefix('{')
-            .and_then(|part| part.strip_suffix('}'));
+        let name = part.strip_prefix('{').and_then(|part| part.strip_suffix('}'));
         let name = name.map(|name| name.trim_end_matches('*'));
         let param = params.iter().find(|(known, _)| name == Some(*known));
         param.map_or_else(|| part.to_owned(), |(_, text)| text.clone())
@@ -123,11 +112,7 @@ fn fill(
     if path.is_directory() || path.as_str().is_empty() {
         return Err(Refusal::Invalid(PathError::EmptySegment.to_string()));
     }
-    Ok(if directory {
-        path.into_directory()
-    } else {
-        path
-    })
+    Ok(if directory { path.into_directory() } else { path })
 }
 
 /// The parameters of a path; `None` if the pattern does not match.
@@ -135,10 +120,7 @@ fn fit(pattern: &'static str, path: &CanonPath) -> Option<Vec<(&'static str, Str
     let mut params = Vec::new();
     let mut rest = path.as_str();
     for part in pattern.split('/').filter(|part| !part.is_empty()) {
-        let Some(name) = part
-            .strip_prefix('{')
-            .and_then(|part| part.strip_suffix('}'))
-        else {
+        let Some(name) = part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) else {
             rest =
                 take_segment(rest).and_then(|(segment, rest)| (segment == part).then_some(rest))?;
             continue;
@@ -156,11 +138,7 @@ fn fit(pattern: &'static str, path: &CanonPath) -> Option<Vec<(&'static str, Str
 }
 
 fn take_segment(path: &str) -> Option<(&str, &str)> {
-    if path.is_empty() {
-        None
-    } else {
-        Some(path.split_once('/').unwrap_or((path, "")))
-    }
+    if path.is_empty() { None } else { Some(path.split_once('/').unwrap_or((path, ""))) }
 }
 
 #[cfg(test)]
@@ -175,19 +153,10 @@ mod tests {
     fn patterns_match_segments_and_remaining_path() {
         assert_eq!(fits("config", "config"), Some(vec![]));
         assert_eq!(fits("config", "config/x"), None);
-        assert_eq!(
-            fits("acl/{name}", "acl/a"),
-            Some(vec![("name", "a".to_owned())])
-        );
+        assert_eq!(fits("acl/{name}", "acl/a"), Some(vec![("name", "a".to_owned())]));
         assert_eq!(fits("acl/{name}", "acl"), None);
-        assert_eq!(
-            fits("data/{path*}", "data/a/b/"),
-            Some(vec![("path", "a/b".to_owned())])
-        );
-        assert_eq!(
-            fits("data/{path*}", "data"),
-            Some(vec![("path", String::new())])
-        );
+        assert_eq!(fits("data/{path*}", "data/a/b/"), Some(vec![("path", "a/b".to_owned())]));
+        assert_eq!(fits("data/{path*}", "data"), Some(vec![("path", String::new())]));
         assert_eq!(fits("data/{path*}", "database"), None);
         assert_eq!(fits("{path*}", ""), Some(vec![("path", String::new())]));
         assert_eq!(

@@ -124,9 +124,7 @@ impl SysContext<'_> {
         if self.namespace == NamespaceId::ROOT {
             return Ok(());
         }
-        Err(Refusal::Invalid(
-            "operation unavailable in namespaces".to_owned(),
-        ))
+        Err(Refusal::Invalid("operation unavailable in namespaces".to_owned()))
     }
 
     /// See [`crate::Context::now_ms`].

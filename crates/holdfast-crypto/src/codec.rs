@@ -55,10 +55,7 @@ impl<'a> Reader<'a> {
     }
 
     fn chunk<const N: usize>(&mut self) -> Result<&'a [u8; N], KeyringDecodeError> {
-        let (chunk, rest) = self
-            .0
-            .split_first_chunk()
-            .ok_or(KeyringDecodeError::Length)?;
+        let (chunk, rest) = self.0.split_first_chunk().ok_or(KeyringDecodeError::Length)?;
         self.0 = rest;
         Ok(chunk)
     }
@@ -90,10 +87,6 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) const fn finish(self) -> Result<(), KeyringDecodeError> {
-        if self.0.is_empty() {
-            Ok(())
-        } else {
-            Err(KeyringDecodeError::Length)
-        }
+        if self.0.is_empty() { Ok(()) } else { Err(KeyringDecodeError::Length) }
     }
 }

@@ -39,10 +39,7 @@ mod tests {
     fn products_match_reference_implementation() {
         for a in 0..=u8::MAX {
             for b in 0..=u8::MAX {
-                assert_eq!(
-                    mul(a, b),
-                    u8::from(field::Aes::from(a) * field::Aes::from(b))
-                );
+                assert_eq!(mul(a, b), u8::from(field::Aes::from(a) * field::Aes::from(b)));
             }
         }
         // The AES polynomial is not the only common one; with another the products differ.

@@ -126,9 +126,7 @@ impl HolderContext {
         let verify = |key: VerifyingKey| {
             key.verify_strict(self.0.as_bytes(), &Signature::from_slice(signature)?)
         };
-        VerifyingKey::from_bytes(custody_key)
-            .and_then(verify)
-            .is_ok()
+        VerifyingKey::from_bytes(custody_key).and_then(verify).is_ok()
     }
 }
 

@@ -111,19 +111,14 @@ impl NameCipher {
         parent: &ParentIv,
         ciphertext: &[u8],
     ) -> Result<(Zeroizing<Vec<u8>>, ParentIv), NameError> {
-        let (iv, body) = ciphertext
-            .split_first_chunk::<IV_LEN>()
-            .ok_or(NameError::Malformed)?;
+        let (iv, body) = ciphertext.split_first_chunk::<IV_LEN>().ok_or(NameError::Malformed)?;
         if body.is_empty() || body.len() % IV_LEN != 0 {
             return Err(NameError::Malformed);
         }
         let padded = self.siv().decrypt([parent.as_bytes()], ciphertext);
         let mut segment = Zeroizing::new(padded.map_err(|_| NameError::NotAuthentic)?);
         // The segment is authentic here, so the time of this search reveals nothing to an attacker.
-        let mark = segment
-            .iter()
-            .rposition(|byte| *byte != 0)
-            .ok_or(NameError::Malformed)?;
+        let mark = segment.iter().rposition(|byte| *byte != 0).ok_or(NameError::Malformed)?;
         if segment[mark] != 0x80 || segment.len() - mark > IV_LEN {
             return Err(NameError::Malformed);
         }
@@ -187,10 +182,7 @@ mod tests {
         ];
         for other in elsewhere {
             assert_ne!(cipher.encrypt_segment(&other, b"a").0, a);
-            assert_eq!(
-                cipher.decrypt_segment(&other, &a).err(),
-                Some(NameError::NotAuthentic)
-            );
+            assert_eq!(cipher.decrypt_segment(&other, &a).err(), Some(NameError::NotAuthentic));
         }
     }
 
@@ -206,9 +198,7 @@ mod tests {
     #[test]
     fn wrong_key_does_not_decrypt_name() {
         let (ciphertext, _) = cipher(1).encrypt_segment(&root(&cipher(1)), b"name");
-        let refused = cipher(2)
-            .decrypt_segment(&root(&cipher(2)), &ciphertext)
-            .err();
+        let refused = cipher(2).decrypt_segment(&root(&cipher(2)), &ciphertext).err();
         assert_eq!(refused, Some(NameError::NotAuthentic));
     }
 
@@ -216,9 +206,7 @@ mod tests {
     fn invalid_lengths_are_refused() {
         let cipher = cipher(1);
         for length in [0, 15, 16, 17, 33, 47] {
-            let refused = cipher
-                .decrypt_segment(&root(&cipher), &vec![0; length])
-                .err();
+            let refused = cipher.decrypt_segment(&root(&cipher), &vec![0; length]).err();
             assert_eq!(refused, Some(NameError::Malformed), "length {length}");
         }
     }

@@ -59,10 +59,7 @@ impl NodeKey {
         let mut seed = Zeroizing::new([0; 32]);
         rng.fill_bytes(&mut *seed);
         let (private, public) = X25519HkdfSha256::derive_keypair(&*seed);
-        Self {
-            private: SecretBox::new(private),
-            public: public.to_bytes().into(),
-        }
+        Self { private: SecretBox::new(private), public: public.to_bytes().into() }
     }
 
     /// The key that others encrypt to.
@@ -80,9 +77,7 @@ impl NodeKey {
         message: &NodeMessage,
         ciphertext: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, NodeKeyError> {
-        let (key, ciphertext) = ciphertext
-            .split_first_chunk::<PUBLIC_LEN>()
-            .ok_or(NodeKeyError)?;
+        let (key, ciphertext) = ciphertext.split_first_chunk::<PUBLIC_LEN>().ok_or(NodeKeyError)?;
         let key =
             <X25519HkdfSha256 as Kem>::EncappedKey::from_bytes(key).map_err(|_| NodeKeyError)?;
         let decrypted = hpke::single_shot_open::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(

@@ -55,10 +55,7 @@ impl Recipient {
     #[must_use]
     pub fn of(key: &SecretKey) -> Self {
         let (secret, _, public) = derive(key);
-        Self {
-            secret,
-            public: public.to_bytes().into(),
-        }
+        Self { secret, public: public.to_bytes().into() }
     }
 
     /// The stored form.
@@ -75,10 +72,7 @@ impl Recipient {
         if public.is_empty() {
             return Some(Self::of(&first));
         }
-        Some(Self {
-            secret: first,
-            public: public.try_into().ok()?,
-        })
+        Some(Self { secret: first, public: public.try_into().ok()? })
     }
 
     /// Encrypts bytes. [`crate::unwrap_bytes`] decrypts them with the key.
@@ -112,9 +106,8 @@ pub(crate) fn decrypt(
     context: &WrapContext,
     wrapped: &[u8],
 ) -> Result<Zeroizing<Vec<u8>>, UnwrapError> {
-    let (encapsulated, ciphertext) = wrapped
-        .split_first_chunk::<KEY_LEN>()
-        .ok_or(UnwrapError::Corrupt)?;
+    let (encapsulated, ciphertext) =
+        wrapped.split_first_chunk::<KEY_LEN>().ok_or(UnwrapError::Corrupt)?;
     let encapsulated = <X25519HkdfSha256 as Kem>::EncappedKey::from_bytes(encapsulated)
         .map_err(|_| UnwrapError::Corrupt)?;
     let (secret, private, _) = derive(key);
@@ -127,9 +120,7 @@ pub(crate) fn decrypt(
         b"",
     );
     // A wrong key and modified data cannot be told apart.
-    decrypted
-        .map(Zeroizing::new)
-        .map_err(|_| UnwrapError::WrongKey)
+    decrypted.map(Zeroizing::new).map_err(|_| UnwrapError::WrongKey)
 }
 
 #[cfg(test)]
@@ -139,11 +130,8 @@ mod tests {
     use crate::unwrap_bytes;
     use holdfast_types::ClusterId;
 
-    const CONTEXT: WrapContext = WrapContext {
-        cluster: ClusterId([5; 16]),
-        epoch: 1,
-        purpose: "root key",
-    };
+    const CONTEXT: WrapContext =
+        WrapContext { cluster: ClusterId([5; 16]), epoch: 1, purpose: "root key" };
 
     fn key(byte: u8) -> SecretKey {
         SecretKey::from_bytes(&mut [byte; 32])
@@ -159,10 +147,7 @@ mod tests {
             let decrypted = unwrap_bytes(&key(1), &CONTEXT, &wrapped).unwrap();
             assert_eq!(&decrypted[..], b"secret");
             assert!(unwrap_bytes(&key(2), &CONTEXT, &wrapped).is_err());
-            let other = WrapContext {
-                epoch: 2,
-                ..CONTEXT
-            };
+            let other = WrapContext { epoch: 2, ..CONTEXT };
             assert!(unwrap_bytes(&key(1), &other, &wrapped).is_err());
             assert!(unwrap_bytes(&key(1), &CONTEXT, &wrapped[..40]).is_err());
             // What a recipient contains does not decrypt.
@@ -180,10 +165,6 @@ mod tests {
         assert!(unwrap_bytes(&key(1), &CONTEXT, &wrapped.unwrap()).is_err());
         assert!(Recipient::from_bytes(&[1; 40]).is_none());
         let invalid = Recipient::from_bytes(&[0; 64]).unwrap();
-        assert!(
-            invalid
-                .wrap(&CONTEXT, b"secret", &mut TestRng::new(1))
-                .is_err()
-        );
+        assert!(invalid.wrap(&CONTEXT, b"secret", &mut TestRng::new(1)).is_err());
     }
 }

@@ -175,11 +175,7 @@ fn read_terms(input: &mut Reader<'_>) -> Result<Vec<Term>, KeyringDecodeError> {
             _ => return Err(KeyringDecodeError::Field("state")),
         };
         let created_ms = input.u64()?;
-        let key = if state == TermState::Retired {
-            None
-        } else {
-            Some(input.key()?)
-        };
+        let key = if state == TermState::Retired { None } else { Some(input.key()?) };
         // Terms are ascending, and only the last one is active.
         let after = terms.last().map_or(Some(0), |last| {
             (last.info.state != TermState::Active).then_some(last.info.term)
@@ -187,15 +183,7 @@ fn read_terms(input: &mut Reader<'_>) -> Result<Vec<Term>, KeyringDecodeError> {
         if after.is_none_or(|after| number <= after) {
             return Err(malformed);
         }
-        terms.push(Term {
-            info: TermInfo {
-                term: number,
-                suite,
-                state,
-                created_ms,
-            },
-            key,
-        });
+        terms.push(Term { info: TermInfo { term: number, suite, state, created_ms }, key });
     }
     match terms.last() {
         Some(last) if last.info.state == TermState::Active => Ok(terms),
@@ -209,10 +197,7 @@ fn read_names(
     let mut names = BTreeMap::new();
     for _ in 0..input.u32()? {
         let namespace = NamespaceId(input.array()?);
-        if names
-            .last_key_value()
-            .is_some_and(|(last, _)| namespace <= *last)
-        {
+        if names.last_key_value().is_some_and(|(last, _)| namespace <= *last) {
             return Err(KeyringDecodeError::Field("names"));
         }
         names.insert(namespace, input.key()?);
@@ -234,14 +219,7 @@ fn read_versioned(
         if version <= keys.last().map_or(0, |last| last.version) {
             return Err(KeyringDecodeError::Field(field));
         }
-        keys.push(Versioned {
-            version,
-            key: input.key()?,
-        });
+        keys.push(Versioned { version, key: input.key()? });
     }
-    if keys.is_empty() {
-        Err(KeyringDecodeError::Field(field))
-    } else {
-        Ok(keys)
-    }
+    if keys.is_empty() { Err(KeyringDecodeError::Field(field)) } else { Ok(keys) }
 }

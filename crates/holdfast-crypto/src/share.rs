@@ -132,10 +132,7 @@ impl Share {
     /// Copies the share in locked memory.
     #[must_use]
     pub fn duplicate(&self) -> Self {
-        Self {
-            index: self.index,
-            value: self.value.duplicate(),
-        }
+        Self { index: self.index, value: self.value.duplicate() }
     }
 }
 
@@ -175,11 +172,7 @@ mod tests {
             &format!("  {}\n", base64.as_str()),
             &format!("Share 225: {}\n", base64.as_str()),
         ] {
-            assert!(
-                parse(text).is_ok_and(|read| same(&read, &share)),
-                "length {}",
-                text.len()
-            );
+            assert!(parse(text).is_ok_and(|read| same(&read, &share)), "length {}", text.len());
         }
         assert_eq!(hex.len(), 66);
         assert_eq!(base64.len(), 44);
@@ -199,16 +192,8 @@ mod tests {
     #[test]
     fn malformed_shares_are_refused() {
         let long = "a".repeat(10_000);
-        for text in [
-            "",
-            "zz",
-            "00",
-            &"0".repeat(65),
-            &"g".repeat(66),
-            &"A".repeat(43),
-            &long,
-            "é",
-        ] {
+        for text in ["", "zz", "00", &"0".repeat(65), &"g".repeat(66), &"A".repeat(43), &long, "é"]
+        {
             let refused = parse(text).err();
             let expected = match text.len() {
                 // 43 characters of URL-safe base64 are 32 bytes.
@@ -219,9 +204,6 @@ mod tests {
             assert_eq!(refused, expected, "length {}", text.len());
         }
         assert_eq!(parse(&"0".repeat(66)).err(), Some(ShareTextError::Index));
-        assert_eq!(
-            Share::from_bytes(&[1; 34]).err(),
-            Some(ShareTextError::Malformed)
-        );
+        assert_eq!(Share::from_bytes(&[1; 34]).err(), Some(ShareTextError::Malformed));
     }
 }

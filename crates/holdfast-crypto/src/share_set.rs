@@ -59,9 +59,7 @@ where
         let mut bytes = [0; N];
         match base16ct::lower::decode(text, &mut bytes) {
             Ok(decoded) if decoded.len() == N => Ok(Self(bytes)),
-            _ => Err(D::Error::custom(
-                "a value has the wrong length or is not hexadecimal",
-            )),
+            _ => Err(D::Error::custom("a value has the wrong length or is not hexadecimal")),
         }
     }
 }
@@ -195,10 +193,7 @@ impl TryFrom<Parts> for ShareSet {
     type Error = PartsError;
 
     fn try_from(parts: Parts) -> Result<Self, PartsError> {
-        let ascending = parts
-            .commitments
-            .windows(2)
-            .all(|pair| pair[0].0 < pair[1].0);
+        let ascending = parts.commitments.windows(2).all(|pair| pair[0].0 < pair[1].0);
         if parts.commitments.is_empty() || parts.commitments.len() > 255 || !ascending {
             return Err(PartsError::Commitments);
         }
@@ -236,32 +231,19 @@ mod tests {
         let (shares, set) = made(5, 3, 1);
         assert_eq!((set.count(), set.threshold(), set.version()), (5, 3, 3));
         for share in &shares {
-            assert_eq!(
-                set.check(share),
-                ShareCheck::Member {
-                    index: share.index()
-                }
-            );
+            assert_eq!(set.check(share), ShareCheck::Member { index: share.index() });
         }
         assert!(combine(&shares[1..4]).is_ok());
 
         let mut bytes = shares[0].to_bytes();
         bytes[31] ^= 1;
         let altered = Share::from_bytes(&bytes).expect("a point");
-        assert_eq!(
-            set.check(&altered),
-            ShareCheck::WrongBytes {
-                index: altered.index()
-            }
-        );
+        assert_eq!(set.check(&altered), ShareCheck::WrongBytes { index: altered.index() });
 
         let unused = (1..=255).find(|x| !set.indexes().any(|known| known == *x));
         bytes[32] = unused.expect("five of 255 are used");
         let foreign = Share::from_bytes(&bytes).expect("a point");
-        assert_eq!(
-            set.check(&foreign),
-            ShareCheck::Foreign { index: bytes[32] }
-        );
+        assert_eq!(set.check(&foreign), ShareCheck::Foreign { index: bytes[32] });
     }
 
     #[test]
@@ -269,12 +251,7 @@ mod tests {
         let (shares, _) = made(5, 3, 2);
         let (_, other) = made(255, 3, 3);
         for share in &shares {
-            assert_eq!(
-                other.check(share),
-                ShareCheck::WrongBytes {
-                    index: share.index()
-                }
-            );
+            assert_eq!(other.check(share), ShareCheck::WrongBytes { index: share.index() });
         }
     }
 

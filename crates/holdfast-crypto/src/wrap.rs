@@ -75,10 +75,7 @@ pub fn unwrap_key(
     wrapped: &[u8],
 ) -> Result<SecretKey, UnwrapError> {
     let payload = unwrap_bytes(key, context, wrapped)?;
-    let bytes: &[u8; 32] = payload
-        .as_slice()
-        .try_into()
-        .map_err(|_| UnwrapError::Corrupt)?;
+    let bytes: &[u8; 32] = payload.as_slice().try_into().map_err(|_| UnwrapError::Corrupt)?;
     Ok(SecretKey::fill_with(|key| key.copy_from_slice(bytes)))
 }
 
@@ -124,15 +121,10 @@ pub fn unwrap_bytes(
         recipient::FORMAT => return recipient::decrypt(key, context, rest),
         _ => return Err(UnwrapError::Format),
     }
-    let (nonce, rest) = rest
-        .split_first_chunk::<NONCE_LEN>()
-        .ok_or(UnwrapError::Corrupt)?;
-    let (commitment, rest) = rest
-        .split_first_chunk::<COMMITMENT_LEN>()
-        .ok_or(UnwrapError::Corrupt)?;
-    let (ciphertext, tag) = rest
-        .split_last_chunk::<TAG_LEN>()
-        .ok_or(UnwrapError::Corrupt)?;
+    let (nonce, rest) = rest.split_first_chunk::<NONCE_LEN>().ok_or(UnwrapError::Corrupt)?;
+    let (commitment, rest) =
+        rest.split_first_chunk::<COMMITMENT_LEN>().ok_or(UnwrapError::Corrupt)?;
+    let (ciphertext, tag) = rest.split_last_chunk::<TAG_LEN>().ok_or(UnwrapError::Corrupt)?;
     let keys = derive(key, nonce);
     if !bool::from(keys.commitment.ct_eq(commitment)) {
         return Err(UnwrapError::WrongKey);
@@ -163,10 +155,7 @@ fn derive(key: &SecretKey, nonce: &[u8; NONCE_LEN]) -> WrapKeys {
     let mut commitment = [0; COMMITMENT_LEN];
     commitment.copy_from_slice(&output[..COMMITMENT_LEN]);
     let encryption = SecretKey::fill_with(|bytes| bytes.copy_from_slice(&output[COMMITMENT_LEN..]));
-    WrapKeys {
-        commitment,
-        encryption,
-    }
+    WrapKeys { commitment, encryption }
 }
 
 pub(crate) fn associated_data(context: &WrapContext) -> Vec<u8> {
@@ -192,11 +181,7 @@ mod tests {
     }
 
     fn context() -> WrapContext {
-        WrapContext {
-            cluster: ClusterId([5; 16]),
-            epoch: 1,
-            purpose: "root key",
-        }
+        WrapContext { cluster: ClusterId([5; 16]), epoch: 1, purpose: "root key" }
     }
 
     #[test]
@@ -204,32 +189,17 @@ mod tests {
         let wrapped = wrap_key(&key(1), &context(), &key(7), &mut TestRng::new(1));
         let decrypted = unwrap_key(&key(1), &context(), &wrapped).expect("the right key");
         assert!(bool::from(decrypted.ct_eq(&key(7))));
-        assert_eq!(
-            unwrap_key(&key(2), &context(), &wrapped).err(),
-            Some(UnwrapError::WrongKey)
-        );
+        assert_eq!(unwrap_key(&key(2), &context(), &wrapped).err(), Some(UnwrapError::WrongKey));
     }
 
     #[test]
     fn wrap_is_bound_to_its_context() {
         let wrapped = wrap_key(&key(1), &context(), &key(7), &mut TestRng::new(1));
         for other in [
-            WrapContext {
-                cluster: ClusterId([6; 16]),
-                ..context()
-            },
-            WrapContext {
-                epoch: 2,
-                ..context()
-            },
-            WrapContext {
-                purpose: "key ring",
-                ..context()
-            },
-            WrapContext {
-                purpose: "",
-                ..context()
-            },
+            WrapContext { cluster: ClusterId([6; 16]), ..context() },
+            WrapContext { epoch: 2, ..context() },
+            WrapContext { purpose: "key ring", ..context() },
+            WrapContext { purpose: "", ..context() },
         ] {
             let refused = unwrap_key(&key(1), &other, &wrapped).err();
             assert_eq!(refused, Some(UnwrapError::Corrupt));
@@ -239,12 +209,7 @@ mod tests {
     #[test]
     fn modified_or_truncated_wrap_is_detected() {
         let wrapped = wrap_bytes(&key(1), &context(), b"ring", &mut TestRng::new(1));
-        assert_eq!(
-            unwrap_bytes(&key(1), &context(), &wrapped)
-                .unwrap()
-                .as_slice(),
-            b"ring"
-        );
+        assert_eq!(unwrap_bytes(&key(1), &context(), &wrapped).unwrap().as_slice(), b"ring");
         for at in 0..wrapped.len() {
             let mut changed = wrapped.clone();
             changed[at] ^= 0x10;
@@ -253,11 +218,7 @@ mod tests {
                 1..HEADER_LEN => UnwrapError::WrongKey,
                 _ => UnwrapError::Corrupt,
             };
-            assert_eq!(
-                unwrap_bytes(&key(1), &context(), &changed),
-                Err(expected),
-                "byte {at}"
-            );
+            assert_eq!(unwrap_bytes(&key(1), &context(), &changed), Err(expected), "byte {at}");
             assert!(unwrap_bytes(&key(1), &context(), &wrapped[..at]).is_err());
         }
     }
@@ -265,9 +226,6 @@ mod tests {
     #[test]
     fn unwrapping_a_key_checks_its_length() {
         let wrapped = wrap_bytes(&key(1), &context(), &[1; 31], &mut TestRng::new(1));
-        assert_eq!(
-            unwrap_key(&key(1), &context(), &wrapped).err(),
-            Some(UnwrapError::Corrupt)
-        );
+        assert_eq!(unwrap_key(&key(1), &context(), &wrapped).err(), Some(UnwrapError::Corrupt));
     }
 }

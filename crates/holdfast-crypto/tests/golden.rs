@@ -49,11 +49,7 @@ fn golden(name: &str, made: &[u8]) -> Vec<u8> {
     }
     let text = std::fs::read_to_string(&path).expect("the golden file is there");
     let bytes = hex::decode(text.replace('\n', "")).expect("the golden file is hexadecimal");
-    assert_eq!(
-        hex::encode(made),
-        hex::encode(&bytes),
-        "{name} differs from its golden file"
-    );
+    assert_eq!(hex::encode(made), hex::encode(&bytes), "{name} differs from its golden file");
     bytes
 }
 
@@ -65,15 +61,9 @@ fn golden_record() {
         class: Class::Engine,
         key: b"stored key",
     };
-    let made = encrypt_record(
-        &key(1),
-        &context,
-        3,
-        TxnHash([42; 16]),
-        b"correct horse",
-        &mut Counter(0),
-    )
-    .unwrap();
+    let made =
+        encrypt_record(&key(1), &context, 3, TxnHash([42; 16]), b"correct horse", &mut Counter(0))
+            .unwrap();
     let bytes = golden("record.hex", &made);
     let decrypted = decrypt_record(&key(1), &context, &bytes).unwrap();
     assert_eq!(decrypted.as_slice(), b"correct horse");
@@ -91,26 +81,18 @@ fn golden_key_ring() {
     assert_eq!(ring.active_term(), 3);
     golden(
         "record-key.hex",
-        ring.record_key(2, NamespaceId([7; 16]), Some(&key(5)))
-            .unwrap()
-            .expose(),
+        ring.record_key(2, NamespaceId([7; 16]), Some(&key(5))).unwrap().expose(),
     );
     golden("token-hmac.hex", &ring.token_hmac(&[b"hvs."], &[b"token"]));
 }
 
 #[test]
 fn golden_wrap() {
-    let context = WrapContext {
-        cluster: ClusterId(*b"golden-cluster-1"),
-        epoch: 2,
-        purpose: "root key",
-    };
+    let context =
+        WrapContext { cluster: ClusterId(*b"golden-cluster-1"), epoch: 2, purpose: "root key" };
     let made = wrap_bytes(&key(5), &context, &[9; 32], &mut Counter(0));
     let bytes = golden("wrap.hex", &made);
-    assert_eq!(
-        unwrap_bytes(&key(5), &context, &bytes).unwrap().as_slice(),
-        [9; 32]
-    );
+    assert_eq!(unwrap_bytes(&key(5), &context, &bytes).unwrap().as_slice(), [9; 32]);
 }
 
 #[test]
@@ -122,9 +104,8 @@ fn golden_name() {
     let mut parent = cipher.root(NamespaceId([7; 16]), Class::Engine);
     let mut at = 0;
     for (segment, ciphertext) in segments.iter().zip(&made) {
-        let (decrypted, child) = cipher
-            .decrypt_segment(&parent, &bytes[at..at + ciphertext.len()])
-            .unwrap();
+        let (decrypted, child) =
+            cipher.decrypt_segment(&parent, &bytes[at..at + ciphertext.len()]).unwrap();
         assert_eq!(decrypted.as_slice(), segment.as_bytes());
         at += ciphertext.len();
         parent = child;
@@ -136,25 +117,15 @@ fn golden_shares_and_set() {
     let rng = &mut Counter(0x35);
     let shares = split(&key(0xee), 3, 2, rng).unwrap();
     let set = ShareSet::new(&shares, 2, 1, rng);
-    let joined: Vec<u8> = shares
-        .iter()
-        .flat_map(|share| share.to_bytes().to_vec())
-        .collect();
+    let joined: Vec<u8> = shares.iter().flat_map(|share| share.to_bytes().to_vec()).collect();
     let bytes = golden("shares.hex", &joined);
-    let shares: Vec<Share> = bytes
-        .chunks(33)
-        .map(|share| Share::from_bytes(share).unwrap())
-        .collect();
+    let shares: Vec<Share> =
+        bytes.chunks(33).map(|share| Share::from_bytes(share).unwrap()).collect();
     assert_eq!(combine(&shares[1..]).unwrap().expose(), &[0xee; 32]);
 
     let bytes = golden("share-set.hex", &postcard::to_vec(&set).unwrap());
     let set: ShareSet = postcard::from_bytes(&bytes).unwrap();
     for share in &shares {
-        assert_eq!(
-            set.check(share),
-            ShareCheck::Member {
-                index: share.index()
-            }
-        );
+        assert_eq!(set.check(share), ShareCheck::Member { index: share.index() });
     }
 }

@@ -64,9 +64,7 @@ fn outline(change: &Change) -> Vec<String> {
         Change::Add { attributes, .. } => attributes.iter().map(counted).collect(),
         Change::Modify { edits, .. } => {
             let edits = edits.iter();
-            edits
-                .map(|(edit, one)| format!("{edit:?} {}", counted(one)))
-                .collect()
+            edits.map(|(edit, one)| format!("{edit:?} {}", counted(one))).collect()
         }
         Change::Delete { .. } => vec!["delete".to_owned()],
         Change::Rename { parent, .. } => vec![format!("rename {}", parent.is_some())],

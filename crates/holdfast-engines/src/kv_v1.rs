@@ -18,38 +18,24 @@ use serde_json::Value as Json;
 use zeroize::Zeroizing;
 
 /// The KV v1 engine.
-pub static KV_V1: Kind = Kind::new(
-    "kv",
-    Class::Secret,
-    "Key-value secrets without versions.",
-    &[ROUTES],
-)
-.held(&[crate::kv_v2::leaked::held_unversioned])
-.topics(&[(OBJECTS, RecordTopic::Secrets)])
-.version("1")
-.imports(&[IMPORTS])
-.stored(&StoredSecrets {
-    list: stored,
-    replacement,
-    inventory: None,
-})
-.events(&Events {
-    prefix: "kv-v1",
-    operations: &["write", "delete"],
-    describe,
-    response: |_, _| None,
-});
+pub static KV_V1: Kind =
+    Kind::new("kv", Class::Secret, "Key-value secrets without versions.", &[ROUTES])
+        .held(&[crate::kv_v2::leaked::held_unversioned])
+        .topics(&[(OBJECTS, RecordTopic::Secrets)])
+        .version("1")
+        .imports(&[IMPORTS])
+        .stored(&StoredSecrets { list: stored, replacement, inventory: None })
+        .events(&Events {
+            prefix: "kv-v1",
+            operations: &["write", "delete"],
+            describe,
+            response: |_, _| None,
+        });
 
 static ROUTES: &[Route] = &[Route::new(
     "{path*}",
     "Reads, writes, deletes and lists secrets. A write replaces the whole secret.",
-    &[
-        in_path("path", "Path of the secret."),
-        AFTER,
-        LIMIT,
-        SNAPSHOT[0],
-        SNAPSHOT[1],
-    ],
+    &[in_path("path", "Path of the secret."), AFTER, LIMIT, SNAPSHOT[0], SNAPSHOT[1]],
     &[
         Method::read(read),
         Method::write(write),
@@ -119,13 +105,8 @@ pub fn name(root: MountName, path: &str) -> MountName {
 }
 
 fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
-    let paths = ctx
-        .txn
-        .walk(&name(ctx.root(), ""), LIST_KEYS_MAX, ScanGuard::PointInTime)?;
-    let secret = |read_path| StoredSecret {
-        read_path,
-        read_ms: None,
-    };
+    let paths = ctx.txn.walk(&name(ctx.root(), ""), LIST_KEYS_MAX, ScanGuard::PointInTime)?;
+    let secret = |read_path| StoredSecret { read_path, read_ms: None };
     Ok(paths.into_iter().map(secret).collect())
 }
 
@@ -163,15 +144,8 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(ctx.root(), readable(call)?);
     let object = object::read(&mut ctx.txn, &name)?.ok_or(Refusal::NotFound)?;
     let duration_s = shown_lease_s(&object).unwrap_or(ctx.mount.default_ttl_s());
-    let lease = LeaseReply {
-        lease_id: String::new(),
-        duration_s,
-        renewable: false,
-    };
-    Ok(Reply {
-        lease: Some(lease),
-        ..Reply::data(object)
-    })
+    let lease = LeaseReply { lease_id: String::new(), duration_s, renewable: false };
+    Ok(Reply { lease: Some(lease), ..Reply::data(object) })
 }
 
 /// The lease duration from the secret's member `ttl` or `lease`, if it contains a valid duration.
@@ -181,9 +155,7 @@ fn shown_lease_s(object: &Object) -> Option<u64> {
         Json::Number(number) => number.to_string(),
         _ => return None,
     };
-    parse_duration(&text)
-        .ok()
-        .map(|duration| duration.as_secs())
+    parse_duration(&text).ok().map(|duration| duration.as_secs())
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -10,10 +10,7 @@ use zeroize::Zeroizing;
 /// Maximum number of random bytes per request to transit or `sys/tools`.
 const RANDOM_BYTES_MAX: usize = 128 * 1024;
 
-const BYTES: Field = number(
-    "bytes",
-    "Number of random bytes, up to 131,072; 32 by default.",
-);
+const BYTES: Field = number("bytes", "Number of random bytes, up to 131,072; 32 by default.");
 const FORMAT: Field = text("format", "Encoding: `base64` or `hex`.").one_of(&["base64", "hex"]);
 const DRBG: Field = inert(
     "drbg",
@@ -21,10 +18,8 @@ const DRBG: Field = inert(
     "All bytes come from the platform's generator, which needs no DRBG to be fast.",
 );
 const INPUT: Field = secret("input", "The data in base64.");
-const ALGORITHM: Field = text(
-    "algorithm",
-    "Hash function, such as `sha2-256` (default), `sha2-512` or `sha3-256`.",
-);
+const ALGORITHM: Field =
+    text("algorithm", "Hash function, such as `sha2-256` (default), `sha2-512` or `sha3-256`.");
 const IN_PATH: Field = in_path("urlalgorithm", "The same as `algorithm`, in the path.");
 const SOURCE: Field = in_path(
     "source",
@@ -78,10 +73,7 @@ pub(crate) static ROUTES: &[Route] = tools!("");
 pub static SYS_TOOLS: &[Route] = tools!("tools/");
 
 fn encode(call: &Call, usual: &str, bytes: &[u8]) -> Result<String, Refusal> {
-    let format = call
-        .fields
-        .text("format")
-        .filter(|format| !format.is_empty());
+    let format = call.fields.text("format").filter(|format| !format.is_empty());
     match format.unwrap_or(usual) {
         "base64" => Ok(BASE64.encode(bytes)),
         "hex" => Ok(HEXLOWER.encode(bytes)),
@@ -94,15 +86,9 @@ fn random(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     // The first parameter is a number if there is no source.
     let first = source.parse::<usize>().ok().filter(|_| in_path.is_empty());
     if first.is_none() && !matches!(source, "" | "platform" | "seal" | "all") {
-        return Err(Refusal::field(
-            "source",
-            "must be platform or a number of bytes",
-        ));
+        return Err(Refusal::field("source", "must be platform or a number of bytes"));
     }
-    if !matches!(
-        call.fields.text("drbg"),
-        None | Some("" | "auto" | "hmacdrbg")
-    ) {
+    if !matches!(call.fields.text("drbg"), None | Some("" | "auto" | "hmacdrbg")) {
         return Err(Refusal::field("drbg", "must be auto or hmacdrbg"));
     }
     let given = call.fields.integer("bytes");

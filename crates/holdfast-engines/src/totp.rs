@@ -153,10 +153,7 @@ impl Named for StoredKey {
             skew: one_of(call, "skew", None, &[1, 0])?.into(),
             next_step: 0,
         };
-        let stored = Self {
-            key: key.clone(),
-            wrong: (0, 0),
-        };
+        let stored = Self { key: key.clone(), wrong: (0, 0) };
         Self::ALL.store(ctx, call.param("name"), &stored)?;
         if !generate || !fields.boolean("exported").unwrap_or(true) {
             return Ok(Reply::none());
@@ -167,9 +164,7 @@ impl Named for StoredKey {
             size.ok_or_else(|| Refusal::field("qr_size", &format!("must be 0 to {QR_SIZE_MAX}")))?;
         let too_long = || Refusal::field("account_name", "is too long for a QR code");
         let barcode = key.barcode(size).ok_or_else(too_long)?;
-        Ok(Reply::json(
-            json!({ "barcode": barcode, "url": key.url().as_str() }),
-        ))
+        Ok(Reply::json(json!({ "barcode": barcode, "url": key.url().as_str() })))
     }
 }
 
@@ -177,10 +172,7 @@ fn new_secret(ctx: &Context<'_>, call: &Call) -> Result<Vec<u8>, Refusal> {
     let size = usize::try_from(call.fields.integer("key_size").unwrap_or(20)).ok();
     let size = size.filter(|size| KEY_BYTES.contains(size));
     let size = size.ok_or_else(|| {
-        Refusal::field(
-            "key_size",
-            "must be 10 to 128; unlike Vault, Holdfast refuses shorter keys",
-        )
+        Refusal::field("key_size", "must be 10 to 128; unlike Vault, Holdfast refuses shorter keys")
     })?;
     let mut secret = vec![0; size];
     ctx.txn.fill_random(&mut secret);
@@ -195,16 +187,11 @@ fn given_secret(call: &Call, from_url: Option<String>) -> Result<Vec<u8>, Refusa
     // Services pick random letters, so the bits after the last whole byte need not be zero.
     let mut base32 = BASE32_NOPAD.specification();
     base32.check_trailing_bits = false;
-    let base32 = base32
-        .encoding()
-        .map_err(|_| Refusal::Internal("invalid encoding"))?;
+    let base32 = base32.encoding().map_err(|_| Refusal::Internal("invalid encoding"))?;
     let secret = base32.decode(text.as_bytes()).ok();
     let secret = secret.filter(|secret| !secret.is_empty() && secret.len() <= *KEY_BYTES.end());
     secret.ok_or_else(|| {
-        Refusal::field(
-            "key",
-            "must be 1 to 128 bytes in base 32 (invalid key value)",
-        )
+        Refusal::field("key", "must be 1 to 128 bytes in base 32 (invalid key value)")
     })
 }
 
@@ -218,9 +205,7 @@ fn period(call: &Call, from_url: Option<u64>) -> Result<u64, Refusal> {
 }
 
 fn algorithm(call: &Call, from_url: Option<&str>) -> Result<Algorithm, Refusal> {
-    let name = from_url
-        .or_else(|| call.fields.text("algorithm"))
-        .unwrap_or("SHA1");
+    let name = from_url.or_else(|| call.fields.text("algorithm")).unwrap_or("SHA1");
     Algorithm::parse(name)
         .ok_or_else(|| Refusal::field("algorithm", "must be SHA1, SHA256 or SHA512"))
 }
@@ -238,9 +223,7 @@ fn one_of(call: &Call, name: &str, from_url: Option<i64>, allowed: &[u32]) -> Re
 
 fn generate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let stored = StoredKey::ALL.require(ctx, call.param("name"), "unknown key")?;
-    let code = stored
-        .key
-        .code(ctx.txn.checked_date(ctx.stamp_ms())?.unix_ms());
+    let code = stored.key.code(ctx.txn.checked_date(ctx.stamp_ms())?.unix_ms());
     Ok(Reply::json(json!({ "code": code })))
 }
 
@@ -273,9 +256,7 @@ fn validate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
     }
     StoredKey::ALL.store(ctx, call.param("name"), &stored)?;
-    Ok(Reply::json(
-        json!({ "valid": redeemed == Redeemed::Accepted }),
-    ))
+    Ok(Reply::json(json!({ "valid": redeemed == Redeemed::Accepted })))
 }
 
 /// The content of an `otpauth://` URL.
@@ -294,9 +275,7 @@ impl Given {
         let wrong = || Refusal::field("url", "must be an otpauth://totp/ URL");
         let url = Url::parse(text).map_err(|_| wrong())?;
         if url.scheme() != "otpauth"
-            || !url
-                .host_str()
-                .is_some_and(|host| host.eq_ignore_ascii_case("totp"))
+            || !url.host_str().is_some_and(|host| host.eq_ignore_ascii_case("totp"))
         {
             return Err(wrong());
         }
@@ -324,10 +303,6 @@ impl Given {
 
 const HELD: ListHeld = |ctx, scan| {
     scan.describe(ctx, "key", |name, stored: &StoredKey| {
-        HeldSecret::of(
-            StolenKind::TotpKeys,
-            format!("keys/{name}"),
-            [&stored.key.secret],
-        )
+        HeldSecret::of(StolenKind::TotpKeys, format!("keys/{name}"), [&stored.key.secret])
     })
 };

@@ -90,14 +90,7 @@ impl<'a> Converter<'a> {
         })?;
         mounts.extend(builtin_mounts(created_ms).map(|mount| (mount.id.to_string(), mount)));
         let warnings = normalize_mounts(&mut mounts);
-        Ok(Self {
-            node,
-            keys,
-            mounts,
-            renamed: BTreeMap::new(),
-            taken: BTreeSet::new(),
-            warnings,
-        })
+        Ok(Self { node, keys, mounts, renamed: BTreeMap::new(), taken: BTreeSet::new(), warnings })
     }
 
     /// Visits all records of the new state. Every call gives the same ones.
@@ -105,10 +98,7 @@ impl<'a> Converter<'a> {
         &mut self,
         mut visit: impl FnMut(Record) -> Result<(), MigrateError>,
     ) -> Result<(), MigrateError> {
-        visit(Record::typed(
-            PlainName::new(Class::Mount, ["generation"]),
-            &1_u64,
-        ))?;
+        visit(Record::typed(PlainName::new(Class::Mount, ["generation"]), &1_u64))?;
         for mount in self.mounts.values() {
             let path = mount.path.trim_end_matches('/');
             let by_path = PlainName::new(Class::Mount, ["path"].into_iter().chain(path.split('/')));
@@ -195,9 +185,7 @@ impl<'a> Converter<'a> {
 
     fn exists(&self, scope: &[String; 2], path: &str) -> Result<bool, MigrateError> {
         let segments = scope.iter().map(String::as_str).chain(path.split('/'));
-        let key = self
-            .keys
-            .encrypt_name(&PlainName::new(Class::Engine, segments));
+        let key = self.keys.encrypt_name(&PlainName::new(Class::Engine, segments));
         Ok(self.node.get(&key)?.is_some())
     }
 }
@@ -205,12 +193,7 @@ impl<'a> Converter<'a> {
 /// Format 0 has no records for these. They keep the accessors that it showed.
 fn builtin_mounts(created_ms: u64) -> [Mount; 3] {
     [
-        (
-            SYSTEM,
-            "sys/",
-            "system",
-            "system endpoints used for control, policy and debugging",
-        ),
+        (SYSTEM, "sys/", "system", "system endpoints used for control, policy and debugging"),
         (TOKEN, "auth/token/", "token", "token based credentials"),
         (IDENTITY, "identity/", "identity", "identity store"),
     ]
@@ -239,10 +222,7 @@ fn normalize_mounts(mounts: &mut BTreeMap<String, Mount>) -> Vec<String> {
             continue;
         }
         let (mut new, mut number) = (normalized.clone(), 1);
-        while paths
-            .iter()
-            .any(|path| path.starts_with(&new) || new.starts_with(path))
-        {
+        while paths.iter().any(|path| path.starts_with(&new) || new.starts_with(path)) {
             number += 1;
             new = normalized.replacen('/', &format!("-{number}/"), 1);
         }

@@ -24,14 +24,7 @@ const STORE_ID: &str = "store-id";
 const STAGING: &str = "migration.tmp";
 const OLD_FILES: &str = "format-0";
 /// In the order in which the new ones are moved in.
-const PARTS: [&str; 6] = [
-    "log",
-    "state",
-    "snapshots",
-    "watermark",
-    VOTE_FLOOR_FILE,
-    STORE_ID,
-];
+const PARTS: [&str; 6] = ["log", "state", "snapshots", "watermark", VOTE_FLOOR_FILE, STORE_ID];
 
 /// A node cannot start on this data directory.
 #[derive(Debug, thiserror::Error)]
@@ -128,11 +121,7 @@ impl Directory {
         {
             return Err(MigrateError::Occupied(old_files));
         }
-        Ok(Self {
-            path: path.to_owned(),
-            is_committed,
-            _lock: lock,
-        })
+        Ok(Self { path: path.to_owned(), is_committed, _lock: lock })
     }
 
     pub(crate) const fn is_committed(&self) -> bool {
@@ -206,10 +195,7 @@ impl Drop for Directory {
 }
 
 fn make_dir(dir: &Path) -> Result<(), MigrateError> {
-    at(
-        dir,
-        DirBuilder::new().recursive(true).mode(0o700).create(dir),
-    )
+    at(dir, DirBuilder::new().recursive(true).mode(0o700).create(dir))
 }
 
 pub(crate) fn sync(path: &Path) -> Result<(), MigrateError> {

@@ -86,10 +86,7 @@ impl From<OpenError> for MigrateError {
 
 /// Adds the path to an error of the operating system.
 pub(crate) fn at<T>(path: &Path, done: io::Result<T>) -> Result<T, MigrateError> {
-    done.map_err(|source| MigrateError::File {
-        path: path.to_owned(),
-        source,
-    })
+    done.map_err(|source| MigrateError::File { path: path.to_owned(), source })
 }
 
 /// Why a share does not count.

@@ -45,21 +45,12 @@ impl SealConfig {
     }
 
     const fn context(&self, purpose: &'static str) -> WrapContext {
-        WrapContext {
-            cluster: self.cluster,
-            epoch: self.root_epoch,
-            purpose,
-        }
+        WrapContext { cluster: self.cluster, epoch: self.root_epoch, purpose }
     }
 
     /// The same configuration in format 1.
     fn converted(&self, wrapped_recipient: &[u8]) -> Vec<u8> {
-        let cluster = (
-            self.cluster,
-            &self.cluster_name,
-            self.created_ms,
-            self.root_epoch,
-        );
+        let cluster = (self.cluster, &self.cluster_name, self.created_ms, self.root_epoch);
         let active = (&self.shares, &self.wrapped_root, wrapped_recipient);
         // No next share set, no retired ones, no automatic seals.
         let unset = [0_u8; 3];
@@ -79,11 +70,7 @@ pub(crate) struct PlainName {
 impl PlainName {
     pub(crate) fn new<'a>(class: Class, segments: impl IntoIterator<Item = &'a str>) -> Self {
         let segments = segments.into_iter().map(str::to_owned).collect();
-        Self {
-            class,
-            order: 0,
-            segments,
-        }
+        Self { class, order: 0, segments }
     }
 }
 
@@ -125,9 +112,7 @@ impl Keys {
     }
 
     pub(crate) fn decrypt_name(&self, key: &[u8]) -> Option<PlainName> {
-        let rest = key
-            .strip_prefix(&[Space::Record as u8])?
-            .strip_prefix(&ROOT.0)?;
+        let rest = key.strip_prefix(&[Space::Record as u8])?.strip_prefix(&ROOT.0)?;
         let (class, mut rest) = rest.split_first_chunk()?;
         let mut name = PlainName::new(Class::from_number(u16::from_be_bytes(*class))?, []);
         if name.class.is_ordered() {
@@ -139,8 +124,7 @@ impl Keys {
             let (length, tail) = rest.split_first_chunk()?;
             let (segment, tail) = tail.split_at_checked(u16::from_be_bytes(*length).into())?;
             let (plain, iv) = self.names.decrypt_segment(&parent, segment).ok()?;
-            name.segments
-                .push(std::str::from_utf8(&plain).ok()?.to_owned());
+            name.segments.push(std::str::from_utf8(&plain).ok()?.to_owned());
             (parent, rest) = (iv, tail);
         }
         Some(name)
@@ -210,12 +194,7 @@ impl Keys {
     ) -> Option<Vec<u8>> {
         let term = self.keyring.active_term();
         let record_key = self.keyring.record_key(term, ROOT, None).ok()?;
-        let context = RecordContext {
-            cluster: self.cluster,
-            namespace: ROOT,
-            class,
-            key,
-        };
+        let context = RecordContext { cluster: self.cluster, namespace: ROOT, class, key };
         let mut nonces = Nonces(|nonce| SystemEnvironment.fill(nonce));
         holdfast_crypto::encrypt_record(&record_key, &context, term, txn, plaintext, &mut nonces)
             .ok()

@@ -70,11 +70,7 @@ impl Migration {
             let config = SealConfig::of(&node)?;
             source = Some((node, config));
         }
-        Ok(Self {
-            source,
-            shares: Vec::new(),
-            directory,
-        })
+        Ok(Self { source, shares: Vec::new(), directory })
     }
 
     /// How many more shares [`Migration::convert`] needs.
@@ -144,11 +140,7 @@ impl Migration {
             ));
         }
         self.source = None;
-        Ok(Some(Report {
-            records,
-            nodes,
-            warnings,
-        }))
+        Ok(Some(Report { records, nodes, warnings }))
     }
 
     /// Replaces the old files by the new ones. Returns where the old ones are.

@@ -74,13 +74,8 @@ impl<'a> NewLog<'a> {
         };
         let term = (node.term.max(node.last.term) + 1) * TERM_FACTOR;
         let leader = Some(pb::LeaderId { term, node: 0 });
-        let vote = pb::Vote {
-            leader,
-            committed: false,
-        };
-        log.stores
-            .log
-            .save_vote(vote.encode_to_vec().into(), Box::new(|_| {}))?;
+        let vote = pb::Vote { leader, committed: false };
+        log.stores.log.save_vote(vote.encode_to_vec().into(), Box::new(|_| {}))?;
         log.append(pb::entry::Payload::Membership(node.membership.clone()))?;
         log.append(command(&shared_rows(&node.membership, config, keys)))?;
 
@@ -121,20 +116,14 @@ impl<'a> NewLog<'a> {
             txn_id: TxnId::new(self.next.index - 1, random),
             proposed_at_ms: self.time_ms,
             asserts: Vec::new(),
-            writes: pending
-                .iter()
-                .map(|(key, _)| put(key.clone(), Vec::new()))
-                .collect(),
+            writes: pending.iter().map(|(key, _)| put(key.clone(), Vec::new())).collect(),
         };
         // The hash does not cover values, and each record must contain it.
         let hash = txn.hash();
         txn.writes.clear();
         for (key, record) in pending {
-            let value = self
-                .keys
-                .encrypt(record.name.class, &key, hash, &record.plaintext);
-            txn.writes
-                .push(put(key, value.ok_or(MigrateError::Corrupt("a record"))?));
+            let value = self.keys.encrypt(record.name.class, &key, hash, &record.plaintext);
+            txn.writes.push(put(key, value.ok_or(MigrateError::Corrupt("a record"))?));
         }
         self.append(command(&Command::Transaction(txn)))
     }
@@ -142,42 +131,23 @@ impl<'a> NewLog<'a> {
     /// Writes the last entry and the vote floor, and closes the directory. Verification finds a write that failed.
     pub(crate) fn finish(mut self, dir: &Path) -> Result<(), MigrateError> {
         self.append_pending()?;
-        let last = LogId {
-            index: self.next.index,
-            ..self.rank
-        };
+        let last = LogId { index: self.next.index, ..self.rank };
         self.next = last;
-        self.append(command(&Command::Tick {
-            proposed_at_ms: self.time_ms,
-        }))?;
+        self.append(command(&Command::Tick { proposed_at_ms: self.time_ms }))?;
         self.stores.log.close();
         self.stores.log.health()?;
         let path = dir.join(VOTE_FLOOR_FILE);
-        let file = std::fs::File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&path);
-        at(
-            &path,
-            file.and_then(|mut file| file.write_all(&encoded(last))),
-        )?;
+        let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&path);
+        at(&path, file.and_then(|mut file| file.write_all(&encoded(last))))?;
         sync(&path)
     }
 
     fn append(&mut self, payload: pb::entry::Payload) -> Result<(), MigrateError> {
-        let entry = pb::Entry {
-            id: Some(message(self.next)),
-            payload: Some(payload),
-        };
+        let entry = pb::Entry { id: Some(message(self.next)), payload: Some(payload) };
         let entries = vec![(self.next.index, entry.encode_to_vec().into())];
         let (done, durable) = std::sync::mpsc::channel();
-        self.stores
-            .log
-            .append(entries, Box::new(move |result| drop(done.send(result))))?;
-        durable
-            .recv()
-            .map_err(|_| StorageFault("the new log was closed".to_owned()))??;
+        self.stores.log.append(entries, Box::new(move |result| drop(done.send(result))))?;
+        durable.recv().map_err(|_| StorageFault("the new log was closed".to_owned()))??;
         self.next.index += 1;
         Ok(())
     }
@@ -200,9 +170,7 @@ fn shared_rows(membership: &pb::Membership, config: &SealConfig, keys: &Keys) ->
         txn_id: TxnId::new(0, [0; 8]),
         proposed_at_ms: config.created_ms,
         asserts: Vec::new(),
-        writes: rows
-            .map(|(key, value)| put(key.to_bytes(), value))
-            .collect(),
+        writes: rows.map(|(key, value)| put(key.to_bytes(), value)).collect(),
     })
 }
 
@@ -211,11 +179,7 @@ const fn store_id(cluster: ClusterId, node: u64) -> StoreId {
 }
 
 const fn put(key: Key, value: Vec<u8>) -> Write {
-    Write::Put(Put {
-        key,
-        replaces: 0,
-        value,
-    })
+    Write::Put(Put { key, replaces: 0, value })
 }
 
 fn command(command: &Command) -> pb::entry::Payload {
@@ -223,14 +187,8 @@ fn command(command: &Command) -> pb::entry::Payload {
 }
 
 pub(crate) const fn message(id: LogId) -> pb::LogId {
-    let leader = Some(pb::LeaderId {
-        term: id.term,
-        node: id.leader,
-    });
-    pb::LogId {
-        leader,
-        index: id.index,
-    }
+    let leader = Some(pb::LeaderId { term: id.term, node: id.leader });
+    pb::LogId { leader, index: id.index }
 }
 
 pub(crate) fn encoded(id: LogId) -> Bytes {

@@ -59,29 +59,17 @@ impl OldNode {
         }
         let applied = stores.state.applied();
         let membership = applied.membership.map(pb::StoredMembership::decode);
-        let membership = membership
-            .transpose()
-            .map_err(|_| MigrateError::Corrupt("the membership"))?;
+        let membership =
+            membership.transpose().map_err(|_| MigrateError::Corrupt("the membership"))?;
         let last = applied.log_id.as_deref().map(read_log_id).transpose();
         let last = last.map_err(|_| MigrateError::Corrupt("the applied log id"))?;
-        let last = last.map(|(index, term, leader)| LogId {
-            term,
-            leader,
-            index,
-        });
-        let vote = stores
-            .log
-            .vote()
-            .as_deref()
-            .map(holdfast_consensus::read_vote)
-            .transpose();
+        let last = last.map(|(index, term, leader)| LogId { term, leader, index });
+        let vote = stores.log.vote().as_deref().map(holdfast_consensus::read_vote).transpose();
         let vote = vote.map_err(|_| MigrateError::Corrupt("the vote"))?;
         let mut node = Self {
             state: stores.state.view(),
             changes: BTreeMap::new(),
-            membership: membership
-                .and_then(|stored| stored.membership)
-                .unwrap_or_default(),
+            membership: membership.and_then(|stored| stored.membership).unwrap_or_default(),
             last: last.unwrap_or_default(),
             term: vote.map_or(0, |(term, ..)| term),
             time_ms: applied.position.time_ms,
@@ -133,10 +121,7 @@ impl OldNode {
                 return Err(MigrateError::Corrupt("the outcome of a transaction"));
             };
             seen.insert(id);
-            if matches!(
-                outcome,
-                Outcome::OutsideWindow | Outcome::Malformed(Malformed::Record)
-            ) {
+            if matches!(outcome, Outcome::OutsideWindow | Outcome::Malformed(Malformed::Record)) {
                 refused.insert((row.written_at, id));
             }
             Ok(())
@@ -147,10 +132,7 @@ impl OldNode {
     /// Whether the state machine of format 0 applies the transaction.
     fn accepts(&self, txn: &Transaction) -> Result<bool, MigrateError> {
         let asserts = txn.asserts.iter().map(|(key, at)| (key.as_slice(), *at));
-        let writes = txn
-            .writes
-            .iter()
-            .map(|write| (write.key(), write.replaces()));
+        let writes = txn.writes.iter().map(|write| (write.key(), write.replaces()));
         let (mut keys, mut bytes) = (BTreeSet::new(), 0);
         for (key, written_at) in asserts.chain(writes) {
             bytes += key.len();
@@ -161,34 +143,21 @@ impl OldNode {
         for write in &txn.writes {
             let Write::Put(put) = write else { continue };
             bytes += put.value.len();
-            let before = self
-                .get(&put.key)?
-                .map_or(Some(0), |row| revision(&row.value));
+            let before = self.get(&put.key)?.map_or(Some(0), |row| revision(&row.value));
             if put.key.first() == Some(&(Space::Record as u8))
                 && revision(&put.value) != before.and_then(|before| before.checked_add(1))
             {
                 return Ok(false);
             }
         }
-        Ok(
-            txn.asserts.len() <= ASSERTS_MAX
-                && txn.writes.len() <= WRITES_MAX
-                && bytes <= BYTES_MAX,
-        )
+        Ok(txn.asserts.len() <= ASSERTS_MAX && txn.writes.len() <= WRITES_MAX && bytes <= BYTES_MAX)
     }
 
     fn write(&mut self, written_at: u64, writes: Vec<Write>) {
-        self.changes
-            .extend(writes.into_iter().map(|write| match write {
-                Write::Put(put) => (
-                    put.key,
-                    Some(Row {
-                        written_at,
-                        value: put.value,
-                    }),
-                ),
-                Write::Delete(delete) => (delete.key, None),
-            }));
+        self.changes.extend(writes.into_iter().map(|write| match write {
+            Write::Put(put) => (put.key, Some(Row { written_at, value: put.value })),
+            Write::Delete(delete) => (delete.key, None),
+        }));
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Row>, MigrateError> {
@@ -206,15 +175,10 @@ impl OldNode {
     ) -> Result<(), MigrateError> {
         let mut from = prefix.to_vec();
         loop {
-            let page = self
-                .state
-                .scan_bytes(prefix, &from, PAGE_ROWS, PAGE_BYTES)?;
+            let page = self.state.scan_bytes(prefix, &from, PAGE_ROWS, PAGE_BYTES)?;
             let Some((last, _)) = page.last() else { break };
             from = [last.as_slice(), &[0]].concat();
-            for (key, row) in page
-                .iter()
-                .filter(|(key, _)| !self.changes.contains_key(key))
-            {
+            for (key, row) in page.iter().filter(|(key, _)| !self.changes.contains_key(key)) {
                 visit(key, row)?;
             }
         }
@@ -262,11 +226,7 @@ pub(crate) fn for_each_entry(
         for (index, bytes) in entries {
             let entry = pb::Entry::decode(bytes).map_err(|_| corrupt())?;
             let leader = entry.id.and_then(|id| id.leader).ok_or_else(corrupt)?;
-            let id = LogId {
-                term: leader.term,
-                leader: leader.node,
-                index,
-            };
+            let id = LogId { term: leader.term, leader: leader.node, index };
             visit(id, entry.payload.ok_or_else(corrupt)?)?;
         }
     }

@@ -65,25 +65,16 @@ fn apply(state: &StateStore, id: LogId, payload: pb::entry::Payload) -> Result<(
     let payload = match payload {
         pb::entry::Payload::Blank(_) => Payload::Blank,
         pb::entry::Payload::Membership(membership) => {
-            let stored = pb::StoredMembership {
-                id: Some(message(id)),
-                membership: Some(membership),
-            };
+            let stored =
+                pb::StoredMembership { id: Some(message(id)), membership: Some(membership) };
             Payload::Membership(stored.encode_to_vec().into())
         }
         pb::entry::Payload::Command(bytes) => Payload::Command(bytes),
     };
-    let entry = ApplyEntry {
-        index: id.index,
-        log_id: encoded(id),
-        payload,
-    };
+    let entry = ApplyEntry { index: id.index, log_id: encoded(id), payload };
     match state.apply(vec![entry])?.as_slice() {
         [None | Some(Outcome::Applied { .. })] => Ok(()),
-        _ => Err(failed(format!(
-            "the state machine refuses entry {}",
-            id.index
-        ))),
+        _ => Err(failed(format!("the state machine refuses entry {}", id.index))),
     }
 }
 
@@ -95,15 +86,10 @@ pub(crate) fn read_back(
     progress: Progress<'_>,
 ) -> Result<Vec<String>, MigrateError> {
     let barrier = Barrier::new(Arc::new(ReadOnly(state)), Arc::new(SystemEnvironment));
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .build();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     runtime.map_err(failed)?.block_on(async {
         for share in shares {
-            barrier
-                .submit_share(&share.to_hex(), None)
-                .await
-                .map_err(failed)?;
+            barrier.submit_share(&share.to_hex(), None).await.map_err(failed)?;
         }
         Ok::<_, MigrateError>(())
     })?;

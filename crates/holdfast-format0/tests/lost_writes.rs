@@ -10,13 +10,7 @@ fn purged_writes_stop_the_migration_unless_their_loss_is_allowed() {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases/format-0");
     let dir = tempfile::tempdir().unwrap();
     let unpacked = Command::new("tar")
-        .args([
-            "--extract",
-            "--gzip",
-            "--no-same-owner",
-            "--touch",
-            "--file",
-        ])
+        .args(["--extract", "--gzip", "--no-same-owner", "--touch", "--file"])
         .arg(fixtures.join("opened-by-1ebc6f6b.tar.gz"))
         .current_dir(&dir)
         .status();
@@ -29,10 +23,7 @@ fn purged_writes_stop_the_migration_unless_their_loss_is_allowed() {
 
     let progress = &mut |_, _| {};
     let refused = Migration::open(dir.path(), false, progress).err();
-    assert!(
-        matches!(refused, Some(MigrateError::LostWrites(1..))),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Some(MigrateError::LostWrites(1..))), "{refused:?}");
 
     let known = std::fs::read(fixtures.join("node.json")).unwrap();
     let known: serde_json::Value = serde_json::from_slice(&known).unwrap();
@@ -41,10 +32,7 @@ fn purged_writes_stop_the_migration_unless_their_loss_is_allowed() {
         migration.add_share(share.as_str().unwrap()).unwrap();
     }
     let report = migration.convert(progress).unwrap().unwrap();
-    assert!(
-        report.warnings.iter().any(|text| text.contains("are lost")),
-        "{report:?}"
-    );
+    assert!(report.warnings.iter().any(|text| text.contains("are lost")), "{report:?}");
     migration.finish(progress).unwrap();
     assert!(holdfast_format0::detect(dir.path()).unwrap().is_none());
 }

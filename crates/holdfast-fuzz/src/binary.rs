@@ -46,10 +46,7 @@ pub(crate) fn snapshot(input: &[u8]) {
     let Ok(checked) = Snapshot::check(&file[..]) else {
         return;
     };
-    assert_eq!(
-        Snapshot::peek(Cursor::new(&file)),
-        Ok((checked.header, checked.end))
-    );
+    assert_eq!(Snapshot::peek(Cursor::new(&file)), Ok((checked.header, checked.end)));
     if !is_archive {
         assert!(Snapshot::check(&file[..file.len() - 1]).is_err());
         assert!(Snapshot::check(&[&file[..], &[0]].concat()[..]).is_err());
@@ -61,16 +58,10 @@ pub(crate) fn snapshot(input: &[u8]) {
 /// An accepted segment is refused if it is cut, extended or changed, and an accepted bundle gives a valid snapshot.
 pub(crate) fn segment(input: &[u8]) {
     let mut folded = Vec::new();
-    if let Ok(snapshot) = fold_bundle(
-        input,
-        &mut folded,
-        &|| Err(std::io::ErrorKind::Unsupported.into()),
-        None,
-    ) {
-        assert_eq!(
-            Snapshot::check(&folded[..]).map(|checked| checked.end),
-            Ok(snapshot.end)
-        );
+    if let Ok(snapshot) =
+        fold_bundle(input, &mut folded, &|| Err(std::io::ErrorKind::Unsupported.into()), None)
+    {
+        assert_eq!(Snapshot::check(&folded[..]).map(|checked| checked.end), Ok(snapshot.end));
     }
     drop(Segment::parse(input));
     // With correct hashes, a mutation reaches the checks that follow them.

@@ -54,12 +54,7 @@ pub(crate) fn go_template(input: &[u8]) {
     let render = |text: &[u8], bytes| {
         let settings = Settings {
             functions: &NoFunctions,
-            budget: &Budget::new(Limits {
-                bytes,
-                too_large: "",
-                steps: bytes,
-                depth: 50,
-            }),
+            budget: &Budget::new(Limits { bytes, too_large: "", steps: bytes, depth: 50 }),
             fails_on_missing_key: false,
             insert: &|output| output,
         };

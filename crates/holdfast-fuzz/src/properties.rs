@@ -21,16 +21,9 @@ fn mutate(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
         3 => (start, rng.choice(SPECIAL).into_iter().copied().collect()),
         4 => (
             start,
-            other[rng.usize(..other.len())..]
-                .iter()
-                .take(rng.usize(..64))
-                .copied()
-                .collect(),
+            other[rng.usize(..other.len())..].iter().take(rng.usize(..64)).copied().collect(),
         ),
-        5 => (
-            input.len().min(start + 1),
-            rng.choice(SPECIAL).into_iter().copied().collect(),
-        ),
+        5 => (input.len().min(start + 1), rng.choice(SPECIAL).into_iter().copied().collect()),
         _ => (input.len().min(start + 1), vec![rng.u8(..)]),
     };
     input.splice(start..end, new);
@@ -44,22 +37,13 @@ fn mutated_samples_keep_the_invariants() {
         let mut rng = Rng::with_seed(SEED);
         for number in 0..INPUTS {
             let mut input = samples[number % samples.len()].clone();
-            let mutations = if number < samples.len() {
-                0
-            } else {
-                rng.usize(1..4)
-            };
+            let mutations = if number < samples.len() { 0 } else { rng.usize(1..4) };
             for _ in 0..mutations {
                 let other = &samples[rng.usize(..samples.len())];
                 mutate(&mut rng, &mut input, other);
             }
             let result = std::panic::catch_unwind(|| (target.run)(&input));
-            assert!(
-                result.is_ok(),
-                "{} fails for b\"{}\"",
-                target.name,
-                input.escape_ascii()
-            );
+            assert!(result.is_ok(), "{} fails for b\"{}\"", target.name, input.escape_ascii());
         }
     }
 }

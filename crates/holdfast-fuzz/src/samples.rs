@@ -80,17 +80,11 @@ pub(crate) fn go_templates() -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn text_files() -> Vec<Vec<u8>> {
-    texts(&[
-        "\u{feff}export A=ä # b\r\nB=\"a\\n\\\"\n$b\"\nC='a'",
-        "A\0=\0b\0\r\0",
-    ])
+    texts(&["\u{feff}export A=ä # b\r\nB=\"a\\n\\\"\n$b\"\nC='a'", "A\0=\0b\0\r\0"])
 }
 
 pub(crate) fn output() -> Vec<Vec<u8>> {
-    texts(&[
-        r#"c\u00e4nary\/\"&1 c%C3%A4nary%2F%22%261"#,
-        "c&#228;na\n  ry/&quot;&amp;1\x1b[0m",
-    ])
+    texts(&[r#"c\u00e4nary\/\"&1 c%C3%A4nary%2F%22%261"#, "c&#228;na\n  ry/&quot;&amp;1\x1b[0m"])
 }
 
 pub(crate) fn hcl() -> Vec<Vec<u8>> {
@@ -162,11 +156,7 @@ fn length(body: &[u8], more: u32) -> [u8; 4] {
 
 pub(crate) fn peer() -> Vec<Vec<u8>> {
     let (key, value) = (vec![1, 2, 3], vec![4; 40]);
-    let put = Write::Put(Put {
-        key: key.clone(),
-        replaces: 0,
-        value,
-    });
+    let put = Write::Put(Put { key: key.clone(), replaces: 0, value });
     let command = Command::Transaction(Transaction {
         txn_id: TxnId([7; 16]),
         proposed_at_ms: 1_234_567_890_123,
@@ -182,26 +172,14 @@ pub(crate) fn peer() -> Vec<Vec<u8>> {
 
 pub(crate) fn postgres() -> Vec<Vec<u8>> {
     let message = |kind: &[u8], body: &[u8]| [kind, &length(body, 4), body].concat();
-    let start = message(
-        b"",
-        b"\0\x03\0\0user\0app\0database\0d\0options\0-c a=b\0\0",
-    );
+    let start = message(b"", b"\0\x03\0\0user\0app\0database\0d\0options\0-c a=b\0\0");
     let error = message(b"E", b"SFATAL\0C28P01\0Mrole \"v-account\" v-account\0\0");
     let asks = |body: &[u8]| message(b"R", body);
     vec![
         [message(b"", b"\x04\xd2\x16\x2f"), start].concat(),
         message(b"", b"\x04\xd2\x16\x2epid-key-"),
-        [
-            message(b"v", &[0; 8]),
-            asks(b"\0\0\0\x05salt"),
-            asks(&[0; 4]),
-        ]
-        .concat(),
-        [
-            asks(b"\0\0\0\x0aSCRAM-SHA-256\0\0"),
-            asks(b"\0\0\0\x0br=a,s=YQ==,i=4096"),
-        ]
-        .concat(),
+        [message(b"v", &[0; 8]), asks(b"\0\0\0\x05salt"), asks(&[0; 4])].concat(),
+        [asks(b"\0\0\0\x0aSCRAM-SHA-256\0\0"), asks(b"\0\0\0\x0br=a,s=YQ==,i=4096")].concat(),
         asks(b"\0\0\0\x03"),
         [error, message(b"Q", b"select 1\0"), message(b"Z", b"T")].concat(),
     ]
@@ -218,11 +196,7 @@ pub(crate) fn mysql() -> Vec<Vec<u8>> {
           twelve-bytes\0caching_sha2_password\0",
     );
     let login = |body: &[u8]| [greeting.clone(), packet(2, body), packet(4, &[0; 7])].concat();
-    let answer = [
-        &b"\x08\x82\x18\0"[..],
-        &[0; 28],
-        b"app\0\x02abd\0mysql_native_password\0\0",
-    ];
+    let answer = [&b"\x08\x82\x18\0"[..], &[0; 28], b"app\0\x02abd\0mysql_native_password\0\0"];
     vec![
         login(b"\x01\x03"),
         login(b"\x01\x04"),

@@ -12,14 +12,8 @@ use std::sync::Arc;
 pub(crate) fn hcl(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let (policy, config) = (holdfast_hcl::read(&text), holdfast_hcl::read_config(&text));
-    for error in [&policy, &config]
-        .into_iter()
-        .filter_map(|read| read.as_ref().err())
-    {
-        let line = text
-            .split('\n')
-            .nth(error.line - 1)
-            .expect("the line exists");
+    for error in [&policy, &config].into_iter().filter_map(|read| read.as_ref().err()) {
+        let line = text.split('\n').nth(error.line - 1).expect("the line exists");
         assert!((1..=line.chars().count() + 1).contains(&error.column));
     }
     assert!(policy.is_err() || policy == config);
@@ -71,10 +65,7 @@ pub(crate) fn policy(input: &[u8]) {
     let acl =
         |policy: Policy| Acl::of_caller(vec![("".into(), Arc::new(policy))], Some(&identity), 0);
     let outline = policy.outline();
-    let (given, formatted) = (
-        acl(policy),
-        acl(formatted.expect("formatting keeps it valid")),
-    );
+    let (given, formatted) = (acl(policy), acl(formatted.expect("formatting keeps it valid")));
     for rule in outline.rules().iter().take(8) {
         let Ok(path) = CanonPath::parse(&rule.pattern.body().replace('+', "ann")) else {
             continue;
@@ -96,10 +87,7 @@ pub(crate) fn policy(input: &[u8]) {
 /// An accepted path has one spelling, cannot leave its directory, and matches itself as a pattern.
 pub(crate) fn path(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
-    for path in [CanonPath::parse(&text), CanonPath::parse_encoded(&text)]
-        .into_iter()
-        .flatten()
-    {
+    for path in [CanonPath::parse(&text), CanonPath::parse_encoded(&text)].into_iter().flatten() {
         let shown = path.to_string();
         assert_eq!(CanonPath::parse(&shown).as_ref(), Ok(&path));
         let encode = |byte: u8| match byte {
@@ -112,10 +100,7 @@ pub(crate) fn path(input: &[u8]) {
         assert!(
             !shown.starts_with('/') && !shown.contains("//") && !shown.contains(char::is_control)
         );
-        assert!(
-            path.segments()
-                .all(|segment| segment != "." && segment != "..")
-        );
+        assert!(path.segments().all(|segment| segment != "." && segment != ".."));
         if let Ok(pattern) = Pattern::parse(&shown) {
             assert!(pattern.matches(&shown));
         }

@@ -44,44 +44,25 @@ pub(crate) async fn survey(
     connection: &Connection,
 ) -> anyhow::Result<(Members, Operator, Vec<Finding>)> {
     if !plan.needs_cluster() {
-        let (cluster, name) = (
-            "dev".to_owned(),
-            std::env::var("USER").unwrap_or_else(|_| "unknown".to_owned()),
-        );
+        let (cluster, name) =
+            ("dev".to_owned(), std::env::var("USER").unwrap_or_else(|_| "unknown".to_owned()));
         return Ok((
-            Members {
-                cluster,
-                ..Members::default()
-            },
-            Operator {
-                name,
-                ..Operator::default()
-            },
+            Members { cluster, ..Members::default() },
+            Operator { name, ..Operator::default() },
             Vec::new(),
         ));
     }
-    let (members, client) = (
-        Members::find_current(connection).await?,
-        connection.client(&[], "")?,
-    );
+    let (members, client) = (Members::find_current(connection).await?, connection.client(&[], "")?);
     let token = &ask(&client, "auth/token/lookup-self").await?["data"];
     let facts = [
         ("Operator's entity", text(&token["entity_id"])),
-        (
-            "Operator's local account",
-            std::env::var("USER").unwrap_or_default(),
-        ),
+        ("Operator's local account", std::env::var("USER").unwrap_or_default()),
     ];
     let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());
     let operator = Operator {
-        facts: facts
-            .map(|(name, value)| (name.to_owned(), value))
-            .collect(),
+        facts: facts.map(|(name, value)| (name.to_owned(), value)).collect(),
         name: text(&token["display_name"]),
-        ttl: token["ttl"]
-            .as_u64()
-            .filter(|ttl| *ttl > 0)
-            .map(Duration::from_secs),
+        ttl: token["ttl"].as_u64().filter(|ttl| *ttl > 0).map(Duration::from_secs),
         is_batch: token["type"] == "batch",
     };
     let devices = match client.call(Request::get("sys/audit")).await {
@@ -168,10 +149,7 @@ pub(crate) struct Finding {
 
 impl Finding {
     pub(crate) fn new(ok: bool, what: impl Into<String>) -> Self {
-        Self {
-            ok,
-            what: what.into(),
-        }
+        Self { ok, what: what.into() }
     }
 }
 
@@ -200,10 +178,7 @@ impl Members {
                 id,
                 api: facts.api_address.clone(),
                 is_direct: false,
-                version: text(&node["version"])
-                    .rsplit("+holdfast.")
-                    .take(1)
-                    .collect(),
+                version: text(&node["version"]).rsplit("+holdfast.").take(1).collect(),
                 region: facts.region.clone(),
                 voter: facts.voter,
                 healthy: server["healthy"] == json!(true) && model.fault(facts).is_none(),
@@ -287,11 +262,8 @@ impl Members {
 
     /// The nodes that a fault affects.
     pub(crate) fn chosen(&self, fault: &Fault) -> anyhow::Result<Vec<u64>> {
-        let mut view = ClusterView {
-            leader: self.leader,
-            holders: self.holders(),
-            ..ClusterView::default()
-        };
+        let mut view =
+            ClusterView { leader: self.leader, holders: self.holders(), ..ClusterView::default() };
         for member in &self.all {
             view.nodes.push(member.id);
             if !member.region.is_empty() {

@@ -128,11 +128,7 @@ impl GamedayCommand {
                 say(Plan::source(&args.choice.plan.unwrap_or_default())?.trim_end());
                 return Ok(Exit::Pass);
             }
-            Self::Plan(PlanArgs { choice, .. }) => RunArgs {
-                choice,
-                confirm: None,
-                report: None,
-            },
+            Self::Plan(PlanArgs { choice, .. }) => RunArgs { choice, confirm: None, report: None },
             Self::Run(args) => args,
         };
         until_interrupted(|stop| Box::pin(rehearse(&args, tool, stop))).await
@@ -168,24 +164,14 @@ async fn rehearse(
     let hosts = &choice.hosts.open(choice.set.iter().cloned().collect());
     plan.check_settings(&hosts.settings)?;
     let (mut members, operator, mut findings) = cluster::survey(plan, connection).await?;
-    let (cluster, given) = (
-        &members.cluster,
-        args.confirm.as_ref().unwrap_or(&members.cluster),
-    );
+    let (cluster, given) = (&members.cluster, args.confirm.as_ref().unwrap_or(&members.cluster));
     ensure!(
         given == cluster,
         "--confirm {given}: the cluster is named {cluster}; nothing was done"
     );
     let prefers_shell = tool.prefers_shell || choice.hosts.shell.is_some();
-    let course = Course::of(
-        plan,
-        connection,
-        hosts,
-        &mut members,
-        &operator,
-        prefers_shell,
-    )
-    .await?;
+    let course =
+        Course::of(plan, connection, hosts, &mut members, &operator, prefers_shell).await?;
     // A dry run executes no script of a file on this machine.
     let runs_scripts = args.confirm.is_some() || SHIPPED.iter().any(|(name, _)| name == named);
     let (affected, more) = match &course {
@@ -198,16 +184,10 @@ async fn rehearse(
         show_plan(plan, &course, &findings);
         say(&advice(args, tool, &members.cluster, is_ready));
     } else if args.confirm.is_none() || !is_ready {
-        say(&json_text(
-            &json!({ "plan": plan, "nodes": affected, "checks": findings }),
-        ));
+        say(&json_text(&json!({ "plan": plan, "nodes": affected, "checks": findings })));
     }
     if !is_ready || args.confirm.is_none() {
-        return Ok(if is_ready {
-            Exit::Pass
-        } else {
-            Exit::Inconclusive
-        });
+        return Ok(if is_ready { Exit::Pass } else { Exit::Inconclusive });
     }
     let file = args.report.as_ref().map(|path| {
         let file = OutputFile::open(path, WriteMode::Replace);
@@ -221,11 +201,7 @@ async fn rehearse(
     let (sha256, saved) = publish(&report, args.report.as_ref().zip(file), tool.json);
     record(&report, &sha256, connection, namespace).await?;
     saved?;
-    Ok(if report.verdict() == "passed" {
-        Exit::Pass
-    } else {
-        Exit::Violation
-    })
+    Ok(if report.verdict() == "passed" { Exit::Pass } else { Exit::Violation })
 }
 
 /// Tells the cluster the verdict, and deletes the test data.
@@ -243,13 +219,7 @@ async fn record(
         warn(&format!("the cluster has not kept the result: {why:#}"));
     }
     if let Some(namespace) = namespace {
-        namespace
-            .end(
-                &plan.name,
-                report.evidence.aborted.as_deref(),
-                Some(&result),
-            )
-            .await?;
+        namespace.end(&plan.name, report.evidence.aborted.as_deref(), Some(&result)).await?;
     }
     Ok(())
 }
@@ -265,14 +235,7 @@ impl<'a> Course<'a> {
     ) -> anyhow::Result<Self> {
         if let Some(drill) = plan.drill {
             let settings = &hosts.settings;
-            return Ok(Self::Drill(
-                drill,
-                DrillContext {
-                    plan,
-                    connection,
-                    settings,
-                },
-            ));
+            return Ok(Self::Drill(drill, DrillContext { plan, connection, settings }));
         }
         let fault = plan.fault.as_ref();
         ensure!(
@@ -335,9 +298,7 @@ fn publish(
     let (mut json, mut text, mut saved) = (report.json(), report.text(), Ok(()));
     let content = match &file {
         Some((path, _))
-            if !path
-                .extension()
-                .is_some_and(|end| end.eq_ignore_ascii_case("json")) =>
+            if !path.extension().is_some_and(|end| end.eq_ignore_ascii_case("json")) =>
         {
             report.html()
         }
@@ -371,12 +332,7 @@ async fn abort(args: &HostArgs, tool: &Invocation) -> anyhow::Result<Exit> {
 }
 
 fn show_plan(plan: &Plan, course: &Course<'_>, findings: &[Finding]) {
-    say(&format!(
-        "{}: {}\n\n{}\n",
-        plan.name,
-        plan.about,
-        plan.runbook.trim_end()
-    ));
+    say(&format!("{}: {}\n\n{}\n", plan.name, plan.about, plan.runbook.trim_end()));
     let mut rows = Vec::new();
     if let Course::Live(live) = course {
         let fault = live.fault_text();
@@ -414,27 +370,16 @@ fn advice(args: &RunArgs, tool: &Invocation, cluster: &str, is_ready: bool) -> S
             "Ctrl-C ends the rehearsal. `{command} gameday abort` ends a fault from any machine.\n"
         );
     }
-    let word = |text: &str| match text
-        .chars()
-        .all(|c| c.is_alphanumeric() || "-_./:=".contains(c))
+    let word = |text: &str| match text.chars().all(|c| c.is_alphanumeric() || "-_./:=".contains(c))
     {
         true => text.to_owned(),
         false => crate::hosts::quoted(text),
     };
     let mut words = vec![word(args.choice.plan.as_deref().unwrap_or_default())];
     words.extend(
-        args.choice
-            .set
-            .iter()
-            .map(|(name, value)| format!("--set {name}={}", word(value))),
+        args.choice.set.iter().map(|(name, value)| format!("--set {name}={}", word(value))),
     );
-    words.extend(
-        args.choice
-            .hosts
-            .shell
-            .iter()
-            .map(|shell| format!("--shell {}", word(shell))),
-    );
+    words.extend(args.choice.hosts.shell.iter().map(|shell| format!("--shell {}", word(shell))));
     format!(
         "To begin: {command} gameday run {} --confirm {} --report report.html",
         words.join(" "),

@@ -32,17 +32,11 @@ pub(crate) struct Unmet {
 
 impl Unmet {
     pub(crate) fn because(reason: impl Into<String>) -> Self {
-        Self {
-            reason: reason.into(),
-            ..Self::default()
-        }
+        Self { reason: reason.into(), ..Self::default() }
     }
 
     pub(crate) fn unknown(reason: impl Into<String>) -> Self {
-        Self {
-            is_unknown: true,
-            ..Self::because(reason)
-        }
+        Self { is_unknown: true, ..Self::because(reason) }
     }
 
     pub(crate) fn for_terminal(&self) -> String {
@@ -122,11 +116,7 @@ impl Scripts {
         settings: &BTreeMap<String, String>,
     ) -> anyhow::Result<Self> {
         let addresses = connection.addresses_of(members);
-        let programs = connection
-            .program
-            .parent()
-            .filter(|one| *one != Path::new(""))
-            .into_iter();
+        let programs = connection.program.parent().filter(|one| *one != Path::new("")).into_iter();
         let path = std::env::var_os("PATH").unwrap_or_default();
         let others = std::env::split_paths(&path);
         let path = std::env::join_paths(programs.map(Path::to_owned).chain(others))?;
@@ -136,9 +126,7 @@ impl Scripts {
             ("HOLDFAST_NAMESPACE", NAMESPACE.into()),
             ("PATH", path),
         ];
-        let given = settings
-            .iter()
-            .map(|(name, value)| (name.clone(), value.into()));
+        let given = settings.iter().map(|(name, value)| (name.clone(), value.into()));
         let fixed = fixed
             .into_iter()
             .chain(connection.environment.clone())

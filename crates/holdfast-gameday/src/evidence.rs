@@ -57,10 +57,7 @@ pub(crate) struct Reached {
 
 impl Reached {
     pub(crate) fn not_yet(what: &str) -> Self {
-        Self {
-            what: what.to_owned(),
-            ..Self::default()
-        }
+        Self { what: what.to_owned(), ..Self::default() }
     }
 }
 
@@ -89,17 +86,12 @@ pub(crate) struct LiveTimeline {
 
 impl LiveTimeline {
     pub(crate) fn new(progress: Progress) -> Self {
-        Self {
-            started: Instant::now(),
-            progress,
-            events: RefCell::default(),
-        }
+        Self { started: Instant::now(), progress, events: RefCell::default() }
     }
 
     pub(crate) fn event(&self, what: impl Into<String>) {
         let (at_ms, what) = (millis(self.started.elapsed()), what.into());
-        self.progress
-            .keep(&format!("{:>12}  {what}", time_text(at_ms)));
+        self.progress.keep(&format!("{:>12}  {what}", time_text(at_ms)));
         let mut events = self.events.borrow_mut();
         match events.len() {
             ..EVENTS_MAX => events.push((at_ms, what)),

@@ -28,11 +28,7 @@ struct ListedFault {
 }
 
 async fn list(client: &Client) -> Result<FaultList, CallError> {
-    let body = client
-        .call(Request::get(ROUTE))
-        .await?
-        .body
-        .unwrap_or_default();
+    let body = client.call(Request::get(ROUTE)).await?.body.unwrap_or_default();
     FaultList::deserialize(&body["data"]).map_err(|_| CallError::Malformed("not a list of faults"))
 }
 
@@ -50,14 +46,8 @@ pub(crate) async fn judge_attempts(client: &Client) -> holdfast_check::Verdict {
             "no node tried to reach the address: check it, and use the service during the fault"
                 .to_owned(),
         ),
-        Ok(Some(count)) => (
-            Some(true),
-            format!("blocked attempts to reach the address: {count}"),
-        ),
-        Ok(None) => (
-            None,
-            "a node does not count blocked attempts: upgrade it".to_owned(),
-        ),
+        Ok(Some(count)) => (Some(true), format!("blocked attempts to reach the address: {count}")),
+        Ok(None) => (None, "a node does not count blocked attempts: upgrade it".to_owned()),
         Err(why) => (None, format!("{ROUTE}: {why}")),
     };
     verdict("fault", holds, summary)
@@ -98,10 +88,7 @@ pub(crate) async fn begin(
         body["address"] = json!(address);
     }
     let begun = client.write(ROUTE, body).await;
-    if begun
-        .as_ref()
-        .is_err_and(|why| why.status().is_none_or(|status| status >= 500))
-    {
+    if begun.as_ref().is_err_and(|why| why.status().is_none_or(|status| status >= 500)) {
         end(client).await?;
     }
     begun.map(drop).context("the fault could not begin")
@@ -117,10 +104,7 @@ pub(crate) async fn end(client: &Client) -> anyhow::Result<()> {
         };
         let (why, is_final) = match ended.await {
             Ok(nodes) if nodes.is_empty() => return Ok(()),
-            Ok(nodes) => (
-                format!("it is still listed for {}", nodes_text(&nodes)),
-                false,
-            ),
+            Ok(nodes) => (format!("it is still listed for {}", nodes_text(&nodes)), false),
             Err(why) => (why.to_string(), why.status() == Some(403)),
         };
         if is_final || begun.elapsed() > ENDING_TIME {

@@ -128,9 +128,7 @@ impl Hosts {
     fn about(&self, member: &Member, script: &str) -> String {
         let pid = fill(&self.pid, member);
         let (exports, id) = (self.exports(), member.id);
-        whole(&format!(
-            "{exports}node={id} pid=$({pid})\nexport pid\n{FIND}{script}"
-        ))
+        whole(&format!("{exports}node={id} pid=$({pid})\nexport pid\n{FIND}{script}"))
     }
 
     fn exports(&self) -> String {
@@ -171,9 +169,7 @@ impl Faults {
     /// A node whose fault has ended, or whose host has lost the connection.
     pub(crate) fn ended(&mut self) -> Option<u64> {
         let ended = |shell: &mut Child| !matches!(shell.try_wait(), Ok(None));
-        self.0
-            .iter_mut()
-            .find_map(|(member, shell)| ended(shell).then_some(member.id))
+        self.0.iter_mut().find_map(|(member, shell)| ended(shell).then_some(member.id))
     }
 
     /// Ends all faults.
@@ -266,11 +262,7 @@ mod tests {
     use std::path::Path;
 
     fn member() -> Member {
-        Member {
-            id: 7,
-            api: "https://n7.example:8200".to_owned(),
-            ..Member::default()
-        }
+        Member { id: 7, api: "https://n7.example:8200".to_owned(), ..Member::default() }
     }
 
     /// A fault that consists of a file with the value of a setting. It is renamed at the end.
@@ -339,10 +331,7 @@ mod tests {
         let bad = hosts(home.path(), "bad");
         assert!(bad.begin(&[&member()], &fault(), hour).await.is_err());
         assert!(!home.path().join("fault").exists());
-        let nobody = Hosts {
-            pid: "true".to_owned(),
-            ..hosts(home.path(), "x")
-        };
+        let nobody = Hosts { pid: "true".to_owned(), ..hosts(home.path(), "x") };
         let why = nobody.check(&member(), &fault()).await.unwrap_err();
         assert!(why.to_string().contains("but printed: nothing"), "{why}");
     }

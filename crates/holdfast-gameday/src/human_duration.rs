@@ -26,9 +26,7 @@ impl FromStr for HumanDuration {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        holdfast_types::parse_duration(text)
-            .map(Self)
-            .map_err(|error| error.to_string())
+        holdfast_types::parse_duration(text).map(Self).map_err(|error| error.to_string())
     }
 }
 

@@ -58,10 +58,7 @@ fn lost_writes(history: &History) -> (u64, Vec<&Operation>) {
     for one in history.operations.iter().rev() {
         match (&one.action, one.seen()) {
             (Action::GetVersion { key, version, .. }, Some(seen)) => {
-                found
-                    .entry((*key, Some(*version)))
-                    .or_default()
-                    .insert(seen.value);
+                found.entry((*key, Some(*version))).or_default().insert(seen.value);
             }
             (Action::Put { key, value, .. }, Some(seen)) => {
                 acknowledged += 1;
@@ -79,18 +76,14 @@ pub(crate) fn judge(evidence: &mut Evidence, nodes: usize, is_complete: bool) {
     let history = &evidence.history;
     let (all, lost) = lost_writes(history);
     let (holds, summary) = match lost.len() {
-        0 if !is_complete || all == 0 => (
-            None,
-            "not every write and token could be checked on every node".to_owned(),
-        ),
+        0 if !is_complete || all == 0 => {
+            (None, "not every write and token could be checked on every node".to_owned())
+        }
         0 => (
             Some(true),
             format!("all {all} acknowledged writes were read back from {nodes} of {nodes} nodes"),
         ),
-        lost => (
-            Some(false),
-            format!("acknowledged writes are lost: {lost} of {all}"),
-        ),
+        lost => (Some(false), format!("acknowledged writes are lost: {lost} of {all}")),
     };
     if holds.is_some() {
         let from_ns = lost.iter().map(|one| one.invoked_ns).min().unwrap_or(0);
@@ -103,9 +96,7 @@ pub(crate) fn judge(evidence: &mut Evidence, nodes: usize, is_complete: bool) {
         violations: holdfast_check::durability(history).violations,
         ..verdict("durability", holds, summary)
     });
-    evidence
-        .verdicts
-        .extend(CHECKERS.map(|check| check(history)));
+    evidence.verdicts.extend(CHECKERS.map(|check| check(history)));
     for fault in &history.faults {
         let revoked = history.operations.iter().filter(|one| {
             let is_during = one.invoked_ns > fault.from_ns && Some(one.end_ns()) < fault.until_ns;
@@ -114,13 +105,9 @@ pub(crate) fn judge(evidence: &mut Evidence, nodes: usize, is_complete: bool) {
         match revoked.count() {
             count if count > 0 && is_complete => {
                 let tried = format!("{count}, each tried on every node afterwards");
-                evidence
-                    .facts
-                    .push(("Tokens revoked during the fault".to_owned(), tried));
+                evidence.facts.push(("Tokens revoked during the fault".to_owned(), tried));
             }
-            _ => evidence
-                .not_tested
-                .push("The revocation of a token during the fault.".to_owned()),
+            _ => evidence.not_tested.push("The revocation of a token during the fault.".to_owned()),
         }
     }
 }
@@ -137,11 +124,7 @@ mod tests {
             node: FRONT,
             invoked_ns: id * 1_000 * NS_PER_MS,
             returned_ns: (mark == '.').then_some((id * 1_000 + 10) * NS_PER_MS),
-            action: Action::Put {
-                key: 0,
-                value: id,
-                cas: None,
-            },
+            action: Action::Put { key: 0, value: id, cas: None },
             outcome: match mark {
                 '.' => Outcome::Ok(holdfast_check::Seen::default()),
                 _ => Outcome::Unknown,

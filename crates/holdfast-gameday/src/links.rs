@@ -39,11 +39,7 @@ struct Link {
 impl Link {
     fn new(addresses: &[String], turn: usize) -> Self {
         assert!(!addresses.is_empty(), "a link has an address");
-        Self {
-            addresses: addresses.to_vec(),
-            client: Mutex::default(),
-            turn: turn.into(),
-        }
+        Self { addresses: addresses.to_vec(), client: Mutex::default(), turn: turn.into() }
     }
 
     fn client(&self, connection: &Connection) -> Option<Client> {
@@ -80,12 +76,8 @@ impl Links {
         connection: &Connection,
         members: &mut Members,
     ) -> anyhow::Result<Self> {
-        let own = |member: &Member| {
-            (
-                member.id,
-                (Link::new(std::slice::from_ref(&member.api), 0), true),
-            )
-        };
+        let own =
+            |member: &Member| (member.id, (Link::new(std::slice::from_ref(&member.api), 0), true));
         let mut links = Self {
             connection: connection.clone(),
             token: Secret::new(connection.token()?.expose()),
@@ -96,31 +88,20 @@ impl Links {
         };
         // Without a token: on this machine, the address may be that of another cluster.
         let status = || Request::new(Verb::Read, "sys/seal-status", None);
-        let asked = members
-            .all
-            .iter()
-            .map(|member| links.exchange(member.id, status()));
+        let asked = members.all.iter().map(|member| links.exchange(member.id, status()));
         let answers = join_all(asked).await;
         for (member, answer) in members.all.iter_mut().zip(answers) {
             member.is_direct = matches!(answer, Exchange::Answered(it) if it.body["cluster_id"] == members.cluster_id);
             if !member.is_direct {
-                links
-                    .members
-                    .insert(member.id, (Link::new(&connection.addresses, 0), false));
+                links.members.insert(member.id, (Link::new(&connection.addresses, 0), false));
             }
         }
         let direct = members.all.iter().filter(|member| member.is_direct);
         let direct: Vec<String> = direct.map(|member| member.api.clone()).collect();
         let is_node = |given: &String| direct.iter().any(|own| is_same_place(given, own));
         links.has_balancer = !connection.addresses.iter().all(is_node);
-        let front = if links.has_balancer {
-            &connection.addresses
-        } else {
-            &direct
-        };
-        links.front = (0..CLIENTS as usize)
-            .map(|turn| Link::new(front, turn))
-            .collect();
+        let front = if links.has_balancer { &connection.addresses } else { &direct };
+        links.front = (0..CLIENTS as usize).map(|turn| Link::new(front, turn)).collect();
         Ok(links)
     }
 
@@ -133,10 +114,7 @@ impl Links {
         let mut http = request.to_http("").ok()?.map(Bytes::from);
         let headers = http.headers_mut();
         for (name, value) in &self.connection.headers {
-            headers.append(
-                HeaderName::try_from(name).ok()?,
-                value.as_bytes().try_into().ok()?,
-            );
+            headers.append(HeaderName::try_from(name).ok()?, value.as_bytes().try_into().ok()?);
         }
         if request.token.is_some() && request.path != "auth/token/lookup-self" {
             headers.insert("x-vault-namespace", HeaderValue::from_static(NAMESPACE));
@@ -154,24 +132,17 @@ impl Links {
             return (Exchange::NotSent, None);
         };
         let is_read_back = node != FRONT && request.token.is_some();
-        let sent = timeout(
-            if is_read_back {
-                READ_TIME
-            } else {
-                REQUEST_TIME
-            },
-            async {
-                match client.forward(http).await {
-                    Ok(response) => {
-                        let named = response.headers().get(NODE_HEADER);
-                        let named = named.and_then(|id| id.to_str().ok()?.parse().ok());
-                        (Response::receive(response).await, named)
-                    }
-                    Err(CallError::Unreachable { .. }) => (Exchange::NotSent, None),
-                    Err(_) => (Exchange::Lost, None),
+        let sent = timeout(if is_read_back { READ_TIME } else { REQUEST_TIME }, async {
+            match client.forward(http).await {
+                Ok(response) => {
+                    let named = response.headers().get(NODE_HEADER);
+                    let named = named.and_then(|id| id.to_str().ok()?.parse().ok());
+                    (Response::receive(response).await, named)
                 }
-            },
-        );
+                Err(CallError::Unreachable { .. }) => (Exchange::NotSent, None),
+                Err(_) => (Exchange::Lost, None),
+            }
+        });
         let sent = sent.await.unwrap_or((Exchange::Lost, None));
         // A balancer may have bound the connection to a node that does not serve. Among several addresses the SDK chooses.
         let is_served = matches!(&sent.0, Exchange::Answered(response) if response.status < 500);
@@ -234,9 +205,7 @@ impl Nodes for Links {
 /// Whether two URLs have an IP address and port in common.
 fn is_same_place(one: &str, other: &str) -> bool {
     let [places, others] = [one, other].map(|url| {
-        let places = Url::parse(url)
-            .ok()
-            .and_then(|url| url.socket_addrs(|| None).ok());
+        let places = Url::parse(url).ok().and_then(|url| url.socket_addrs(|| None).ok());
         places.unwrap_or_default()
     });
     one == other || places.iter().any(|place| others.contains(place))

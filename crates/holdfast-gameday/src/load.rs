@@ -53,12 +53,7 @@ fn clients(rate: u32, creates_tokens: bool) -> holdfast_workload::Plan {
             redeem: 0,
             cubbyhole: 0,
         },
-        freshness: FreshnessMix {
-            linearizable: 1,
-            at_least: 0,
-            bounded: 0,
-            stale: 0,
-        },
+        freshness: FreshnessMix { linearizable: 1, at_least: 0, bounded: 0, stale: 0 },
         ..holdfast_workload::Plan::default()
     }
 }
@@ -84,12 +79,8 @@ impl TestLoad {
             }
         });
         let polled = StartCounts::new(nodes.iter().copied());
-        let sampler = Sampler::start_on(
-            Arc::<Links>::clone(links),
-            &recorder,
-            &polled,
-            SAMPLE_PERIOD,
-        );
+        let sampler =
+            Sampler::start_on(Arc::<Links>::clone(links), &recorder, &polled, SAMPLE_PERIOD);
         let workload = Workload::start_on(
             Arc::<Links>::clone(links),
             (Vec::new(), 0),
@@ -98,11 +89,7 @@ impl TestLoad {
         )
         .await?;
         timeline.event(format!("{CLIENTS} clients begin to send requests"));
-        let warmup = if plan.fault.is_some() {
-            plan.lasts.0 / 10
-        } else {
-            Duration::ZERO
-        };
+        let warmup = if plan.fault.is_some() { plan.lasts.0 / 10 } else { Duration::ZERO };
         tokio::time::sleep(warmup.clamp(WARMUP[0], WARMUP[1])).await;
         let mut sent = recorder.so_far();
         sent.retain(|operation| operation.returned_ns.is_some() && has_failed(operation));
@@ -120,12 +107,7 @@ impl TestLoad {
                 links.front_text()
             );
         }
-        Ok(Self {
-            recorder,
-            workload,
-            sampler,
-            writes,
-        })
+        Ok(Self { recorder, workload, sampler, writes })
     }
 
     /// Shows each change of the nodes and of the service as an event.

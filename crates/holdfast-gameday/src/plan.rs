@@ -126,10 +126,7 @@ pub(crate) struct Limit {
 
 impl Default for Limit {
     fn default() -> Self {
-        Self {
-            failed: 0.5,
-            window: HumanDuration::millis(10_000),
-        }
+        Self { failed: 0.5, window: HumanDuration::millis(10_000) }
     }
 }
 
@@ -185,10 +182,7 @@ impl Plan {
     pub(crate) fn check_settings(&self, given: &BTreeMap<String, String>) -> anyhow::Result<()> {
         let plan = &self.name;
         if let Some(address) = given.get("address")
-            && self
-                .fault
-                .as_ref()
-                .is_some_and(|fault| fault.inject == Some(Injection::Block))
+            && self.fault.as_ref().is_some_and(|fault| fault.inject == Some(Injection::Block))
         {
             let parts = address.rsplit_once(':');
             let is_valid = parts.is_some_and(|(host, port)| {
@@ -222,26 +216,15 @@ pub(crate) fn parse(text: &str) -> anyhow::Result<Plan> {
         (1..=128).contains(&plan.name.chars().count()) && !plan.name.contains(char::is_control);
     require(is_name, "name", "must be 1 to 128 printable characters")?;
     require(LASTS_MS.contains(&lasts), "for", "must be 1s to 2h")?;
-    require(
-        (0.0..1.0).contains(&limit.failed),
-        "limit.failed",
-        "must be at least 0 and below 1",
-    )?;
+    require((0.0..1.0).contains(&limit.failed), "limit.failed", "must be at least 0 and below 1")?;
     let is_long = limit.window.as_millis() >= 1_000;
     require(is_long, "limit.window", "must be at least 1s")?;
     for name in plan.settings.keys() {
         let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte == b'_';
         let is_name = name.bytes().all(is_plain) && name.starts_with(|first| first != '_');
-        require(
-            is_name,
-            &format!("settings.{name}"),
-            "names consist of a-z and _",
-        )?;
+        require(is_name, &format!("settings.{name}"), "names consist of a-z and _")?;
     }
-    for (holds, field, what) in plan
-        .fault
-        .iter()
-        .flat_map(|fault| fault_rules(fault, &plan, text))
+    for (holds, field, what) in plan.fault.iter().flat_map(|fault| fault_rules(fault, &plan, text))
     {
         require(holds, field, what)?;
     }
@@ -253,11 +236,7 @@ pub(crate) fn parse(text: &str) -> anyhow::Result<Plan> {
         )?;
     }
     let is_live = plan.fault.is_some() || !plan.steps.is_empty();
-    require(
-        is_live || plan.drill.is_some(),
-        "name",
-        "this plan needs a [fault] or a [[step]]",
-    )?;
+    require(is_live || plan.drill.is_some(), "name", "this plan needs a [fault] or a [[step]]")?;
     require(
         plan.drill.is_none() || !is_live && plan.prepare.is_empty() && plan.baseline.is_empty(),
         "drill",
@@ -270,16 +249,8 @@ pub(crate) fn parse(text: &str) -> anyhow::Result<Plan> {
 fn fault_rules(fault: &Fault, plan: &Plan, text: &str) -> [(bool, &'static str, &'static str); 5] {
     let blocks = fault.inject == Some(Injection::Block);
     [
-        (
-            fault.inject.is_some() || !fault.begin.is_empty(),
-            "fault",
-            "needs `inject` or `begin`",
-        ),
-        (
-            fault.begin.is_empty() || line_of(text, "fault.end") > 0,
-            "fault.begin",
-            "needs `end`",
-        ),
+        (fault.inject.is_some() || !fault.begin.is_empty(), "fault", "needs `inject` or `begin`"),
+        (fault.begin.is_empty() || line_of(text, "fault.end") > 0, "fault.begin", "needs `end`"),
         (
             !blocks || plan.settings.contains_key("address"),
             "fault.inject",
@@ -290,11 +261,7 @@ fn fault_rules(fault: &Fault, plan: &Plan, text: &str) -> [(bool, &'static str, 
             "fault.inject",
             "`keeps_serving` must be true for block, and false for isolate",
         ),
-        (
-            blocks || !fault.needs_attempt,
-            "fault.needs_attempt",
-            "is only for block",
-        ),
+        (blocks || !fault.needs_attempt, "fault.needs_attempt", "is only for block"),
     ]
 }
 
@@ -304,14 +271,11 @@ fn line_of(text: &str, field: &str) -> usize {
         return 0;
     };
     let root = DeValue::Table(root.into_inner());
-    let found = field
-        .splitn(2, '.')
-        .try_fold((&root, 0), |(value, _), key| {
-            let inner = value
-                .get(key)
-                .or_else(|| value.get(key.parse::<usize>().ok()?.checked_sub(1)?))?;
-            Some((inner.get_ref(), inner.span().start))
-        });
+    let found = field.splitn(2, '.').try_fold((&root, 0), |(value, _), key| {
+        let inner =
+            value.get(key).or_else(|| value.get(key.parse::<usize>().ok()?.checked_sub(1)?))?;
+        Some((inner.get_ref(), inner.span().start))
+    });
     found.map_or(0, |(_, at)| text[..at].matches('\n').count() + 1)
 }
 
@@ -345,10 +309,7 @@ mod tests {
         ] {
             let line = text.split_once(from).unwrap().0.matches('\n').count() + 1;
             let why = parse(&text.replace(from, to)).unwrap_err().to_string();
-            assert!(
-                why.contains(&format!("line {line}")) && why.contains(says),
-                "{why}"
-            );
+            assert!(why.contains(&format!("line {line}")) && why.contains(says), "{why}");
         }
     }
 

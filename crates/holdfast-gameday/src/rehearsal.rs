@@ -69,14 +69,9 @@ impl Rehearsal<'_> {
     }
 
     fn serving(&self) -> Vec<&Member> {
-        let stops = self
-            .plan
-            .fault
-            .as_ref()
-            .is_some_and(|fault| !fault.keeps_serving);
+        let stops = self.plan.fault.as_ref().is_some_and(|fault| !fault.keeps_serving);
         let all = self.members.all.iter();
-        all.filter(|member| !stops || !self.affected.contains(&member.id))
-            .collect()
+        all.filter(|member| !stops || !self.affected.contains(&member.id)).collect()
     }
 
     pub(crate) fn namespace(&self) -> anyhow::Result<Namespace> {
@@ -90,13 +85,9 @@ impl Rehearsal<'_> {
             Some(Injection::Isolate) => {
                 ("isolate", format!("{nodes} cut off from peers and clients"))
             }
-            Some(Injection::Block) => (
-                "block",
-                format!(
-                    "{nodes} cut off from {}",
-                    self.hosts.settings.get("address")?
-                ),
-            ),
+            Some(Injection::Block) => {
+                ("block", format!("{nodes} cut off from {}", self.hosts.settings.get("address")?))
+            }
             None => ("shell", format!("`{}` on {nodes}", fault.begin)),
         })
     }
@@ -116,19 +107,11 @@ impl Rehearsal<'_> {
             if begun.elapsed() > BASELINE_TIME {
                 warn(&format!("baseline: {}", why.for_terminal()));
                 let summary = format!("held only before the rehearsal: {}", why.reason);
-                return Ok(verdict(
-                    "baseline",
-                    (!why.is_unknown).then_some(false),
-                    summary,
-                ));
+                return Ok(verdict("baseline", (!why.is_unknown).then_some(false), summary));
             }
             tokio::time::sleep(STEP_TICK).await;
         }
-        Ok(verdict(
-            "baseline",
-            Some(true),
-            "held before and after the rehearsal",
-        ))
+        Ok(verdict("baseline", Some(true), "held before and after the rehearsal"))
     }
 
     /// Checks whether the rehearsal may begin. Changes nothing.
@@ -159,11 +142,7 @@ impl Rehearsal<'_> {
         let Some(fault) = &self.plan.fault else {
             return Ok(findings);
         };
-        if self
-            .operator
-            .ttl
-            .is_some_and(|ttl| ttl < self.plan.lasts.0 + RECOVERY_TIME)
-        {
+        if self.operator.ttl.is_some_and(|ttl| ttl < self.plan.lasts.0 + RECOVERY_TIME) {
             findings.push(Finding::new(
                 false,
                 "the token would expire during the rehearsal: `holdfast token renew`",
@@ -195,14 +174,8 @@ impl Rehearsal<'_> {
         timeline: &LiveTimeline,
     ) -> anyhow::Result<Evidence> {
         let (ids, mut evidence) = (self.ids(), self.circumstances());
-        let load = TestLoad::start(
-            self.plan,
-            &self.links,
-            &ids,
-            !self.operator.is_batch,
-            timeline,
-        )
-        .await?;
+        let load = TestLoad::start(self.plan, &self.links, &ids, !self.operator.is_batch, timeline)
+            .await?;
         let mut early = tokio::select! {
             early = self.disturb(&load, &mut evidence, stop, timeline) => early?,
             never = load.narrate(timeline) => match never {},
@@ -217,9 +190,7 @@ impl Rehearsal<'_> {
         if !matches!(early, Some(EarlyEnd::Stopped(_))) {
             timeline.event("Reading every write back from every node");
             let show = |done, all| {
-                timeline
-                    .progress
-                    .show(&format!("{done} of {all} secrets and tokens checked"))
+                timeline.progress.show(&format!("{done} of {all} secrets and tokens checked"))
             };
             tokio::select! {
                 read = finished.read_back(&ids, READ_BACK_TIME, show) => is_complete = read,
@@ -233,9 +204,7 @@ impl Rehearsal<'_> {
                 early = Some(EarlyEnd::Stopped(ABORTED.to_owned()))
             }
             Err(why) if why.status() == Some(403) => {
-                early = Some(EarlyEnd::Stopped(
-                    "the token expired or was revoked".to_owned(),
-                ))
+                early = Some(EarlyEnd::Stopped("the token expired or was revoked".to_owned()))
             }
             _ => {}
         }
@@ -254,9 +223,7 @@ impl Rehearsal<'_> {
         judge::judge(&mut evidence, ids.len(), is_complete);
         let unexpected = load.recorder.unexpected().kept;
         if let Some(wrong) = unexpected.iter().find(|one| one.invalid_body) {
-            evidence
-                .verdicts
-                .push(verdict("responses", Some(false), wrong.describe()));
+            evidence.verdicts.push(verdict("responses", Some(false), wrong.describe()));
         }
         self.judge_nodes(&mut evidence);
         evidence.verdicts.extend(of_fault);
@@ -343,9 +310,7 @@ impl Rehearsal<'_> {
         let client = self.connection.patient_client(&self.serving(), "")?;
         let serving = self.serving().iter().map(|member| member.id).collect();
         let mut steps = StepWatch::new(&self.plan.steps, &client, &scripts, serving).await?;
-        let early = self
-            .run_fault(&mut steps, load, evidence, stop, timeline)
-            .await?;
+        let early = self.run_fault(&mut steps, load, evidence, stop, timeline).await?;
         self.recover(evidence, stop, timeline).await?;
         if early.is_none() {
             // The nodes that return must not cause an election either.
@@ -371,22 +336,13 @@ impl Rehearsal<'_> {
         let (lasts, mut shells) = (self.plan.lasts.0 + MARGIN, None);
         let (mut from_ns, leader) = (load.recorder.now_ns(), load.sampler.leader());
         if let Some(kind) = self.injection {
-            faults::begin(
-                client,
-                kind,
-                self.hosts.settings.get("address"),
-                &self.affected,
-                lasts,
-            )
-            .await?;
+            faults::begin(client, kind, self.hosts.settings.get("address"), &self.affected, lasts)
+                .await?;
             // Nodes begin it after they have answered.
             from_ns = load.recorder.now_ns();
         } else if let Some(fault) = &self.plan.fault {
-            shells = Some(
-                self.hosts
-                    .begin(&self.members.only(&self.affected), fault, lasts)
-                    .await?,
-            );
+            shells =
+                Some(self.hosts.begin(&self.members.only(&self.affected), fault, lasts).await?);
         }
         if let Some((_, what)) = self.fault_text() {
             timeline.event(format!("Fault: {what}"));
@@ -446,15 +402,11 @@ impl Rehearsal<'_> {
             }
             if let Some(node) = shells.as_mut().and_then(Faults::ended) {
                 let why = format!("{ABORTED}, or the connection to its host was lost");
-                return Some(EarlyEnd::Stopped(format!(
-                    "the fault on node {node} ended: {why}"
-                )));
+                return Some(EarlyEnd::Stopped(format!("the fault on node {node} ended: {why}")));
             }
             let left = ends.checked_duration_since(Instant::now())?.as_secs();
             let (all, failed) = load.writes.counts();
-            timeline.progress.show(&format!(
-                "{failed} of {all} test writes failed; {left} s left"
-            ));
+            timeline.progress.show(&format!("{failed} of {all} test writes failed; {left} s left"));
             tokio::time::sleep(TICK).await;
         }
     }
@@ -484,10 +436,7 @@ impl Rehearsal<'_> {
             }
         };
         let ended = async {
-            while !faults::affected(client)
-                .await
-                .is_ok_and(|nodes| nodes.is_empty())
-            {
+            while !faults::affected(client).await.is_ok_and(|nodes| nodes.is_empty()) {
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
         };
@@ -507,11 +456,8 @@ impl Rehearsal<'_> {
         let begun = Instant::now();
         let client = self.connection.client(&self.serving(), "")?;
         let holders: Vec<u64> = self.members.holders().into_iter().collect();
-        let limit = if *stop.borrow_and_update() {
-            RECOVERY_TIME_INTERRUPTED
-        } else {
-            RECOVERY_TIME
-        };
+        let limit =
+            if *stop.borrow_and_update() { RECOVERY_TIME_INTERRUPTED } else { RECOVERY_TIME };
         while begun.elapsed() < limit && !stop.has_changed()? {
             timeline.progress.show("waiting until all nodes serve");
             if let Ok(members) = Members::find(&client).await {
@@ -535,11 +481,7 @@ pub(crate) async fn abort(
     hosts: Option<&Hosts>,
 ) -> anyhow::Result<(Vec<String>, Option<String>)> {
     let client = connection.client(&[], "")?;
-    let given = |(id, api): (u64, &String)| Member {
-        id,
-        api: api.clone(),
-        ..Member::default()
-    };
+    let given = |(id, api): (u64, &String)| Member { id, api: api.clone(), ..Member::default() };
     let (mut ended, mut failures) = (Vec::new(), Vec::new());
     if let Some(hosts) = hosts {
         let members = match Members::find(&client).await {
@@ -564,11 +506,7 @@ pub(crate) async fn abort(
             faults::end(&client).await?;
         }
     }
-    ensure!(
-        failures.is_empty(),
-        "a fault may go on: {}",
-        failures.join("; ")
-    );
+    ensure!(failures.is_empty(), "a fault may go on: {}", failures.join("; "));
     let namespace = Namespace::open(connection, &[])?;
     let owner = namespace.owner_patiently().await;
     let plan = match owner.context("all faults have ended; the namespace gameday may remain")? {

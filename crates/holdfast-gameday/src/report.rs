@@ -43,17 +43,12 @@ fn compare(plan: &Plan, evidence: &mut Evidence) {
     }
     for (name, measured, objective) in objectives(plan, evidence) {
         let Some(objective) = objective else {
-            evidence.not_tested.push(format!(
-                "{name} against an objective: the plan states none."
-            ));
+            evidence.not_tested.push(format!("{name} against an objective: the plan states none."));
             continue;
         };
         let holds = measured.map(|ms| ms <= objective.as_millis());
         let measured = measured.map_or_else(|| "not measured".to_owned(), time_text);
-        let summary = format!(
-            "{measured}; the objective is {}",
-            time_text(objective.as_millis())
-        );
+        let summary = format!("{measured}; the objective is {}", time_text(objective.as_millis()));
         evidence.verdicts.push(verdict(name, holds, summary));
     }
     for (number, step) in (1..).zip(&evidence.steps) {
@@ -86,14 +81,10 @@ impl<'a> GamedayReport<'a> {
         let mut history = std::mem::take(&mut evidence.history);
         let violations = evidence.verdicts.iter().flat_map(|one| &one.violations);
         let proofs: BTreeSet<&u64> = violations.flat_map(|one| &one.operations).collect();
-        history
-            .operations
-            .retain(|one| one.node == FRONT || proofs.contains(&one.id));
+        history.operations.retain(|one| one.node == FRONT || proofs.contains(&one.id));
         let nodes = members.all.iter().map(|member| NodeInfo {
             id: member.id,
-            name: format!("node {} {}", member.id, member.region)
-                .trim_end()
-                .to_owned(),
+            name: format!("node {} {}", member.id, member.region).trim_end().to_owned(),
             detail: format!("{}, version {}", member.api, member.version),
             region: String::new(),
         });
@@ -141,10 +132,8 @@ impl<'a> GamedayReport<'a> {
             _ => "other",
         };
         let mut result = json!({ "plan": self.plan.name, "rehearsed": rehearsed, "verdict": self.verdict(), "report_sha256": sha256 });
-        for (name, measured) in [
-            ("rto_ms", self.evidence.rto_ms),
-            ("rpo_ms", self.evidence.rpo_ms),
-        ] {
+        for (name, measured) in [("rto_ms", self.evidence.rto_ms), ("rpo_ms", self.evidence.rpo_ms)]
+        {
             if let Some(ms) = measured {
                 result[name] = ms.into();
             }
@@ -154,10 +143,8 @@ impl<'a> GamedayReport<'a> {
 
     pub(crate) fn json(&self) -> Json {
         let figures = Figures::of(&self.run);
-        let events = self
-            .events
-            .iter()
-            .map(|(at_ms, what)| json!({ "at_ms": at_ms, "what": what }));
+        let events =
+            self.events.iter().map(|(at_ms, what)| json!({ "at_ms": at_ms, "what": what }));
         let objective = |time: Option<HumanDuration>| json!(time.map(HumanDuration::as_millis));
         let mut json = json!(self.evidence);
         for (name, value) in [
@@ -194,8 +181,8 @@ impl<'a> GamedayReport<'a> {
             value: value.unwrap_or_else(|| "?".to_owned()),
             note,
         };
-        let mut cards = Vec::from(objectives(self.plan, evidence).map(
-            |(name, measured, objective)| {
+        let mut cards =
+            Vec::from(objectives(self.plan, evidence).map(|(name, measured, objective)| {
                 let objective = objective.map(HumanDuration::as_millis);
                 let note = objective.map_or_else(
                     || "no objective".to_owned(),
@@ -207,15 +194,10 @@ impl<'a> GamedayReport<'a> {
                     note,
                     measured.zip(objective).map(|(ms, most)| ms <= most),
                 )
-            },
-        ));
+            }));
         if self.plan.drill.is_none() {
             let lost = evidence.lost;
-            let read = if lost.is_some() {
-                "read back from every node"
-            } else {
-                "not read back"
-            };
+            let read = if lost.is_some() { "read back from every node" } else { "not read back" };
             cards.extend([
                 card(
                     "Acknowledged writes lost",

@@ -131,9 +131,7 @@ mod tests {
 
     #[test]
     fn targets_select_the_matching_free_nodes() {
-        let region = |name: &str| Target::Region {
-            region: name.to_owned(),
-        };
+        let region = |name: &str| Target::Region { region: name.to_owned() };
         let mut view = five();
         let choose = |view: &ClusterView, target: &Target| view.choose(target, 2, 9);
         assert_eq!(choose(&view, &Target::Leader), Some(vec![3]));
@@ -148,12 +146,7 @@ mod tests {
         assert_eq!(followers.collect::<BTreeSet<_>>().len(), 4);
 
         view.affected = BTreeSet::from([3, 1]);
-        let unavailable = [
-            Target::Leader,
-            Target::All,
-            Target::LeaderRegion,
-            region("us"),
-        ];
+        let unavailable = [Target::Leader, Target::All, Target::LeaderRegion, region("us")];
         for target in &unavailable {
             assert_eq!(choose(&view, target), None, "{target:?}");
         }
@@ -167,10 +160,7 @@ mod tests {
     #[test]
     fn holder_region_has_a_read_lease_but_not_the_leader() {
         let chosen = |holders: &[u64]| {
-            let view = ClusterView {
-                holders: holders.iter().copied().collect(),
-                ..five()
-            };
+            let view = ClusterView { holders: holders.iter().copied().collect(), ..five() };
             let all = (0..100).filter_map(|pick| view.choose(&Target::HolderRegion, 2, pick));
             all.collect::<BTreeSet<Vec<u64>>>()
         };

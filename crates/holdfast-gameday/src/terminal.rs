@@ -44,9 +44,7 @@ where
 {
     let mut interrupt = listen(Signal::INT)?;
     let mut terminate = listen(Signal::TERM)?;
-    let mut hangup = (!ignores_hangup())
-        .then(|| listen(Signal::HUP))
-        .transpose()?;
+    let mut hangup = (!ignores_hangup()).then(|| listen(Signal::HUP)).transpose()?;
     let mut was_interrupted = false;
     let (stop, stopped) = watch::channel(false);
     let work = work(stopped);
@@ -220,12 +218,7 @@ mod tests {
 
     #[test]
     fn exit_codes_are_stable_and_violations_outrank_all() {
-        let exits = [
-            Exit::Pass,
-            Exit::Violation,
-            Exit::Inconclusive,
-            Exit::Harness,
-        ];
+        let exits = [Exit::Pass, Exit::Violation, Exit::Inconclusive, Exit::Harness];
         assert_eq!(exits.map(Exit::code), [0, 1, 2, 3]);
         assert_eq!(exits.into_iter().max(), Some(Exit::Violation));
         assert_eq!(Exit::Inconclusive.max(Exit::Harness), Exit::Harness);

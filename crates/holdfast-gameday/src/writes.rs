@@ -91,10 +91,7 @@ mod tests {
 
     #[test]
     fn only_recent_writes_count() {
-        let limit = Limit {
-            failed: 0.4,
-            window: HumanDuration::millis(10_000),
-        };
+        let limit = Limit { failed: 0.4, window: HumanDuration::millis(10_000) };
         let writes = Writes::new(limit, 5);
         let start = Instant::now();
         writes.add(start, true);

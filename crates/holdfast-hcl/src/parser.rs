@@ -53,11 +53,7 @@ pub struct SyntaxError {
 
 impl std::fmt::Display for SyntaxError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "line {}, column {}: {}",
-            self.line, self.column, self.what
-        )
+        write!(f, "line {}, column {}: {}", self.line, self.column, self.what)
     }
 }
 
@@ -81,14 +77,7 @@ pub fn read_config(text: &str) -> Result<Vec<Member>, SyntaxError> {
 }
 
 fn parse(text: &str, is_config: bool) -> Result<Vec<Member>, SyntaxError> {
-    let mut reader = Reader {
-        is_config,
-        text,
-        at: 0,
-        depth: 0,
-        line: 1,
-        line_known_at: 0,
-    };
+    let mut reader = Reader { is_config, text, at: 0, depth: 0, line: 1, line_known_at: 0 };
     reader.skip()?;
     if reader.take('{') {
         let members = reader.members(true)?;
@@ -241,11 +230,7 @@ impl Reader<'_> {
             return self.string();
         }
         let word = self.word();
-        if word.is_empty() {
-            Err(self.wrong("expected a name"))
-        } else {
-            Ok(word)
-        }
+        if word.is_empty() { Err(self.wrong("expected a name")) } else { Ok(word) }
     }
 
     fn word(&mut self) -> String {
@@ -403,9 +388,8 @@ impl Reader<'_> {
 /// Removes the indentation from all lines. As in HCL, nothing is removed if a line has less.
 fn without_indentation(text: &str, indentation: &str) -> String {
     let mut lines = text.split_inclusive('\n');
-    let stripped: Option<String> = lines.try_fold(String::new(), |stripped, line| {
-        Some(stripped + line.strip_prefix(indentation)?)
-    });
+    let stripped: Option<String> = lines
+        .try_fold(String::new(), |stripped, line| Some(stripped + line.strip_prefix(indentation)?));
     stripped.unwrap_or_else(|| text.to_owned())
 }
 
@@ -448,11 +432,7 @@ mod tests {
         Node::Object(
             members
                 .into_iter()
-                .map(|(key, value)| Member {
-                    key: key.to_owned(),
-                    value,
-                    line: 0,
-                })
+                .map(|(key, value)| Member { key: key.to_owned(), value, line: 0 })
                 .collect(),
         )
     }
@@ -474,16 +454,10 @@ mod tests {
         let lines: Vec<usize> = read_hcl.iter().map(|member| member.line).collect();
         assert_eq!(lines, [3, 5, 6, 6]);
         let list = Node::List(vec![text("read"), text("list")]);
-        assert_eq!(
-            read_hcl[0].value,
-            object([("a/*", object([("capabilities", list)]))])
-        );
+        assert_eq!(read_hcl[0].value, object([("a/*", object([("capabilities", list)]))]));
         assert_eq!(
             read_hcl[1].value,
-            object([(
-                "b",
-                object([("policy", text("write")), ("comment", text("xé"))])
-            )])
+            object([("b", object([("policy", text("write")), ("comment", text("xé"))]))])
         );
     }
 
@@ -501,37 +475,18 @@ mod tests {
     #[test]
     fn errors_give_position_but_no_text() {
         for (text, line, column, what) in [
-            (
-                "path \"a\" {\n  capabilities = [\"canary\"\n}",
-                3,
-                1,
-                "expected \",\" or \"]\"",
-            ),
+            ("path \"a\" {\n  capabilities = [\"canary\"\n}", 3, 1, "expected \",\" or \"]\""),
             ("path \"canary", 1, 13, "string is not closed on its line"),
-            (
-                "a = canary",
-                1,
-                5,
-                "expected a string, a number, true, false, a list or an object",
-            ),
+            ("a = canary", 1, 5, "expected a string, a number, true, false, a list or an object"),
             ("a = <<EOF\n", 1, 5, "here-document is not closed"),
-            (
-                "a = \"\\ud800\"",
-                1,
-                12,
-                "escape sequence is not a character",
-            ),
+            ("a = \"\\ud800\"", 1, 12, "escape sequence is not a character"),
             ("{\"a\": 1} b", 1, 10, "expected the end of the text"),
             ("a { b = 1", 1, 10, "expected \"}\""),
             ("/* x", 1, 1, "comment is not closed"),
             ("= 1", 1, 1, "expected a name"),
             ("a 1", 1, 3, "expected \"=\", \":\" or \"{\""),
         ] {
-            assert_eq!(
-                read(text),
-                Err(SyntaxError { line, column, what }),
-                "{text}"
-            );
+            assert_eq!(read(text), Err(SyntaxError { line, column, what }), "{text}");
         }
     }
 
@@ -553,20 +508,14 @@ mod tests {
         for bad in ["a = <<EOF\nx", "a = <<\nx\n", "a = <b", "a = 08"] {
             assert!(read_config(bad).is_err(), "{bad}");
         }
-        assert_eq!(
-            read_config("a = <<-E\n b\nc\n  E").unwrap()[0].value,
-            text(" b\nc\n")
-        );
+        assert_eq!(read_config("a = <<-E\n b\nc\n  E").unwrap()[0].value, text(" b\nc\n"));
     }
 
     #[test]
     fn config_keeps_the_notation_of_numbers() {
         for number in ["1e3", "1.50E+00", "0x1F"] {
             let text = format!("a = {number}");
-            assert_eq!(
-                read_config(&text).unwrap()[0].value,
-                Node::Number(number.to_owned())
-            );
+            assert_eq!(read_config(&text).unwrap()[0].value, Node::Number(number.to_owned()));
             assert!(read(&text).is_err());
         }
         assert!(read_config("a = 1e").is_err() && read_config("a = 0x").is_err());
@@ -578,12 +527,8 @@ mod tests {
             let text = open.to_owned() + &open.trim_start_matches("a = ").repeat(100_000);
             let refused = read(&text).unwrap_err().what;
             assert!(
-                [
-                    "nested too deeply",
-                    "expected a name",
-                    "expected \"=\", \":\" or \"{\""
-                ]
-                .contains(&refused),
+                ["nested too deeply", "expected a name", "expected \"=\", \":\" or \"{\""]
+                    .contains(&refused),
                 "{refused}"
             );
         }
@@ -598,9 +543,7 @@ mod tests {
         for good in ["0", "-1", "12.50", "100"] {
             assert!(is_number(good), "{good}");
         }
-        for bad in [
-            "", "-", "01", "1.", ".5", "1e5", "+1", "1.2.3", "0x1", "1-2",
-        ] {
+        for bad in ["", "-", "01", "1.", ".5", "1e5", "+1", "1.2.3", "0x1", "1-2"] {
             assert!(!is_number(bad), "{bad}");
         }
     }

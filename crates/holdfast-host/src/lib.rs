@@ -23,12 +23,7 @@ mod tests {
         for route in engines.chain(MANAGED_KEYS) {
             assert!(route.summary.ends_with('.'), "{}", route.pattern);
             for field in route.fields {
-                assert!(
-                    field.help.ends_with('.'),
-                    "{} {}",
-                    route.pattern,
-                    field.name
-                );
+                assert!(field.help.ends_with('.'), "{} {}", route.pattern, field.name);
             }
         }
     }

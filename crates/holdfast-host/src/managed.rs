@@ -33,18 +33,10 @@ const NAME: Field = public("name", FieldKind::Name, "Name of the managed key.").
 
 const TOKEN_WHY: &str = "The module's section in the node configuration selects the token.";
 const INERT: [Field; 4] = [
-    inert(
-        "mechanism",
-        FieldKind::Text,
-        "The type of the key selects the mechanism.",
-    ),
+    inert("mechanism", FieldKind::Text, "The type of the key selects the mechanism."),
     inert("slot", FieldKind::Text, TOKEN_WHY),
     inert("token_label", FieldKind::Text, TOKEN_WHY),
-    inert(
-        "force_rw_session",
-        FieldKind::Text,
-        "The node chooses the kind of session.",
-    ),
+    inert("force_rw_session", FieldKind::Text, "The node chooses the kind of session."),
 ];
 
 /// The routes below `sys/`.
@@ -113,10 +105,8 @@ pub(crate) struct ManagedKey {
 
 impl Stored for ManagedKey {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::MANAGED_KEY_INERT_FIELDS,
-        members: &["inert"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::MANAGED_KEY_INERT_FIELDS, members: &["inert"] }];
 }
 
 fn records() -> Name {
@@ -285,10 +275,7 @@ impl Lookup for Inspect {
 
 impl Inspect {
     async fn ask(&self, task: ModuleTask) -> Result<Zeroizing<Vec<u8>>, ModuleError> {
-        let request = ModuleRequest {
-            task,
-            ..self.request.clone()
-        };
+        let request = ModuleRequest { task, ..self.request.clone() };
         self.modules.ask(&request).await
     }
 
@@ -309,18 +296,14 @@ impl Inspect {
                 }
             }
         }
-        let scheme = Scheme {
-            hash: Hash::Sha256,
-            prehashed: false,
-            padding: RsaPadding::Pkcs1v15,
-        };
+        let scheme = Scheme { hash: Hash::Sha256, prehashed: false, padding: RsaPadding::Pkcs1v15 };
         let task = public.sign_task(scheme, b"test");
         let signature = self.ask(task.map_err(|why| refused(&why))?).await;
         let is_valid = |signature: &[u8]| public.verify(scheme, b"test", signature) == Ok(true);
         match signature {
-            Ok(signature) if !is_valid(&signature) => Err(refused(
-                &"the private and the public key with this label are not a pair",
-            )),
+            Ok(signature) if !is_valid(&signature) => {
+                Err(refused(&"the private and the public key with this label are not a pair"))
+            }
             Err(why) if oaep.is_none() => Err(why),
             _ => Ok(Inspected { public, oaep }),
         }
@@ -370,11 +353,8 @@ fn shown(name: &str, key: &ManagedKey) -> Reply {
     Reply::json(data)
 }
 
-const CURVES: [(&str, KeyType); 3] = [
-    ("P256", KeyType::EcdsaP256),
-    ("P384", KeyType::EcdsaP384),
-    ("P521", KeyType::EcdsaP521),
-];
+const CURVES: [(&str, KeyType); 3] =
+    [("P256", KeyType::EcdsaP256), ("P384", KeyType::EcdsaP384), ("P521", KeyType::EcdsaP521)];
 
 fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
@@ -445,10 +425,7 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if let Some((key_type, field)) = wanted
         && key_type != found.public.key_type()
     {
-        return Err(Refusal::field(
-            field,
-            "is not that of the key pair with this label",
-        ));
+        return Err(Refusal::field(field, "is not that of the key pair with this label"));
     }
     if old.is_some_and(|old| old.public != found.public) {
         let what = "is that of another key pair now; create a managed key with another name";
@@ -485,8 +462,7 @@ fn test(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let name = call.param("name");
-    ctx.txn
-        .contains(&mounts::generation_name(NamespaceId::ROOT))?;
+    ctx.txn.contains(&mounts::generation_name(NamespaceId::ROOT))?;
     let all = mounts::all(ctx.txn, NamespaceId::ROOT)?;
     let uses = |mount: &&Arc<holdfast_contract::MountEntry>| {
         mount.allowed_managed_keys.iter().any(|known| known == name)

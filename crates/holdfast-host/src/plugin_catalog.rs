@@ -201,9 +201,7 @@ pub fn register(ctx: &mut SysContext<'_>, mut program: Program) -> Result<(), Re
     let name = program.name.clone();
     let mut programs = versions(ctx, &name)?;
     let is_full = programs.is_empty()
-        && ctx
-            .txn
-            .has_at_least(&folder(), PLUGINS_MAX, ScanGuard::SoftLimit)?;
+        && ctx.txn.has_at_least(&folder(), PLUGINS_MAX, ScanGuard::SoftLimit)?;
     programs.retain(|other| other.version != program.version);
     if is_full || programs.len() >= PLUGIN_VERSIONS_MAX {
         return Err(Refusal::Invalid(format!(

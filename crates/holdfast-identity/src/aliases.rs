@@ -15,27 +15,15 @@ use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-const ALIAS_NAME: Field = public(
-    "name",
-    FieldKind::Text,
-    "The name of the user or group in the auth method.",
-);
-const CANONICAL_ID: Field = public(
-    "canonical_id",
-    FieldKind::Text,
-    "The ID of the entity or group; a new one by default.",
-)
-.formerly(&["entity_id"]);
-const MOUNT_ACCESSOR: Field = public(
-    "mount_accessor",
-    FieldKind::Text,
-    "The accessor of the auth method.",
-);
-const CUSTOM_METADATA: Field = public(
-    "custom_metadata",
-    FieldKind::TextMap,
-    "Custom metadata of the alias.",
-);
+const ALIAS_NAME: Field =
+    public("name", FieldKind::Text, "The name of the user or group in the auth method.");
+const CANONICAL_ID: Field =
+    public("canonical_id", FieldKind::Text, "The ID of the entity or group; a new one by default.")
+        .formerly(&["entity_id"]);
+const MOUNT_ACCESSOR: Field =
+    public("mount_accessor", FieldKind::Text, "The accessor of the auth method.");
+const CUSTOM_METADATA: Field =
+    public("custom_metadata", FieldKind::TextMap, "Custom metadata of the alias.");
 const FIELDS: [Field; 5] = [
     public("id", FieldKind::Text, "The ID of an alias to change."),
     ALIAS_NAME,
@@ -43,13 +31,7 @@ const FIELDS: [Field; 5] = [
     MOUNT_ACCESSOR,
     CUSTOM_METADATA,
 ];
-const BY_ID: [Field; 5] = [
-    ID,
-    ALIAS_NAME,
-    CANONICAL_ID,
-    MOUNT_ACCESSOR,
-    CUSTOM_METADATA,
-];
+const BY_ID: [Field; 5] = [ID, ALIAS_NAME, CANONICAL_ID, MOUNT_ACCESSOR, CUSTOM_METADATA];
 /// Only aliases of entities have them. Terraform replaces an alias if they read back differently.
 pub(crate) const INERT: [Field; 2] = [
     Field::inert(
@@ -77,54 +59,14 @@ static ONE: &[Method] = &[
 ];
 
 pub(crate) static ROUTES: &[Route] = &[
-    Route::new(
-        "entity-alias",
-        "Creates or changes an alias of an entity.",
-        &OF_ENTITY,
-        WRITE,
-    ),
-    Route::new(
-        "entity-alias/id",
-        "Lists the aliases of entities.",
-        &[AFTER, LIMIT],
-        LIST,
-    ),
-    Route::new(
-        "entity-alias/id/{id}",
-        "An alias of an entity.",
-        &OF_ENTITY_BY_ID,
-        ONE,
-    ),
-    Route::new(
-        "alias",
-        "Deprecated name of `entity-alias`.",
-        &OF_ENTITY,
-        WRITE,
-    ),
-    Route::new(
-        "alias/id",
-        "Deprecated name of `entity-alias/id`.",
-        &[AFTER, LIMIT],
-        LIST,
-    ),
-    Route::new(
-        "alias/id/{id}",
-        "Deprecated name of `entity-alias/id/ID`.",
-        &OF_ENTITY_BY_ID,
-        ONE,
-    ),
-    Route::new(
-        "persona",
-        "Deprecated name of `entity-alias`.",
-        &OF_ENTITY,
-        WRITE,
-    ),
-    Route::new(
-        "persona/id",
-        "Deprecated name of `entity-alias/id`.",
-        &[AFTER, LIMIT],
-        LIST,
-    ),
+    Route::new("entity-alias", "Creates or changes an alias of an entity.", &OF_ENTITY, WRITE),
+    Route::new("entity-alias/id", "Lists the aliases of entities.", &[AFTER, LIMIT], LIST),
+    Route::new("entity-alias/id/{id}", "An alias of an entity.", &OF_ENTITY_BY_ID, ONE),
+    Route::new("alias", "Deprecated name of `entity-alias`.", &OF_ENTITY, WRITE),
+    Route::new("alias/id", "Deprecated name of `entity-alias/id`.", &[AFTER, LIMIT], LIST),
+    Route::new("alias/id/{id}", "Deprecated name of `entity-alias/id/ID`.", &OF_ENTITY_BY_ID, ONE),
+    Route::new("persona", "Deprecated name of `entity-alias`.", &OF_ENTITY, WRITE),
+    Route::new("persona/id", "Deprecated name of `entity-alias/id`.", &[AFTER, LIMIT], LIST),
     Route::new(
         "persona/id/{id}",
         "Deprecated name of `entity-alias/id/ID`.",
@@ -171,10 +113,7 @@ impl Aliased for Entity {
     const HAS_ONE: bool = false;
 
     fn for_alias(store: &Store<'_>) -> Self {
-        Self {
-            subject: new_subject::<Self>(store.txn, None),
-            ..Self::default()
-        }
+        Self { subject: new_subject::<Self>(store.txn, None), ..Self::default() }
     }
 }
 
@@ -182,11 +121,7 @@ impl Aliased for Group {
     const HAS_ONE: bool = true;
 
     fn for_alias(store: &Store<'_>) -> Self {
-        Self {
-            subject: new_subject::<Self>(store.txn, None),
-            external: true,
-            ..Self::default()
-        }
+        Self { subject: new_subject::<Self>(store.txn, None), external: true, ..Self::default() }
     }
 
     /// The users of the old alias are no longer members.
@@ -222,14 +157,8 @@ pub(crate) fn show(
     };
     put("custom_metadata", custom);
     put("namespace_id", namespace_text(ctx.namespace).into());
-    put(
-        "creation_time",
-        rfc3339(ctx.txn.date(alias.created_ms)).into(),
-    );
-    put(
-        "last_update_time",
-        rfc3339(ctx.txn.date(alias.updated_ms)).into(),
-    );
+    put("creation_time", rfc3339(ctx.txn.date(alias.created_ms)).into());
+    put("last_update_time", rfc3339(ctx.txn.date(alias.updated_ms)).into());
     put("local", false.into());
     put("merged_from_canonical_ids", Json::Null);
     show_inert(&inert.unwrap_or_default(), &INERT, &mut data);
@@ -246,9 +175,7 @@ fn find<T: Record>(store: &mut Store<'_>, id: &str) -> Result<Option<(Arc<T>, us
 }
 
 fn read<T: Record>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    Store::of(ctx)
-        .by_visible_alias::<T>(call.param("id"))?
-        .ok_or(Refusal::NotFound)?;
+    Store::of(ctx).by_visible_alias::<T>(call.param("id"))?.ok_or(Refusal::NotFound)?;
     let found = find::<T>(&mut Store::of(ctx), call.param("id"))?;
     let (owner, at) = found.ok_or(Refusal::NotFound)?;
     let subject = owner.subject();
@@ -260,10 +187,7 @@ fn list<T: Record>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
     let names = store.names::<T>("-alias");
     let all = store.txn.list(&names, ScanGuard::PointInTime)?;
     let mut ids: BTreeSet<String> = all.into_iter().map(|child| child.segment).collect();
-    for mount in mounts::removed(ctx.txn, ctx.namespace)?
-        .iter()
-        .filter(|mount| mount.is_auth())
-    {
+    for mount in mounts::removed(ctx.txn, ctx.namespace)?.iter().filter(|mount| mount.is_auth()) {
         let logins = Store::of(ctx).names::<T>("-login").with(&mount.accessor);
         for (_, Id(owner)) in ctx.txn.read_all_below(&logins, ScanGuard::PointInTime)? {
             let owner = ctx.unverified(|ctx| Ok(Store::of(ctx).get::<T>(&owner)?))?;
@@ -315,15 +239,10 @@ fn write<T: Aliased>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
     if let Some(id) = id.or_else(|| text(call, "id")) {
         known = find::<T>(&mut Store::of(ctx), id)?;
         if known.is_none() {
-            return Err(Refusal::field(
-                "id",
-                "is not the id of an alias (invalid alias ID)",
-            ));
+            return Err(Refusal::field("id", "is not the id of an alias (invalid alias ID)"));
         }
     }
-    let current = known
-        .as_ref()
-        .map(|(owner, at)| owner.subject().aliases[*at].clone());
+    let current = known.as_ref().map(|(owner, at)| owner.subject().aliases[*at].clone());
     let accessor = text(call, "mount_accessor")
         .or_else(|| current.as_ref().map(|alias| alias.accessor.as_str()))
         .ok_or_else(|| Refusal::field("mount_accessor", "is required"))?;
@@ -391,10 +310,7 @@ fn replace<T: Aliased>(
         Some((owner, at)) if stays(&owner) => {
             let mut new = (*owner).clone();
             let previous = new.subject_mut().aliases.remove(at);
-            let same = StoredAlias {
-                updated_ms: alias.updated_ms,
-                ..previous.clone()
-            };
+            let same = StoredAlias { updated_ms: alias.updated_ms, ..previous.clone() };
             if same == alias {
                 return Ok(Reply::none());
             }

@@ -38,10 +38,7 @@ const LIST: &[Field] = &[AFTER, LIMIT];
 
 /// The fields of a write, after the two that select the record.
 const fn writable(first: Field, second: Field) -> [Field; 7] {
-    join(
-        [first, second],
-        [METADATA, POLICIES, DISABLED, EXTERNAL_ID, SCIM_CLIENT],
-    )
+    join([first, second], [METADATA, POLICIES, DISABLED, EXTERNAL_ID, SCIM_CLIENT])
 }
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -54,12 +51,7 @@ pub(crate) static ROUTES: &[Route] = &[
         ),
         &[SysMethod::write(write::<Entity>)],
     ),
-    Route::new(
-        "entity/id",
-        "Lists entities by ID.",
-        LIST,
-        &[SysMethod::list(list_ids::<Entity>)],
-    ),
+    Route::new("entity/id", "Lists entities by ID.", LIST, &[SysMethod::list(list_ids::<Entity>)]),
     Route::new(
         "entity/id/{id}",
         "An entity, by ID.",
@@ -91,12 +83,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "entity/batch-delete",
         "Deletes several entities.",
-        &[public(
-            "entity_ids",
-            FieldKind::TextList,
-            "The IDs of the entities.",
-        )
-        .required()],
+        &[public("entity_ids", FieldKind::TextList, "The IDs of the entities.").required()],
         &[SysMethod::write(delete_several)],
     ),
     Route::new(
@@ -109,12 +96,8 @@ pub(crate) static ROUTES: &[Route] = &[
                 "The IDs of the entities to merge. They are deleted.",
             )
             .required(),
-            public(
-                "to_entity_id",
-                FieldKind::Text,
-                "The ID of the entity that remains.",
-            )
-            .required(),
+            public("to_entity_id", FieldKind::Text, "The ID of the entity that remains.")
+                .required(),
             public(
                 "force",
                 FieldKind::Boolean,
@@ -181,10 +164,7 @@ impl Managed for Entity {
     ) -> Result<Reply, Refusal> {
         let mut entity = match &known {
             Some(known) => (**known).clone(),
-            None => Self {
-                subject: new_subject::<Self>(store.txn, name),
-                ..Self::default()
-            },
+            None => Self { subject: new_subject::<Self>(store.txn, name), ..Self::default() },
         };
         update_subject(store.txn, &mut entity.subject, call)?;
         update_inert(&mut entity.inert, &[EXTERNAL_ID], call)?;
@@ -196,9 +176,7 @@ impl Managed for Entity {
             return Ok(updated(call));
         }
         let Self { subject, .. } = entity;
-        Ok(Reply::json(
-            json!({ "id": subject.id, "name": subject.name, "aliases": null }),
-        ))
+        Ok(Reply::json(json!({ "id": subject.id, "name": subject.name, "aliases": null })))
     }
 
     fn remove(&self, store: &mut Store<'_>) -> Result<bool, Refusal> {
@@ -243,10 +221,7 @@ fn delete_several(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusa
             break;
         }
     }
-    Ok(Reply {
-        again: deleted == DELETED_AT_ONCE,
-        ..Reply::none()
-    })
+    Ok(Reply { again: deleted == DELETED_AT_ONCE, ..Reply::none() })
 }
 
 fn merge(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -275,9 +250,7 @@ fn merge(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         mfa::follow_merge(store.txn, namespace, ids.0, ids.1)?;
         merge_aliases(&mut store, &mut target, &source, keep)?;
         store.delete(&*source)?;
-        target
-            .inert_of_aliases
-            .extend(source.inert_of_aliases.clone());
+        target.inert_of_aliases.extend(source.inert_of_aliases.clone());
         target.groups.extend_from_slice(&source.groups);
         target.merged.extend_from_slice(&source.merged);
         target.merged.push(source.subject.id.clone());
@@ -298,9 +271,7 @@ fn merge_aliases(
     for alias in &source.subject.aliases {
         if target.conflict(alias).is_some() {
             let own = target.subject.aliases.iter();
-            let own = own
-                .enumerate()
-                .find(|(_, own)| own.accessor == alias.accessor);
+            let own = own.enumerate().find(|(_, own)| own.accessor == alias.accessor);
             match own {
                 Some((at, _)) if keep.contains(&alias.id) => {
                     target.subject.aliases.remove(at);
@@ -315,10 +286,7 @@ fn merge_aliases(
                 }
             }
         }
-        target
-            .subject
-            .aliases
-            .push(store.with_login_metadata(alias)?);
+        target.subject.aliases.push(store.with_login_metadata(alias)?);
     }
     Ok(())
 }

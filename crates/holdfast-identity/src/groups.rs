@@ -38,19 +38,13 @@ const ENTITIES: Field = public(
     FieldKind::TextList,
     "The IDs of all entities that are members. Only for internal groups.",
 );
-const GROUPS: Field = public(
-    "member_group_ids",
-    FieldKind::TextList,
-    "The IDs of all groups that are members.",
-);
+const GROUPS: Field =
+    public("member_group_ids", FieldKind::TextList, "The IDs of all groups that are members.");
 const LIST: &[Field] = &[AFTER, LIMIT];
 
 /// The fields of a write, after the two that select the record.
 const fn writable(first: Field, second: Field) -> [Field; 8] {
-    join(
-        [first, second],
-        [TYPE, METADATA, POLICIES, ENTITIES, GROUPS, SCIM_CLIENT],
-    )
+    join([first, second], [TYPE, METADATA, POLICIES, ENTITIES, GROUPS, SCIM_CLIENT])
 }
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -63,12 +57,7 @@ pub(crate) static ROUTES: &[Route] = &[
         ),
         &[SysMethod::write(write::<Group>)],
     ),
-    Route::new(
-        "group/id",
-        "Lists groups by ID.",
-        LIST,
-        &[SysMethod::list(list_ids::<Group>)],
-    ),
+    Route::new("group/id", "Lists groups by ID.", LIST, &[SysMethod::list(list_ids::<Group>)]),
     Route::new(
         "group/id/{id}",
         "A group, by ID.",
@@ -134,10 +123,7 @@ impl Managed for Group {
         let mut data = Object::new();
         let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
         put("name", self.subject.name.as_str().into());
-        put(
-            "num_member_entities",
-            members::count(&mut Store::of(ctx), self)?.into(),
-        );
+        put("num_member_entities", members::count(&mut Store::of(ctx), self)?.into());
         put("num_parent_groups", self.parents.len().into());
         if let Some(alias) = show_aliases(self, ctx)?.pop() {
             put("alias", alias.into());
@@ -155,11 +141,9 @@ impl Managed for Group {
         let external = is_external(call, known.as_deref())?;
         let mut group = match &known {
             Some(known) => (**known).clone(),
-            None => Self {
-                subject: new_subject::<Self>(store.txn, name),
-                external,
-                ..Self::default()
-            },
+            None => {
+                Self { subject: new_subject::<Self>(store.txn, name), external, ..Self::default() }
+            }
         };
         update_subject(store.txn, &mut group.subject, call)?;
         let old_children = group.member_groups.clone();
@@ -184,15 +168,10 @@ impl Managed for Group {
         store.write(known.as_deref(), &mut group)?;
         set_member_groups(store, &group, &old_children)?;
         if known.is_some() {
-            return Ok(Reply {
-                again,
-                ..Reply::none()
-            });
+            return Ok(Reply { again, ..Reply::none() });
         }
         let Self { subject, .. } = group;
-        Ok(Reply::json(
-            json!({ "id": subject.id, "name": subject.name }),
-        ))
+        Ok(Reply::json(json!({ "id": subject.id, "name": subject.name })))
     }
 
     /// Memberships of entities in the deleted group become invalid. Entities forget them at the next login.
@@ -268,11 +247,7 @@ fn sent_empty(call: &Call) -> Vec<String> {
         call.fields.written(name).is_some() && call.fields.texts(name).is_none_or(<[_]>::is_empty)
     };
     let lists = ["policies", "member_entity_ids", "member_group_ids"];
-    lists
-        .into_iter()
-        .filter(is_empty)
-        .map(str::to_owned)
-        .collect()
+    lists.into_iter().filter(is_empty).map(str::to_owned).collect()
 }
 
 /// Finds mistakes in a group that takes several transactions, before the first one commits.
@@ -283,11 +258,7 @@ fn check_ahead(store: &mut Store<'_>, group: &Group) -> Result<(), Refusal> {
     }
     for id in &group.member_groups {
         if !store.has::<Group>(id)? {
-            return Err(members::unknown_member(
-                store,
-                "member_group_ids",
-                UNKNOWN_MEMBER,
-            ));
+            return Err(members::unknown_member(store, "member_group_ids", UNKNOWN_MEMBER));
         }
     }
     Ok(())

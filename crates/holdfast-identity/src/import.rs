@@ -32,30 +32,15 @@ use std::sync::Arc;
 const ID_BYTES_MAX: usize = 128;
 
 pub(crate) static IMPORTS: &[SysImport] = &[
-    SysImport {
-        name: "entity",
-        state: entity_state,
-        put: put_entity,
-        remove: remove_entity,
-    },
-    SysImport {
-        name: "group",
-        state: group_state,
-        put: put_group,
-        remove: remove_group,
-    },
+    SysImport { name: "entity", state: entity_state, put: put_entity, remove: remove_entity },
+    SysImport { name: "group", state: group_state, put: put_group, remove: remove_group },
     name_import::<Entity>("entity-name"),
     name_import::<Group>("group-name"),
     alias_import::<Entity>("entity-alias"),
     alias_import::<Group>("group-alias"),
     block_import::<Entity>("blocked entity-alias"),
     block_import::<Group>("blocked group-alias"),
-    SysImport {
-        name: "member",
-        state: member_state,
-        put: put_member,
-        remove: remove_member,
-    },
+    SysImport { name: "member", state: member_state, put: put_member, remove: remove_member },
     SysImport {
         name: "member-group",
         state: member_group_state,
@@ -65,21 +50,11 @@ pub(crate) static IMPORTS: &[SysImport] = &[
 ];
 
 const fn name_import<T: Record>(name: &'static str) -> SysImport {
-    SysImport {
-        name,
-        state: name_state::<T>,
-        put: put_name::<T>,
-        remove: remove_name::<T>,
-    }
+    SysImport { name, state: name_state::<T>, put: put_name::<T>, remove: remove_name::<T> }
 }
 
 const fn alias_import<T: Importable>(name: &'static str) -> SysImport {
-    SysImport {
-        name,
-        state: alias_state::<T>,
-        put: put_alias::<T>,
-        remove: remove_alias::<T>,
-    }
+    SysImport { name, state: alias_state::<T>, put: put_alias::<T>, remove: remove_alias::<T> }
 }
 
 /// Decodes fields as a write to the route with this pattern would, whose one parameter is `key`.
@@ -100,12 +75,7 @@ pub(crate) fn as_write(
     if let Some(warning) = unknown.into_iter().next() {
         return Err(Refusal::Invalid(warning));
     }
-    Ok(Call {
-        operation: Operation::Write,
-        path,
-        params,
-        fields,
-    })
+    Ok(Call { operation: Operation::Write, path, params, fields })
 }
 
 pub(crate) fn check_id(field: &str, id: &str) -> Result<(), Refusal> {
@@ -168,10 +138,7 @@ impl Description {
         let subject = record.subject_mut();
         *subject = Subject {
             id: id.to_owned(),
-            name: known.map_or_else(
-                || placeholder::<T>(id),
-                |known| known.subject().name.clone(),
-            ),
+            name: known.map_or_else(|| placeholder::<T>(id), |known| known.subject().name.clone()),
             aliases: std::mem::take(&mut subject.aliases),
             created_ms: self.created_ms,
             updated_ms: self.updated_ms,
@@ -185,13 +152,7 @@ impl Description {
 fn entity_state(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Json>, Refusal> {
     let found = Store::of(ctx).get::<Entity>(id)?;
     Ok(found.map(|it| {
-        json!([
-            it.subject.metadata,
-            it.subject.policies,
-            it.disabled,
-            it.merged,
-            it.inert
-        ])
+        json!([it.subject.metadata, it.subject.policies, it.disabled, it.merged, it.inert])
     }))
 }
 
@@ -296,10 +257,7 @@ impl Importable for Entity {
             && subject.policies.is_empty()
             && subject.metadata.is_empty()
             && !self.disabled
-            && store
-                .direct_groups(self)?
-                .iter()
-                .all(|group| group.external))
+            && store.direct_groups(self)?.iter().all(|group| group.external))
     }
 }
 
@@ -317,15 +275,8 @@ struct AliasDescription {
 
 /// The key of an alias after its owner's ID. Reports show keys, and the name of an alias can be AppRole's role ID.
 fn alias_key(alias: &StoredAlias) -> String {
-    let hash = digest(
-        &SHA256,
-        format!("{}/{}", alias.accessor, alias.name).as_bytes(),
-    );
-    format!(
-        "{}/{}",
-        alias.id,
-        URL_SAFE_NO_PAD.encode(&hash.as_ref()[..9])
-    )
+    let hash = digest(&SHA256, format!("{}/{}", alias.accessor, alias.name).as_bytes());
+    format!("{}/{}", alias.id, URL_SAFE_NO_PAD.encode(&hash.as_ref()[..9]))
 }
 
 fn find_alias<T: Record>(
@@ -334,11 +285,7 @@ fn find_alias<T: Record>(
 ) -> Result<Option<(Arc<T>, usize)>, Refusal> {
     let (id, rest) = split(key)?;
     Ok(store.get::<T>(id)?.and_then(|owner| {
-        let at = owner
-            .subject()
-            .aliases
-            .iter()
-            .position(|alias| alias_key(alias) == rest)?;
+        let at = owner.subject().aliases.iter().position(|alias| alias_key(alias) == rest)?;
         Some((owner, at))
     }))
 }
@@ -363,16 +310,9 @@ fn described_alias(
         .ok_or_else(|| Refusal::field("mount", "is no auth method with the alias's accessor"))?;
     let name = text(&call, "name").unwrap_or_default();
     check_name(name)?;
-    let bytes: usize = given
-        .metadata
-        .iter()
-        .map(|(key, value)| key.len() + value.len())
-        .sum();
+    let bytes: usize = given.metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
     if given.metadata.len() > TOKEN_META_MAX || bytes > TOKEN_META_BYTES_MAX {
-        return Err(Refusal::field(
-            "metadata",
-            "is larger than a login's can be",
-        ));
+        return Err(Refusal::field("metadata", "is larger than a login's can be"));
     }
     let mut inert = InertFields::default();
     update_inert(&mut inert, &aliases::INERT, &call)?;
@@ -401,10 +341,7 @@ fn put_alias<T: Importable>(
     let known = existing::<T>(&mut store, id)?;
     let mut owner = (*known).clone();
     let own = &mut owner.subject_mut().aliases;
-    let at = own
-        .iter()
-        .position(|own| own.id == alias.id)
-        .unwrap_or(own.len());
+    let at = own.iter().position(|own| own.id == alias.id).unwrap_or(own.len());
     own.retain(|own| own.id != alias.id);
     if T::HAS_ONE && !own.is_empty() {
         return Err(Refusal::Invalid("the group has another alias".to_owned()));
@@ -412,10 +349,7 @@ fn put_alias<T: Importable>(
     if let Some(why) = owner.conflict(&alias) {
         return Err(Refusal::Invalid(why.to_owned()));
     }
-    if store
-        .by_alias_id::<T>(&alias.id)?
-        .is_some_and(|other| other.subject().id != id)
-    {
+    if store.by_alias_id::<T>(&alias.id)?.is_some_and(|other| other.subject().id != id) {
         return Err(name_taken::<T>("an alias with this ID exists"));
     }
     // A user who is new to both servers has got an entity on each. Other systems know the source's.
@@ -446,10 +380,7 @@ fn remove_alias<T: Aliased>(ctx: &mut SysContext<'_>, key: &str) -> Result<(), R
 }
 
 fn membership(group: &Group) -> Membership {
-    Membership {
-        group: group.subject.id.clone(),
-        generation: group.generation,
-    }
+    Membership { group: group.subject.id.clone(), generation: group.generation }
 }
 
 /// Logins add and remove the members of external groups, so those have no state.
@@ -510,18 +441,13 @@ fn set_member_group(
     let before = store.get::<Group>(child)?;
     let mut parent = known.clone();
     parent.member_groups.retain(|id| id != child);
-    parent
-        .member_groups
-        .extend(is_member.then(|| child.to_owned()));
+    parent.member_groups.extend(is_member.then(|| child.to_owned()));
     parent.member_groups.sort();
     store.replace(Some(known), &parent)?;
     groups::set_member_groups(store, &parent, &known.member_groups)?;
     // The member keeps the source's time and number of changes.
     if let (Some(before), Some(after)) = (before, store.get::<Group>(child)?) {
-        let kept = Group {
-            parents: after.parents.clone(),
-            ..(*before).clone()
-        };
+        let kept = Group { parents: after.parents.clone(), ..(*before).clone() };
         store.replace(Some(&*after), &kept)?;
     }
     Ok(())

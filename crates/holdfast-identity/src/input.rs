@@ -25,35 +25,18 @@ const METADATA_VALUE_BYTES_MAX: usize = 512;
 
 pub(crate) const ID: Field = public("id", FieldKind::Text, "The ID.").in_path();
 pub(crate) const NAME: Field = public("name", FieldKind::Name, "The name.").in_path();
-pub(crate) const SAME_ID: Field = public(
-    "id",
-    FieldKind::Text,
-    "If given, must be the ID that belongs to the name.",
-);
+pub(crate) const SAME_ID: Field =
+    public("id", FieldKind::Text, "If given, must be the ID that belongs to the name.");
 pub(crate) const METADATA: Field = public("metadata", FieldKind::TextMap, "Metadata.");
-pub(crate) const POLICIES: Field = public(
-    "policies",
-    FieldKind::NameList,
-    "Policies that tokens get in addition to their own.",
-);
-pub(crate) const SCIM_CLIENT: Field = Field::refused(
-    "scim_client_id",
-    FieldKind::Text,
-    "\"\"",
-    "Holdfast has no SCIM server.",
-)
-.public();
-pub(crate) const AFTER: Field = public(
-    "after",
-    FieldKind::Text,
-    "For lists: return only keys after this one.",
-)
-.in_query();
+pub(crate) const POLICIES: Field =
+    public("policies", FieldKind::NameList, "Policies that tokens get in addition to their own.");
+pub(crate) const SCIM_CLIENT: Field =
+    Field::refused("scim_client_id", FieldKind::Text, "\"\"", "Holdfast has no SCIM server.")
+        .public();
+pub(crate) const AFTER: Field =
+    public("after", FieldKind::Text, "For lists: return only keys after this one.").in_query();
 /// `after` in a list of names, which ignore case.
-pub(crate) const AFTER_NAME: Field = Field {
-    kind: FieldKind::Name,
-    ..AFTER
-};
+pub(crate) const AFTER_NAME: Field = Field { kind: FieldKind::Name, ..AFTER };
 pub(crate) const LIMIT: Field = public(
     "limit",
     FieldKind::Integer,
@@ -129,10 +112,8 @@ pub(crate) fn show_inert(inert: &InertFields, declared: &[Field], data: &mut Obj
 pub(crate) fn check_same_id<T: Record>(call: &Call, known: Option<&T>) -> Result<(), Refusal> {
     match text(call, "id") {
         Some(id) if known.is_none_or(|known| known.subject().id != id) => {
-            let text = format!(
-                "is not the id of the {0} with this name; rename it at {0}/id/ID",
-                T::KIND
-            );
+            let text =
+                format!("is not the id of the {0} with this name; rename it at {0}/id/ID", T::KIND);
             Err(Refusal::field("id", &text))
         }
         _ => Ok(()),
@@ -231,24 +212,14 @@ pub(crate) fn show_subject(
     put("name", subject.name.as_str().into());
     put("metadata", map(&subject.metadata));
     put("policies", subject.policies.clone().into());
-    put(
-        "creation_time",
-        rfc3339(calendar.date(subject.created_ms)).into(),
-    );
-    put(
-        "last_update_time",
-        rfc3339(calendar.date(subject.updated_ms)).into(),
-    );
+    put("creation_time", rfc3339(calendar.date(subject.created_ms)).into());
+    put("last_update_time", rfc3339(calendar.date(subject.updated_ms)).into());
     put("namespace_id", namespace_text(namespace).into());
 }
 
 /// A namespace's id for responses and tokens.
 pub(crate) fn namespace_text(namespace: NamespaceId) -> String {
-    if namespace == NamespaceId::ROOT {
-        "root".to_owned()
-    } else {
-        namespace.to_string()
-    }
+    if namespace == NamespaceId::ROOT { "root".to_owned() } else { namespace.to_string() }
 }
 
 /// A value of a public field for an error that clients match: quoted, and of limited length.
@@ -260,11 +231,7 @@ pub(crate) fn quoted(text: &str) -> String {
 pub(crate) fn map(pairs: &[(String, String)]) -> Json {
     let pair = |(key, value): &(String, String)| (key.clone(), Json::from(value.as_str()));
     let members: Map<String, Json> = pairs.iter().map(pair).collect();
-    if members.is_empty() {
-        Json::Null
-    } else {
-        members.into()
-    }
+    if members.is_empty() { Json::Null } else { members.into() }
 }
 
 /// A page of the keys directly below a name.
@@ -274,10 +241,7 @@ pub(crate) fn page(
     name: &holdfast_barrier::Name,
 ) -> Result<Vec<String>, Refusal> {
     let found = store.txn.list(name, ScanGuard::PointInTime)?;
-    Ok(page_of(
-        found.into_iter().map(|child| child.segment).collect(),
-        call,
-    ))
+    Ok(page_of(found.into_iter().map(|child| child.segment).collect(), call))
 }
 
 /// The requested page of sorted keys.
@@ -323,14 +287,6 @@ pub(crate) const CRITERIA: &[Field] = &[
     public("id", FieldKind::Text, "The ID."),
     public("name", FieldKind::Name, "The name."),
     public("alias_id", FieldKind::Text, "The ID of an alias."),
-    public(
-        "alias_name",
-        FieldKind::Text,
-        "The name of an alias, with alias_mount_accessor.",
-    ),
-    public(
-        "alias_mount_accessor",
-        FieldKind::Text,
-        "The accessor of the alias's mount.",
-    ),
+    public("alias_name", FieldKind::Text, "The name of an alias, with alias_mount_accessor."),
+    public("alias_mount_accessor", FieldKind::Text, "The accessor of the alias's mount."),
 ];

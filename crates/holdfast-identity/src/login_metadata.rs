@@ -23,10 +23,7 @@ impl Stored for LoginMetadata {
 
 impl Store<'_> {
     fn login_metadata(&self, alias: &StoredAlias) -> Name {
-        self.root()
-            .with("login-metadata")
-            .with(&alias.id)
-            .recurring()
+        self.root().with("login-metadata").with(&alias.id).recurring()
     }
 
     /// An alias with the metadata of its last login, which the commit does not verify.
@@ -62,13 +59,7 @@ impl Store<'_> {
         let name = self.login_metadata(alias);
         if self.with_login_metadata(alias)?.metadata != metadata {
             let updated_ms = self.txn.stamp_ms();
-            self.txn.overwrite(
-                &name,
-                &LoginMetadata {
-                    metadata,
-                    updated_ms,
-                },
-            )?;
+            self.txn.overwrite(&name, &LoginMetadata { metadata, updated_ms })?;
         } else if !self.txn.is_linearizable() {
             // The view may lack an earlier login with other metadata.
             self.txn.contains(&name)?;

@@ -147,9 +147,7 @@ fn follow(
         generation: group.generation,
     };
     let direct = store.stored_groups(entity)?;
-    let others = direct
-        .iter()
-        .filter(|group| !group.subject.aliases.iter().any(of_mount));
+    let others = direct.iter().filter(|group| !group.subject.aliases.iter().any(of_mount));
     let mut groups: Vec<Membership> = others.map(|group| membership(group)).collect();
     // A group that does not exist may be one that is being created.
     if direct.len() < entity.groups.len() && has_drafts(store)? {
@@ -231,10 +229,7 @@ pub fn has_aliases(
     let entities = store.names::<Entity>("-login").with(accessor);
     let groups = store.names::<Group>("-login").with(accessor);
     let guard = ScanGuard::Tolerated("a first login meanwhile gets another entity later");
-    Ok(
-        store.txn.has_at_least(&entities, 1, guard)?
-            || store.txn.has_at_least(&groups, 1, guard)?,
-    )
+    Ok(store.txn.has_at_least(&entities, 1, guard)? || store.txn.has_at_least(&groups, 1, guard)?)
 }
 
 /// Removes some of the aliases on a removed auth mount. Returns whether there may be more.
@@ -260,11 +255,7 @@ fn remove_some<T: Aliased>(store: &mut Store<'_>, mount: &MountEntry) -> Result<
     let names = store.names::<T>("-login").with(mount.accessor.clone());
     let found = store
         .txn
-        .first_below(
-            &names,
-            REMOVED_AT_ONCE,
-            ScanGuard::Mark("the mount is removed"),
-        )?
+        .first_below(&names, REMOVED_AT_ONCE, ScanGuard::Mark("the mount is removed"))?
         .batch();
     for name in found.iter().flatten() {
         if let Some(owner) = store.by_alias::<T>(&mount.accessor, &mount.kind, name)? {

@@ -101,11 +101,8 @@ impl Changes {
             let only = all.iter().filter(|id| other.binary_search(id).is_err());
             only.cloned().collect()
         };
-        let changes = Self {
-            removed: without(&current, wanted),
-            added: without(wanted, &current),
-            draft,
-        };
+        let changes =
+            Self { removed: without(&current, wanted), added: without(wanted, &current), draft };
         if changes.is_partial() {
             for id in &changes.added {
                 if !store.has::<Entity>(id)? {
@@ -128,10 +125,8 @@ impl Changes {
         group: &Group,
         known: Option<&Group>,
     ) -> Result<bool, Refusal> {
-        let membership = Membership {
-            group: group.subject.id.clone(),
-            generation: group.generation,
-        };
+        let membership =
+            Membership { group: group.subject.id.clone(), generation: group.generation };
         let removed = self.removed.iter().map(|id| (id, false));
         let changes = removed.chain(self.added.iter().map(|id| (id, true)));
         for (id, is_member) in changes.take(CHANGED_AT_ONCE) {

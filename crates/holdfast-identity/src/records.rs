@@ -99,10 +99,7 @@ pub(crate) fn delete_by_name<T: Managed>(
 
 fn delete<T: Managed>(store: &mut Store<'_>, found: Option<Arc<T>>) -> Result<Reply, Refusal> {
     let done = found.map_or(Ok(true), |found| found.remove(store))?;
-    Ok(Reply {
-        again: !done,
-        ..Reply::none()
-    })
+    Ok(Reply { again: !done, ..Reply::none() })
 }
 
 pub(crate) fn list_ids<T: Managed>(
@@ -114,9 +111,7 @@ pub(crate) fn list_ids<T: Managed>(
     let keys = page(&mut store, call, &names)?;
     keys_with_info(keys, |id| {
         let found = Store::of(ctx).get::<T>(id)?;
-        found
-            .map(|found| Ok(found.summary(ctx)?.into()))
-            .transpose()
+        found.map(|found| Ok(found.summary(ctx)?.into())).transpose()
     })
 }
 

@@ -14,9 +14,7 @@ use zeroize::Zeroizing;
 
 /// As Go's `strings.ToLower`.
 fn lower(name: &str) -> String {
-    name.chars()
-        .flat_map(|c| c.to_lowercase().take(1))
-        .collect()
+    name.chars().flat_map(|c| c.to_lowercase().take(1)).collect()
 }
 
 /// The import of the empty record. Its key is `<accessor>/<digest>`.
@@ -25,9 +23,7 @@ pub(crate) const fn block_import<T: Record>(name: &'static str) -> SysImport {
         name,
         state: |_, _| Ok(None),
         put: |ctx, key, _| {
-            let row = Store::of(ctx)
-                .names::<T>("-spelling")
-                .with_all(key.split('/'));
+            let row = Store::of(ctx).names::<T>("-spelling").with_all(key.split('/'));
             Ok(ctx.txn.put(&row, Zeroizing::default())?)
         },
         remove: |ctx, key| {
@@ -42,17 +38,11 @@ impl Store<'_> {
     /// `holdfast-migrate` computes the same digest.
     fn spelling_row<T: Record>(&self, accessor: &str, name: &str) -> Name {
         let hash = digest(&SHA256, CanonPath::normalise(&lower(name)).as_bytes());
-        self.names::<T>("-spelling")
-            .with(accessor)
-            .with(URL_SAFE_NO_PAD.encode(hash))
+        self.names::<T>("-spelling").with(accessor).with(URL_SAFE_NO_PAD.encode(hash))
     }
 
     fn delete_spelling(&mut self, row: &Name, name: &str) -> Result<(), TxnError> {
-        if self
-            .txn
-            .get(row)?
-            .is_some_and(|found| *found == name.as_bytes())
-        {
+        if self.txn.get(row)?.is_some_and(|found| *found == name.as_bytes()) {
             self.txn.delete(row)?;
         }
         Ok(())
@@ -75,10 +65,7 @@ impl Store<'_> {
         mount: &MountEntry,
         name: &str,
     ) -> Result<bool, Refusal> {
-        match self
-            .txn
-            .peek(&self.spelling_row::<T>(&mount.accessor, name))?
-        {
+        match self.txn.peek(&self.spelling_row::<T>(&mount.accessor, name))? {
             Some(found) if found.is_empty() => Err(Refusal::DeniedWith(
                 "the alias of this user or of one of its groups did not move from Vault; an administrator must create it",
             )),
@@ -91,19 +78,13 @@ impl Store<'_> {
         old: &[StoredAlias],
         new: &[StoredAlias],
     ) -> Result<(), TxnError> {
-        for alias in old
-            .iter()
-            .filter(|old| !new.iter().any(|new| new.is_same(old)))
-        {
+        for alias in old.iter().filter(|old| !new.iter().any(|new| new.is_same(old))) {
             self.delete_spelling(
                 &self.spelling_row::<T>(&alias.accessor, &alias.name),
                 &alias.name,
             )?;
         }
-        for alias in new
-            .iter()
-            .filter(|new| !old.iter().any(|old| old.is_same(new)))
-        {
+        for alias in new.iter().filter(|new| !old.iter().any(|old| old.is_same(new))) {
             if mounts::is_imported(self.txn, self.namespace, &alias.accessor)? {
                 let row = self.spelling_row::<T>(&alias.accessor, &alias.name);
                 self.txn.put(&row, alias.name.clone().into_bytes().into())?;

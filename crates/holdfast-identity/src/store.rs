@@ -126,18 +126,14 @@ impl Stored for Id {
 
 impl Stored for Entity {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::INERT_FIELDS,
-        members: &["inert", "inert_of_aliases"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::INERT_FIELDS, members: &["inert", "inert_of_aliases"] }];
 }
 
 impl Stored for Group {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::WRITTEN_FORMS,
-        members: &["sent_empty"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::WRITTEN_FORMS, members: &["sent_empty"] }];
 }
 
 /// An entity or a group.
@@ -192,8 +188,7 @@ impl Record for Entity {
 
     fn changed(&mut self) {
         let aliases = &self.subject.aliases;
-        self.inert_of_aliases
-            .retain(|id, _| aliases.iter().any(|alias| alias.id == *id));
+        self.inert_of_aliases.retain(|id, _| aliases.iter().any(|alias| alias.id == *id));
     }
 
     fn alias_inert(&self, id: &str) -> Option<InertFields> {
@@ -395,9 +390,7 @@ impl<'a> Store<'a> {
         for name in after.difference(&before) {
             let taken = self.txn.load::<Id>(name)?;
             if taken.is_some_and(|other| other.0 != *id) {
-                let own = self
-                    .names::<T>("-name")
-                    .with(normal_name(&new.subject().name));
+                let own = self.names::<T>("-name").with(normal_name(&new.subject().name));
                 return Err(if *name == own {
                     name_taken::<T>(&format!("{} name is already in use", T::KIND))
                 } else {
@@ -471,10 +464,7 @@ impl<'a> Store<'a> {
         let Some(owner) = self.by_alias_id::<T>(id)? else {
             return Ok(None);
         };
-        let is_visible = self
-            .visible_aliases(owner.subject())?
-            .iter()
-            .any(|alias| alias.id == id);
+        let is_visible = self.visible_aliases(owner.subject())?.iter().any(|alias| alias.id == id);
         Ok(is_visible.then_some(owner))
     }
 
@@ -499,10 +489,7 @@ impl<'a> Store<'a> {
 }
 
 pub(crate) fn name_taken<T: Record>(detail: &str) -> Refusal {
-    Refusal::Invalid(format!(
-        "the name or alias belongs to another {}: {detail}",
-        T::KIND
-    ))
+    Refusal::Invalid(format!("the name or alias belongs to another {}: {detail}", T::KIND))
 }
 
 /// The form in which names of aliases are compared. Some auth methods ignore case in the names of users and groups. In

@@ -64,10 +64,7 @@ mod tests {
         let long = vec![0x90; 300];
         let der = write_integers(&[&[0, 0, 5], &[], &long, &[0x80]]);
         assert_eq!(der[..4], [0x30, 0x82, 0x01, 0x3b]);
-        assert_eq!(
-            read_integers(&der).unwrap(),
-            [&[5][..], &[], &long, &[0x80]]
-        );
+        assert_eq!(read_integers(&der).unwrap(), [&[5][..], &[], &long, &[0x80]]);
         assert!(read_integers(&der[..der.len() - 1]).is_none());
         assert!(read_integers(&[0x30, 0x84, 1, 1, 1, 1]).is_none());
         assert!(read_integers(&[0x30, 3, 2, 1, 0x80]).is_none());

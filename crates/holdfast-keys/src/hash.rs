@@ -54,10 +54,7 @@ impl Hash {
     /// The first hash function whose hashes have this length in bytes.
     #[must_use]
     pub fn with_length(length: usize) -> Option<Self> {
-        NAMES
-            .iter()
-            .map(|(hash, _)| *hash)
-            .find(|hash| hash.length() == length)
+        NAMES.iter().map(|(hash, _)| *hash).find(|hash| hash.length() == length)
     }
 
     /// The length of a hash in bytes.

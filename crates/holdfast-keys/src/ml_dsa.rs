@@ -60,10 +60,7 @@ impl MlDsaKey {
     /// Generates a key. `random` fills a buffer.
     #[must_use]
     pub fn generate(key_type: MlDsaType, random: &mut dyn FnMut(&mut [u8])) -> Self {
-        let mut key = Self {
-            key_type,
-            seed: [0; 32],
-        };
+        let mut key = Self { key_type, seed: [0; 32] };
         random(&mut key.seed);
         key
     }

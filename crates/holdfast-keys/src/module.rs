@@ -102,11 +102,7 @@ impl PublicKey {
         if key_type == KeyType::Ed25519 {
             return Err(KeyError::Unsupported);
         }
-        let digest = if scheme.prehashed {
-            message.to_vec()
-        } else {
-            scheme.hash.digest(message)
-        };
+        let digest = if scheme.prehashed { message.to_vec() } else { scheme.hash.digest(message) };
         if digest.len() != scheme.hash.length() {
             return Err(KeyError::HashLength);
         }
@@ -119,14 +115,7 @@ impl PublicKey {
                 return Err(KeyError::UnsupportedScheme);
             }
         }
-        let scheme = Scheme {
-            prehashed: true,
-            ..scheme
-        };
-        Ok(ModuleTask::Sign {
-            key_type,
-            scheme,
-            digest,
-        })
+        let scheme = Scheme { prehashed: true, ..scheme };
+        Ok(ModuleTask::Sign { key_type, scheme, digest })
     }
 }

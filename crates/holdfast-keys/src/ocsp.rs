@@ -45,11 +45,7 @@ pub struct OcspRequest {
 #[derive(Sequence)]
 pub struct TbsRequest {
     /// 0 for the only version.
-    #[asn1(
-        context_specific = "0",
-        tag_mode = "EXPLICIT",
-        default = "Default::default"
-    )]
+    #[asn1(context_specific = "0", tag_mode = "EXPLICIT", default = "Default::default")]
     pub version: u8,
     /// The client's name.
     #[asn1(context_specific = "1", tag_mode = "EXPLICIT", optional = "true")]
@@ -90,10 +86,7 @@ impl CertificateId {
     #[must_use]
     pub fn new(issuer: &[u8], key: &[u8], serial: &[u8]) -> Option<Self> {
         Some(Self {
-            hash: AlgorithmIdentifier {
-                oid: SHA1,
-                parameters: Some(Any::null()),
-            },
+            hash: AlgorithmIdentifier { oid: SHA1, parameters: Some(Any::null()) },
             name_hash: OctetString::new(Sha1::digest(issuer).to_vec()).ok()?,
             key_hash: OctetString::new(Sha1::digest(key).to_vec()).ok()?,
             serial: SerialNumber::new(serial).ok()?,
@@ -124,10 +117,7 @@ impl CertificateId {
             tbs: TbsRequest {
                 version: 0,
                 requestor: None,
-                requests: vec![Request {
-                    certificate: self.clone(),
-                    extensions: None,
-                }],
+                requests: vec![Request { certificate: self.clone(), extensions: None }],
                 extensions: None,
             },
             signature: None,
@@ -140,11 +130,7 @@ impl CertificateId {
 #[derive(Sequence)]
 pub struct ResponseData {
     /// 0 for the only version.
-    #[asn1(
-        context_specific = "0",
-        tag_mode = "EXPLICIT",
-        default = "Default::default"
-    )]
+    #[asn1(context_specific = "0", tag_mode = "EXPLICIT", default = "Default::default")]
     pub version: u8,
     /// The responder: its name in the tag 1, or its key identifier in the tag 2.
     pub responder: Any,
@@ -190,14 +176,8 @@ impl SingleResponse {
     #[must_use]
     pub fn status(&self) -> Status {
         match self.status.tag() {
-            Tag::ContextSpecific {
-                number: TagNumber(0),
-                ..
-            } => Status::Good,
-            Tag::ContextSpecific {
-                number: TagNumber(1),
-                ..
-            } => Status::Revoked,
+            Tag::ContextSpecific { number: TagNumber(0), .. } => Status::Good,
+            Tag::ContextSpecific { number: TagNumber(1), .. } => Status::Revoked,
             _ => Status::Unknown,
         }
     }

@@ -36,13 +36,8 @@ pub enum PemKind {
     PublicKey,
 }
 
-const ALL_KINDS: &[PemKind] = &[
-    PemKind::Certificate,
-    PemKind::Csr,
-    PemKind::Crl,
-    PemKind::PrivateKey,
-    PemKind::PublicKey,
-];
+const ALL_KINDS: &[PemKind] =
+    &[PemKind::Certificate, PemKind::Csr, PemKind::Crl, PemKind::PrivateKey, PemKind::PublicKey];
 
 const LABELS: &[(&str, PemKind)] = &[
     ("CERTIFICATE", PemKind::Certificate),
@@ -212,10 +207,7 @@ fn check_outside(text: &str, number: usize) -> Result<(), PemError> {
     }
     // Word processors replace hyphens with dashes.
     let is_marker = |(at, _): (usize, &str)| {
-        at - text[..at]
-            .trim_end_matches(['-', '\u{2013}', '\u{2014}'])
-            .len()
-            > 1
+        at - text[..at].trim_end_matches(['-', '\u{2013}', '\u{2014}']).len() > 1
     };
     let is_content = |word: &str| word.len() >= LINE && word.starts_with("MII");
     let mut words = text.match_indices("BEGIN").chain(text.match_indices("END"));
@@ -237,9 +229,8 @@ fn split_block(text: &str, number: usize) -> Result<(&str, &str, &str), PemError
         .filter(|(label, _)| is_label(label))
         .ok_or(PemError::Begin(number))?;
     let (body, rest) = rest.split_once(DASHES).ok_or(PemError::Truncated(number))?;
-    let rest = rest
-        .strip_prefix(&format!("END {label}{DASHES}"))
-        .ok_or(PemError::Truncated(number))?;
+    let rest =
+        rest.strip_prefix(&format!("END {label}{DASHES}")).ok_or(PemError::Truncated(number))?;
     Ok((label, body, rest))
 }
 
@@ -263,12 +254,7 @@ fn decode_block(
     if label != OPENSSH && declared_length(&der).is_none_or(|length| length > der.len()) {
         return Err(PemError::Truncated(number));
     }
-    Ok(PemBlock {
-        number,
-        label,
-        kind,
-        der,
-    })
+    Ok(PemBlock { number, label, kind, der })
 }
 
 /// The length that a DER sequence declares, with its header. Lost lines leave valid base64.
@@ -279,12 +265,8 @@ fn declared_length(der: &[u8]) -> Option<usize> {
     if *first < 0x80 {
         return Some(2 + usize::from(*first));
     }
-    let digits = rest
-        .get(..usize::from(first & 0x7f))
-        .filter(|digits| digits.len() <= 3)?;
-    let length = digits
-        .iter()
-        .fold(0, |sum, digit| sum << 8 | usize::from(*digit));
+    let digits = rest.get(..usize::from(first & 0x7f)).filter(|digits| digits.len() <= 3)?;
+    let length = digits.iter().fold(0, |sum, digit| sum << 8 | usize::from(*digit));
     Some(2 + digits.len() + length)
 }
 
@@ -340,10 +322,7 @@ mod tests {
         let whole = certificate();
         let without_line = |lost: usize| -> String {
             let lines = whole.split_inclusive('\n').enumerate();
-            lines
-                .filter(|(at, _)| *at != lost)
-                .map(|(_, line)| line)
-                .collect()
+            lines.filter(|(at, _)| *at != lost).map(|(_, line)| line).collect()
         };
         let labelled = |label: &str| whole.replace("CERTIFICATE", label);
         let unexpected = |label: &str| PemError::Unexpected(2, label.to_owned());
@@ -352,32 +331,19 @@ mod tests {
             (without_line(1), PemError::Truncated(2)),
             (without_line(3), PemError::Truncated(2)),
             (whole[..200].to_owned(), PemError::Truncated(2)),
-            (
-                whole.replace("END CERTIFICATE", "END X509 CRL"),
-                PemError::Truncated(2),
-            ),
+            (whole.replace("END CERTIFICATE", "END X509 CRL"), PemError::Truncated(2)),
             (whole.replace("--", "\u{2014}"), PemError::Begin(2)),
             (format!("# {whole}"), PemError::Begin(2)),
             (whole.replace('\n', "\\n"), PemError::Base64(2)),
-            (
-                whole.chars().flat_map(|c| [c, '\0']).collect(),
-                PemError::Encoding(2),
-            ),
+            (whole.chars().flat_map(|c| [c, '\0']).collect(), PemError::Encoding(2)),
             (labelled("ENCRYPTED PRIVATE KEY"), PemError::Encrypted(2)),
-            (
-                key().replacen('\n', "\nProc-Type: 4,ENCRYPTED\n\n", 1),
-                PemError::Encrypted(2),
-            ),
+            (key().replacen('\n', "\nProc-Type: 4,ENCRYPTED\n\n", 1), PemError::Encrypted(2)),
             (labelled("PKCS7"), unexpected("PKCS7")),
             (labelled("X509 CRL"), unexpected("X509 CRL")),
         ] {
             for third in ["", whole.as_str()] {
                 let text = format!("{}{second}\n{third}", key());
-                assert_eq!(
-                    pem_blocks(&text, BUNDLE).err(),
-                    Some(expected.clone()),
-                    "{text}"
-                );
+                assert_eq!(pem_blocks(&text, BUNDLE).err(), Some(expected.clone()), "{text}");
             }
         }
     }

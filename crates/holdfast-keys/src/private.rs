@@ -110,10 +110,8 @@ impl PrivateKey {
     /// When it is another type of key.
     pub fn ecdsa_number(&self) -> Result<Zeroizing<Vec<u8>>, KeyError> {
         let pair = ecdsa_pair(self.key_type, crate::Hash::Sha256, &self.der)?;
-        let number: EcPrivateKeyBin<'_> = pair
-            .private_key()
-            .as_be_bytes()
-            .map_err(|_| KeyError::Library)?;
+        let number: EcPrivateKeyBin<'_> =
+            pair.private_key().as_be_bytes().map_err(|_| KeyError::Library)?;
         Ok(Zeroizing::new(number.as_ref().to_vec()))
     }
 
@@ -376,10 +374,7 @@ pub(crate) fn rsa_padding(
         return Ok((RsaSignaturePadding::PKCS1, RsaPssSaltLength::Digest));
     };
     let salt = salt_length.unwrap_or_else(|| scheme.hash.length());
-    if key_type
-        .pss_salt_max(scheme.hash)
-        .is_none_or(|max| salt > max)
-    {
+    if key_type.pss_salt_max(scheme.hash).is_none_or(|max| salt > max) {
         return Err(KeyError::UnsupportedScheme);
     }
     let salt = u16::try_from(salt).map_err(|_| KeyError::UnsupportedScheme)?;

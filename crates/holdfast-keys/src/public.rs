@@ -244,11 +244,7 @@ pub(crate) fn prepared(
     scheme: Scheme,
     message: &[u8],
 ) -> Result<(Hash, Digest), KeyError> {
-    let mut digest = if scheme.prehashed {
-        message.to_vec()
-    } else {
-        scheme.hash.digest(message)
-    };
+    let mut digest = if scheme.prehashed { message.to_vec() } else { scheme.hash.digest(message) };
     if digest.len() != scheme.hash.length() {
         return Err(KeyError::HashLength);
     }

@@ -47,9 +47,7 @@ impl PublicKey {
 
 /// RFC 8017, section 9.2, with at least eight bytes of padding.
 fn padded(input: &[u8], length: usize) -> Result<Vec<u8>, KeyError> {
-    let padding = length
-        .checked_sub(input.len() + 3)
-        .filter(|padding| *padding >= 8);
+    let padding = length.checked_sub(input.len() + 3).filter(|padding| *padding >= 8);
     let padding = vec![0xff; padding.ok_or(KeyError::HashLength)?];
     Ok([&[0, 1], &padding[..], &[0], input].concat())
 }
@@ -82,11 +80,7 @@ mod tests {
         let key = PrivateKey::generate(KeyType::Rsa2048, &mut |_| {}).unwrap();
         let prefix = hex::decode("3031300d060960864801650304020105000420").unwrap();
         let input = [prefix, Hash::Sha256.digest(b"abc")].concat();
-        let scheme = Scheme {
-            hash: Hash::Sha256,
-            prehashed: false,
-            padding: RsaPadding::Pkcs1v15,
-        };
+        let scheme = Scheme { hash: Hash::Sha256, prehashed: false, padding: RsaPadding::Pkcs1v15 };
         let signature = key.sign_raw(&input).unwrap();
         assert_eq!(signature, key.sign(scheme, b"abc").unwrap());
         let public = key.public_key().unwrap();

@@ -91,11 +91,7 @@ impl ApiServer {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let host = variable("KUBERNETES_SERVICE_HOST").ok_or(ApiError::NotInPod)?;
         let port = variable("KUBERNETES_SERVICE_PORT").unwrap_or_else(|| "443".to_owned());
-        let host = if host.contains(':') {
-            format!("[{host}]")
-        } else {
-            host
-        };
+        let host = if host.contains(':') { format!("[{host}]") } else { host };
         let ca_pem = read(&directory.join("ca.crt"))?;
         // Fails only when a provider is already installed, which is then used.
         drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
@@ -109,11 +105,7 @@ impl ApiServer {
             .user_agent(concat!("holdfast/", env!("CARGO_PKG_VERSION")))
             .build()
             .map_err(ApiError::Authority)?;
-        Ok(Self {
-            http,
-            url: format!("https://{host}:{port}"),
-            directory: directory.to_owned(),
-        })
+        Ok(Self { http, url: format!("https://{host}:{port}"), directory: directory.to_owned() })
     }
 
     /// The namespace of this process.
@@ -134,31 +126,26 @@ impl ApiServer {
     }
 
     pub(crate) async fn create(&self, path: &str, object: &Json) -> Result<Json, ApiError> {
-        self.call(Method::POST, path, Some(("application/json", object)))
-            .await
+        self.call(Method::POST, path, Some(("application/json", object))).await
     }
 
     /// Replaces an object. Answers 409 if its `resourceVersion` is not the current one.
     pub(crate) async fn replace(&self, path: &str, object: &Json) -> Result<Json, ApiError> {
-        self.call(Method::PUT, path, Some(("application/json", object)))
-            .await
+        self.call(Method::PUT, path, Some(("application/json", object))).await
     }
 
     pub(crate) async fn merge(&self, path: &str, patch: &Json) -> Result<Json, ApiError> {
-        self.call(Method::PATCH, path, Some((MERGE_PATCH, patch)))
-            .await
+        self.call(Method::PATCH, path, Some((MERGE_PATCH, patch))).await
     }
 
     pub(crate) async fn patch(&self, path: &str, operations: &Json) -> Result<Json, ApiError> {
-        self.call(Method::PATCH, path, Some((JSON_PATCH, operations)))
-            .await
+        self.call(Method::PATCH, path, Some((JSON_PATCH, operations))).await
     }
 
     /// Deletes an object if it is still the one with this uid.
     pub(crate) async fn delete(&self, path: &str, uid: &str) -> Result<Json, ApiError> {
         let options = json!({ "preconditions": { "uid": uid } });
-        self.call(Method::DELETE, path, Some(("application/json", &options)))
-            .await
+        self.call(Method::DELETE, path, Some(("application/json", &options))).await
     }
 
     /// Creates a short-lived token of a service account, for Holdfast.
@@ -196,10 +183,7 @@ impl ApiServer {
         if !answer.status().is_success() {
             return Err(refusal(answer).await);
         }
-        Ok(Watch {
-            answer,
-            read: Vec::new(),
-        })
+        Ok(Watch { answer, read: Vec::new() })
     }
 
     async fn call(
@@ -239,10 +223,7 @@ impl ApiServer {
 }
 
 fn read(path: &Path) -> Result<Zeroizing<String>, ApiError> {
-    holdfast_text::read(path).map_err(|source| ApiError::File {
-        path: path.to_owned(),
-        source,
-    })
+    holdfast_text::read(path).map_err(|source| ApiError::File { path: path.to_owned(), source })
 }
 
 async fn whole(mut answer: Response) -> Result<Zeroizing<Vec<u8>>, ApiError> {
@@ -269,15 +250,9 @@ async fn refusal(answer: Response) -> ApiError {
         format!("invalid {}", fields.join(", "))
     } else {
         let message = body["message"].as_str();
-        message
-            .or(status.canonical_reason())
-            .unwrap_or_default()
-            .to_owned()
+        message.or(status.canonical_reason()).unwrap_or_default().to_owned()
     };
-    ApiError::Refused {
-        status: status.as_u16(),
-        message,
-    }
+    ApiError::Refused { status: status.as_u16(), message }
 }
 
 /// Events of a collection.
@@ -292,9 +267,7 @@ impl Watch {
         loop {
             if let Some(end) = self.read.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.read.drain(..=end).collect();
-                return serde_json::from_slice(&line)
-                    .map(Some)
-                    .map_err(|_| ApiError::Malformed);
+                return serde_json::from_slice(&line).map(Some).map_err(|_| ApiError::Malformed);
             }
             let chunk = self.answer.chunk().await;
             let Some(chunk) = chunk.map_err(|error| ApiError::NoAnswer(error.without_url()))?

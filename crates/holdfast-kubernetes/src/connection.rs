@@ -30,9 +30,7 @@ impl Connection {
             .as_deref()
             .filter(|file| file.is_file())
             .and_then(|file| holdfast_text::read_pem(file).ok());
-        read.filter(|pem| !pem.is_empty())
-            .map(|pem| pem.to_vec())
-            .or_else(|| self.ca_pem.clone())
+        read.filter(|pem| !pem.is_empty()).map(|pem| pem.to_vec()).or_else(|| self.ca_pem.clone())
     }
 
     /// A client without a token.
@@ -46,9 +44,7 @@ impl Connection {
             builder = builder.ca_cert(pem.clone());
         }
         if let Some(file) = &self.ca_file {
-            builder = builder
-                .reload_ca_from(file)
-                .reload_with(holdfast_text::read_pem);
+            builder = builder.reload_ca_from(file).reload_with(holdfast_text::read_pem);
         }
         builder.build()
     }

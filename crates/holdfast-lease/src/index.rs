@@ -105,9 +105,7 @@ pub struct DueItem {
 
 fn entry(namespace: NamespaceId, at_ms: u64, what: &Expiring) -> Name {
     let (tag, id) = what.parts();
-    let name = Name::ordered(NamespaceId::ROOT, Class::Expiry, at_ms)
-        .with(tag)
-        .with(id);
+    let name = Name::ordered(NamespaceId::ROOT, Class::Expiry, at_ms).with(tag).with(id);
     if namespace == NamespaceId::ROOT {
         return name;
     }
@@ -191,23 +189,16 @@ pub fn due_after(
         .into_iter()
         .map(|(at_ms, segments)| {
             let mut segments = segments.into_iter();
-            let (Some(tag), Some(id), namespace, None) = (
-                segments.next(),
-                segments.next(),
-                segments.next(),
-                segments.next(),
-            ) else {
+            let (Some(tag), Some(id), namespace, None) =
+                (segments.next(), segments.next(), segments.next(), segments.next())
+            else {
                 return Err(corrupt());
             };
             let namespace = match namespace {
                 None => NamespaceId::ROOT,
                 Some(text) => text.parse().map_err(|_| corrupt())?,
             };
-            Ok(DueItem {
-                at_ms,
-                namespace,
-                what: Expiring::from_parts(tag, id),
-            })
+            Ok(DueItem { at_ms, namespace, what: Expiring::from_parts(tag, id) })
         })
         .collect()
 }
@@ -217,12 +208,7 @@ pub fn due_after(
 /// # Errors
 /// As [`due`].
 pub fn next_ms(txn: &mut Txn) -> Result<Option<u64>, TxnError> {
-    let first = txn.scan_ordered(
-        NamespaceId::ROOT,
-        Class::Expiry,
-        u64::MAX,
-        1,
-        ScanGuard::Repeated,
-    )?;
+    let first =
+        txn.scan_ordered(NamespaceId::ROOT, Class::Expiry, u64::MAX, 1, ScanGuard::Repeated)?;
     Ok(first.batch().first().map(|(at_ms, _)| *at_ms))
 }

@@ -25,9 +25,7 @@ impl Stored for JobRecord {
 const OVERLAP_MS: u64 = 10_000;
 
 fn jobs(namespace: NamespaceId, mount: MountId) -> Name {
-    Name::new(namespace, Class::Config)
-        .with("job")
-        .with(mount.to_string())
+    Name::new(namespace, Class::Config).with("job").with(mount.to_string())
 }
 
 /// The row that requests touch when they add work for a run that may have begun.
@@ -60,9 +58,7 @@ pub fn store(
     mut record: JobRecord,
     next_ms: u64,
 ) -> Result<(), TxnError> {
-    let entry = Expiring::Job {
-        id: format!("{mount}/{job}"),
-    };
+    let entry = Expiring::Job { id: format!("{mount}/{job}") };
     let old_ms = (record.due_ms > 0).then_some(record.due_ms);
     reschedule(txn, namespace, old_ms, Some(next_ms), &entry)?;
     record.due_ms = next_ms;
@@ -135,15 +131,10 @@ pub fn wake(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(),
 /// As [`load`].
 pub fn remove(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(), TxnError> {
     let all = jobs(namespace, mount);
-    for job in txn.list(
-        &all,
-        ScanGuard::Tolerated("the job of a removed mount does not run"),
-    )? {
+    for job in txn.list(&all, ScanGuard::Tolerated("the job of a removed mount does not run"))? {
         let name = all.clone().with(&*job.segment);
         let record = txn.load::<JobRecord>(&name)?;
-        let entry = Expiring::Job {
-            id: format!("{mount}/{}", job.segment),
-        };
+        let entry = Expiring::Job { id: format!("{mount}/{}", job.segment) };
         let due_ms = record.map(|record| record.due_ms);
         reschedule(txn, namespace, due_ms, None, &entry)?;
         txn.delete(&new_work(namespace, mount, &job.segment))?;

@@ -39,10 +39,7 @@ impl FromStr for LeaseId {
     fn from_str(text: &str) -> Result<Self, TxnError> {
         let corrupt = TxnError::Corrupt("lease id");
         let (mount, path) = text.split_once('/').ok_or_else(|| corrupt.clone())?;
-        Ok(Self {
-            mount: mount.parse().map_err(|_| corrupt)?,
-            path: path.to_owned(),
-        })
+        Ok(Self { mount: mount.parse().map_err(|_| corrupt)?, path: path.to_owned() })
     }
 }
 
@@ -50,25 +47,18 @@ impl LeaseId {
     /// The id of a stored lease.
     #[must_use]
     pub fn of(lease: &Lease) -> Self {
-        Self {
-            mount: lease.mount,
-            path: lease.path.clone(),
-        }
+        Self { mount: lease.mount, path: lease.path.clone() }
     }
 
     fn expiring(&self) -> Expiring {
-        Expiring::Lease {
-            id: self.to_string(),
-        }
+        Expiring::Lease { id: self.to_string() }
     }
 }
 
 /// The parent name of a mount's leases below a path.
 fn below(namespace: NamespaceId, mount: MountId, path: &str) -> Name {
     let segments = path.split('/').filter(|segment| !segment.is_empty());
-    Name::new(namespace, Class::Lease)
-        .with(mount.to_string())
-        .with_all(segments)
+    Name::new(namespace, Class::Lease).with(mount.to_string()).with_all(segments)
 }
 
 fn lease_name(namespace: NamespaceId, id: &LeaseId) -> Name {
@@ -201,10 +191,7 @@ pub fn next_owners(
 ) -> Result<BTreeSet<String>, TxnError> {
     let all = Name::new(NamespaceId::ROOT, Class::TokenLease);
     let links = txn.next_below(&all, cursor, limit, ScanGuard::Repeated)?;
-    Ok(links
-        .into_iter()
-        .filter_map(|link| link.into_iter().next())
-        .collect())
+    Ok(links.into_iter().filter_map(|link| link.into_iter().next()).collect())
 }
 
 /// Marks up to `limit` leases of a token as revoked, and returns their number. Fewer than `limit` means that none are
@@ -293,20 +280,13 @@ pub fn next_below(
     cursor: &mut Vec<u8>,
     limit: usize,
 ) -> Result<Vec<LeaseId>, TxnError> {
-    let found = txn.next_below(
-        &below(namespace, mount, path),
-        cursor,
-        limit,
-        ScanGuard::PointInTime,
-    )?;
+    let found =
+        txn.next_below(&below(namespace, mount, path), cursor, limit, ScanGuard::PointInTime)?;
     let prefix = path.trim_matches('/');
     let id = |segments: Vec<String>| {
         let parts = std::iter::once(prefix.to_owned()).chain(segments);
         let parts: Vec<String> = parts.filter(|part| !part.is_empty()).collect();
-        LeaseId {
-            mount,
-            path: parts.join("/"),
-        }
+        LeaseId { mount, path: parts.join("/") }
     };
     Ok(found.into_iter().map(id).collect())
 }
@@ -374,12 +354,8 @@ pub fn read_next(
     cursor: &mut Vec<u8>,
     limit: usize,
 ) -> Result<Vec<Lease>, TxnError> {
-    let found = txn.read_below(
-        &below(namespace, mount, ""),
-        cursor,
-        limit,
-        ScanGuard::PointInTime,
-    )?;
+    let found =
+        txn.read_below(&below(namespace, mount, ""), cursor, limit, ScanGuard::PointInTime)?;
     Ok(found.into_iter().map(|(_, lease)| lease).collect())
 }
 
@@ -401,13 +377,8 @@ pub fn pass_on(
     limit: usize,
 ) -> Result<usize, TxnError> {
     let links = of_token(token_key);
-    let found = txn
-        .first_below(
-            &links,
-            limit,
-            ScanGuard::Mark("a restore has revoked the token"),
-        )?
-        .batch();
+    let found =
+        txn.first_below(&links, limit, ScanGuard::Mark("a restore has revoked the token"))?.batch();
     for segments in &found {
         txn.delete(&links.clone().with_all(segments.iter().map(String::as_str)))?;
         let (namespace, id) = linked(segments)?;

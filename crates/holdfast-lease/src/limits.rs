@@ -130,9 +130,7 @@ impl Stored for LimitedPaths {
 }
 
 fn of_mount(namespace: NamespaceId, mount: MountId) -> Name {
-    Name::new(namespace, Class::Auth)
-        .with(mount.to_string())
-        .with("lease limit")
+    Name::new(namespace, Class::Auth).with(mount.to_string()).with("lease limit")
 }
 
 fn name(namespace: NamespaceId, scope: &Scope) -> Name {
@@ -191,10 +189,7 @@ pub fn set(
     let name = name(namespace, scope);
     let mut limits = match txn.load::<LeaseLimits>(&name)? {
         Some(known) => (*known).clone(),
-        None => LeaseLimits {
-            limits: Vec::new(),
-            used: count(txn)?,
-        },
+        None => LeaseLimits { limits: Vec::new(), used: count(txn)? },
     };
     limits.limits.retain(|(known, _)| *known != owner);
     limits.limits.push((owner, max));
@@ -263,9 +258,7 @@ pub fn count(txn: &mut Txn, namespace: NamespaceId, scope: &Scope) -> Result<u64
             while let page @ [_, ..] =
                 &txn.next_below(&of(mount), &mut cursor, PAGE, ScanGuard::SoftLimit)?[..]
             {
-                let paths = page
-                    .iter()
-                    .map(|segments| segments.join("/").to_lowercase());
+                let paths = page.iter().map(|segments| segments.join("/").to_lowercase());
                 count += paths.filter(|found| covers(path, found)).count();
             }
             count
@@ -332,10 +325,7 @@ fn increase(
 ) -> Result<bool, TxnError> {
     for name in covering(txn, namespace, counted)? {
         if let Some(known) = txn.load::<LeaseLimits>(&name)? {
-            let max = known
-                .limits
-                .iter()
-                .fold(u64::MAX, |lowest, (_, max)| lowest.min(*max));
+            let max = known.limits.iter().fold(u64::MAX, |lowest, (_, max)| lowest.min(*max));
             let mut counter = known.counter(txn, &name);
             if !is_limited {
                 counter.force(txn, max)?;

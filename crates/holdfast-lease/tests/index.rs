@@ -15,11 +15,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 
 fn unsealed() -> Barrier {
     let barrier = Barrier::new(Arc::new(MemoryReplica::new()), Arc::new(SystemEnvironment));
-    let options = InitOptions {
-        cluster_name: "test".to_owned(),
-        shares: 1,
-        threshold: 1,
-    };
+    let options = InitOptions { cluster_name: "test".to_owned(), shares: 1, threshold: 1 };
     let made = block_on(barrier.initialize(&options, DEADLINE, |_| Ok(())))
         .expect("the cluster can be initialised");
     block_on(barrier.submit_share(&made.shares[0].to_hex(), None))
@@ -36,36 +32,22 @@ fn commit<T>(barrier: &Barrier, work: impl FnOnce(&mut Txn) -> T) -> T {
 }
 
 fn token(key: &str) -> Expiring {
-    Expiring::Token {
-        key: key.to_owned(),
-    }
+    Expiring::Token { key: key.to_owned() }
 }
 
 fn item(at_ms: u64, what: Expiring) -> DueItem {
-    DueItem {
-        at_ms,
-        namespace: NS,
-        what,
-    }
+    DueItem { at_ms, namespace: NS, what }
 }
 
 #[test]
 fn due_entries_are_returned_in_order_of_time() {
     let barrier = unsealed();
-    let lease = Expiring::Lease {
-        id: "database/creds/a/1".to_owned(),
-    };
-    let newer = Expiring::Other {
-        tag: "wrap".to_owned(),
-        id: "x".to_owned(),
-    };
+    let lease = Expiring::Lease { id: "database/creds/a/1".to_owned() };
+    let newer = Expiring::Other { tag: "wrap".to_owned(), id: "x".to_owned() };
     commit(&barrier, |txn| {
-        for (at_ms, what) in [
-            (300, token("c")),
-            (100, token("a")),
-            (200, lease.clone()),
-            (250, newer.clone()),
-        ] {
+        for (at_ms, what) in
+            [(300, token("c")), (100, token("a")), (200, lease.clone()), (250, newer.clone())]
+        {
             schedule(txn, NS, at_ms, &what).unwrap();
         }
         // Entries are visible only after the commit.
@@ -74,12 +56,8 @@ fn due_entries_are_returned_in_order_of_time() {
     let mut txn = barrier.begin_local().unwrap();
     assert_eq!(next_ms(&mut txn), Ok(Some(100)));
     assert_eq!(due(&mut txn, 99, 10), Ok(vec![]));
-    let all = vec![
-        item(100, token("a")),
-        item(200, lease),
-        item(250, newer),
-        item(300, token("c")),
-    ];
+    let all =
+        vec![item(100, token("a")), item(200, lease), item(250, newer), item(300, token("c"))];
     assert_eq!(due(&mut txn, 300, 10).as_ref(), Ok(&all));
     assert_eq!(due(&mut txn, 299, 10).as_deref(), Ok(&all[..3]));
     assert_eq!(due(&mut txn, u64::MAX, 2).as_deref(), Ok(&all[..2]));
@@ -104,10 +82,7 @@ fn entries_can_be_moved_and_removed() {
         unschedule(txn, NS, 101, &token("b")).unwrap();
     });
     commit(&barrier, |txn| {
-        assert_eq!(
-            due(txn, 1000, 10),
-            Ok(vec![item(100, token("b")), item(500, token("a"))])
-        );
+        assert_eq!(due(txn, 1000, 10), Ok(vec![item(100, token("b")), item(500, token("a"))]));
         reschedule(txn, NS, Some(500), None, &token("a")).unwrap();
         unschedule(txn, NS, 100, &token("b")).unwrap();
     });

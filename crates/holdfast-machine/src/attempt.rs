@@ -32,28 +32,17 @@ pub struct AttemptMark {
 
 impl AttemptMark {
     /// An attempt that is always late. It keeps all others with its transaction ID from taking effect.
-    pub const LATE: Self = Self {
-        nonce: [0; 8],
-        response: ResponseShape::Empty,
-        deadline_ms: 0,
-    };
+    pub const LATE: Self = Self { nonce: [0; 8], response: ResponseShape::Empty, deadline_ms: 0 };
 
     /// The form in [`Transaction::asserts`].
     #[must_use]
     pub fn to_assert(self) -> (Key, u64) {
-        (
-            [PREFIX, &[self.response as u8], &self.nonce].concat(),
-            self.deadline_ms,
-        )
+        ([PREFIX, &[self.response as u8], &self.nonce].concat(), self.deadline_ms)
     }
 
     fn from_assert(key: &[u8], deadline_ms: u64) -> Option<Self> {
         let (response, nonce) = key.strip_prefix(PREFIX)?.split_first()?;
-        let shapes = [
-            ResponseShape::Empty,
-            ResponseShape::Content,
-            ResponseShape::Unfinished,
-        ];
+        let shapes = [ResponseShape::Empty, ResponseShape::Content, ResponseShape::Unfinished];
         Some(Self {
             nonce: nonce.try_into().ok()?,
             response: *shapes.get(usize::from(*response))?,
@@ -71,9 +60,7 @@ impl AttemptMark {
 
 impl Outcome {
     pub(crate) fn late() -> Self {
-        Self::Conflict {
-            key: PREFIX.to_vec(),
-        }
+        Self::Conflict { key: PREFIX.to_vec() }
     }
 
     /// Whether the transaction came after the deadline of its [`AttemptMark`].

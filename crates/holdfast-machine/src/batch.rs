@@ -44,9 +44,7 @@ impl Batch {
 
     /// The changes in key order: the new row, or `None` for a deletion.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        self.changes
-            .iter()
-            .map(|(key, row)| (key.as_slice(), row.as_deref()))
+        self.changes.iter().map(|(key, row)| (key.as_slice(), row.as_deref()))
     }
 
     /// The changes in key order, like [`Batch::iter`].

@@ -46,11 +46,7 @@ pub struct TimeJump {
 
 impl Calendar {
     /// The default.
-    pub const EMPTY: Self = Self {
-        offsets: Vec::new(),
-        jump: None,
-        not_before_ms: 0,
-    };
+    pub const EMPTY: Self = Self { offsets: Vec::new(), jump: None, not_before_ms: 0 };
 
     /// The calendar of a view.
     ///
@@ -58,10 +54,7 @@ impl Calendar {
     /// If the disk fails or the row is corrupt.
     pub fn of(view: &(impl View + ?Sized)) -> Result<Self, StorageFault> {
         let row = view.get(&SystemKey::Calendar.to_bytes())?;
-        row.map_or_else(
-            || Ok(Self::default()),
-            |row| Ok(Self::decode(&row.value)?.0),
-        )
+        row.map_or_else(|| Ok(Self::default()), |row| Ok(Self::decode(&row.value)?.0))
     }
 
     /// Decodes a calendar, and returns the bytes after it.
@@ -96,10 +89,7 @@ impl Calendar {
     /// The date of a timestamp or a deadline.
     #[must_use]
     pub fn date(&self, time_ms: u64) -> Date {
-        let in_force = self
-            .offsets
-            .iter()
-            .rfind(|(from_ms, _)| *from_ms <= time_ms);
+        let in_force = self.offsets.iter().rfind(|(from_ms, _)| *from_ms <= time_ms);
         Date::from_unix_ms(
             time_ms.saturating_sub_signed(in_force.map_or(0, |(_, offset_ms)| *offset_ms)),
         )
@@ -191,14 +181,11 @@ impl Calendar {
 
     fn add_offset(&mut self, now_ms: u64, date: Date) {
         self.offsets.retain(|(from_ms, _)| *from_ms < now_ms);
-        self.offsets
-            .push((now_ms, now_ms.wrapping_sub(date.unix_ms()).cast_signed()));
+        self.offsets.push((now_ms, now_ms.wrapping_sub(date.unix_ms()).cast_signed()));
         self.not_before_ms = now_ms;
         if self.offsets.len() > OFFSETS_MAX {
             let span = |at: &usize| self.offsets[at + 1].0.saturating_sub(self.offsets[*at].0);
-            let shortest = (0..OFFSETS_MAX)
-                .min_by_key(span)
-                .expect("the range is not empty");
+            let shortest = (0..OFFSETS_MAX).min_by_key(span).expect("the range is not empty");
             self.offsets.remove(shortest);
         }
     }
@@ -224,11 +211,7 @@ mod tests {
             assert_eq!(calendar.time_ms(day(date)), time * DAY);
         }
         assert_eq!(calendar.time_ms(day(150)), 140 * DAY, "a skipped date");
-        assert_eq!(
-            calendar.time_ms(day(120)),
-            120 * DAY,
-            "it was not always skipped"
-        );
+        assert_eq!(calendar.time_ms(day(120)), 120 * DAY, "it was not always skipped");
         for flap in 0..100 {
             calendar.correct(150 * DAY + flap, day(300 + flap));
         }
@@ -259,16 +242,8 @@ mod tests {
             let mut calendar = Calendar::default();
             calendar.correct(130 * DAY, day(100));
             calendar.confirm();
-            calendar.continue_at(
-                131 * DAY,
-                own * DAY,
-                day(today),
-                (own > 0).then(|| day(today)),
-            );
-            assert_eq!(
-                calendar.unconfirmed_jump(expected * DAY).is_some(),
-                own == 0
-            );
+            calendar.continue_at(131 * DAY, own * DAY, day(today), (own > 0).then(|| day(today)));
+            assert_eq!(calendar.unconfirmed_jump(expected * DAY).is_some(), own == 0);
             assert_eq!(calendar.not_before_ms, expected * DAY);
             assert_eq!(calendar.date(expected * DAY), day(today));
         }

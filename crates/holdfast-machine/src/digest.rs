@@ -33,19 +33,13 @@ impl Digest {
     /// The digest of an empty state.
     #[must_use]
     pub fn empty() -> Self {
-        Self {
-            lanes: Box::new([0; LANES]),
-            fast_after: 0,
-        }
+        Self { lanes: Box::new([0; LANES]), fast_after: 0 }
     }
 
     /// The digest of an empty state that hashes each row as this one does.
     #[must_use]
     pub fn without_rows(&self) -> Self {
-        Self {
-            fast_after: self.fast_after,
-            ..Self::empty()
-        }
+        Self { fast_after: self.fast_after, ..Self::empty() }
     }
 
     pub(crate) const fn fast_after(&self) -> u64 {
@@ -143,9 +137,7 @@ pub fn recompute(
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.hash()[..8]
-            .iter()
-            .try_for_each(|byte| write!(f, "{byte:02x}"))
+        self.hash()[..8].iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 
@@ -178,13 +170,7 @@ mod tests {
 
     #[test]
     fn index_of_a_row_decides_how_it_is_hashed() {
-        let row = |written_at| {
-            Row {
-                written_at,
-                value: b"v".to_vec(),
-            }
-            .encode()
-        };
+        let row = |written_at| Row { written_at, value: b"v".to_vec() }.encode();
         let mut old = Digest::empty();
         old.add(b"k", &row(7));
         let mut switched = old.clone();

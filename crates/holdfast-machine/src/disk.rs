@@ -65,11 +65,7 @@ pub fn full_disks(voters: &[VoterDisk]) -> Vec<NodeId> {
     if with_room.count() * 2 > voters.len() {
         return Vec::new();
     }
-    voters
-        .iter()
-        .filter(is_full)
-        .map(|voter| voter.id)
-        .collect()
+    voters.iter().filter(is_full).map(|voter| voter.id).collect()
 }
 
 #[cfg(test)]
@@ -110,14 +106,8 @@ mod tests {
         assert_eq!(full(&[(true, Full)]), [1]);
         assert!(full(&[(true, Low)]).is_empty());
         assert!(full(&[(true, Enough), (true, Full), (true, Low)]).is_empty());
-        assert_eq!(
-            full(&[(true, Enough), (true, Full), (true, Exhausted)]),
-            [2, 3]
-        );
+        assert_eq!(full(&[(true, Enough), (true, Full), (true, Exhausted)]), [2, 3]);
         assert_eq!(full(&[(false, Enough), (true, Full), (true, Enough)]), [2]);
-        assert_eq!(
-            full(&[(false, Enough), (false, Enough), (true, Enough)]),
-            []
-        );
+        assert_eq!(full(&[(false, Enough), (false, Enough), (true, Enough)]), []);
     }
 }

@@ -24,21 +24,8 @@ pub struct SyncTimes {
 
 impl SyncTimes {
     /// The upper bounds of the buckets, in seconds.
-    pub const BOUNDS: [f64; 13] = [
-        0.001,
-        0.0025,
-        0.005,
-        0.01,
-        0.025,
-        0.05,
-        0.1,
-        0.25,
-        0.5,
-        1.0,
-        2.5,
-        10.0,
-        f64::INFINITY,
-    ];
+    pub const BOUNDS: [f64; 13] =
+        [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, f64::INFINITY];
 
     /// Counts one sync.
     pub fn observe(&mut self, time: Duration) {

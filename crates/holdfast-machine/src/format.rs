@@ -26,10 +26,7 @@ pub struct Formats {
 
 impl Formats {
     /// Those that this version supports. Always includes the newest format of the version before it.
-    pub const SUPPORTED: Self = Self {
-        oldest: FIRST,
-        newest: NEWEST,
-    };
+    pub const SUPPORTED: Self = Self { oldest: FIRST, newest: NEWEST };
 
     /// Checks that this version can take part in a cluster with this format.
     ///
@@ -37,10 +34,7 @@ impl Formats {
     /// When it cannot. The node must stop.
     pub const fn check(self, format: u32) -> Result<(), UnsupportedFormat> {
         if format < self.oldest || format > self.newest {
-            return Err(UnsupportedFormat {
-                format,
-                supported: self,
-            });
+            return Err(UnsupportedFormat { format, supported: self });
         }
         Ok(())
     }
@@ -116,10 +110,7 @@ mod tests {
 
     #[test]
     fn unsupported_format_is_an_error_with_advice() {
-        let supported = Formats {
-            oldest: 2,
-            newest: 3,
-        };
+        let supported = Formats { oldest: 2, newest: 3 };
         assert_eq!(supported.check(2), Ok(()));
         assert_eq!(supported.check(3), Ok(()));
         let text = |format| supported.check(format).unwrap_err().to_string();

@@ -140,10 +140,7 @@ impl QueueTable {
 
     /// The ticket that may have a key next, if the key is free.
     fn next_for(&self, key: KeyHash) -> Option<TicketId> {
-        let first = self
-            .waiting
-            .range((key, (Priority::Revocation, 0))..)
-            .next()?;
+        let first = self.waiting.range((key, (Priority::Revocation, 0))..).next()?;
         (first.0 == key && !self.holders.contains_key(&key)).then_some(first.1)
     }
 

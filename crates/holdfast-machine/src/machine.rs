@@ -151,17 +151,8 @@ impl Machine {
         let mut calendar = before.clone();
         calendar.note_jump((from_ms, to_ms), (to_ms - from_ms).cast_signed());
         if calendar != before {
-            let put = Put {
-                key,
-                replaces: ANY_INDEX,
-                value: calendar.encode(),
-            };
-            self.write(
-                batch,
-                self.scalars.last_index,
-                &Write::Put(put),
-                old.as_deref(),
-            );
+            let put = Put { key, replaces: ANY_INDEX, value: calendar.encode() };
+            self.write(batch, self.scalars.last_index, &Write::Put(put), old.as_deref());
         }
         Ok(())
     }
@@ -177,25 +168,19 @@ impl Machine {
         if let Some(outcome) = self.outcomes.find(table, batch, id)? {
             return Ok(outcome);
         }
-        let outcome = match check(
-            table,
-            batch,
-            index,
-            self.scalars.time_ms,
-            txn,
-            self.has_revision,
-        )? {
-            Check::Refused(outcome) => outcome,
-            Check::Passed(replaced) => {
-                for (write, old) in txn.writes.iter().zip(replaced) {
-                    self.write(batch, index, write, old.as_deref());
+        let outcome =
+            match check(table, batch, index, self.scalars.time_ms, txn, self.has_revision)? {
+                Check::Refused(outcome) => outcome,
+                Check::Passed(replaced) => {
+                    for (write, old) in txn.writes.iter().zip(replaced) {
+                        self.write(batch, index, write, old.as_deref());
+                    }
+                    if let Some(format) = txn.raises_format() {
+                        self.raise_format(table, batch, index, format)?;
+                    }
+                    Outcome::Applied { index }
                 }
-                if let Some(format) = txn.raises_format() {
-                    self.raise_format(table, batch, index, format)?;
-                }
-                Outcome::Applied { index }
-            }
-        };
+            };
         let number = self.scalars.txn_count;
         self.scalars.txn_count += 1;
         let new = Remembered { id, index, outcome };
@@ -225,8 +210,7 @@ impl Machine {
         index: u64,
     ) -> Result<(), StorageFault> {
         if !self.has_revision {
-            self.outcomes
-                .migrate(table, batch, self.scalars.txn_count)?;
+            self.outcomes.migrate(table, batch, self.scalars.txn_count)?;
             batch.put(REVISION.to_vec(), encode_row(index, &[]));
             self.has_revision = true;
         }

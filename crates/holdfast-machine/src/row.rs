@@ -149,10 +149,7 @@ impl Row {
     /// If the bytes are too short or have index 0: the disk is corrupt.
     pub fn decode(bytes: &[u8]) -> Result<Self, StorageFault> {
         let (written_at, value) = split_row(bytes)?;
-        Ok(Self {
-            written_at,
-            value: value.to_vec(),
-        })
+        Ok(Self { written_at, value: value.to_vec() })
     }
 
     /// The index at which a stored row was last written.

@@ -40,13 +40,7 @@ pub(crate) struct Scalars {
 
 impl Scalars {
     pub(crate) const fn new(digest: Digest) -> Self {
-        Self {
-            last_index: 0,
-            time_ms: 0,
-            txn_count: 0,
-            checkpoints: Vec::new(),
-            digest,
-        }
+        Self { last_index: 0, time_ms: 0, txn_count: 0, checkpoints: Vec::new(), digest }
     }
 
     pub(crate) fn key() -> Vec<u8> {
@@ -69,10 +63,7 @@ impl Scalars {
         if self.checkpoints.len() == CHECKPOINTS_KEPT {
             self.checkpoints.remove(0);
         }
-        self.checkpoints.push(CheckpointMark {
-            index: self.last_index,
-            summary: self.summary(),
-        });
+        self.checkpoints.push(CheckpointMark { index: self.last_index, summary: self.summary() });
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -119,10 +110,7 @@ impl Scalars {
             let index = take_u64(&mut rest)?;
             let (summary, tail) = rest.split_first_chunk::<32>()?;
             rest = tail;
-            checkpoints.push(CheckpointMark {
-                index,
-                summary: *summary,
-            });
+            checkpoints.push(CheckpointMark { index, summary: *summary });
         }
         let (digest, mut rest) = rest.split_first_chunk::<DIGEST_BYTES>()?;
         let mut digest = Digest::from_bytes(digest);
@@ -132,13 +120,7 @@ impl Scalars {
         if !rest.is_empty() {
             return None;
         }
-        Some(Self {
-            last_index,
-            time_ms,
-            txn_count,
-            checkpoints,
-            digest,
-        })
+        Some(Self { last_index, time_ms, txn_count, checkpoints, digest })
     }
 }
 

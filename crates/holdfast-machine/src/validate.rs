@@ -14,10 +14,8 @@ use holdfast_types::{RecordHeader, TxnHash};
 pub const VALUE_BYTES_MAX: usize =
     RECORD_PLAINTEXT_BYTES_MAX + RECORD_PLAINTEXT_BYTES_MAX / 8 + holdfast_types::RECORD_OVERHEAD;
 
-const _: () = assert!(
-    VALUE_BYTES_MAX + KEY_BYTES_MAX < TXN_BYTES_MAX,
-    "the largest row fits a transaction"
-);
+const _: () =
+    assert!(VALUE_BYTES_MAX + KEY_BYTES_MAX < TXN_BYTES_MAX, "the largest row fits a transaction");
 
 /// Checks keys, counts, sizes and record headers. `has_revision` says whether [`REVISION`] may be asserted.
 ///

@@ -38,10 +38,7 @@ impl Class {
     const fn of_size(size: usize) -> Self {
         let shift = (size.wrapping_sub(1) | (SMALL / 2)).ilog2() as usize - 2;
         let steps = size.wrapping_sub(1) >> shift;
-        Self {
-            list: steps + 4 * (shift - STEP.ilog2() as usize),
-            size: (steps + 1) << shift,
-        }
+        Self { list: steps + 4 * (shift - STEP.ilog2() as usize), size: (steps + 1) << shift }
     }
 
     /// The layout with which the system allocates and frees the blocks of this class.
@@ -125,22 +122,13 @@ mod tests {
     #[test]
     fn each_list_has_one_size_that_fits_its_requests() {
         let mut last = Class::of_size(1);
-        assert_eq!(
-            last,
-            Class {
-                list: 0,
-                size: STEP
-            }
-        );
+        assert_eq!(last, Class { list: 0, size: STEP });
         for size in 2..=LARGEST {
             let class = Class::of_size(size);
             let expected_list = last.list + usize::from(size > last.size);
             assert_eq!(class.list, expected_list, "{size}");
             assert!(class.list > last.list || class == last, "{size}");
-            assert!(
-                (size..size + STEP.max(size / 4 + 1)).contains(&class.size),
-                "{size}"
-            );
+            assert!((size..size + STEP.max(size / 4 + 1)).contains(&class.size), "{size}");
             last = class;
         }
         assert_eq!(last.list + 1, LISTS);

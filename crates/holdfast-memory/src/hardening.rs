@@ -67,10 +67,7 @@ fn set_attribute(attribute: libc::c_int, value: libc::c_ulong) -> bool {
 }
 
 fn disable_core_files() -> bool {
-    let none = libc::rlimit {
-        rlim_cur: 0,
-        rlim_max: 0,
-    };
+    let none = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the limit outlives the call, which only reads it.
     unsafe { libc::setrlimit(libc::RLIMIT_CORE, &raw const none) == 0 }
 }
@@ -121,10 +118,7 @@ pub fn parent_death_signal(signal: DeathSignal) -> io::Result<()> {
 /// # Errors
 /// When the limit cannot be read or raised.
 pub fn raise_nofile_limit() -> io::Result<u64> {
-    let mut limit = libc::rlimit {
-        rlim_cur: 0,
-        rlim_max: 0,
-    };
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the limit outlives the call, which fills it.
     if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } != 0 {
         return Err(io::Error::last_os_error());
@@ -147,11 +141,7 @@ mod tests {
         let status =
             std::fs::read_to_string("/proc/thread-self/status").expect("procfs is mounted");
         let line = status.lines().find(|line| line.starts_with(field));
-        line.expect("the field is there")
-            .split_whitespace()
-            .nth(1)
-            .expect("a value")
-            .to_owned()
+        line.expect("the field is there").split_whitespace().nth(1).expect("a value").to_owned()
     }
 
     #[test]
@@ -160,13 +150,8 @@ mod tests {
         assert!(report.dumpable_off && report.core_limit_zero && report.no_new_privs);
         assert_eq!(status_line("NoNewPrivs:"), "1");
         let limits = std::fs::read_to_string("/proc/self/limits").expect("procfs is mounted");
-        let core = limits
-            .lines()
-            .find(|line| line.starts_with("Max core file size"));
-        let core: Vec<_> = core
-            .expect("the limit is there")
-            .split_whitespace()
-            .collect();
+        let core = limits.lines().find(|line| line.starts_with("Max core file size"));
+        let core: Vec<_> = core.expect("the limit is there").split_whitespace().collect();
         assert_eq!(core[4..6], ["0", "0"]);
         // SAFETY: this attribute takes no pointers.
         assert_eq!(unsafe { libc::prctl(libc::PR_GET_DUMPABLE) }, 0);

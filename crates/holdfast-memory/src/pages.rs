@@ -122,10 +122,7 @@ mod tests {
         let maps = std::fs::read_to_string("/proc/self/smaps").expect("procfs is mounted");
         let head = format!("{:x}-", run.start.as_ptr().addr());
         let entry = maps.split_once(&head).expect("the run is mapped").1;
-        let flags = entry
-            .lines()
-            .find(|line| line.starts_with("VmFlags:"))
-            .expect("has flags");
+        let flags = entry.lines().find(|line| line.starts_with("VmFlags:")).expect("has flags");
         let has = |flag: &str| flags.split_whitespace().any(|known| known == flag);
         assert!(has("dd"), "excluded from core dumps: {flags}");
         assert!(has("dc"), "not copied to child processes: {flags}");

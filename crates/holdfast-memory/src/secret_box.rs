@@ -23,10 +23,7 @@ unsafe impl<T: Sync> Sync for SecretBox<T> {}
 impl<T> SecretBox<T> {
     const LAYOUT: Layout = {
         let layout = Layout::new::<T>();
-        assert!(
-            slot_bytes(layout) <= SLOT_BYTES_MAX,
-            "the value exceeds the largest slot"
-        );
+        assert!(slot_bytes(layout) <= SLOT_BYTES_MAX, "the value exceeds the largest slot");
         layout
     };
 
@@ -74,23 +71,13 @@ mod tests {
         let mut secret = SecretBox::new([0xa5u8; 1500]);
         secret.expose_mut()[7] = 1;
         let at = secret.value;
-        assert_eq!(
-            secret.expose()[..9],
-            [0xa5, 0xa5, 0xa5, 0xa5, 0xa5, 0xa5, 0xa5, 1, 0xa5]
-        );
+        assert_eq!(secret.expose()[..9], [0xa5, 0xa5, 0xa5, 0xa5, 0xa5, 0xa5, 0xa5, 1, 0xa5]);
         drop(secret);
         // SAFETY: key pages are never unmapped, and no other test uses slots of this size.
         let left = unsafe { std::slice::from_raw_parts(at.as_ptr().cast::<u8>(), 2048) };
-        assert!(
-            left.iter().all(|byte| *byte == 0),
-            "the secret was not wiped"
-        );
+        assert!(left.iter().all(|byte| *byte == 0), "the secret was not wiped");
         let next = SecretBox::new([1u8; 1025]);
-        assert_eq!(
-            next.value.cast::<u8>(),
-            at.cast::<u8>(),
-            "the slot is reused"
-        );
+        assert_eq!(next.value.cast::<u8>(), at.cast::<u8>(), "the slot is reused");
     }
 
     #[test]

@@ -87,10 +87,8 @@ mod tests {
         let keys: Vec<_> = (0..1000u16)
             .map(|i| SecretKey::fill_with(|bytes| bytes[..2].copy_from_slice(&i.to_be_bytes())))
             .collect();
-        let pages: std::collections::BTreeSet<_> = keys
-            .iter()
-            .map(|key| key.expose().as_ptr().addr() / 4096)
-            .collect();
+        let pages: std::collections::BTreeSet<_> =
+            keys.iter().map(|key| key.expose().as_ptr().addr() / 4096).collect();
         // 1000 × 32 bytes fill 8 pages. Slots freed by other tests can spread them over more.
         assert!(pages.len() < 32, "{} pages", pages.len());
         for (i, key) in (0..1000u16).zip(&keys) {

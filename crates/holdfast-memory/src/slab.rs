@@ -33,11 +33,8 @@ struct Slab {
 }
 
 /// Global, because a secret has to find its slab when it is dropped.
-static SLAB: Mutex<Slab> = Mutex::new(Slab {
-    free: [const { Vec::new() }; SIZES],
-    pages: Vec::new(),
-    worst: None,
-});
+static SLAB: Mutex<Slab> =
+    Mutex::new(Slab { free: [const { Vec::new() }; SIZES], pages: Vec::new(), worst: None });
 
 fn slab() -> MutexGuard<'static, Slab> {
     // Only a failed allocation can panic while the lock is held, and the lists are consistent then.
@@ -56,16 +53,8 @@ pub fn protection() -> Protection {
 
 /// The size of the slot for a layout.
 pub(crate) const fn slot_bytes(layout: Layout) -> usize {
-    let least = if layout.size() > layout.align() {
-        layout.size()
-    } else {
-        layout.align()
-    };
-    if least < SLOT_BYTES_MIN {
-        SLOT_BYTES_MIN
-    } else {
-        least.next_power_of_two()
-    }
+    let least = if layout.size() > layout.align() { layout.size() } else { layout.align() };
+    if least < SLOT_BYTES_MIN { SLOT_BYTES_MIN } else { least.next_power_of_two() }
 }
 
 /// Allocates a zeroed slot for the layout, aligned to the slot's size.
@@ -78,10 +67,7 @@ pub(crate) fn allocate(layout: Layout) -> NonNull<u8> {
     if slab.free[size].is_empty() {
         slab.divide_page(size, bytes);
     }
-    slab.free[size]
-        .pop()
-        .unwrap_or_else(|| handle_alloc_error(layout))
-        .0
+    slab.free[size].pop().unwrap_or_else(|| handle_alloc_error(layout)).0
 }
 
 /// Wipes and frees a slot.

@@ -18,12 +18,7 @@ pub(crate) fn all(
 ) -> Result<Places, Error> {
     let root = View::new(storage, "");
     let tables = tables::load(&root, sink)?;
-    let source = Source {
-        root,
-        namespaces: &tables.namespaces,
-        terms,
-        options,
-    };
+    let source = Source { root, namespaces: &tables.namespaces, terms, options };
     for (namespace, settings) in source.namespaces.iter().zip(tables.settings) {
         let mounts = sys::before(namespace, settings, sink)?;
         let mut out = Out::new(sink, &namespace.path, "identity/");
@@ -57,11 +52,7 @@ pub(crate) fn report_unread<'a>(
         *counts.entry(directory(key, places)).or_default() += 1;
     }
     for (what, count) in counts {
-        let records = if count == 1 {
-            "1 record".to_owned()
-        } else {
-            format!("{count} records")
-        };
+        let records = if count == 1 { "1 record".to_owned() } else { format!("{count} records") };
         let why =
             format!("Holdfast has no equivalent of {records} in this part of Vault's storage");
         sink.omit(Remark { what, why });
@@ -76,18 +67,13 @@ fn directory(key: &str, places: &Places) -> String {
     let (path, rest) = place.unwrap_or(("", key));
     let is_word = |segment: &&str| {
         segment.len() <= 32
-            && segment
-                .bytes()
-                .all(|byte| byte.is_ascii_lowercase() || b"-_".contains(&byte))
+            && segment.bytes().all(|byte| byte.is_ascii_lowercase() || b"-_".contains(&byte))
     };
     let (parent, name) = rest.rsplit_once('/').unwrap_or(("", rest));
     if matches!(parent, "" | "core" | "config") && is_word(&name) {
         return format!("{path}{rest}");
     }
-    let words = parent
-        .split_terminator('/')
-        .take(SHOWN_SEGMENTS_MAX)
-        .take_while(is_word);
+    let words = parent.split_terminator('/').take(SHOWN_SEGMENTS_MAX).take_while(is_word);
     let shown = words.fold(path.to_owned(), |shown, word| shown + word + "/");
     shown + "*"
 }

@@ -65,11 +65,7 @@ pub(crate) struct Out<'a> {
 
 impl<'a> Out<'a> {
     pub(crate) fn new(sink: &'a mut dyn Sink, namespace: &str, mount: &str) -> Self {
-        Self {
-            sink,
-            namespace: namespace.to_owned(),
-            mount: mount.to_owned(),
-        }
+        Self { sink, namespace: namespace.to_owned(), mount: mount.to_owned() }
     }
 
     /// The results for another mount of the same namespace.
@@ -133,8 +129,7 @@ impl<'a> Out<'a> {
         let mut is_lost = false;
         self.attempt(what, |out| convert(out).inspect_err(|_| is_lost = true))?;
         if is_lost {
-            self.sink
-                .lose_restriction(&format!("{}{}", self.namespace, self.mount));
+            self.sink.lose_restriction(&format!("{}{}", self.namespace, self.mount));
         }
         Ok(())
     }
@@ -157,9 +152,6 @@ impl<'a> Out<'a> {
     }
 
     fn remark(&self, what: &str, why: &str) -> Remark {
-        Remark {
-            what: format!("{}{}{what}", self.namespace, self.mount),
-            why: why.to_owned(),
-        }
+        Remark { what: format!("{}{}{what}", self.namespace, self.mount), why: why.to_owned() }
     }
 }

@@ -108,10 +108,7 @@ impl Record {
     /// Ends a record that moves without its remaining fields. Those that are set are reported.
     pub(crate) fn report_rest(self, what: &str, out: &mut Out<'_>) {
         for name in self.rest() {
-            out.omit(
-                &format!("{what}: field {name}"),
-                "Holdfast has no such setting",
-            );
+            out.omit(&format!("{what}: field {name}"), "Holdfast has no such setting");
         }
     }
 

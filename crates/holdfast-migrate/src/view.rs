@@ -25,10 +25,7 @@ pub(crate) struct View<'a> {
 
 impl<'a> View<'a> {
     pub(crate) fn new(storage: &'a dyn Storage, prefix: &str) -> Self {
-        Self {
-            storage,
-            prefix: prefix.to_owned(),
-        }
+        Self { storage, prefix: prefix.to_owned() }
     }
 
     pub(crate) fn below(&self, prefix: &str) -> Self {

@@ -162,24 +162,15 @@ mod tests {
     fn addresses_have_default_ports() {
         for (text, api, peer) in [
             ("10.0.0.1", "https://10.0.0.1:8200", "10.0.0.1:8201"),
-            (
-                "https://n1.example:443/",
-                "https://n1.example:443",
-                "n1.example:444",
-            ),
+            ("https://n1.example:443/", "https://n1.example:443", "n1.example:444"),
             ("::1", "https://[::1]:8200", "[::1]:8201"),
             ("[fd00::5]", "https://[fd00::5]:8200", "[fd00::5]:8201"),
             ("[::1]:9000", "https://[::1]:9000", "[::1]:9001"),
         ] {
             let address: NodeAddress = text.parse().unwrap();
-            assert_eq!(
-                (address.url().as_str(), address.peer().as_str()),
-                (api, peer)
-            );
+            assert_eq!((address.url().as_str(), address.peer().as_str()), (api, peer));
         }
-        for bad in [
-            "", ":8200", "a b", "a:x", "a:0", "a:65535", "http://a", "a/b", "[a]", "[::1",
-        ] {
+        for bad in ["", ":8200", "a b", "a:x", "a:0", "a:65535", "http://a", "a/b", "[a]", "[::1"] {
             assert_eq!(bad.parse::<NodeAddress>(), Err(InvalidAddress), "{bad}");
         }
         let foreign: NodeAddress = "192.0.2.1".parse().unwrap();

@@ -61,28 +61,19 @@ impl Assembly {
         let watch_seal = async move { barrier.watch().await };
         let (leader, replica) = (Arc::clone(&core), consensus.clone());
         let leader_work = async move {
-            leader
-                .run_leader(|| replica.raft_status().role == Role::Leader)
-                .await;
+            leader.run_leader(|| replica.raft_status().role == Role::Leader).await;
         };
         let reader = Arc::clone(&core);
-        let read_times = async move {
-            reader
-                .supervise("read times", || reader.run_read_times())
-                .await
-        };
+        let read_times =
+            async move { reader.supervise("read times", || reader.run_read_times()).await };
         let watcher = Arc::clone(&core);
         let unusual_access = async move {
-            watcher
-                .supervise("unusual access", || watcher.run_unusual_access())
-                .await
+            watcher.supervise("unusual access", || watcher.run_unusual_access()).await
         };
         let (saver, replica) = (Arc::clone(&core), consensus.clone());
         let snapshots = async move {
             let leads = || replica.raft_status().role == Role::Leader;
-            saver
-                .supervise("snapshots", || saver.run_snapshots(leads))
-                .await;
+            saver.supervise("snapshots", || saver.run_snapshots(leads)).await;
         };
         let auditor = Arc::clone(&core);
         let mut tasks = vec![
@@ -99,21 +90,14 @@ impl Assembly {
         for task in tasks {
             host.adopt(background.spawn(task));
         }
-        Self {
-            consensus,
-            core,
-            background,
-        }
+        Self { consensus, core, background }
     }
 
     /// Exchanges the root key with other nodes, see [`Barrier::unseal_from_peers`].
     pub(crate) fn unseal_from_peers(&mut self, host: &Arc<dyn Host>) {
         self.core.barrier().allow_unseal_from_peers();
         let core = Arc::clone(&self.core);
-        let task = on(
-            host,
-            async move { core.barrier().unseal_from_peers().await },
-        );
+        let task = on(host, async move { core.barrier().unseal_from_peers().await });
         host.adopt(self.background.spawn(task));
     }
 

@@ -39,10 +39,7 @@ pub(crate) fn check_names(config: &Config) -> Result<(), ConfigError> {
         let text = "requires peer.certificate_lifetime; for certificates that you create yourself, use `holdfast cluster certs --host`";
         Err(text.to_owned())
     };
-    checked.map_err(|message| ConfigError::Value {
-        key: "peer.tls_names",
-        message,
-    })
+    checked.map_err(|message| ConfigError::Value { key: "peer.tls_names", message })
 }
 
 /// The files that the API serves; `None` for plain HTTP.
@@ -113,10 +110,8 @@ impl Renewal {
         if let Some(lifetime) = self.config.certificate_lifetime()
             && !is_joining
         {
-            results.extend([
-                self.renew(lifetime, tls_names, clock_agrees),
-                self.reload_if_changed(),
-            ]);
+            results
+                .extend([self.renew(lifetime, tls_names, clock_agrees), self.reload_if_changed()]);
         }
         results
     }
@@ -175,9 +170,7 @@ impl Renewal {
 
     /// Whether the cluster would issue certificates that this node refuses.
     pub(crate) fn distrusts_stored_ca(&self) -> bool {
-        self.core
-            .issuing_ca()
-            .is_ok_and(|ca| !self.identity.trusts(&ca))
+        self.core.issuing_ca().is_ok_and(|ca| !self.identity.trusts(&ca))
     }
 
     fn wanted_names(&self, tls_names: &[String]) -> Vec<String> {
@@ -206,10 +199,7 @@ impl Renewal {
         let is_sealed = self.core.barrier().is_sealed();
         let awaited = std::mem::replace(&mut self.awaits_unseal, is_sealed && !has_names);
         if self.awaits_unseal && !awaited {
-            tracing::info!(
-                ?names,
-                "the certificate gets its names when this node is unsealed"
-            );
+            tracing::info!(?names, "the certificate gets its names when this node is unsealed");
         }
         if is_sealed && left < seconds / 6 {
             let text = "the certificate expires soon: unseal this node, so that it can renew it";
@@ -301,9 +291,7 @@ impl NodeTrust for TrustFiles<'_> {
             self.lifetime()?;
             blocks.push(ca_pem.trim());
         } else if self.is_issued_by(ca_pem) {
-            return Err(
-                "its certificate is still from the retired CA; replace the node".to_owned(),
-            );
+            return Err("its certificate is still from the retired CA; replace the node".to_owned());
         }
         // A file that has the CA is written too, because a crash may have prevented its sync.
         if is_trusted || ClusterAuthority::is_among(ca_pem, &old) {
@@ -315,8 +303,7 @@ impl NodeTrust for TrustFiles<'_> {
 
     fn renew(&mut self) -> Result<(), String> {
         let names = self.renewal.wanted_names(self.tls_names);
-        self.renewal
-            .write_certificate(self.lifetime()?, &names, self.clock_agrees)?;
+        self.renewal.write_certificate(self.lifetime()?, &names, self.clock_agrees)?;
         self.renewal.reload_if_changed()
     }
 }

@@ -108,10 +108,8 @@ impl NodeDir {
             None => self.earlier_attempt()?.ok_or(SetupError::Token)?,
         };
         let invitation = invitation_id(&joining.token)?;
-        let address: NodeAddress = joining
-            .address
-            .parse()
-            .map_err(|_| SetupError::Answer("address"))?;
+        let address: NodeAddress =
+            joining.address.parse().map_err(|_| SetupError::Answer("address"))?;
         let key = NodeKey::load(&joining.key_pem)?;
         let own = address.member(0, &joining.region);
         let request = json!({
@@ -198,10 +196,7 @@ fn read(file: &Path) -> std::io::Result<Option<Joining>> {
 async fn own_address(via: &NodeAddress) -> Result<NodeAddress, SetupError> {
     let connected = holdfast_connectors::tcp::connect((via.host(), via.port())).await;
     let local = connected.and_then(|connection| connection.local_addr());
-    let ip = local.map_err(|source| SetupError::File {
-        path: via.to_string().into(),
-        source,
-    })?;
+    let ip = local.map_err(|source| SetupError::File { path: via.to_string().into(), source })?;
     Ok(NodeAddress::of(ip.ip()))
 }
 
@@ -250,10 +245,8 @@ fn client(identity: &[PathBuf]) -> Result<ClientBuilder, SetupError> {
     }
     let mut pem = Vec::new();
     for path in identity {
-        let read = holdfast_text::read_pem(path).map_err(|source| SetupError::File {
-            path: path.clone(),
-            source,
-        })?;
+        let read = holdfast_text::read_pem(path)
+            .map_err(|source| SetupError::File { path: path.clone(), source })?;
         pem.extend(read.iter().chain(b"\n"));
     }
     Ok(Client::builder().client_cert(pem))
@@ -277,9 +270,7 @@ fn optional<T: DeserializeOwned + Default>(
     name: &'static str,
 ) -> Result<T, SetupError> {
     let given = Option::<T>::deserialize(&answer[name]);
-    given
-        .map(Option::unwrap_or_default)
-        .map_err(|_| SetupError::Answer(name))
+    given.map(Option::unwrap_or_default).map_err(|_| SetupError::Answer(name))
 }
 
 fn read_identity(
@@ -327,12 +318,7 @@ async fn inherited_client_cas(
 ) -> Result<Option<String>, SetupError> {
     let chosen = from_environment(&["api", "tls", "require_and_verify_client_cert"]);
     match optional::<Option<bool>>(answer, "require_client_cert")? {
-        _ if chosen
-            .as_ref()
-            .is_some_and(|chosen| chosen.eq_ignore_ascii_case("false")) =>
-        {
-            Ok(None)
-        }
+        _ if chosen.as_ref().is_some_and(|chosen| chosen.eq_ignore_ascii_case("false")) => Ok(None),
         Some(true) => {
             let cas = answer["client_ca"].as_str().and_then(ClientCas::parse);
             Ok(Some(cas.ok_or(SetupError::Answer("client_ca"))?.pem))
@@ -367,9 +353,7 @@ pub(crate) async fn become_member(
             Err(error) => return Ended::Fatal(format!("cannot read {}: {error}", file.display())),
         };
         let members = consensus.members();
-        let is_member = members
-            .as_ref()
-            .is_some_and(|members| members.all.contains_key(&own_id));
+        let is_member = members.as_ref().is_some_and(|members| members.all.contains_key(&own_id));
         if is_certified && is_member && members.is_some_and(|members| members.settled) {
             match erase(file) {
                 Ok(()) => {

@@ -27,14 +27,8 @@ static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 /// One channel for each level, so that a client does not miss messages because of those that it
 /// did not ask for.
 static CHANNELS: LazyLock<[Channel; 5]> = LazyLock::new(|| {
-    [
-        Level::ERROR,
-        Level::WARN,
-        Level::INFO,
-        Level::DEBUG,
-        Level::TRACE,
-    ]
-    .map(|level| (level, broadcast::Sender::new(WAITING_MAX)))
+    [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE]
+        .map(|level| (level, broadcast::Sender::new(WAITING_MAX)))
 });
 /// The levels of the current clients.
 static WANTED: Mutex<Vec<Level>> = Mutex::new(Vec::new());

@@ -366,10 +366,7 @@ impl NodeDir {
     }
 
     pub(crate) fn at<T>(&self, path: &Path, done: io::Result<T>) -> Result<T, SetupError> {
-        done.map_err(|source| SetupError::File {
-            path: path.to_owned(),
-            source,
-        })
+        done.map_err(|source| SetupError::File { path: path.to_owned(), source })
     }
 }
 
@@ -493,13 +490,8 @@ fn configuration(node: &NewNode) -> Config {
             }),
         ),
         log: LogSection::default(),
-        audit: AuditSection {
-            directory: Some("audit".into()),
-            allowed_directories: Vec::new(),
-        },
-        snapshots: SnapshotSection {
-            directory: Some("backups".into()),
-        },
+        audit: AuditSection { directory: Some("audit".into()), allowed_directories: Vec::new() },
+        snapshots: SnapshotSection { directory: Some("backups".into()) },
         joining: None,
         join_identity: Vec::new(),
         ignored_variables: Vec::new(),

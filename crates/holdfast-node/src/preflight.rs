@@ -64,11 +64,7 @@ impl Preflight {
 
     fn fail(&mut self, key: &str, error: &dyn Error) {
         let text = with_causes(error);
-        self.errors.push(if text.starts_with(key) {
-            text
-        } else {
-            format!("{key}: {text}")
-        });
+        self.errors.push(if text.starts_with(key) { text } else { format!("{key}: {text}") });
     }
 
     fn certificates(&mut self, config: &Config) {
@@ -98,8 +94,7 @@ impl Preflight {
             EXPIRY_DAYS.. => return,
             _ => format!("expires within {EXPIRY_DAYS} days"),
         };
-        self.warnings
-            .push(format!("{key}: the certificate {state}"));
+        self.warnings.push(format!("{key}: the certificate {state}"));
     }
 
     /// The node raises its soft limit to the hard one.
@@ -132,11 +127,7 @@ impl Preflight {
         } else if let Err(why) = check_writable(data_dir) {
             self.errors.push(format!("node.data_dir: {why}"));
         }
-        let audit = config
-            .audit
-            .directory
-            .iter()
-            .map(|dir| ("audit.directory", dir));
+        let audit = config.audit.directory.iter().map(|dir| ("audit.directory", dir));
         let allowed = config.audit.allowed_directories.iter();
         let allowed = allowed.map(|dir| ("audit.allowed_directories", dir));
         let snapshots = config.snapshots.directory.iter();
@@ -174,8 +165,7 @@ impl Preflight {
             }
         } else if name.ends_with("_file") || name == "library" || key == "plugins.directory" {
             if let Err(error) = access(path, Access::READ_OK) {
-                self.errors
-                    .push(format!("{key}: cannot read {text}: {error}"));
+                self.errors.push(format!("{key}: cannot read {text}: {error}"));
             }
         } else if name.ends_with("_env") && std::env::var_os(text).is_none() {
             // Without the name, in whose place an operator may have written the credential.

@@ -37,8 +37,7 @@ pub fn reload_config(file: &Path, started: &Config) {
 /// A syntax error quotes its line, which can contain the credentials of a seal.
 pub(crate) fn without_excerpt(error: &str) -> String {
     let is_excerpt = |line: &&str| {
-        line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit())
-            .starts_with('|')
+        line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit()).starts_with('|')
     };
     let lines: Vec<&str> = error.lines().filter(|line| !is_excerpt(line)).collect();
     lines.join(": ")
@@ -63,9 +62,5 @@ pub(crate) fn changed_sections(started: &Config, mut config: Config) -> Vec<Stri
     };
     let (old, new) = (sections(started), sections(&config));
     let added = new.keys().filter(|name| !old.contains_key(*name));
-    old.keys()
-        .filter(|name| old.get(*name) != new.get(*name))
-        .chain(added)
-        .cloned()
-        .collect()
+    old.keys().filter(|name| old.get(*name) != new.get(*name)).chain(added).cloned().collect()
 }

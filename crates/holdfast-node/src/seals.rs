@@ -21,11 +21,7 @@ pub(crate) fn providers(seals: &[Seal]) -> Vec<Arc<dyn SealProvider>> {
         }
         Arc::new(Provider(seal.clone())) as Arc<dyn SealProvider>
     };
-    seals
-        .iter()
-        .filter(|seal| seal.unseals())
-        .map(provider)
-        .collect()
+    seals.iter().filter(|seal| seal.unseals()).map(provider).collect()
 }
 
 fn failed(error: Error) -> ProviderError {
@@ -50,10 +46,7 @@ impl SealProvider for Provider {
             let key = Zeroizing::new(*key.expose());
             let encrypted = self.0.encrypt(&cluster.to_string(), &key).await;
             let encrypted = encrypted.map_err(failed)?;
-            Ok(EncryptedKey {
-                bytes: encrypted.bytes,
-                depends_on: encrypted.by_cluster,
-            })
+            Ok(EncryptedKey { bytes: encrypted.bytes, depends_on: encrypted.by_cluster })
         })
     }
 
@@ -75,10 +68,7 @@ impl SealProvider for Provider {
         encrypted: &'a [u8],
     ) -> BoxFuture<'a, Result<bool, ProviderError>> {
         Box::pin(async move {
-            self.0
-                .is_outdated(&cluster.to_string(), encrypted)
-                .await
-                .map_err(failed)
+            self.0.is_outdated(&cluster.to_string(), encrypted).await.map_err(failed)
         })
     }
 

@@ -42,45 +42,23 @@ impl SecuritySettings {
         report.client_ca_pem = is_mutual.then(|| self.client_cas.pem.clone());
         let settings = [
             ("api.tls.require_and_verify_client_cert", json!(is_mutual)),
-            (
-                "api.tls.disable_client_certs",
-                json!(tls.disable_client_certs),
-            ),
+            ("api.tls.disable_client_certs", json!(tls.disable_client_certs)),
             (
                 "audit.allowed_directories",
-                sorted(
-                    config
-                        .audit
-                        .allowed_directories
-                        .iter()
-                        .map(|path| path.to_string_lossy()),
-                ),
+                sorted(config.audit.allowed_directories.iter().map(|path| path.to_string_lossy())),
             ),
-            (
-                "cluster.unseal_from_peers",
-                json!(config.cluster.unseal_from_peers),
-            ),
+            ("cluster.unseal_from_peers", json!(config.cluster.unseal_from_peers)),
             ("gameday.allow_faults", json!(allow_faults)),
-            (
-                "namespaces.max_per_tree",
-                json!(config.namespaces.max_per_tree),
-            ),
+            ("namespaces.max_per_tree", json!(config.namespaces.max_per_tree)),
         ];
         let all = &mut report.security_settings;
         let settings = settings.into_iter().chain(of_outbound(&config.outbound));
         all.extend(settings.map(|(key, value)| (key.to_owned(), value)));
         if is_mutual {
-            all.insert(
-                "api.tls.client_ca_file".to_owned(),
-                json!(self.client_cas.fingerprints),
-            );
+            all.insert("api.tls.client_ca_file".to_owned(), json!(self.client_cas.fingerprints));
         }
         // These are all switches.
-        for (key, value) in json!(config.compatibility)
-            .as_object()
-            .into_iter()
-            .flatten()
-        {
+        for (key, value) in json!(config.compatibility).as_object().into_iter().flatten() {
             all.insert(format!("compatibility.{key}"), value.clone());
         }
     }
@@ -90,48 +68,19 @@ fn of_outbound(outbound: &Rules) -> [(&'static str, Json); 11] {
     [
         ("outbound.allow", sorted(outbound.allow.iter().copied())),
         ("outbound.deny", sorted(outbound.deny.iter().copied())),
-        (
-            "outbound.tenant_deny",
-            sorted(outbound.tenant_deny.iter().copied()),
-        ),
-        (
-            "outbound.tenant_unix_sockets",
-            json!(outbound.tenant_unix_sockets),
-        ),
-        (
-            "outbound.tenant_pod_token",
-            json!(outbound.tenant_pod_token),
-        ),
-        (
-            "outbound.tenant_error_texts",
-            json!(outbound.tenant_error_texts),
-        ),
-        (
-            "outbound.cloud_identity_hosts",
-            sorted(&outbound.cloud_identity_hosts),
-        ),
-        (
-            "outbound.deny_cloud_identity",
-            json!(outbound.deny_cloud_identity),
-        ),
-        (
-            "outbound.proxy",
-            json!(outbound.proxy.as_ref().map(|_| "set")),
-        ),
-        (
-            "outbound.proxy_from_environment",
-            json!(outbound.proxy_from_environment),
-        ),
+        ("outbound.tenant_deny", sorted(outbound.tenant_deny.iter().copied())),
+        ("outbound.tenant_unix_sockets", json!(outbound.tenant_unix_sockets)),
+        ("outbound.tenant_pod_token", json!(outbound.tenant_pod_token)),
+        ("outbound.tenant_error_texts", json!(outbound.tenant_error_texts)),
+        ("outbound.cloud_identity_hosts", sorted(&outbound.cloud_identity_hosts)),
+        ("outbound.deny_cloud_identity", json!(outbound.deny_cloud_identity)),
+        ("outbound.proxy", json!(outbound.proxy.as_ref().map(|_| "set"))),
+        ("outbound.proxy_from_environment", json!(outbound.proxy_from_environment)),
         ("outbound.proxy_resolves", sorted(&outbound.proxy_resolves)),
     ]
 }
 
 /// The order of a list has no meaning.
 fn sorted(items: impl IntoIterator<Item: Into<String>>) -> Json {
-    json!(
-        items
-            .into_iter()
-            .map(Into::into)
-            .collect::<BTreeSet<String>>()
-    )
+    json!(items.into_iter().map(Into::into).collect::<BTreeSet<String>>())
 }

@@ -114,11 +114,8 @@ impl LiveSettings {
 
     /// Passes changed settings to the listeners and to consensus.
     pub(crate) fn apply(&mut self) -> Result<(), String> {
-        self.report
-            .holder_address
-            .clone_from(&self.of_cluster.holder_address);
-        self.security
-            .report(&self.started, self.allow_faults, &mut self.report);
+        self.report.holder_address.clone_from(&self.of_cluster.holder_address);
+        self.security.report(&self.started, self.allow_faults, &mut self.report);
         let of_file = self.report.of_file.clone();
         let mut of_cluster = self.of_cluster.settings.clone();
         if self.ignores_cluster_proxies {
@@ -130,8 +127,7 @@ impl LiveSettings {
             for proxies in &self.proxies {
                 proxies.replace(trusted.clone());
             }
-            self.consensus
-                .set_read_leases(read_leases(&settings).as_ref());
+            self.consensus.set_read_leases(read_leases(&settings).as_ref());
             self.report.applied = settings;
         }
         Ok(())

@@ -35,10 +35,7 @@ impl Standing {
         let marker = config.node.data_dir.join("removed");
         let is_marked = holdfast_store::check_owner(&config.node.data_dir)
             .and_then(|()| Ok(marker.try_exists()?))
-            .map_err(|source| StartError::Store {
-                dir: config.node.data_dir.clone(),
-                source,
-            })?;
+            .map_err(|source| StartError::Store { dir: config.node.data_dir.clone(), source })?;
         let own = config.member();
         Ok(Self {
             marker,

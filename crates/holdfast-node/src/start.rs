@@ -213,20 +213,13 @@ async fn run_with(
     reload: Arc<Notify>,
 ) -> Result<Ended, StartError> {
     let budget = reserve_descriptors(&config)?;
-    let options = ListenerOptions {
-        limits: budget.listener,
-        ..listener_options(&config)
-    };
+    let options = ListenerOptions { limits: budget.listener, ..listener_options(&config) };
     let listener = Listener::bind(options).await?;
     let standing = Standing::new(&config)?;
     let started = start_node(raft_threads, config.clone(), budget.waiting, port).await?;
     tracing::info!(node = config.node.id, api = %listener.local_addr(), "started");
     let (joining, join_identity) = (config.joining.clone(), config.join_identity.clone());
-    let Started {
-        node,
-        transport,
-        identity,
-    } = started;
+    let Started { node, transport, identity } = started;
     let mut listeners = loopback_listeners(&config, &budget.loopback).await;
     listeners.push(listener);
     let mut background = server_loops(&node, &config);
@@ -380,10 +373,8 @@ async fn start_node(
     };
     let seals = crate::seals::providers(&config.seals);
     let modules = Arc::new(Modules::of(&config.seals));
-    let settings = NodeSettings {
-        compatibility: config.compatibility,
-        namespaces: config.namespaces,
-    };
+    let settings =
+        NodeSettings { compatibility: config.compatibility, namespaces: config.namespaces };
     let vault_metrics = config.telemetry.vault_metrics;
     let outbound = config.outbound.clone();
     let holders = config.holders.clone();
@@ -413,21 +404,13 @@ async fn start_node(
     if unseal_from_peers {
         node.unseal_from_peers(&host);
     }
-    Ok(Started {
-        node,
-        transport,
-        identity,
-    })
+    Ok(Started { node, transport, identity })
 }
 
 /// Without a collector, nothing is spent on traces.
 fn links(config: &Config) -> TraceLinks {
     let is_traced = config.telemetry.otlp_endpoint.is_some();
-    if is_traced {
-        LINKS
-    } else {
-        TraceLinks::default()
-    }
+    if is_traced { LINKS } else { TraceLinks::default() }
 }
 
 pub(crate) async fn start_consensus(
@@ -474,15 +457,9 @@ async fn open_stores(dir: &Path) -> Result<Stores, StartError> {
         }
     })
     .await;
-    let opened = opened.unwrap_or_else(|_| {
-        Err(OpenError::Io(
-            "opening the data directory panicked".to_owned(),
-        ))
-    });
-    let opened = opened.map_err(|source| StartError::Store {
-        dir: dir.to_owned(),
-        source,
-    });
+    let opened = opened
+        .unwrap_or_else(|_| Err(OpenError::Io("opening the data directory panicked".to_owned())));
+    let opened = opened.map_err(|source| StartError::Store { dir: dir.to_owned(), source });
     Ok(opened??)
 }
 
@@ -534,8 +511,7 @@ fn server_loops(node: &Assembly, config: &Config) -> JoinSet<()> {
     let (core, replica) = (Arc::clone(&node.core), node.consensus.clone());
     background.spawn(async move {
         let leads = || replica.raft_status().role == Role::Leader;
-        core.supervise("autopilot", || core.run_autopilot(leads))
-            .await;
+        core.supervise("autopilot", || core.run_autopilot(leads)).await;
     });
     if config.telemetry.probe {
         let (core, replica) = (Arc::clone(&node.core), node.consensus.clone());
@@ -547,8 +523,7 @@ fn server_loops(node: &Assembly, config: &Config) -> JoinSet<()> {
     if config.holders.webhook_url_file.is_some() {
         let core = Arc::clone(&node.core);
         background.spawn(async move {
-            core.supervise("holders' webhook", || core.run_holder_webhook())
-                .await
+            core.supervise("holders' webhook", || core.run_holder_webhook()).await
         });
     }
     background
@@ -577,11 +552,7 @@ mod tests {
         };
         let peer = holdfast_ports::free_address();
         Config {
-            node: NodeSection {
-                id: 1,
-                data_dir: dir.join("data"),
-                invitation: None,
-            },
+            node: NodeSection { id: 1, data_dir: dir.join("data"), invitation: None },
             cluster: ClusterSection {
                 name: "test".to_owned(),
                 timing: TimingPreset::Lan,
@@ -659,12 +630,7 @@ mod tests {
         let config = single_node(dir.path());
         let port = requests.block_on(open_peer_port(&config)).unwrap();
         let node = requests
-            .block_on(start_node(
-                &raft_threads,
-                config,
-                WaitLimits::default(),
-                &port,
-            ))
+            .block_on(start_node(&raft_threads, config, WaitLimits::default(), &port))
             .unwrap()
             .node;
         let wait_for_time = |ms| {

@@ -39,17 +39,12 @@ pub(crate) struct Levels {
 
 impl Levels {
     pub(crate) const fn all(level: tracing::Level) -> Self {
-        Self {
-            configured: level,
-            loggers: [level; LOGGERS.len()],
-        }
+        Self { configured: level, loggers: [level; LOGGERS.len()] }
     }
 
     pub(crate) fn filter(&self) -> EnvFilter {
         let own = LOGGERS.iter().zip(self.loggers);
-        let own: String = own
-            .map(|((_, target), level)| format!(",{target}={level}"))
-            .collect();
+        let own: String = own.map(|((_, target), level)| format!(",{target}={level}")).collect();
         // Libraries log only errors and warnings, because their other messages may contain secrets.
         EnvFilter::new(format!(
             "warn,openraft=error,quinn=error,rustls=error,h2=error,hyper=error{own}"
@@ -148,10 +143,7 @@ pub(crate) fn log_variables(config: &Config) {
     }
     let variables = variables_in_use().join(", ");
     if !variables.is_empty() {
-        tracing::info!(
-            variables,
-            "environment variables override the configuration file"
-        );
+        tracing::info!(variables, "environment variables override the configuration file");
     }
 }
 

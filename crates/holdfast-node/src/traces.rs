@@ -36,10 +36,7 @@ static SHARE: OnceLock<f64> = OnceLock::new();
 static CONTINUED: AtomicU64 = AtomicU64::new(0);
 
 /// Connects spans of different nodes.
-pub(crate) const LINKS: TraceLinks = TraceLinks {
-    current,
-    set_parent,
-};
+pub(crate) const LINKS: TraceLinks = TraceLinks { current, set_parent };
 
 /// Sends with the node's own HTTP client. The exporter has a thread without a runtime, and logs nothing.
 #[derive(Debug)]
@@ -74,10 +71,7 @@ impl HttpClient for Client {
             }
         }
         let sent = sent.body("application/x-protobuf", request.into_body().to_vec());
-        let answer = self
-            .runtime
-            .spawn(Asker::process().scope(sent.send()))
-            .await?;
+        let answer = self.runtime.spawn(Asker::process().scope(sent.send())).await?;
         self.report(match &answer {
             Ok(answer) if (200..300).contains(&answer.status) => None,
             Ok(answer) => Some(format!("status {}", answer.status)),
@@ -98,10 +92,7 @@ pub(crate) fn layer<S>(
 where
     S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
 {
-    let client = Client {
-        runtime: Handle::current(),
-        failing: AtomicBool::new(false),
-    };
+    let client = Client { runtime: Handle::current(), failing: AtomicBool::new(false) };
     let exporter = SpanExporter::builder()
         .with_http()
         .with_http_client(client)
@@ -208,10 +199,7 @@ mod tests {
         let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));
         let client = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         tracing::subscriber::with_default(
-            subscriber(
-                vec![log()],
-                Some(layer.with_filter(filter_fn(is_traced)).boxed()),
-            ),
+            subscriber(vec![log()], Some(layer.with_filter(filter_fn(is_traced)).boxed())),
             || {
                 let request = tracing::info_span!(target: "trace", "request");
                 set_parent(&request, client);
@@ -224,11 +212,7 @@ mod tests {
         );
         let spans = exporter.0.lock();
         let trace = TraceId::from_hex("0af7651916cd43dd8448eb211c80319c").unwrap();
-        assert!(
-            spans
-                .iter()
-                .all(|span| span.span_context.trace_id() == trace)
-        );
+        assert!(spans.iter().all(|span| span.span_context.trace_id() == trace));
         assert_eq!(spans[0].parent_span_id, spans[1].span_context.span_id());
         let parent = SpanId::from_hex("b7ad6b7169203331").unwrap();
         assert_eq!(spans[1].parent_span_id, parent);

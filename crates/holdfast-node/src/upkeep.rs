@@ -79,9 +79,8 @@ impl Upkeep {
             results.push(self.follow_ca(names).await);
             report.distrusts_stored_ca = self.renewal.distrusts_stored_ca();
             report.missing_tls_names = self.renewal.missing_names(names);
-            report.configuration_error = report
-                .configuration_error
-                .or_else(|| self.renewal.files_error.clone());
+            report.configuration_error =
+                report.configuration_error.or_else(|| self.renewal.files_error.clone());
             self.core.report_settings(report);
             results.push(self.save_members(&mut members));
             results.push(self.observe_peers());
@@ -182,11 +181,7 @@ impl Upkeep {
         let Some(file) = &self.config.cluster.members_file else {
             return Ok(());
         };
-        if !self
-            .consensus
-            .members()
-            .is_some_and(|members| members.settled)
-        {
+        if !self.consensus.members().is_some_and(|members| members.settled) {
             return Ok(());
         }
         let status = self.consensus.status();
@@ -199,9 +194,7 @@ impl Upkeep {
             voter: member.voter,
         });
         let members: Vec<Member> = members.collect();
-        let has_own = members
-            .iter()
-            .any(|member| member.id == self.config.node.id);
+        let has_own = members.iter().any(|member| member.id == self.config.node.id);
         if !has_own || members == *saved {
             return Ok(());
         }

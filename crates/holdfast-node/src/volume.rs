@@ -61,11 +61,8 @@ mod tests {
         let mode = |name: &str| fs::metadata(dir.path().join(name)).unwrap().mode() & 0o777;
         assert!(!remove_group_access(dir.path()).unwrap());
         fs::create_dir(dir.path().join("data")).unwrap();
-        let files = [
-            ("data/store-id", 0o660, 0o600),
-            ("node.pem", 0o660, 0o600),
-            ("ca.pem", 0o664, 0o644),
-        ];
+        let files =
+            [("data/store-id", 0o660, 0o600), ("node.pem", 0o660, 0o600), ("ca.pem", 0o664, 0o644)];
         for (name, changed, _) in files {
             fs::write(dir.path().join(name), "").unwrap();
             set(name, changed);

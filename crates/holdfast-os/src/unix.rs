@@ -150,13 +150,7 @@ impl ProcessGroup {
         let child = command.spawn()?;
         let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         let pid = pid.ok_or_else(|| io::Error::other("it has no process id"))?;
-        Ok((
-            child,
-            Self {
-                pid,
-                shares_terminal,
-            },
-        ))
+        Ok((child, Self { pid, shares_terminal }))
     }
 
     /// Signals the child and, if `to_all` and the group is its own, what it has started.

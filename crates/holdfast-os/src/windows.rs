@@ -87,9 +87,7 @@ fn with_private_acl<T>(
         check(acl::InitializeSecurityDescriptor(descriptor, 1))?;
         check(acl::SetSecurityDescriptorOwner(descriptor, sid, 0))?;
         check(acl::SetSecurityDescriptorDacl(descriptor, 1, list, 0))?;
-        check(acl::SetSecurityDescriptorControl(
-            descriptor, PROTECTED, PROTECTED,
-        ))?;
+        check(acl::SetSecurityDescriptorControl(descriptor, PROTECTED, PROTECTED))?;
     }
     let attributes = SECURITY_ATTRIBUTES {
         nLength: u32::try_from(size_of::<SECURITY_ATTRIBUTES>()).map_err(io::Error::other)?,
@@ -120,9 +118,7 @@ pub fn create_private_dir(path: &Path, recursive: bool) -> io::Result<()> {
         create_private_dir(parent, true)?;
     }
     // SAFETY: the pointers are valid during the call.
-    with_private_acl(path, |path, acl| unsafe {
-        check(fs::CreateDirectoryW(path, acl))
-    })
+    with_private_acl(path, |path, acl| unsafe { check(fs::CreateDirectoryW(path, acl)) })
 }
 
 pub fn runtime_dir(_: &Path, _: &str) -> io::Result<tempfile::TempDir> {
@@ -239,13 +235,7 @@ impl ProcessGroup {
         if child.try_wait()?.is_none() {
             added?;
         }
-        Ok((
-            child,
-            Self {
-                job,
-                shares_terminal: true,
-            },
-        ))
+        Ok((child, Self { job, shares_terminal: true }))
     }
 
     pub fn signal(&self, _: Signal, _: bool) -> io::Result<()> {

@@ -21,10 +21,7 @@ fn generated_reference_is_current() -> Result<(), Box<dyn Error>> {
         fs::create_dir(stored)?;
         generate(stored)?;
     }
-    assert!(
-        contents(stored)? == current,
-        "{GENERATED} is stale; run `cargo xtask reference`"
-    );
+    assert!(contents(stored)? == current, "{GENERATED} is stale; run `cargo xtask reference`");
     Ok(())
 }
 
@@ -36,13 +33,7 @@ fn contents(folder: &Path) -> std::io::Result<BTreeMap<OsString, Vec<u8>>> {
 fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
     let root = Path::new(ROOT);
     let mut files = Vec::new();
-    for folder in [
-        "dbplugin",
-        "envoy",
-        "holdfast/peer/v1",
-        "holdfast/v1",
-        "secrets_store",
-    ] {
+    for folder in ["dbplugin", "envoy", "holdfast/peer/v1", "holdfast/v1", "secrets_store"] {
         collect(&root.join(folder), &mut files)?;
     }
     files.sort();

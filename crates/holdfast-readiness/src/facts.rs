@@ -141,9 +141,7 @@ async fn own_status(source: &impl FactSource, member: &HaMember) -> Fact<(HaStat
     let status: HaStatus = parse(HA_STATUS, &body)?;
     match status.answered_by.node_id {
         id if id == member.node_id => Ok((status, body["answered_by"].take())),
-        id => Err(Unknown::Unreadable(format!(
-            "node {id} answers at {address}"
-        ))),
+        id => Err(Unknown::Unreadable(format!("node {id} answers at {address}"))),
     }
 }
 
@@ -153,23 +151,17 @@ async fn own_status(source: &impl FactSource, member: &HaMember) -> Fact<(HaStat
 /// # Errors
 /// If the response is malformed.
 pub async fn read_members(source: &impl FactSource, status: &Json) -> Fact<Vec<HaMember>> {
-    let HaStatus {
-        nodes: mut members,
-        answered_by,
-    } = parse(HA_STATUS, status)?;
+    let HaStatus { nodes: mut members, answered_by } = parse(HA_STATUS, status)?;
     // The leader may reach a node that a follower does not.
     if !members.iter().all(answers)
-        && let Some(leader) = members
-            .iter()
-            .find(|one| one.active_node && one.node_id != answered_by.node_id)
+        && let Some(leader) =
+            members.iter().find(|one| one.active_node && one.node_id != answered_by.node_id)
         && let Ok((own, _)) = own_status(source, leader).await
     {
         members = own.nodes;
     }
     if members.is_empty() {
-        return Err(Unknown::Unreadable(format!(
-            "{HA_STATUS}: this node knows no members"
-        )));
+        return Err(Unknown::Unreadable(format!("{HA_STATUS}: this node knows no members")));
     }
     for at in 0..members.len() {
         let member = &members[at];
@@ -179,15 +171,9 @@ pub async fn read_members(source: &impl FactSource, status: &Json) -> Fact<Vec<H
             && member.sealed == Some(false)
             && let Ok((own, _)) = own_status(source, member).await
         {
-            let peers = || {
-                own.nodes
-                    .iter()
-                    .filter(|peer| peer.node_id != member.node_id)
-            };
-            let leader = own
-                .nodes
-                .iter()
-                .find(|peer| peer.active_node && fault != Some(NodeFault::Behind));
+            let peers = || own.nodes.iter().filter(|peer| peer.node_id != member.node_id);
+            let leader =
+                own.nodes.iter().find(|peer| peer.active_node && fault != Some(NodeFault::Behind));
             members[at].view = Some(MemberView {
                 peer_contact_ms: peers()
                     .filter_map(|peer| Some((peer.node_id, peer.last_contact_ms?)))
@@ -237,12 +223,7 @@ async fn schedules(source: &impl FactSource) -> Fact<Vec<ScheduleFacts>> {
         let config = read(source, None, &format!("{config}/{name}"), &[]).await?;
         let status = read(source, None, &format!("{SCHEDULES}/status/{name}"), &[]).await?;
         let probe = read(source, None, &format!("{SCHEDULES}/probe/{name}"), &[]).await;
-        schedules.push(ScheduleFacts {
-            name,
-            config,
-            status,
-            probe,
-        });
+        schedules.push(ScheduleFacts { name, config, status, probe });
     }
     Ok(schedules)
 }

@@ -115,11 +115,8 @@ pub fn answers(member: &HaMember) -> bool {
 /// with the answering node, whose clock may be the wrong one.
 #[must_use]
 pub fn clock_error_ms(members: &[HaMember], member: &HaMember) -> i64 {
-    let mut skews: Vec<i64> = members
-        .iter()
-        .filter(|one| answers(one))
-        .map(|one| one.clock_skew_ms)
-        .collect();
+    let mut skews: Vec<i64> =
+        members.iter().filter(|one| answers(one)).map(|one| one.clock_skew_ms).collect();
     skews.sort_unstable();
     let median = match skews.len() {
         count @ 3.. if answers(member) => 0.clamp(skews[(count - 1) / 2], skews[count / 2]),
@@ -191,16 +188,11 @@ impl<'a> ClusterHealth<'a> {
     /// A cluster has at most 31 members. Any beyond the bits of a set count for the quorum's size only.
     fn select(&self, wanted: impl Fn(&HaMember) -> bool) -> MemberSet {
         let all = self.members.iter().zip(0..MemberSet::BITS);
-        all.filter(|(one, _)| wanted(one))
-            .map(|(_, at)| 1 << at)
-            .sum()
+        all.filter(|(one, _)| wanted(one)).map(|(_, at)| 1 << at).sum()
     }
 
     fn replicates(&self, member: &HaMember) -> bool {
-        matches!(
-            self.fault(member),
-            None | Some(NodeFault::Sealed | NodeFault::AuditFailing)
-        )
+        matches!(self.fault(member), None | Some(NodeFault::Sealed | NodeFault::AuditFailing))
     }
 
     /// The worst fault of a member.
@@ -216,21 +208,12 @@ impl<'a> ClusterHealth<'a> {
             (!answers(member), NodeFault::Unreachable),
             (member.quarantined, NodeFault::Quarantined),
             (member.disk_stalled == Some(true), NodeFault::DiskStalled),
-            (
-                member.disk_room == Some(DiskLevel::Full),
-                NodeFault::DiskFull,
-            ),
-            (
-                view.is_some_and(|view| view.clock_wrong),
-                NodeFault::ClockWrong,
-            ),
+            (member.disk_room == Some(DiskLevel::Full), NodeFault::DiskFull),
+            (view.is_some_and(|view| view.clock_wrong), NodeFault::ClockWrong),
             // Without a leader, every state is stale.
             (is_behind && self.leader != 0, NodeFault::Behind),
             (member.sealed != Some(false), NodeFault::Sealed),
-            (
-                view.is_some_and(|view| view.audit_failing),
-                NodeFault::AuditFailing,
-            ),
+            (view.is_some_and(|view| view.audit_failing), NodeFault::AuditFailing),
         ]
         .into_iter()
         .find_map(|(holds, fault)| holds.then_some(fault))
@@ -249,11 +232,7 @@ impl<'a> ClusterHealth<'a> {
     }
 
     fn links_that_are(&self, state: Option<bool>) -> Vec<(u64, u64)> {
-        let running = || {
-            self.members
-                .iter()
-                .filter(|one| answers(one) && !one.quarantined)
-        };
+        let running = || self.members.iter().filter(|one| answers(one) && !one.quarantined);
         running()
             .flat_map(|one| running().map(move |other| (one, other)))
             .filter(|(one, other)| one.node_id < other.node_id && (one.voter || other.voter))
@@ -277,12 +256,10 @@ impl<'a> ClusterHealth<'a> {
     /// Whether `size` of these members all reach each other.
     fn has_clique(&self, set: MemberSet, size: u32) -> bool {
         set.count_ones() >= size
-            && positions(set)
-                .find(|at| set & !self.links[*at].0 != 0)
-                .is_none_or(|at| {
-                    self.has_clique(set & !(1 << at), size)
-                        || self.has_clique(set & self.links[at].0, size)
-                })
+            && positions(set).find(|at| set & !self.links[*at].0 != 0).is_none_or(|at| {
+                self.has_clique(set & !(1 << at), size)
+                    || self.has_clique(set & self.links[at].0, size)
+            })
     }
 
     fn shortfall(&self, lost: MemberSet) -> Option<Shortfall> {
@@ -310,9 +287,7 @@ impl<'a> ClusterHealth<'a> {
         let electors = self.electors & !lost;
         let mut electable =
             positions(electors).filter(|at| is_quorum(self.links[*at].1 & electors));
-        electable
-            .find(|at| !leads_well(*at))
-            .map(Shortfall::BadLeader)
+        electable.find(|at| !leads_well(*at)).map(Shortfall::BadLeader)
     }
 
     /// Whether writes go on without these nodes.
@@ -338,10 +313,7 @@ impl<'a> ClusterHealth<'a> {
                 causes => format!("{what} ({causes})"),
             }
         });
-        StopVerdict {
-            can_stop: reason.is_none(),
-            reason,
-        }
+        StopVerdict { can_stop: reason.is_none(), reason }
     }
 
     /// What is wrong or unknown among the other members.
@@ -371,15 +343,9 @@ impl<'a> ClusterHealth<'a> {
     pub fn regions(&self) -> BTreeMap<&'a str, StopVerdict> {
         let mut regions = BTreeMap::<_, Vec<u64>>::new();
         for one in self.members.iter().filter(|one| !one.region.is_empty()) {
-            regions
-                .entry(one.region.as_str())
-                .or_default()
-                .push(one.node_id);
+            regions.entry(one.region.as_str()).or_default().push(one.node_id);
         }
-        regions
-            .into_iter()
-            .map(|(name, nodes)| (name, self.without(&nodes)))
-            .collect()
+        regions.into_iter().map(|(name, nodes)| (name, self.without(&nodes))).collect()
     }
 
     /// How many nodes can fail, whichever they are.
@@ -394,16 +360,10 @@ impl<'a> ClusterHealth<'a> {
             for lost in losses {
                 let mut tried = BTreeSet::new();
                 let left = positions((self.electors | self.serving) & !lost);
-                larger.extend(
-                    left.filter(|at| tried.insert(traits(*at)))
-                        .map(|at| lost | 1 << at),
-                );
+                larger.extend(left.filter(|at| tried.insert(traits(*at))).map(|at| lost | 1 << at));
             }
             if !(1..=LOSSES_MAX).contains(&larger.len())
-                || larger
-                    .iter()
-                    .chain(&[0])
-                    .any(|lost| self.shortfall(*lost).is_some())
+                || larger.iter().chain(&[0]).any(|lost| self.shortfall(*lost).is_some())
             {
                 return tolerance;
             }
@@ -452,10 +412,8 @@ pub(crate) mod tests {
                 for (member, error) in members.iter_mut().zip(errors) {
                     member.clock_skew_ms = error - own;
                 }
-                let found: Vec<_> = members
-                    .iter()
-                    .map(|one| clock_error_ms(&members, one))
-                    .collect();
+                let found: Vec<_> =
+                    members.iter().map(|one| clock_error_ms(&members, one)).collect();
                 assert_eq!(found, errors);
             }
         }
@@ -475,10 +433,7 @@ pub(crate) mod tests {
     fn judged(members: &[HaMember]) -> (Vec<u64>, u64) {
         let health = ClusterHealth::of(members);
         let ids = members.iter().map(|one| one.node_id);
-        (
-            ids.filter(|id| health.without(&[*id]).can_stop).collect(),
-            health.failure_tolerance(),
-        )
+        (ids.filter(|id| health.without(&[*id]).can_stop).collect(), health.failure_tolerance())
     }
 
     #[test]
@@ -531,9 +486,7 @@ pub(crate) mod tests {
     #[test]
     fn every_possible_leader_must_reach_a_node_that_serves() {
         let mut members = voters(5);
-        members[1..4]
-            .iter_mut()
-            .for_each(|one| one.sealed = Some(true));
+        members[1..4].iter_mut().for_each(|one| one.sealed = Some(true));
         cut(&mut members, &[(2, 5)]);
         let reason = ClusterHealth::of(&members).without(&[1]).reason.unwrap();
         assert!(reason.starts_with("node 2 could lead"), "{reason}");

@@ -42,10 +42,7 @@ pub fn lost(members: &[HaMember]) -> Option<Lost> {
     };
     let answer = if left.len() == 1 { "answers" } else { "answer" };
     Some(Lost {
-        what: format!(
-            "No majority: {} of {count} voting nodes {answer}",
-            left.len()
-        ),
+        what: format!("No majority: {} of {count} voting nodes {answer}", left.len()),
         fix: format!("{start} If they are gone for good: `holdfast operator recover --dry-run`."),
     })
 }
@@ -70,37 +67,15 @@ mod tests {
         assert!(lost(&[]).is_none());
         assert!(lost(&voters(&[up, up, down])).is_none());
         for (contacts, what, fix) in [
-            (
-                &[up, down, None][..],
-                "1 of 3 voting nodes answers",
-                "Start node 4 or 5.",
-            ),
-            (
-                &[up, down][..],
-                "1 of 2 voting nodes answers",
-                "Start node 4.",
-            ),
-            (
-                &[up, down, down, down][..],
-                "1 of 4",
-                "Start 2 of the nodes 4, 5, 6.",
-            ),
-            (
-                &[down, down][..],
-                "0 of 2 voting nodes answer",
-                "Start the nodes 3 and 4.",
-            ),
+            (&[up, down, None][..], "1 of 3 voting nodes answers", "Start node 4 or 5."),
+            (&[up, down][..], "1 of 2 voting nodes answers", "Start node 4."),
+            (&[up, down, down, down][..], "1 of 4", "Start 2 of the nodes 4, 5, 6."),
+            (&[down, down][..], "0 of 2 voting nodes answer", "Start the nodes 3 and 4."),
         ] {
             let mut members = voters(contacts);
-            members.push(HaMember {
-                voter: false,
-                ..voters(&[up]).remove(0)
-            });
+            members.push(HaMember { voter: false, ..voters(&[up]).remove(0) });
             let lost = lost(&members).unwrap();
-            assert!(
-                lost.what.contains(what) && lost.fix.starts_with(fix),
-                "{lost:?}"
-            );
+            assert!(lost.what.contains(what) && lost.fix.starts_with(fix), "{lost:?}");
         }
     }
 }

@@ -24,22 +24,14 @@ pub(crate) fn last_passed(facts: &Facts) -> Vec<(&'static str, String)> {
 }
 
 pub(crate) fn game_days(facts: &Facts, checked: &mut Checked) -> Fact<()> {
-    let Ok(all) = facts
-        .game_days
-        .as_ref()
-        .map_err(|why| checked.skip_harmless(why))
-    else {
+    let Ok(all) = facts.game_days.as_ref().map_err(|why| checked.skip_harmless(why)) else {
         return Ok(());
     };
     for (kind, plan) in KINDS {
         let what = match all.results.iter().find(|one| one.rehearsed == kind) {
             None => format!("A {kind} was never rehearsed"),
             Some(last) if last.verdict != "passed" => {
-                let ended = if last.verdict == "failed" {
-                    "failed"
-                } else {
-                    "was inconclusive"
-                };
+                let ended = if last.verdict == "failed" { "failed" } else { "was inconclusive" };
                 format!("The last {kind} rehearsal, on {}, {ended}", date(last))
             }
             Some(last) if facts.age_s(&last.time)? > DUE_DAYS * 86_400 => {

@@ -64,9 +64,7 @@ impl Checked {
         fact: fn(&NodeFacts) -> &Fact<T>,
     ) -> Fact<Vec<(u64, &'a T)>> {
         let known = |node: &'a NodeFacts| {
-            let fact = fact(node)
-                .as_ref()
-                .map_err(|why| self.skip_node(node.id, why));
+            let fact = fact(node).as_ref().map_err(|why| self.skip_node(node.id, why));
             Some((node.id, fact.ok()?))
         };
         Ok(facts.nodes.as_ref()?.iter().filter_map(known).collect())
@@ -79,12 +77,7 @@ impl Checked {
         why: &'static str,
         fix: impl Into<String>,
     ) {
-        self.findings.push(Finding {
-            weight,
-            what: what.into(),
-            why,
-            fix: fix.into(),
-        });
+        self.findings.push(Finding { weight, what: what.into(), why, fix: fix.into() });
     }
 }
 

@@ -45,12 +45,7 @@ pub(crate) fn key_shares(facts: &Facts, checked: &mut Checked) -> Fact<()> {
 
 fn holder_webhook(facts: &Facts, checked: &mut Checked) {
     // The checks of the nodes report those that are unreadable.
-    for own in facts
-        .nodes
-        .iter()
-        .flatten()
-        .filter_map(|node| node.own.as_ref().ok())
-    {
+    for own in facts.nodes.iter().flatten().filter_map(|node| node.own.as_ref().ok()) {
         if let Some(error) = &own.holder_webhook_error {
             checked.add(
                 Weight::Serious,
@@ -64,10 +59,7 @@ fn holder_webhook(facts: &Facts, checked: &mut Checked) {
 
 pub(crate) fn key_holders(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     holder_webhook(facts, checked);
-    let Ok((counts, roster)) = facts
-        .holders
-        .as_ref()
-        .map_err(|why| checked.skip_harmless(why))
+    let Ok((counts, roster)) = facts.holders.as_ref().map_err(|why| checked.skip_harmless(why))
     else {
         return Ok(());
     };
@@ -77,18 +69,9 @@ pub(crate) fn key_holders(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     };
     let names = |is_due: fn(&&HolderCustody) -> bool| {
         let name = |holder: &HolderCustody| {
-            holder
-                .name
-                .clone()
-                .unwrap_or_else(|| format!("share {}", holder.share))
+            holder.name.clone().unwrap_or_else(|| format!("share {}", holder.share))
         };
-        roster
-            .holders
-            .iter()
-            .filter(is_due)
-            .map(name)
-            .collect::<Vec<_>>()
-            .join(", ")
+        roster.holders.iter().filter(is_due).map(name).collect::<Vec<_>>().join(", ")
     };
     match &counts.backup {
         // The check of the backups reports the other obstacles.
@@ -136,13 +119,8 @@ pub(crate) fn audit(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     faults(facts, checked, "audit").unwrap_or_else(|why| checked.skip(why));
     let devices = facts.audit.as_ref()?;
     let is_required = |device: &AuditDevice| {
-        let is_optional = device
-            .options
-            .get("required")
-            .is_some_and(|own| own == "false");
-        device
-            .required
-            .unwrap_or(!device.discards() && !is_optional)
+        let is_optional = device.options.get("required").is_some_and(|own| own == "false");
+        device.required.unwrap_or(!device.discards() && !is_optional)
     };
     let fix = "holdfast audit enable file file_path=audit.log";
     match (devices.len(), devices.values().any(is_required)) {
@@ -161,11 +139,8 @@ pub(crate) fn audit(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         _ => {}
     }
     for (id, own) in checked.of_nodes(facts, |node| &node.own)? {
-        let failing = checked.reported(
-            id,
-            "failing audit devices",
-            own.failing_audit_devices.as_ref(),
-        );
+        let failing =
+            checked.reported(id, "failing audit devices", own.failing_audit_devices.as_ref());
         for (path, device) in devices {
             if failing.is_some_and(|failing| failing.contains(&device.accessor)) {
                 let what = format!("The audit device {path} fails on node {id}");
@@ -183,17 +158,11 @@ pub(crate) fn audit(facts: &Facts, checked: &mut Checked) -> Fact<()> {
 
 pub(crate) fn root_tokens(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let access = facts.access.as_ref()?;
-    let roots = access
-        .tokens
-        .iter()
-        .filter(|token| token.policies.iter().any(|policy| policy == "root"));
+    let roots =
+        access.tokens.iter().filter(|token| token.policies.iter().any(|policy| policy == "root"));
     // A root token can always look itself up.
-    let is_own = |accessor: &&String| {
-        facts
-            .own_token
-            .as_ref()
-            .is_ok_and(|own| own.accessor == **accessor)
-    };
+    let is_own =
+        |accessor: &&String| facts.own_token.as_ref().is_ok_and(|own| own.accessor == **accessor);
     let (own, others): (Vec<_>, Vec<_>) = roots.map(|token| &token.accessor).partition(is_own);
     let why = "it may do everything, and it is nobody's in the audit log";
     if let Some(first) = others.first() {
@@ -241,24 +210,15 @@ pub(crate) fn leases(facts: &Facts, checked: &mut Checked) -> Fact<()> {
             retried: *retried,
             irrevocable: 0,
         };
-        leases
-            .removed_mounts
-            .iter()
-            .flatten()
-            .map(disabled)
-            .collect()
+        leases.removed_mounts.iter().flatten().map(disabled).collect()
     });
     for one in mounts {
-        let (path, count) = (
-            format!("{}{}", one.namespace, one.mount),
-            one.retried + one.irrevocable,
-        );
+        let (path, count) =
+            (format!("{}{}", one.namespace, one.mount), one.retried + one.irrevocable);
         let mut flags = format!("--prefix {}", shell_word(one.mount.trim_end_matches('/')));
         if !one.namespace.is_empty() {
-            flags = format!(
-                "--namespace {} {flags}",
-                shell_word(one.namespace.trim_end_matches('/'))
-            );
+            flags =
+                format!("--namespace {} {flags}", shell_word(one.namespace.trim_end_matches('/')));
         }
         let (weight, what, next) = if one.disabled {
             let what =
@@ -280,11 +240,7 @@ pub(crate) fn leases(facts: &Facts, checked: &mut Checked) -> Fact<()> {
             )
         } else {
             let what = format!("{path} has leases whose revocation has failed ({count})");
-            (
-                Weight::Advice,
-                what,
-                "The cluster tries again within an hour.".to_owned(),
-            )
+            (Weight::Advice, what, "The cluster tries again within an hour.".to_owned())
         };
         let why = "they may still work until the cluster can remove them";
         checked.add(weight, what, why, format!("Repair the connection. {next}"));
@@ -294,11 +250,7 @@ pub(crate) fn leases(facts: &Facts, checked: &mut Checked) -> Fact<()> {
 
 /// Lists what the cluster setting `vault_create_update` would change.
 pub(crate) fn policies(facts: &Facts, checked: &mut Checked) -> Fact<()> {
-    let Ok(migration) = facts
-        .migration
-        .as_ref()
-        .map_err(|why| checked.skip_harmless(why))
-    else {
+    let Ok(migration) = facts.migration.as_ref().map_err(|why| checked.skip_harmless(why)) else {
         return Ok(());
     };
     let Some(status) = &migration.create_update else {
@@ -306,11 +258,7 @@ pub(crate) fn policies(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         return Ok(());
     };
     if !status.as_vault {
-        let first = if status.can_switch {
-            ""
-        } else {
-            "upgrade all nodes, then "
-        };
+        let first = if status.can_switch { "" } else { "upgrade all nodes, then " };
         checked.add(
             Weight::Advice,
             format!("`create` and `update` differ from Vault on {} routes (affected rules: {})", status.routes.len(), status.affected.len()),
@@ -329,12 +277,7 @@ pub(crate) fn policies(facts: &Facts, checked: &mut Checked) -> Fact<()> {
             "vault_create_update affects the rule {:?} of policy {}{} on {}",
             rule.path, rule.namespace, rule.policy, rule.route
         );
-        checked.add(
-            Weight::Advice,
-            what,
-            why,
-            "name both capabilities in the rule, or neither",
-        );
+        checked.add(Weight::Advice, what, why, "name both capabilities in the rule, or neither");
     }
     if !status.complete {
         checked.skip_harmless(
@@ -388,10 +331,7 @@ fn retired_keys(facts: &Facts, status: &RecoveryStatus, checked: &mut Checked) {
         }
     }
     let is_member = |id: &u64| {
-        facts
-            .members
-            .as_ref()
-            .map_or(true, |all| all.iter().any(|one| one.node_id == *id))
+        facts.members.as_ref().map_or(true, |all| all.iter().any(|one| one.node_id == *id))
     };
     if status.ca_rotation_unfinished == Some(true)
         || status.ca_unconfirmed_nodes.iter().flatten().any(is_member)
@@ -424,12 +364,7 @@ pub(crate) fn recovery(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     }
     for difference in &status.differences {
         if let Some((why, fix)) = difference.follow_up() {
-            checked.add(
-                Weight::Advice,
-                difference.to_string(),
-                why,
-                format!("{fix}; {DONE}"),
-            );
+            checked.add(Weight::Advice, difference.to_string(), why, format!("{fix}; {DONE}"));
         }
     }
     for path in &status.paused_mounts {
@@ -489,11 +424,7 @@ fn rotation(checked: &mut Checked, one: &RotationProblem) {
 
 fn schedule(facts: &Facts, checked: &mut Checked, one: &ScheduleFacts) -> Fact<()> {
     let (name, config, status) = (&one.name, &one.config, &one.status);
-    let age_s = status
-        .last_snapshot_time
-        .as_ref()
-        .map(|time| facts.age_s(time))
-        .transpose()?;
+    let age_s = status.last_snapshot_time.as_ref().map(|time| facts.age_s(time)).transpose()?;
     let warning = &status.last_retention_warning;
     if !warning.is_empty() {
         checked.add(
@@ -524,10 +455,9 @@ fn schedule(facts: &Facts, checked: &mut Checked, one: &ScheduleFacts) -> Fact<(
         }
         // A server with this route also reports rekeys.
         Some(_) => match one.probe.as_ref().map_err(|why| checked.skip(why)) {
-            Ok(probe) if !probe.error.is_empty() => format!(
-                "The last snapshot of schedule {name} cannot be read ({})",
-                probe.error
-            ),
+            Ok(probe) if !probe.error.is_empty() => {
+                format!("The last snapshot of schedule {name} cannot be read ({})", probe.error)
+            }
             _ => return Ok(()),
         },
     };
@@ -573,12 +503,7 @@ fn schedule_fix(name: &str, error: &str) -> String {
 
 fn archive(facts: &Facts, checked: &mut Checked, one: &ScheduleFacts) {
     let name = &one.name;
-    if let Some(damage) = one
-        .status
-        .archive_damage
-        .as_ref()
-        .filter(|text| !text.is_empty())
-    {
+    if let Some(damage) = one.status.archive_damage.as_ref().filter(|text| !text.is_empty()) {
         checked.add(
             Weight::Serious,
             format!("The continuous backup of schedule {name} is damaged ({damage})"),
@@ -635,10 +560,7 @@ fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         schedule(facts, checked, one)?;
         archive(facts, checked, one);
     }
-    if schedules
-        .iter()
-        .all(|one| one.config.storage_type == "local")
-    {
+    if schedules.iter().all(|one| one.config.storage_type == "local") {
         checked.add(
             Weight::Advice,
             "Snapshots are stored only on the nodes' own disks",
@@ -685,10 +607,7 @@ mod tests {
     #[test]
     fn fix_of_a_schedule_is_that_of_its_pause() {
         for (error, fix) in [
-            (
-                "paused, because a restore has put the cluster CA",
-                "`recovery`",
-            ),
+            ("paused, because a restore has put the cluster CA", "`recovery`"),
             ("paused, because a snapshot was restored", "resume a"),
             ("outgoing work is paused, because the", "operator resume"),
             ("file://node-1/paused: no space", "run a"),

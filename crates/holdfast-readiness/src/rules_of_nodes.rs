@@ -22,11 +22,7 @@ const SILENT: &str = "it does not answer the others";
 pub(crate) fn disks(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     for member in facts.members.as_ref()? {
         let id = member.node_id;
-        match member
-            .disk_room
-            .zip(member.disk_free_bytes)
-            .zip(member.disk_stalled)
-        {
+        match member.disk_room.zip(member.disk_free_bytes).zip(member.disk_stalled) {
             _ if !answers(member) => checked.skip_node(id, SILENT),
             None => checked.skip_node(id, "it does not report the state of its disk"),
             Some(((DiskLevel::Low, free), _)) => checked.add(
@@ -63,11 +59,7 @@ pub(crate) fn automatic_seals(facts: &Facts, checked: &mut Checked) -> Fact<()> 
                 ),
                 _ => "holdfast operator auto-unseal list".to_owned(),
             };
-            let error = seal
-                .error
-                .as_ref()
-                .map(|error| format!(" ({error})"))
-                .unwrap_or_default();
+            let error = seal.error.as_ref().map(|error| format!(" ({error})")).unwrap_or_default();
             checked.add(
                 Weight::Serious,
                 format!("Automatic seal {} on node {id}: {state}{error}", seal.name),
@@ -105,9 +97,7 @@ pub(crate) fn automatic_seals(facts: &Facts, checked: &mut Checked) -> Fact<()> 
 
 pub(crate) fn encryption(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let members = facts.members.as_ref()?;
-    let plain = members
-        .iter()
-        .filter(|member| member.api_address.starts_with("http://"));
+    let plain = members.iter().filter(|member| member.api_address.starts_with("http://"));
     let plain: Vec<String> = plain.map(|member| member.node_id.to_string()).collect();
     if !plain.is_empty() {
         checked.add(
@@ -123,11 +113,9 @@ pub(crate) fn encryption(facts: &Facts, checked: &mut Checked) -> Fact<()> {
 pub(crate) fn certificates(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let mut ca_days = Vec::new();
     for (id, own) in checked.of_nodes(facts, |node| &node.own)? {
-        if let Some(expires) = checked.reported(
-            id,
-            "when the CA expires",
-            own.ca_certificate_expires.as_ref(),
-        ) {
+        if let Some(expires) =
+            checked.reported(id, "when the CA expires", own.ca_certificate_expires.as_ref())
+        {
             ca_days.push(-facts.age_s(expires)? / DAY_S);
         }
         if own.distrusts_stored_ca == Some(true) {
@@ -151,11 +139,7 @@ pub(crate) fn certificates(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         ] {
             let Some(expires) = expires else { continue };
             let days = -facts.age_s(expires)? / DAY_S;
-            let weight = if days < 7 {
-                Weight::Serious
-            } else {
-                Weight::Advice
-            };
+            let weight = if days < 7 { Weight::Serious } else { Weight::Advice };
             if days < 21 {
                 let what = format!("The certificate of node {id} for {whom} ends in {days} days");
                 let fix = "write new certificate files; the node uses them without a restart";
@@ -165,11 +149,7 @@ pub(crate) fn certificates(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     }
     if let Some(days @ ..=CA_ADVICE_DAYS) = ca_days.into_iter().min() {
         checked.add(
-            if days < CA_SERIOUS_DAYS {
-                Weight::Serious
-            } else {
-                Weight::Advice
-            },
+            if days < CA_SERIOUS_DAYS { Weight::Serious } else { Weight::Advice },
             format!("The cluster CA expires in {days} days"),
             "clients will refuse every node",
             "move to a new CA, as docs/operations/tls.md describes",
@@ -212,11 +192,7 @@ pub(crate) fn clocks(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         if off_ms < CLOCK_ADVICE_MS {
             continue;
         }
-        let weight = if off_ms < CLOCK_SERIOUS_MS {
-            Weight::Advice
-        } else {
-            Weight::Serious
-        };
+        let weight = if off_ms < CLOCK_SERIOUS_MS { Weight::Advice } else { Weight::Serious };
         checked.add(
             weight,
             format!("The clock of node {id} is {skew_ms} ms off"),
@@ -273,18 +249,13 @@ pub(crate) fn read_leases(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         }
         let ids = own.read_lease_holders.as_deref().unwrap_or_default();
         let regions = own.read_lease_regions.as_deref().unwrap_or_default();
-        let unknown_ids = ids
-            .iter()
-            .filter(|id| members.iter().all(|one| one.node_id != **id));
+        let unknown_ids = ids.iter().filter(|id| members.iter().all(|one| one.node_id != **id));
         unmatched.extend(unknown_ids.map(u64::to_string));
-        let unknown_regions = regions
-            .iter()
-            .filter(|name| members.iter().all(|one| one.region != **name));
+        let unknown_regions =
+            regions.iter().filter(|name| members.iter().all(|one| one.region != **name));
         unmatched.extend(unknown_regions.map(|name| format!("{name:?}")));
         let is_chosen = ids.contains(&id)
-            || members
-                .iter()
-                .any(|one| one.node_id == id && regions.contains(&one.region))
+            || members.iter().any(|one| one.node_id == id && regions.contains(&one.region))
             || (ids.is_empty() && regions.is_empty());
         if is_chosen && !own.read_lease {
             let what = format!("Node {id} holds no read lease");
@@ -304,10 +275,7 @@ pub(crate) fn read_leases(facts: &Facts, checked: &mut Checked) -> Fact<()> {
 pub(crate) fn versions(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (id, health) in checked.of_nodes(facts, |node| &node.health)? {
-        versions
-            .entry(&health.version)
-            .or_default()
-            .push(id.to_string());
+        versions.entry(&health.version).or_default().push(id.to_string());
     }
     if versions.len() > 1 {
         let shown = versions.iter().map(|(version, nodes)| {

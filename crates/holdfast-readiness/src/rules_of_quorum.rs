@@ -24,10 +24,7 @@ pub(crate) fn faults(facts: &Facts, checked: &mut Checked, check: &str) -> Fact<
     let members = facts.members.as_ref()?;
     let health = ClusterHealth::of(members);
     for (member, node) in members.iter().zip(facts.nodes.as_ref()?) {
-        let (id, why) = (
-            node.id,
-            "it may fail requests, and cannot replace another node",
-        );
+        let (id, why) = (node.id, "it may fail requests, and cannot replace another node");
         let mut reports = Vec::new();
         match &node.health {
             Ok(own) if own.troubles.is_none() => {
@@ -42,17 +39,12 @@ pub(crate) fn faults(facts: &Facts, checked: &mut Checked, check: &str) -> Fact<
                 };
                 let troubles = own.troubles.iter().flatten();
                 reports.extend(
-                    troubles
-                        .filter(|(kind, _)| is_own(kind))
-                        .map(|(_, text)| text.as_str()),
+                    troubles.filter(|(kind, _)| is_own(kind)).map(|(_, text)| text.as_str()),
                 );
             }
             Err(why) => checked.skip_node(id, why),
         }
-        let Some(fault) = health
-            .fault(member)
-            .filter(|fault| check_of(*fault) == check)
-        else {
+        let Some(fault) = health.fault(member).filter(|fault| check_of(*fault) == check) else {
             for text in reports {
                 checked.add(
                     Weight::Serious,
@@ -69,12 +61,7 @@ pub(crate) fn faults(facts: &Facts, checked: &mut Checked, check: &str) -> Fact<
             NodeFault::Unreachable if majority::lost(members).is_some() => "start it".to_owned(),
             fault => fault.remedy(id),
         };
-        checked.add(
-            Weight::Serious,
-            format!("Node {id} {fault}{details}"),
-            why,
-            fix,
-        );
+        checked.add(Weight::Serious, format!("Node {id} {fault}{details}"), why, fix);
     }
     Ok(())
 }
@@ -99,12 +86,7 @@ pub(crate) fn nodes(facts: &Facts, checked: &mut Checked) -> Fact<()> {
 pub(crate) fn voters(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let members = facts.members.as_ref()?;
     if let Some(lost) = majority::lost(members) {
-        checked.add(
-            Weight::Serious,
-            lost.what,
-            "nothing can be written",
-            lost.fix,
-        );
+        checked.add(Weight::Serious, lost.what, "nothing can be written", lost.fix);
         return Ok(());
     }
     let count = members.iter().filter(|member| member.voter).count();
@@ -118,12 +100,7 @@ pub(crate) fn voters(facts: &Facts, checked: &mut Checked) -> Fact<()> {
             false => "holdfast cluster invite, until there are three",
         };
         let what = format!("Only {count} of the nodes can vote");
-        checked.add(
-            Weight::Serious,
-            what,
-            "the loss of one stops the cluster",
-            fix,
-        );
+        checked.add(Weight::Serious, what, "the loss of one stops the cluster", fix);
         return Ok(());
     }
     let health = ClusterHealth::of(members);
@@ -148,20 +125,11 @@ pub(crate) fn voters(facts: &Facts, checked: &mut Checked) -> Fact<()> {
 }
 
 pub(crate) fn places(facts: &Facts, checked: &mut Checked) -> Fact<()> {
-    let voters: Vec<_> = facts
-        .members
-        .as_ref()?
-        .iter()
-        .filter(|one| one.voter)
-        .collect();
+    let voters: Vec<_> = facts.members.as_ref()?.iter().filter(|one| one.voter).collect();
     let has_regions = voters.iter().any(|one| one.region != voters[0].region);
     let mut places = BTreeMap::<_, usize>::new();
     for one in &voters {
-        let zone = if has_regions {
-            ""
-        } else {
-            &one.redundancy_zone
-        };
+        let zone = if has_regions { "" } else { &one.redundancy_zone };
         *places.entry((one.region.as_str(), zone)).or_default() += 1;
     }
     // The check of the voters reports a single one.

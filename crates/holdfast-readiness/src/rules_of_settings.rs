@@ -8,28 +8,12 @@ const HOLDERS: &str = "each node follows its own list, and so do the nodes that 
 const PROXIES: &str = "some nodes refuse a load balancer, or take it for the client";
 /// The keys in which nodes should agree: section, key, and the effect of a difference.
 const SHARED_KEYS: [(&str, &str, &str); 12] = [
-    (
-        "cluster",
-        "timing",
-        "a node with shorter timeouts starts needless elections",
-    ),
-    (
-        "cluster",
-        "home_region",
-        "leadership moves between the regions",
-    ),
-    (
-        "cluster",
-        "read_leases",
-        "leases come and go with the leader",
-    ),
+    ("cluster", "timing", "a node with shorter timeouts starts needless elections"),
+    ("cluster", "home_region", "leadership moves between the regions"),
+    ("cluster", "read_leases", "leases come and go with the leader"),
     ("cluster", "read_lease_holders", HOLDERS),
     ("cluster", "read_lease_regions", HOLDERS),
-    (
-        "peer",
-        "tls_names",
-        "clients of that name refuse some nodes",
-    ),
+    ("peer", "tls_names", "clients of that name refuse some nodes"),
     ("api", "x_forwarded_for_authorized_addrs", PROXIES),
     ("api", "x_forwarded_for_hop_skips", PROXIES),
     ("api", "x_forwarded_for_reject_not_authorized", PROXIES),
@@ -70,17 +54,9 @@ pub(crate) fn cluster_settings(facts: &Facts, checked: &mut Checked) -> Fact<()>
                 "set the same {key} in [cluster] of each holdfast.toml, and restart the nodes one at a time"
             )
         } else {
-            format!(
-                "holdfast cluster settings --{} VALUE",
-                key.replace('_', "-")
-            )
+            format!("holdfast cluster settings --{} VALUE", key.replace('_', "-"))
         };
-        checked.add(
-            weight,
-            difference(&format!("{section}.{key}"), &values),
-            why,
-            fix,
-        );
+        checked.add(weight, difference(&format!("{section}.{key}"), &values), why, fix);
     }
     security_settings(facts, checked)?;
     for (id, own) in checked.of_nodes(facts, |node| &node.own)? {
@@ -99,13 +75,9 @@ pub(crate) fn cluster_settings(facts: &Facts, checked: &mut Checked) -> Fact<()>
 
 /// `values` has the nodes with each value.
 fn difference(key: &str, values: &BTreeMap<String, Vec<String>>) -> String {
-    let shown = values
-        .iter()
-        .map(|(value, nodes)| format!("{value} (nodes: {})", nodes.join(", ")));
-    format!(
-        "The nodes differ in {key}: {}",
-        shown.collect::<Vec<_>>().join("; ")
-    )
+    let shown =
+        values.iter().map(|(value, nodes)| format!("{value} (nodes: {})", nodes.join(", ")));
+    format!("The nodes differ in {key}: {}", shown.collect::<Vec<_>>().join("; "))
 }
 
 fn security_settings(facts: &Facts, checked: &mut Checked) -> Fact<()> {
@@ -117,19 +89,12 @@ fn security_settings(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         let what = "its security settings, such as mutual TLS";
         let settings = checked.reported(id, what, own.security_settings.as_ref());
         for (key, value) in settings.into_iter().flatten() {
-            let nodes = keys
-                .entry(key.as_str())
-                .or_default()
-                .entry(value.to_string());
+            let nodes = keys.entry(key.as_str()).or_default().entry(value.to_string());
             nodes.or_default().push(id.to_string());
         }
     }
     for (key, values) in keys.iter().filter(|(_, values)| values.len() > 1) {
-        let weight = if LOCAL_KEYS.contains(key) {
-            Weight::Advice
-        } else {
-            Weight::Serious
-        };
+        let weight = if LOCAL_KEYS.contains(key) { Weight::Advice } else { Weight::Serious };
         checked.add(
             weight,
             difference(key, values),

@@ -52,12 +52,10 @@ impl PublicKey {
     pub(crate) fn encrypt(&self, plaintext: &[u8]) -> Result<Vec<u8>, EncryptError> {
         let ephemeral = PrivateKey::generate(&X25519).map_err(|_| EncryptError)?;
         let share = ephemeral.compute_public_key().map_err(|_| EncryptError)?;
-        let wrap_key = agree(
-            &ephemeral,
-            UnparsedPublicKey::new(&X25519, self.0),
-            EncryptError,
-            |secret| Ok(wrap_key(secret, share.as_ref(), &self.0)),
-        )?;
+        let wrap_key =
+            agree(&ephemeral, UnparsedPublicKey::new(&X25519, self.0), EncryptError, |secret| {
+                Ok(wrap_key(secret, share.as_ref(), &self.0))
+            })?;
         let share = STANDARD_NO_PAD.encode(share.as_ref());
         write_file(&format!("{STANZA}{share}"), &wrap_key, plaintext)
     }
@@ -133,16 +131,11 @@ impl HolderKey {
         let start = format!("{PRIVATE_PREFIX}1");
         // A key in a comment counts only if there is no other, as when the line breaks were lost.
         let mut text = [
-            squeezed(
-                text.lines()
-                    .filter(|line| !line.trim_start().starts_with('#')),
-            ),
+            squeezed(text.lines().filter(|line| !line.trim_start().starts_with('#'))),
             squeezed(text.lines()),
         ]
         .into_iter();
-        let text = text
-            .find(|text| text.contains(&start))
-            .ok_or(HolderKeyError::Missing)?;
+        let text = text.find(|text| text.contains(&start)).ok_or(HolderKeyError::Missing)?;
         let mut found = text.match_indices(&start);
         let (Some((at, _)), None) = (found.next(), found.next()) else {
             return Err(HolderKeyError::Several);
@@ -196,9 +189,7 @@ impl HolderKey {
     /// # Errors
     /// If it is not an age file, or was encrypted to others, or was modified.
     pub fn open(&self, file: &[u8]) -> Result<Zeroizing<Vec<u8>>, OpenError> {
-        read_file(file, |lines| {
-            self.find_file_key(lines).ok_or(OpenError::OtherKey)
-        })
+        read_file(file, |lines| self.find_file_key(lines).ok_or(OpenError::OtherKey))
     }
 
     /// Tries each stanza for an X25519 key. The line after it has the encrypted file key.
@@ -214,9 +205,7 @@ impl HolderKey {
             let share = STANDARD_NO_PAD.decode(share).ok()?;
             let wrapped = STANDARD_NO_PAD.decode(lines.next()?).ok()?;
             let peer = UnparsedPublicKey::new(&X25519, &share);
-            let key = agree(&private, peer, (), |secret| {
-                Ok(wrap_key(secret, &share, &public.0))
-            });
+            let key = agree(&private, peer, (), |secret| Ok(wrap_key(secret, &share, &public.0)));
             let opened = key.ok().and_then(|key| decrypt(&key, WRAP_NONCE, &wrapped));
             if let Some(file_key) = opened.filter(|key| key.len() == FILE_KEY_LEN) {
                 return Some(file_key);
@@ -238,19 +227,13 @@ pub(crate) fn write_file(
         aws_lc_rs::rand::fill(buffer).map_err(|_| EncryptError)?;
     }
     let wrapped = encrypt(wrap_key, WRAP_NONCE, &*file_key)?;
-    let mut file = format!(
-        "{VERSION_LINE}\n{stanza}\n{}\n{MAC_MARK}",
-        STANDARD_NO_PAD.encode(wrapped)
-    )
-    .into_bytes();
+    let mut file =
+        format!("{VERSION_LINE}\n{stanza}\n{}\n{MAC_MARK}", STANDARD_NO_PAD.encode(wrapped))
+            .into_bytes();
     let mac = header_mac(&*file_key, &file).finalize().into_bytes();
     file.extend_from_slice(format!(" {}\n", STANDARD_NO_PAD.encode(mac)).as_bytes());
     file.extend_from_slice(&nonce);
-    file.extend(encrypt(
-        &derive(&*file_key, &nonce, b"payload"),
-        ONLY_CHUNK_NONCE,
-        plaintext,
-    )?);
+    file.extend(encrypt(&derive(&*file_key, &nonce, b"payload"), ONLY_CHUNK_NONCE, plaintext)?);
     Ok(file)
 }
 
@@ -261,9 +244,7 @@ pub(crate) fn read_file(
 ) -> Result<Zeroizing<Vec<u8>>, OpenError> {
     let head = &file[..file.len().min(HEADER_BYTES_MAX)];
     let mark = format!("\n{MAC_MARK} ");
-    let end = head
-        .windows(mark.len())
-        .position(|window| window == mark.as_bytes());
+    let end = head.windows(mark.len()).position(|window| window == mark.as_bytes());
     let (header, rest) = file.split_at(end.ok_or(OpenError::Malformed)? + mark.len() - 1);
     let text = std::str::from_utf8(header).map_err(|_| OpenError::Malformed)?;
     let mut lines = text.lines();
@@ -278,9 +259,8 @@ pub(crate) fn read_file(
     header_mac(&file_key, header)
         .verify_slice(&mac.map_err(|_| OpenError::Malformed)?)
         .map_err(|_| OpenError::Modified)?;
-    let (nonce, chunk) = payload[1..]
-        .split_at_checked(PAYLOAD_NONCE_LEN)
-        .ok_or(OpenError::Malformed)?;
+    let (nonce, chunk) =
+        payload[1..].split_at_checked(PAYLOAD_NONCE_LEN).ok_or(OpenError::Malformed)?;
     if chunk.len() > PLAINTEXT_BYTES_MAX + TAG_LEN {
         return Err(OpenError::Malformed);
     }
@@ -329,10 +309,7 @@ fn encrypt(key: &Key, nonce: [u8; 12], plaintext: &[u8]) -> Result<Vec<u8>, Encr
 pub(crate) fn decrypt(key: &Key, nonce: [u8; 12], ciphertext: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let mut data = Zeroizing::new(ciphertext.to_vec());
     let nonce = Nonce::assume_unique_for_key(nonce);
-    let length = cipher(key)?
-        .open_in_place(nonce, Aad::empty(), &mut data)
-        .ok()?
-        .len();
+    let length = cipher(key)?.open_in_place(nonce, Aad::empty(), &mut data).ok()?.len();
     data.truncate(length);
     Some(data)
 }
@@ -350,10 +327,7 @@ mod tests {
         let text = format!("# public key: x\n\n{}\n", key().to_text().as_str());
         let read = HolderKey::parse(&text).expect("a key");
         assert_eq!(read.to_text(), key().to_text());
-        assert_eq!(
-            HolderKey::parse(&text.repeat(2)).err(),
-            Some(HolderKeyError::Several)
-        );
+        assert_eq!(HolderKey::parse(&text.repeat(2)).err(), Some(HolderKeyError::Several));
         let (line, other) = (read.to_text().to_string(), HolderKey::generate().to_text());
         let (start, end) = line.split_at(40);
         for form in [
@@ -366,10 +340,7 @@ mod tests {
             assert_eq!(*HolderKey::parse(&form).expect("a key").to_text(), line);
         }
         let mistyped = key().to_text().replacen("-1", "-1Q", 1);
-        assert_eq!(
-            HolderKey::parse(&mistyped).err(),
-            Some(HolderKeyError::Mistyped)
-        );
+        assert_eq!(HolderKey::parse(&mistyped).err(), Some(HolderKeyError::Mistyped));
     }
 
     #[test]

@@ -42,16 +42,10 @@ impl PgpKey {
         let mut message = MessageBuilder::from_reader("", plaintext)
             .seipd_v1(&mut UnwrapErr(SysRng), SymmetricKeyAlgorithm::AES256);
         let added = match &self.part {
-            Part::Primary(key) => message
-                .encrypt_to_key(&mut UnwrapErr(SysRng), key)
-                .map(|_| ()),
-            Part::Subkey(key) => message
-                .encrypt_to_key(&mut UnwrapErr(SysRng), key)
-                .map(|_| ()),
+            Part::Primary(key) => message.encrypt_to_key(&mut UnwrapErr(SysRng), key).map(|_| ()),
+            Part::Subkey(key) => message.encrypt_to_key(&mut UnwrapErr(SysRng), key).map(|_| ()),
         };
-        added
-            .and_then(|()| message.to_vec(&mut UnwrapErr(SysRng)))
-            .map_err(|_| EncryptError)
+        added.and_then(|()| message.to_vec(&mut UnwrapErr(SysRng))).map_err(|_| EncryptError)
     }
 }
 
@@ -67,10 +61,7 @@ fn read(text: &str) -> Result<SignedPublicKey, RecipientError> {
     };
     let (mut keys, _) =
         SignedPublicKey::from_reader_many(bytes.as_slice()).map_err(|_| RecipientError::Unknown)?;
-    let key = keys
-        .next()
-        .and_then(Result::ok)
-        .ok_or(RecipientError::Unknown)?;
+    let key = keys.next().and_then(Result::ok).ok_or(RecipientError::Unknown)?;
     match keys.next() {
         Some(_) => Err(RecipientError::Several),
         None => Ok(key),
@@ -107,24 +98,16 @@ fn own_signature(key: &SignedPublicKey) -> Option<&Signature> {
     let users = key.details.users.iter().flat_map(|user| {
         user.signatures.iter().filter(|signature| {
             signature.typ() != Some(SignatureType::CertRevocation)
-                && signature
-                    .verify_certification(primary, Tag::UserId, &user.id)
-                    .is_ok()
+                && signature.verify_certification(primary, Tag::UserId, &user.id).is_ok()
         })
     });
-    direct
-        .chain(users)
-        .max_by_key(|signature| time_of(signature))
+    direct.chain(users).max_by_key(|signature| time_of(signature))
 }
 
 fn subkey_encrypts(primary: &PublicKey, subkey: &SignedPublicSubKey, now: Timestamp) -> bool {
     let signatures = subkey.signatures.iter();
     let valid: Vec<&Signature> = signatures
-        .filter(|signature| {
-            signature
-                .verify_subkey_binding(primary, &subkey.key)
-                .is_ok()
-        })
+        .filter(|signature| signature.verify_subkey_binding(primary, &subkey.key).is_ok())
         .collect();
     let of_type = |typ| {
         let all = valid.iter();
@@ -148,8 +131,6 @@ fn may_encrypt(signature: &Signature) -> bool {
 }
 
 fn has_expired(created: Timestamp, signature: &Signature, now: Timestamp) -> bool {
-    let lifetime = signature
-        .key_expiration_time()
-        .and_then(|lifetime| lifetime.as_secs());
+    let lifetime = signature.key_expiration_time().and_then(|lifetime| lifetime.as_secs());
     lifetime.is_some_and(|lifetime| created.as_secs().saturating_add(lifetime) <= now.as_secs())
 }

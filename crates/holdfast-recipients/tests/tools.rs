@@ -1,8 +1,5 @@
 //! Holders decrypt with the real `gpg` and `age`.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail the test that calls them")]
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -46,14 +43,7 @@ impl Gpg {
     }
 
     fn run(&self, arguments: &[&str], input: &[u8]) -> Vec<u8> {
-        let fixed = [
-            "--batch",
-            "--quiet",
-            "--pinentry-mode",
-            "loopback",
-            "--passphrase",
-            "",
-        ];
+        let fixed = ["--batch", "--quiet", "--pinentry-mode", "loopback", "--passphrase", ""];
         run("gpg", self.0.path(), &[&fixed, arguments].concat(), input)
     }
 
@@ -71,15 +61,8 @@ impl Drop for Gpg {
 #[test]
 fn gpg_decrypts() {
     let Some(gpg) = Gpg::start() else { return };
-    for (user, algorithm) in [
-        ("curve@example", "future-default"),
-        ("rsa@example", "rsa2048"),
-    ] {
-        let usage = if algorithm == "rsa2048" {
-            "encrypt,sign,cert"
-        } else {
-            "default"
-        };
+    for (user, algorithm) in [("curve@example", "future-default"), ("rsa@example", "rsa2048")] {
+        let usage = if algorithm == "rsa2048" { "encrypt,sign,cert" } else { "default" };
         gpg.run(&["--quick-generate-key", user, algorithm, usage, "1y"], b"");
         let armoured = gpg.run(&["--armor", "--export", user], b"");
         for text in [gpg.export(user), String::from_utf8(armoured).unwrap()] {
@@ -87,10 +70,7 @@ fn gpg_decrypts() {
             let listed = gpg.run(&["--with-colons", "--list-keys", user], b"");
             let listed = String::from_utf8(listed).unwrap().to_lowercase();
             assert!(listed.contains(&format!("fpr:::::::::{}:", recipient.fingerprint())));
-            assert_eq!(
-                gpg.run(&["--decrypt"], &recipient.encrypt(SHARE).unwrap()),
-                SHARE
-            );
+            assert_eq!(gpg.run(&["--decrypt"], &recipient.encrypt(SHARE).unwrap()), SHARE);
         }
     }
 }
@@ -99,73 +79,24 @@ fn gpg_decrypts() {
 fn unusable_pgp_keys_are_refused() {
     let Some(gpg) = Gpg::start() else { return };
     let refused = |text: &str| Recipient::parse(text).err();
-    gpg.run(
-        &[
-            "--quick-generate-key",
-            "sign@example",
-            "ed25519",
-            "sign",
-            "1y",
-        ],
-        b"",
-    );
-    assert_eq!(
-        refused(&gpg.export("sign@example")),
-        Some(RecipientError::CannotEncrypt)
-    );
+    gpg.run(&["--quick-generate-key", "sign@example", "ed25519", "sign", "1y"], b"");
+    assert_eq!(refused(&gpg.export("sign@example")), Some(RecipientError::CannotEncrypt));
     let secret = gpg.run(&["--armor", "--export-secret-keys", "sign@example"], b"");
-    assert_eq!(
-        refused(&String::from_utf8(secret).unwrap()),
-        Some(RecipientError::Private)
-    );
+    assert_eq!(refused(&String::from_utf8(secret).unwrap()), Some(RecipientError::Private));
 
-    let past = [
-        "--faked-system-time",
-        "20200101T000000",
-        "--quick-generate-key",
-    ];
-    gpg.run(
-        &[
-            &past[..],
-            &["old@example", "future-default", "default", "1y"],
-        ]
-        .concat(),
-        b"",
-    );
-    assert_eq!(
-        refused(&gpg.export("old@example")),
-        Some(RecipientError::Expired)
-    );
+    let past = ["--faked-system-time", "20200101T000000", "--quick-generate-key"];
+    gpg.run(&[&past[..], &["old@example", "future-default", "default", "1y"]].concat(), b"");
+    assert_eq!(refused(&gpg.export("old@example")), Some(RecipientError::Expired));
     let both = gpg.run(&["--export"], b"");
-    assert_eq!(
-        refused(&STANDARD.encode(both)),
-        Some(RecipientError::Several)
-    );
+    assert_eq!(refused(&STANDARD.encode(both)), Some(RecipientError::Several));
 
-    gpg.run(
-        &[
-            "--quick-generate-key",
-            "lost@example",
-            "future-default",
-            "default",
-            "1y",
-        ],
-        b"",
-    );
+    gpg.run(&["--quick-generate-key", "lost@example", "future-default", "default", "1y"], b"");
     let certificates = gpg.0.path().join("openpgp-revocs.d");
-    let lost = Recipient::parse(&gpg.export("lost@example"))
-        .unwrap()
-        .fingerprint();
+    let lost = Recipient::parse(&gpg.export("lost@example")).unwrap().fingerprint();
     let certificate = certificates.join(format!("{}.rev", lost.to_uppercase()));
     let text = std::fs::read_to_string(certificate).unwrap();
-    gpg.run(
-        &["--import"],
-        text.replace(":-----BEGIN", "-----BEGIN").as_bytes(),
-    );
-    assert_eq!(
-        refused(&gpg.export("lost@example")),
-        Some(RecipientError::Revoked)
-    );
+    gpg.run(&["--import"], text.replace(":-----BEGIN", "-----BEGIN").as_bytes());
+    assert_eq!(refused(&gpg.export("lost@example")), Some(RecipientError::Revoked));
 }
 
 #[test]
@@ -186,16 +117,8 @@ fn age_decrypts_and_encrypts() {
     let ours = HolderKey::generate();
     std::fs::write(dir.path().join("ours"), ours.to_text().as_bytes()).unwrap();
     let public = run("age-keygen", &["-y", "ours"], b"");
-    assert_eq!(
-        String::from_utf8(public).unwrap().trim(),
-        ours.recipient().fingerprint()
-    );
-    let to_both = [
-        "-r",
-        &recipient.fingerprint(),
-        "-r",
-        &ours.recipient().fingerprint(),
-    ];
+    assert_eq!(String::from_utf8(public).unwrap().trim(), ours.recipient().fingerprint());
+    let to_both = ["-r", &recipient.fingerprint(), "-r", &ours.recipient().fingerprint()];
     let file = run("age", &to_both, SHARE);
     assert_eq!(ours.open(&file).unwrap().as_slice(), SHARE);
 }
@@ -203,27 +126,11 @@ fn age_decrypts_and_encrypts() {
 #[test]
 fn other_texts_are_refused() {
     let refused = |text: &str| Recipient::parse(text).err();
-    assert_eq!(
-        refused(&HolderKey::generate().to_text()),
-        Some(RecipientError::Private)
-    );
+    assert_eq!(refused(&HolderKey::generate().to_text()), Some(RecipientError::Private));
     assert_eq!(refused(&"A".repeat(70_000)), Some(RecipientError::TooLong));
     let mut mistyped = HolderKey::generate().recipient().fingerprint();
-    mistyped.replace_range(
-        10..11,
-        if mistyped[10..].starts_with('q') {
-            "p"
-        } else {
-            "q"
-        },
-    );
-    for text in [
-        "",
-        "keybase:alice",
-        "AAAA",
-        "-----BEGIN PGP PUBLIC KEY BLOCK-----",
-        &mistyped,
-    ] {
+    mistyped.replace_range(10..11, if mistyped[10..].starts_with('q') { "p" } else { "q" });
+    for text in ["", "keybase:alice", "AAAA", "-----BEGIN PGP PUBLIC KEY BLOCK-----", &mistyped] {
         assert_eq!(refused(text), Some(RecipientError::Unknown), "{text}");
     }
 }

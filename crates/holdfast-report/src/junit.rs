@@ -64,11 +64,7 @@ impl<'a> Suite<'a> {
     fn of(level: Level, scenario: &str, name: &'a str, problem: Problem) -> Self {
         Self {
             place: format!("{}.{scenario}", level.name()),
-            cases: vec![Case {
-                class: "harness",
-                name,
-                problem: Some(problem),
-            }],
+            cases: vec![Case { class: "harness", name, problem: Some(problem) }],
             ..Self::default()
         }
     }
@@ -76,12 +72,7 @@ impl<'a> Suite<'a> {
 
 impl Problem {
     fn new(element: &'static str, kind: &'static str, message: &str) -> Self {
-        Self {
-            element,
-            kind,
-            message: message.to_owned(),
-            text: message.to_owned(),
-        }
+        Self { element, kind, message: message.to_owned(), text: message.to_owned() }
     }
 }
 
@@ -103,12 +94,7 @@ pub fn junit_sweep(sweep: &Sweep, judged: &[Run]) -> String {
     });
     let broken = sweep.broken.iter().map(|one| Suite {
         reproduce: Some((one.seed, &one.reproduce)),
-        ..Suite::of(
-            one.level,
-            &one.scenario,
-            "run",
-            Problem::new("error", "harness", &one.error),
-        )
+        ..Suite::of(one.level, &one.scenario, "run", Problem::new("error", "harness", &one.error))
     });
     let left_out = sweep.left_out.iter().map(|one| {
         let skipped = Problem::new("skipped", "harness", &one.reason);
@@ -124,14 +110,8 @@ pub fn junit_sweep(sweep: &Sweep, judged: &[Run]) -> String {
         ..Suite::default()
     };
     let mutants = Some(mutants).filter(|suite| !suite.cases.is_empty());
-    let suites = runs
-        .chain(broken)
-        .chain(left_out)
-        .chain(unfinished)
-        .chain(mutants);
-    render(&Document {
-        suites: suites.collect(),
-    })
+    let suites = runs.chain(broken).chain(left_out).chain(unfinished).chain(mutants);
+    render(&Document { suites: suites.collect() })
 }
 
 fn cases(run: &Run) -> Vec<Case<'_>> {
@@ -140,11 +120,7 @@ fn cases(run: &Run) -> Vec<Case<'_>> {
         cases.push(Case {
             class: "checkers",
             name: "verdict",
-            problem: Some(Problem::new(
-                "failure",
-                "inconclusive",
-                "no checker was run",
-            )),
+            problem: Some(Problem::new("failure", "inconclusive", "no checker was run")),
         });
     }
     cases.extend(run.skipped.iter().map(|skipped| Case {
@@ -174,10 +150,8 @@ fn checker(verdict: &Verdict) -> Case<'_> {
     Case {
         class: "checkers",
         name: &verdict.checker,
-        problem: kind.map(|kind| Problem {
-            text,
-            ..Problem::new("failure", kind, &verdict.summary)
-        }),
+        problem: kind
+            .map(|kind| Problem { text, ..Problem::new("failure", kind, &verdict.summary) }),
     }
 }
 

@@ -83,11 +83,7 @@ pub fn html(run: &Run) -> String {
 /// Renders the page of a game day, whose reads are never stale.
 #[must_use]
 pub fn html_gameday(run: &Run, gameday: &GamedayPage) -> String {
-    let figures = Figures {
-        reads: Vec::new(),
-        staleness: Vec::new(),
-        ..Figures::of(run)
-    };
+    let figures = Figures { reads: Vec::new(), staleness: Vec::new(), ..Figures::of(run) };
     run_page(run, &figures, Some(gameday))
 }
 
@@ -105,17 +101,9 @@ fn run_page(run: &Run, figures: &Figures, gameday: Option<&GamedayPage>) -> Stri
         shown.map(move |violation| Evidence::of(run, verdict, violation))
     });
     let recovery = &figures.recovery;
-    let columns = [
-        recovery.detected,
-        recovery.elected,
-        recovery.first_ack,
-        recovery.caught_up,
-    ];
+    let columns = [recovery.detected, recovery.elected, recovery.first_ack, recovery.caught_up];
     let percentile = |name, pick: fn(&Quantiles) -> Option<u64>| {
-        (
-            name,
-            columns.map(|column| (pick(&column), column.count > 0)),
-        )
+        (name, columns.map(|column| (pick(&column), column.count > 0)))
     };
     render(&RunPage {
         ruling: summary.ruling,
@@ -181,12 +169,7 @@ const fn look(ruling: &Ruling) -> Look {
             ("Inconclusive", "inconclusive", '?', path)
         }
     };
-    Look {
-        word,
-        class,
-        sign,
-        path,
-    }
+    Look { word, class, sign, path }
 }
 
 /// A game day also fails by missing an objective, which violates no guarantee.
@@ -209,12 +192,7 @@ pub struct Card {
 
 /// The key figures of one or more runs, with notes on leader losses, outages and operations.
 fn cards(runs: &[Summary], [losses_note, outage_note, operations_note]: [String; 3]) -> [Card; 6] {
-    let card = |name, value, note| Card {
-        name,
-        value,
-        note,
-        class: "",
-    };
+    let card = |name, value, note| Card { name, value, note, class: "" };
     let earnest = || runs.iter().filter(|run| !run.control);
     let losses: u64 = runs.iter().map(|run| run.leader_losses).sum();
     let first_acks = runs.iter().flat_map(|run| &run.first_acks_ns);
@@ -249,12 +227,7 @@ fn tally(tally: Tally) -> Card {
         Some(0) => ("0".to_owned(), checked, "good"),
         Some(found) => (found.grouped(), format!("at least; {checked}"), "bad"),
     };
-    Card {
-        name: "",
-        value,
-        note,
-        class,
-    }
+    Card { name: "", value, note, class }
 }
 
 /// Time from the loss of a leader to the next write, for losses that left a quorum.
@@ -264,10 +237,7 @@ fn failover(first_ack: Quantiles, losses: u64) -> Card {
     let (value, note) = match first_ack.count {
         0 if losses == 0 => ("–".to_owned(), "no leader losses".to_owned()),
         0 => ("–".to_owned(), "no quorum was left".to_owned()),
-        n if n < losses => (
-            time(first_ack.p50),
-            format!("{p99}; {n} with a quorum left"),
-        ),
+        n if n < losses => (time(first_ack.p50), format!("{p99}; {n} with a quorum left")),
         _ => (time(first_ack.p50), p99),
     };
     Card {
@@ -305,9 +275,7 @@ impl<'a> Evidence<'a> {
         let ids = &violation.operations[..violation.operations.len().min(OPERATIONS_MAX)];
         let operations = run.history.operations.iter();
         let operations: Vec<_> = operations.filter(|one| ids.contains(&one.id)).collect();
-        let times = operations
-            .iter()
-            .flat_map(|one| [Some(one.invoked_ns), one.returned_ns]);
+        let times = operations.iter().flat_map(|one| [Some(one.invoked_ns), one.returned_ns]);
         let times: Vec<u64> = times.chain([violation.at_ns]).flatten().collect();
         let first_ns = times.iter().copied().min().unwrap_or(0);
         let last_ns = times.iter().copied().max().unwrap_or(0);

@@ -151,12 +151,8 @@ pub enum ReadError {
 pub fn json(run: &Run) -> String {
     let figures = Figures::of(run);
     let mut run = run.clone();
-    run.history = History {
-        operations: Vec::new(),
-        samples: Vec::new(),
-        logs: Vec::new(),
-        ..run.history
-    };
+    run.history =
+        History { operations: Vec::new(), samples: Vec::new(), logs: Vec::new(), ..run.history };
     write(&run, &figures, false)
 }
 
@@ -167,13 +163,7 @@ pub fn json_complete(run: &Run) -> String {
 }
 
 fn write(run: &Run, figures: &Figures, complete: bool) -> String {
-    let document = Document {
-        schema: SCHEMA,
-        ruling: run.ruling(),
-        complete,
-        run,
-        figures,
-    };
+    let document = Document { schema: SCHEMA, ruling: run.ruling(), complete, run, figures };
     serde_json::to_string(&document).expect("all maps have string keys")
 }
 

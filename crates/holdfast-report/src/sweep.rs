@@ -184,9 +184,7 @@ pub(crate) struct Tally {
 
 impl Tally {
     fn of(verdicts: &[Verdict], checkers: &[&str]) -> Self {
-        let named = verdicts
-            .iter()
-            .filter(|one| checkers.contains(&one.checker.as_str()));
+        let named = verdicts.iter().filter(|one| checkers.contains(&one.checker.as_str()));
         Self::sum(named.map(|verdict| Self {
             found: match verdict.ruling {
                 Ruling::Ok => Some(0),

@@ -72,11 +72,7 @@ impl Core {
     /// Like [`Core::new`], with additional kinds, for tests.
     #[must_use]
     pub fn with_kinds(barrier: Arc<Barrier>, info: NodeInfo, more: &[&'static Kind]) -> Self {
-        let builtin = [
-            &sys::SYSTEM,
-            &holdfast_access::TOKENS,
-            &holdfast_identity::IDENTITY,
-        ];
+        let builtin = [&sys::SYSTEM, &holdfast_access::TOKENS, &holdfast_identity::IDENTITY];
         let (engines, methods) = (holdfast_engines::KINDS, holdfast_auth::KINDS);
         let kinds = Kinds::new([&builtin, engines, methods, more].concat());
         barrier.carry(carried::collect);
@@ -355,9 +351,7 @@ impl Core {
     pub async fn run_audit_health(&self) {
         loop {
             tokio::time::sleep(Duration::from_millis(500)).await;
-            self.barrier()
-                .replica()
-                .set_audit_failing(self.is_audit_failing());
+            self.barrier().replica().set_audit_failing(self.is_audit_failing());
         }
     }
 
@@ -435,10 +429,7 @@ impl CeremonyHost for Core {
     }
 
     fn holder_address(&self) -> Option<String> {
-        let stored = self
-            .base
-            .begin_local()
-            .and_then(|mut txn| settings::current(&mut txn));
+        let stored = self.base.begin_local().and_then(|mut txn| settings::current(&mut txn));
         let address = stored.map_or_else(
             |_| self.own_state.report.lock().holder_address.clone(),
             |stored| stored.holder_address,

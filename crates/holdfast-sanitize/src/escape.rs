@@ -63,9 +63,6 @@ mod tests {
 
     #[test]
     fn json_gets_escapes_of_json() {
-        assert_eq!(
-            printable_json("[\n\"\u{9b}\u{202e}\"]"),
-            "[\n\"\\u009b\\u202e\"]"
-        );
+        assert_eq!(printable_json("[\n\"\u{9b}\u{202e}\"]"), "[\n\"\\u009b\\u202e\"]");
     }
 }

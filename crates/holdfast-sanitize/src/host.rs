@@ -27,16 +27,13 @@ pub fn check_host<B>(request: &Request<B>) -> Result<(), &'static str> {
 /// `uri-host [ ":" port ]` of RFC 3986.
 fn is_valid(value: &str) -> bool {
     let is_name = |name: &str| {
-        name.bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-._~%!$&'()*+,;=".contains(&byte))
+        name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~%!$&'()*+,;=".contains(&byte))
     };
     let (host, port) = match value.rsplit_once(':') {
         Some(parts) if !value.ends_with(']') => parts,
         _ => (value, ""),
     };
-    let literal = host
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'));
+    let literal = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     let is_host = match literal {
         Some(literal) => {
             let (address, zone) = literal.split_once('%').unwrap_or((literal, ""));
@@ -80,9 +77,8 @@ mod tests {
         ] {
             assert!(is_accepted(Version::HTTP_11, &[host]), "{host}");
         }
-        for host in [
-            "a b", "a, b", "a/b", "u@a", "a:b", "a:1:2", "::1", "[::1", "[a]", "a#b", "ä",
-        ] {
+        for host in ["a b", "a, b", "a/b", "u@a", "a:b", "a:1:2", "::1", "[::1", "[a]", "a#b", "ä"]
+        {
             assert!(!is_accepted(Version::HTTP_11, &[host]), "{host}");
         }
     }

@@ -21,10 +21,7 @@ pub struct Allowed {
 
 impl Default for Allowed {
     fn default() -> Self {
-        Self {
-            fingerprints: BTreeSet::new(),
-            files: Gitignore::empty(),
-        }
+        Self { fingerprints: BTreeSet::new(), files: Gitignore::empty() }
     }
 }
 
@@ -38,9 +35,7 @@ impl Allowed {
         // In a hostile repository, it can be a link to a device, or to a file whose lines would appear in an error.
         let text = std::fs::symlink_metadata(&path).and_then(|file| {
             if !file.is_file() || file.len() > BYTES_MAX {
-                return Err(io::Error::other(
-                    "it must be a regular file of at most 1 MiB",
-                ));
+                return Err(io::Error::other("it must be a regular file of at most 1 MiB"));
             }
             holdfast_text::read(&path)
         });
@@ -59,10 +54,7 @@ impl Allowed {
         let mut fingerprints = BTreeSet::new();
         let mut files = GitignoreBuilder::new("");
         let invalid = |line: usize| {
-            move |error: ignore::Error| Error::Allowed {
-                line,
-                problem: error.to_string(),
-            }
+            move |error: ignore::Error| Error::Allowed { line, problem: error.to_string() }
         };
         for (number, line) in (1..).zip(text.lines()) {
             let first = line.split_whitespace().next().unwrap_or_default();
@@ -74,10 +66,7 @@ impl Allowed {
             }
         }
         let files = files.build().map_err(invalid(0))?;
-        Ok(Self {
-            fingerprints,
-            files,
-        })
+        Ok(Self { fingerprints, files })
     }
 
     pub(crate) fn contains(&self, fingerprint: &str) -> bool {
@@ -91,12 +80,8 @@ impl Allowed {
             return false;
         }
         // The search panics if a path is absolute in any spelling.
-        let relative: PathBuf = parts
-            .filter(|part| matches!(part, Component::Normal(_)))
-            .collect();
-        self.files
-            .matched_path_or_any_parents(relative, false)
-            .is_ignore()
+        let relative: PathBuf = parts.filter(|part| matches!(part, Component::Normal(_))).collect();
+        self.files.matched_path_or_any_parents(relative, false).is_ignore()
     }
 }
 
@@ -109,20 +94,10 @@ mod tests {
         let text = "# tests\n/fixtures/\n*.golden\n!keep.golden\n0123456789abcdef in the README\n";
         let allowed = Allowed::parse(text).unwrap();
         assert!(allowed.contains("0123456789abcdef") && !allowed.contains("0123456789abcdee"));
-        for file in [
-            "fixtures/a/b.txt",
-            "a/b.golden",
-            "/fixtures/a",
-            "/.///fixtures/a",
-        ] {
+        for file in ["fixtures/a/b.txt", "a/b.golden", "/fixtures/a", "/.///fixtures/a"] {
             assert!(allowed.contains_file(file), "{file}");
         }
-        for file in [
-            "a/fixtures/b",
-            "keep.golden",
-            "README.md",
-            "fixtures/../etc/passwd",
-        ] {
+        for file in ["a/fixtures/b", "keep.golden", "README.md", "fixtures/../etc/passwd"] {
             assert!(!allowed.contains_file(file), "{file}");
         }
     }

@@ -80,20 +80,11 @@ fn looks_like_code(value: &[u8]) -> bool {
 
 /// Whether the password in a URL can be one. Those of people count too, but not variables of a template.
 pub(crate) fn is_password(value: &[u8]) -> bool {
-    const NAMES: [&[u8]; 8] = [
-        b"password",
-        b"passwd",
-        b"pass",
-        b"pw",
-        b"secret",
-        b"token",
-        b"pwd",
-        b"port",
-    ];
+    const NAMES: [&[u8]; 8] =
+        [b"password", b"passwd", b"pass", b"pw", b"secret", b"token", b"pwd", b"port"];
     let lower = value.to_ascii_lowercase();
-    let is_template = value
-        .iter()
-        .any(|byte| b"${}%()[]*\\".contains(byte) && !is_percent_encoded(value));
+    let is_template =
+        value.iter().any(|byte| b"${}%()[]*\\".contains(byte) && !is_percent_encoded(value));
     !is_template
         && !NAMES.contains(&lower.as_slice())
         && distinct(value) >= 3
@@ -185,9 +176,7 @@ mod tests {
         // The example of GitHub's announcement, in two parts so that no scanner reports it.
         let token = ["ghp_", "zQWBuTSOoRi4A9spHcVY5ncnsDkxkJ0mLq17"].concat();
         assert!(has_github_checksum(token.as_bytes()));
-        assert!(!has_github_checksum(
-            token.replace("0mLq17", "0mLq18").as_bytes()
-        ));
+        assert!(!has_github_checksum(token.replace("0mLq17", "0mLq18").as_bytes()));
         let token = ["hfs.", "003aUlTJC7tjlCTQj2uNU3MFagCXG9LRKRcwGkBIDlf3xTU6N"].concat();
         assert!(has_holdfast_checksum(token.as_bytes()));
     }
@@ -220,14 +209,7 @@ mod tests {
 
     #[test]
     fn variables_in_urls_are_no_passwords() {
-        for value in [
-            "${DB_PASSWORD}",
-            "%s",
-            "{{password}}",
-            "password",
-            "***",
-            "$PW",
-        ] {
+        for value in ["${DB_PASSWORD}", "%s", "{{password}}", "password", "***", "$PW"] {
             assert!(!is_password(value.as_bytes()), "{value}");
         }
         for value in ["hunter2", "s3cr%40t", "Tr0ub4dor&3"] {

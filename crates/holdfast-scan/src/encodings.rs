@@ -5,18 +5,9 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use zeroize::Zeroizing;
 
-const URL: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'~');
+const URL: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 /// What JavaScript's `encodeURIComponent` encodes.
-const COMPONENT: &AsciiSet = &URL
-    .remove(b'!')
-    .remove(b'*')
-    .remove(b'\'')
-    .remove(b'(')
-    .remove(b')');
+const COMPONENT: &AsciiSet = &URL.remove(b'!').remove(b'*').remove(b'\'').remove(b'(').remove(b')');
 
 /// The value itself and its encodings, each once.
 pub(crate) fn forms(value: &str) -> Vec<Zeroizing<String>> {
@@ -30,10 +21,7 @@ pub(crate) fn forms(value: &str) -> Vec<Zeroizing<String>> {
     let quoted = Zeroizing::new(serde_json::Value::from(value).to_string());
     let quoted = quoted.get(1..quoted.len() - 1).unwrap_or_default();
     // Go also escapes what has a meaning in HTML.
-    add(quoted
-        .replace('&', "\\u0026")
-        .replace('<', "\\u003c")
-        .replace('>', "\\u003e"));
+    add(quoted.replace('&', "\\u0026").replace('<', "\\u003c").replace('>', "\\u003e"));
     add(quoted.to_owned());
     add(percent_encode(value.as_bytes(), URL).to_string());
     add(percent_encode(value.as_bytes(), COMPONENT).to_string());
@@ -77,13 +65,7 @@ mod tests {
     #[test]
     fn forms_of_json_and_urls_are_included() {
         let forms = forms("a\"b&c!");
-        for form in [
-            "a\"b&c!",
-            "a\\\"b&c!",
-            "a\\\"b\\u0026c!",
-            "a%22b%26c%21",
-            "a%22b%26c!",
-        ] {
+        for form in ["a\"b&c!", "a\\\"b&c!", "a\\\"b\\u0026c!", "a%22b%26c%21", "a%22b%26c!"] {
             assert!(forms.iter().any(|known| known.as_str() == form), "{form}");
         }
     }

@@ -95,9 +95,7 @@ impl EscapeReader<'_> {
     fn number(&mut self, at: usize, radix: u32, least: usize, most: usize) -> Option<Reading> {
         let (mut code, mut end) = (0_u32, at);
         while end < at + most
-            && let Some(digit) = self
-                .byte(end)
-                .and_then(|byte| char::from(byte).to_digit(radix))
+            && let Some(digit) = self.byte(end).and_then(|byte| char::from(byte).to_digit(radix))
         {
             code = code.checked_mul(radix)?.checked_add(digit)?;
             end += 1;
@@ -108,12 +106,8 @@ impl EscapeReader<'_> {
     fn after_backslash(&mut self, at: usize, layers: u8, found: &mut Vec<Reading>) {
         let next = at + 1;
         let one = match self.byte(at) {
-            Some(b'x') => self
-                .number(next, 16, 1, 2)
-                .or_else(|| self.braced(next, layers)),
-            Some(b'u') => self
-                .utf16(next, b'\\', layers)
-                .or_else(|| self.braced(next, layers)),
+            Some(b'x') => self.number(next, 16, 1, 2).or_else(|| self.braced(next, layers)),
+            Some(b'u') => self.utf16(next, b'\\', layers).or_else(|| self.braced(next, layers)),
             Some(b'U') => self.number(next, 16, 8, 8),
             Some(digit @ b'0'..=b'7') => {
                 // `echo -e` has a zero before the three digits.
@@ -125,10 +119,7 @@ impl EscapeReader<'_> {
             Some(b'e' | b'E') => Some(reading(0x1b, next)),
             Some(byte) if byte == b' ' || byte.is_ascii_punctuation() => Some(reading(byte, next)),
             Some(byte) => {
-                let control = b"abtnvfr"
-                    .iter()
-                    .zip(7..)
-                    .find(|(letter, _)| **letter == byte);
+                let control = b"abtnvfr".iter().zip(7..).find(|(letter, _)| **letter == byte);
                 control.map(|(_, code)| reading(code, next))
             }
             None => None,
@@ -139,8 +130,7 @@ impl EscapeReader<'_> {
     fn braced(&mut self, at: usize, layers: u8) -> Option<Reading> {
         let start = self.sign(at, b'{', layers)?;
         let Reading { code, end } = self.number(start, 16, 1, ESCAPE_WORD_MAX)?;
-        self.sign(end, b'}', layers)
-            .map(|end| Reading { code, end })
+        self.sign(end, b'}', layers).map(|end| Reading { code, end })
     }
 
     /// Four digits, and the second escape of a surrogate pair, which begins with `sign` too.
@@ -174,14 +164,10 @@ impl EscapeReader<'_> {
             return Some(Reading { code, end });
         }
         let mut places = at..=at + ESCAPE_WORD_MAX;
-        let after = places.find(|at| {
-            !self
-                .byte(*at)
-                .is_some_and(|byte| byte.is_ascii_alphanumeric())
-        })?;
-        let name = str::from_utf8(self.text.get(at..after)?)
-            .ok()
-            .filter(|name| !name.is_empty())?;
+        let after =
+            places.find(|at| !self.byte(*at).is_some_and(|byte| byte.is_ascii_alphanumeric()))?;
+        let name =
+            str::from_utf8(self.text.get(at..after)?).ok().filter(|name| !name.is_empty())?;
         let end = self.sign(after, b';', layers)?;
         entity(name).map(|code| Reading { code, end })
     }
@@ -193,13 +179,10 @@ fn reading(byte: u8, end: usize) -> Reading {
 }
 
 fn entity(name: &str) -> Option<u32> {
-    let sign = PUNCTUATION
-        .split(' ')
-        .find_map(|entry| entry.strip_prefix(name)?.parse::<char>().ok());
+    let sign =
+        PUNCTUATION.split(' ').find_map(|entry| entry.strip_prefix(name)?.parse::<char>().ok());
     sign.map(u32::from).or_else(|| {
         let mut letters = LATIN_1.split(' ').zip(0xa0..);
-        letters
-            .find(|(known, _)| *known == name)
-            .map(|(_, code)| code)
+        letters.find(|(known, _)| *known == name).map(|(_, code)| code)
     })
 }

@@ -16,12 +16,7 @@ pub(crate) struct Input<'a> {
 
 impl<'a> Input<'a> {
     pub(crate) fn new(from: &'a mut dyn Read) -> Self {
-        Self {
-            from,
-            buffer: Vec::new(),
-            consumed: 0,
-            ended: None,
-        }
+        Self { from, buffer: Vec::new(), consumed: 0, ended: None }
     }
 
     /// The next bytes: at least `wanted`, unless the stream ends before.

@@ -53,9 +53,7 @@ pub struct Masker {
 fn is_worth_hiding(value: &str) -> bool {
     let is_number = value.bytes().all(|byte| byte.is_ascii_digit());
     let length = if is_number { DIGITS_MIN } else { BYTES_MIN };
-    let is_setting = SETTINGS
-        .iter()
-        .any(|setting| value.eq_ignore_ascii_case(setting));
+    let is_setting = SETTINGS.iter().any(|setting| value.eq_ignore_ascii_case(setting));
     value.len() >= length && !is_setting
 }
 
@@ -65,8 +63,7 @@ impl Masker {
         let lines = values.into_iter().flat_map(str::lines).map(str::trim);
         let lines = lines.filter(|line| is_worth_hiding(line));
         let forms = lines.flat_map(forms).filter(|form| form.len() >= BYTES_MIN);
-        self.matcher
-            .add(forms.map(|form| Zeroizing::new(form.as_bytes().to_vec())));
+        self.matcher.add(forms.map(|form| Zeroizing::new(form.as_bytes().to_vec())));
     }
 
     /// Takes the next bytes of the stream and returns what can be shown.
@@ -174,10 +171,7 @@ mod tests {
     #[test]
     fn lines_and_encodings_are_hidden() {
         assert_eq!(masked(&["first\n  second\n"], &["> second <"]), "> ***** <");
-        assert_eq!(
-            masked(&["pa\"ss"], &[r#"{"p": "pa\"ss"}"#]),
-            r#"{"p": "*****"}"#
-        );
+        assert_eq!(masked(&["pa\"ss"], &[r#"{"p": "pa\"ss"}"#]), r#"{"p": "*****"}"#);
         assert_eq!(masked(&["a b/c d"], &["?p=a%20b%2Fc%20d&q"]), "?p=*****&q");
         // "user:hunter2-hunter" as in a header for basic authentication.
         let header = "Basic dXNlcjpodW50ZXIyLWh1bnRlcg==";
@@ -221,11 +215,7 @@ mod tests {
             |sign| format!("&#{};", u32::from(sign)),
             |sign| each(sign.to_string().bytes(), |byte| format!("%{byte:02x}")),
             |sign| each(sign.to_string().bytes(), |byte| format!("\\{byte:03o}")),
-            |sign| {
-                each(sign.to_string().encode_utf16(), |unit| {
-                    format!("\\u{unit:04X}")
-                })
-            },
+            |sign| each(sign.to_string().encode_utf16(), |unit| format!("\\u{unit:04X}")),
         ];
         let value = "a'b\"c\\d%e&f ä/🔑$+z";
         for choice in 0..7 * 7 * 7 {
@@ -267,26 +257,13 @@ mod tests {
 
     #[test]
     fn values_split_over_lines_are_hidden() {
-        assert_eq!(
-            masked(&["hunter2"], &["a hunt\ner2 b\n"]),
-            "a *****\n***** b\n"
-        );
-        assert_eq!(
-            masked(&["hunter2"], &["a hunt\r\n", "er2 b\n"]),
-            "a *****\n***** b\n"
-        );
-        assert_eq!(
-            masked(&["hunter2"], &["a hu\n", "nter2 b\n"]),
-            "a hu\n***** b\n"
-        );
+        assert_eq!(masked(&["hunter2"], &["a hunt\ner2 b\n"]), "a *****\n***** b\n");
+        assert_eq!(masked(&["hunter2"], &["a hunt\r\n", "er2 b\n"]), "a *****\n***** b\n");
+        assert_eq!(masked(&["hunter2"], &["a hu\n", "nter2 b\n"]), "a hu\n***** b\n");
         let lines = "hunt\nhunt\nhunter\n2";
         for at in 0..lines.len() {
             let (one, two) = lines.split_at(at);
-            assert_eq!(
-                masked(&["hunter2"], &[one, two]),
-                "hunt\nhunt\n*****\n*****",
-                "{at}"
-            );
+            assert_eq!(masked(&["hunter2"], &[one, two]), "hunt\nhunt\n*****\n*****", "{at}");
         }
     }
 

@@ -17,10 +17,7 @@ const PARTIAL_MATCHES_MAX: usize = 64;
 const GAP_BYTES_MAX: usize = 128;
 
 const fn is_quoting(byte: u8) -> bool {
-    matches!(
-        byte,
-        b'\\' | b'\'' | b'"' | b'$' | b'`' | b'^' | b'\n' | b'\r'
-    )
+    matches!(byte, b'\\' | b'\'' | b'"' | b'$' | b'`' | b'^' | b'\n' | b'\r')
 }
 
 /// The text from `start` to `end` can be the first `length` bytes of some values.
@@ -53,14 +50,12 @@ fn pair_slot(first: u8, second: u8) -> usize {
 impl Matcher {
     /// Adds values of at least two bytes, and starts again at the beginning of the text.
     pub(crate) fn add(&mut self, values: impl Iterator<Item = Zeroizing<Vec<u8>>>) {
-        self.beginnings
-            .resize(pair_slot(u8::MAX, u8::MAX) + 1, false);
+        self.beginnings.resize(pair_slot(u8::MAX, u8::MAX) + 1, false);
         for value in values {
             self.beginnings[pair_slot(value[0], value[1])] = true;
             self.values.push(value);
         }
-        self.values
-            .sort_by(|one, other| one.as_slice().cmp(other.as_slice()));
+        self.values.sort_by(|one, other| one.as_slice().cmp(other.as_slice()));
         self.values.dedup();
         self.partial.clear();
         self.at = 0;
@@ -68,10 +63,7 @@ impl Matcher {
 
     /// Continues the search up to the end of the text, or to an incomplete escape. Adds the places of values to `found`.
     pub(crate) fn search(&mut self, text: &[u8], is_end: bool, found: &mut Vec<Range<usize>>) {
-        let mut reader = EscapeReader {
-            text,
-            needs_more: false,
-        };
+        let mut reader = EscapeReader { text, needs_more: false };
         let (mut readings, mut due) = (Vec::new(), Vec::new());
         while self.at < text.len() {
             let at = self.at;
@@ -116,12 +108,7 @@ impl Matcher {
 
     /// The number of bytes at the beginning of the text that no further match can include. The caller must remove them.
     pub(crate) fn take_settled(&mut self) -> usize {
-        let settled = self
-            .partial
-            .iter()
-            .map(|one| one.start)
-            .min()
-            .unwrap_or(self.at);
+        let settled = self.partial.iter().map(|one| one.start).min().unwrap_or(self.at);
         self.at -= settled;
         for one in &mut self.partial {
             one.start -= settled;
@@ -152,11 +139,7 @@ impl Matcher {
             self.advance(from, &[byte], end, found);
             let gap = from.gap + end - from.end;
             if is_quoting(byte) && from.length > 0 && gap <= GAP_BYTES_MAX {
-                self.partial.push(PartialMatch {
-                    end,
-                    gap,
-                    ..from.clone()
-                });
+                self.partial.push(PartialMatch { end, gap, ..from.clone() });
             }
         }
         if let Some(wide) = char::from_u32(code).filter(|wide| !wide.is_ascii()) {
@@ -171,12 +154,7 @@ impl Matcher {
         end: usize,
         found: &mut Vec<Range<usize>>,
     ) {
-        let PartialMatch {
-            mut values,
-            mut length,
-            start,
-            ..
-        } = from.clone();
+        let PartialMatch { mut values, mut length, start, .. } = from.clone();
         for byte in bytes {
             let candidates = &self.values[values.clone()];
             let first = candidates.partition_point(|value| value.get(length) < Some(byte));
@@ -198,13 +176,7 @@ impl Matcher {
             }
         }
         if !values.is_empty() {
-            self.partial.push(PartialMatch {
-                values,
-                length,
-                start,
-                end,
-                gap: 0,
-            });
+            self.partial.push(PartialMatch { values, length, start, end, gap: 0 });
         }
     }
 }

@@ -185,15 +185,10 @@ mod tests {
 
     fn redacted(masker: Masker, index: Option<Index>, parts: &[&str]) -> Vec<String> {
         let mut redactor = Redactor::new(masker, Scanner::new(index));
-        let mut shown: Vec<Vec<u8>> = parts
-            .iter()
-            .map(|part| redactor.push(part.as_bytes()).unwrap())
-            .collect();
+        let mut shown: Vec<Vec<u8>> =
+            parts.iter().map(|part| redactor.push(part.as_bytes()).unwrap()).collect();
         shown.push(redactor.finish().unwrap());
-        shown
-            .into_iter()
-            .map(|part| String::from_utf8(part).unwrap())
-            .collect()
+        shown.into_iter().map(|part| String::from_utf8(part).unwrap()).collect()
     }
 
     #[test]
@@ -207,19 +202,11 @@ mod tests {
     #[test]
     fn utf16_is_decoded_or_hidden() {
         let line = format!("ok \u{1f511} api_key={VALUE} done\n");
-        let wide: Vec<u8> = format!("a long line\n{line}")
-            .encode_utf16()
-            .flat_map(u16::to_be_bytes)
-            .collect();
+        let wide: Vec<u8> =
+            format!("a long line\n{line}").encode_utf16().flat_map(u16::to_be_bytes).collect();
         let mut redactor = Redactor::new(Masker::default(), Scanner::new(None));
-        let shown: Vec<u8> = wide
-            .chunks(3)
-            .flat_map(|part| redactor.push(part).unwrap())
-            .collect();
-        assert_eq!(
-            shown,
-            "a long line\nok \u{1f511} api_key=***** done\n".as_bytes()
-        );
+        let shown: Vec<u8> = wide.chunks(3).flat_map(|part| redactor.push(part).unwrap()).collect();
+        assert_eq!(shown, "a long line\nok \u{1f511} api_key=***** done\n".as_bytes());
 
         let mut redactor = Redactor::new(Masker::default(), Scanner::new(None));
         let shown = redactor.push(&[&b"first\n"[..], &wide].concat()).unwrap();
@@ -243,18 +230,12 @@ mod tests {
 
     #[test]
     fn private_key_is_hidden_line_by_line() {
-        let (begin, end) = (
-            "-----BEGIN PRIVATE KEY-----\n",
-            "-----END PRIVATE KEY-----\n",
-        );
+        let (begin, end) = ("-----BEGIN PRIVATE KEY-----\n", "-----END PRIVATE KEY-----\n");
         let line = "MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQ\n";
         let shown = redacted(Masker::default(), None, &[begin, line, line, end, "next\n"]);
         assert_eq!(shown.concat(), format!("{begin}*****\n*****\n{end}next\n"));
         let at_once = [begin, line, line, end, "next\n"].concat();
-        assert_eq!(
-            redacted(Masker::default(), None, &[&at_once]).concat(),
-            shown.concat()
-        );
+        assert_eq!(redacted(Masker::default(), None, &[&at_once]).concat(), shown.concat());
     }
 
     fn index(value: &str) -> Option<Index> {
@@ -275,10 +256,7 @@ mod tests {
         for line in [format!("a {value} b\n"), format!("api_key={value} b\n")] {
             let shown = redacted(Masker::default(), index(value), &[&line]).concat();
             assert!(shown.ends_with("***** b\n"), "{shown}");
-            assert!(
-                !shown.contains("Zk3v") && !shown.contains("7G5x"),
-                "{shown}"
-            );
+            assert!(!shown.contains("Zk3v") && !shown.contains("7G5x"), "{shown}");
         }
     }
 
@@ -296,15 +274,9 @@ mod tests {
         let index = || index(VALUE);
         let (one, two) = VALUE.split_at(8);
         let whole = format!("a {VALUE} b\n");
-        assert_eq!(
-            redacted(Masker::default(), index(), &[&whole]).concat(),
-            "a ***** b\n"
-        );
+        assert_eq!(redacted(Masker::default(), index(), &[&whole]).concat(), "a ***** b\n");
         let split = format!("a {one}\n{two} b\n");
-        assert_eq!(
-            redacted(Masker::default(), index(), &[&split]).concat(),
-            "a *****\n***** b\n"
-        );
+        assert_eq!(redacted(Masker::default(), index(), &[&split]).concat(), "a *****\n***** b\n");
         // What was already copied cannot be hidden any more.
         let parts = [&*format!("a {one}\n"), &*format!("{two} b\n")];
         let shown = redacted(Masker::default(), index(), &parts).concat();

@@ -71,18 +71,12 @@ impl Report {
     /// An empty report that leaves out what is allowed.
     #[must_use]
     pub fn new(allowed: Allowed) -> Self {
-        Self {
-            allowed,
-            ..Self::default()
-        }
+        Self { allowed, ..Self::default() }
     }
 
     /// Numbers of files and bytes that were read until now.
     pub fn progress(&self) -> (u64, u64) {
-        (
-            self.files.load(Ordering::Relaxed),
-            self.bytes.load(Ordering::Relaxed),
-        )
+        (self.files.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed))
     }
 
     /// How many secrets were found.
@@ -167,9 +161,8 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 
 fn finding(place: &Place, found: &Found<'_>) -> (Key, Finding) {
     let rule = found.kind.rule();
-    let (name, about) = rule.map_or(("known-secret", "Value of a secret"), |rule| {
-        (rule.name, rule.about)
-    });
+    let (name, about) =
+        rule.map_or(("known-secret", "Value of a secret"), |rule| (rule.name, rule.about));
     let key = |parts: &[&[u8]]| {
         let mut hasher = blake3::Hasher::new();
         for part in parts {
@@ -191,11 +184,7 @@ fn finding(place: &Place, found: &Found<'_>) -> (Key, Finding) {
         rule: name,
         description: about,
         value: beginning(found.value),
-        fingerprint: short
-            .iter()
-            .take(8)
-            .map(|byte| format!("{byte:02x}"))
-            .collect(),
+        fingerprint: short.iter().take(8).map(|byte| format!("{byte:02x}")).collect(),
         secrets: found.kind.owned().to_vec(),
     };
     (whole, finding)
@@ -208,13 +197,7 @@ fn beginning(value: &[u8]) -> String {
         length => SHOWN_CHARS_MAX.min(length / 6),
     };
     let shown = value.iter().take(count);
-    let printable = shown.map(|byte| {
-        if byte.is_ascii_graphic() {
-            char::from(*byte)
-        } else {
-            '.'
-        }
-    });
+    let printable = shown.map(|byte| if byte.is_ascii_graphic() { char::from(*byte) } else { '.' });
     printable.chain("***".chars()).collect()
 }
 
@@ -224,24 +207,14 @@ mod tests {
     use crate::scanner::Kind;
 
     fn found(value: &str, file: &str) -> Finding {
-        let place = Place {
-            file: file.to_owned(),
-            ..Place::default()
-        };
-        let found = Found {
-            kind: Kind::Rule(0),
-            line: 1,
-            value: value.as_bytes(),
-        };
+        let place = Place { file: file.to_owned(), ..Place::default() };
+        let found = Found { kind: Kind::Rule(0), line: 1, value: value.as_bytes() };
         finding(&place, &found).1
     }
 
     #[test]
     fn findings_show_only_the_beginning() {
-        assert_eq!(
-            found("ghp_0123456789012345678901234567890", "a").value,
-            "ghp_***"
-        );
+        assert_eq!(found("ghp_0123456789012345678901234567890", "a").value, "ghp_***");
         assert_eq!(found("hunter2", "a").value, "***");
     }
 

@@ -30,15 +30,7 @@ const fn token(
     keywords: &'static [&'static str],
     pattern: &'static str,
 ) -> Rule {
-    Rule {
-        name,
-        about,
-        keywords,
-        before: 0,
-        pattern,
-        check: is_real,
-        inside_words: false,
-    }
+    Rule { name, about, keywords, before: 0, pattern, check: is_real, inside_words: false }
 }
 
 impl Rule {
@@ -51,10 +43,7 @@ impl Rule {
     }
 
     const fn inside_words(self) -> Self {
-        Self {
-            inside_words: true,
-            ..self
-        }
+        Self { inside_words: true, ..self }
     }
 }
 

@@ -25,10 +25,8 @@ const PATH: &AsciiSet = &CONTROLS
 /// The findings as SARIF.
 #[must_use]
 pub fn sarif(findings: &[Finding], version: &str) -> Json {
-    let rules: BTreeMap<&str, &str> = findings
-        .iter()
-        .map(|finding| (finding.rule, finding.description))
-        .collect();
+    let rules: BTreeMap<&str, &str> =
+        findings.iter().map(|finding| (finding.rule, finding.description)).collect();
     let rule = |(id, text): (&str, &str)| json!({ "id": id, "shortDescription": { "text": text } });
     let rules: Vec<Json> = rules.into_iter().map(rule).collect();
     let results: Vec<Json> = findings.iter().map(result).collect();

@@ -22,24 +22,13 @@ pub(crate) fn bits(value: &str, known: usize) -> Option<f64> {
 fn alphabet(value: &str) -> f64 {
     let is_plain = |c: char| c.is_ascii_hexdigit() || c == '-';
     let has = |kind: fn(char) -> bool| value.contains(kind);
-    let (lower, upper) = (
-        has(|c| c.is_ascii_lowercase()),
-        has(|c| c.is_ascii_uppercase()),
-    );
-    let digits = if has(|c| c.is_ascii_digit()) {
-        10.0
-    } else {
-        0.0
-    };
+    let (lower, upper) = (has(|c| c.is_ascii_lowercase()), has(|c| c.is_ascii_uppercase()));
+    let digits = if has(|c| c.is_ascii_digit()) { 10.0 } else { 0.0 };
     if value.chars().all(is_plain) && !(lower && upper) {
         return if lower || upper { 16.0 } else { 10.0 };
     }
     let letters = |present: bool| if present { 26.0 } else { 0.0 };
-    let others = if has(|c| !c.is_ascii_alphanumeric()) {
-        4.0
-    } else {
-        0.0
-    };
+    let others = if has(|c| !c.is_ascii_alphanumeric()) { 4.0 } else { 0.0 };
     f64::max(digits + letters(lower) + letters(upper) + others, 2.0)
 }
 

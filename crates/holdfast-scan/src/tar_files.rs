@@ -24,9 +24,7 @@ pub(crate) fn for_each_file(
             EntryType::GNULongName | EntryType::XHeader => name = long_name(&mut entry)?.or(name),
             EntryType::GNULongLink => {}
             kind if kind.is_file() || entry.size() > 0 => {
-                let name = name
-                    .take()
-                    .unwrap_or_else(|| entry.path_bytes().into_owned());
+                let name = name.take().unwrap_or_else(|| entry.path_bytes().into_owned());
                 visit(String::from_utf8_lossy(&name).into_owned(), &mut entry)?;
             }
             _ => name = None,

@@ -29,20 +29,17 @@ pub fn scan_tree(scanner: &Scanner, root: &Path, report: &Report) -> Result<(), 
     }
     let (unread, skipped) = channel();
     let mut walk = WalkBuilder::new(root);
-    walk.hidden(false)
-        .ignore(false)
-        .require_git(false)
-        .filter_entry(move |entry| {
-            let is_directory = entry.file_type().is_some_and(|kind| kind.is_dir());
-            if entry.file_name() == ".git" {
-                return false;
-            }
-            if !is_directory || can_read_ignored(entry.path()) {
-                return true;
-            }
-            drop(unread.send(entry.path().display().to_string()));
-            false
-        });
+    walk.hidden(false).ignore(false).require_git(false).filter_entry(move |entry| {
+        let is_directory = entry.file_type().is_some_and(|kind| kind.is_dir());
+        if entry.file_name() == ".git" {
+            return false;
+        }
+        if !is_directory || can_read_ignored(entry.path()) {
+            return true;
+        }
+        drop(unread.send(entry.path().display().to_string()));
+        false
+    });
     walk.build_parallel().run(|| {
         Box::new(move |entry| {
             match entry {
@@ -62,8 +59,7 @@ pub fn scan_tree(scanner: &Scanner, root: &Path, report: &Report) -> Result<(), 
 /// link to a device. Git does not follow such links either.
 fn can_read_ignored(directory: &Path) -> bool {
     let file = std::fs::symlink_metadata(directory.join(".gitignore"));
-    file.ok()
-        .is_none_or(|file| file.is_file() && file.len() <= IGNORE_BYTES_MAX)
+    file.ok().is_none_or(|file| file.is_file() && file.len() <= IGNORE_BYTES_MAX)
 }
 
 fn scan_entry(scanner: &Scanner, root: &Path, entry: &DirEntry, report: &Report) {
@@ -73,10 +69,7 @@ fn scan_entry(scanner: &Scanner, root: &Path, entry: &DirEntry, report: &Report)
     let below = entry.path().strip_prefix(root).ok();
     let below = below.filter(|below| !below.as_os_str().is_empty());
     let file = below.unwrap_or(entry.path()).to_string_lossy().into_owned();
-    let place = Place {
-        file,
-        ..Place::default()
-    };
+    let place = Place { file, ..Place::default() };
     let scanned = File::open(entry.path()).and_then(|file| report.scan(scanner, &place, file));
     if let Err(error) = scanned {
         report.skip(&place.file, &error.to_string());
@@ -93,13 +86,8 @@ pub fn scan_stream(
     name: &str,
     report: &Report,
 ) -> Result<(), Error> {
-    let place = Place {
-        file: name.to_owned(),
-        ..Place::default()
-    };
-    report
-        .scan(scanner, &place, from)
-        .map_err(Error::read(name))
+    let place = Place { file: name.to_owned(), ..Place::default() };
+    report.scan(scanner, &place, from).map_err(Error::read(name))
 }
 
 #[cfg(test)]
@@ -120,9 +108,7 @@ mod tests {
         scan_tree(&Scanner::new(None), dir.path(), &report).unwrap();
         assert!(report.skipped().is_empty());
         let findings = report.findings().into_iter();
-        findings
-            .map(|finding| (finding.place.file, finding.line))
-            .collect()
+        findings.map(|finding| (finding.place.file, finding.line)).collect()
     }
 
     #[test]
@@ -137,10 +123,7 @@ mod tests {
             ("tests/a", text),
             ("src/a", text),
         ];
-        assert_eq!(
-            found(&files),
-            [(".env".to_owned(), 1), ("src/a".to_owned(), 1)]
-        );
+        assert_eq!(found(&files), [(".env".to_owned(), 1), ("src/a".to_owned(), 1)]);
     }
 
     #[test]
@@ -167,16 +150,7 @@ mod tests {
 
     #[test]
     fn unreadable_path_is_an_error() {
-        let error = scan_tree(
-            &Scanner::new(None),
-            Path::new("missing"),
-            &Report::default(),
-        );
-        assert!(
-            error
-                .unwrap_err()
-                .to_string()
-                .contains("cannot read missing")
-        );
+        let error = scan_tree(&Scanner::new(None), Path::new("missing"), &Report::default());
+        assert!(error.unwrap_err().to_string().contains("cannot read missing"));
     }
 }

@@ -142,10 +142,9 @@ impl Extractor {
         };
         let lines = match self.mark {
             // Other characters contain the byte of a line feed too.
-            Some(order) if !is_odd(0) => order
-                .units(&bytes[..used])
-                .filter(|unit| *unit == 0x0a)
-                .count(),
+            Some(order) if !is_odd(0) => {
+                order.units(&bytes[..used]).filter(|unit| *unit == 0x0a).count()
+            }
             _ => memchr::memchr_iter(b'\n', &bytes[..used]).count(),
         };
         to.resize(to.len() + lines, b'\n');
@@ -184,9 +183,6 @@ mod tests {
 
     #[test]
     fn other_text_leaves_only_its_lines() {
-        assert_eq!(
-            extracted(b"a\0b\n\0\0\0c\nl\0o\0n\0g\0 \0r\0u\0n\0", 5),
-            "\n\nlong run "
-        );
+        assert_eq!(extracted(b"a\0b\n\0\0\0c\nl\0o\0n\0g\0 \0r\0u\0n\0", 5), "\n\nlong run ");
     }
 }

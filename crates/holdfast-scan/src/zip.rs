@@ -55,11 +55,7 @@ impl Header {
             extra_bytes: u16_at(record, 28)?,
         };
         let name_bytes = usize::from(header.name_bytes);
-        let mut name = record
-            .iter()
-            .take(RECORD_BYTES)
-            .skip(HEADER_BYTES)
-            .take(name_bytes);
+        let mut name = record.iter().take(RECORD_BYTES).skip(HEADER_BYTES).take(name_bytes);
         let is_plausible = record.starts_with(ENTRY)
             && *record.get(4)? < 64
             && METHODS.contains(&header.method)
@@ -130,11 +126,7 @@ pub(crate) struct Until<'a, 'b, F> {
 
 impl<'a, 'b, F: FnMut(&[u8], u64) -> bool> Until<'a, 'b, F> {
     pub(crate) const fn new(input: &'a mut Input<'b>, stops: F) -> Self {
-        Self {
-            input,
-            offset: 0,
-            stops,
-        }
+        Self { input, offset: 0, stops }
     }
 }
 
@@ -142,11 +134,8 @@ impl<F: FnMut(&[u8], u64) -> bool> Read for Until<'_, '_, F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let next = self.input.peek(2 * RECORD_BYTES);
         // Unless the stream ends here, a record in the last bytes can be incomplete.
-        let decided = if next.len() < 2 * RECORD_BYTES {
-            next.len()
-        } else {
-            next.len() - RECORD_BYTES
-        };
+        let decided =
+            if next.len() < 2 * RECORD_BYTES { next.len() } else { next.len() - RECORD_BYTES };
         let most = decided.min(buffer.len());
         let length = memchr::memmem::find_iter(&next[..next.len().min(most + 1)], b"PK")
             .find(|at| (self.stops)(&next[*at..], self.offset + *at as u64))

@@ -74,10 +74,7 @@ pub(crate) async fn run(cluster: Cluster) {
             continue;
         };
         if response.status == 400 {
-            cluster.report(
-                "answers",
-                format!("node {node} refused to lease an account"),
-            );
+            cluster.report("answers", format!("node {node} refused to lease an account"));
         }
         if let Some(account) = response.data()["account"].as_str() {
             let event = format!("node {node} leased account {account}");
@@ -136,18 +133,9 @@ pub(crate) static ACCOUNTS: Kind = Kind::new(
     "accounts",
     Class::Secret,
     "Accounts of a simulated system.",
-    &[&[Route::new(
-        "creds",
-        "Creates an account.",
-        &[],
-        &[Method::generate(credentials)],
-    )]],
+    &[&[Route::new("creds", "Creates an account.", &[], &[Method::generate(credentials)])]],
 )
-.leases(&LeaseHandlers {
-    create: Some(create),
-    renew: |_, _, _| Ok(()),
-    revoke,
-});
+.leases(&LeaseHandlers { create: Some(create), renew: |_, _, _| Ok(()), revoke });
 
 /// A request to the system. The account exists afterwards, or not.
 #[derive(Clone, PartialEq)]
@@ -198,10 +186,7 @@ fn credentials(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let account: String = lease.data()?;
-    ctx.lookup(&Change {
-        account: account.clone(),
-        exists: true,
-    })?;
+    ctx.lookup(&Change { account: account.clone(), exists: true })?;
     Ok(Object::from_iter([("account".to_owned(), json!(account))]))
 }
 

@@ -63,17 +63,10 @@ impl SimulatedBucket {
         let (objects, path) = (Arc::clone(&self.objects), path.to_owned());
         let served = tokio::spawn(async move {
             sleep(delay).await;
-            (!is_lost)
-                .then(|| work(&mut objects.lock(), path))
-                .flatten()
-                .filter(|_| !is_unanswered)
+            (!is_lost).then(|| work(&mut objects.lock(), path)).flatten().filter(|_| !is_unanswered)
         });
         Box::pin(async {
-            served
-                .await
-                .ok()
-                .flatten()
-                .ok_or_else(|| "the bucket failed".to_owned())
+            served.await.ok().flatten().ok_or_else(|| "the bucket failed".to_owned())
         })
     }
 
@@ -83,12 +76,7 @@ impl SimulatedBucket {
 
     fn fold(&self, plan: &RestorePlan) -> anyhow::Result<Vec<u8>> {
         let (bundle, mut file) = (plan.bundle_from(&self.objects.lock())?, Vec::new());
-        fold_bundle(
-            &bundle[..],
-            &mut file,
-            &|| Err(std::io::ErrorKind::Unsupported.into()),
-            None,
-        )?;
+        fold_bundle(&bundle[..], &mut file, &|| Err(std::io::ErrorKind::Unsupported.into()), None)?;
         Ok(file)
     }
 }
@@ -104,10 +92,8 @@ impl BackupDestination for SimulatedBucket {
         snapshot: SnapshotWriter,
     ) -> DestinationResult<'a, Snapshot> {
         Box::pin(async move {
-            let file = snapshot
-                .collect::<Result<Vec<_>, _>>()
-                .map_err(|why| why.to_string())?
-                .concat();
+            let file =
+                snapshot.collect::<Result<Vec<_>, _>>().map_err(|why| why.to_string())?.concat();
             self.put_segment(path, &file).await?;
             Snapshot::check(&file[..]).map_err(|why| why.to_string())
         })
@@ -177,10 +163,7 @@ pub(crate) async fn run(cluster: Cluster) {
         keep_scheduled(&cluster, node).await;
         sleep(Duration::from_millis(rng.number(200..3000))).await;
         if rng.percent(20) {
-            cluster
-                .setup
-                .bucket
-                .fail_for(Duration::from_millis(rng.number(500..6000)));
+            cluster.setup.bucket.fail_for(Duration::from_millis(rng.number(500..6000)));
             cluster.operator.count("backup-outage");
         } else if rng.percent(20) {
             cluster
@@ -199,39 +182,23 @@ pub(crate) async fn run(cluster: Cluster) {
 
 /// Compares each restorable span at a random index and at its end.
 pub(crate) async fn check(cluster: &Cluster, log: &CommittedLog) -> anyhow::Result<()> {
-    let (bucket, rng) = (
-        &cluster.setup.bucket,
-        Rng::new(cluster.setup.seed, "restore points"),
-    );
+    let (bucket, rng) = (&cluster.setup.bucket, Rng::new(cluster.setup.seed, "restore points"));
     let mut plans = Vec::new();
     for span in bucket.catalog().spans {
-        anyhow::ensure!(
-            span.after_hole.is_none(),
-            "a segment after {} is missing",
-            span.until
-        );
+        anyhow::ensure!(span.after_hole.is_none(), "a segment after {} is missing", span.until);
         // This also reads every overlap.
         let whole = span.plan(RestorePoint::Latest);
-        if whole.objects[1..]
-            .windows(2)
-            .any(|pair| pair[1].after != pair[0].upto)
-        {
+        if whole.objects[1..].windows(2).any(|pair| pair[1].after != pair[0].upto) {
             cluster.operator.count("backup-overlap");
         }
         let index = rng.number(span.from.upto..span.until.upto + 1);
-        plans.extend([
-            (index, span.plan(RestorePoint::Index(index))),
-            (span.until.upto, whole),
-        ]);
+        plans.extend([(index, span.plan(RestorePoint::Index(index))), (span.until.upto, whole)]);
     }
     let planned = plans.len();
     let mut table = MemoryTable::default();
     let mut machine = Machine::load(&table)?;
     // The log lacks an entry if all nodes had purged it before it was read.
-    for ((index, entry), _) in log
-        .after(0)
-        .zip(1..)
-        .take_while(|((index, _), next)| index == next)
+    for ((index, entry), _) in log.after(0).zip(1..).take_while(|((index, _), next)| index == next)
     {
         if let EntryPayload::Command(command) = read_entry(entry.clone())?.payload {
             let mut batch = Batch::new();

@@ -54,10 +54,7 @@ struct NodeFiles {
 
 impl NodeFiles {
     fn of(ca_pem: &str) -> Self {
-        Self {
-            issuer: ca_pem.to_owned(),
-            trusted: [ca_pem.to_owned()].into(),
-        }
+        Self { issuer: ca_pem.to_owned(), trusted: [ca_pem.to_owned()].into() }
     }
 }
 
@@ -78,19 +75,14 @@ impl SimulatedTrust {
     /// A write can fail before or after it takes effect.
     fn write(&self, change: impl FnOnce(&mut NodeFiles)) -> Result<(), String> {
         let may_fail = || {
-            if self.course.rng.percent(5) {
-                Err("the disk is full".to_owned())
-            } else {
-                Ok(())
-            }
+            if self.course.rng.percent(5) { Err("the disk is full".to_owned()) } else { Ok(()) }
         };
         may_fail()?;
         let mut all = self.course.files.lock();
         all.get_mut(&self.id).map(change);
         for (id, own) in &*all {
-            if let Some((other, _)) = all
-                .iter()
-                .find(|(_, other)| !own.trusted.contains(&other.issuer))
+            if let Some((other, _)) =
+                all.iter().find(|(_, other)| !own.trusted.contains(&other.issuer))
             {
                 self.course.cluster.report(
                     CHECKER,
@@ -144,10 +136,7 @@ pub(crate) async fn check(cluster: &Cluster) -> Result<(), String> {
         .await
         .map_err(|why| why.to_string())?;
     }
-    let files = cluster
-        .ids()
-        .into_iter()
-        .map(|id| (id, NodeFiles::of(&first.cert_pem)));
+    let files = cluster.ids().into_iter().map(|id| (id, NodeFiles::of(&first.cert_pem)));
     let course = RotationCourse {
         files: Arc::new(Mutex::new(files.collect())),
         rng: Arc::new(Rng::new(cluster.setup.seed, CHECKER)),
@@ -163,11 +152,7 @@ pub(crate) async fn check(cluster: &Cluster) -> Result<(), String> {
         .await
         .ok_or("the leader has ended")?
         .map_err(|why| why.to_string())?;
-    course
-        .cluster
-        .ids()
-        .into_iter()
-        .for_each(|id| course.follow(id));
+    course.cluster.ids().into_iter().for_each(|id| course.follow(id));
     // Its requests are in flight during the faults.
     let steps = tokio::spawn(course.clone().take_random_steps());
     let mut result = Ok(());
@@ -179,9 +164,8 @@ pub(crate) async fn check(cluster: &Cluster) -> Result<(), String> {
     if let Some(split) = course.cluster.reported(CHECKER).into_iter().next() {
         return Err(split);
     }
-    let (last, files) = result
-        .and(last)
-        .map_err(|_| "a restore or the rotation does not end after the faults")?;
+    let (last, files) =
+        result.and(last).map_err(|_| "a restore or the rotation does not end after the faults")?;
     let wanted = NodeFiles::of(last["ca_pem"].as_str().unwrap_or_default());
     let is_done = wanted.issuer != retired && files.values().all(|own| *own == wanted);
     is_done.then_some(()).ok_or_else(|| {
@@ -196,19 +180,12 @@ impl RotationCourse {
             return;
         };
         let core = Arc::clone(&handle.core);
-        let mut files = SimulatedTrust {
-            course: self.clone(),
-            id,
-            core: Arc::clone(&core),
-        };
+        let mut files = SimulatedTrust { course: self.clone(), id, core: Arc::clone(&core) };
         drop(run_on(&handle, async move {
             loop {
                 sleep(PAUSE).await;
-                let trusted: String = files.course.files.lock()[&id]
-                    .trusted
-                    .iter()
-                    .cloned()
-                    .collect();
+                let trusted: String =
+                    files.course.files.lock()[&id].trusted.iter().cloned().collect();
                 // The next round tries again.
                 drop(core.restore_members(&trusted).await);
                 drop(core.follow_ca(&mut files).await);
@@ -230,11 +207,7 @@ impl RotationCourse {
             self.start(id).await;
         }
         for id in self.cluster.ids() {
-            if self
-                .cluster
-                .handle(id)
-                .is_some_and(|node| node.core.barrier().is_sealed())
-            {
+            if self.cluster.handle(id).is_some_and(|node| node.core.barrier().is_sealed()) {
                 self.cluster.unseal(id).await;
             }
         }
@@ -243,14 +216,9 @@ impl RotationCourse {
     async fn fault(&self, operator: &mut Operator) {
         let (cluster, ids) = (&self.cluster, self.cluster.ids());
         let (id, choice) = (self.rng.pick(&ids).unwrap_or(1), self.rng.number(0..100));
-        let isolate = || {
-            cluster
-                .conditions
-                .cut(ids.iter().flat_map(|other| [(id, *other), (*other, id)]))
-        };
-        cluster
-            .trace
-            .event(&format!("CA fault {choice} at node {id}"));
+        let isolate =
+            || cluster.conditions.cut(ids.iter().flat_map(|other| [(id, *other), (*other, id)]));
+        cluster.trace.event(&format!("CA fault {choice} at node {id}"));
         match choice {
             0..6 => cluster.kill(id),
             6..14 => {
@@ -265,10 +233,7 @@ impl RotationCourse {
                 cluster.unseal(id).await;
             }
             26..33 => isolate(),
-            33..38 => cluster
-                .handle(id)
-                .into_iter()
-                .for_each(|node| node.process.pause()),
+            33..38 => cluster.handle(id).into_iter().for_each(|node| node.process.pause()),
             38..40 => cluster.kill_all(),
             // The node may be paused until a later step.
             40..46 => drop(timeout(SAVE_TIME, operator.save()).await),
@@ -304,9 +269,8 @@ impl RotationCourse {
                 .filter(|_| self.rng.percent(93))
                 .unwrap_or("rollback");
             if let Ok(status) = operator.ask(self.step(step)).await
-                && let Some(kind) = KINDS
-                    .into_iter()
-                    .find(|kind| status["phase"] == kind["ca-".len()..])
+                && let Some(kind) =
+                    KINDS.into_iter().find(|kind| status["phase"] == kind["ca-".len()..])
                 && last.replace(kind) != Some(kind)
             {
                 self.cluster.trace.event(kind);
@@ -322,11 +286,7 @@ impl RotationCourse {
             self.heal().await;
             sleep(PAUSE).await;
             let status = operator
-                .ask(Request::new(
-                    Verb::Read,
-                    ROUTE,
-                    Some(&self.cluster.root_token()),
-                ))
+                .ask(Request::new(Verb::Read, ROUTE, Some(&self.cluster.root_token())))
                 .await
                 .unwrap_or_default();
             let step = match status["phase"].as_str() {

@@ -18,9 +18,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// The members as a node shows them to clients.
 async fn members(cluster: &Cluster, node: u64) -> Option<Vec<HaMember>> {
     let request = Request::new(Verb::Read, "sys/ha-status", Some(&cluster.root_token()));
-    let Exchange::Answered(answer) = cluster
-        .exchange_within(cluster.paced(500), node, request)
-        .await
+    let Exchange::Answered(answer) =
+        cluster.exchange_within(cluster.paced(500), node, request).await
     else {
         return None;
     };
@@ -33,9 +32,7 @@ async fn writes(cluster: &Cluster) -> bool {
     for node in cluster.active_nodes() {
         let body = json!({ "at": cluster.trace.now_ns() });
         let request = Request::write("cubbyhole/can-stop", Some(&cluster.root_token()), body);
-        let answer = cluster
-            .exchange_within(cluster.paced(500), node, request)
-            .await;
+        let answer = cluster.exchange_within(cluster.paced(500), node, request).await;
         if matches!(answer, Exchange::Answered(answer) if answer.is_ok()) {
             return true;
         }
@@ -49,10 +46,7 @@ async fn writes(cluster: &Cluster) -> bool {
 /// assume that it could lead.
 fn better_informed(members: &[HaMember], active: &[u64]) -> Option<u64> {
     let unheard = |id: &u64| {
-        !active.contains(id)
-            && members
-                .iter()
-                .any(|one| one.node_id == *id && !answers(one))
+        !active.contains(id) && members.iter().any(|one| one.node_id == *id && !answers(one))
     };
     let hears_more = |one: &&HaMember| {
         let mut contacts = one.view.iter().flat_map(|view| &view.peer_contact_ms);
@@ -68,10 +62,8 @@ async fn check_healthy(cluster: &Cluster, rng: &Rng) -> Result<(), String> {
         let members = members(cluster, node).await.unwrap_or_default();
         let voters = || members.iter().filter(|one| one.voter);
         let running = voters().filter(|one| active.contains(&one.node_id)).count();
-        let (spare, health) = (
-            running.checked_sub(voters().count() / 2 + 1),
-            ClusterHealth::of(&members),
-        );
+        let (spare, health) =
+            (running.checked_sub(voters().count() / 2 + 1), ClusterHealth::of(&members));
         let tolerance = health.failure_tolerance();
         if spare.is_some_and(|spare| spare as u64 == tolerance)
             && (tolerance == 0 || active.iter().all(|id| health.without(&[*id]).can_stop))
@@ -104,9 +96,7 @@ fn break_at_random(cluster: &Cluster, rng: &Rng) -> Vec<String> {
                 format!("cut {one}>{other}")
             }
             5..8 => {
-                node.running
-                    .iter()
-                    .for_each(|running| running.barrier().forget_keys());
+                node.running.iter().for_each(|running| running.barrier().forget_keys());
                 format!("sealed {one}")
             }
             _ => {

@@ -16,13 +16,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// What must occur in a sweep.
-pub(crate) const KINDS: [&str; 5] = [
-    "step-of-one",
-    "step-of-most",
-    "step-of-all",
-    "step-while-stopped",
-    "step-with-restore",
-];
+pub(crate) const KINDS: [&str; 5] =
+    ["step-of-one", "step-of-most", "step-of-all", "step-while-stopped", "step-with-restore"];
 const OVERTIME_MAX: Duration = Duration::from_secs(10);
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
 /// Time in which a node whose own clock stays learns that the others' were corrected.
@@ -72,11 +67,7 @@ pub(crate) async fn check(cluster: &Cluster) -> ClockResult {
         json!({ "allow_any_name": true, "key_type": "ed25519", "ttl": "1h", "no_store": true });
     course.write("pki/roles/dated", role).await?;
     let non_voters: Vec<u64> = cluster.setup.layout.non_voter_ids().collect();
-    if course
-        .nodes
-        .iter()
-        .copied()
-        .eq(1..=cluster.setup.layout.nodes())
+    if course.nodes.iter().copied().eq(1..=cluster.setup.layout.nodes())
         && cluster.setup.layout.voters == 1
         && course.rng.percent(50)
     {
@@ -106,11 +97,7 @@ impl ClockCourse<'_> {
         let mut wrong = cluster.ids();
         let all = wrong.len();
         rng.shuffle(&mut wrong);
-        let counts = [
-            (1, "step-of-one"),
-            (all / 2 + 1, "step-of-most"),
-            (all, "step-of-all"),
-        ];
+        let counts = [(1, "step-of-one"), (all / 2 + 1, "step-of-most"), (all, "step-of-all")];
         let (count, name) = rng.pick(&counts).unwrap_or(counts[0]);
         wrong.truncate(count);
         // With a node out of service, one clock can be as many as the right ones.
@@ -171,9 +158,7 @@ impl ClockCourse<'_> {
         unseals: bool,
     ) -> ClockResult {
         let (cluster, began) = (self.cluster, Instant::now());
-        cluster
-            .trace
-            .event(&format!("CLOCKS {wrong:?} are off by {offset_ms} ms"));
+        cluster.trace.event(&format!("CLOCKS {wrong:?} are off by {offset_ms} ms"));
         for id in wrong {
             cluster.nodes.lock()[id].clock.set_offset_ms(offset_ms);
         }
@@ -211,11 +196,9 @@ impl ClockCourse<'_> {
     }
 
     fn is_sealed(&self) -> bool {
-        self.nodes.iter().all(|id| {
-            self.cluster
-                .handle(*id)
-                .is_some_and(|node| node.core.barrier().is_sealed())
-        })
+        self.nodes
+            .iter()
+            .all(|id| self.cluster.handle(*id).is_some_and(|node| node.core.barrier().is_sealed()))
     }
 
     async fn await_dates(&mut self) -> ClockResult {
@@ -237,27 +220,18 @@ impl ClockCourse<'_> {
     async fn write(&self, path: &str, body: Json) -> ClockResult<Json> {
         let request = Request::write(path, Some(&self.cluster.root_token()), body);
         let response = insist(self.cluster, &self.nodes, request).await;
-        response
-            .map(|response| response.body)
-            .map_err(|why| ("dates", why.to_string()))
+        response.map(|response| response.body).map_err(|why| ("dates", why.to_string()))
     }
 
     async fn new_token(&self, ttl_s: u64) -> ClockResult<Expiring> {
         let body = self
-            .write(
-                "auth/token/create",
-                json!({ "policies": ["default"], "ttl": ttl_s }),
-            )
+            .write("auth/token/create", json!({ "policies": ["default"], "ttl": ttl_s }))
             .await?;
         Ok(Expiring::of(&body))
     }
 
     async fn send(&self, request: Request) -> Option<Response> {
-        match self
-            .cluster
-            .exchange(self.rng.pick(&self.nodes)?, request)
-            .await
-        {
+        match self.cluster.exchange(self.rng.pick(&self.nodes)?, request).await {
             Exchange::Answered(response) => Some(response),
             Exchange::NotSent | Exchange::Lost => None,
         }
@@ -280,10 +254,8 @@ impl ClockCourse<'_> {
 
     async fn issues_date(&self, node: u64) -> ClockResult<bool> {
         let true_s = || EPOCH_MS / 1000 + self.cluster.trace.began().elapsed().as_secs();
-        let (from_s, is_judged) = (
-            true_s(),
-            self.right_from.is_some_and(|from| from <= Instant::now()),
-        );
+        let (from_s, is_judged) =
+            (true_s(), self.right_from.is_some_and(|from| from <= Instant::now()));
         let request = Request::write(
             "pki/issue/dated",
             Some(&self.cluster.root_token()),
@@ -298,10 +270,8 @@ impl ClockCourse<'_> {
         {
             self.cluster.trace.event(&format!("no root token: {why}"));
         }
-        let Some(date_s) = response.data()["expiration"]
-            .as_u64()
-            .filter(|_| is_judged)
-            .map(|end_s| end_s - 3600)
+        let Some(date_s) =
+            response.data()["expiration"].as_u64().filter(|_| is_judged).map(|end_s| end_s - 3600)
         else {
             return Ok(false);
         };
@@ -326,19 +296,14 @@ impl ClockCourse<'_> {
     }
 
     async fn probe(&mut self) -> ClockResult {
-        self.issues_date(self.rng.pick(&self.nodes).unwrap_or(1))
-            .await?;
+        self.issues_date(self.rng.pick(&self.nodes).unwrap_or(1)).await?;
         let sampled = self.rng.number(0..self.credentials.len() as u64 + 1);
         for at in 0..self.credentials.len() {
             let (credential, asked) = (&self.credentials[at], Instant::now());
             if credential.has_expired && at as u64 != sampled {
                 continue;
             }
-            let kind = if credential.token.is_some() {
-                "token"
-            } else {
-                "lease"
-            };
+            let kind = if credential.token.is_some() { "token" } else { "lease" };
             match self.is_valid(credential).await {
                 Some(true) if credential.has_expired => {
                     return Err(("expiry", format!("an expired {kind} is valid again")));
@@ -346,23 +311,14 @@ impl ClockCourse<'_> {
                 Some(true) if asked > credential.ends + OVERTIME_MAX => {
                     return Err((
                         "overtime",
-                        format!(
-                            "a {kind} is valid {:?} after its TTL",
-                            asked - credential.ends
-                        ),
+                        format!("a {kind} is valid {:?} after its TTL", asked - credential.ends),
                     ));
                 }
                 Some(false) => self.credentials[at].has_expired = true,
                 _ => {}
             }
         }
-        if self
-            .credentials
-            .iter()
-            .filter(|one| !one.has_expired)
-            .count()
-            < LIVE_MAX
-        {
+        if self.credentials.iter().filter(|one| !one.has_expired).count() < LIVE_MAX {
             let root = self.cluster.root_token();
             // A batch token has no record whose deletion could hide that time went back.
             let request = match self.rng.pick(&["lease", "service", "batch"]) {
@@ -374,8 +330,7 @@ impl ClockCourse<'_> {
                 ),
             };
             let created = self.send(request).await.filter(Response::is_ok);
-            self.credentials
-                .extend(created.map(|response| Expiring::of(&response.body)));
+            self.credentials.extend(created.map(|response| Expiring::of(&response.body)));
         }
         sleep(Duration::from_millis(self.rng.number(50..1000))).await;
         Ok(())
@@ -384,9 +339,7 @@ impl ClockCourse<'_> {
 
 impl Expiring {
     fn of(body: &Json) -> Self {
-        let ttl_s = body["auth"]["lease_duration"]
-            .as_u64()
-            .or(body["lease_duration"].as_u64());
+        let ttl_s = body["auth"]["lease_duration"].as_u64().or(body["lease_duration"].as_u64());
         Self {
             token: body["auth"]["client_token"].as_str().map(Secret::new),
             lease_id: body["lease_id"].clone(),

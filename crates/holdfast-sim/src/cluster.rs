@@ -74,9 +74,7 @@ impl Cluster {
         let recorder = Recorder::observed(trace.began(), usize::MAX, move |op| {
             let (client, node) = (op.client, op.node);
             let (action, outcome) = (&op.action, &op.outcome);
-            events.event(&format!(
-                "client {client} to node {node}: {action:?} -> {outcome:?}"
-            ));
+            events.event(&format!("client {client} to node {node}: {action:?} -> {outcome:?}"));
         });
         let members: Vec<Member> = (1..=size).map(|id| geography.member(id)).collect();
         let nodes = (1..=size).map(|id| (id, new_node(&setup, &trace, id, members.clone())));
@@ -159,10 +157,7 @@ impl Cluster {
     /// Nodes that are neither retired nor quarantined.
     pub(crate) fn active_nodes(&self) -> Vec<u64> {
         let quarantined = self.quarantined();
-        self.ids()
-            .into_iter()
-            .filter(|id| !quarantined.contains(id))
-            .collect()
+        self.ids().into_iter().filter(|id| !quarantined.contains(id)).collect()
     }
 
     /// The node that considers itself leader in the highest term.
@@ -188,15 +183,8 @@ impl Cluster {
             (process, node.disk.clone(), members, leases)
         };
         self.trace.event(&format!("node {id} starts"));
-        let running = node::start(
-            &self.setup,
-            id,
-            members,
-            leases,
-            &disk,
-            Arc::clone(&process),
-        )
-        .await;
+        let running =
+            node::start(&self.setup, id, members, leases, &disk, Arc::clone(&process)).await;
         match running {
             Ok(running) => {
                 if let Some(node) = self.nodes.lock().get_mut(&id) {
@@ -209,8 +197,7 @@ impl Cluster {
                 // The process has ended and releases its disk.
                 disk.kill(1);
                 process.kill();
-                self.trace
-                    .event(&format!("node {id} failed to start: {why}"));
+                self.trace.event(&format!("node {id} failed to start: {why}"));
                 Err(why)
             }
         }
@@ -255,9 +242,7 @@ impl Cluster {
             node.disk_unreliable.store(true, Ordering::Relaxed);
             node.disk_replaced = true;
         }
-        self.trace.event(&format!(
-            "the disk of node {id} is replaced by an empty one"
-        ));
+        self.trace.event(&format!("the disk of node {id} is replaced by an empty one"));
     }
 
     /// Starts, initialises and unseals a new cluster.
@@ -276,10 +261,7 @@ impl Cluster {
         let data = response.data();
         let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
         let shares = data["keys"].as_array().into_iter().flatten();
-        let set = ShareSet {
-            shares: shares.map(text).collect(),
-            threshold: THRESHOLD,
-        };
+        let set = ShareSet { shares: shares.map(text).collect(), threshold: THRESHOLD };
         self.keys.lock().hold(set);
         self.keys.lock().set_root(text(&data["root_token"]));
         for id in ids {

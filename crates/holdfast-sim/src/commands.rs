@@ -25,11 +25,7 @@ pub(crate) fn execute(args: &Args) -> anyhow::Result<Exit> {
         (_, options) = mutants::activate(name, args)?;
     }
     if let Some(seed) = args.replay {
-        let detail = if args.messages {
-            Detail::All
-        } else {
-            Detail::Events
-        };
+        let detail = if args.messages { Detail::All } else { Detail::Events };
         let outcome = catch_panic(|| run(seed, Options { detail, ..options }));
         let outcome = outcome.map_err(|message| anyhow!("seed {seed} panicked: {message}"))?;
         if args.json {
@@ -52,10 +48,7 @@ pub(crate) fn execute(args: &Args) -> anyhow::Result<Exit> {
     output::failures(&total, options);
     let missed = total.missed();
     if !missed.is_empty() {
-        eprintln!(
-            "never occurred in any of these seeds: {}",
-            missed.join(", ")
-        );
+        eprintln!("never occurred in any of these seeds: {}", missed.join(", "));
     }
     Ok(sweep_exit(&total))
 }
@@ -95,10 +88,7 @@ mod tests {
 
     fn first() -> Outcome {
         let fault_duration = Duration::from_secs(1);
-        let options = Options {
-            fault_duration,
-            ..Options::default()
-        };
+        let options = Options { fault_duration, ..Options::default() };
         run(1, options)
     }
 

@@ -71,12 +71,7 @@ impl CommittedLog {
             });
             if *known != entry {
                 let until_ns = now_ns + MISMATCH_NS;
-                self.mismatches.push(Mismatch {
-                    process,
-                    index,
-                    entry,
-                    until_ns,
-                });
+                self.mismatches.push(Mismatch { process, index, entry, until_ns });
             }
         }
         new_entries
@@ -112,9 +107,8 @@ impl CommittedLog {
     /// an entry when it was read.
     pub(crate) fn log(&self) -> NodeLog {
         let indexes = self.entries.keys().rev();
-        let first = indexes
-            .copied()
-            .reduce(|after, index| if index + 1 == after { index } else { after });
+        let first =
+            indexes.copied().reduce(|after, index| if index + 1 == after { index } else { after });
         let first = first.unwrap_or(0);
         let whole = self.entries.range(first..);
         NodeLog {
@@ -153,13 +147,9 @@ impl CommittedLog {
         let glance = running.glance();
         let last = self.last_before(glance.term)?;
         let from = last.saturating_sub(LEADER_ENTRIES);
-        let own = stored_entries(running, from, last + 1)
-            .into_iter()
-            .collect();
+        let own = stored_entries(running, from, last + 1).into_iter().collect();
         let index = self.first_missing((glance.term, glance.applied), last, &own)?;
-        Some(format!(
-            "node {node} became leader without committed entry {index}"
-        ))
+        Some(format!("node {node} became leader without committed entry {index}"))
     }
 
     /// The last entry committed before a term.
@@ -181,10 +171,7 @@ impl CommittedLog {
             return (applied < last).then_some(last);
         };
         // Entries before the first one are purged; all later ones must be present.
-        let mut earlier = self
-            .entries
-            .range(*begins..)
-            .filter(|(_, (_, of))| *of < term);
+        let mut earlier = self.entries.range(*begins..).filter(|(_, (_, of))| *of < term);
         let (index, _) = earlier.find(|(index, (entry, _))| own.get(index) != Some(entry))?;
         Some(*index)
     }
@@ -209,11 +196,7 @@ mod tests {
     #[test]
     fn missing_committed_entries_of_leader_are_found() {
         let log = committed_log();
-        assert_eq!(
-            log.last_before(1),
-            None,
-            "entries of its own term do not count"
-        );
+        assert_eq!(log.last_before(1), None, "entries of its own term do not count");
         assert_eq!(log.last_before(2), Some(3));
         for (own, applied, missing) in [
             (&[(1, 1), (2, 2), (3, 3)][..], 0, None),

@@ -58,15 +58,8 @@ impl MountRound<'_> {
     }
 
     fn request(&self, verb: Verb, path: &str, body: Json) -> Request {
-        let (table, mount) = if self.is_auth {
-            ("auth", "auth/NAME")
-        } else {
-            ("mounts", "NAME")
-        };
-        let path = path
-            .replace("TABLE", table)
-            .replace("MOUNT", mount)
-            .replace("NAME", &self.name);
+        let (table, mount) = if self.is_auth { ("auth", "auth/NAME") } else { ("mounts", "NAME") };
+        let path = path.replace("TABLE", table).replace("MOUNT", mount).replace("NAME", &self.name);
         Request {
             body,
             ..Request::new(
@@ -80,10 +73,7 @@ impl MountRound<'_> {
     /// The first definite answer.
     async fn send(&self, request: Request, tries: usize) -> Option<Response> {
         for _ in 0..tries {
-            match self
-                .cluster
-                .exchange(self.rng.pick(&self.cluster.ids())?, request.clone())
-                .await
+            match self.cluster.exchange(self.rng.pick(&self.cluster.ids())?, request.clone()).await
             {
                 Exchange::Answered(response) if response.status < 500 => return Some(response),
                 _ => self.pause().await,
@@ -110,8 +100,7 @@ impl MountRound<'_> {
         for role in ROLES {
             let path = format!("MOUNT/ROLES/{role}");
             if self.is_auth {
-                self.write(&path, json!({ "role_id": role, "token_type": role }))
-                    .await?;
+                self.write(&path, json!({ "role_id": role, "token_type": role })).await?;
                 let made = self.write(&format!("{path}/secret-id"), json!({})).await?;
                 let login = self
                     .write(
@@ -130,9 +119,8 @@ impl MountRound<'_> {
                     json!({ "key_type": "otp", "default_user": "a", "cidr_list": "10.0.0.0/8" }),
                 )
                 .await?;
-                let made = self
-                    .write(&format!("MOUNT/creds/{role}"), json!({ "ip": "10.0.0.1" }))
-                    .await?;
+                let made =
+                    self.write(&format!("MOUNT/creds/{role}"), json!({ "ip": "10.0.0.1" })).await?;
                 uses.push(self.request(
                     Verb::Write,
                     "MOUNT/verify",
@@ -154,12 +142,8 @@ impl MountRound<'_> {
             self.pause().await;
         }
         let purges = self.rng.percent(50);
-        let change = |verb, tries| {
-            self.send(
-                self.request(verb, "sys/deleted-TABLE/NAME", json!({})),
-                tries,
-            )
-        };
+        let change =
+            |verb, tries| self.send(self.request(verb, "sys/deleted-TABLE/NAME", json!({})), tries);
         let (undelete, purge) = tokio::join!(
             change(Verb::Write, TRIES),
             change(Verb::Delete, if purges { TRIES } else { 0 })
@@ -189,25 +173,14 @@ impl MountRound<'_> {
         }
         let rules = [
             (!is_whole && !is_gone, "has only a part of its data"),
-            (
-                undeleted && !is_whole,
-                "is not whole after it was undeleted",
-            ),
+            (undeleted && !is_whole, "is not whole after it was undeleted"),
             (purged && !is_gone, "exists after it was purged"),
             (
                 disabled && was_missing && is_gone && !purges && !is_retention_short(self.cluster),
                 "was lost before its purge time",
             ),
-            (
-                (disabled || undeleted) && is_used,
-                "has a revoked credential that works again",
-            ),
+            ((disabled || undeleted) && is_used, "has a revoked credential that works again"),
         ];
-        Some(
-            rules
-                .into_iter()
-                .filter_map(|(is_broken, what)| is_broken.then_some(what))
-                .collect(),
-        )
+        Some(rules.into_iter().filter_map(|(is_broken, what)| is_broken.then_some(what)).collect())
     }
 }

@@ -14,10 +14,7 @@ path "auth/token/create" { capabilities = ["update"] }"#;
 pub(crate) async fn enable(cluster: &Cluster) -> Result<(), SetupError> {
     let role = json!({ "allow_any_name": true, "key_type": "ed25519", "ttl": "1h", "generate_lease": true });
     for (path, body) in [
-        (
-            "sys/mounts/pki",
-            json!({ "type": "pki", "config": { "max_lease_ttl": "8760h" } }),
-        ),
+        ("sys/mounts/pki", json!({ "type": "pki", "config": { "max_lease_ttl": "8760h" } })),
         (
             "pki/root/generate/internal",
             json!({ "common_name": "ca", "key_type": "ed25519", "ttl": "8760h" }),
@@ -82,21 +79,14 @@ impl DependentClient {
     }
 
     async fn issue(&self, token: &Secret) -> Option<Json> {
-        self.write(token, "pki/issue/leased", json!({ "common_name": "a" }))
-            .await
+        self.write(token, "pki/issue/leased", json!({ "common_name": "a" })).await
     }
 
     async fn revoke_token(&self) -> Option<()> {
-        let token = self
-            .child(&self.root, self.rng.pick(&["1s", "1h", "1h"])?)
-            .await?;
-        let user = self
-            .rng
-            .pick(&[self.child(&token, "1h").await?, token.clone()])?;
+        let token = self.child(&self.root, self.rng.pick(&["1s", "1h", "1h"])?).await?;
+        let user = self.rng.pick(&[self.child(&token, "1h").await?, token.clone()])?;
         self.issue(&user).await?;
-        let path = self
-            .rng
-            .pick(&["auth/token/revoke", "auth/token/revoke-orphan"])?;
+        let path = self.rng.pick(&["auth/token/revoke", "auth/token/revoke-orphan"])?;
         let (revoked, ..) = tokio::join!(
             self.write(&self.root, path, json!({ "token": token.expose() })),
             self.issue(&user),
@@ -109,8 +99,7 @@ impl DependentClient {
     async fn revoke_certificate(&mut self) -> Option<()> {
         let issued = self.issue(&self.root).await?;
         let serial = issued["data"]["serial_number"].as_str()?;
-        self.write(&self.root, "pki/revoke", json!({ "serial_number": serial }))
-            .await?;
+        self.write(&self.root, "pki/revoke", json!({ "serial_number": serial })).await?;
         self.revoked.push(serial.replace(':', ""));
         self.write(&self.root, "pki/crl/rotate", json!({})).await?;
         let read = |path| self.send(Request::new(Verb::Read, path, Some(&self.root)));
@@ -122,10 +111,8 @@ impl DependentClient {
         let der = hex::encode(STANDARD.decode(encoded).ok()?);
         self.cluster.operator.count("crl-rotation");
         let missing = self.revoked.iter().find(|serial| !der.contains(*serial))?;
-        self.cluster.report(
-            "crl",
-            format!("a rotated CRL lacks the acknowledged revocation of {missing}"),
-        );
+        self.cluster
+            .report("crl", format!("a rotated CRL lacks the acknowledged revocation of {missing}"));
         Some(())
     }
 }

@@ -33,10 +33,7 @@ pub(crate) fn logs(cluster: &Cluster, committed_log: &CommittedLog) -> Vec<NodeL
         let committed = committed.and_then(|bytes| read_log_id(bytes).ok());
         let committed = committed.map_or(0, |(index, ..)| index);
         // The stored committed index is updated only occasionally and not synced.
-        let running = node
-            .running
-            .as_ref()
-            .map_or(0, |node| node.glance().committed);
+        let running = node.running.as_ref().map_or(0, |node| node.glance().committed);
         NodeLog {
             node: node.id,
             purged: durable.purged.map_or(0, |purged| purged.index),
@@ -56,18 +53,11 @@ pub(crate) fn record((_, bytes): (u64, Bytes)) -> Option<LogRecord> {
         EntryPayload::Membership => Payload::Membership,
         EntryPayload::Command(Command::Tick { .. }) => Payload::Tick,
         EntryPayload::Command(Command::Checkpoint { .. }) => Payload::Checkpoint,
-        EntryPayload::Command(Command::Transaction(txn)) => Payload::Transaction {
-            id: hex::encode(txn.txn_id.0),
-            writes: txn.writes.len() as u64,
-        },
+        EntryPayload::Command(Command::Transaction(txn)) => {
+            Payload::Transaction { id: hex::encode(txn.txn_id.0), writes: txn.writes.len() as u64 }
+        }
     };
-    Some(LogRecord {
-        index: entry.index,
-        term: entry.term,
-        leader: entry.leader,
-        hash,
-        payload,
-    })
+    Some(LogRecord { index: entry.index, term: entry.term, leader: entry.leader, hash, payload })
 }
 
 /// Runs all checkers at the end of a run.
@@ -99,9 +89,7 @@ pub(crate) fn check(
     relevant
         .operations
         .retain(|entry| entry.invoked_ns < healed_ns || active_nodes.contains(&entry.node));
-    relevant
-        .samples
-        .retain(|sample| current.contains(&sample.node));
+    relevant.samples.retain(|sample| current.contains(&sample.node));
     for verdict in &mut verdicts {
         if verdict.checker == "liveness" {
             *verdict = liveness(&relevant, bounds);
@@ -113,19 +101,10 @@ pub(crate) fn check(
     if options.read_leases {
         let expiries = usize::try_from(cluster.expiries.load(Ordering::Relaxed)).unwrap_or(0);
         let summary = "no node accepted a token that another had refused as expired";
-        verdicts.push(verdict(
-            "expiry",
-            expiries,
-            summary,
-            &cluster.reported("expiry"),
-        ));
+        verdicts.push(verdict("expiry", expiries, summary, &cluster.reported("expiry")));
     }
     let pace = u64::from(cluster.setup.layout.geography.pace());
-    verdicts.push(removed(
-        history,
-        &cluster.members.removed(),
-        pace * STEPPING_DOWN_NS,
-    ));
+    verdicts.push(removed(history, &cluster.members.removed(), pace * STEPPING_DOWN_NS));
     verdicts
 }
 
@@ -146,12 +125,7 @@ fn observed(
     let count = |name| usize::try_from(cluster.operator.counts()[name]).unwrap_or(0);
     let (deletions, ignored) = crate::policies::check(cluster);
     for (checker, checked, summary, violations) in [
-        (
-            "policies",
-            deletions,
-            "no deleted policy was applied",
-            ignored,
-        ),
+        ("policies", deletions, "no deleted policy was applied", ignored),
         (
             "relations",
             count("relations-check"),
@@ -171,24 +145,14 @@ fn observed(
             reported("undelete"),
         ),
         ("answers", asked, "every response was documented", answers),
-        (
-            "processes",
-            size,
-            "no process exited without a disk fault",
-            reported("processes"),
-        ),
+        ("processes", size, "no process exited without a disk fault", reported("processes")),
         (
             "quarantine",
             size,
             "every node whose disk was rolled back was quarantined",
             reported("quarantine"),
         ),
-        (
-            "leases",
-            0,
-            "every account was removed after its lease had ended",
-            reported("leases"),
-        ),
+        ("leases", 0, "every account was removed after its lease had ended", reported("leases")),
         (
             "recovery",
             1,
@@ -296,11 +260,7 @@ mod tests {
 
     #[test]
     fn answers_of_removed_nodes_are_found() {
-        let action = Action::Put {
-            key: 1,
-            value: 1,
-            cas: None,
-        };
+        let action = Action::Put { key: 1, value: 1, cas: None };
         let answered = Operation {
             id: 1,
             client: 1,
@@ -310,17 +270,9 @@ mod tests {
             action,
             outcome: Outcome::Ok(Seen::default()),
         };
-        let history = History {
-            operations: vec![answered],
-            ..History::default()
-        };
+        let history = History { operations: vec![answered], ..History::default() };
         let ruling = |removed_ns| {
-            removed(
-                &history,
-                &BTreeMap::from([(2, removed_ns)]),
-                STEPPING_DOWN_NS,
-            )
-            .ruling
+            removed(&history, &BTreeMap::from([(2, removed_ns)]), STEPPING_DOWN_NS).ruling
         };
         assert_eq!(ruling(9), Ruling::Violation);
         assert_eq!(ruling(10), Ruling::Ok);

@@ -93,10 +93,7 @@ impl InvariantChecker {
             return;
         };
         let changes = keys.changes;
-        let now = CheckedKeys {
-            written_at,
-            changes,
-        };
+        let now = CheckedKeys { written_at, changes };
         // Between initialisation and its response nobody has shares yet. Other nodes may have an older state.
         if keys.held.is_empty() || now <= self.checked_keys {
             return;

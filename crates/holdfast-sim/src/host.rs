@@ -187,11 +187,7 @@ impl NodeClock {
             began,
             offset_ms: AtomicI64::new(0),
             wrong_reads: AtomicU64::new(0),
-            uptime: Mutex::new(Uptime {
-                since: began,
-                reading: Duration::ZERO,
-                drift_ppm: 0,
-            }),
+            uptime: Mutex::new(Uptime { since: began, reading: Duration::ZERO, drift_ppm: 0 }),
         }
     }
 
@@ -208,11 +204,7 @@ impl NodeClock {
     pub(crate) fn set_drift_ppm(&self, drift_ppm: i32) {
         let (mut uptime, since) = (self.uptime.lock(), Instant::now());
         let reading = uptime.at(since);
-        *uptime = Uptime {
-            since,
-            reading,
-            drift_ppm,
-        };
+        *uptime = Uptime { since, reading, drift_ppm };
     }
 
     /// Number of reads so far while the offset was not zero.
@@ -230,11 +222,8 @@ impl WallClock for NodeClock {
     fn now_ms(&self) -> u64 {
         let run = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let offset_ms = self.offset_ms.load(Ordering::Relaxed);
-        self.wrong_reads
-            .fetch_add(u64::from(offset_ms != 0), Ordering::Relaxed);
-        EPOCH_MS
-            .saturating_add(run)
-            .saturating_add_signed(offset_ms)
+        self.wrong_reads.fetch_add(u64::from(offset_ms != 0), Ordering::Relaxed);
+        EPOCH_MS.saturating_add(run).saturating_add_signed(offset_ms)
     }
 }
 

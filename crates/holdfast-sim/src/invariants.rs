@@ -79,10 +79,7 @@ impl InvariantChecker {
         }
         for node in nodes.values() {
             if let Some(running) = &node.running {
-                let process_id = ProcessId {
-                    node: node.id,
-                    life: node.starts,
-                };
+                let process_id = ProcessId { node: node.id, life: node.starts };
                 if let Some(what) = rejoined_with_empty_disk(node, running) {
                     self.report(&cluster.trace, "quarantine", what);
                 }
@@ -97,9 +94,7 @@ impl InvariantChecker {
                 if changes.applied {
                     let newest = || {
                         let running = nodes.values().filter_map(|node| node.running.as_ref());
-                        running
-                            .filter_map(|running| running.barrier().keys_written_at())
-                            .max()
+                        running.filter_map(|running| running.barrier().keys_written_at()).max()
                     };
                     self.check_shares(&cluster.trace, &cluster.keys.lock(), running, newest);
                 }
@@ -131,18 +126,10 @@ impl InvariantChecker {
     /// Records the first violation per checker. The run continues, because it also matters which effects clients
     /// would see.
     pub(crate) fn report(&mut self, trace: &Trace, checker: &'static str, what: String) {
-        if self
-            .violations
-            .iter()
-            .all(|violation| violation.checker != checker)
-        {
+        if self.violations.iter().all(|violation| violation.checker != checker) {
             trace.event(&format!("VIOLATION {checker}: {what}"));
             let step = trace.steps();
-            self.violations.push(InvariantViolation {
-                checker,
-                what,
-                step,
-            });
+            self.violations.push(InvariantViolation { checker, what, step });
         }
     }
 
@@ -159,22 +146,16 @@ impl InvariantChecker {
         if before.is_some_and(|before| before.glance == glance) {
             return NodeChanges::default();
         }
-        for what in before
-            .into_iter()
-            .flat_map(|before| decreased_values(&before.glance, &glance))
+        for what in before.into_iter().flat_map(|before| decreased_values(&before.glance, &glance))
         {
             self.report(trace, "monotonic", format!("node {id}: {what}"));
         }
-        let mut changes = NodeChanges {
-            applied: true,
-            ..NodeChanges::default()
-        };
+        let mut changes = NodeChanges { applied: true, ..NodeChanges::default() };
         let mut compared = before.map_or(0, |before| before.compared);
         if is_active(&glance) && glance.committed > compared {
             let (from, to) = (compared + 1, glance.committed + 1);
             changes.committed =
-                self.committed_log
-                    .compare(process_id, running, from, to, trace.now_ns());
+                self.committed_log.compare(process_id, running, from, to, trace.now_ns());
             compared = glance.committed;
         }
         changes.leads = became_leader(before.map(|before| before.glance).as_ref(), &glance);
@@ -192,12 +173,7 @@ impl InvariantChecker {
             let what = format!("node {id} has a different state at index {index}");
             self.report(trace, "digests", what);
         }
-        let seen = LastState {
-            life: process_id.life,
-            glance,
-            compared,
-            digest,
-        };
+        let seen = LastState { life: process_id.life, glance, compared, digest };
         self.seen.insert(id, seen);
         changes
     }
@@ -220,22 +196,15 @@ fn missing_durable_vote(node: &Node, running: &Running) -> Option<String> {
     let saved = stored.and_then(|vote| read_vote(&vote).ok());
     let saved = saved.is_some_and(|(saved, ..)| saved >= term);
     (!saved).then(|| {
-        format!(
-            "node {} became leader in term {term}, but its vote is not on its disk",
-            node.id
-        )
+        format!("node {} became leader in term {term}, but its vote is not on its disk", node.id)
     })
 }
 
 /// Checks that a node whose disk was replaced does not rejoin. It may have voted before and could vote twice.
 fn rejoined_with_empty_disk(node: &Node, running: &Running) -> Option<String> {
     let is_active = node.disk_replaced && running.consensus().members().is_some();
-    let what = || {
-        format!(
-            "node {} rejoined the cluster under its old number with an empty disk",
-            node.id
-        )
-    };
+    let what =
+        || format!("node {} rejoined the cluster under its old number with an empty disk", node.id);
     is_active.then(what)
 }
 
@@ -277,10 +246,7 @@ fn take_sample(node: &Node, at_ns: u64, digests: Vec<(u64, String)>) -> NodeSamp
         digests,
     };
     // A paused node does not answer queries.
-    let responsive = node
-        .running
-        .as_ref()
-        .filter(|running| !running.process.is_paused());
+    let responsive = node.running.as_ref().filter(|running| !running.process.is_paused());
     if let Some(running) = responsive {
         let glance = running.glance();
         sample.state = match glance.role {
@@ -305,13 +271,7 @@ mod tests {
     use super::*;
 
     fn glance(role: Role, term: u64, committed: u64, applied: u64) -> RaftStatus {
-        RaftStatus {
-            role,
-            term,
-            leader: None,
-            committed,
-            applied,
-        }
+        RaftStatus { role, term, leader: None, committed, applied }
     }
 
     #[test]
@@ -324,26 +284,17 @@ mod tests {
             (glance(Role::Follower, 3, 20, 17), "the applied index"),
         ] {
             let applicable = decreased_values(&before, &now);
-            assert!(
-                applicable.len() == 1 && applicable[0].starts_with(what),
-                "{applicable:?}"
-            );
+            assert!(applicable.len() == 1 && applicable[0].starts_with(what), "{applicable:?}");
         }
         let left = glance(Role::Quarantined, 0, 0, 18);
-        assert!(
-            decreased_values(&before, &left).is_empty(),
-            "a quarantined node reports no term"
-        );
+        assert!(decreased_values(&before, &left).is_empty(), "a quarantined node reports no term");
         let emptied = glance(Role::Quarantined, 0, 0, 0);
         assert_eq!(decreased_values(&before, &emptied).len(), 1);
     }
 
     #[test]
     fn each_leadership_is_counted_once() {
-        let (follows, leads) = (
-            glance(Role::Follower, 3, 0, 0),
-            glance(Role::Leader, 3, 0, 0),
-        );
+        let (follows, leads) = (glance(Role::Follower, 3, 0, 0), glance(Role::Leader, 3, 0, 0));
         assert!(became_leader(None, &leads) && became_leader(Some(&follows), &leads));
         assert!(!became_leader(Some(&leads), &leads) && !became_leader(Some(&leads), &follows));
         assert!(became_leader(Some(&leads), &glance(Role::Leader, 4, 0, 0)));

@@ -115,10 +115,7 @@ async fn hot_secret(
         let mut latencies = Vec::new();
         while began.elapsed() < HOT_SECRET_TIME {
             let sent = Instant::now();
-            match cluster
-                .exchange_within(HOT_SECRET_TIME, node, write(cluster, 0))
-                .await
-            {
+            match cluster.exchange_within(HOT_SECRET_TIME, node, write(cluster, 0)).await {
                 Exchange::Answered(response) if response.is_ok() => latencies.push(sent.elapsed()),
                 _ => {
                     return Err(format!(
@@ -193,9 +190,7 @@ async fn failover(cluster: &Cluster, loss: Loss) -> Result<Duration, String> {
         Box::pin(insist(cluster, node, write(cluster, *id)))
     });
     let first = select_ok(writes).await;
-    first
-        .map(|_| lost_at.elapsed())
-        .map_err(|why| why.to_string())
+    first.map(|_| lost_at.elapsed()).map_err(|why| why.to_string())
 }
 
 async fn scale(cluster: &Cluster, load: Load) -> Result<ScaleResult, String> {

@@ -52,11 +52,7 @@ impl Members {
     /// The nodes are numbered from 1, and the first `voters` of them vote.
     pub(crate) fn of(voters: u64, nodes: u64) -> Self {
         let target = |id: u64| Target {
-            part: if id <= voters {
-                MemberTarget::Voter
-            } else {
-                MemberTarget::Learner
-            },
+            part: if id <= voters { MemberTarget::Voter } else { MemberTarget::Learner },
             fault: None,
             retire: false,
         };
@@ -74,11 +70,7 @@ impl Members {
     }
 
     pub(crate) fn set_target(&self, id: u64, part: MemberTarget, fault: usize) {
-        let target = Target {
-            part,
-            fault: Some(fault),
-            retire: false,
-        };
+        let target = Target { part, fault: Some(fault), retire: false };
         self.targets.lock().insert(id, target);
     }
 
@@ -139,15 +131,9 @@ pub(crate) async fn run_operator(cluster: Cluster) {
             MemberChange::Remove(id) => removed = Some(id.0),
             _ => {}
         }
-        cluster
-            .members
-            .change_pending
-            .store(true, Ordering::Relaxed);
+        cluster.members.change_pending.store(true, Ordering::Relaxed);
         let done = change_members(&cluster, via, change).await;
-        cluster
-            .members
-            .change_pending
-            .store(false, Ordering::Relaxed);
+        cluster.members.change_pending.store(false, Ordering::Relaxed);
         cluster.trace.event(&format!("{request}: {done:?}"));
         if let Some(id) = added {
             cluster.members.record_add_result(id, &done);
@@ -246,9 +232,7 @@ fn retire(cluster: &Cluster) {
 async fn change_members(cluster: &Cluster, via: u64, change: MemberChange) -> Result<(), String> {
     let handle = cluster.handle(via).ok_or("the node is down")?;
     let consensus = handle.consensus.clone();
-    let changing = run_on(&handle, async move {
-        consensus.change_members(change, DEADLINE).await
-    });
+    let changing = run_on(&handle, async move { consensus.change_members(change, DEADLINE).await });
     match tokio::time::timeout(2 * DEADLINE, changing).await {
         Ok(Some(result)) => result.map_err(|error| error.to_string()),
         Ok(None) | Err(_) => Err("no response".to_owned()),
@@ -266,16 +250,10 @@ mod tests {
         members.record_add_result(8, &refusal());
         members.record_add_result(9, &Err("no quorum answered in time".to_owned()));
         members.change_pending.store(true, Ordering::Relaxed);
-        assert!(
-            members.take_nodes_to_wipe().is_empty(),
-            "a change is pending"
-        );
+        assert!(members.take_nodes_to_wipe().is_empty(), "a change is pending");
         members.change_pending.store(false, Ordering::Relaxed);
         assert_eq!(members.take_nodes_to_wipe(), BTreeSet::from([8]));
-        assert!(
-            members.take_nodes_to_wipe().is_empty(),
-            "each node is returned once"
-        );
+        assert!(members.take_nodes_to_wipe().is_empty(), "each node is returned once");
         // The node is wiped, refused by a leader with outdated information, and then added.
         members.record_add_result(8, &refusal());
         members.record_add_result(8, &Ok(()));

@@ -60,13 +60,9 @@ pub(crate) fn search(name: &str, args: &Args, jobs: u64) -> Result<Exit> {
 fn search_one(name: &str, args: &Args, jobs: u64) -> Result<Exit> {
     let (mutant, options) = activate(name, args)?;
     let checker = mutant.checker;
-    let total = sweep(args.seeds.clone(), jobs, options, |outcome| {
-        outcome.found_by(checker)
-    })?;
+    let total = sweep(args.seeds.clone(), jobs, options, |outcome| outcome.found_by(checker))?;
     let mut failed = total.failed.iter();
-    let seed = failed
-        .find(|failed| failed.outcome.found_by(checker))
-        .map(|failed| failed.seed);
+    let seed = failed.find(|failed| failed.outcome.found_by(checker)).map(|failed| failed.seed);
     let seeds = total.seeds;
     if args.json {
         let line = json!({ "mutant": name, "checker": checker, "killed": seed.is_some(), "seed": seed, "seeds": seeds });

@@ -81,9 +81,7 @@ impl NetworkConditions {
     fn decide(&self, packet: &Packet, geography: Geography, rng: &Rng, trace: &Trace) -> Verdict {
         let (NodeId(from), NodeId(to)) = (packet.from, packet.to);
         let mut state = self.0.lock();
-        let delay_max = state
-            .delay
-            .unwrap_or(Duration::from_micros(NORMAL_DELAY_US));
+        let delay_max = state.delay.unwrap_or(Duration::from_micros(NORMAL_DELAY_US));
         let delay_max_us = u64::try_from(delay_max.as_micros()).unwrap_or(u64::MAX);
         let delay_us = rng.number(50..delay_max_us.max(51));
         let lost = rng.percent(state.loss_percent);
@@ -149,9 +147,6 @@ impl NetworkConditions {
     pub(crate) fn clear(&self) {
         let mut state = self.0.lock();
         let effects = std::mem::take(&mut state.effects);
-        *state = State {
-            effects,
-            ..State::default()
-        };
+        *state = State { effects, ..State::default() };
     }
 }

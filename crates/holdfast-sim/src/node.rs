@@ -266,17 +266,13 @@ pub(crate) async fn start(
     options.checkpoint_every = setup.checkpoint_every;
     options.clock = process.clock();
     options.host = Arc::clone(&host);
-    let assembly = Assembly::start(
-        options,
-        process.clone(),
-        CLUSTER.to_owned(),
-        |barrier, info| {
+    let assembly =
+        Assembly::start(options, process.clone(), CLUSTER.to_owned(), |barrier, info| {
             Core::with_kinds(barrier, info, &[&ACCOUNTS])
                 .with_backup_destination(setup.bucket.clone())
                 .with_ca_generator(crate::ca_rotation::authority)
-        },
-    )
-    .await;
+        })
+        .await;
     let assembly = assembly.map_err(|error| error.to_string())?;
     let fatal = Arc::new(OnceLock::new());
     let (consensus, reported) = (assembly.consensus.clone(), Arc::clone(&fatal));
@@ -284,17 +280,10 @@ pub(crate) async fn start(
         let _ = reported.set(consensus.fatal().await);
     }));
     host.adopt(watch.abort_handle());
-    Ok(Running {
-        process,
-        assembly,
-        fatal,
-    })
+    Ok(Running { process, assembly, fatal })
 }
 
 /// The entries `from..to` of a running node, as stored.
 pub(crate) fn stored_entries(running: &Running, from: u64, to: u64) -> Vec<(u64, Bytes)> {
-    running
-        .consensus()
-        .stored_entries(from, to)
-        .unwrap_or_default()
+    running.consensus().stored_entries(from, to).unwrap_or_default()
 }

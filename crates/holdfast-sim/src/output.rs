@@ -28,9 +28,7 @@ pub(crate) fn table(total: &Total) {
         println!("{what:<38} {value:>20}");
     }
     let exercised = total.exercised.iter();
-    let exercised: Vec<String> = exercised
-        .map(|(what, times)| format!("{what} {times}"))
-        .collect();
+    let exercised: Vec<String> = exercised.map(|(what, times)| format!("{what} {times}")).collect();
     println!("occurrences: {}", exercised.join(", "));
 }
 
@@ -39,26 +37,18 @@ pub(crate) fn failures(total: &Total, options: Options) {
     for failed in total.failed.iter().take(FAILED_SHOWN) {
         let failure = &failed.failure;
         let at = step(failure.step);
-        eprintln!(
-            "\nseed {}, {at}: {}\n  {}",
-            failed.seed, failure.checker, failure.what
-        );
+        eprintln!("\nseed {}, {at}: {}\n  {}", failed.seed, failure.checker, failure.what);
         eprintln!("  replay: {}", replay(failed.seed, options));
     }
     if total.failed.len() > FAILED_SHOWN {
-        let rest: Vec<String> = total.failed[FAILED_SHOWN..]
-            .iter()
-            .map(|failed| failed.seed.to_string())
-            .collect();
+        let rest: Vec<String> =
+            total.failed[FAILED_SHOWN..].iter().map(|failed| failed.seed.to_string()).collect();
         eprintln!("\nfurther failed seeds: {}", rest.join(" "));
     }
 }
 
 fn step(step: Option<u64>) -> String {
-    step.map_or_else(
-        || "at the end".to_owned(),
-        |step| format!("after step {step}"),
-    )
+    step.map_or_else(|| "at the end".to_owned(), |step| format!("after step {step}"))
 }
 
 /// The command that replays a seed with the same options and seeded bug.
@@ -135,25 +125,17 @@ pub(crate) fn transcript_json(outcome: &Outcome) -> Value {
 /// The trace hash of each seed.
 fn traces_json(total: &Total) -> Value {
     let traces = total.traces.iter();
-    traces
-        .map(|(seed, trace)| json!({ "seed": seed, "trace": trace }))
-        .collect()
+    traces.map(|(seed, trace)| json!({ "seed": seed, "trace": trace })).collect()
 }
 
 pub(crate) fn transcript(outcome: &Outcome) {
     for line in &outcome.lines {
         println!("{line}");
     }
-    println!(
-        "\nseed {}, {} nodes, trace {}",
-        outcome.seed, outcome.nodes, outcome.trace
-    );
+    println!("\nseed {}, {} nodes, trace {}", outcome.seed, outcome.nodes, outcome.trace);
     for violation in &outcome.invariant_violations {
         let at = step(Some(violation.step));
-        println!(
-            "VIOLATION  {:<22} {at}: {}",
-            violation.checker, violation.what
-        );
+        println!("VIOLATION  {:<22} {at}: {}", violation.checker, violation.what);
     }
     for verdict in &outcome.verdicts {
         let ruling = match verdict.ruling {
@@ -185,10 +167,7 @@ mod tests {
     fn replay_command_repeats_the_options() {
         let options = Options::default();
         assert_eq!(replay(7, options), "cargo xtask sim --replay 7");
-        let longer = Options {
-            fault_duration: Duration::from_secs(60),
-            ..options
-        };
+        let longer = Options { fault_duration: Duration::from_secs(60), ..options };
         assert_eq!(replay(7, longer), "cargo xtask sim --replay 7 --trouble 60");
         let with_leases = replay(7, Options::new(true));
         assert_eq!(with_leases, "cargo xtask sim --replay 7 --read-leases");
@@ -205,11 +184,7 @@ mod tests {
         let shown = transcript_json(&outcome);
         assert_eq!((&shown["seed"], &shown["what"]), (&json!(1), &Value::Null));
         assert_eq!(shown["nodes"], json!(outcome.nodes));
-        assert!(
-            shown["lines"]
-                .as_array()
-                .is_some_and(|lines| !lines.is_empty())
-        );
+        assert!(shown["lines"].as_array().is_some_and(|lines| !lines.is_empty()));
         assert!(shown["verdicts"].is_array() && shown["broken"].is_array());
         let trace = outcome.trace.clone();
         let mut total = Total::default();

@@ -44,12 +44,7 @@ async fn round(cluster: &Cluster, rng: &Rng, name: &str) -> Option<()> {
     use_everywhere().await;
     // Only a revision that is not new is asserted.
     tokio::time::sleep(Duration::from_millis(300)).await;
-    accepted(
-        cluster,
-        any(),
-        Request::new(Verb::Delete, path, Some(&root)),
-    )
-    .await?;
+    accepted(cluster, any(), Request::new(Verb::Delete, path, Some(&root))).await?;
     let node = use_everywhere().await.into_iter().flatten().next();
     cluster.policies.lock().push(Deletion {
         policy: name.to_owned(),
@@ -83,9 +78,7 @@ pub(crate) fn check(cluster: &Cluster) -> (usize, Vec<String>) {
     });
     let violations = judged.clone().filter_map(|deletion| {
         let (node, policy) = (deletion.ignored_by?, &deletion.policy);
-        Some(format!(
-            "node {node} applied policy {policy} after its deletion"
-        ))
+        Some(format!("node {node} applied policy {policy} after its deletion"))
     });
     (judged.count(), violations.collect())
 }

@@ -90,10 +90,7 @@ mod tests {
         let found = missing_quorum(&nodes, 3, &[(7, Bytes::new())]);
         assert!(found.is_some_and(|what| what.contains("entry 7 is committed")));
         assert_eq!(missing_quorum(&nodes, 3, &[]), None);
-        nodes[&2].set_lies(IgnoredSyncs {
-            log: true,
-            journal: false,
-        });
+        nodes[&2].set_lies(IgnoredSyncs { log: true, journal: false });
         assert_eq!(missing_quorum(&nodes, 3, &[(7, Bytes::new())]), None);
     }
 }

@@ -34,29 +34,14 @@ const PROBES_MAX: usize = 4;
 
 /// Mostly small clusters: they cost less, and fewer faults must coincide to elect another leader.
 pub(crate) fn draw_layout(rng: &Rng) -> Layout {
-    let sizes = [
-        (1, 2),
-        (3, 0),
-        (3, 0),
-        (3, 0),
-        (3, 0),
-        (3, 1),
-        (3, 1),
-        (3, 2),
-        (5, 0),
-        (5, 1),
-    ];
+    let sizes = [(1, 2), (3, 0), (3, 0), (3, 0), (3, 0), (3, 1), (3, 1), (3, 2), (5, 0), (5, 1)];
     let (voters, non_voters) = rng.pick(&sizes).unwrap_or((3, 0));
     let ids: Vec<u64> = (1..=voters + non_voters).collect();
     let some = rng.percent(30).then(|| draw_holders(rng, &ids));
     Layout {
         voters,
         non_voters,
-        geography: if rng.percent(30) {
-            Geography::ThreeRegions
-        } else {
-            Geography::Near
-        },
+        geography: if rng.percent(30) { Geography::ThreeRegions } else { Geography::Near },
         read_leases: Some(some.unwrap_or_default()),
         snapshot_every: 30..300,
     }
@@ -65,10 +50,7 @@ pub(crate) fn draw_layout(rng: &Rng) -> Layout {
 /// Some of the nodes. If none is drawn, the setting names every member.
 pub(crate) fn draw_holders(rng: &Rng, ids: &[u64]) -> ReadLeases {
     let some = ids.iter().copied().filter(|_| rng.percent(60));
-    ReadLeases {
-        nodes: some.map(NodeId).collect(),
-        ..ReadLeases::default()
-    }
+    ReadLeases { nodes: some.map(NodeId).collect(), ..ReadLeases::default() }
 }
 
 /// Every node has a reader, which goes on while writes wait.
@@ -108,9 +90,7 @@ pub(crate) async fn wait_for_holders(cluster: &Cluster) -> Result<(), String> {
             return Ok(());
         }
         if Instant::now() >= until {
-            return Err(format!(
-                "of nodes {named:?}, only {holders:?} got a read lease"
-            ));
+            return Err(format!("of nodes {named:?}, only {holders:?} got a read lease"));
         }
         tokio::time::sleep(cluster.paced(50)).await;
     }
@@ -161,9 +141,7 @@ pub(crate) fn counts(cluster: &Cluster, history: &History) -> Vec<(&'static str,
     }
     let was = |op: &Operation, wanted: NodeState| {
         let mut before = states.range((op.node, 0)..=(op.node, op.invoked_ns));
-        before
-            .next_back()
-            .is_some_and(|(_, state)| *state == wanted)
+        before.next_back().is_some_and(|(_, state)| *state == wanted)
     };
     let during_partition = |op: &Operation| {
         history.faults.iter().any(|fault| {
@@ -177,14 +155,8 @@ pub(crate) fn counts(cluster: &Cluster, history: &History) -> Vec<(&'static str,
     };
     let mut counts = vec![
         ("local-read", local(&|_| true)),
-        (
-            "local-read-on-follower",
-            local(&|op| was(op, NodeState::Follower)),
-        ),
-        (
-            "local-read-on-non-voter",
-            local(&|op| was(op, NodeState::Learner)),
-        ),
+        ("local-read-on-follower", local(&|op| was(op, NodeState::Follower))),
+        ("local-read-on-non-voter", local(&|op| was(op, NodeState::Learner))),
         ("local-read-during-partition", local(&during_partition)),
         ("token-expiry", cluster.expiries.load(Ordering::Relaxed)),
     ];

@@ -52,11 +52,7 @@ fn violations(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
         if !token.accessor.is_empty() {
             expected.insert(format!("Accessor {}", token.accessor));
         }
-        expected.extend(
-            token
-                .due_ms
-                .map(|at_ms| format!("Expiry {at_ms} token {key}")),
-        );
+        expected.extend(token.due_ms.map(|at_ms| format!("Expiry {at_ms} token {key}")));
     }
     let mut found = Vec::new();
     for (_, lease) in &leases {
@@ -74,35 +70,20 @@ fn violations(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
             // No workload gets leases with batch tokens.
             found.push(format!("lease {id} is valid without a token"));
         }
-        expected.extend(
-            lease
-                .due_ms
-                .map(|at_ms| format!("Expiry {at_ms} lease {id}")),
-        );
+        expected.extend(lease.due_ms.map(|at_ms| format!("Expiry {at_ms} lease {id}")));
     }
-    for child in txn.list(
-        &all(Class::Engine).with(mounts::CUBBYHOLE.to_string()),
-        VIEW,
-    )? {
+    for child in txn.list(&all(Class::Engine).with(mounts::CUBBYHOLE.to_string()), VIEW)? {
         owners.push(("a cubbyhole".to_owned(), child.segment));
     }
     let keys: BTreeSet<&String> = tokens.iter().map(|(key, _)| key).collect();
     owners.retain(|(_, owner)| !keys.contains(owner));
-    found.extend(
-        owners
-            .iter()
-            .map(|(what, owner)| format!("{what} outlives token {owner}")),
-    );
+    found.extend(owners.iter().map(|(what, owner)| format!("{what} outlives token {owner}")));
     let stored = index_entries(txn)?;
     found.extend(
-        expected
-            .difference(&stored)
-            .map(|entry| format!("index entry {entry} is missing")),
+        expected.difference(&stored).map(|entry| format!("index entry {entry} is missing")),
     );
     found.extend(
-        stored
-            .difference(&expected)
-            .map(|entry| format!("index entry {entry} has no record")),
+        stored.difference(&expected).map(|entry| format!("index entry {entry} has no record")),
     );
     Ok(found)
 }
@@ -115,14 +96,8 @@ fn index_entries(txn: &mut Txn) -> Result<BTreeSet<String>, TxnError> {
             entries.insert(format!("{class:?} {}", segments.join(" ")));
         }
     }
-    for (at_ms, segments) in txn
-        .scan_ordered(ROOT, Class::Expiry, u64::MAX, ALL, VIEW)?
-        .batch()
-    {
-        if segments
-            .first()
-            .is_some_and(|tag| tag == "token" || tag == "lease")
-        {
+    for (at_ms, segments) in txn.scan_ordered(ROOT, Class::Expiry, u64::MAX, ALL, VIEW)?.batch() {
+        if segments.first().is_some_and(|tag| tag == "token" || tag == "lease") {
             entries.insert(format!("Expiry {at_ms} {}", segments.join(" ")));
         }
     }

@@ -78,10 +78,7 @@ fn incoming(request: Request) -> Option<Incoming> {
             _ => Map::new(),
         },
         query: request.version.map(version).into_iter().collect(),
-        client: Client {
-            wrap_ttl: request.wrap_ttl,
-            ..Client::default()
-        },
+        client: Client { wrap_ttl: request.wrap_ttl, ..Client::default() },
         freshness: match request.consistency {
             Consistency::Linearizable => Freshness::Linearizable,
             Consistency::AtLeast { index } => Freshness::AtLeast(index),
@@ -112,8 +109,6 @@ const fn is_internal_error(refusal: &Refusal) -> bool {
         refusal,
         Refusal::Internal(_)
             | Refusal::Txn(TxnError::Corrupt(_) | TxnError::Invariant(_))
-            | Refusal::Commit(CommitError::Txn(
-                TxnError::Corrupt(_) | TxnError::Invariant(_)
-            ))
+            | Refusal::Commit(CommitError::Txn(TxnError::Corrupt(_) | TxnError::Invariant(_)))
     )
 }

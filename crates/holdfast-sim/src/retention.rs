@@ -56,20 +56,14 @@ struct Promises {
 
 impl Promises {
     fn period_ms(&self, schedule: &str) -> u64 {
-        self.retain
-            .get(schedule)
-            .map_or(0, |count| count * MINUTE_MS)
+        self.retain.get(schedule).map_or(0, |count| count * MINUTE_MS)
     }
 
     /// What is promised now stays at least until this time.
     fn hold(&mut self, schedule: &str, until_ms: u64) {
         let now_ms = self.now_ms + SLACK_MS;
         if schedule == CONTINUOUS {
-            for (_, end_ms) in self
-                .points
-                .values_mut()
-                .filter(|(_, end_ms)| *end_ms > now_ms)
-            {
+            for (_, end_ms) in self.points.values_mut().filter(|(_, end_ms)| *end_ms > now_ms) {
                 *end_ms = until_ms.max(*end_ms);
             }
         } else {
@@ -92,11 +86,7 @@ impl Promises {
                 .for_each(|(at_ms, end_ms)| *end_ms = (*at_ms + period_ms).min(*end_ms));
         } else {
             // Those of a deleted schedule are nobody's to prune.
-            for one in self
-                .snapshots
-                .values_mut()
-                .filter(|one| one.held_until_ms < u64::MAX)
-            {
+            for one in self.snapshots.values_mut().filter(|one| one.held_until_ms < u64::MAX) {
                 one.held_until_ms = 0;
             }
         }
@@ -152,10 +142,7 @@ impl RetentionCourse {
     /// Makes promises for what is new, and checks the others.
     fn observe(&self) {
         let (cluster, mut promises) = (&self.cluster, self.promises.lock());
-        let nodes = cluster
-            .ids()
-            .into_iter()
-            .filter_map(|id| cluster.handle(id));
+        let nodes = cluster.ids().into_iter().filter_map(|id| cluster.handle(id));
         let times = nodes.filter_map(|node| Some(node.core.barrier().begin_local().ok()?.now_ms()));
         promises.now_ms = times.fold(promises.now_ms, u64::max);
         let (now_ms, period_ms) = (promises.now_ms + SLACK_MS, promises.period_ms(CONTINUOUS));
@@ -173,43 +160,26 @@ impl RetentionCourse {
             if let Some(name) = SegmentName::parse(path).filter(is_restorable) {
                 // A point that appears late is promised only from its own time on.
                 let seconds = (0..).map(|back| promises.now_ms.saturating_sub(back * 1000));
-                let at_ms = seconds
-                    .take(3600)
-                    .find(|ms| time_text(*ms) <= name.time)
-                    .unwrap_or(0);
-                promises
-                    .points
-                    .entry(name)
-                    .or_insert((at_ms, at_ms + period_ms));
+                let at_ms = seconds.take(3600).find(|ms| time_text(*ms) <= name.time).unwrap_or(0);
+                promises.points.entry(name).or_insert((at_ms, at_ms + period_ms));
             } else if let (Some(COUNTED), Some(time), Some(Ok(index))) =
                 (parts.next(), parts.next(), parts.next().map(str::parse))
             {
-                let new = SnapshotPromise {
-                    is_among_newest: true,
-                    held_until_ms: 0,
-                };
-                promises
-                    .snapshots
-                    .entry((time.to_owned(), index, path.clone()))
-                    .or_insert(new);
+                let new = SnapshotPromise { is_among_newest: true, held_until_ms: 0 };
+                promises.snapshots.entry((time.to_owned(), index, path.clone())).or_insert(new);
             }
         }
         bucket.written.lock().retain(|path| {
             SegmentName::parse(path).is_some_and(|name| !promises.points.contains_key(&name))
         });
-        for (name, (at_ms, end_ms)) in promises
-            .points
-            .iter_mut()
-            .filter(|(_, (_, end_ms))| *end_ms > now_ms)
+        for (name, (at_ms, end_ms)) in
+            promises.points.iter_mut().filter(|(_, (_, end_ms))| *end_ms > now_ms)
         {
             *end_ms = (*at_ms + period_ms).max(*end_ms);
             if !is_restorable(name) {
                 cluster.report(
                     CHECKER,
-                    format!(
-                        "{name} cannot be restored, {} s early",
-                        (*end_ms - now_ms) / 1000
-                    ),
+                    format!("{name} cannot be restored, {} s early", (*end_ms - now_ms) / 1000),
                 );
             }
         }
@@ -227,10 +197,8 @@ impl RetentionCourse {
     /// Repeats a request until a node has carried it out or refused it as invalid.
     async fn ask(&self, verb: Verb, path: &str, body: &Json) -> (u16, Json) {
         loop {
-            let (node, root) = (
-                self.rng.pick(&self.cluster.ids()).unwrap_or(1),
-                self.cluster.root_token(),
-            );
+            let (node, root) =
+                (self.rng.pick(&self.cluster.ids()).unwrap_or(1), self.cluster.root_token());
             let request = match verb {
                 Verb::Write => Request::write(path, Some(&root), body.clone()),
                 verb => Request::new(verb, path, Some(&root)),
@@ -245,12 +213,8 @@ impl RetentionCourse {
     }
 
     async fn set(&self, schedule: &str, body: &Json) -> u16 {
-        self.cluster
-            .trace
-            .event(&format!("schedule {schedule}: {body}"));
-        self.ask(Verb::Write, &format!("{ROUTE}/config/{schedule}"), body)
-            .await
-            .0
+        self.cluster.trace.event(&format!("schedule {schedule}: {body}"));
+        self.ask(Verb::Write, &format!("{ROUTE}/config/{schedule}"), body).await.0
     }
 
     async fn change(&self, schedule: &'static str, prunes: bool) {
@@ -262,9 +226,7 @@ impl RetentionCourse {
                 promises.period_ms(schedule) / MINUTE_MS,
                 promises.now_ms + promises.period_ms(schedule),
             );
-            promises
-                .retain
-                .insert(schedule, if old == 0 { new } else { old.min(new) });
+            promises.retain.insert(schedule, if old == 0 { new } else { old.min(new) });
             if prunes {
                 promises.prune(schedule);
                 self.cluster.operator.count("retention-pruned");
@@ -288,11 +250,7 @@ impl RetentionCourse {
             }
         }
         for id in self.cluster.ids() {
-            if self
-                .cluster
-                .handle(id)
-                .is_some_and(|node| node.core.barrier().is_sealed())
-            {
+            if self.cluster.handle(id).is_some_and(|node| node.core.barrier().is_sealed()) {
                 self.cluster.unseal(id).await;
             }
         }
@@ -314,10 +272,8 @@ impl RetentionCourse {
                 self.promises.lock().hold(schedule, until_ms);
                 // As `schedule resume` does. It is refused if the snapshot has taken the schedule away.
                 if self.set(schedule, &json!({})).await == 400 {
-                    self.cluster.report(
-                        CHECKER,
-                        format!("the restore has lost the schedule {schedule}"),
-                    );
+                    self.cluster
+                        .report(CHECKER, format!("the restore has lost the schedule {schedule}"));
                 }
             }
         }
@@ -332,29 +288,21 @@ impl RetentionCourse {
                 let body = json!({ "interval": "1m", "retain": 1, "file_prefix": schedule });
                 match self.set("third", &body).await {
                     400 => cluster.operator.count("retention-clash-refused"),
-                    _ => cluster.report(
-                        CHECKER,
-                        format!("a schedule has taken the files of {schedule}"),
-                    ),
+                    _ => cluster
+                        .report(CHECKER, format!("a schedule has taken the files of {schedule}")),
                 }
             }
             24..27 => {
                 self.observe();
-                self.ask(
-                    Verb::Delete,
-                    &format!("{ROUTE}/config/{COUNTED}"),
-                    &Json::Null,
-                )
-                .await;
+                self.ask(Verb::Delete, &format!("{ROUTE}/config/{COUNTED}"), &Json::Null).await;
                 self.observe();
                 self.promises.lock().hold(COUNTED, u64::MAX);
                 self.change(COUNTED, false).await;
                 cluster.operator.count("retention-recreated");
             }
-            27..45 => drop(
-                self.ask(Verb::Write, &format!("{ROUTE}/run/{schedule}"), &json!({}))
-                    .await,
-            ),
+            27..45 => {
+                drop(self.ask(Verb::Write, &format!("{ROUTE}/run/{schedule}"), &json!({})).await)
+            }
             45..55 => drop(operator.save().await),
             55..61 => self.restore(operator).await,
             61..67 => {
@@ -362,10 +310,7 @@ impl RetentionCourse {
                 sleep(Duration::from_millis(self.rng.number(0..4000))).await;
             }
             67..82 => {
-                cluster
-                    .setup
-                    .bucket
-                    .fail_for(Duration::from_millis(self.rng.number(2000..20_000)));
+                cluster.setup.bucket.fail_for(Duration::from_millis(self.rng.number(2000..20_000)));
                 cluster.operator.count("retention-bad-listing");
             }
             _ => drop(
@@ -387,18 +332,12 @@ impl RetentionCourse {
         while self.ask(Verb::Read, &status, &Json::Null).await.1["archive_damage"] != "" {
             sleep(PAUSE).await;
         }
-        let (promises, objects) = (
-            self.promises.lock(),
-            self.cluster.setup.bucket.objects.lock(),
-        );
+        let (promises, objects) = (self.promises.lock(), self.cluster.setup.bucket.objects.lock());
         let count =
             |kind, has_happened: bool| has_happened.then(|| self.cluster.operator.count(kind));
         count("retention-point-kept", !promises.points.is_empty());
         let is_gone =
             |name: &SegmentName| !objects.keys().any(|path| path.ends_with(&name.to_string()));
-        count(
-            "retention-file-deleted",
-            promises.points.keys().any(is_gone),
-        );
+        count("retention-file-deleted", promises.points.keys().any(is_gone));
     }
 }

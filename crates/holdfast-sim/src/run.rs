@@ -146,10 +146,7 @@ impl Outcome {
     #[must_use]
     pub fn passed(&self) -> bool {
         self.invariant_violations.is_empty()
-            && self
-                .verdicts
-                .iter()
-                .all(|verdict| verdict.ruling == Ruling::Ok)
+            && self.verdicts.iter().all(|verdict| verdict.ruling == Ruling::Ok)
     }
 
     /// The first failure, if any.
@@ -163,16 +160,9 @@ impl Outcome {
             });
         }
         // A violation is more informative than an inconclusive verdict.
-        let of = |ruling| {
-            self.verdicts
-                .iter()
-                .find(move |verdict| verdict.ruling == ruling)
-        };
+        let of = |ruling| self.verdicts.iter().find(move |verdict| verdict.ruling == ruling);
         let verdict = of(Ruling::Violation).or_else(|| of(Ruling::Inconclusive))?;
-        let first = verdict
-            .violations
-            .first()
-            .map_or(&verdict.summary, |first| &first.what);
+        let first = verdict.violations.first().map_or(&verdict.summary, |first| &first.what);
         Some(Failure {
             checker: verdict.checker.clone(),
             what: first.clone(),
@@ -185,9 +175,7 @@ impl Outcome {
     pub fn first_visible_step(&self, checker: &str) -> Option<u64> {
         let eras = eras(&self.history, &self.restores);
         let at_ns = eras.iter().find_map(|era| first_visible_ns(era, checker))?;
-        let within = self
-            .steps_by_time
-            .partition_point(|(moment, _)| *moment <= at_ns);
+        let within = self.steps_by_time.partition_point(|(moment, _)| *moment <= at_ns);
         let (_, step) = within.checked_sub(1).map(|at| self.steps_by_time[at])?;
         Some(step)
     }
@@ -199,11 +187,7 @@ impl Outcome {
             .verdicts
             .iter()
             .any(|verdict| verdict.checker == checker && verdict.ruling == Ruling::Violation);
-        judged
-            || self
-                .invariant_violations
-                .iter()
-                .any(|violation| violation.checker == checker)
+        judged || self.invariant_violations.iter().any(|violation| violation.checker == checker)
     }
 }
 
@@ -213,11 +197,8 @@ pub fn run(seed: u64, options: Options) -> Outcome {
     panics::install_hook();
     let mut outcome = on_virtual_time(seed, simulate(seed, options));
     let step = outcome.steps;
-    let panics = panics::take().into_iter().map(|what| InvariantViolation {
-        checker: "panics",
-        what,
-        step,
-    });
+    let panics =
+        panics::take().into_iter().map(|what| InvariantViolation { checker: "panics", what, step });
     outcome.invariant_violations.extend(panics);
     outcome
 }
@@ -239,10 +220,7 @@ fn draw_layout(rng: &Rng, options: Options) -> Layout {
     }
     Layout {
         // Only the leader keeps backups, and minutes with more voters take long.
-        voters: rng
-            .pick(&[3, 3, 3, 5, 5, 7])
-            .filter(|_| !options.retention)
-            .unwrap_or(3),
+        voters: rng.pick(&[3, 3, 3, 5, 5, 7]).filter(|_| !options.retention).unwrap_or(3),
         non_voters: 0,
         geography: Geography::Near,
         read_leases: None,
@@ -332,15 +310,11 @@ async fn check_recovered(
         Ok(kinds.iter().map(count).collect())
     };
     if options.ca_rotation {
-        Box::pin(ca_rotation::check(cluster))
-            .await
-            .map_err(|what| (ca_rotation::CHECKER, what))?;
+        Box::pin(ca_rotation::check(cluster)).await.map_err(|what| (ca_rotation::CHECKER, what))?;
         return counts_of(&ca_rotation::KINDS);
     }
     if options.retention {
-        Box::pin(retention::check(cluster))
-            .await
-            .map_err(|what| (retention::CHECKER, what))?;
+        Box::pin(retention::check(cluster)).await.map_err(|what| (retention::CHECKER, what))?;
         return counts_of(&retention::KINDS);
     }
     if options.clock_steps {
@@ -352,12 +326,8 @@ async fn check_recovered(
             .await
             .map_err(|why| ("backup", format!("{why:#}")))?;
     }
-    unsealing::check(cluster, options.has_backup())
-        .await
-        .map_err(|what| ("unsealing", what))?;
-    let has_stopped = can_stop::check(cluster)
-        .await
-        .map_err(|what| ("can-stop", what))?;
+    unsealing::check(cluster, options.has_backup()).await.map_err(|what| ("unsealing", what))?;
+    let has_stopped = can_stop::check(cluster).await.map_err(|what| ("can-stop", what))?;
     let mut counts = cluster.operator.counts();
     counts.retain(|_, count| *count > 0);
     counts.insert("safe-stop", has_stopped.into());
@@ -365,13 +335,7 @@ async fn check_recovered(
 }
 
 /// Operations that must succeed in some run of a sweep.
-const OPERATIONS: [&str; 5] = [
-    "revocation",
-    "write-by-revoked",
-    "login",
-    "unwrap",
-    "delete",
-];
+const OPERATIONS: [&str; 5] = ["revocation", "write-by-revoked", "login", "unwrap", "delete"];
 
 /// Counts effective faults and operations by kind, including those that never occurred but must in a sweep.
 fn exercised(
@@ -393,10 +357,7 @@ fn exercised(
             _ if !op.is_ok() => continue,
             Action::RevokeToken { .. } => "revocation",
             Action::Delete { .. } => "delete",
-            Action::Redeem {
-                kind: SingleUse::SecretId,
-                ..
-            } => "login",
+            Action::Redeem { kind: SingleUse::SecretId, .. } => "login",
             Action::Redeem { .. } => "unwrap",
             _ => continue,
         };
@@ -636,10 +597,7 @@ fn recovery_problem(cluster: &Cluster, nodes_without_data: &[u64]) -> Option<Str
             if nodes_without_data.contains(&node.id) {
                 continue;
             }
-            return Some(format!(
-                "node {} is quarantined although it lost no data",
-                node.id
-            ));
+            return Some(format!("node {} is quarantined although it lost no data", node.id));
         }
         if running.is_sealed() {
             return Some(format!("node {} is sealed", node.id));
@@ -662,10 +620,7 @@ mod tests {
     fn healing_waits_for_a_sync_that_outlasts_its_fault() {
         // Longer than the wait for the operator, who needs the disks too.
         const HANG: Duration = OPERATOR_TIME.saturating_mul(2);
-        let options = Options {
-            fault_duration: Duration::ZERO,
-            ..Options::default()
-        };
+        let options = Options { fault_duration: Duration::ZERO, ..Options::default() };
         let healed_after = on_virtual_time(1, async {
             let trace = Trace::new(Instant::now(), Detail::Hash);
             let rng = Rng::new(1, "course");

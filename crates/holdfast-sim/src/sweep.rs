@@ -128,11 +128,7 @@ impl Total {
         }
         self.traces.push((outcome.seed, outcome.trace.clone()));
         if let Some(failure) = outcome.first_failure() {
-            self.failed.push(Failed {
-                seed: outcome.seed,
-                failure,
-                outcome: Box::new(outcome),
-            });
+            self.failed.push(Failed { seed: outcome.seed, failure, outcome: Box::new(outcome) });
         }
     }
 }
@@ -149,10 +145,7 @@ struct Progress {
 /// Formats the progress line.
 #[expect(clippy::cast_precision_loss, reason = "shown with one decimal")]
 fn progress(total: &Total, all: u64, took: Duration) -> String {
-    let last = total
-        .failed
-        .last()
-        .map_or_else(String::new, |last| format!(", last {}", last.seed));
+    let last = total.failed.last().map_or_else(String::new, |last| format!(", last {}", last.seed));
     format!(
         "{:>6} of {all} seeds, {:.1}/s, {:.1} virtual hours, {} failed{last}",
         total.seeds,
@@ -167,13 +160,7 @@ impl Progress {
         let terminal = std::io::stderr().is_terminal();
         let every = Duration::from_secs(if terminal { 1 } else { 20 });
         let now = Instant::now();
-        Self {
-            all,
-            began: now,
-            shown: now,
-            every,
-            terminal,
-        }
+        Self { all, began: now, shown: now, every, terminal }
     }
 
     fn show(&mut self, total: &Total) {
@@ -182,11 +169,7 @@ impl Progress {
         }
         self.shown = Instant::now();
         let line = progress(total, self.all, self.began.elapsed());
-        let (start, end) = if self.terminal {
-            ("\r", "")
-        } else {
-            ("", "\n")
-        };
+        let (start, end) = if self.terminal { ("\r", "") } else { ("", "\n") };
         let mut out = std::io::stderr().lock();
         // A failure to print progress does not stop the sweep.
         let _ = write!(out, "{start}{line}{end}").and_then(|()| out.flush());
@@ -219,11 +202,7 @@ mod tests {
 
     #[test]
     fn progress_shows_seeds_per_second() {
-        let total = Total {
-            seeds: 9,
-            virtual_ns: 5_400_000_000_000,
-            ..Total::default()
-        };
+        let total = Total { seeds: 9, virtual_ns: 5_400_000_000_000, ..Total::default() };
         assert_eq!(
             progress(&total, 300, Duration::from_secs(15)),
             "     9 of 300 seeds, 0.6/s, 1.5 virtual hours, 0 failed"

@@ -40,11 +40,8 @@ struct Written {
 
 impl Trace {
     pub(crate) fn new(began: Instant, detail: Detail) -> Self {
-        let written = Written {
-            hasher: blake3::Hasher::new(),
-            lines: Vec::new(),
-            steps_by_time: Vec::new(),
-        };
+        let written =
+            Written { hasher: blake3::Hasher::new(), lines: Vec::new(), steps_by_time: Vec::new() };
         Self(Arc::new(Inner {
             began,
             detail,
@@ -92,9 +89,7 @@ impl Trace {
         }
         if detail <= self.0.detail {
             let (s, us) = (now_ns / 1_000_000_000, now_ns / 1000 % 1_000_000);
-            written
-                .lines
-                .push(format!("{s:>4}.{us:06} {step:>7}  {line}"));
+            written.lines.push(format!("{s:>4}.{us:06} {step:>7}  {line}"));
         }
         drop(written);
         self.0.notify.notify_one();

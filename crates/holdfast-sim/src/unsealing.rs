@@ -56,10 +56,7 @@ impl SealProvider for KmsClient {
         encrypted: &'a [u8],
     ) -> BoxFuture<'a, Result<SecretKey, ProviderError>> {
         Box::pin(async {
-            let is_sealed = self
-                .node
-                .upgrade()
-                .is_none_or(|node| node.barrier().is_sealed());
+            let is_sealed = self.node.upgrade().is_none_or(|node| node.barrier().is_sealed());
             if is_sealed && !self.kms.serves_sealed_nodes.load(Ordering::Relaxed) {
                 return Err(ProviderError("it is unreachable".to_owned()));
             }
@@ -70,47 +67,32 @@ impl SealProvider for KmsClient {
 
 /// Gives a running node the automatic seal, if the cluster has it.
 pub(crate) fn configure(cluster: &Cluster, node: u64) {
-    let Some(handle) = cluster
-        .handle(node)
-        .filter(|_| cluster.kms.is_added.load(Ordering::Relaxed))
+    let Some(handle) =
+        cluster.handle(node).filter(|_| cluster.kms.is_added.load(Ordering::Relaxed))
     else {
         return;
     };
     let core = Arc::clone(&handle.core);
     let (kms, node) = (Arc::clone(&cluster.kms), Arc::downgrade(&core));
-    core.barrier()
-        .use_seals(vec![Arc::new(KmsClient { kms, node })]);
-    drop(run_on(
-        &handle,
-        async move { core.barrier().run_seals().await },
-    ));
+    core.barrier().use_seals(vec![Arc::new(KmsClient { kms, node })]);
+    drop(run_on(&handle, async move { core.barrier().run_seals().await }));
 }
 
 /// Adds the automatic seal to a new cluster.
 pub(crate) async fn add_seal(cluster: &Cluster) -> Result<(), String> {
     cluster.kms.is_added.store(true, Ordering::Relaxed);
-    cluster
-        .ids()
-        .into_iter()
-        .for_each(|node| configure(cluster, node));
+    cluster.ids().into_iter().for_each(|node| configure(cluster, node));
     let handle = cluster.handle(1).ok_or("node 1 is down")?;
     let core = Arc::clone(&handle.core);
-    let added = run_on(&handle, async move {
-        core.barrier().add_seal(NAME, UNSEAL_TIME).await
-    });
-    added
-        .await
-        .ok_or("node 1 died")?
-        .map_err(|why| why.to_string())
+    let added = run_on(&handle, async move { core.barrier().add_seal(NAME, UNSEAL_TIME).await });
+    added.await.ok_or("node 1 died")?.map_err(|why| why.to_string())
 }
 
 /// Call it on a recovered cluster, after the history has ended.
 pub(crate) async fn check(cluster: &Cluster, has_backup: bool) -> Result<(), String> {
     let nodes = cluster.active_nodes().into_iter();
     let handles: Vec<NodeHandle> = nodes.filter_map(|node| cluster.handle(node)).collect();
-    handles
-        .iter()
-        .for_each(|handle| handle.core.barrier().allow_unseal_from_peers());
+    handles.iter().for_each(|handle| handle.core.barrier().allow_unseal_from_peers());
     let handle = handles.last().ok_or("no node runs")?;
     let (core, cluster) = (Arc::clone(&handle.core), cluster.clone());
     let checked = run_on(handle, async move {
@@ -125,15 +107,9 @@ pub(crate) async fn check(cluster: &Cluster, has_backup: bool) -> Result<(), Str
         unseals(barrier, "shares", with_shares).await?;
         unseals(barrier, "peers", barrier.unseal_from_peers()).await?;
         if cluster.kms.is_added.load(Ordering::Relaxed) {
-            cluster
-                .kms
-                .serves_sealed_nodes
-                .store(true, Ordering::Relaxed);
+            cluster.kms.serves_sealed_nodes.store(true, Ordering::Relaxed);
             unseals(barrier, "automatic seal", async {}).await?;
-            cluster
-                .kms
-                .serves_sealed_nodes
-                .store(false, Ordering::Relaxed);
+            cluster.kms.serves_sealed_nodes.store(false, Ordering::Relaxed);
         }
         check_retired_shares(&cluster, barrier, has_backup).await
     });

@@ -35,16 +35,9 @@ fn equal_seeds_give_identical_traces() {
 fn correct_clusters_pass_and_make_progress() {
     for seed in 100..102 {
         let outcome = short(seed, false);
-        assert!(
-            outcome.passed(),
-            "seed {seed}: {:?}",
-            outcome.first_failure()
-        );
+        assert!(outcome.passed(), "seed {seed}: {:?}", outcome.first_failure());
         assert!(outcome.answered > 200, "seed {seed}: {}", outcome.answered);
-        assert!(
-            outcome.leaders > 0 && !outcome.history.faults.is_empty(),
-            "seed {seed}"
-        );
+        assert!(outcome.leaders > 0 && !outcome.history.faults.is_empty(), "seed {seed}");
     }
 }
 
@@ -57,22 +50,15 @@ fn expiry_and_dates_survive_clock_steps() {
             ..Options::new(seed == 1)
         };
         let outcome = run(seed, options);
-        assert!(
-            outcome.passed(),
-            "seed {seed}: {:?}",
-            outcome.first_failure()
-        );
+        assert!(outcome.passed(), "seed {seed}: {:?}", outcome.first_failure());
         assert!(outcome.exercised.contains_key("step-of-all"));
     }
 }
 
 #[test]
 fn rotations_of_the_ca_never_split_the_cluster() {
-    let options = Options {
-        fault_duration: Duration::from_secs(2),
-        ca_rotation: true,
-        ..Options::default()
-    };
+    let options =
+        Options { fault_duration: Duration::from_secs(2), ca_rotation: true, ..Options::default() };
     let outcome = run(1, options);
     assert!(outcome.passed(), "{:?}", outcome.first_failure());
     assert!(outcome.exercised["ca-finished"] > 0);
@@ -80,11 +66,8 @@ fn rotations_of_the_ca_never_split_the_cluster() {
 
 #[test]
 fn retention_keeps_what_it_has_promised() {
-    let options = Options {
-        fault_duration: Duration::from_secs(2),
-        retention: true,
-        ..Options::default()
-    };
+    let options =
+        Options { fault_duration: Duration::from_secs(2), retention: true, ..Options::default() };
     let outcome = run(1, options);
     assert!(outcome.passed(), "{:?}", outcome.first_failure());
     assert!(outcome.exercised["retention-point-kept"] > 0);
@@ -103,10 +86,7 @@ fn lost_writes_on_lying_disks_are_found() {
 /// Control: a holder whose clock is too slow answers reads after the leader has stopped waiting for it.
 #[test]
 fn stale_reads_with_excess_drift_are_found() {
-    let options = Options {
-        excess_drift: true,
-        ..Options::new(true)
-    };
+    let options = Options { excess_drift: true, ..Options::new(true) };
     let mut outcomes = (0..20).map(|seed| run(seed, options));
     let caught = outcomes.find(|outcome| outcome.found_by("linearizability"));
     let caught = caught.expect("linearizability found no stale read in twenty seeds");
@@ -124,10 +104,7 @@ fn loss_of_the_leaders_region_stops_writes_for_less_than_four_seconds() {
 
 #[test]
 fn thirty_one_holders_read_without_a_round_trip() {
-    let load = Load {
-        writes: 2,
-        reads: 31,
-    };
+    let load = Load { writes: 2, reads: 31 };
     let result = measure_scale(1, load, true).unwrap();
     let is_local = |took: &&Duration| **took < Duration::from_millis(10);
     let local = result.reads.iter().filter(is_local).count();

@@ -55,11 +55,7 @@ fn crash_everywhere(child: &str, prepare: impl Fn(&Path), check: impl Fn(&Path))
 
 fn note(dir: &Path, line: &str) {
     let notes = dir.join("notes");
-    let mut file = OpenOptions::new()
-        .append(true)
-        .create(true)
-        .open(notes)
-        .unwrap();
+    let mut file = OpenOptions::new().append(true).create(true).open(notes).unwrap();
     file.write_all(format!("{line}\n").as_bytes()).unwrap();
 }
 
@@ -153,14 +149,8 @@ impl Model {
         assert_eq!(found.last().map(|(index, _)| *index), last);
         Self {
             first: purged.map_or(0, |purged| purged.index + 1),
-            entries: found
-                .iter()
-                .map(|(index, bytes)| (*index, bytes[0]))
-                .collect(),
-            vote: stores
-                .log
-                .vote()
-                .map(|vote| String::from_utf8(vote.to_vec()).unwrap()),
+            entries: found.iter().map(|(index, bytes)| (*index, bytes[0])).collect(),
+            vote: stores.log.vote().map(|vote| String::from_utf8(vote.to_vec()).unwrap()),
         }
     }
 }
@@ -170,9 +160,7 @@ fn make(stores: &Stores, call: Call) {
     let done = Box::new(move |result| sender.send(result).unwrap());
     match call {
         Call::Append(from, to, byte) => {
-            let entries = (from..to)
-                .map(|i| (i, Bytes::from(vec![byte; 50])))
-                .collect();
+            let entries = (from..to).map(|i| (i, Bytes::from(vec![byte; 50]))).collect();
             stores.log.append(entries, done).unwrap();
         }
         Call::Vote(vote) => stores.log.save_vote(Bytes::from(vote), done).unwrap(),
@@ -223,25 +211,14 @@ fn crash_keeps_acknowledged_log_operations() {
             states[acknowledged..=begun].contains(&found),
             "{found:?} after {acknowledged} acknowledged and {begun} begun"
         );
-        let next = stores
-            .log
-            .bounds()
-            .last
-            .map_or(found.first, |last| last + 1);
+        let next = stores.log.bounds().last.map_or(found.first, |last| last + 1);
         make(&stores, Call::Append(next, next + 2, b'z'));
         drop(stores);
         let expected = found.after(Call::Append(next, next + 2, b'z'));
-        assert_eq!(
-            Model::of(&open_in(dir)),
-            expected,
-            "the log accepts entries after recovery"
-        );
+        assert_eq!(Model::of(&open_in(dir)), expected, "the log accepts entries after recovery");
     };
     let steps = crash_everywhere("crash::log_child", |_| {}, check);
-    assert!(
-        steps > 40,
-        "only {steps} steps: the workload misses crash points"
-    );
+    assert!(steps > 40, "only {steps} steps: the workload misses crash points");
 }
 
 #[test]
@@ -263,9 +240,7 @@ fn state_child() {
 fn crash_leaves_state_at_batch_boundary() {
     let check = |dir: &Path| {
         let stores = open_in(dir);
-        let Applied {
-            position, log_id, ..
-        } = stores.state.applied();
+        let Applied { position, log_id, .. } = stores.state.applied();
         let flushed = noted(dir).contains(&"flushed".to_owned());
         assert!(!flushed || position.index >= 2, "{position:?}");
         let next = log_id.map_or(0, |_| position.index + 1);
@@ -289,10 +264,7 @@ fn crash_leaves_state_at_batch_boundary() {
         assert!(!output.status.success());
         check(dir.path());
         let end = noted(dir.path()).contains(&"flushed".to_owned());
-        assert!(
-            at != STEPS_MAX || end,
-            "without a crash the child reaches the flush"
-        );
+        assert!(at != STEPS_MAX || end, "without a crash the child reaches the flush");
     }
 }
 
@@ -352,8 +324,5 @@ fn crash_during_install_leaves_old_or_new_state() {
         stores.state.verify_digest().unwrap();
     };
     let steps = crash_everywhere("crash::install_child", prepare, check);
-    assert!(
-        steps > 20,
-        "only {steps} steps: the workload misses crash points"
-    );
+    assert!(steps > 20, "only {steps} steps: the workload misses crash points");
 }

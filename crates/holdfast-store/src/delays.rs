@@ -37,24 +37,15 @@ impl Delays {
         let mut operations = self.0.lock();
         let began = Instant::now();
         operations.running.push(began);
-        DiskWait {
-            delays: self.clone(),
-            began,
-            is_sync: false,
-        }
+        DiskWait { delays: self.clone(), began, is_sync: false }
     }
 
     /// The duration of the slowest operation that is in progress or has recently finished.
     pub(crate) fn longest(&self) -> Duration {
         let operations = self.0.lock();
         let running = operations.running.first().map(Instant::elapsed);
-        let finished = operations
-            .slowest
-            .iter()
-            .find(|(end, _)| end.elapsed() < REMEMBER_TIME);
-        running
-            .max(finished.map(|(_, took)| *took))
-            .unwrap_or_default()
+        let finished = operations.slowest.iter().find(|(end, _)| end.elapsed() < REMEMBER_TIME);
+        running.max(finished.map(|(_, took)| *took)).unwrap_or_default()
     }
 
     pub(crate) fn syncs(&self) -> SyncTimes {
@@ -70,9 +61,7 @@ impl Drop for DiskWait {
         if let Some(place) = operations.running.iter().position(|at| *at == self.began) {
             operations.running.remove(place);
         }
-        operations
-            .slowest
-            .retain(|(end, other)| *other > took && now - *end < REMEMBER_TIME);
+        operations.slowest.retain(|(end, other)| *other > took && now - *end < REMEMBER_TIME);
         operations.slowest.push_back((now, took));
         if self.is_sync {
             operations.syncs.observe(took);

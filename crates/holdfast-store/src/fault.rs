@@ -30,12 +30,7 @@ struct Hooks {
 
 impl Faults {
     pub(crate) fn new(lock: Lock, suspicion: Suspicion) -> Self {
-        Self {
-            first: OnceLock::new(),
-            hooks: Mutex::default(),
-            suspicion,
-            _lock: lock,
-        }
+        Self { first: OnceLock::new(), hooks: Mutex::default(), suspicion, _lock: lock }
     }
 
     /// Registers a hook for the first fault. Calls it at once if a fault has already occurred.

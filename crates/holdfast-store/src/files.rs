@@ -25,8 +25,7 @@ pub(crate) fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::
     write_synced(disk, &temporary, content)?;
     step("rename a replacement");
     disk.rename(&temporary, path)?;
-    path.parent()
-        .map_or(Ok(()), |parent| sync_dir(disk, parent))
+    path.parent().map_or(Ok(()), |parent| sync_dir(disk, parent))
 }
 
 /// Copies a small file and syncs the copy.
@@ -47,10 +46,7 @@ pub(crate) fn remove_tree(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 
 /// The content of a small file, or `None` if it does not exist.
 pub(crate) fn read_if_there(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match disk
-        .file(path, Access::Read)
-        .and_then(|file| read_whole(&*file))
-    {
+    match disk.file(path, Access::Read).and_then(|file| read_whole(&*file)) {
         Ok(content) => Ok(Some(content)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(naming(path, &error)),

@@ -65,9 +65,7 @@ pub struct Quarantine {
 
 impl Quarantine {
     pub(crate) fn lost(what: &str) -> Self {
-        Self {
-            what: format!("this node's data directory has lost acknowledged data ({what})"),
-        }
+        Self { what: format!("this node's data directory has lost acknowledged data ({what})") }
     }
 }
 
@@ -184,9 +182,8 @@ pub(crate) fn open_on(
     let is_suspect = faults.suspicion.is_recorded()?;
     let vote_floor = files::read_if_there(&**disk, &dir.join(VOTE_FLOOR_FILE))?;
     let retired = files::read_if_there(&**disk, &dir.join(RETIRED_FILE))?;
-    let retired = retired.map(|why| Quarantine {
-        what: String::from_utf8_lossy(&why).into_owned(),
-    });
+    let retired =
+        retired.map(|why| Quarantine { what: String::from_utf8_lossy(&why).into_owned() });
     let root = dir.join("state");
     let stored = FoundState::inspect(disk, &root, identity.is_none())?;
     let mut damage = is_suspect.then(|| stored.verify().err()).flatten();
@@ -195,9 +192,7 @@ pub(crate) fn open_on(
     let found = find_journal(&**disk, &path, (identity, store_id), room)?;
     let recovered = log::recover(disk, &dir.join("log"), options, found, &faults)?;
     let purged = recovered.log.bounds().purged.map(|purged| purged.index);
-    let quarantine = retired
-        .or(recovered.quarantine)
-        .or_else(|| state_gap(stored.applied, purged));
+    let quarantine = retired.or(recovered.quarantine).or_else(|| state_gap(stored.applied, purged));
     let pristine = recovered.pristine && stored.applied.is_none() && quarantine.is_none();
     let applier = stored.open(match (&quarantine, &damage, identity) {
         (_, _, None) => StateMode::Create,
@@ -248,11 +243,7 @@ fn find_journal(
 ) -> Result<Found, OpenError> {
     if identity.is_none() {
         let made = Journal::create(disk, path, store_id, room)?;
-        let nothing = Kept {
-            synced: Mark::default(),
-            batches: Vec::new(),
-            gap_after: None,
-        };
+        let nothing = Kept { synced: Mark::default(), batches: Vec::new(), gap_after: None };
         return Ok(Found::Journal(made, nothing));
     }
     disk.check_private(path)?;
@@ -291,14 +282,7 @@ fn write_identity(disk: &dyn Disk, dir: &Path, store_id: StoreId) -> io::Result<
 
 /// A directory without `store-id` must be empty or left over from an interrupted creation.
 fn check_unused(disk: &dyn Disk, dir: &Path) -> Result<(), OpenError> {
-    const OURS: [&str; 6] = [
-        "LOCK",
-        "log",
-        "state",
-        "snapshots",
-        JOURNAL_FILE,
-        "store-id.new",
-    ];
+    const OURS: [&str; 6] = ["LOCK", "log", "state", "snapshots", JOURNAL_FILE, "store-id.new"];
     for entry in disk.list(dir)? {
         if !OURS.contains(&entry.name.as_str()) {
             let text = "it contains other files and no store-id".to_owned();

@@ -16,10 +16,7 @@ pub(crate) struct Suspicion {
 
 impl Suspicion {
     pub(crate) fn of(disk: &Arc<dyn Disk>, dir: &Path) -> Self {
-        Self {
-            disk: Arc::clone(disk),
-            file: dir.join(FILE),
-        }
+        Self { disk: Arc::clone(disk), file: dir.join(FILE) }
     }
 
     /// Only the name counts. The content is for operators.

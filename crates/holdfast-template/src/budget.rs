@@ -53,10 +53,7 @@ impl Budget {
         left.depth = deeper.ok_or("blocks or calls of templates are nested too deeply")?;
         self.0.set(left);
         let result = run();
-        self.0.set(Limits {
-            depth,
-            ..self.0.get()
-        });
+        self.0.set(Limits { depth, ..self.0.get() });
         Ok(result)
     }
 }

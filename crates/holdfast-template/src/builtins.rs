@@ -151,9 +151,7 @@ fn escape(name: &str, call: &Call<'_>) -> Outcome {
         let _infallible = match (name, rune) {
             ("urlquery", Some(' ')) => piece.write_str("+"),
             ("urlquery", Some('a'..='z' | 'A'..='Z' | '0'..='9' | '-' | '_' | '.' | '~')) => Ok(()),
-            ("urlquery", _) => bytes
-                .iter()
-                .try_for_each(|byte| write!(piece, "%{byte:02X}")),
+            ("urlquery", _) => bytes.iter().try_for_each(|byte| write!(piece, "%{byte:02X}")),
             ("html", Some('\0')) => piece.write_str("\u{fffd}"),
             ("html", Some(char @ ('"' | '\''))) => write!(piece, "&#{};", u32::from(char)),
             ("html", Some('&')) => piece.write_str("&amp;"),
@@ -167,11 +165,7 @@ fn escape(name: &str, call: &Call<'_>) -> Outcome {
             }
             _ => Ok(()),
         };
-        printer.write(if piece.is_empty() {
-            bytes
-        } else {
-            piece.as_bytes()
-        })?;
+        printer.write(if piece.is_empty() { bytes } else { piece.as_bytes() })?;
     }
     Ok(printer.finish().into())
 }

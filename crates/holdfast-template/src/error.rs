@@ -20,11 +20,7 @@ pub struct Error {
 
 impl Error {
     pub(crate) fn new(line: usize, subject: &str, fault: impl Into<Fault>) -> Self {
-        Self {
-            line,
-            subject: subject.to_owned(),
-            fault: fault.into(),
-        }
+        Self { line, subject: subject.to_owned(), fault: fault.into() }
     }
 
     /// What is wrong, as far as a constant text says it.

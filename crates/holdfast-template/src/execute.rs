@@ -32,10 +32,7 @@ impl Template {
     /// # Errors
     /// When Go fails, when its output cannot be reproduced, or when the budget is spent.
     pub fn render(&self, dot: &Value, settings: &Settings<'_>) -> Result<Vec<u8>, Error> {
-        let run = Run {
-            template: self,
-            settings,
-        };
+        let run = Run { template: self, settings };
         let mut out = Vec::new();
         Frame::new(&run, dot, &mut out, false).nodes(&self.main, dot)?;
         Ok(out)
@@ -91,13 +88,7 @@ fn at<F: Into<Fault>>(line: usize, subject: &str) -> impl Fn(F) -> Error {
 
 impl<'a> Frame<'a> {
     fn new(run: &'a Run<'a>, dot: &Value, out: &'a mut Vec<u8>, repeats: bool) -> Self {
-        Self {
-            run,
-            budget: run.settings.budget,
-            variables: vec![("$", dot.clone())],
-            out,
-            repeats,
-        }
+        Self { run, budget: run.settings.budget, variables: vec![("$", dot.clone())], out, repeats }
     }
 
     fn nodes(&mut self, nodes: &'a [Node], dot: &Value) -> Done<Flow> {
@@ -124,15 +115,10 @@ impl<'a> Frame<'a> {
                 if pipeline.variables.is_empty() {
                     let mut printer = Printer::new(self.budget);
                     printer.action(&value).map_err(failed)?;
-                    self.out
-                        .extend((self.run.settings.insert)(printer.finish()));
+                    self.out.extend((self.run.settings.insert)(printer.finish()));
                 }
             }
-            Kind::Branch {
-                sets_dot,
-                arms,
-                otherwise,
-            } => {
+            Kind::Branch { sets_dot, arms, otherwise } => {
                 return self.scoped(node.line, |frame| {
                     for (condition, body) in arms {
                         let value = frame.pipeline(condition, dot)?;
@@ -143,22 +129,14 @@ impl<'a> Frame<'a> {
                     frame.nodes(otherwise, dot)
                 });
             }
-            Kind::Range {
-                over,
-                body,
-                otherwise,
-            } => {
+            Kind::Range { over, body, otherwise } => {
                 return self.scoped(node.line, |frame| {
                     if frame.range(over, body, dot)? {
                         return Ok(Flow::Next);
                     }
                     // In Go, a `break` in this branch ends the empty range, not an outer one.
                     let flow = frame.nodes(otherwise, dot)?;
-                    Ok(if flow == Flow::Break {
-                        Flow::Next
-                    } else {
-                        flow
-                    })
+                    Ok(if flow == Flow::Break { Flow::Next } else { flow })
                 });
             }
             Kind::Include(name, pipeline) => {
@@ -246,12 +224,7 @@ impl<'a> Frame<'a> {
         let Operand { line, term, fields } = operand;
         let (line, budget) = (*line, self.budget);
         budget.spend(1 + fields.len()).map_err(at(line, ""))?;
-        let mut given = Some(Given {
-            line,
-            receiver: None,
-            arguments,
-            piped,
-        });
+        let mut given = Some(Given { line, receiver: None, arguments, piped });
         let mut value = match term {
             Term::Dot => dot.clone(),
             Term::Constant(value) => value.clone(),
@@ -306,17 +279,10 @@ impl<'a> Frame<'a> {
         if let Some(value) = given.piped {
             values.push(call::convert(value, letter(values.len())?, false).map_err(&failed)?);
         }
-        let bytes: usize = values
-            .iter()
-            .filter_map(Value::bytes)
-            .map(<[u8]>::len)
-            .sum();
+        let bytes: usize = values.iter().filter_map(Value::bytes).map(<[u8]>::len).sum();
         let spent = self.budget.spend(bytes / STEP_SIZE);
         spent.map_err(at(given.line, name))?;
-        let call = Call {
-            arguments: &values,
-            run: self.run,
-        };
+        let call = Call { arguments: &values, run: self.run };
         match supplied {
             Some(_) => functions.call(name, &call).map_err(failed),
             None => builtins::call(name, &call).map_err(failed),
@@ -334,21 +300,14 @@ struct Given<'a> {
 
 impl Given<'_> {
     const fn none(line: usize) -> Self {
-        Self {
-            line,
-            receiver: None,
-            arguments: &[],
-            piped: None,
-        }
+        Self { line, receiver: None, arguments: &[], piped: None }
     }
 }
 
 fn field(value: &Value, name: &str, is_strict: bool) -> Outcome {
     let found = match value {
         Value::Missing => (!is_strict).then_some(Value::Missing),
-        Value::Map(map) => map
-            .get(name.as_bytes())
-            .or((!is_strict).then(|| map.zero())),
+        Value::Map(map) => map.get(name.as_bytes()).or((!is_strict).then(|| map.zero())),
         Value::Struct(value) => {
             let found = value.fields.iter().find(|(known, _)| known == name);
             Some(found.ok_or("there is an unknown field")?.1.clone())
@@ -383,9 +342,7 @@ fn items(value: Value, variables: usize) -> Result<Items, &'static str> {
         }
         Value::Map(map) => {
             let entries = map.entries().into_iter();
-            Ok(Box::new(
-                entries.map(|(key, item)| (Value::Text(key), item)),
-            ))
+            Ok(Box::new(entries.map(|(key, item)| (Value::Text(key), item))))
         }
         Value::Channel(numbers) => {
             let numbers = std::iter::from_fn(move || numbers.borrow_mut().next());

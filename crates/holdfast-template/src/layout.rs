@@ -18,8 +18,7 @@ pub fn format_time(time: OffsetDateTime, layout: &str) -> String {
                 matches!(**part, "Jan" | "Mon")
                     && after.starts_with(|c: char| c.is_ascii_lowercase())
             };
-            rest.strip_prefix(**part)
-                .is_some_and(|after| !is_word(after))
+            rest.strip_prefix(**part).is_some_and(|after| !is_word(after))
         };
         let part = parts.iter().find(is_next);
         let part = part.map(|part| (part_of(time, part), part.len()));
@@ -43,11 +42,7 @@ fn fraction(time: OffsetDateTime, layout: &str) -> Option<(String, usize)> {
     let nanoseconds = format!("{:09}", time.nanosecond());
     let mut text = format!("{}{}", &layout[..1], &nanoseconds[..count.min(9)]);
     if digit == '9' {
-        text.truncate(
-            text.trim_end_matches('0')
-                .trim_end_matches(['.', ','])
-                .len(),
-        );
+        text.truncate(text.trim_end_matches('0').trim_end_matches(['.', ',']).len());
     }
     Some((text, count + 1))
 }
@@ -96,15 +91,9 @@ mod tests {
         for (layout, expected) in [
             ("2006-01-02T15:04:05Z07:00", "2026-03-04T17:08:09Z"),
             ("Mon, 02 Jan 2006 MST", "Wed, 04 Mar 2026 UTC"),
-            (
-                "Monday, January _2, 3:04 PM",
-                "Wednesday, March  4, 5:08 PM",
-            ),
+            ("Monday, January _2, 3:04 PM", "Wednesday, March  4, 5:08 PM"),
             ("1/2/06 .000 -0700", "3/4/26 .120 +0000"),
-            (
-                "Month_2006 05.999 01.02 -07:00",
-                "Month_2026 09.12 03.04 +00:00",
-            ),
+            ("Month_2006 05.999 01.02 -07:00", "Month_2026 09.12 03.04 +00:00"),
         ] {
             assert_eq!(format_time(time, layout), expected);
         }

@@ -26,10 +26,7 @@ struct Spec {
 
 impl Spec {
     fn plain() -> Self {
-        Self {
-            verb: 'v',
-            ..Self::default()
-        }
+        Self { verb: 'v', ..Self::default() }
     }
 
     const fn sign(self, is_negative: bool) -> &'static str {
@@ -90,10 +87,7 @@ impl Format<'_> {
         };
         let magnitude = usize::try_from(size.unsigned_abs()).ok();
         let magnitude = magnitude.filter(|magnitude| *magnitude <= WIDTH_MAX);
-        Ok((
-            magnitude.ok_or("a width or precision is above 10,000")?,
-            size < 0,
-        ))
+        Ok((magnitude.ok_or("a width or precision is above 10,000")?, size < 0))
     }
 
     /// What follows a `%`; `None` if the format ends before the verb.
@@ -143,11 +137,7 @@ pub struct Printer<'a> {
 
 impl<'a> Printer<'a> {
     pub(crate) const fn new(budget: &'a Budget) -> Self {
-        Self {
-            out: Vec::new(),
-            budget,
-            has_mistakes: false,
-        }
+        Self { out: Vec::new(), budget, has_mistakes: false }
     }
 
     /// The text.
@@ -203,12 +193,7 @@ impl<'a> Printer<'a> {
 
     /// `fmt.Sprintf`.
     pub fn printf(&mut self, format: &[u8], arguments: &[Value]) -> Printed {
-        let mut format = Format {
-            rest: format,
-            arguments,
-            next: 0,
-            is_reordered: false,
-        };
+        let mut format = Format { rest: format, arguments, next: 0, is_reordered: false };
         while let Some(at) = format.rest.iter().position(|byte| *byte == b'%') {
             self.write(&format.rest[..at])?;
             format.rest = &format.rest[at + 1..];
@@ -341,11 +326,7 @@ impl<'a> Printer<'a> {
     fn text(&mut self, bytes: &[u8], spec: Spec) -> Printed {
         if "xX".contains(spec.verb) {
             let mut hex = String::new();
-            for (at, byte) in bytes
-                .iter()
-                .take(spec.precision.unwrap_or(usize::MAX))
-                .enumerate()
-            {
+            for (at, byte) in bytes.iter().take(spec.precision.unwrap_or(usize::MAX)).enumerate() {
                 let space = if spec.space && at > 0 { " " } else { "" };
                 let has_prefix = spec.sharp && (spec.space || at == 0);
                 let prefix = if has_prefix { "0x" } else { "" };
@@ -385,30 +366,16 @@ impl<'a> Printer<'a> {
             _ => (magnitude.to_string(), ""),
         };
         let sign = spec.sign(number < 0);
-        let filled = if spec.zero {
-            spec.width.saturating_sub(sign.len())
-        } else {
-            0
-        };
+        let filled = if spec.zero { spec.width.saturating_sub(sign.len()) } else { 0 };
         let count = spec.precision.unwrap_or(filled);
         digits.insert_str(0, &"0".repeat(count.saturating_sub(digits.len())));
         let has_prefix = spec.sharp && !(prefix == "0" && digits.starts_with('0'));
-        let prefix = if has_prefix || spec.verb == 'O' {
-            prefix
-        } else {
-            ""
-        };
+        let prefix = if has_prefix || spec.verb == 'O' { prefix } else { "" };
         let text = match (spec.precision, number) {
             (Some(0), 0) => String::new(),
             _ => in_case_of(spec.verb, format!("{sign}{prefix}{digits}")),
         };
-        self.pad(
-            text.as_bytes(),
-            Spec {
-                zero: false,
-                ..spec
-            },
-        )
+        self.pad(text.as_bytes(), Spec { zero: false, ..spec })
     }
 
     fn float(&mut self, number: f64, spec: Spec) -> Printed {
@@ -425,20 +392,10 @@ impl<'a> Printer<'a> {
             'g' | 'G' | 'v' => in_case_of(spec.verb, float::general(magnitude, spec.precision)),
             _ => return Err(UNSUPPORTED),
         };
-        let filled = if spec.zero && number.is_finite() {
-            spec.width
-        } else {
-            0
-        };
+        let filled = if spec.zero && number.is_finite() { spec.width } else { 0 };
         let zeros = "0".repeat(filled.saturating_sub(sign.len() + digits.len()));
         let text = format!("{sign}{zeros}{digits}");
-        self.pad(
-            text.as_bytes(),
-            Spec {
-                zero: false,
-                ..spec
-            },
-        )
+        self.pad(text.as_bytes(), Spec { zero: false, ..spec })
     }
 }
 

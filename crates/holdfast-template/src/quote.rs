@@ -15,11 +15,7 @@ pub fn runes(bytes: &[u8]) -> impl Iterator<Item = (Option<char>, &[u8])> {
 }
 
 pub(crate) fn is_printable(char: char) -> bool {
-    char == ' '
-        || !matches!(
-            char.general_category_group(),
-            Group::Separator | Group::Other
-        )
+    char == ' ' || !matches!(char.general_category_group(), Group::Separator | Group::Other)
 }
 
 /// A Go literal between these marks, as `%q` prints it.
@@ -33,11 +29,7 @@ pub fn quote(bytes: &[u8], mark: char, is_ascii: bool) -> String {
                 out.write_char(char)
             }
             Some('\x07'..='\r') => {
-                write!(
-                    out,
-                    "\\{}",
-                    char::from(b"abtnvfr"[usize::from(bytes[0] - 7)])
-                )
+                write!(out, "\\{}", char::from(b"abtnvfr"[usize::from(bytes[0] - 7)]))
             }
             None | Some('\0'..='\x7f') => write!(out, "\\x{:02x}", bytes[0]),
             Some(char @ ..='\u{ffff}') => write!(out, "\\u{:04x}", u32::from(char)),

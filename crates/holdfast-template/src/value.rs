@@ -105,11 +105,7 @@ pub struct Struct {
 impl Map {
     /// A map with these members.
     pub fn new(kind: MapKind, members: impl IntoIterator<Item = (Text, Value)>) -> Self {
-        Self {
-            kind,
-            is_nil: false,
-            members: Rc::new(RefCell::new(members.into_iter().collect())),
-        }
+        Self { kind, is_nil: false, members: Rc::new(RefCell::new(members.into_iter().collect())) }
     }
 
     /// The member with this key.
@@ -141,11 +137,7 @@ impl Map {
 impl Value {
     /// A slice with these items.
     pub fn list<T: Into<Self>>(kind: ListKind, items: impl IntoIterator<Item = T>) -> Self {
-        Self::List(List {
-            kind,
-            is_nil: false,
-            items: items.into_iter().map(Into::into).collect(),
-        })
+        Self::List(List { kind, is_nil: false, items: items.into_iter().map(Into::into).collect() })
     }
 
     /// A struct with these fields.
@@ -155,10 +147,7 @@ impl Value {
     ) -> Self {
         let fields = fields.into_iter();
         let fields = fields.map(|(name, value)| (name.to_owned(), value));
-        Self::Struct(Rc::new(Struct {
-            name,
-            fields: fields.collect(),
-        }))
+        Self::Struct(Rc::new(Struct { name, fields: fields.collect() }))
     }
 
     /// Turns an empty slice or map into a nil one.

@@ -44,15 +44,8 @@ enum Cause {
 impl Cause {
     /// The error for what follows `before`.
     fn after(self, before: &[u8]) -> DecodeError {
-        let line_end = if before.contains(&b'\n') {
-            b'\n'
-        } else {
-            b'\r'
-        };
-        DecodeError {
-            line: before.split(|byte| *byte == line_end).count(),
-            cause: self,
-        }
+        let line_end = if before.contains(&b'\n') { b'\n' } else { b'\r' };
+        DecodeError { line: before.split(|byte| *byte == line_end).count(), cause: self }
     }
 }
 
@@ -103,11 +96,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Zeroizing<String>, De
         let c = decoded.map_err(|_| Cause::BrokenUtf16.after(text.as_bytes()))?;
         text.push(c);
     }
-    if rest.is_empty() {
-        Ok(text)
-    } else {
-        Err(Cause::BrokenUtf16.after(text.as_bytes()))
-    }
+    if rest.is_empty() { Ok(text) } else { Err(Cause::BrokenUtf16.after(text.as_bytes())) }
 }
 
 /// Also removes byte order marks at the start of later lines, where `cat` leaves them.
@@ -157,11 +146,9 @@ mod tests {
 
     #[test]
     fn joined_files_and_mixed_line_ends_give_the_clean_text() {
-        for (text, clean) in [
-            ("\u{feff}a\r\n\u{feff}b\nc\r\r\nd", "a\nb\nc\nd"),
-            ("\u{feff}", ""),
-            ("", ""),
-        ] {
+        for (text, clean) in
+            [("\u{feff}a\r\n\u{feff}b\nc\r\r\nd", "a\nb\nc\nd"), ("\u{feff}", ""), ("", "")]
+        {
             assert_eq!(*decode(text.as_bytes(), LineEnds::Lf).unwrap(), clean);
         }
     }

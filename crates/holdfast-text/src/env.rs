@@ -36,9 +36,7 @@ pub fn parse_env(text: &str) -> Result<EnvFile, String> {
     let mut found = EnvFile::default();
     let (mut rest, mut number) = (text, 1);
     while !rest.is_empty() {
-        let after = found
-            .add(rest, number)
-            .map_err(|what| format!("line {number}: {what}"))?;
+        let after = found.add(rest, number).map_err(|what| format!("line {number}: {what}"))?;
         number += rest[..rest.len() - after.len()].matches('\n').count();
         rest = after;
     }
@@ -76,18 +74,13 @@ impl EnvFile {
             }
             _ => unquoted(start),
         };
-        if self
-            .values
-            .insert(name.to_owned(), read.value.into())
-            .is_some()
-        {
+        if self.values.insert(name.to_owned(), read.value.into()).is_some() {
             read.doubts.push("is set again; the last value is used");
         }
         read.doubts.sort_unstable();
         read.doubts.dedup();
         let warnings = read.doubts.iter();
-        self.warnings
-            .extend(warnings.map(|doubt| format!("line {number}: {name} {doubt}")));
+        self.warnings.extend(warnings.map(|doubt| format!("line {number}: {name} {doubt}")));
         Ok(read.rest)
     }
 }
@@ -110,17 +103,9 @@ fn unquoted(text: &str) -> Read<'_> {
     let doubts = [
         value.contains('#').then_some(HASH),
         value.ends_with('\\').then_some(BACKSLASH),
-        value
-            .split('$')
-            .skip(1)
-            .any(is_expanded)
-            .then_some(VARIABLE),
+        value.split('$').skip(1).any(is_expanded).then_some(VARIABLE),
     ];
-    Read {
-        value: value.to_owned(),
-        rest,
-        doubts: doubts.into_iter().flatten().collect(),
-    }
+    Read { value: value.to_owned(), rest, doubts: doubts.into_iter().flatten().collect() }
 }
 
 const NOT_CLOSED: &str = "the quotation mark is not closed";
@@ -163,11 +148,7 @@ fn double_quoted(text: &str) -> Result<Read<'_>, &'static str> {
             }
         }
     }
-    Ok(Read {
-        value,
-        rest: after_quote(chars.as_str())?,
-        doubts,
-    })
+    Ok(Read { value, rest: after_quote(chars.as_str())?, doubts })
 }
 
 /// Skips the rest of the line, which can only be a comment.
@@ -219,10 +200,7 @@ mod tests {
             let [warning] = found.warnings.as_slice() else {
                 panic!("{line}: {:?}", found.warnings)
             };
-            assert!(
-                warning.starts_with("line 3: ") && !warning.contains("canary"),
-                "{warning}"
-            );
+            assert!(warning.starts_with("line 3: ") && !warning.contains("canary"), "{warning}");
         }
     }
 
@@ -239,10 +217,7 @@ mod tests {
             "A=\"C:\\temp\\canary\"",
         ] {
             let error = parse_env(&format!("Z=1\n{line}\n")).err().unwrap();
-            assert!(
-                error.starts_with("line 2: ") && !error.contains("canary"),
-                "{error}"
-            );
+            assert!(error.starts_with("line 2: ") && !error.contains("canary"), "{error}");
         }
         assert!(parse_env("# nothing\n").is_err());
     }

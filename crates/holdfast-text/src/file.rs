@@ -42,10 +42,9 @@ pub fn read_pem(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     let bytes = read_bytes(File::open(path)?)?;
     match decode(&bytes, LineEnds::Lf) {
         // `cat` joins two blocks on one line if the first file has no final line break.
-        Ok(text) => Ok(Zeroizing::new(
-            text.replace("----------BEGIN ", "-----\n-----BEGIN ")
-                .into_bytes(),
-        )),
+        Ok(text) => {
+            Ok(Zeroizing::new(text.replace("----------BEGIN ", "-----\n-----BEGIN ").into_bytes()))
+        }
         Err(_) if bytes.windows(PEM_BEGIN.len()).any(|at| at == PEM_BEGIN) => Ok(bytes),
         Err(error) => Err(error.into()),
     }

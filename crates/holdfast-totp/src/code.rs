@@ -48,9 +48,7 @@ pub(super) fn code(secret: &[u8], algorithm: Algorithm, step: u64, digits: u32) 
     };
     let offset = usize::from(digest.last().copied().unwrap_or_default() & 0x0f);
     let four = digest.get(offset..offset + 4).unwrap_or_default();
-    let number = four
-        .iter()
-        .fold(0u32, |sum, byte| (sum << 8) | u32::from(*byte));
+    let number = four.iter().fold(0u32, |sum, byte| (sum << 8) | u32::from(*byte));
     let number = (number & 0x7fff_ffff) % 10u32.pow(digits);
     format!("{number:0width$}", width = digits as usize)
 }

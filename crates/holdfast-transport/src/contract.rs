@@ -244,12 +244,7 @@ mod tests {
         assert!(CallError::Timeout(node).outcome_unknown());
         assert!(CallError::Lost(node).outcome_unknown());
         assert!(CallError::TooLarge { what: Part::Answer }.outcome_unknown());
-        assert!(
-            !CallError::TooLarge {
-                what: Part::Message
-            }
-            .outcome_unknown()
-        );
+        assert!(!CallError::TooLarge { what: Part::Message }.outcome_unknown());
         assert!(!CallError::Unreachable(node).outcome_unknown());
         assert!(!CallError::Refused(Refused::new("busy")).outcome_unknown());
     }

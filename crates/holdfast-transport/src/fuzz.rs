@@ -22,21 +22,13 @@ pub fn frame(input: &[u8]) -> Option<&[u8]> {
             let (header, body) = rest.split_first_chunk()?;
             let (deadline, size) = wire::parse_message_header(*header);
             let size = Some(size).filter(|size| *size <= PEER_FRAME_BYTES_MAX)?;
-            (
-                wire::message_header(channel, deadline, size).to_vec(),
-                size,
-                body,
-            )
+            (wire::message_header(channel, deadline, size).to_vec(), size, body)
         }
         Kind::Frames => {
             let (header, body) = rest.split_first_chunk()?;
             let size = Some(wire::parse_size(*header));
             let size = size.filter(|size| *size <= PEER_FRAME_BYTES_MAX)?;
-            (
-                [&[*first][..], &wire::frame_header(size)].concat(),
-                size,
-                body,
-            )
+            ([&[*first][..], &wire::frame_header(size)].concat(), size, body)
         }
     };
     assert!(input.starts_with(&header));

@@ -50,10 +50,7 @@ impl InboundLimits {
             let permit = self.bytes.clone().try_acquire_many_owned(size);
             Some(permit.map_err(|_| Refused::new("messages from this node use too much memory"))?)
         };
-        Ok(MessagePermit {
-            _call: call,
-            _bytes: bytes,
-        })
+        Ok(MessagePermit { _call: call, _bytes: bytes })
     }
 
     /// Admits one framed stream.

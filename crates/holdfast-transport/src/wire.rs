@@ -143,9 +143,7 @@ pub(crate) fn answer_header(status: Status, size: usize) -> [u8; ANSWER_HEADER_L
 pub(crate) fn parse_answer(answer: &[u8]) -> Option<Status> {
     let (header, body) = answer.split_first_chunk::<ANSWER_HEADER_LEN>()?;
     let [status, s0, s1, s2, s3] = *header;
-    (parse_size([s0, s1, s2, s3]) == body.len())
-        .then(|| Status::from_byte(status))
-        .flatten()
+    (parse_size([s0, s1, s2, s3]) == body.len()).then(|| Status::from_byte(status)).flatten()
 }
 
 /// A frame's header. `size` is at most [`PEER_FRAME_BYTES_MAX`].
@@ -163,10 +161,8 @@ fn size_bytes(size: usize) -> [u8; 4] {
     u32::try_from(size).unwrap_or(u32::MAX).to_be_bytes()
 }
 
-const _: () = assert!(
-    PEER_FRAME_BYTES_MAX < u32::MAX as usize,
-    "a frame's size fits its four bytes"
-);
+const _: () =
+    assert!(PEER_FRAME_BYTES_MAX < u32::MAX as usize, "a frame's size fits its four bytes");
 
 #[cfg(test)]
 mod tests {

@@ -58,12 +58,8 @@ impl CanonPath {
                 decoded.push(byte);
                 continue;
             }
-            let mut digit = || {
-                bytes
-                    .next()
-                    .and_then(|d| char::from(d).to_digit(16))
-                    .ok_or(PathError::Encoding)
-            };
+            let mut digit =
+                || bytes.next().and_then(|d| char::from(d).to_digit(16)).ok_or(PathError::Encoding);
             let value = digit()? * 16 + digit()?;
             let value = u8::try_from(value).map_err(|_| PathError::Encoding)?;
             decoded.push(value);
@@ -92,10 +88,7 @@ impl CanonPath {
             return if directory {
                 Err(PathError::EmptySegment)
             } else {
-                Ok(Self {
-                    text: String::new(),
-                    directory,
-                })
+                Ok(Self { text: String::new(), directory })
             };
         }
         let mut count = 0;
@@ -106,10 +99,7 @@ impl CanonPath {
         if count > PATH_SEGMENTS_MAX {
             return Err(PathError::TooDeep);
         }
-        Ok(Self {
-            text: body.to_owned(),
-            directory,
-        })
+        Ok(Self { text: body.to_owned(), directory })
     }
 
     /// The text as a path spells it, in NFC. For patterns and names that are compared with paths.
@@ -150,15 +140,9 @@ impl CanonPath {
     #[must_use]
     pub fn strip_prefix(&self, prefix: &str) -> Option<Self> {
         let rest = self.text.strip_prefix(prefix)?;
-        let rest = if prefix.is_empty() || rest.is_empty() {
-            rest
-        } else {
-            rest.strip_prefix('/')?
-        };
-        Some(Self {
-            text: rest.to_owned(),
-            directory: self.directory && !rest.is_empty(),
-        })
+        let rest =
+            if prefix.is_empty() || rest.is_empty() { rest } else { rest.strip_prefix('/')? };
+        Some(Self { text: rest.to_owned(), directory: self.directory && !rest.is_empty() })
     }
 }
 
@@ -182,11 +166,7 @@ const fn is_invisible(c: char) -> bool {
 impl fmt::Display for CanonPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)?;
-        if self.directory {
-            f.write_str("/")
-        } else {
-            Ok(())
-        }
+        if self.directory { f.write_str("/") } else { Ok(()) }
     }
 }
 
@@ -232,10 +212,7 @@ mod tests {
             assert_eq!(CanonPath::parse_encoded(bad), Err(why), "{bad}");
         }
         assert_eq!(CanonPath::parse(&"a".repeat(5000)), Err(PathError::TooLong));
-        assert_eq!(
-            CanonPath::parse(&vec!["a"; 65].join("/")),
-            Err(PathError::TooDeep)
-        );
+        assert_eq!(CanonPath::parse(&vec!["a"; 65].join("/")), Err(PathError::TooDeep));
     }
 
     #[test]

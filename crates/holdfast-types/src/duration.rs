@@ -36,13 +36,9 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     let mut rest = text;
     let mut nanos: u128 = 0;
     while !rest.is_empty() {
-        let digits = rest
-            .find(|c: char| !c.is_ascii_digit() && c != '.')
-            .unwrap_or(rest.len());
+        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
         let (number, tail) = rest.split_at(digits);
-        let unit_len = tail
-            .find(|c: char| c.is_ascii_digit() || c == '.')
-            .unwrap_or(tail.len());
+        let unit_len = tail.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(tail.len());
         let (unit, tail) = tail.split_at(unit_len);
         let scale: u128 = match unit {
             "ns" => 1,
@@ -55,9 +51,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
             "" if tail.is_empty() && nanos == 0 => 1_000_000_000,
             _ => return Err(DurationError::Malformed),
         };
-        nanos = nanos
-            .checked_add(scaled(number, scale)?)
-            .ok_or(DurationError::TooLong)?;
+        nanos = nanos.checked_add(scaled(number, scale)?).ok_or(DurationError::TooLong)?;
         if nanos > NANOS_MAX {
             return Err(DurationError::TooLong);
         }
@@ -77,11 +71,7 @@ fn scaled(number: &str, scale: u128) -> Result<u128, DurationError> {
         return Err(DurationError::TooLong);
     }
     let parse = |digits: &str| {
-        if digits.is_empty() {
-            Ok(0)
-        } else {
-            digits.parse::<u128>()
-        }
+        if digits.is_empty() { Ok(0) } else { digits.parse::<u128>() }
     };
     let whole = parse(whole).map_err(|_| DurationError::Malformed)?;
     let part = parse(fraction).map_err(|_| DurationError::Malformed)?;
@@ -126,11 +116,7 @@ mod tests {
             ("250ms", 250),
             ("768h", 2_764_800_000),
         ] {
-            assert_eq!(
-                parse_duration(text),
-                Ok(Duration::from_millis(millis)),
-                "{text}"
-            );
+            assert_eq!(parse_duration(text), Ok(Duration::from_millis(millis)), "{text}");
         }
     }
 
@@ -141,10 +127,7 @@ mod tests {
         }
         assert_eq!(parse_duration("-1s"), Err(DurationError::Negative));
         assert_eq!(parse_duration("9999999d"), Err(DurationError::TooLong));
-        assert_eq!(
-            parse_duration("99999999999999999999999"),
-            Err(DurationError::TooLong)
-        );
+        assert_eq!(parse_duration("99999999999999999999999"), Err(DurationError::TooLong));
     }
 
     #[test]

@@ -92,9 +92,7 @@ impl TxnId {
     /// Log index of the view on which the transaction was evaluated.
     #[must_use]
     pub fn view_index(self) -> u64 {
-        self.0[..8]
-            .iter()
-            .fold(0, |index, byte| (index << 8) | u64::from(*byte))
+        self.0[..8].iter().fold(0, |index, byte| (index << 8) | u64::from(*byte))
     }
 }
 
@@ -121,9 +119,7 @@ mod tests {
 
     #[test]
     fn id_round_trips_as_hyphenated_text() {
-        let id = MountId([
-            0x01, 0x23, 0x45, 0x67, 0x89, 0xab, 0xcd, 0xef, 0, 1, 2, 3, 4, 5, 6, 7,
-        ]);
+        let id = MountId([0x01, 0x23, 0x45, 0x67, 0x89, 0xab, 0xcd, 0xef, 0, 1, 2, 3, 4, 5, 6, 7]);
         let text = id.to_string();
         assert_eq!(text, "01234567-89ab-cdef-0001-020304050607");
         assert_eq!(text.parse::<MountId>(), Ok(id));

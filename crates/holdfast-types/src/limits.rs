@@ -64,10 +64,7 @@ const _: () = {
         RECORD_PLAINTEXT_BYTES_MAX * 2 <= TXN_BYTES_MAX,
         "a transaction can hold two full records"
     );
-    assert!(
-        TXN_BYTES_MAX * 2 <= PEER_FRAME_BYTES_MAX,
-        "a forwarded transaction fits in a frame"
-    );
+    assert!(TXN_BYTES_MAX * 2 <= PEER_FRAME_BYTES_MAX, "a forwarded transaction fits in a frame");
     assert!(
         APPEND_BYTES_MAX <= TXN_BYTES_MAX,
         "an append request is not larger than the largest entry"
@@ -85,8 +82,5 @@ const _: () = {
             && REVOKED_SECRETS_AT_ONCE_MAX <= TXN_WRITES_MAX / 2,
         "revoking tokens fits in a transaction"
     );
-    assert!(
-        PATH_BYTES_MAX * 2 < KEY_BYTES_MAX,
-        "the longest path fits in a stored key"
-    );
+    assert!(PATH_BYTES_MAX * 2 < KEY_BYTES_MAX, "the longest path fits in a stored key");
 };

@@ -127,9 +127,8 @@ impl RecordHeader {
         if record.len() < RECORD_OVERHEAD {
             return Err(RecordHeaderError::Truncated);
         }
-        let (head, _) = record
-            .split_first_chunk::<RECORD_HEADER_LEN>()
-            .ok_or(RecordHeaderError::Truncated)?;
+        let (head, _) =
+            record.split_first_chunk::<RECORD_HEADER_LEN>().ok_or(RecordHeaderError::Truncated)?;
         if head[0] != FORMAT {
             return Err(RecordHeaderError::Format);
         }
@@ -140,12 +139,7 @@ impl RecordHeader {
         txn.copy_from_slice(&head[6..22]);
         nonce.copy_from_slice(&head[22..]);
         let term = u32::from_be_bytes([head[2], head[3], head[4], head[5]]);
-        Ok(Self {
-            suite: Suite::XChaCha20Poly1305,
-            term,
-            txn: TxnHash(txn),
-            nonce,
-        })
+        Ok(Self { suite: Suite::XChaCha20Poly1305, term, txn: TxnHash(txn), nonce })
     }
 
     /// Encodes the header. All of it except the nonce is associated data.
@@ -177,10 +171,7 @@ mod tests {
         assert_eq!(record[..6], [1, 1, 0, 0, 0, 7]);
         assert_eq!(record[6..22], [0xbb; 16]);
         assert_eq!(record[22..], [0xaa; 24]);
-        assert_eq!(
-            RecordHeader::parse(&record),
-            Err(RecordHeaderError::Truncated)
-        );
+        assert_eq!(RecordHeader::parse(&record), Err(RecordHeaderError::Truncated));
         record.extend_from_slice(&[0; 16]);
         assert_eq!(RecordHeader::parse(&record), Ok(header));
         record[1] = 9;

@@ -36,19 +36,10 @@ mod tests {
     #[test]
     fn timestamps_are_utc_and_saturate() {
         assert_eq!(rfc3339(Date::from_unix_ms(0)), "1970-01-01T00:00:00Z");
-        assert_eq!(
-            rfc3339(Date::from_unix_ms(1_521_685_446_940)),
-            "2018-03-22T02:24:06.94Z"
-        );
-        assert_eq!(
-            rfc3339_sortable(Date::from_unix_ms(1_000)),
-            "1970-01-01T00:00:01.000000000Z"
-        );
+        assert_eq!(rfc3339(Date::from_unix_ms(1_521_685_446_940)), "2018-03-22T02:24:06.94Z");
+        assert_eq!(rfc3339_sortable(Date::from_unix_ms(1_000)), "1970-01-01T00:00:01.000000000Z");
         for format in [rfc3339, rfc3339_sortable] {
-            assert_eq!(
-                format(Date::from_unix_ms(u64::MAX)),
-                "9999-12-31T23:59:59.999999999Z"
-            );
+            assert_eq!(format(Date::from_unix_ms(u64::MAX)), "9999-12-31T23:59:59.999999999Z");
         }
     }
 }

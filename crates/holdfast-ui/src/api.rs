@@ -29,12 +29,8 @@ const HELD: u16 = 202;
 /// The header that asks for a wrapped response.
 const WRAP_TTL: &str = "x-vault-wrap-ttl";
 /// What has to be encoded in a path. Slashes separate its segments, which never contain any.
-const PATH: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'/')
-    .remove(b'_')
-    .remove(b'~');
+const PATH: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'/').remove(b'_').remove(b'~');
 
 /// Encodes a path for an address.
 pub(crate) fn encoded(path: &str) -> String {
@@ -52,11 +48,7 @@ pub(crate) struct Failure {
 impl Failure {
     /// A refusal by the UI itself.
     pub(crate) fn invalid(text: &str) -> Self {
-        Self {
-            status: 400,
-            errors: vec![text.to_owned()],
-            data: Json::Null,
-        }
+        Self { status: 400, errors: vec![text.to_owned()], data: Json::Null }
     }
 
     /// A refusal by the UI that a form shows at a field.
@@ -65,10 +57,7 @@ impl Failure {
     }
 
     pub(crate) fn no_page() -> Self {
-        Self {
-            status: 404,
-            ..Self::invalid("There is no such page.")
-        }
+        Self { status: 404, ..Self::invalid("There is no such page.") }
     }
 
     /// Whether the request waits for approval. `data` is then `wrap_info` of the response.
@@ -175,8 +164,7 @@ impl<'a> Ask<'a> {
 
     /// Accepts this node's own state, so that the page also works without a leader.
     pub(crate) fn stale(mut self) -> Self {
-        self.headers
-            .push(("x-holdfast-consistency", "stale".to_owned()));
+        self.headers.push(("x-holdfast-consistency", "stale".to_owned()));
         self
     }
 
@@ -187,13 +175,11 @@ impl<'a> Ask<'a> {
             query.extend_pairs(&self.query);
             uri = format!("{uri}?{}", query.finish());
         }
-        let mut request = Request::builder()
-            .method(Method::from_bytes(self.method.as_bytes()).ok()?)
-            .uri(uri);
-        for (name, value) in [
-            ("x-vault-token", client.token),
-            ("x-vault-namespace", client.namespace),
-        ] {
+        let mut request =
+            Request::builder().method(Method::from_bytes(self.method.as_bytes()).ok()?).uri(uri);
+        for (name, value) in
+            [("x-vault-token", client.token), ("x-vault-namespace", client.namespace)]
+        {
             if !value.is_empty() {
                 request = request.header(name, HeaderValue::from_bytes(value.as_bytes()).ok()?);
             }
@@ -253,11 +239,7 @@ impl<'a> Client<'a> {
         Err(Failure {
             status: status.as_u16(),
             errors: errors.map(str::to_owned).collect(),
-            data: if body["error"].is_string() {
-                body
-            } else {
-                body["data"].take()
-            },
+            data: if body["error"].is_string() { body } else { body["data"].take() },
         })
     }
 
@@ -314,9 +296,7 @@ impl<'a> Client<'a> {
 
     /// What the session may do on each path.
     pub(crate) async fn capabilities(&self, paths: &[&str]) -> Vec<Vec<String>> {
-        let answer = self
-            .write("sys/capabilities-self", json!({ "paths": paths }))
-            .await;
+        let answer = self.write("sys/capabilities-self", json!({ "paths": paths })).await;
         let answer = answer.unwrap_or_default();
         let of = |path: &&str| -> Vec<String> {
             // Without an answer, the page offers everything, and the API decides.

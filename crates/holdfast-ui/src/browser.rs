@@ -104,11 +104,7 @@ impl<'a> Browser<'a> {
             cookies,
             is_post: parts.method == Method::POST,
             path,
-            address: parts
-                .uri
-                .path_and_query()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+            address: parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default(),
             query: Form::parse(parts.uri.query().unwrap_or_default().as_bytes(), stamps)?,
             form: Form::parse(body, stamps)?,
             is_script: text(headers, ACCEPT.as_str()) == "application/json",
@@ -124,11 +120,7 @@ impl<'a> Browser<'a> {
             errors: Vec::new(),
             data: serde_json::Value::Null,
         })?;
-        Ok(Client {
-            api: self.api,
-            token: &session.token,
-            namespace: &session.namespace,
-        })
+        Ok(Client { api: self.api, token: &session.token, namespace: &session.namespace })
     }
 
     /// The same in the namespace in which the user signed in. The policy `default` applies only there.
@@ -136,19 +128,12 @@ impl<'a> Browser<'a> {
         let client = self.client()?;
         let session = self.session.as_ref();
         let home = session.and_then(|session| session.home.as_deref());
-        Ok(Client {
-            namespace: home.unwrap_or(client.namespace),
-            ..client
-        })
+        Ok(Client { namespace: home.unwrap_or(client.namespace), ..client })
     }
 
     /// The API without a token.
     pub(crate) fn stranger<'b>(&'b self, namespace: &'b str) -> Client<'b> {
-        Client {
-            api: self.api,
-            token: "",
-            namespace,
-        }
+        Client { api: self.api, token: "", namespace }
     }
 
     /// The API with the session's token, if there is one.
@@ -158,11 +143,7 @@ impl<'a> Browser<'a> {
 
     /// The ID of the form that was sent; empty if none was.
     pub(crate) fn action(&self) -> &str {
-        if self.is_post {
-            self.form.get("do")
-        } else {
-            ""
-        }
+        if self.is_post { self.form.get("do") } else { "" }
     }
 
     /// The address of this page, without the notice about an earlier change.
@@ -221,9 +202,7 @@ impl<'a> Browser<'a> {
         };
         let Ok(client) = self.at_home() else { return };
         let answer = client.write("auth/token/renew-self", json!({})).await;
-        let left_s = answer
-            .ok()
-            .and_then(|answer| answer["auth"]["lease_duration"].as_u64());
+        let left_s = answer.ok().and_then(|answer| answer["auth"]["lease_duration"].as_u64());
         session.renew_at_s = left_s.map_or(0, |left_s| now_s + left_s / 2);
         self.cookie = self.cookies.set(self.cookies.session(), &session);
         self.session = Some(session);
@@ -250,15 +229,12 @@ pub(crate) fn now_s() -> u64 {
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     let value = headers.get(name);
-    value
-        .and_then(|value| value.to_str().ok())
-        .unwrap_or_default()
+    value.and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let headers = headers.get_all(COOKIE).iter();
-    let mut pairs = headers
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|value| value.split(';'));
+    let mut pairs =
+        headers.filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(';'));
     pairs.find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
 }

@@ -35,12 +35,7 @@ struct Item {
 }
 
 const fn item(tab: Tab, label: &'static str, url: &'static str, icon: &'static str) -> Item {
-    Item {
-        tab,
-        label,
-        url,
-        icon,
-    }
+    Item { tab, label, url, icon }
 }
 
 /// The last one is shown only to those who can use it.
@@ -64,38 +59,23 @@ static NOTICES: &[(&str, &str)] = &[
     ("ok", "Done."),
     ("same", "Nothing was changed."),
     ("moved", "Moved."),
-    (
-        "remounted",
-        "Undeleted. Its earlier leases and tokens stay revoked.",
-    ),
+    ("remounted", "Undeleted. Its earlier leases and tokens stay revoked."),
     ("copied", "Copied."),
     ("rotated", "Rotated."),
     ("approved", "Approved."),
     ("rejected", "Rejected."),
     ("started", "Started. It continues in the background."),
     ("created", "The secret is stored."),
-    (
-        "saved",
-        "Saved as a new version. The former one is kept below.",
-    ),
+    ("saved", "Saved as a new version. The former one is kept below."),
     (
         "merged",
         "Saved. Somebody else has changed other keys meanwhile, and their changes are kept.",
     ),
-    (
-        "unchanged",
-        "Nothing was changed, so there is no new version.",
-    ),
-    (
-        "deleted",
-        "Deleted. You can bring it back from the list of versions.",
-    ),
+    ("unchanged", "Nothing was changed, so there is no new version."),
+    ("deleted", "Deleted. You can bring it back from the list of versions."),
     ("undeleted", "The version is back."),
     ("destroyed", "The values of this version are gone for good."),
-    (
-        "restored",
-        "The older version is the current one again, as a new version.",
-    ),
+    ("restored", "The older version is the current one again, as a new version."),
     ("removed", "The secret and all its versions are gone."),
     ("engine", "The store is ready. Add the first secret."),
     ("revoked", "Revoked. The credentials no longer work."),
@@ -107,10 +87,7 @@ static NOTICES: &[(&str, &str)] = &[
     ),
     ("cancelled", "Cancelled. Nothing has changed."),
     ("signed-out", "You are signed out."),
-    (
-        "session-over",
-        "Your session has ended. Sign in again to continue.",
-    ),
+    ("session-over", "Your session has ended. Sign in again to continue."),
 ];
 
 #[derive(Template)]
@@ -177,10 +154,7 @@ struct Forward<'a> {
 
 /// Sends the browser on as if the user had followed a link on our page. Redirects keep the origin of the first request.
 pub(crate) fn forward(url: &str, to: &str) -> Reply {
-    html(
-        StatusCode::OK,
-        Forward { url, to }.render().unwrap_or_default(),
-    )
+    html(StatusCode::OK, Forward { url, to }.render().unwrap_or_default())
 }
 
 #[derive(Template)]

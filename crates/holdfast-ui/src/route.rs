@@ -117,11 +117,7 @@ async fn failed(browser: &Browser<'_>, failure: Failure) -> Reply {
         Err(_) => failure.status == 401,
     };
     if over {
-        let next = if browser.is_post {
-            ROOT
-        } else {
-            &browser.address
-        };
+        let next = if browser.is_post { ROOT } else { &browser.address };
         let mut query = form_urlencoded::Serializer::new(String::new());
         query.append_pair("next", next);
         if browser.session.is_some() {
@@ -140,10 +136,7 @@ async fn failed(browser: &Browser<'_>, failure: Failure) -> Reply {
             "You may not do this",
             "Ask an administrator for a policy that allows it. The page “Access” shows which rule decides.",
         ),
-        404 => (
-            "Nothing here",
-            "It may have been deleted or renamed. Try the search.",
-        ),
+        404 => ("Nothing here", "It may have been deleted or renamed. Try the search."),
         429 => ("Too many requests", "Wait a moment, then try again."),
         502 => (
             "Another system did not answer",
@@ -153,10 +146,7 @@ async fn failed(browser: &Browser<'_>, failure: Failure) -> Reply {
             "The cluster cannot answer now",
             "This usually takes a few seconds, while another leader is elected.",
         ),
-        _ => (
-            "Something went wrong",
-            "The log of this node has the details.",
-        ),
+        _ => ("Something went wrong", "The log of this node has the details."),
     };
     let page = Failed {
         title,
@@ -176,9 +166,7 @@ async fn is_over(client: Client<'_>) -> bool {
         return false;
     }
     match client.read("sys/internal/ui/mounts").await {
-        Ok(mounts) => mounts["secret"]
-            .as_object()
-            .is_none_or(serde_json::Map::is_empty),
+        Ok(mounts) => mounts["secret"].as_object().is_none_or(serde_json::Map::is_empty),
         // In a namespace, the API refuses in place of returning an empty list.
         Err(failure) => failure.is_denied(),
     }

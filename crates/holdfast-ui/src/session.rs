@@ -58,11 +58,7 @@ impl Visitor {
         // Without random bytes, no form of this visitor is accepted.
         let filled = getrandom::fill(&mut id).is_ok();
         Self {
-            id: if filled {
-                BASE64URL_NOPAD.encode(&id)
-            } else {
-                String::new()
-            },
+            id: if filled { BASE64URL_NOPAD.encode(&id) } else { String::new() },
             ..Self::default()
         }
     }
@@ -97,19 +93,11 @@ pub(crate) struct Cookies {
 
 impl Cookies {
     pub(crate) const fn session(self) -> &'static str {
-        if self.secure {
-            "__Host-holdfast"
-        } else {
-            "holdfast"
-        }
+        if self.secure { "__Host-holdfast" } else { "holdfast" }
     }
 
     pub(crate) const fn visitor(self) -> &'static str {
-        if self.secure {
-            "__Host-holdfast-visitor"
-        } else {
-            "holdfast-visitor"
-        }
+        if self.secure { "__Host-holdfast-visitor" } else { "holdfast-visitor" }
     }
 
     const fn attributes(self) -> &'static str {

@@ -26,12 +26,8 @@ pub(crate) fn span(seconds: u64) -> String {
 
 /// A size in decimal units.
 pub(crate) fn size(bytes: u64) -> String {
-    let units = [
-        (1_000_000_000_000, "TB"),
-        (1_000_000_000, "GB"),
-        (1_000_000, "MB"),
-        (1_000, "kB"),
-    ];
+    let units =
+        [(1_000_000_000_000, "TB"), (1_000_000_000, "GB"), (1_000_000, "MB"), (1_000, "kB")];
     let unit = units.into_iter().find(|(unit, _)| bytes >= *unit);
     match unit {
         None => format!("{bytes} B"),
@@ -102,10 +98,7 @@ impl Display for When {
             1.. => format!("in {}", span(left.unsigned_abs())),
             _ => format!("{} ago", span(left.unsigned_abs())),
         };
-        write!(
-            f,
-            "<time datetime=\"{exact}\" title=\"{shown}\">{words}</time>"
-        )
+        write!(f, "<time datetime=\"{exact}\" title=\"{shown}\">{words}</time>")
     }
 }
 
@@ -141,9 +134,7 @@ mod tests {
     #[test]
     fn time_is_shown_relative_to_now() {
         let at = |offset: i64| {
-            When::from_unix(i64::try_from(now_s()).unwrap() + offset)
-                .unwrap()
-                .to_string()
+            When::from_unix(i64::try_from(now_s()).unwrap() + offset).unwrap().to_string()
         };
         assert!(at(-7300).ends_with(">2 h ago</time>"), "{}", at(-7300));
         assert!(at(7300).ends_with(">in 2 h</time>"), "{}", at(7300));

@@ -17,11 +17,9 @@ pub struct AuditDevice {
 impl AuditDevice {
     #[must_use]
     pub fn discards(&self) -> bool {
-        ["file_path", "path"].iter().any(|name| {
-            self.options
-                .get(*name)
-                .is_some_and(|path| path == "discard")
-        })
+        ["file_path", "path"]
+            .iter()
+            .any(|name| self.options.get(*name).is_some_and(|path| path == "discard"))
     }
 }
 
@@ -146,9 +144,8 @@ impl fmt::Display for ScheduleRetention {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.period_s();
         let units = [(86_400, "days"), (3600, "hours"), (60, "minutes")];
-        let unit = units
-            .into_iter()
-            .find(|(size, _)| seconds.is_multiple_of(*size) && seconds > *size);
+        let unit =
+            units.into_iter().find(|(size, _)| seconds.is_multiple_of(*size) && seconds > *size);
         let (size, unit) = unit.unwrap_or((1, "seconds"));
         match (self.continuous, seconds / size) {
             (true, count) => write!(f, "every point of {count} {unit}"),

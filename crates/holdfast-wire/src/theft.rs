@@ -41,10 +41,7 @@ impl StolenKind {
     /// Whether another system accepts it, so that deleting it here does not end it.
     #[must_use]
     pub const fn outlives_deletion(self) -> bool {
-        matches!(
-            self,
-            Self::Connections | Self::StaticRoles | Self::TotpKeys | Self::Secrets
-        )
+        matches!(self, Self::Connections | Self::StaticRoles | Self::TotpKeys | Self::Secrets)
     }
 
     /// The stage whose cut-off applies.

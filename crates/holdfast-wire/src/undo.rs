@@ -109,9 +109,7 @@ impl RestorePreview {
             (self.predates_rotation == Some(true), "The snapshot is from before a rotation of the CA or the audit key, so a thief of the retired keys could have written it. The restore needs --force, and backups stay paused until those keys are replaced again.".to_owned()),
             (!self.opens_old_state, "The root key has changed since the snapshot, so the restored cluster cannot take discarded mounts from its before-restore file.".to_owned()),
         ];
-        all.into_iter()
-            .filter_map(|(applies, text)| applies.then_some(text))
-            .collect()
+        all.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
     }
 }
 
@@ -192,20 +190,12 @@ impl fmt::Display for RestoreDifference {
             RecordTopic::StaticRoles => "static roles and library accounts",
             RecordTopic::Settings | RecordTopic::Bookkeeping => "other roles and settings",
         };
-        let place = if self.path.is_empty() {
-            "the root namespace"
-        } else {
-            &self.path
-        };
+        let place = if self.path.is_empty() { "the root namespace" } else { &self.path };
         write!(f, "{:?} in {place}: {topic}: {}", self.effect, self.count)?;
         if self.names.is_empty() {
             return Ok(());
         }
-        let more = if self.count > self.names.len() as u64 {
-            ", ..."
-        } else {
-            ""
-        };
+        let more = if self.count > self.names.len() as u64 { ", ..." } else { "" };
         write!(f, " ({}{more})", self.names.join(", "))
     }
 }
@@ -228,10 +218,9 @@ impl RestoreDifference {
             (Topic::Revocations, Discarded | Reverted) => {
                 ("these certificates are valid again", "revoke them again")
             }
-            (Topic::Incidents, Discarded | Reverted) => (
-                "the leaked credentials may work again",
-                "repeat holdfast incident revoke",
-            ),
+            (Topic::Incidents, Discarded | Reverted) => {
+                ("the leaked credentials may work again", "repeat holdfast incident revoke")
+            }
             (
                 Topic::AuthMethods
                 | Topic::Namespaces
@@ -244,10 +233,9 @@ impl RestoreDifference {
                 "access that was removed, and old passwords, may work again",
                 "repeat the deletions and changes that were intended",
             ),
-            (Topic::Settings, Reverted | Revived) if self.path.contains("auth/") => (
-                "its roles may grant what was taken from them",
-                "review them",
-            ),
+            (Topic::Settings, Reverted | Revived) if self.path.contains("auth/") => {
+                ("its roles may grant what was taken from them", "review them")
+            }
             (Topic::Mfa, _) => (
                 "logins may need no MFA code, or one of an old authenticator",
                 "review the enforcements and enrollments",
@@ -256,10 +244,9 @@ impl RestoreDifference {
                 "the external system may refuse the old credential",
                 "if it was rotated, configure it again, or restore the mount from the before-restore file",
             ),
-            (Topic::Leases, Discarded) => (
-                "nothing revokes their accounts",
-                "remove those accounts in the external system",
-            ),
+            (Topic::Leases, Discarded) => {
+                ("nothing revokes their accounts", "remove those accounts in the external system")
+            }
             (Topic::Leases, Reverted) => (
                 "their renewals are lost, so their accounts are revoked earlier than their clients expect",
                 "have those clients fetch new credentials",

@@ -21,10 +21,7 @@ impl CanaryText {
             let letters = (0..MARK_BYTES).filter_map(|_| rng.pick(ALPHABET));
             letters.map(char::from).collect()
         };
-        Self {
-            value: mark(),
-            name: mark(),
-        }
+        Self { value: mark(), name: mark() }
     }
 
     /// The text of a value: its number between canaries.
@@ -51,19 +48,12 @@ impl CanaryText {
 
     /// The key of a path segment.
     pub(crate) fn key_of(&self, segment: &str) -> Option<u64> {
-        segment
-            .strip_prefix(&self.name)?
-            .strip_prefix('-')?
-            .parse()
-            .ok()
+        segment.strip_prefix(&self.name)?.strip_prefix('-')?.parse().ok()
     }
 
     /// The canaries themselves.
     pub(crate) fn canaries(&self) -> [Vec<u8>; 2] {
-        [
-            self.value.clone().into_bytes(),
-            self.name.clone().into_bytes(),
-        ]
+        [self.value.clone().into_bytes(), self.name.clone().into_bytes()]
     }
 }
 
@@ -99,9 +89,7 @@ mod tests {
     #[test]
     fn every_value_and_name_contains_a_canary() {
         let canary_text = CanaryText::new(3);
-        let [value, name] = canary_text
-            .canaries()
-            .map(|mark| String::from_utf8(mark).unwrap());
+        let [value, name] = canary_text.canaries().map(|mark| String::from_utf8(mark).unwrap());
         assert!(value.len() >= 16 && name.len() >= 16);
         assert!(canary_text.value(1).contains(&value) && canary_text.key(1).contains(&name));
         assert!(canary_text.name("folder").contains(&name));

@@ -24,21 +24,12 @@ pub(crate) struct Client<'a> {
 
 impl<'a> Client<'a> {
     pub(crate) fn new(session: &'a Session) -> Self {
-        Self {
-            session,
-            number: session.recorder.client(),
-            sequence: 0,
-        }
+        Self { session, number: session.recorder.client(), sequence: 0 }
     }
 
     /// Performs a generated operation. `None` if the recorder is full.
     pub(crate) async fn perform(&mut self, step: Step) -> Option<Outcome> {
-        let Step {
-            what,
-            pick: number,
-            consistency,
-            ..
-        } = step;
+        let Step { what, pick: number, consistency, .. } = step;
         let node = *pick(&self.session.nodes.ids(), step.node)?;
         let keys = &self.session.keys;
         match what {
@@ -105,12 +96,7 @@ impl<'a> Client<'a> {
         request: Request,
         read: impl FnOnce(&Response) -> Option<Seen>,
     ) -> Option<Outcome> {
-        let Session {
-            nodes,
-            recorder,
-            latest,
-            ..
-        } = self.session;
+        let Session { nodes, recorder, latest, .. } = self.session;
         let id = recorder.invoke(self.number, node, action)?;
         let sent = recorder.send(&**nodes, node, kind, request, Some(id), read);
         let (outcome, returned_ns) = sent.await;
@@ -133,9 +119,9 @@ impl<'a> Client<'a> {
     /// "At least" stands for the highest index that any client has seen.
     fn fresh(&self, consistency: Consistency) -> Consistency {
         match consistency {
-            Consistency::AtLeast { .. } => Consistency::AtLeast {
-                index: self.session.latest.load(Ordering::Relaxed),
-            },
+            Consistency::AtLeast { .. } => {
+                Consistency::AtLeast { index: self.session.latest.load(Ordering::Relaxed) }
+            }
             other => other,
         }
     }
@@ -146,10 +132,7 @@ impl<'a> Client<'a> {
 
     fn of_key(&self, verb: Verb, key: u64) -> Request {
         let (mount, key) = (self.session.name("kv"), self.session.canary_text.key(key));
-        self.by_root(
-            verb,
-            format!("{mount}/data/{}/{key}", self.session.name("keys")),
-        )
+        self.by_root(verb, format!("{mount}/data/{}/{key}", self.session.name("keys")))
     }
 
     /// Writes a new version, with check-and-set if `cas` is given.
@@ -161,20 +144,13 @@ impl<'a> Client<'a> {
         if let Some(cas) = cas {
             request.body["options"] = json!({ "cas": cas });
         }
-        let kind = if cas.is_some() {
-            Kind::Cas
-        } else {
-            Kind::Write
-        };
+        let kind = if cas.is_some() { Kind::Cas } else { Kind::Write };
         let keys = &self.session.keys;
         let action = Action::Put { key, value, cas };
         self.run(node, action, kind, request, |response| {
             let version = response.data()["version"].as_u64()?;
             keys.saw(key, version);
-            Some(Seen {
-                version: Some(version),
-                ..response.seen()
-            })
+            Some(Seen { version: Some(version), ..response.seen() })
         })
         .await
     }
@@ -210,11 +186,7 @@ impl<'a> Client<'a> {
         request.version = Some(version);
         let session = self.session;
         let consistency = Consistency::Linearizable;
-        let action = Action::GetVersion {
-            key,
-            version,
-            consistency,
-        };
+        let action = Action::GetVersion { key, version, consistency };
         self.run(node, action, Kind::Read, request, |response| {
             let seen = session.read_secret(response, consistency)?;
             // A deleted version has no metadata to compare.
@@ -228,8 +200,7 @@ impl<'a> Client<'a> {
     async fn delete(&mut self, node: u64, key: u64) -> Option<Outcome> {
         let request = self.of_key(Verb::Delete, key);
         let seen = |response: &Response| Some(response.seen());
-        self.run(node, Action::Delete { key }, Kind::Write, request, seen)
-            .await
+        self.run(node, Action::Delete { key }, Kind::Write, request, seen).await
     }
 
     /// Lists all names.
@@ -248,10 +219,7 @@ impl<'a> Client<'a> {
             let keys = names.map(|name| canary_text.key_of(name.as_str()?));
             let mut keys = keys.collect::<Option<Vec<u64>>>()?;
             keys.sort_unstable();
-            Some(Seen {
-                keys,
-                ..response.seen()
-            })
+            Some(Seen { keys, ..response.seen() })
         })
         .await
     }
@@ -268,20 +236,11 @@ impl<'a> Client<'a> {
             "policies": [session.name("workload")], "meta": { "of": session.name("meta") }, "ttl": "24h",
         });
         let request = Request::write("auth/token/create", Some(by), body);
-        let action = Action::CreateToken {
-            token: label,
-            parent,
-        };
+        let action = Action::CreateToken { token: label, parent };
         self.run(node, action, Kind::Write, request, |response| {
             let secret = Secret::new(response.text("/auth/client_token")?);
             let accessor = response.text("/auth/accessor")?;
-            let token = Token {
-                label,
-                parent,
-                depth,
-                secret,
-                accessor,
-            };
+            let token = Token { label, parent, depth, secret, accessor };
             session.tokens.lock().valid.push(token);
             Some(response.seen())
         })
@@ -301,10 +260,7 @@ impl<'a> Client<'a> {
         let mut request = Request::new(Verb::Read, path, Some(&token.secret));
         request.consistency = consistency;
         let behind = consistency != Consistency::Linearizable;
-        let action = Action::UseToken {
-            token: token.label,
-            consistency,
-        };
+        let action = Action::UseToken { token: token.label, consistency };
         let read = |response: &Response| {
             let found = response.data()["data"]["value"].as_str();
             let sound = found == Some(value.as_str()) || response.status == 404 && behind;
@@ -325,17 +281,12 @@ impl<'a> Client<'a> {
         let (path, by, body) = match how % 3 {
             0 => ("revoke-self", &token.secret, json!({})),
             1 => ("revoke", &root, json!({ "token": token.secret.expose() })),
-            _ => (
-                "revoke-accessor",
-                &root,
-                json!({ "accessor": token.accessor }),
-            ),
+            _ => ("revoke-accessor", &root, json!({ "accessor": token.accessor })),
         };
         let request = Request::write(format!("auth/token/{path}"), Some(by), body);
         let action = Action::RevokeToken { token: token.label };
         let seen = |response: &Response| Some(response.seen());
-        self.run(node, action, Kind::Credential, request, seen)
-            .await
+        self.run(node, action, Kind::Credential, request, seen).await
     }
 
     /// Creates a secret ID for one login, or wraps a value.
@@ -351,17 +302,10 @@ impl<'a> Client<'a> {
             wrap.wrap_ttl = Some(WRAP_TTL);
             (wrap, "/wrap_info/token")
         };
-        let action = Action::Issue {
-            credential: label,
-            kind,
-        };
+        let action = Action::Issue { credential: label, kind };
         self.run(node, action, Kind::Write, request, |response| {
             let secret = Secret::new(response.text(secret)?);
-            let credential = Credential {
-                label,
-                kind,
-                secret,
-            };
+            let credential = Credential { label, kind, secret };
             session.tokens.lock().credentials.push(credential);
             Some(response.seen())
         })
@@ -370,11 +314,7 @@ impl<'a> Client<'a> {
 
     /// Uses a credential that can be used once.
     pub(crate) async fn redeem(&mut self, node: u64, credential: &Credential) -> Option<Outcome> {
-        let Credential {
-            label,
-            kind,
-            secret,
-        } = credential;
+        let Credential { label, kind, secret } = credential;
         let session = self.session;
         let request = if *kind == SingleUse::SecretId {
             let login = json!({ "role_id": session.name("role"), "secret_id": secret.expose() });
@@ -382,36 +322,23 @@ impl<'a> Client<'a> {
         } else {
             Request::write("sys/wrapping/unwrap", Some(secret), json!({}))
         };
-        let action = Action::Redeem {
-            credential: *label,
-            kind: *kind,
-        };
+        let action = Action::Redeem { credential: *label, kind: *kind };
         self.run(node, action, Kind::Credential, request, |response| {
             let value = response.data()["value"].as_str();
             let value = value.map(|text| session.canary_text.number(text));
-            Some(Seen {
-                value: value.flatten(),
-                ..response.seen()
-            })
+            Some(Seen { value: value.flatten(), ..response.seen() })
         })
         .await
     }
 
     /// Writes a canary to a token's cubbyhole and reads it back. Only unexpected responses are recorded.
     async fn write_cubbyhole(&mut self, node: u64, token: &Token) {
-        let Session {
-            nodes,
-            recorder,
-            canary_text,
-            cubbyholes,
-            ..
-        } = self.session;
+        let Session { nodes, recorder, canary_text, cubbyholes, .. } = self.session;
         let path = format!("cubbyhole/{}", canary_text.name("own"));
         let text = canary_text.value(self.next_value());
         let put = Request::write(&path, Some(&token.secret), json!({ "value": text }));
-        let written = recorder.send(&**nodes, node, Kind::Write, put, None, |_| {
-            Some(Seen::default())
-        });
+        let written =
+            recorder.send(&**nodes, node, Kind::Write, put, None, |_| Some(Seen::default()));
         if !matches!(written.await.0, Outcome::Ok(_)) {
             return;
         }

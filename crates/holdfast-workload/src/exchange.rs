@@ -103,10 +103,7 @@ impl Request {
     /// A write.
     #[must_use]
     pub fn write(path: impl Into<String>, token: Option<&Secret>, body: Json) -> Self {
-        Self {
-            body,
-            ..Self::new(Verb::Write, path, token)
-        }
+        Self { body, ..Self::new(Verb::Write, path, token) }
     }
 }
 
@@ -184,12 +181,7 @@ impl Response {
 
     /// The values of its headers, for the history.
     pub(crate) fn seen(&self) -> Seen {
-        Seen {
-            index: self.index,
-            age_ms: self.age_ms,
-            local: self.local,
-            ..Seen::default()
-        }
+        Seen { index: self.index, age_ms: self.age_ms, local: self.local, ..Seen::default() }
     }
 }
 

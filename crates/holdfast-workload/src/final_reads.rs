@@ -66,12 +66,7 @@ impl Finished {
         let tried = tokens(session, nodes).into_iter();
         let tried = tried.map(|(check, nodes)| try_on(session, nodes, check, ends));
         let (tokens, undecided) = count(tried).await;
-        FinalReads {
-            keys,
-            incomplete,
-            tokens,
-            undecided,
-        }
+        FinalReads { keys, incomplete, tokens, undecided }
     }
 
     /// Reads every acknowledged version, and tries every token, on each of these nodes. `progress` gets the number of
@@ -83,32 +78,22 @@ impl Finished {
         progress: impl Fn(usize, usize),
     ) -> bool {
         let session = self.session();
-        let written = session
-            .recorder
-            .so_far()
-            .into_iter()
-            .filter_map(|one| match one.action {
-                Action::Put { key, .. } => Some(Check::ReadVersion(key, one.seen()?.version?)),
-                _ => None,
-            });
+        let written = session.recorder.so_far().into_iter().filter_map(|one| match one.action {
+            Action::Put { key, .. } => Some(Check::ReadVersion(key, one.seen()?.version?)),
+            _ => None,
+        });
         let latest =
             (0..session.keys.count()).map(|key| Check::Read(key, Consistency::Linearizable));
         let checks: Vec<Check> = {
             let tokens = session.tokens.lock();
             let tokens = tokens.revoked.iter().chain(&tokens.valid).cloned();
-            tokens
-                .map(Check::Token)
-                .chain(latest)
-                .chain(written)
-                .collect()
+            tokens.map(Check::Token).chain(latest).chain(written).collect()
         };
         let all = checks.len();
         let tried = checks
             .into_iter()
             .map(|check| try_on(session, nodes.to_vec(), check, Instant::now() + patience));
-        let mut tried = futures::stream::iter(tried)
-            .buffer_unordered(2 * AT_ONCE)
-            .enumerate();
+        let mut tried = futures::stream::iter(tried).buffer_unordered(2 * AT_ONCE).enumerate();
         while let Some((done, decided)) = tried.next().await {
             if decided.is_none() {
                 return false;
@@ -180,11 +165,7 @@ async fn ask(client: &mut Client<'_>, node: u64, check: &Check, ends: Instant) -
             Check::Read(key, consistency) => client.get(node, *key, *consistency).await,
             Check::ReadVersion(key, version) => client.get_version(node, *key, *version).await,
             Check::Write(key) => client.put(node, *key, None).await,
-            Check::Token(token) => {
-                client
-                    .use_token(node, token, Consistency::Linearizable)
-                    .await
-            }
+            Check::Token(token) => client.use_token(node, token, Consistency::Linearizable).await,
             Check::Credential(credential) => client.redeem(node, credential).await,
         }?;
         let denied = matches!(check, Check::Token(_) | Check::Credential(_));

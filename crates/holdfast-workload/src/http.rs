@@ -113,9 +113,7 @@ impl Request {
         }
         match &self.body {
             Json::Null => builder.body(String::new()),
-            body => builder
-                .header(CONTENT_TYPE, "application/json")
-                .body(body.to_string()),
+            body => builder.header(CONTENT_TYPE, "application/json").body(body.to_string()),
         }
     }
 }
@@ -218,10 +216,7 @@ mod tests {
     #[tokio::test]
     async fn closed_port_means_not_sent() {
         let port = holdfast_tests::free_port();
-        assert!(matches!(
-            request(&format!("http://127.0.0.1:{port}")).await,
-            Exchange::NotSent
-        ));
+        assert!(matches!(request(&format!("http://127.0.0.1:{port}")).await, Exchange::NotSent));
     }
 
     #[tokio::test]
@@ -229,16 +224,10 @@ mod tests {
         for (reply, hold) in [
             (None, false),
             (None, true),
-            (
-                Some("HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nhalf"),
-                false,
-            ),
+            (Some("HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nhalf"), false),
         ] {
             let (base, served) = server(reply, hold).await;
-            assert!(
-                matches!(request(&base).await, Exchange::Lost),
-                "{reply:?} {hold}"
-            );
+            assert!(matches!(request(&base).await, Exchange::Lost), "{reply:?} {hold}");
             assert_eq!(served.await.unwrap(), 1, "there is no retry");
         }
     }

@@ -55,12 +55,7 @@ impl KeyHolders {
     /// Unseals a node whenever it is sealed. Each node has its own task, so that a failed node does not delay the
     /// others. Random pauses make the order of unseals random.
     pub(crate) async fn keep_unsealed(self: Arc<Self>, node: u64) {
-        let Session {
-            nodes,
-            recorder,
-            plan,
-            ..
-        } = &*self.session;
+        let Session { nodes, recorder, plan, .. } = &*self.session;
         let rng = Rng::new(plan.seed, &format!("key holders of node {node}"));
         loop {
             let pause_ms = rng.number(LOOK_MS..3 * LOOK_MS);
@@ -80,18 +75,10 @@ impl KeyHolders {
     /// Seals the cluster periodically until the sender is dropped.
     pub(crate) async fn seal_periodically(
         self: Arc<Self>,
-        Sealing {
-            every_ms,
-            closed_ms,
-        }: Sealing,
+        Sealing { every_ms, closed_ms }: Sealing,
         mut stopped: oneshot::Receiver<()>,
     ) {
-        let Session {
-            nodes,
-            recorder,
-            plan,
-            ..
-        } = &*self.session;
+        let Session { nodes, recorder, plan, .. } = &*self.session;
         let rng = Rng::new(plan.seed, "seals");
         loop {
             let pause_ms = every_ms / 2 + rng.number(0..every_ms.max(1));
@@ -131,9 +118,8 @@ pub async fn seal(nodes: &dyn Nodes, recorder: &Recorder, node: u64) -> Outcome 
         return Outcome::Unavailable;
     };
     let request = Request::write("sys/seal", Some(&nodes.root_token()), json!({}));
-    let sent = recorder.send(nodes, node, Kind::Seal, request, Some(id), |response| {
-        Some(response.seen())
-    });
+    let sent =
+        recorder.send(nodes, node, Kind::Seal, request, Some(id), |response| Some(response.seen()));
     let (outcome, returned_ns) = sent.await;
     recorder.complete(id, returned_ns, outcome.clone());
     outcome
@@ -170,10 +156,7 @@ pub async fn unseal(
     let is_open = submitted.iter().any(|(_, is_open)| *is_open);
     let outcome = if is_open {
         Outcome::Ok(Seen::default())
-    } else if submitted
-        .iter()
-        .any(|(outcome, _)| *outcome == Outcome::Unknown)
-    {
+    } else if submitted.iter().any(|(outcome, _)| *outcome == Outcome::Unknown) {
         Outcome::Unknown
     } else {
         // The node may keep an accepted share, but needs another request to be unsealed.

@@ -177,10 +177,7 @@ mod tests {
             secret: Secret::new("hvs.text"),
             accessor: String::new(),
         };
-        Tokens {
-            valid: all.iter().map(token).collect(),
-            ..Tokens::default()
-        }
+        Tokens { valid: all.iter().map(token).collect(), ..Tokens::default() }
     }
 
     fn labels(tokens: &[Token]) -> Vec<u64> {
@@ -189,13 +186,7 @@ mod tests {
 
     #[test]
     fn revocation_includes_all_descendants() {
-        let family = [
-            (0, None),
-            (1, Some(0)),
-            (2, None),
-            (3, Some(1)),
-            (4, Some(2)),
-        ];
+        let family = [(0, None), (1, Some(0)), (2, None), (3, Some(1)), (4, Some(2))];
         let mut tokens = tokens(&family);
         tokens.revoke(0);
         assert_eq!(labels(&tokens.valid), [2, 4]);

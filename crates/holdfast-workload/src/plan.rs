@@ -105,12 +105,7 @@ pub struct FreshnessMix {
 
 impl Default for FreshnessMix {
     fn default() -> Self {
-        Self {
-            linearizable: 60,
-            at_least: 15,
-            bounded: 15,
-            stale: 10,
-        }
+        Self { linearizable: 60, at_least: 15, bounded: 15, stale: 10 }
     }
 }
 

@@ -69,11 +69,7 @@ impl UnexpectedResponse {
     /// Description without the time.
     #[must_use]
     pub fn describe(&self) -> String {
-        let body = if self.invalid_body {
-            " with an invalid body"
-        } else {
-            ""
-        };
+        let body = if self.invalid_body { " with an invalid body" } else { "" };
         format!("{} to a {}{body}", self.status, self.request)
     }
 }
@@ -143,9 +139,7 @@ impl Recorder {
     /// Records the outcome. `returned_ns` is the time of the response; `None` without one.
     pub(crate) fn complete(&self, id: u64, returned_ns: Option<u64>, outcome: Outcome) {
         let mut state = self.0.state.lock();
-        let State {
-            operations, counts, ..
-        } = &mut *state;
+        let State { operations, counts, .. } = &mut *state;
         let place = usize::try_from(id).ok();
         let Some(operation) = place.and_then(|place| operations.get_mut(place)) else {
             return;

@@ -82,12 +82,7 @@ impl Sampler {
         period: Duration,
     ) -> Result<Self, SetupError> {
         let nodes = HttpNodes::new(target, PATIENCE).map_err(SetupError::Http)?;
-        Ok(Self::start_on(
-            Arc::new(nodes),
-            recorder,
-            start_counts,
-            period,
-        ))
+        Ok(Self::start_on(Arc::new(nodes), recorder, start_counts, period))
     }
 
     /// Like [`start`](Self::start), by any way to the nodes whose starts are counted.
@@ -159,12 +154,7 @@ impl Shared {
         if self.start_counts.of(node) != life {
             return;
         }
-        let sample = NodeSample {
-            node,
-            life,
-            at_ns,
-            ..read(&leader, &health)
-        };
+        let sample = NodeSample { node, life, at_ns, ..read(&leader, &health) };
         let mut state = self.state.lock();
         state.latest.insert(node, sample.clone());
         if state.samples.len() < SAMPLES_MAX {
@@ -240,10 +230,7 @@ mod tests {
             read(&answered(200, &leader), &answered(status, &health))
         };
         let found = sampled(false, json!({ "sealed": true, "role": "leader" }));
-        assert_eq!(
-            (found.state, found.term, found.leader),
-            (NodeState::Follower, 5, Some(2))
-        );
+        assert_eq!((found.state, found.term, found.leader), (NodeState::Follower, 5, Some(2)));
         assert_eq!((found.sealed, found.committed, found.applied), (true, 9, 8));
         let down = read(&answered(200, &Json::Null), &Exchange::Lost);
         assert_eq!(down.state, NodeState::Down);

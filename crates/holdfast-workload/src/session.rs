@@ -111,16 +111,11 @@ impl Session {
         if response.status == 404 {
             // With metadata the version was deleted, without it the secret never existed.
             let version = Some(version.unwrap_or(0));
-            return response.is_valid_miss(consistency).then(|| Seen {
-                version,
-                ..response.seen()
-            });
+            return response
+                .is_valid_miss(consistency)
+                .then(|| Seen { version, ..response.seen() });
         }
         let value = self.canary_text.number(data["data"]["value"].as_str()?)?;
-        Some(Seen {
-            version: Some(version?),
-            value: Some(value),
-            ..response.seen()
-        })
+        Some(Seen { version: Some(version?), value: Some(value), ..response.seen() })
     }
 }

@@ -109,12 +109,7 @@ impl Workload {
                 unsealing.spawn(Arc::clone(&holders).keep_unsealed(node));
             }
         }
-        Ok(Self {
-            holders,
-            clients,
-            unsealing,
-            sealing: None,
-        })
+        Ok(Self { holders, clients, unsealing, sealing: None })
     }
 
     /// Starts sealing the cluster periodically, if the plan says so. A sealed cluster accepts no writes, so throughput
@@ -158,10 +153,7 @@ impl Workload {
         self.holders.session.stopping.store(true, Ordering::Relaxed);
         self.end_sealing().await;
         self.clients.join_all().await;
-        Finished {
-            holders: self.holders,
-            _unsealing: self.unsealing,
-        }
+        Finished { holders: self.holders, _unsealing: self.unsealing }
     }
 }
 
@@ -258,12 +250,7 @@ pub async fn insist(
     }
     Err(SetupError::Cluster {
         // The rest may be a name.
-        step: request
-            .path
-            .split('-')
-            .next()
-            .unwrap_or_default()
-            .to_owned(),
+        step: request.path.split('-').next().unwrap_or_default().to_owned(),
         last,
         seconds: PREPARATION.as_secs(),
     })

@@ -110,14 +110,7 @@ fn assert_correct(operations: Vec<Operation>, samples: Vec<NodeSample>) {
     let verdicts = judge_all(&history, &Claims::default(), LivenessBounds::default());
     let violated = |verdict: &&Verdict| verdict.ruling == Ruling::Violation;
     assert_eq!(verdicts.iter().find(violated), None);
-    for name in [
-        "linearizability",
-        "cas",
-        "phantoms",
-        "stale-reads",
-        "revocation",
-        "single-use",
-    ] {
+    for name in ["linearizability", "cas", "phantoms", "stale-reads", "revocation", "single-use"] {
         let found = verdicts.iter().find(|verdict| verdict.checker == name);
         let decided = |found: &Verdict| found.ruling == Ruling::Ok && found.checked > 0;
         assert!(found.is_some_and(decided), "{name}: {found:#?}");
@@ -130,10 +123,7 @@ fn assert_well_formed(operations: &[Operation]) {
     for one in operations {
         if let Some(before) = last.insert(one.client, one) {
             let why = "a client was used again too early";
-            assert!(
-                before.end_ns() <= one.invoked_ns,
-                "{why}: {before:?} {one:?}"
-            );
+            assert!(before.end_ns() <= one.invoked_ns, "{why}: {before:?} {one:?}");
         }
         if let Action::Put { value, .. } = one.action {
             assert!(values.insert(value), "value was written twice: {one:?}");
@@ -144,12 +134,7 @@ fn assert_well_formed(operations: &[Operation]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn healthy_cluster_produces_a_correct_history() {
     let cluster = Cluster::ready(3).await;
-    let plan = Plan {
-        seed: 11,
-        operations_per_key: 200,
-        timeout_ms: 20_000,
-        ..Plan::default()
-    };
+    let plan = Plan { seed: 11, operations_per_key: 200, timeout_ms: 20_000, ..Plan::default() };
     let (work, recorder) = start(&cluster, plan).await;
     let start_counts = StartCounts::new([1, 2, 3]);
     let sampler = Sampler::start(&target(&cluster), &recorder, &start_counts, PERIOD).unwrap();
@@ -226,10 +211,7 @@ async fn key_holders_seal_and_unseal_the_cluster() {
         seed: 12,
         clients: 6,
         timeout_ms: 20_000,
-        sealing: Some(Sealing {
-            every_ms: 600,
-            closed_ms: 200,
-        }),
+        sealing: Some(Sealing { every_ms: 600, closed_ms: 200 }),
         ..Plan::default()
     };
     let (mut work, recorder) = start(&cluster, plan).await;
@@ -243,10 +225,8 @@ async fn key_holders_seal_and_unseal_the_cluster() {
     let seals = work.stats().seals;
     // Longer than the maximum pause between two seals, so a seal that was still planned would happen by then.
     let later = recorder.now_ns() + 2_000_000_000;
-    reached("writes after sealing", &work, &recorder, |_, counts| {
-        counts.last_write_ns > later
-    })
-    .await;
+    reached("writes after sealing", &work, &recorder, |_, counts| counts.last_write_ns > later)
+        .await;
     assert_eq!(work.stats().seals, seals, "sealing has ended");
     let (operations, all_canaries) = finish(work, &recorder).await;
     assert!(all_canaries.len() > canaries, "new tokens are canaries");
@@ -278,18 +258,12 @@ fn scanned(cluster: &Cluster, canaries: &[Vec<u8>]) -> Verdict {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killed_leader_is_unsealed_after_restart() {
     let mut cluster = Cluster::ready(3).await;
-    let plan = Plan {
-        seed: 13,
-        ..Plan::default()
-    };
+    let plan = Plan { seed: 13, ..Plan::default() };
     let (work, recorder) = start(&cluster, plan).await;
     let start_counts = StartCounts::new([1, 2, 3]);
     let sampler = Sampler::start(&target(&cluster), &recorder, &start_counts, PERIOD).unwrap();
     let leader = cluster.leader().await;
-    reached("some answers", &work, &recorder, |_, counts| {
-        counts.ok > 200
-    })
-    .await;
+    reached("some answers", &work, &recorder, |_, counts| counts.ok > 200).await;
     let victim = u64::try_from(leader).unwrap();
     cluster.node(leader).kill();
     let killed_ns = recorder.now_ns();
@@ -309,9 +283,6 @@ async fn killed_leader_is_unsealed_after_restart() {
     let of_victim = samples.iter().filter(|sample| sample.node == victim);
     let lives = of_victim.map(|sample| (sample.life, sample.state == NodeState::Down));
     let lives: BTreeSet<(u64, bool)> = lives.collect();
-    assert!(
-        lives.contains(&(1, true)) && lives.contains(&(2, false)),
-        "{lives:?}"
-    );
+    assert!(lives.contains(&(1, true)) && lives.contains(&(2, false)), "{lives:?}");
     assert_correct(operations, samples);
 }

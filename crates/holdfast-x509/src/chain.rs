@@ -89,13 +89,8 @@ impl<'a> Chain<'a> {
         if let Some(anchor) = self.pinned() {
             return Ok(anchor);
         }
-        let mut search = Search {
-            chain: self,
-            purpose,
-            now,
-            algorithms,
-            signatures_left: SIGNATURES_MAX,
-        };
+        let mut search =
+            Search { chain: self, purpose, now, algorithms, signatures_left: SIGNATURES_MAX };
         let anchor = search.anchor(&mut vec![&self.leaf]);
         anchor.ok_or(CertificateError::UnknownIssuer)
     }

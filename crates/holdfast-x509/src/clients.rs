@@ -23,22 +23,15 @@ pub fn anchor_of(
     now: UnixTime,
 ) -> Option<usize> {
     let chain = Chain::parse(certificate, intermediates, trusted).filter(Chain::is_end_entity)?;
-    chain
-        .verify(purpose, now, webpki::ALL_VERIFICATION_ALGS)
-        .ok()
+    chain.verify(purpose, now, webpki::ALL_VERIFICATION_ALGS).ok()
 }
 
 /// Whether a CA has policy constraints. webpki ignores them unless they are critical, so its approval is not enough.
 #[must_use]
 pub fn constrain_policies(intermediates: &[CertificateDer<'_>]) -> bool {
-    let mut parsed = intermediates
-        .iter()
-        .filter_map(|der| x509_parser::parse_x509_certificate(der).ok());
-    parsed.any(|(_, ca)| {
-        ca.extensions()
-            .iter()
-            .any(|it| it.oid == OID_X509_EXT_POLICY_CONSTRAINTS)
-    })
+    let mut parsed =
+        intermediates.iter().filter_map(|der| x509_parser::parse_x509_certificate(der).ok());
+    parsed.any(|(_, ca)| ca.extensions().iter().any(|it| it.oid == OID_X509_EXT_POLICY_CONSTRAINTS))
 }
 
 /// Whether the key in a certificate has signed a message.
@@ -77,11 +70,7 @@ impl ClientVerifier {
         }
         let provider = aws_lc_rs::default_provider().into();
         let web_pki = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
-        Some(Self {
-            required: Some(web_pki.build().ok()?),
-            configured,
-            ..Self::optional()
-        })
+        Some(Self { required: Some(web_pki.build().ok()?), configured, ..Self::optional() })
     }
 }
 
@@ -91,9 +80,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.required
-            .as_deref()
-            .map_or(&[], ClientCertVerifier::root_hint_subjects)
+        self.required.as_deref().map_or(&[], ClientCertVerifier::root_hint_subjects)
     }
 
     fn verify_client_cert(
@@ -111,13 +98,7 @@ impl ClientCertVerifier for ClientVerifier {
                 })
         {
             let chain = Chain::parse(certificate, intermediates, &self.configured);
-            reconsider(
-                error,
-                chain.as_ref(),
-                Purpose::Client,
-                now,
-                &self.algorithms,
-            )?;
+            reconsider(error, chain.as_ref(), Purpose::Client, now, &self.algorithms)?;
         }
         Ok(ClientCertVerified::assertion())
     }

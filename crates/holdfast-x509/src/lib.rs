@@ -49,12 +49,7 @@ pub fn reconsider(
     now: UnixTime,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<(), Error> {
-    match chain.map(|chain| {
-        (
-            chain.verify(purpose, now, algorithms.all),
-            chain.is_home_made(),
-        )
-    }) {
+    match chain.map(|chain| (chain.verify(purpose, now, algorithms.all), chain.is_home_made())) {
         Some((Ok(_), _)) => Ok(()),
         Some((Err(own), true)) => Err(own.into()),
         _ => Err(error),

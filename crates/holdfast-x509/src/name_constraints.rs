@@ -122,9 +122,7 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Option<bool> {
             (is_within || !covers_base).then_some(is_within)
         }
         (RFC822Name(name), RFC822Name(base)) => {
-            let (user, host) = name
-                .split_once('@')
-                .filter(|(user, _)| !user.contains('"'))?;
+            let (user, host) = name.split_once('@').filter(|(user, _)| !user.contains('"'))?;
             let Some((base_user, base_host)) = base.split_once('@') else {
                 return is_on_host(host, base);
             };

@@ -70,10 +70,7 @@ pub(super) fn hold(path: &[&X509Certificate<'_>]) -> bool {
             }
             expected.remove(from);
         }
-        let allowed = rules
-            .mappings
-            .iter()
-            .filter(|(from, _)| mapping > 0 && is_in(&valid, from));
+        let allowed = rules.mappings.iter().filter(|(from, _)| mapping > 0 && is_in(&valid, from));
         expected.extend(allowed.map(|(_, to)| *to));
         for (left, own) in [
             (&mut explicit, rules.require_explicit),

@@ -38,9 +38,7 @@ fn san(name: Vec<u8>) -> Extension {
 fn make(name: &str, key: &KeyPair, issuer: Option<&Made>, extensions: &[Extension]) -> Made {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
-    params
-        .distinguished_name
-        .push(DnType::OrganizationName, "Org");
+    params.distinguished_name.push(DnType::OrganizationName, "Org");
     params.distinguished_name.push(DnType::CommonName, name);
     if name.starts_with("ca") {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -82,10 +80,7 @@ fn policies(numbers: &[u8]) -> Extension {
         0 => tlv(0x30, tlv(6, [0x55, 0x1d, 0x20, 0])),
         _ => tlv(0x30, tlv(6, [0x2a, *number])),
     };
-    (
-        32,
-        tlv(0x30, Vec::from_iter(numbers.iter().flat_map(policy))),
-    )
+    (32, tlv(0x30, Vec::from_iter(numbers.iter().flat_map(policy))))
 }
 
 #[test]
@@ -98,20 +93,10 @@ fn name_constraints_of_every_type_are_enforced() {
     let network = [10, 0, 0, 0, 255, 0, 0, 0];
     let cases: [Case<'_>; 22] = [
         (URI, b"example.com", b"spiffe://example.com/app", Some(true)),
-        (
-            URI,
-            b".example.com",
-            b"https://a.EXAMPLE.com:8/",
-            Some(true),
-        ),
+        (URI, b".example.com", b"https://a.EXAMPLE.com:8/", Some(true)),
         (URI, b".example.com", b"spiffe://example.com/a", Some(false)),
         (URI, b"example.com", b"spiffe://badexample.com", Some(false)),
-        (
-            URI,
-            b"example.com",
-            b"s://evil.org/example.com",
-            Some(false),
-        ),
+        (URI, b"example.com", b"s://evil.org/example.com", Some(false)),
         (URI, b"example.com", b"s://a.example.com/", None),
         (URI, b"example.com", b"s://example.com:1@evil.org/", None),
         (URI, b"example.com", b"s://%65xample.com/", None),
@@ -149,26 +134,11 @@ fn name_constraints_bind_lower_cas_and_cannot_be_evaded() {
     let ca = [constraint(PERMITTED, tlv(URI, "a.test"))];
     assert!(accepts([&[], &ca, &good, &good]));
     assert!(!accepts([&[], &ca, &bad, &good]));
-    assert!(!accepts([
-        &[],
-        &ca,
-        &[constraint(PERMITTED, tlv(URI, "b.test"))],
-        &bad
-    ]));
-    assert!(!accepts([
-        &[],
-        &ca,
-        &[],
-        &[good[0].clone(), bad[0].clone()]
-    ]));
+    assert!(!accepts([&[], &ca, &[constraint(PERMITTED, tlv(URI, "b.test"))], &bad]));
+    assert!(!accepts([&[], &ca, &[], &[good[0].clone(), bad[0].clone()]]));
     let with_minimum = constraint(EXCLUDED, [tlv(URI, "c.test"), tlv(0x80, [1])].concat());
     assert!(!accepts([&[], &[with_minimum], &[], &good]));
-    assert!(!accepts([
-        &[],
-        &ca,
-        &[],
-        &[good[0].clone(), (99, tlv(5, []))]
-    ]));
+    assert!(!accepts([&[], &ca, &[], &[good[0].clone(), (99, tlv(5, []))]]));
 
     let (root, shared) = (make("ca0", &key(), None, &[]), key());
     let strict = make("ca1", &shared, Some(&root), &ca);
@@ -197,13 +167,7 @@ fn policy_constraints_are_enforced() {
     let require = |skip: u8| (36, tlv(0x30, tlv(0x80, [skip])));
     let no_mapping = (36, tlv(0x30, [tlv(0x80, [0]), tlv(0x81, [0])].concat()));
     let no_any = (54, tlv(2, [0]));
-    let mapping = (
-        33,
-        tlv(
-            0x30,
-            tlv(0x30, [tlv(6, [0x2a, 1]), tlv(6, [0x2a, 2])].concat()),
-        ),
-    );
+    let mapping = (33, tlv(0x30, tlv(0x30, [tlv(6, [0x2a, 1]), tlv(6, [0x2a, 2])].concat())));
     let [any, one, two] = [0, 1, 2].map(|number| [policies(&[number])]);
     let strict = [require(0), one[0].clone()];
     assert!(accepts([&[], &strict, &one, &one]) && accepts([&[], &strict, &any, &one]));
@@ -213,12 +177,7 @@ fn policy_constraints_are_enforced() {
     assert!(accepts([&[], &stricter, &one, &one]) && !accepts([&[], &stricter, &any, &one]));
     let mapper = [one[0].clone(), mapping];
     assert!(accepts([&[], &strict, &mapper, &two]) && !accepts([&[], &strict, &mapper, &one]));
-    assert!(!accepts([
-        &[],
-        &[no_mapping, one[0].clone()],
-        &mapper,
-        &two
-    ]));
+    assert!(!accepts([&[], &[no_mapping, one[0].clone()], &mapper, &two]));
     assert!(accepts([&[], &[require(3)], &[], &[]]) && !accepts([&[], &[require(2)], &[], &[]]));
 }
 

@@ -40,16 +40,13 @@ fn run(
                 let variable = global.dialect.variable(name).map(PathBuf::from);
                 flag.or_else(|| variable.filter(|file| file.exists()))
             };
-            args.identity
-                .extend(file(global.client_cert, "CLIENT_CERT"));
+            args.identity.extend(file(global.client_cert, "CLIENT_CERT"));
             args.identity.extend(file(global.client_key, "CLIENT_KEY"));
             (args.ca_cert, args.dialect) = (global.ca_cert, global.dialect);
             Ok(server::run(&args, hardening)?)
         }
         "dev" => Ok(dev::run(parsed(matches)?, global.dialect)?),
-        "migrate-data" => parsed::<MigrateData>(matches)?
-            .run(out)
-            .map(Termination::report),
+        "migrate-data" => parsed::<MigrateData>(matches)?.run(out).map(Termination::report),
         "pkcs11-worker" => pkcs11_worker().map(Termination::report),
         _ => unreachable!("{name} is a client command"),
     }

@@ -68,10 +68,7 @@ impl MigrateData {
             }));
         }
         out.line(&match &report {
-            Some(report) => format!(
-                "Migrated {dir} and verified its {} records.",
-                report.records
-            ),
+            Some(report) => format!("Migrated {dir} and verified its {} records.", report.records),
             None => format!("Completed the interrupted migration of {dir}."),
         })?;
         out.line(match report.is_some_and(|report| report.nodes == 1) {
@@ -86,9 +83,8 @@ impl MigrateData {
     fn read_shares(&self, migration: &mut Migration) -> Result<(), Failure> {
         if self.shares.is_some() && !std::io::stdin().is_terminal() {
             let text = input::stdin_text()?;
-            for (number, line) in (1..)
-                .zip(text.lines())
-                .filter(|(_, line)| !line.trim().is_empty())
+            for (number, line) in
+                (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty())
             {
                 let added = migration.add_share(line);
                 added.map_err(|error| {
@@ -98,10 +94,7 @@ impl MigrateData {
             return Ok(());
         }
         while migration.missing_shares() > 0 {
-            let prompt = format!(
-                "Share (hidden, {} more needed): ",
-                migration.missing_shares()
-            );
+            let prompt = format!("Share (hidden, {} more needed): ", migration.missing_shares());
             if let Err(error) = migration.add_share(&input::secret(None, &prompt)?) {
                 print_stderr(&format!("error: {error}"));
             }

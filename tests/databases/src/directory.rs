@@ -85,11 +85,7 @@ impl Directory {
             ])
             .output()
             .unwrap();
-        assert!(
-            added.status.success(),
-            "{}",
-            String::from_utf8_lossy(&added.stderr)
-        );
+        assert!(added.status.success(), "{}", String::from_utf8_lossy(&added.stderr));
         let port = free_port();
         let url = format!("ldap://localhost:{port}");
         let process = Command::new(SLAPD)
@@ -99,17 +95,9 @@ impl Directory {
             .unwrap();
         let started = Instant::now();
         while TcpStream::connect(("localhost", port)).is_err() {
-            assert!(
-                started.elapsed() < Duration::from_secs(20),
-                "slapd does not answer"
-            );
+            assert!(started.elapsed() < Duration::from_secs(20), "slapd does not answer");
             std::thread::sleep(Duration::from_millis(20));
         }
-        Some(Self {
-            process,
-            url,
-            ca,
-            _files: files,
-        })
+        Some(Self { process, url, ca, _files: files })
     }
 }

@@ -76,10 +76,9 @@ impl HomeMade {
                 BY_MIDDLE,
             ],
             Self::Version1OtherCa => &[CA, REQUEST, BY_CA, CA],
-            Self::Version1SelfSigned => &[
-                REQUEST,
-                "x509 -req -in server.csr -signkey server.key -out server.pem",
-            ],
+            Self::Version1SelfSigned => {
+                &[REQUEST, "x509 -req -in server.csr -signkey server.key -out server.pem"]
+            }
             Self::SelfSigned => {
                 &["req -x509 KEY -subj /CN=localhost -keyout server.key -out server.pem"]
             }

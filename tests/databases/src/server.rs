@@ -90,12 +90,7 @@ impl DatabaseServer {
         let mut command = make(port);
         command.stdout(log.try_clone().unwrap()).stderr(log);
         let process = command.spawn().unwrap();
-        let server = Self {
-            process,
-            port,
-            ca,
-            files,
-        };
+        let server = Self { process, port, ca, files };
         server.once(|_| TcpStream::connect(("127.0.0.1", port)).is_ok())
     }
 
@@ -156,12 +151,8 @@ impl DatabaseServer {
                 start.args(["-c", *setting]);
             }
             let file = |name: &str| home.join(name).display().to_string();
-            start
-                .arg("-c")
-                .arg(format!("ssl_cert_file={}", file("server.pem")));
-            start
-                .arg("-c")
-                .arg(format!("ssl_key_file={}", file("server.key")));
+            start.arg("-c").arg(format!("ssl_cert_file={}", file("server.pem")));
+            start.arg("-c").arg(format!("ssl_key_file={}", file("server.key")));
             start
         });
         // It opens its port first, and refuses sessions until it has started up.
@@ -187,11 +178,7 @@ impl DatabaseServer {
         give_away(&home);
         let data = format!("--datadir={}", home.join("data").display());
         let mut install = command(Path::new("/usr/bin/mariadb-install-db"), &home);
-        install.args([
-            "--no-defaults",
-            &data,
-            "--auth-root-authentication-method=normal",
-        ]);
+        install.args(["--no-defaults", &data, "--auth-root-authentication-method=normal"]);
         install.args(["--skip-test-db", "--innodb-flush-log-at-trx-commit=0"]);
         run(install);
         let ca = tls.map(|kind| kind.write(&home)).unwrap_or_default();
@@ -277,15 +264,7 @@ impl DatabaseServer {
             self.port
         );
         let mut client = Command::new("psql");
-        client.args([
-            "-XAtq",
-            "-v",
-            "ON_ERROR_STOP=1",
-            "-d",
-            &address,
-            "-c",
-            statement,
-        ]);
+        client.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-d", &address, "-c", statement]);
         answer(client.env("PGPASSWORD", password))
     }
 
@@ -305,16 +284,7 @@ impl DatabaseServer {
     /// Runs a statement in MariaDB. Returns its rows, or the error.
     pub fn mysql(&self, user: &str, password: &str, statement: &str) -> Result<String, String> {
         let mut client = Command::new("mariadb");
-        client.args([
-            "--no-defaults",
-            "-h127.0.0.1",
-            "-N",
-            "-B",
-            "-u",
-            user,
-            "-e",
-            statement,
-        ]);
+        client.args(["--no-defaults", "-h127.0.0.1", "-N", "-B", "-u", user, "-e", statement]);
         client.arg(format!("-P{}", self.port));
         answer(client.env("MYSQL_PWD", password))
     }
@@ -327,14 +297,7 @@ impl DatabaseServer {
         command: &[&str],
     ) -> Result<String, String> {
         let mut client = Command::new("redis-cli");
-        client.args([
-            "-e",
-            "--no-auth-warning",
-            "--user",
-            user,
-            "-p",
-            &self.port.to_string(),
-        ]);
+        client.args(["-e", "--no-auth-warning", "--user", user, "-p", &self.port.to_string()]);
         answer(client.args(command).env("REDISCLI_AUTH", password))
     }
 }

@@ -83,9 +83,7 @@ fn header<'a>(received: &'a Received, name: &str) -> &'a str {
 }
 
 fn fields(text: &str) -> Fields {
-    url::form_urlencoded::parse(text.as_bytes())
-        .into_owned()
-        .collect()
+    url::form_urlencoded::parse(text.as_bytes()).into_owned().collect()
 }
 
 fn refused(status: u16, why: &str) -> Answer {
@@ -177,8 +175,7 @@ impl State {
         if action == "wrapkey" {
             // Four digits are valid base64.
             let value = format!("{:04}", self.wrapped.len());
-            self.wrapped
-                .push((version.to_owned(), body["value"].clone()));
+            self.wrapped.push((version.to_owned(), body["value"].clone()));
             return (200, json!({ "kid": id(version), "value": value }));
         }
         assert_eq!(action, "unwrapkey");

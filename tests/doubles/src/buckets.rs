@@ -75,10 +75,7 @@ impl BucketDouble {
 
     async fn listen(state: Arc<Mutex<BucketState>>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let double = Self {
-            url: format!("http://{}", listener.local_addr().unwrap()),
-            state,
-        };
+        let double = Self { url: format!("http://{}", listener.local_addr().unwrap()), state };
         let own = double.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -115,21 +112,17 @@ impl BucketDouble {
             }
             let (method, target) = first.rsplit_once(' ')?.0.split_once(' ')?;
             let url = Url::parse(&format!("{}{target}", self.url)).ok()?;
-            let mut body = vec![
-                0;
-                headers
-                    .get("content-length")
-                    .map_or(Some(0), |length| length.parse().ok())?
-            ];
+            let mut body =
+                vec![
+                    0;
+                    headers.get("content-length").map_or(Some(0), |length| length.parse().ok())?
+                ];
             stream.read_exact(&mut body).await.ok()?;
             let encoded = format!("path={}", url.path().replace('+', "%2B"));
             let path = url::form_urlencoded::parse(encoded.as_bytes()).next()?.1;
             let request = BucketRequest {
                 method: method.to_owned(),
-                name: path
-                    .strip_prefix("/backups/")
-                    .unwrap_or_default()
-                    .to_owned(),
+                name: path.strip_prefix("/backups/").unwrap_or_default().to_owned(),
                 query: url.query_pairs().into_owned().collect(),
                 headers,
             };
@@ -137,15 +130,10 @@ impl BucketDouble {
             if status == 0 {
                 std::future::pending::<()>().await;
             }
-            let head = format!(
-                "HTTP/1.1 {status} x\r\n{headers}Content-Length: {}\r\n\r\n",
-                body.len()
-            );
+            let head =
+                format!("HTTP/1.1 {status} x\r\n{headers}Content-Length: {}\r\n\r\n", body.len());
             let body = if method == "HEAD" { &[][..] } else { &body };
-            stream
-                .write_all(&[head.as_bytes(), body].concat())
-                .await
-                .ok()?;
+            stream.write_all(&[head.as_bytes(), body].concat()).await.ok()?;
         }
     }
 }
@@ -179,10 +167,7 @@ impl BucketState {
     ) -> (u16, String, Vec<u8>) {
         let plain = |status, text: String| (status, FILE_HEADERS.to_owned(), text.into_bytes());
         if path == "/token" {
-            return plain(
-                200,
-                json!({ "access_token": TOKEN, "expires_in": 3600 }).to_string(),
-            );
+            return plain(200, json!({ "access_token": TOKEN, "expires_in": 3600 }).to_string());
         }
         self.requests.push(request.clone());
         if let Some((status, text)) = self.fault.as_mut().and_then(|fault| fault(&request)) {
@@ -200,11 +185,7 @@ impl BucketState {
             }
             ("GET", _)
                 if path.trim_end_matches('/')
-                    == if self.is_google {
-                        "/storage/v1/b/backups/o"
-                    } else {
-                        "/backups"
-                    } =>
+                    == if self.is_google { "/storage/v1/b/backups/o" } else { "/backups" } =>
             {
                 plain(200, self.list(&request.query))
             }
@@ -247,38 +228,25 @@ impl BucketState {
     }
 
     fn read(&self, request: &BucketRequest) -> (u16, String, Vec<u8>) {
-        let id = request.query.get(if self.is_google {
-            "generation"
-        } else {
-            "versionId"
-        });
+        let id = request.query.get(if self.is_google { "generation" } else { "versionId" });
         let versions = self.files.get(&request.name).map_or(&[][..], Vec::as_slice);
-        let version = id.map_or_else(
-            || versions.last(),
-            |id| versions.get(id.parse::<usize>().unwrap()),
-        );
+        let version =
+            id.map_or_else(|| versions.last(), |id| versions.get(id.parse::<usize>().unwrap()));
         let Some(Some(file)) = version else {
             return (404, String::new(), error("NoSuchKey").into());
         };
-        let Some((first, last)) = request
-            .headers
-            .get("range")
-            .and_then(|range| range["bytes=".len()..].split_once('-'))
+        let Some((first, last)) =
+            request.headers.get("range").and_then(|range| range["bytes=".len()..].split_once('-'))
         else {
             return (200, FILE_HEADERS.to_owned(), file.clone());
         };
-        let (first, end) = (
-            first.parse().unwrap(),
-            file.len().min(last.parse::<usize>().unwrap() + 1),
-        );
+        let (first, end) =
+            (first.parse().unwrap(), file.len().min(last.parse::<usize>().unwrap() + 1));
         if first >= end {
             return (416, String::new(), error("InvalidRange").into());
         }
-        let headers = format!(
-            "{FILE_HEADERS}Content-Range: bytes {first}-{}/{}\r\n",
-            end - 1,
-            file.len()
-        );
+        let headers =
+            format!("{FILE_HEADERS}Content-Range: bytes {first}-{}/{}\r\n", end - 1, file.len());
         (206, headers, file[first..end].to_vec())
     }
 
@@ -290,59 +258,34 @@ impl BucketState {
             let (mut low, mut high) = (0, *count);
             while low < high {
                 let middle = low.midpoint(high);
-                (low, high) = if name(middle).as_str() > after {
-                    (low, middle)
-                } else {
-                    (middle + 1, high)
-                };
+                (low, high) =
+                    if name(middle).as_str() > after { (low, middle) } else { (middle + 1, high) };
             }
             (low < *count).then(|| name(low))
         });
-        real.map(|(name, _)| name.clone())
-            .into_iter()
-            .chain(filler)
-            .min()
+        real.map(|(name, _)| name.clone()).into_iter().chain(filler).min()
     }
 
     /// The names on a page, and the token of the next one.
     fn page(&self, query: &BTreeMap<String, String>) -> (Vec<String>, Option<String>) {
-        let (prefix, all) = (
-            query.get("prefix").cloned().unwrap_or_default(),
-            query.contains_key("versions"),
-        );
-        let starts = [
-            "pageToken",
-            "continuation-token",
-            "key-marker",
-            "start-after",
-            "startOffset",
-        ];
-        let start = starts
-            .iter()
-            .find_map(|name| query.get(*name))
-            .cloned()
-            .unwrap_or_default();
+        let (prefix, all) =
+            (query.get("prefix").cloned().unwrap_or_default(), query.contains_key("versions"));
+        let starts =
+            ["pageToken", "continuation-token", "key-marker", "start-after", "startOffset"];
+        let start = starts.iter().find_map(|name| query.get(*name)).cloned().unwrap_or_default();
         // Just before the prefix, which can be a name itself.
-        let before_prefix = prefix
-            .char_indices()
-            .last()
-            .map_or_else(String::new, |(at, last)| {
-                format!(
-                    "{}{}{}",
-                    &prefix[..at],
-                    char::from_u32(u32::from(last) - 1).unwrap(),
-                    char::MAX
-                )
-            });
+        let before_prefix = prefix.char_indices().last().map_or_else(String::new, |(at, last)| {
+            format!(
+                "{}{}{}",
+                &prefix[..at],
+                char::from_u32(u32::from(last) - 1).unwrap(),
+                char::MAX
+            )
+        });
         let (mut after, mut names) = (start.max(before_prefix), Vec::new());
-        let next = |after: &str| {
-            self.next(after, all)
-                .filter(|name| name.starts_with(&prefix))
-        };
+        let next = |after: &str| self.next(after, all).filter(|name| name.starts_with(&prefix));
         while let Some(name) = next(&after).filter(|_| names.len() < self.page) {
-            let slash = name[prefix.len()..]
-                .find('/')
-                .filter(|_| query.contains_key("delimiter"));
+            let slash = name[prefix.len()..].find('/').filter(|_| query.contains_key("delimiter"));
             let name = slash.map_or(name.as_str(), |at| &name[..=prefix.len() + at]);
             after = format!("{name}{}", slash.map_or("", |_| "~~"));
             names.push(name.to_owned());

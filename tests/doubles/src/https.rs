@@ -62,10 +62,7 @@ pub async fn serve(
             });
         }
     });
-    Double {
-        url,
-        ca_pem: made.cert.pem(),
-    }
+    Double { url, ca_pem: made.cert.pem() }
 }
 
 /// Like [`serve`] without TLS, for clients that cannot be given a CA. `answer` returns the status,
@@ -111,11 +108,7 @@ async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> Option<Received> {
             }
         }
         let mut buffer = [0; 4096];
-        let count = stream
-            .read(&mut buffer)
-            .await
-            .ok()
-            .filter(|count| *count > 0)?;
+        let count = stream.read(&mut buffer).await.ok().filter(|count| *count > 0)?;
         text.push_str(std::str::from_utf8(&buffer[..count]).unwrap());
     }
 }

@@ -80,15 +80,10 @@ impl Microsoft {
 
     fn token(&mut self, body: &str) -> (u16, Json) {
         let form: BTreeMap<_, _> = url::form_urlencoded::parse(body.as_bytes()).collect();
-        let known = self
-            .secrets("root")
-            .contains(&form["client_secret"].to_string());
+        let known = self.secrets("root").contains(&form["client_secret"].to_string());
         if form["client_id"] != "client-root" || !known {
             let text = "AADSTS7000215: Invalid client secret provided.\r\nTrace";
-            return (
-                401,
-                json!({ "error": "invalid_client", "error_description": text }),
-            );
+            return (401, json!({ "error": "invalid_client", "error_description": text }));
         }
         let token = match form["scope"].as_ref() {
             "https://graph.microsoft.com/.default" => "graph",
@@ -132,28 +127,15 @@ impl Microsoft {
     fn temporary_error(&mut self, path: &str) -> Option<(u16, Json)> {
         let (left, status, code, message) = if path.ends_with("/servicePrincipals") {
             let text = "When using this permission, the backing application of the service principal being created must in the local tenant";
-            (
-                &mut self.unreplicated,
-                403,
-                "Authorization_RequestDenied",
-                text,
-            )
+            (&mut self.unreplicated, 403, "Authorization_RequestDenied", text)
         } else if path.ends_with("Password") {
             let text = "Error due to concurrent requests being made to the tenant. Please wait briefly and retry.";
-            (
-                &mut self.conflicts,
-                409,
-                "Directory_ConcurrencyViolation",
-                text,
-            )
+            (&mut self.conflicts, 409, "Directory_ConcurrencyViolation", text)
         } else {
             return None;
         };
         *left = left.checked_sub(1)?;
-        Some((
-            status,
-            json!({ "error": { "code": code, "message": message } }),
-        ))
+        Some((status, json!({ "error": { "code": code, "message": message } })))
     }
 
     fn resource(&self, path: &str) -> (u16, Json) {
@@ -175,9 +157,7 @@ impl Microsoft {
             ("GET", [filter]) if filter.starts_with("applications?$filter=displayName eq") => {
                 let all = self.applications.values();
                 listed(
-                    all.filter(|known| known["displayName"] == quoted(filter))
-                        .cloned()
-                        .collect(),
+                    all.filter(|known| known["displayName"] == quoted(filter)).cloned().collect(),
                 )
             }
             ("GET", [filter]) if filter.starts_with("servicePrincipals?$filter=appId eq") => {
@@ -187,9 +167,7 @@ impl Microsoft {
                 listed(known.then(|| json!({ "id": id })).into_iter().collect())
             }
             ("GET", [filter]) if filter.starts_with("groups?$filter=displayName eq") => {
-                listed(vec![
-                    json!({ "id": "group1", "displayName": quoted(filter) }),
-                ])
+                listed(vec![json!({ "id": "group1", "displayName": quoted(filter) })])
             }
             ("GET", ["applications", id]) => match self.applications.get(*id) {
                 Some(known) => (200, known.clone()),
@@ -204,8 +182,7 @@ impl Microsoft {
                 (201, json!({ "id": id }))
             }
             ("POST", ["groups", "group1", "members", "$ref"]) => {
-                self.members
-                    .push(body["@odata.id"].as_str().unwrap().to_owned());
+                self.members.push(body["@odata.id"].as_str().unwrap().to_owned());
                 (204, json!({}))
             }
             ("DELETE", ["directory", "deletedItems", id]) => {
@@ -239,14 +216,7 @@ impl Microsoft {
                 assert!(path.starts_with(SCOPE) && self.assignments.insert(path));
                 (201, json!({}))
             }
-            "DELETE" => (
-                if self.assignments.remove(&path) {
-                    200
-                } else {
-                    204
-                },
-                json!({}),
-            ),
+            "DELETE" => (if self.assignments.remove(&path) { 200 } else { 204 }, json!({})),
             _ => panic!("{method} {path}"),
         }
     }

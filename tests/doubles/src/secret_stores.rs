@@ -77,9 +77,7 @@ impl Stores {
         if self.is_broken && !is_read {
             return (500, json!({}));
         }
-        let is_hidden = self
-            .hides
-            .is_some_and(|start| received.line.starts_with(start));
+        let is_hidden = self.hides.is_some_and(|start| received.line.starts_with(start));
         if is_hidden && !path.ends_with("/token") {
             return (404, json!({ "message": "Not Found" }));
         }
@@ -92,10 +90,7 @@ impl Stores {
             assert!(has("private-token: canary-token"));
             self.gitlab(method, rest, &body)
         } else if path == "/token" {
-            (
-                200,
-                json!({ "access_token": "granted", "expires_in": 3599 }),
-            )
+            (200, json!({ "access_token": "granted", "expires_in": 3599 }))
         } else if path == "/tenant/oauth2/v2.0/token" {
             assert!(received.body.contains("vault.azure.net"));
             (200, json!({ "access_token": "granted" }))
@@ -140,10 +135,9 @@ impl Stores {
         let name = rest.trim_start_matches('/').split('?').next().unwrap();
         assert!(name.is_empty() || rest.ends_with("?filter[environment_scope]=*"));
         match (method, name) {
-            ("POST", "") if self.get(body["key"].as_str().unwrap()).is_some() => (
-                400,
-                json!({ "message": { "key": ["has already been taken"] } }),
-            ),
+            ("POST", "") if self.get(body["key"].as_str().unwrap()).is_some() => {
+                (400, json!({ "message": { "key": ["has already been taken"] } }))
+            }
             ("POST" | "PUT", _) => {
                 assert!(body["raw"] == true && body["protected"] == true);
                 let [key, value] = ["key", "value"].map(|field| body[field].as_str().unwrap());
@@ -186,10 +180,7 @@ impl Stores {
         }
         if let Some(name) = rest.strip_suffix("/versions/latest:access") {
             return match self.get(name) {
-                Some(value) => (
-                    200,
-                    json!({ "payload": { "data": STANDARD.encode(value) } }),
-                ),
+                Some(value) => (200, json!({ "payload": { "data": STANDARD.encode(value) } })),
                 None => missing,
             };
         }
@@ -213,10 +204,7 @@ impl Stores {
 
     fn recover(&mut self, name: &str) -> Answer {
         if self.denies_recovery {
-            return (
-                403,
-                json!({ "error": { "code": "Forbidden", "message": "x" } }),
-            );
+            return (403, json!({ "error": { "code": "Forbidden", "message": "x" } }));
         }
         let (_, code) = self.recoverable.get_mut(name).unwrap();
         assert_eq!(std::mem::replace(code, BEING_RECOVERED), DELETED);
@@ -244,10 +232,7 @@ impl Stores {
         }
         match self.get(name) {
             Some(value) => (200, json!({ "value": value })),
-            None => (
-                404,
-                json!({ "error": { "code": "SecretNotFound", "message": "x" } }),
-            ),
+            None => (404, json!({ "error": { "code": "SecretNotFound", "message": "x" } })),
         }
     }
 }

@@ -32,9 +32,8 @@ impl Default for PortPool {
 
 impl PortPool {
     fn outside(ephemeral: &RangeInclusive<u16>) -> Self {
-        let mut blocks: VecDeque<u16> = (FIRST_PORT..u16::MAX - BLOCK_PORTS)
-            .step_by(BLOCK_PORTS.into())
-            .collect();
+        let mut blocks: VecDeque<u16> =
+            (FIRST_PORT..u16::MAX - BLOCK_PORTS).step_by(BLOCK_PORTS.into()).collect();
         let is_outside =
             |first: &u16| first + BLOCK_PORTS <= *ephemeral.start() || first > ephemeral.end();
         // Some machines make every port ephemeral. Reservations then keep only the tests apart.
@@ -43,11 +42,7 @@ impl PortPool {
         }
         // The ports of the previous test can still be in TIME_WAIT.
         blocks.rotate_left(process::id() as usize % blocks.len());
-        Self {
-            blocks,
-            claims: VecDeque::new(),
-            unused: Vec::new(),
-        }
+        Self { blocks, claims: VecDeque::new(), unused: Vec::new() }
     }
 
     /// The first of two adjacent ports that nothing has bound.

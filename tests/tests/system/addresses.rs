@@ -55,8 +55,7 @@ async fn certificates_have_further_names() {
     two.start(&[invite(&one, &keys, &invited), tls_name("chosen.example")].concat());
     await_voters(&one, &keys, &[&two]).await;
     await_name(&two, &keys, "granted.example").await;
-    two.await_log("gets its names when this node is unsealed")
-        .await;
+    two.await_log("gets its names when this node is unsealed").await;
     assert!(!is_valid_for(&two, &keys, "chosen.example"));
     two.unseal(&keys.share).await;
     await_name(&two, &keys, "chosen.example").await;
@@ -136,10 +135,7 @@ async fn join_without_udp_says_what_it_waits_for() {
     let keys = initialize(&one).await;
     two.start(&invite(&one, &keys, &["cluster", "invite"]));
     let line = two.await_log("no member answers over UDP").await;
-    for address in [
-        format!("127.0.0.1:{}", port(&one) + 1),
-        format!("[::1]:{}", port(&two) + 1),
-    ] {
+    for address in [format!("127.0.0.1:{}", port(&one) + 1), format!("[::1]:{}", port(&two) + 1)] {
         assert!(line.contains(&address), "{line}");
     }
 }

@@ -16,19 +16,12 @@ async fn put(root: &Http, password: &str) {
 /// Creates an AppRole that can read the secret, and files with its credentials.
 pub(crate) async fn create_role(root: &Http, dir: &Path) {
     let rules = r#"path "secret/data/app" { capabilities = ["read"] }"#;
-    root.post("sys/policies/acl/app", json!({ "policy": rules }))
-        .await
-        .expect(204);
-    root.post("sys/auth/approle", json!({ "type": "approle" }))
-        .await
-        .expect(204);
+    root.post("sys/policies/acl/app", json!({ "policy": rules })).await.expect(204);
+    root.post("sys/auth/approle", json!({ "type": "approle" })).await.expect(204);
     let role = json!({ "token_policies": "app", "token_ttl": "1h" });
     root.post("auth/approle/role/app", role).await;
     let role_id = root.get("auth/approle/role/app/role-id").await.expect(200);
-    let secret_id = root
-        .post("auth/approle/role/app/secret-id", json!({}))
-        .await
-        .expect(200);
+    let secret_id = root.post("auth/approle/role/app/secret-id", json!({})).await.expect(200);
     for (file, id) in [
         ("role-id", &role_id.body["data"]["role_id"]),
         ("secret-id", &secret_id.body["data"]["secret_id"]),
@@ -53,10 +46,7 @@ pub(crate) fn agent(cluster: &Cluster, name: &str, config: &str) -> Process {
           }
           sink "file" { config = { path = "DIR/token" } }
         }"#;
-    let text = format!(
-        "{login}\nvault {{ address = \"{}\" }}\n{config}",
-        cluster.nodes[0].api
-    );
+    let text = format!("{login}\nvault {{ address = \"{}\" }}\n{config}", cluster.nodes[0].api);
     let text = text.replace("DIR", &dir.display().to_string());
     let file = dir.join(format!("{name}.hcl"));
     std::fs::write(&file, text).expect("a configuration");
@@ -70,14 +60,10 @@ pub(crate) fn agent(cluster: &Cluster, name: &str, config: &str) -> Process {
 }
 
 async fn wait_for(file: &Path, expected: &str) {
-    until(
-        &format!("{} to change", file.display()),
-        Duration::from_secs(20),
-        || async {
-            let text = read_to_string(file).unwrap_or_default();
-            if text == expected { Ok(()) } else { Err(text) }
-        },
-    )
+    until(&format!("{} to change", file.display()), Duration::from_secs(20), || async {
+        let text = read_to_string(file).unwrap_or_default();
+        if text == expected { Ok(()) } else { Err(text) }
+    })
     .await;
 }
 
@@ -106,18 +92,11 @@ async fn agent_writes_templates_and_serves_clients() {
         cache { outage_time = "5m" }
         api_proxy { use_auto_auth_token = true }"#;
     let listener = format!(r#"listener "tcp" {{ address = "127.0.0.1:{port}" {LISTENER} }}"#);
-    let mut agent = agent(
-        &cluster,
-        "agent",
-        &format!("{POLLING}\n{config}\n{listener}"),
-    );
+    let mut agent = agent(&cluster, "agent", &format!("{POLLING}\n{config}\n{listener}"));
     let dir = cluster.dir().to_owned();
     let file = dir.join("out/app.conf");
     wait_for(&file, "app:first").await;
-    let mode = std::fs::metadata(&file)
-        .expect("a file")
-        .permissions()
-        .mode();
+    let mode = std::fs::metadata(&file).expect("a file").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     assert!(!dir.join("secret-id").exists(), "it must be removed");
     put(&root, "second").await;
@@ -142,10 +121,7 @@ async fn agent_writes_templates_and_serves_clients() {
     cluster.node(1).kill();
     assert!(get(mount).await.contains("STALE"));
     let answer = get("secret/data/app").await;
-    assert!(
-        answer.contains("second") && answer.contains("x-cache: STALE"),
-        "{answer}"
-    );
+    assert!(answer.contains("second") && answer.contains("x-cache: STALE"), "{answer}");
     let restart = async {
         cluster.start(1).await;
         cluster.unseal(1).await;
@@ -190,10 +166,7 @@ async fn token_is_revoked_at_shutdown_only_on_request() {
     let cluster = Cluster::ready(1).await;
     let (root, dir) = (cluster.root(1), cluster.dir());
     create_role(&root, dir).await;
-    for (revocation, status) in [
-        ("", 200),
-        ("revoke_on_shutdown = true revoke_grace = 0", 403),
-    ] {
+    for (revocation, status) in [("", 200), ("revoke_on_shutdown = true revoke_grace = 0", 403)] {
         let (config, sink) = (dir.join("agent.hcl"), dir.join(format!("token-{status}")));
         let text = format!(
             r#"auto_auth {{
@@ -230,9 +203,7 @@ async fn change_is_written_without_waiting_for_the_interval() {
     let rules = r#"
         path "secret/data/app" { capabilities = ["read", "subscribe"] }
         path "sys/events/subscribe/kv*" { capabilities = ["read"] }"#;
-    root.post("sys/policies/acl/app", json!({ "policy": rules }))
-        .await
-        .expect(204);
+    root.post("sys/policies/acl/app", json!({ "policy": rules })).await.expect(204);
     let config = r#"
         template_config { static_secret_render_interval = "24h" }
         template {
@@ -260,9 +231,7 @@ async fn commands_use_the_socket_of_an_agent() {
     let socket = cluster.dir().join("agent.sock");
     let holdfast = |args: &[&str]| {
         let mut command = Command::new(binary());
-        command
-            .args(args)
-            .env("HOLDFAST_ADDR", format!("unix://{}", socket.display()));
+        command.args(args).env("HOLDFAST_ADDR", format!("unix://{}", socket.display()));
         for name in ["HOLDFAST_TOKEN", "VAULT_TOKEN", "HOME"] {
             command.env_remove(name);
         }
@@ -299,10 +268,7 @@ async fn commands_use_the_socket_of_an_agent() {
 
 fn run(cluster: &Cluster, flags: &[&str], script: &str) -> Output {
     let mut command = Command::new(binary());
-    command
-        .arg("run")
-        .args(flags)
-        .args(["--", "sh", "-c", script]);
+    command.arg("run").args(flags).args(["--", "sh", "-c", script]);
     command.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
     command.env("HOLDFAST_TOKEN", &cluster.keys.root_token);
     command.env("VAULT_TOKEN", "other").stdin(Stdio::null());
@@ -318,17 +284,11 @@ async fn command_runs_with_secrets_and_masked_output() {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let (stdout, stderr) = (text(&ended.stdout), text(&ended.stderr));
     assert_eq!(ended.status.code(), Some(7), "{stderr}");
-    assert_eq!(
-        (stdout.as_str(), stderr.as_str()),
-        ("app *****\n[]\n", "*****\n")
-    );
+    assert_eq!((stdout.as_str(), stderr.as_str()), ("app *****\n[]\n", "*****\n"));
 
     let flags = ["--env", "PW=secret/app#password", "--files", "--no-mask"];
-    let ended = run(
-        &cluster,
-        &flags,
-        "cat $PW_FILE; stat -c ' %a' $PW_FILE; echo $HOLDFAST_SECRETS_DIR",
-    );
+    let ended =
+        run(&cluster, &flags, "cat $PW_FILE; stat -c ' %a' $PW_FILE; echo $HOLDFAST_SECRETS_DIR");
     let stdout = text(&ended.stdout);
     let (first, dir) = stdout.trim().split_once('\n').expect("two lines");
     assert_eq!(first, "hunter2-canary 600");
@@ -346,45 +306,27 @@ async fn proxy_replaces_its_revoked_token_and_renews_those_of_clients() {
     put(&root, "first").await;
     create_role(&root, cluster.dir()).await;
     let config = format!(r#"listener "tcp" {{ address = "127.0.0.1:{port}" tls_disable = true }}"#);
-    let _agent = agent(
-        &cluster,
-        "agent",
-        &format!("{config}\ncache {{ use_auto_auth_token = true }}"),
-    );
+    let _agent =
+        agent(&cluster, "agent", &format!("{config}\ncache {{ use_auto_auth_token = true }}"));
     let proxy = Http::new(&format!("http://127.0.0.1:{port}"));
     let token = || read_to_string(cluster.dir().join("token")).unwrap_or_default();
     eventually("the login", async || !token().is_empty()).await;
     let brief = json!({ "ttl": "6s", "policies": ["default"] });
     let admin = proxy.with_token(&cluster.keys.root_token);
-    admin
-        .post("sys/namespaces/team", json!({}))
-        .await
-        .expect(200);
+    admin.post("sys/namespaces/team", json!({})).await.expect(200);
     let mut clients = Vec::new();
     for issuer in [&admin, &root] {
-        let issued = issuer
-            .post("team/auth/token/create", brief.clone())
-            .await
-            .expect(200);
-        clients.push(
-            root.with_token(
-                issued.body["auth"]["client_token"]
-                    .as_str()
-                    .expect("a token"),
-            ),
-        );
+        let issued = issuer.post("team/auth/token/create", brief.clone()).await.expect(200);
+        clients
+            .push(root.with_token(issued.body["auth"]["client_token"].as_str().expect("a token")));
     }
 
     let revoke = async |token: &str| {
-        root.post("auth/token/revoke", json!({ "token": token }))
-            .await
-            .expect(204)
+        root.post("auth/token/revoke", json!({ "token": token })).await.expect(204)
     };
     revoke(&token()).await;
-    let (read, write) = tokio::join!(
-        proxy.get("secret/data/app"),
-        proxy.post("cubbyhole/a", json!({ "a": 1 }))
-    );
+    let (read, write) =
+        tokio::join!(proxy.get("secret/data/app"), proxy.post("cubbyhole/a", json!({ "a": 1 })));
     read.expect(200);
     write.expect(204);
     let idle = token();
@@ -392,9 +334,7 @@ async fn proxy_replaces_its_revoked_token_and_renews_those_of_clients() {
     eventually("a login without a request", async || token() != idle).await;
 
     let status = async |at: usize| clients[at].get("team/auth/token/lookup-self").await.status;
-    eventually("the token that bypassed the agent to expire", async || {
-        status(1).await == 403
-    })
-    .await;
+    eventually("the token that bypassed the agent to expire", async || status(1).await == 403)
+        .await;
     assert_eq!(status(0).await, 200);
 }

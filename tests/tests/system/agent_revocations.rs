@@ -58,9 +58,7 @@ async fn templates_replace_revoked_accounts_but_keep_them_through_an_outage() {
     };
     let mut cluster = cluster_with_role().await;
     let (root, dir) = (cluster.root(1), cluster.dir().to_owned());
-    postgres
-        .sql("admin", "canary-admin", "CREATE ROLE billing LOGIN")
-        .unwrap();
+    postgres.sql("admin", "canary-admin", "CREATE ROLE billing LOGIN").unwrap();
     let url = format!(
         "postgresql://{{{{username}}}}:{{{{password}}}}@localhost:{}/postgres?sslmode=verify-full",
         postgres.port
@@ -114,11 +112,7 @@ async fn templates_replace_revoked_accounts_but_keep_them_through_an_outage() {
 async fn new_issuer(root: &Http, name: &str) -> String {
     let body = json!({ "common_name": "CA", "issuer_name": name, "key_type": "ec", "ttl": "720h" });
     let issuer = post(root, "pki/issuers/generate/root/internal", body).await;
-    issuer["certificate"]
-        .as_str()
-        .expect("a CA")
-        .trim()
-        .to_owned()
+    issuer["certificate"].as_str().expect("a CA").trim().to_owned()
 }
 
 async fn use_issuer(root: &Http, role: &str, issuer: &str) {
@@ -140,15 +134,9 @@ async fn templates_replace_certificates_that_the_mount_has_given_up() {
     default("a").await;
     use_issuer(&root, "web", "default").await;
     use_issuer(&root, "pinned", "b").await;
-    let config = template(
-        "web",
-        "pkiCert `pki/issue/web` `common_name=a.test`",
-        "{{ .Cert }}{{ .CA }}",
-    ) + &template(
-        "pinned",
-        "pkiCert `pki/issue/pinned` `common_name=b.test`",
-        "{{ .Cert }}",
-    );
+    let config =
+        template("web", "pkiCert `pki/issue/web` `common_name=a.test`", "{{ .Cert }}{{ .CA }}")
+            + &template("pinned", "pkiCert `pki/issue/pinned` `common_name=b.test`", "{{ .Cert }}");
     let secret_id = read_to_string(dir.join("secret-id")).unwrap();
     let start = || {
         std::fs::write(dir.join("secret-id"), &secret_id).unwrap();
@@ -161,10 +149,7 @@ async fn templates_replace_certificates_that_the_mount_has_given_up() {
     post(&root, "pki/revoke", json!({ "certificate": pinned })).await;
     let ca = new_issuer(&root, "e").await;
     default("e").await;
-    let (web, pinned) = (
-        next(&web_file, &web).await,
-        next(&pinned_file, &pinned).await,
-    );
+    let (web, pinned) = (next(&web_file, &web).await, next(&pinned_file, &pinned).await);
     assert!(web.contains(&ca));
 
     // A restart replaces only the certificate whose issuer was replaced meanwhile.
@@ -196,11 +181,8 @@ async fn templates_replace_ssh_certificates_of_a_replaced_ca() {
     post(&root, "sys/mounts/ssh", json!({ "type": "ssh" })).await;
     post(&root, "ssh/config/ca", ca.clone()).await;
     post(&root, "ssh/roles/app", role).await;
-    let config = template(
-        "ssh",
-        "secret `ssh/issue/app` `key_type=ed25519`",
-        "{{ .Data.signed_key }}",
-    );
+    let config =
+        template("ssh", "secret `ssh/issue/app` `key_type=ed25519`", "{{ .Data.signed_key }}");
     let _agent = agent(&cluster, "agent", &config);
     let first = next(&file, "").await;
     assert!(root.delete("ssh/config/ca").await.status.is_success());
@@ -218,9 +200,7 @@ async fn audit_log(cluster: &Cluster) -> std::path::PathBuf {
 async fn audited_requests(log: &Path, end: &str, count: usize) -> Vec<String> {
     until(&format!("{count} requests to {end}"), LIMIT * 2, || async {
         let text = read_to_string(log).unwrap_or_default();
-        let records = text
-            .lines()
-            .filter_map(|line| serde_json::from_str::<Json>(line).ok());
+        let records = text.lines().filter_map(|line| serde_json::from_str::<Json>(line).ok());
         let paths: Vec<String> = records
             .filter(|record| record["type"] == "request")
             .filter_map(|record| Some(record["request"]["path"].as_str()?.to_owned()))
@@ -249,17 +229,10 @@ async fn template_keeps_a_lease_of_a_namespace_in_its_path_and_of_a_revoked_issu
     let log = audit_log(&cluster).await;
 
     let source = "secret `team/pki/issue/web` `common_name=a.test`";
-    let _agent = agent(
-        &cluster,
-        "agent",
-        &template("web", source, "{{ .Data.certificate }}"),
-    );
+    let _agent = agent(&cluster, "agent", &template("web", source, "{{ .Data.certificate }}"));
     let web = next(&dir.join("web"), "").await;
     let paths = audited_requests(&log, "sys/leases/lookup", 2).await;
-    assert_eq!(
-        paths.iter().filter(|path| *path == "pki/issue/web").count(),
-        1
-    );
+    assert_eq!(paths.iter().filter(|path| *path == "pki/issue/web").count(), 1);
     post(&root, "team/sys/leases/revoke-prefix/pki", json!({})).await;
     next(&dir.join("web"), &web).await;
 }
@@ -270,12 +243,7 @@ async fn checks_of_certificates_spend_no_uses_of_the_token() {
     let (root, dir) = (cluster.root(1), cluster.dir());
     let rules = r#"path "team/pki/issue/*" { capabilities = ["update"] }"#;
     post(&root, "sys/policies/acl/app", json!({ "policy": rules })).await;
-    post(
-        &root,
-        "auth/approle/role/app",
-        json!({ "token_num_uses": 50 }),
-    )
-    .await;
+    post(&root, "auth/approle/role/app", json!({ "token_num_uses": 50 })).await;
     post(&root, "sys/namespaces/team", json!({})).await;
     post(&root, "team/sys/mounts/pki", json!({ "type": "pki" })).await;
     let ca = json!({ "common_name": "CA", "key_type": "ec", "ttl": "720h" });

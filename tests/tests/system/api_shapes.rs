@@ -36,20 +36,14 @@ fn numbers(value: &Value, names: &[&str]) {
 
 fn flags(value: &Value, names: &[&str]) {
     for name in names {
-        assert!(
-            value[name].is_boolean(),
-            "{name} is not a boolean in {value}"
-        );
+        assert!(value[name].is_boolean(), "{name} is not a boolean in {value}");
     }
 }
 
 fn keys(answer: Response) -> Vec<String> {
     let body = answer.expect(200).body;
     let listed = body["data"]["keys"].as_array().expect("keys");
-    listed
-        .iter()
-        .map(|key| key.as_str().expect("a key").to_owned())
-        .collect()
+    listed.iter().map(|key| key.as_str().expect("a key").to_owned()).collect()
 }
 
 #[tokio::test]
@@ -91,18 +85,12 @@ async fn health_has_all_fields() {
         ],
     );
     for bare in [&health, &follower.get("sys/seal-status").await.body] {
-        assert!(
-            bare.get("request_id").is_none(),
-            "unexpected envelope: {bare}"
-        );
+        assert!(bare.get("request_id").is_none(), "unexpected envelope: {bare}");
         let version = bare["version"].as_str().expect("a version");
         // Clients enable features depending on the version, and interpret `ent` after the plus sign as Vault
         // Enterprise.
         let (core, built) = version.split_once('+').unwrap_or((version, ""));
-        let parts: Vec<u64> = core
-            .split('.')
-            .map(|part| part.parse().expect("SemVer"))
-            .collect();
+        let parts: Vec<u64> = core.split('.').map(|part| part.parse().expect("SemVer")).collect();
         assert!(
             parts.len() == 3 && (parts[0], parts[1]) >= (1, 19) && !built.contains("ent"),
             "{version}"
@@ -115,29 +103,15 @@ async fn seal_status_and_leader_have_all_fields() {
     let cluster = Cluster::ready(3).await;
     let follower = cluster.http(cluster.followers().await[0]);
     let seal = follower.get("sys/seal-status").await.expect(200).body;
-    flags(
-        &seal,
-        &["initialized", "sealed", "migration", "recovery_seal"],
-    );
+    flags(&seal, &["initialized", "sealed", "migration", "recovery_seal"]);
     texts(
         &seal,
-        &[
-            "type",
-            "nonce",
-            "version",
-            "build_date",
-            "cluster_name",
-            "cluster_id",
-            "storage_type",
-        ],
+        &["type", "nonce", "version", "build_date", "cluster_name", "cluster_id", "storage_type"],
     );
     numbers(&seal, &["t", "n", "progress"]);
     let leader = follower.get("sys/leader").await.expect(200).body;
     flags(&leader, &["ha_enabled", "is_self", "performance_standby"]);
-    texts(
-        &leader,
-        &["active_time", "leader_address", "leader_cluster_address"],
-    );
+    texts(&leader, &["active_time", "leader_address", "leader_cluster_address"]);
     numbers(&leader, &["raft_committed_index", "raft_applied_index"]);
 }
 
@@ -147,11 +121,9 @@ async fn response_envelopes_have_all_fields() {
     let root = cluster.root(1);
     let secret = json!({ "data": { "a": "b" } });
     root.post("secret/data/x", secret).await.expect(200);
-    for (path, mount_type) in [
-        ("secret/data/x", "kv"),
-        ("sys/mounts", "system"),
-        ("auth/token/lookup-self", "token"),
-    ] {
+    for (path, mount_type) in
+        [("secret/data/x", "kv"), ("sys/mounts", "system"), ("auth/token/lookup-self", "token")]
+    {
         let body = root.get(path).await.expect(200).body;
         has(&body, &ENVELOPE);
         assert_eq!(body["mount_type"], json!(mount_type), "{path}");
@@ -161,37 +133,18 @@ async fn response_envelopes_have_all_fields() {
             (&Value::Null, &Value::Null, &json!(""))
         );
     }
-    let made = root
-        .post("auth/token/create", json!({}))
-        .await
-        .expect(200)
-        .body;
+    let made = root.post("auth/token/create", json!({})).await.expect(200).body;
     has(&made, &ENVELOPE);
     let auth = &made["auth"];
-    texts(
-        auth,
-        &["client_token", "accessor", "entity_id", "token_type"],
-    );
+    texts(auth, &["client_token", "accessor", "entity_id", "token_type"]);
     flags(auth, &["renewable", "orphan"]);
     numbers(auth, &["lease_duration", "num_uses"]);
-    has(
-        auth,
-        &[
-            "policies",
-            "token_policies",
-            "identity_policies",
-            "metadata",
-            "mfa_requirement",
-        ],
-    );
+    has(auth, &["policies", "token_policies", "identity_policies", "metadata", "mfa_requirement"]);
     let deleted = root.delete("secret/data/x").await.expect(204);
     assert_eq!(deleted.text, "");
     let gone = root.get("secret/data/x").await.expect(404).body;
     assert_eq!(gone["data"]["data"], Value::Null);
-    texts(
-        &gone["data"]["metadata"],
-        &["created_time", "deletion_time"],
-    );
+    texts(&gone["data"]["metadata"], &["created_time", "deletion_time"]);
     assert!(gone.get("errors").is_none(), "{gone}");
 }
 
@@ -206,10 +159,7 @@ async fn mount_lists_have_all_fields_at_both_levels() {
         ("sys/auth", "token/"),
     ] {
         let body = root.get(path).await.expect(200).body;
-        assert_eq!(
-            body["data"][mount], body[mount],
-            "{path} must have {mount} at both levels"
-        );
+        assert_eq!(body["data"][mount], body[mount], "{path} must have {mount} at both levels");
         let entry = &body[mount];
         texts(
             entry,
@@ -238,58 +188,23 @@ async fn token_lookups_have_all_fields() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
     let own = root.get("auth/token/lookup-self").await.expect(200).body["data"].clone();
-    assert_eq!(
-        (&own["expire_time"], &own["ttl"]),
-        (&Value::Null, &json!(0))
-    );
+    assert_eq!((&own["expire_time"], &own["ttl"]), (&Value::Null, &json!(0)));
     assert_eq!(own["policies"], json!(["root"]));
     let wanted = json!({ "ttl": "1h", "policies": ["default"], "meta": { "k": "v" } });
-    let made = root
-        .post("auth/token/create", wanted)
-        .await
-        .expect(200)
-        .body;
-    let child = cluster
-        .http(1)
-        .with_token(made["auth"]["client_token"].as_str().expect("a token"));
-    let mut looked = vec![
-        own,
-        child.get("auth/token/lookup-self").await.expect(200).body["data"].clone(),
-    ];
+    let made = root.post("auth/token/create", wanted).await.expect(200).body;
+    let child = cluster.http(1).with_token(made["auth"]["client_token"].as_str().expect("a token"));
+    let mut looked =
+        vec![own, child.get("auth/token/lookup-self").await.expect(200).body["data"].clone()];
     for path in ["auth/token/lookup", "auth/token/lookup-accessor"] {
         let asked = json!({
             "token": made["auth"]["client_token"], "accessor": made["auth"]["accessor"],
         });
         looked.push(root.post(path, asked).await.expect(200).body["data"].clone());
     }
-    assert_eq!(
-        looked[3]["id"],
-        json!(""),
-        "a lookup by accessor must not return the token"
-    );
+    assert_eq!(looked[3]["id"], json!(""), "a lookup by accessor must not return the token");
     for data in &looked {
-        texts(
-            data,
-            &[
-                "id",
-                "accessor",
-                "path",
-                "display_name",
-                "issue_time",
-                "entity_id",
-                "type",
-            ],
-        );
-        numbers(
-            data,
-            &[
-                "num_uses",
-                "creation_time",
-                "creation_ttl",
-                "ttl",
-                "explicit_max_ttl",
-            ],
-        );
+        texts(data, &["id", "accessor", "path", "display_name", "issue_time", "entity_id", "type"]);
+        numbers(data, &["num_uses", "creation_time", "creation_ttl", "ttl", "explicit_max_ttl"]);
         flags(data, &["orphan", "renewable"]);
         has(data, &["policies", "meta", "expire_time"]);
     }
@@ -303,9 +218,7 @@ async fn token_lookups_have_all_fields() {
 async fn kv_metadata_has_all_fields() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    let made = root
-        .post("secret/data/a/b", json!({ "data": { "k": 1 } }))
-        .await;
+    let made = root.post("secret/data/a/b", json!({ "data": { "k": 1 } })).await;
     let made = made.expect(200).body["data"].clone();
     let read = root.get("secret/data/a/b").await.expect(200).body["data"]["metadata"].clone();
     for version in [&made, &read] {
@@ -315,25 +228,14 @@ async fn kv_metadata_has_all_fields() {
         assert_eq!(version["custom_metadata"], Value::Null);
     }
     let metadata = root.get("secret/metadata/a/b").await.expect(200).body["data"].clone();
-    texts(
-        &metadata,
-        &["created_time", "updated_time", "delete_version_after"],
-    );
+    texts(&metadata, &["created_time", "updated_time", "delete_version_after"]);
     flags(&metadata, &["cas_required", "metadata_cas_required"]);
     numbers(
         &metadata,
-        &[
-            "current_version",
-            "oldest_version",
-            "max_versions",
-            "current_metadata_version",
-        ],
+        &["current_version", "oldest_version", "max_versions", "current_metadata_version"],
     );
     has(&metadata, &["custom_metadata"]);
-    texts(
-        &metadata["versions"]["1"],
-        &["created_time", "deletion_time"],
-    );
+    texts(&metadata["versions"]["1"], &["created_time", "deletion_time"]);
     flags(&metadata["versions"]["1"], &["destroyed"]);
     let config = root.get("secret/config").await.expect(200).body["data"].clone();
     texts(&config, &["delete_version_after"]);
@@ -349,23 +251,15 @@ async fn lists_work_with_all_request_forms() {
     let root = cluster.root(1);
     for path in ["a", "b/c", "b/d/e", "f"] {
         let body = json!({ "data": { "k": "v" } });
-        root.post(&format!("secret/data/{path}"), body)
-            .await
-            .expect(200);
+        root.post(&format!("secret/data/{path}"), body).await.expect(200);
     }
     let all = ["a", "b/", "f"];
     assert_eq!(keys(root.list("secret/metadata").await), all);
     assert_eq!(keys(root.list("secret/metadata/").await), all);
     assert_eq!(keys(root.get("secret/metadata/?list=true").await), all);
-    assert_eq!(
-        keys(root.list("secret/metadata?after=a&limit=1").await),
-        ["b/"]
-    );
+    assert_eq!(keys(root.list("secret/metadata?after=a&limit=1").await), ["b/"]);
     let scanned = ["a", "b/c", "b/d/e", "f"];
-    assert_eq!(
-        keys(root.send("SCAN", "secret/metadata", None).await),
-        scanned
-    );
+    assert_eq!(keys(root.send("SCAN", "secret/metadata", None).await), scanned);
     assert_eq!(keys(root.get("secret/metadata/?scan=true").await), scanned);
     let both = root.get("secret/metadata/?scan=true&list=true").await;
     assert_eq!(both.status, 400);
@@ -381,11 +275,7 @@ async fn openapi_document_lists_every_route() {
     let root = cluster.root(1);
     let answer = root.get("sys/internal/specs/openapi").await.expect(200);
     let document = answer.body;
-    assert!(
-        document["openapi"]
-            .as_str()
-            .is_some_and(|version| version.starts_with("3."))
-    );
+    assert!(document["openapi"].as_str().is_some_and(|version| version.starts_with("3.")));
     let paths = document["paths"].as_object().expect("paths");
     for path in [
         "/sys/init",
@@ -442,11 +332,7 @@ async fn metrics_have_prometheus_text_format() {
     let root = cluster.root(1);
     root.get("secret/data/canary-path").await.expect(404);
     cluster.http(1).get("sys/metrics").await.expect(403);
-    let text = root
-        .get("sys/metrics?format=prometheus")
-        .await
-        .expect(200)
-        .text;
+    let text = root.get("sys/metrics?format=prometheus").await.expect(200).text;
     for line in text.lines().filter(|line| !line.starts_with('#')) {
         let (name, value) = line.rsplit_once(' ').expect("a name and a value");
         let is_known = name.starts_with("holdfast_") || name.starts_with("process_");
@@ -456,10 +342,7 @@ async fn metrics_have_prometheus_text_format() {
     for metric in ["holdfast_requests_total", "holdfast_request_seconds_bucket"] {
         assert!(text.contains(metric), "{metric} is missing in {text}");
     }
-    assert!(
-        !text.contains("canary"),
-        "metrics must not contain request paths"
-    );
+    assert!(!text.contains("canary"), "metrics must not contain request paths");
 }
 
 #[tokio::test]
@@ -471,13 +354,9 @@ async fn tokens_see_only_their_mounts_and_capabilities() {
     let rules =
         json!({ "policy": "path \"secret/data/app/*\" { capabilities = [\"read\", \"create\"] }" });
     root.post("sys/policies/acl/app", rules).await.expect(204);
-    let made = root
-        .post("auth/token/create", json!({ "policies": ["app"] }))
-        .await;
+    let made = root.post("auth/token/create", json!({ "policies": ["app"] })).await;
     let made = made.expect(200).body;
-    let app = cluster
-        .http(1)
-        .with_token(made["auth"]["client_token"].as_str().expect("a token"));
+    let app = cluster.http(1).with_token(made["auth"]["client_token"].as_str().expect("a token"));
 
     let seen = app.get("sys/internal/ui/mounts").await.expect(200).body["data"].clone();
     assert_eq!(seen["secret"]["secret/"]["options"]["version"], json!("2"));
@@ -485,10 +364,7 @@ async fn tokens_see_only_their_mounts_and_capabilities() {
     for path in ["secret", "secret/", "secret/app/db"] {
         let path = format!("sys/internal/ui/mounts/{path}");
         let one = app.get(&path).await.expect(200).body["data"].clone();
-        assert_eq!(
-            (&one["path"], &one["type"]),
-            (&json!("secret/"), &json!("kv"))
-        );
+        assert_eq!((&one["path"], &one["type"]), (&json!("secret/"), &json!("kv")));
         assert_eq!(one["options"]["version"], json!("2"));
     }
     // Responses for a hidden and for a missing mount must be identical.
@@ -497,11 +373,7 @@ async fn tokens_see_only_their_mounts_and_capabilities() {
     assert_eq!(hidden.body, absent.body);
 
     let asked = json!({ "paths": ["secret/data/app/x", "plain/x"] });
-    let body = app
-        .post("sys/capabilities-self", asked)
-        .await
-        .expect(200)
-        .body;
+    let body = app.post("sys/capabilities-self", asked).await.expect(200).body;
     for level in [&body, &body["data"]] {
         assert_eq!(level["secret/data/app/x"], json!(["create", "read"]));
         assert_eq!(level["plain/x"], json!(["deny"]));

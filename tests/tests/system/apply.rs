@@ -69,10 +69,7 @@ fn directory() -> tempfile::TempDir {
     std::fs::create_dir(dir.path().join("policies")).expect("a directory");
     write("main.hcl", MAIN);
     write("identity.yaml", IDENTITY);
-    write(
-        "policies/web.hcl",
-        "path \"secret/data/web\" { capabilities = [\"read\"] }\n",
-    );
+    write("policies/web.hcl", "path \"secret/data/web\" { capabilities = [\"read\"] }\n");
     dir
 }
 
@@ -92,25 +89,14 @@ async fn configuration_is_applied_once_and_drift_reported() {
     );
     let entity = root.get("identity/entity/name/alice").await.expect(200);
     let group = root.get("identity/group/name/operators").await.expect(200);
-    assert_eq!(
-        group.body["data"]["member_entity_ids"],
-        json!([entity.body["data"]["id"]])
-    );
-    assert_eq!(
-        entity.body["data"]["aliases"][0]["name"],
-        json!("alice-role")
-    );
+    assert_eq!(group.body["data"]["member_entity_ids"], json!([entity.body["data"]["id"]]));
+    assert_eq!(entity.body["data"]["aliases"][0]["name"], json!("alice-role"));
 
     let role = json!({ "token_ttl": "1h" });
-    root.post("auth/approle/role/web", role.clone())
-        .await
-        .expect(204);
+    root.post("auth/approle/role/web", role.clone()).await.expect(204);
     root.post("auth/approle/role/extra", role).await.expect(204);
     let shown = text(&cluster, &["diff"], at, 2);
-    assert!(
-        shown.contains("- token_ttl      = 3600") && !shown.contains("extra"),
-        "{shown}"
-    );
+    assert!(shown.contains("- token_ttl      = 3600") && !shown.contains("extra"), "{shown}");
     let done = run(&cluster, &["apply", "--prune", "--yes", "--json"], at);
     let done: Json = serde_json::from_slice(&done.stdout).expect("JSON");
     let expected =
@@ -119,10 +105,7 @@ async fn configuration_is_applied_once_and_drift_reported() {
     root.get("auth/approle/role/extra").await.expect(404);
     text(&cluster, &["diff", "--prune"], at, 0);
     let shown = text(&cluster, &["apply", "--force"], at, 0);
-    assert!(
-        shown.contains("1/1 update auth/directory/config"),
-        "{shown}"
-    );
+    assert!(shown.contains("1/1 update auth/directory/config"), "{shown}");
 }
 
 #[tokio::test]
@@ -150,18 +133,12 @@ async fn secrets_in_files_are_refused() {
         ("bindpass = \"canary\"", "bindpass is secret"),
         ("bindpas = \"canary\"", "has no field bindpas"),
         ("bindpass = { env = \"NOT_SET\" }", "NOT_SET is not set"),
-        (
-            "bindpass = { path = \"secret/none#x\" }",
-            "there is no secret/none#x",
-        ),
+        ("bindpass = { path = \"secret/none#x\" }", "there is no secret/none#x"),
     ] {
         let config = format!("auth \"ldap\" {{}}\npath \"auth/ldap/config\" {{ {config} }}");
         std::fs::write(&file, config).expect("a file");
         let shown = text(&cluster, &["apply"], dir.path(), 1);
-        assert!(
-            shown.contains(expected) && shown.contains("a.hcl, line 2"),
-            "{shown}"
-        );
+        assert!(shown.contains(expected) && shown.contains("a.hcl, line 2"), "{shown}");
     }
     let mounts = cluster.root(1).get("sys/auth").await.expect(200);
     assert!(mounts.body["data"]["ldap/"].is_null());
@@ -181,17 +158,9 @@ async fn nothing_is_pruned_while_a_file_is_left_out() {
     let at = dir.path();
     let role = "path \"auth/approle/role/web\" {\r\n  token_ttl = \"1h\"\r\n}\r\n";
     let utf16: Vec<u8> = role.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    write(
-        at,
-        "main.hcl",
-        "auth \"approle\" {}\ncomplete = [\"auth/approle/role\"]",
-    );
+    write(at, "main.hcl", "auth \"approle\" {}\ncomplete = [\"auth/approle/role\"]");
     write(at, "team/WEB.HCL", utf16);
-    write(
-        at,
-        "policies/team/web.HCL",
-        "path \"a\" { policy = \"read\" }",
-    );
+    write(at, "policies/team/web.HCL", "path \"a\" { policy = \"read\" }");
     write(at, "README.md", "# Roles");
     write(at, ".git/config", "[core]");
     let prune = ["apply", "--prune", "--yes"];
@@ -201,16 +170,11 @@ async fn nothing_is_pruned_while_a_file_is_left_out() {
     for name in ["team/WEB.HCL", "policies/team/web.HCL"] {
         std::fs::rename(at.join(name), at.join(format!("{name}.txt"))).expect("a file");
     }
-    for (args, dir) in [
-        (&prune[..], at),
-        (&["diff"], at),
-        (&["policy", "apply", "--prune"], &at.join("policies")),
-    ] {
+    for (args, dir) in
+        [(&prune[..], at), (&["diff"], at), (&["policy", "apply", "--prune"], &at.join("policies"))]
+    {
         let shown = text(&cluster, args, dir, 4);
-        assert!(
-            shown.contains("web.HCL.txt") && !shown.contains("No differences"),
-            "{shown}"
-        );
+        assert!(shown.contains("web.HCL.txt") && !shown.contains("No differences"), "{shown}");
     }
     let excluding = [&prune[..], &["--exclude", "*.txt"]].concat();
     write(at, "team/web.hcl", "");
@@ -262,14 +226,8 @@ path:
 
     for (wrong, expected) in [
         ("country: null", "a.YML, line 7: country takes text"),
-        (
-            "contry: NO",
-            "a.YML, line 7: pki/roles/shop has no field contry",
-        ),
-        (
-            "postal_code: 1",
-            "a.YML: line 7: postal_code is given twice",
-        ),
+        ("contry: NO", "a.YML, line 7: pki/roles/shop has no field contry"),
+        ("postal_code: 1", "a.YML: line 7: postal_code is given twice"),
     ] {
         write(dir.path(), "a.YML", config.replace("country: NO", wrong));
         let shown = text(&cluster, &["apply"], dir.path(), 1);

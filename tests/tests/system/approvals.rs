@@ -72,10 +72,7 @@ async fn colleague_approves_an_elevated_token() {
     assert!(early.contains("1 approval by \"leads\""), "{early}");
 
     let waiting = run(&cluster, followers[0], &bob, &["approvals"], 0);
-    assert!(
-        waiting.contains("INC-7") && waiting.contains(&id),
-        "{waiting}"
-    );
+    assert!(waiting.contains("INC-7") && waiting.contains(&id), "{waiting}");
     assert!(waiting.contains(" ttl=1h0m0s "), "{waiting}");
     assert_eq!(waiting.lines().count(), 3, "{waiting}");
     run(&cluster, leader, &ann, &["approve", &id], 2);

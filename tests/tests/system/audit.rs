@@ -30,11 +30,7 @@ fn audit(cluster: &Cluster, arguments: &[&str]) -> Output {
 async fn every_node_records_its_requests() {
     let mut cluster = Cluster::ready(3).await;
     let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    cluster
-        .root(2)
-        .post("sys/audit/file", device)
-        .await
-        .expect(204);
+    cluster.root(2).post("sys/audit/file", device).await.expect(204);
     for id in 1..=3 {
         let secret = json!({ "data": { "password": "canary" } });
         let path = format!("secret/data/by-{id}");
@@ -122,19 +118,9 @@ async fn chain_continues_after_a_rotation_while_the_node_is_stopped() {
     one.unseal(&keys.share).await;
     run(&one, &keys, "secrets list");
     one.kill();
-    let text = files
-        .map(|file| std::fs::read_to_string(file).unwrap())
-        .concat();
+    let text = files.map(|file| std::fs::read_to_string(file).unwrap()).concat();
     for (seq, line) in (1..).zip(text.lines()) {
-        assert_eq!(
-            serde_json::from_str::<serde_json::Value>(line).unwrap()["seq"],
-            seq
-        );
+        assert_eq!(serde_json::from_str::<serde_json::Value>(line).unwrap()["seq"], seq);
     }
-    assert_eq!(
-        text.lines()
-            .filter(|line| line.contains("sys/mounts"))
-            .count(),
-        4
-    );
+    assert_eq!(text.lines().filter(|line| line.contains("sys/mounts")).count(), 4);
 }

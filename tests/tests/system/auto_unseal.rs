@@ -54,15 +54,11 @@ fn auto_unseal(cluster: &Cluster, args: &[&str]) -> Output {
 
 /// Creates a transit key, and a token that can only use it.
 pub(crate) async fn token_for_key(root: &Http) -> String {
-    root.post("sys/mounts/transit", json!({ "type": "transit" }))
-        .await
-        .expect(204);
+    root.post("sys/mounts/transit", json!({ "type": "transit" })).await.expect(204);
     let created = root.post("transit/keys/unseal", json!({})).await;
     assert!(created.status.is_success(), "{}", created.text);
     let rules = r#"path "transit/+/unseal" { capabilities = ["update"] }"#;
-    root.post("sys/policies/acl/unseal", json!({ "policy": rules }))
-        .await
-        .expect(204);
+    root.post("sys/policies/acl/unseal", json!({ "policy": rules })).await.expect(204);
     let token = json!({ "policies": ["unseal"], "period": "24h", "no_parent": true });
     let token = root.post("auth/token/create", token).await.expect(200);
     let token = token.body["auth"]["client_token"].as_str();
@@ -86,10 +82,7 @@ async fn cluster_unseals_itself_through_another_cluster() {
     cluster.start(1).await;
     cluster.start(2).await;
     let status = cluster.http(1).get("sys/seal-status").await.body;
-    assert_eq!(
-        (&status["type"], &status["recovery_seal"]),
-        (&json!("transit"), &json!(true))
-    );
+    assert_eq!((&status["type"], &status["recovery_seal"]), (&json!("transit"), &json!(true)));
 
     let shares = json!({ "recovery_shares": 3, "recovery_threshold": 2 });
     cluster.leader().await;
@@ -98,12 +91,7 @@ async fn cluster_unseals_itself_through_another_cluster() {
     mixed["pgp_keys"] = json!(["a", "b", "c"]);
     let refused = cluster.http(1).post("sys/init", mixed).await.expect(400);
     assert!(refused.text.contains("recovery_pgp_keys"));
-    let made = cluster
-        .http(1)
-        .post("sys/init", shares)
-        .await
-        .expect(200)
-        .body;
+    let made = cluster.http(1).post("sys/init", shares).await.expect(200).body;
     assert_eq!(made["keys"], json!([]));
     let text = |value: &Value| value.as_str().expect("a string").to_owned();
     let keys = made["recovery_keys"].as_array().expect("recovery keys");
@@ -112,18 +100,11 @@ async fn cluster_unseals_itself_through_another_cluster() {
     cluster.keys.root_token = text(&made["root_token"]);
     for id in [1, 2] {
         let status = wait_until_sealed_is(&cluster, id, false).await;
-        assert_eq!(
-            (&status["type"], &status["n"]),
-            (&json!("transit"), &json!(3))
-        );
+        assert_eq!((&status["type"], &status["n"]), (&json!("transit"), &json!(3)));
     }
 
     // It does not unseal itself after a manual seal, not even when restarted.
-    cluster
-        .root(1)
-        .post("sys/seal", json!({}))
-        .await
-        .expect(204);
+    cluster.root(1).post("sys/seal", json!({})).await.expect(204);
     wait_until_sealed_is(&cluster, 2, true).await;
     cluster.node(2).kill();
     cluster.start(2).await;
@@ -174,10 +155,7 @@ async fn transit_seal_follows_the_version_of_its_key() {
     wait_for_renewal(&cluster).await;
     let metrics = cluster.root(1).get("sys/metrics").await.text;
     assert!(metrics.contains(r#"holdfast_auto_unseal_healthy{seal="hub"} 1"#));
-    let (path, body) = (
-        "transit/keys/unseal/config",
-        json!({ "min_decryption_version": 2 }),
-    );
+    let (path, body) = ("transit/keys/unseal/config", json!({ "min_decryption_version": 2 }));
     root.post(path, body).await.expect(200);
     cluster.node(1).kill();
     cluster.start(1).await;
@@ -187,10 +165,7 @@ async fn transit_seal_follows_the_version_of_its_key() {
 #[tokio::test]
 async fn automatic_seal_is_replaced_while_the_cluster_runs() {
     let mut cluster = Cluster::ready(1).await;
-    configure(
-        &cluster,
-        "[[seal]]\nname = \"disk\"\ntype = \"key-file\"\npath = \"seal.key\"\n",
-    );
+    configure(&cluster, "[[seal]]\nname = \"disk\"\ntype = \"key-file\"\npath = \"seal.key\"\n");
     configure(&cluster, &transit("own", &cluster));
     write_secret(&cluster.dir().join("seal.key"), &"5a".repeat(32));
     let token = token_for_key(&cluster.root(1)).await;
@@ -203,17 +178,10 @@ async fn automatic_seal_is_replaced_while_the_cluster_runs() {
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(text.contains("cannot unseal itself"), "{text}");
     let added = auto_unseal(&cluster, &["add", "disk"]);
-    assert!(
-        added.status.success(),
-        "{}",
-        String::from_utf8_lossy(&added.stderr)
-    );
+    assert!(added.status.success(), "{}", String::from_utf8_lossy(&added.stderr));
     let list = auto_unseal(&cluster, &["list"]);
     let list = String::from_utf8_lossy(&list.stdout).into_owned();
-    assert!(
-        list.contains("works") && list.contains("not added"),
-        "{list}"
-    );
+    assert!(list.contains("works") && list.contains("not added"), "{list}");
 
     cluster.node(1).kill();
     cluster.start(1).await;
@@ -224,10 +192,7 @@ async fn automatic_seal_is_replaced_while_the_cluster_runs() {
     cluster.node(1).kill();
     cluster.start(1).await;
     let status = cluster.http(1).get("sys/seal-status").await.body;
-    assert_eq!(
-        (&status["sealed"], &status["type"]),
-        (&json!(true), &json!("shamir"))
-    );
+    assert_eq!((&status["sealed"], &status["type"]), (&json!(true), &json!("shamir")));
     cluster.unseal(1).await;
 }
 
@@ -259,18 +224,8 @@ pub(crate) fn hardware_module(dir: &Path) -> String {
     let variables = [("SOFTHSM2_CONF", settings.to_str().expect("a path"))];
     let token = ["--label", "holdfast", "--pin", "1234", "--so-pin", "5678"];
     let program = "/usr/bin/softhsm2-util";
-    run(
-        program,
-        &[&["--init-token", "--free"], &token[..]].concat(),
-        &variables,
-    );
-    let import = [
-        "--import",
-        key.to_str().expect("a path"),
-        "--aes",
-        "--token",
-        "holdfast",
-    ];
+    run(program, &[&["--init-token", "--free"], &token[..]].concat(), &variables);
+    let import = ["--import", key.to_str().expect("a path"), "--aes", "--token", "holdfast"];
     let names = ["--pin", "1234", "--label", "unseal", "--id", "01"];
     run(program, &[&import[..], &names].concat(), &variables);
     "[[seal]]\nname = \"hsm\"\ntype = \"pkcs11\"\nlibrary = \"/usr/lib/softhsm/libsofthsm2.so\"\ntoken_label = \"holdfast\"\nkey_label = \"unseal\"\npin_file = \"hsm.pin\"\n".to_owned()
@@ -289,14 +244,7 @@ pub(crate) async fn trusted_platform_module(dir: &Path) -> (Process, String) {
         Path::new("/usr/bin/swtpm"),
         &[
             &["socket", "--tpm2", "--flags", "not-need-init,startup-clear"][..],
-            &[
-                "--tpmstate",
-                &state,
-                "--server",
-                &server,
-                "--ctrl",
-                &control,
-            ],
+            &["--tpmstate", &state, "--server", &server, "--ctrl", &control],
         ]
         .concat(),
     );
@@ -313,10 +261,7 @@ async fn cloud(moto: &Path) -> (Process, String) {
     let args = ["-H", "127.0.0.1", "-p", &port.to_string()];
     let started = start(moto, &args);
     let _first_wins = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    let client = reqwest::Client::builder()
-        .no_proxy()
-        .build()
-        .expect("a client");
+    let client = reqwest::Client::builder().no_proxy().build().expect("a client");
     let scope = "Credential=A/20260101/eu-west-1/kms/aws4_request, SignedHeaders=host, Signature=0";
     let created = until("a key of KMS", Duration::from_secs(30), || async {
         let request = client.post(&address).body("{}");
@@ -339,11 +284,7 @@ async fn cloud(moto: &Path) -> (Process, String) {
 
 #[tokio::test]
 async fn modules_and_clouds_unseal_a_node() {
-    let programs = [
-        "/usr/bin/softhsm2-util",
-        "/usr/bin/swtpm",
-        "/usr/bin/tpm2_create",
-    ];
+    let programs = ["/usr/bin/softhsm2-util", "/usr/bin/swtpm", "/usr/bin/tpm2_create"];
     let Some(moto) = client_program("HOLDFAST_MOTO") else {
         return;
     };
@@ -373,10 +314,7 @@ async fn modules_and_clouds_unseal_a_node() {
     let works = || {
         let list = auto_unseal(&cluster, &["list", "--json"]);
         let list: Value = serde_json::from_slice(&list.stdout).unwrap_or_default();
-        let seals = list["data"]["seals"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default();
+        let seals = list["data"]["seals"].as_array().cloned().unwrap_or_default();
         let works = seals.iter().filter(|seal| seal["state"] == json!("works"));
         let names = works.map(|seal| seal["name"].as_str().unwrap_or_default().to_owned());
         (names.collect::<Vec<_>>(), list)
@@ -396,10 +334,7 @@ async fn modules_and_clouds_unseal_a_node() {
 #[tokio::test]
 async fn init_does_not_ask_to_unseal_a_node_that_unseals_itself() {
     let mut cluster = Cluster::configured(1);
-    configure(
-        &cluster,
-        "[[seal]]\nname = \"disk\"\ntype = \"key-file\"\npath = \"seal.key\"\n",
-    );
+    configure(&cluster, "[[seal]]\nname = \"disk\"\ntype = \"key-file\"\npath = \"seal.key\"\n");
     write_secret(&cluster.dir().join("seal.key"), &"5a".repeat(32));
     cluster.start(1).await;
     let shown = until("the initialization", Duration::from_secs(30), || {

@@ -16,16 +16,10 @@ async fn pod(aws: &Aws, token: &str, outbound: &str) -> Cluster {
     let config = fs::read_to_string(&node.config).expect("a configuration");
     fs::write(&node.config, format!("{config}\n[outbound]\n{outbound}\n")).expect("a file");
     node.variables = vec![
-        (
-            "AWS_ROLE_ARN".into(),
-            "arn:aws:iam::123456789012:role/node".into(),
-        ),
+        ("AWS_ROLE_ARN".into(), "arn:aws:iam::123456789012:role/node".into()),
         ("AWS_WEB_IDENTITY_TOKEN_FILE".into(), file.into()),
         ("AWS_ENDPOINT_URL_STS".into(), aws.url.as_str().into()),
-        (
-            "AWS_EC2_METADATA_SERVICE_ENDPOINT".into(),
-            aws.url.as_str().into(),
-        ),
+        ("AWS_EC2_METADATA_SERVICE_ENDPOINT".into(), aws.url.as_str().into()),
         ("AWS_EC2_METADATA_DISABLED".into(), "false".into()),
     ];
     cluster.made_ready().await
@@ -77,12 +71,7 @@ async fn nothing_is_signed_for_tenants_unlisted_hosts_or_a_broken_role() {
     let reachable = format!("{LISTED}\nallow = [\"127.0.0.1\"]");
     for (token, outbound, is_tenant, expected) in [
         (aws::WEB_TOKEN, "", false, "outbound.cloud_identity_hosts"),
-        (
-            aws::WEB_TOKEN,
-            denied.as_str(),
-            false,
-            "outbound.deny_cloud_identity",
-        ),
+        (aws::WEB_TOKEN, denied.as_str(), false, "outbound.deny_cloud_identity"),
         (aws::WEB_TOKEN, reachable.as_str(), true, "root namespace"),
         ("expired", LISTED, false, "InvalidIdentityToken"),
     ] {
@@ -104,12 +93,7 @@ async fn commands_use_the_role_of_the_machine() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
     write(&root, "sys/auth/aws", json!({ "type": "aws" })).await;
-    write(
-        &root,
-        "auth/aws/config/client",
-        json!({ "sts_endpoint": aws.url }),
-    )
-    .await;
+    write(&root, "auth/aws/config/client", json!({ "sts_endpoint": aws.url })).await;
     for (line, service) in [
         ("login --method aws role=app region=auto", "sts"),
         ("import aws --to secret/", "secretsmanager"),

@@ -33,9 +33,7 @@ fn node(azure: &Azure, token: Option<&str>, sections: &str) -> Cluster {
         ]);
     }
     let variables = variables.into_iter();
-    node.variables = variables
-        .map(|(name, value)| (name.into(), value.into()))
-        .collect();
+    node.variables = variables.map(|(name, value)| (name.into(), value.into())).collect();
     cluster
 }
 
@@ -62,9 +60,7 @@ async fn engine_and_sync_use_the_identity_of_the_pod() {
     let azure = azure::start().await;
     let (microsoft, config) = microsoft::start().await;
     let (stores, vault) = secret_stores::start().await;
-    let cluster = node(&azure, Some(azure::FEDERATED_TOKEN), LISTED)
-        .made_ready()
-        .await;
+    let cluster = node(&azure, Some(azure::FEDERATED_TOKEN), LISTED).made_ready().await;
     let root = cluster.root(1);
     assert_eq!(engine(&root, &config).await, "");
     root.get("azure/creds/app").await.expect(200);
@@ -77,10 +73,7 @@ async fn engine_and_sync_use_the_identity_of_the_pod() {
     write(&root, &format!("{path}/associations/set"), secret).await;
     assert!(stores.lock().expect("a lock").get("db").is_some());
     // The pod's token went only to Entra ID, once for each API.
-    assert_eq!(
-        (azure.count("/v2.0/token"), azure.count("/metadata/")),
-        (2, 0)
-    );
+    assert_eq!((azure.count("/v2.0/token"), azure.count("/metadata/")), (2, 0));
     assert_eq!(microsoft.lock().expect("a lock").tokens, 0);
     let log = fs::read_to_string(&cluster.nodes[0].log).expect("a log");
     assert!(!log.contains("canary"));
@@ -188,22 +181,13 @@ auto_auth {{
     );
     fs::write(&file, text).expect("a file");
     let mut command = Command::new(binary());
-    command
-        .args(["agent", "--exit-after-auth", "--config"])
-        .arg(&file);
+    command.args(["agent", "--exit-after-auth", "--config"]).arg(&file);
     command.env_clear().env("HOME", cluster.dir());
     command.env("AZURE_POD_IDENTITY_AUTHORITY_HOST", &of_agent.url);
     let done = command.output().await.expect("holdfast");
-    assert!(
-        done.status.success(),
-        "{}",
-        String::from_utf8_lossy(&done.stderr)
-    );
+    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     let token = fs::read_to_string(&sink).expect("a token");
-    let own = root
-        .with_token(token.trim())
-        .get("auth/token/lookup-self")
-        .await;
+    let own = root.with_token(token.trim()).get("auth/token/lookup-self").await;
     assert_eq!(own.body["data"]["meta"]["vm_name"], "web-1");
     assert_eq!(of_node.count("/metadata/identity/"), 1);
 }

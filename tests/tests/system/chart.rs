@@ -63,10 +63,7 @@ fn wrong_values_are_refused() {
         ("--set=rbac.engine.namespaces.prod.role=a", "role"),
         // An RBAC rule without names applies to all.
         ("--set-json=controller.serviceAccounts.prod=[]", "prod"),
-        (
-            "--set=server.service.externalTrafficPolicy=Local",
-            "NodePort",
-        ),
+        ("--set=server.service.externalTrafficPolicy=Local", "NodePort"),
         ("--set=server.ingress.host=a.example.com", "tlsSecret"),
         ("--set=ca.certificate=ca.pem", "--set-file"),
         ("--set=server.enabled=false,csi.enabled=true", "address"),
@@ -142,10 +139,7 @@ async fn check_rights(kubernetes: &Kubernetes, lines: &[&str]) {
 async fn pods_meet_the_restricted_standard(kubernetes: &Kubernetes) {
     let labels = json!({ "pod-security.kubernetes.io/enforce": "restricted" });
     let patch = json!({ "metadata": { "labels": labels } });
-    let (path, merge) = (
-        "/api/v1/namespaces/holdfast",
-        "application/merge-patch+json",
-    );
+    let (path, merge) = ("/api/v1/namespaces/holdfast", "application/merge-patch+json");
     kubernetes.send("PATCH", path, merge, &patch).await;
     let pod = |spec: &Value| json!({ "metadata": { "name": "probe" }, "spec": spec });
     let lax = pod(&json!({
@@ -158,11 +152,9 @@ async fn pods_meet_the_restricted_standard(kubernetes: &Kubernetes) {
         }
     })
     .await;
-    for workload in [
-        "statefulsets/holdfast",
-        "deployments/holdfast-webhook",
-        "deployments/holdfast-controller",
-    ] {
+    for workload in
+        ["statefulsets/holdfast", "deployments/holdfast-webhook", "deployments/holdfast-controller"]
+    {
         let path = format!("/apis/apps/v1/namespaces/holdfast/{workload}");
         let mut spec = kubernetes.get(&path).await["spec"]["template"]["spec"].clone();
         // The StatefulSet's controller would add it.
@@ -191,11 +183,7 @@ async fn rights_suffice_for_engine_and_sync(kubernetes: &Kubernetes) {
         |name: &str| json!({ "kubernetes_role_name": name, "kubernetes_role_type": "ClusterRole" });
     let rules = r#"{"rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}]}"#;
     let roles = [
-        (
-            "prod",
-            json!({ "service_account_name": "deployer", "revocable_tokens": true }),
-            true,
-        ),
+        ("prod", json!({ "service_account_name": "deployer", "revocable_tokens": true }), true),
         ("prod", json!({ "service_account_name": "app" }), false),
         ("ci", bound("system:aggregate-to-view"), true),
         ("ci", bound("cluster-admin"), false),
@@ -209,11 +197,7 @@ async fn rights_suffice_for_engine_and_sync(kubernetes: &Kubernetes) {
         let made = root.post(&path, json!({})).await;
         if is_allowed {
             let lease = made.expect(200).body["lease_id"].clone();
-            write(
-                "sys/leases/revoke",
-                json!({ "lease_id": lease, "sync": true }),
-            )
-            .await;
+            write("sys/leases/revoke", json!({ "lease_id": lease, "sync": true })).await;
         } else {
             assert!(made.text.contains("Forbidden"), "{path}: {}", made.text);
         }
@@ -231,9 +215,7 @@ async fn rights_suffice_for_engine_and_sync(kubernetes: &Kubernetes) {
     sync.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
     sync.env("HOLDFAST_TOKEN", &cluster.keys.root_token);
     must_succeed(sync).await;
-    let copy = kubernetes
-        .get("/api/v1/namespaces/team/secrets/app-y")
-        .await;
+    let copy = kubernetes.get("/api/v1/namespaces/team/secrets/app-y").await;
     assert!(copy["data"]["value"].is_string());
 }
 
@@ -242,15 +224,9 @@ async fn only_key_holders_reach_sealed_nodes(kubernetes: &Kubernetes) {
     let ingress = kubernetes.get(ingress).await;
     let routes = ingress["spec"]["rules"][0]["http"]["paths"].as_array();
     for path in ["/", "/ui/key-holders", "/ui/assets", "/v1/sys/ceremonies"] {
-        let route = routes
-            .expect("routes")
-            .iter()
-            .find(|route| route["path"] == path);
+        let route = routes.expect("routes").iter().find(|route| route["path"] == path);
         let name = route.expect(path)["backend"]["service"]["name"].as_str();
-        let service = format!(
-            "/api/v1/namespaces/holdfast/services/{}",
-            name.expect("a name")
-        );
+        let service = format!("/api/v1/namespaces/holdfast/services/{}", name.expect("a name"));
         let spec = &kubernetes.get(&service).await["spec"];
         assert_eq!(spec["publishNotReadyAddresses"] == true, path != "/");
     }
@@ -291,9 +267,7 @@ async fn chart_installs_with_least_privilege() {
     check_rights(&kubernetes, &by_default).await;
 
     for namespace in ["prod", "ci", "team"] {
-        kubernetes
-            .add_namespace(namespace, &["app", "deployer"])
-            .await;
+        kubernetes.add_namespace(namespace, &["app", "deployer"]).await;
     }
     let values = production_values();
     install(&kubernetes, "three-machines", &values).await;

@@ -32,12 +32,7 @@ async fn settings_reach_running_joined_and_restarted_nodes() {
     one.start(&["--tls-name=own.example".to_owned()]);
     let keys = initialize(&one).await;
     let before: Value = serde_json::from_str(&run(&one, &keys, "cluster settings --json")).unwrap();
-    assert!(
-        before["display_name"]
-            .as_str()
-            .unwrap()
-            .starts_with("holdfast-")
-    );
+    assert!(before["display_name"].as_str().unwrap().starts_with("holdfast-"));
     two.start(&invite(&one, &keys, &["cluster", "invite"]));
     let change = "cluster settings --display-name production --tls-names lb.example --read-leases true --x-forwarded-for-authorized-addrs 127.0.0.1";
     await_output(&one, &keys, change, "127.0.0.1/32").await;
@@ -75,10 +70,7 @@ async fn check_and_reload_report_the_state_of_the_file() {
     // As in the systemd unit, with the flags of the service.
     let flags = ["--check", "--join=127.0.0.1:1", "--token-file=none"].map(str::to_owned);
     let is_valid = || one.command(&flags).output().unwrap().status.success();
-    one.configure(
-        "[api]",
-        "[api]\nx_forwarded_for_authorized_addrs = ['127.0.0.1']",
-    );
+    one.configure("[api]", "[api]\nx_forwarded_for_authorized_addrs = ['127.0.0.1']");
     await_output(&one, &keys, "operator check", "needs a reload").await;
     assert!(is_valid() && !trusts_loopback(&one).await);
     one.signal("HUP");
@@ -95,10 +87,8 @@ async fn check_and_reload_report_the_state_of_the_file() {
 async fn replacement_of_a_static_non_voter_gets_no_vote() {
     let cluster = Cluster::configured_for_load(2);
     for node in &cluster.nodes {
-        let mut config: toml::Table = std::fs::read_to_string(&node.config)
-            .unwrap()
-            .parse()
-            .unwrap();
+        let mut config: toml::Table =
+            std::fs::read_to_string(&node.config).unwrap().parse().unwrap();
         let second = config["cluster"]["members"][1].as_table_mut().unwrap();
         second.insert("voter".to_owned(), false.into());
         let peer = config["peer"].as_table_mut().unwrap();
@@ -112,21 +102,14 @@ async fn replacement_of_a_static_non_voter_gets_no_vote() {
         log.contains("roles of the configured non-voters stored")
     })
     .await;
-    let made = root
-        .post("sys/cluster/invite", json!({ "replaces": 2 }))
-        .await
-        .expect(200);
+    let made = root.post("sys/cluster/invite", json!({ "replaces": 2 })).await.expect(200);
     let token = made.body["data"]["token"].as_str().unwrap();
     let via = cluster.nodes[0].api.trim_start_matches("https://");
     let mut new = Machine::new(&parent, "new");
     new.start(&["--join", via, "--token", token].map(str::to_owned));
     let second = until("the removal", Duration::from_secs(40), || async {
         let second = root.get("sys/ha-status").await.body["nodes"][1].clone();
-        if second["node_id"] == 3 {
-            Ok(second)
-        } else {
-            Err(second)
-        }
+        if second["node_id"] == 3 { Ok(second) } else { Err(second) }
     });
     assert_eq!(second.await["voter"], false);
 }
@@ -189,26 +172,15 @@ async fn check_warns_in_the_last_year_of_the_cluster_ca() {
     one.await_log("started").await;
     one.kill();
     one.start(&[]);
-    let mut keys = Keys {
-        share: String::new(),
-        root: "none".to_owned(),
-    };
+    let mut keys = Keys { share: String::new(), root: "none".to_owned() };
     let out = parent.path().join("keys.json");
-    let init = format!(
-        "operator init --skip-verify -n 1 --display-name old --out {}",
-        out.display()
-    );
+    let init =
+        format!("operator init --skip-verify -n 1 --display-name old --out {}", out.display());
     await_output(&one, &keys, &init, "Initialized").await;
     let made: Value = serde_json::from_slice(&std::fs::read(out).unwrap()).unwrap();
-    made["root_token"]
-        .as_str()
-        .unwrap()
-        .clone_into(&mut keys.root);
+    made["root_token"].as_str().unwrap().clone_into(&mut keys.root);
     assert!(run(&one, &keys, "status").contains("has expired"));
-    let unseal = format!(
-        "operator unseal --skip-verify {}",
-        made["keys"][0].as_str().unwrap()
-    );
+    let unseal = format!("operator unseal --skip-verify {}", made["keys"][0].as_str().unwrap());
     assert!(run(&one, &keys, &unseal).contains("Cluster old ("));
     await_output(&one, &keys, "operator check", "The cluster CA expires in").await;
 }

@@ -17,11 +17,7 @@ struct Killer(File);
 impl Killer {
     fn new(control: &Path) -> Self {
         let mut options = File::options();
-        let control = options
-            .read(true)
-            .write(true)
-            .create_new(true)
-            .open(control);
+        let control = options.read(true).write(true).create_new(true).open(control);
         let killer = Self(control.expect("a control file"));
         let resized = killer.0.set_len(layout::PAGE_BYTES as u64);
         resized.expect("a control file");
@@ -85,10 +81,7 @@ async fn ask(http: &Http, path: &str, body: Json) -> Option<Json> {
 async fn initialize(http: &Http) -> Option<(Vec<String>, String)> {
     let request = json!({ "secret_shares": 2, "secret_threshold": 2 });
     let made = ask(http, "sys/init", request).await?;
-    Some((
-        texts(&made["keys"]),
-        made["root_token"].as_str()?.to_owned(),
-    ))
+    Some((texts(&made["keys"]), made["root_token"].as_str()?.to_owned()))
 }
 
 async fn rekey(http: &Http, hand: &mut Hand) -> Option<()> {
@@ -179,9 +172,7 @@ async fn shares_in_hand_open_the_data_after_any_crash() {
     root.post("secret/data/kept", secret).await.expect(200);
 
     killer.arm(NEVER);
-    rekey(&cluster.http(1), &mut hand)
-        .await
-        .expect("new shares");
+    rekey(&cluster.http(1), &mut hand).await.expect("new shares");
     let syncs = killer.disarm();
     reopen(&mut cluster, &mut hand).await;
     for skip in 0..syncs {

@@ -12,10 +12,7 @@ struct Curl {
 
 impl Curl {
     fn of(cluster: &Cluster, id: usize) -> Self {
-        Self {
-            base: cluster.nodes[id - 1].api.clone(),
-            token: String::new(),
-        }
+        Self { base: cluster.nodes[id - 1].api.clone(), token: String::new() }
     }
 
     /// Runs curl and returns status and body.
@@ -28,17 +25,11 @@ impl Curl {
             .arg(format!("{}/v1/{path}", self.base))
             .stdin(Stdio::null());
         if !self.token.is_empty() {
-            command
-                .arg("--header")
-                .arg(format!("X-Vault-Token: {}", self.token));
+            command.arg("--header").arg(format!("X-Vault-Token: {}", self.token));
         }
         let ended = command.output().await.expect("curl runs");
         let text = String::from_utf8_lossy(&ended.stdout).into_owned();
-        assert!(
-            ended.status.success(),
-            "{text}{}",
-            String::from_utf8_lossy(&ended.stderr)
-        );
+        assert!(ended.status.success(), "{text}{}", String::from_utf8_lossy(&ended.stderr));
         let (body, status) = text.rsplit_once('\n').expect("a status");
         (status.parse().expect("a status"), body.to_owned())
     }
@@ -74,15 +65,11 @@ async fn unsealed_with_curl() -> (Cluster, Curl) {
         .await;
         for share in [&made["keys"][1], &made["keys_base64"][2]] {
             let body = json!({ "key": share }).to_string();
-            node.json(&["-X", "POST", "-d", &body], "sys/unseal", 200)
-                .await;
+            node.json(&["-X", "POST", "-d", &body], "sys/unseal", 200).await;
         }
     }
     let mut follower = Curl::of(&cluster, cluster.followers().await[0]);
-    made["root_token"]
-        .as_str()
-        .expect("a token")
-        .clone_into(&mut follower.token);
+    made["root_token"].as_str().expect("a token").clone_into(&mut follower.token);
     eventually("the first mount", || async {
         let kind = r#"{"type": "kv-v2"}"#;
         follower.run(&["-d", kind], "sys/mounts/secret").await.0 == 204

@@ -32,11 +32,7 @@ impl Dev {
             .stderr(file)
             .spawn()
             .expect("cannot start holdfast dev");
-        Self {
-            process: Process(child),
-            state_file,
-            output_path,
-        }
+        Self { process: Process(child), state_file, output_path }
     }
 
     /// Waits for the state file.
@@ -75,10 +71,7 @@ fn text(value: &Value) -> String {
 fn clients(state: &Value) -> Vec<Http> {
     let token = text(&state["root_token"]);
     let nodes = state["nodes"].as_array().expect("nodes");
-    nodes
-        .iter()
-        .map(|node| Http::new(&text(&node["api_addr"])).with_token(&token))
-        .collect()
+    nodes.iter().map(|node| Http::new(&text(&node["api_addr"])).with_token(&token)).collect()
 }
 
 fn api_socket(node: &Value) -> SocketAddr {
@@ -91,9 +84,10 @@ fn api_socket(node: &Value) -> SocketAddr {
 async fn wait_until_stopped(state: &Value) {
     for node in state["nodes"].as_array().expect("nodes") {
         let address = api_socket(node);
-        eventually("the server's port to close", || async move {
-            TcpStream::connect(address).is_err()
-        })
+        eventually(
+            "the server's port to close",
+            || async move { TcpStream::connect(address).is_err() },
+        )
         .await;
     }
 }
@@ -103,10 +97,7 @@ async fn nodes_exit_when_dev_is_killed() {
     let dir = temp_dir();
     let dev = Dev::start(dir.path(), &["--nodes", "3"]);
     let state = dev.state().await;
-    let mode = std::fs::metadata(&dev.state_file)
-        .expect("the state file")
-        .permissions()
-        .mode();
+    let mode = std::fs::metadata(&dev.state_file).expect("the state file").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     assert_eq!(state["nodes"].as_array().map(Vec::len), Some(3));
     assert_eq!(state["unseal_keys"].as_array().map(Vec::len), Some(1));
@@ -124,11 +115,7 @@ async fn nodes_exit_when_dev_is_killed() {
         assert_eq!(read.body["data"]["data"]["k"], "v");
         node.get("secret/data/hello").await.expect(200);
     }
-    assert!(
-        dev.output().contains("export VAULT_ADDR="),
-        "{}",
-        dev.output()
-    );
+    assert!(dev.output().contains("export VAULT_ADDR="), "{}", dev.output());
 
     dev.process.signal("KILL");
     wait_until_stopped(&state).await;
@@ -168,17 +155,11 @@ async fn data_directory_is_reused() {
     let mut dev = Dev::start(dir.path(), &["--nodes", "3", "--data-dir", data_dir]);
     let first = dev.state().await;
     let body = json!({ "data": { "k": "kept" } });
-    clients(&first)[0]
-        .post("secret/data/a", body)
-        .await
-        .expect(200);
+    clients(&first)[0].post("secret/data/a", body).await.expect(200);
     assert_eq!(dev.stop().await, Some(0), "{}", dev.output());
     wait_until_stopped(&first).await;
     let record = data.path().join("dev.json");
-    let mode = std::fs::metadata(record)
-        .expect("dev.json")
-        .permissions()
-        .mode();
+    let mode = std::fs::metadata(record).expect("dev.json").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
 
     let mut other = Dev::start(dir.path(), &["--nodes", "5", "--data-dir", data_dir]);
@@ -211,10 +192,7 @@ async fn sealed_option_leaves_cluster_uninitialised() {
 async fn chosen_root_token_replaces_the_previous_one() {
     let (dir, data) = (temp_dir(), temp_dir());
     let data_dir = data.path().to_str().expect("a path");
-    let mut dev = Dev::start(
-        dir.path(),
-        &["--root-token", "first", "--data-dir", data_dir],
-    );
+    let mut dev = Dev::start(dir.path(), &["--root-token", "first", "--data-dir", data_dir]);
     let state = dev.state().await;
     assert_eq!(state["root_token"], "first");
     let http = clients(&state).remove(0);
@@ -225,18 +203,12 @@ async fn chosen_root_token_replaces_the_previous_one() {
     assert_eq!(dev.stop().await, Some(0));
     wait_until_stopped(&state).await;
 
-    let again = Dev::start(
-        dir.path(),
-        &["--root-token", "second", "--data-dir", data_dir],
-    );
+    let again = Dev::start(dir.path(), &["--root-token", "second", "--data-dir", data_dir]);
     let state = again.state().await;
     assert_eq!(state["root_token"], "second");
     let http = clients(&state).remove(0);
     http.get("auth/token/lookup-self").await.expect(200);
-    http.with_token("first")
-        .get("auth/token/lookup-self")
-        .await
-        .expect(403);
+    http.with_token("first").get("auth/token/lookup-self").await.expect(403);
 }
 
 #[tokio::test]
@@ -253,13 +225,8 @@ async fn https_uses_the_reported_ca() {
         .build()
         .expect("a client");
     let kv = client.kv2("secret");
-    kv.put("a", &json!({ "k": "v" }), None)
-        .await
-        .expect("a write over TLS");
-    let stranger = holdfast_client::Client::builder()
-        .addr(&address)
-        .build()
-        .expect("a client");
+    kv.put("a", &json!({ "k": "v" }), None).await.expect("a write over TLS");
+    let stranger = holdfast_client::Client::builder().addr(&address).build().expect("a client");
     assert!(stranger.sys().seal_status().await.is_err());
 }
 
@@ -273,10 +240,7 @@ async fn port_in_use_is_reported_with_the_option() {
         .expect("holdfast dev runs");
     assert_eq!(output.status.code(), Some(1));
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        stderr.contains(&address) && stderr.contains("--listen"),
-        "{stderr}"
-    );
+    assert!(stderr.contains(&address) && stderr.contains("--listen"), "{stderr}");
 }
 
 #[tokio::test]
@@ -291,8 +255,5 @@ async fn three_regions_are_ready_for_a_game_day() {
     }
     let devices = clients(&state)[4].get("sys/audit").await;
     assert_eq!(devices.body["data"]["file/"]["type"], "file");
-    eventually("the hint", || async {
-        dev.output().contains("gameday run")
-    })
-    .await;
+    eventually("the hint", || async { dev.output().contains("gameday run") }).await;
 }

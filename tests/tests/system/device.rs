@@ -24,10 +24,7 @@ impl Device {
     fn new(parent: &TempDir, name: &str) -> Self {
         let home = parent.path().join(name);
         std::fs::create_dir(&home).expect("a directory");
-        Self {
-            home,
-            tpm: String::new(),
-        }
+        Self { home, tpm: String::new() }
     }
 
     fn run(&self, args: &[&str]) -> Output {
@@ -62,9 +59,7 @@ fn parsed(output: &Output) -> Json {
 }
 
 fn invited(via: &Machine, keys: &Keys, name: &str) -> Json {
-    let args = [
-        "device", "invite", name, "--policy", "dev", "--owner", "anna", "--json",
-    ];
+    let args = ["device", "invite", name, "--policy", "dev", "--owner", "anna", "--json"];
     parsed(&holdfast(via, keys, &args))
 }
 
@@ -85,20 +80,15 @@ fn expect_canary(output: &Output) {
 #[track_caller]
 fn expect_failure(output: &Output, text: &str) {
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        !output.status.success() && errors.contains(text),
-        "{errors}"
-    );
+    assert!(!output.status.success() && errors.contains(text), "{errors}");
 }
 
 /// Writes a secret to a file with the agent, whose configuration says nothing about the cluster or the login.
 fn write_by_agent(device: &Device) -> String {
     let file = device.home.join("password");
     let template = "{{ with secret \\\"secret/app\\\" }}{{ .Data.data.password }}{{ end }}";
-    let config = format!(
-        "template {{ contents = \"{template}\" destination = \"{}\" }}",
-        file.display()
-    );
+    let config =
+        format!("template {{ contents = \"{template}\" destination = \"{}\" }}", file.display());
     let path = device.home.join("agent.hcl");
     std::fs::write(&path, config).expect("a file");
     let path = path.to_str().expect("a path");
@@ -113,9 +103,7 @@ fn make_old(device: &Device) -> String {
     let key = KeyPair::from_pem(&key).expect("a key");
     let mut params = CertificateParams::new(Vec::new()).expect("no names");
     params.not_after = params.not_before + Duration::from_secs(60 * 365 * 24 * 3600);
-    params
-        .distinguished_name
-        .push(DnType::CommonName, "laptop-anna");
+    params.distinguished_name.push(DnType::CommonName, "laptop-anna");
     let old = params.self_signed(&key).expect("a certificate").pem();
     std::fs::write(device.file("certificate.pem"), &old).expect("a file");
     std::fs::remove_file(device.file("token.json")).expect("a file");
@@ -137,10 +125,7 @@ async fn device_revoked_on_one_node_is_refused_by_another() {
     let device = Device::new(&parent, "laptop");
     let invitation = invited(&first, &keys, "laptop-anna");
     let made = device.enroll(&invitation, &["--json"]);
-    assert_eq!(
-        (&made["name"], &made["hardware_bound"]),
-        (&json!("laptop-anna"), &json!(false))
-    );
+    assert_eq!((&made["name"], &made["hardware_bound"]), (&json!("laptop-anna"), &json!(false)));
     let mode = |name| {
         let found = std::fs::metadata(device.file(name)).expect("a file");
         found.permissions().mode() & 0o777
@@ -164,10 +149,7 @@ async fn device_revoked_on_one_node_is_refused_by_another() {
     let listed = holdfast(&first, &keys, &["device", "list"]);
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     let line = listed.lines().last().unwrap_or_default().to_owned();
-    assert!(
-        line.starts_with("laptop-anna    anna     enrolled"),
-        "{listed}"
-    );
+    assert!(line.starts_with("laptop-anna    anna     enrolled"), "{listed}");
     assert!(!line.contains("never"), "{listed}");
 
     let address = format!("https://{}", second.address);
@@ -207,10 +189,7 @@ fn certify(tcti: &str, dir: &Path) -> String {
     let size = (certificate.der().len() + 100).to_string();
     let index = "0x01c00002";
     let attributes = "ownerread|ownerwrite|authread|ppread";
-    tool(
-        "tpm2_nvdefine",
-        &[index, "-C", "o", "-s", &size, "-a", attributes],
-    );
+    tool("tpm2_nvdefine", &[index, "-C", "o", "-s", &size, "-a", attributes]);
     tool("tpm2_nvwrite", &[index, "-C", "o", "-i", &file]);
     maker.pem()
 }

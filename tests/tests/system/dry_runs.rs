@@ -100,11 +100,7 @@ async fn dry_runs_change_nothing() {
         let done = run("holdfast", &format!("{command}{needed}")).await;
         // With 4, `migrate` says that it would leave something out.
         assert!(matches!(done.status.code(), Some(0 | 4)), "{row}: {done:?}");
-        run(
-            "vault",
-            &format!("{command}{needed}--json").replace(" --", " -"),
-        )
-        .await;
+        run("vault", &format!("{command}{needed}--json").replace(" --", " -")).await;
         for flag in others.split_whitespace() {
             run("holdfast", &format!("{command}{needed}{flag}")).await;
             if needed != " " {

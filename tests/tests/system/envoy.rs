@@ -39,9 +39,7 @@ pub(crate) fn over_socket(
         let path = path.clone();
         Box::pin(async move { UnixStream::connect(path).await.map(TokioIo::new) })
     });
-    Client::builder(TokioExecutor::new())
-        .http2_only(true)
-        .build(connector)
+    Client::builder(TokioExecutor::new()).http2_only(true).build(connector)
 }
 
 /// An intermediate authority in `pki`, and a role that the agent may use.
@@ -54,21 +52,14 @@ async fn create_authority(root: &Http) {
     let ca = json!({ "common_name": "Root", "key_type": "ec", "ttl": "24h" });
     root.post("ca/root/generate/internal", ca).await.expect(200);
     let wanted = json!({ "common_name": "Mesh", "key_type": "ec" });
-    let made = root
-        .post("pki/intermediate/generate/internal", wanted)
-        .await;
+    let made = root.post("pki/intermediate/generate/internal", wanted).await;
     let request =
         json!({ "csr": made.expect(200).body["data"]["csr"], "common_name": "Mesh", "ttl": "12h" });
-    let signed = root
-        .post("ca/root/sign-intermediate", request)
-        .await
-        .expect(200);
+    let signed = root.post("ca/root/sign-intermediate", request).await.expect(200);
     let part = |name: &str| signed.body["data"][name].as_str().expect("PEM").to_owned();
     let chain = format!("{}\n{}", part("certificate"), part("issuing_ca"));
     let body = json!({ "certificate": chain });
-    root.post("pki/intermediate/set-signed", body)
-        .await
-        .expect(200);
+    root.post("pki/intermediate/set-signed", body).await.expect(200);
     let role = json!({
         "allowed_uri_sans": "spiffe://example.com/*", "require_cn": false, "key_type": "ec",
     });
@@ -93,10 +84,8 @@ fn verify(response: &DiscoveryResponse) -> Vec<u8> {
         (secret.name, secret.r#type.expect("a type"))
     });
     let secrets: Vec<_> = secrets.collect();
-    let [
-        (app, Type::TlsCertificate(certificate)),
-        (domain, Type::ValidationContext(context)),
-    ] = secrets.as_slice()
+    let [(app, Type::TlsCertificate(certificate)), (domain, Type::ValidationContext(context))] =
+        secrets.as_slice()
     else {
         panic!("a certificate and authorities")
     };
@@ -118,9 +107,7 @@ fn verify(response: &DiscoveryResponse) -> Vec<u8> {
     roots.add_parsable_certificates(trusted);
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
     let verifier = verifier.build().expect("a verifier");
-    verifier
-        .verify_client_cert(&chain[0], &chain[1..], UnixTime::now())
-        .expect("a valid chain");
+    verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).expect("a valid chain");
     let leaf = webpki::EndEntityCert::try_from(&chain[0]).expect("a certificate");
     assert_eq!(leaf.valid_uri_names().collect::<Vec<_>>(), [APP]);
     chain[0].to_vec()
@@ -153,11 +140,7 @@ async fn envoy_gets_and_keeps_a_valid_certificate() {
     let (requests, stream): (UnboundedSender<DiscoveryRequest>, _) = mpsc::unbounded();
     let send = |request| requests.unbounded_send(request).expect("an open stream");
     send(request(&names, None));
-    let mut responses = client
-        .stream_secrets(stream)
-        .await
-        .expect("a stream")
-        .into_inner();
+    let mut responses = client.stream_secrets(stream).await.expect("a stream").into_inner();
     let first = next(&mut responses).await;
     let before = verify(&first);
     send(request(&names, Some(&first)));

@@ -89,17 +89,12 @@ pub(crate) async fn write(root: &Http, postgres: &DatabaseServer, format: u32) -
     let mut checks = Vec::new();
     let lines = include_str!("everything.txt").lines();
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let line = variables
-            .iter()
-            .fold(line.to_owned(), |line, (name, value)| {
-                line.replace(&format!("${{{name}}}"), &escaped(value))
-                    .replace(&format!("${{{name}:json}}"), &escaped(&escaped(value)))
-            });
+        let line = variables.iter().fold(line.to_owned(), |line, (name, value)| {
+            line.replace(&format!("${{{name}}}"), &escaped(value))
+                .replace(&format!("${{{name}:json}}"), &escaped(&escaped(value)))
+        });
         let step = Step::parse(&line);
-        let since = step
-            .options
-            .iter()
-            .find_map(|one| one.strip_prefix("since:"));
+        let since = step.options.iter().find_map(|one| one.strip_prefix("since:"));
         if since.is_some_and(|since| since.parse::<u32>().expect("a format") > format) {
             continue;
         }
@@ -126,10 +121,7 @@ pub(crate) async fn record(root: &Http, requests: Vec<String>) -> Vec<Check> {
         let step = Step::parse(&request);
         let mut answer = step.send(root).await;
         let ignored = step.options.iter().filter_map(|one| one.strip_prefix('-'));
-        remove(
-            &mut answer,
-            &ignored.chain(["request_id"]).collect::<Vec<_>>(),
-        );
+        remove(&mut answer, &ignored.chain(["request_id"]).collect::<Vec<_>>());
         checks.push(Check { request, answer });
     }
     checks
@@ -139,9 +131,7 @@ pub(crate) async fn record(root: &Http, requests: Vec<String>) -> Vec<Check> {
 fn remove(value: &mut Value, names: &[&str]) {
     if let Value::Object(members) = value {
         members.retain(|name, member| !member.is_null() && !names.contains(&name.as_str()));
-        members
-            .values_mut()
-            .for_each(|member| remove(member, names));
+        members.values_mut().for_each(|member| remove(member, names));
     }
 }
 

@@ -73,19 +73,13 @@ async fn fail_each_call(part: usize) {
 async fn after_a_power_cut() -> Cluster {
     let mut cluster = Cluster::ready(1).await;
     let body = json!({ "data": { "a": "b" } });
-    cluster
-        .root(1)
-        .post(SECRETS[0], body.clone())
-        .await
-        .expect(200);
+    cluster.root(1).post(SECRETS[0], body.clone()).await.expect(200);
     cluster.node(1).stop();
     cluster.start(1).await;
     cluster.unseal(1).await;
     let files = fs::read_dir(cluster.node(1).data.join("log")).unwrap();
     let files = files.map(|file| file.unwrap().path());
-    let wal = files
-        .filter(|file| file.extension().is_some_and(|it| it == "log"))
-        .max();
+    let wal = files.filter(|file| file.extension().is_some_and(|it| it == "log")).max();
     let wal = File::options().write(true).open(wal.unwrap()).unwrap();
     let len = wal.metadata().unwrap().len();
     cluster.root(1).post(SECRETS[1], body).await.expect(200);
@@ -100,13 +94,7 @@ async fn traced_start(cluster: &mut Cluster, options: &[String]) -> String {
     // The last strace may still write to its file.
     let _absent = fs::remove_file(&trace);
     let node = cluster.node(1);
-    let launcher = [
-        STRACE,
-        "-Dfy",
-        "--seccomp-bpf",
-        "-o",
-        trace.to_str().unwrap(),
-    ];
+    let launcher = [STRACE, "-Dfy", "--seccomp-bpf", "-o", trace.to_str().unwrap()];
     node.launcher = [&launcher.map(str::to_owned)[..], options].concat();
     node.start();
     eventually("an answer or an exit", || {

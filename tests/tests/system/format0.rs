@@ -22,9 +22,7 @@ const MAY_DIFFER: [&str; 9] = [
 ];
 
 fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("releases/format-0")
-        .join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases/format-0").join(name)
 }
 
 fn text(value: &Value) -> &str {
@@ -36,13 +34,7 @@ fn unpack(cluster: &mut Cluster, archives: &[&str], known: &str) -> Value {
     for (node, archive) in cluster.nodes.iter().zip(archives) {
         fs::create_dir_all(&node.data).expect("a directory");
         let status = Command::new("tar")
-            .args([
-                "--extract",
-                "--gzip",
-                "--no-same-owner",
-                "--touch",
-                "--file",
-            ])
+            .args(["--extract", "--gzip", "--no-same-owner", "--touch", "--file"])
             .arg(fixture(&format!("{archive}.tar.gz")))
             .arg("--directory")
             .arg(&node.data)
@@ -84,25 +76,14 @@ fn run(dir: &Path, shares: &[String], flags: &[&str]) -> Output {
 
 /// Migrates with other shares than those that unseal afterwards. Returns the report.
 fn migrate(cluster: &Cluster, id: usize) -> Value {
-    let output = run(
-        &cluster.nodes[id - 1].data,
-        &cluster.keys.shares[2..],
-        &["--json"],
-    );
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let output = run(&cluster.nodes[id - 1].data, &cluster.keys.shares[2..], &["--json"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
 fn assert_fails(output: &Output, reason: &str) {
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        output.status.code() == Some(1) && errors.contains(reason),
-        "{errors}"
-    );
+    assert!(output.status.code() == Some(1) && errors.contains(reason), "{errors}");
 }
 
 async fn assert_refuses_to_start(cluster: &mut Cluster) {
@@ -111,10 +92,7 @@ async fn assert_refuses_to_start(cluster: &mut Cluster) {
     node.start();
     assert_eq!(node.wait_for_exit().await, Some(1));
     let log = fs::read_to_string(&node.log).expect("a log");
-    let command = format!(
-        "holdfast operator migrate-data --data-dir {}",
-        node.data.display()
-    );
+    let command = format!("holdfast operator migrate-data --data-dir {}", node.data.display());
     assert!(log.contains(&command), "{log}");
 }
 
@@ -125,11 +103,7 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         let name = PathBuf::from(entry.expect("an entry").file_name());
         let path = dir.join(&name);
         if path.is_dir() {
-            found.extend(
-                files(&path)
-                    .into_iter()
-                    .map(|(below, bytes)| (name.join(below), bytes)),
-            );
+            found.extend(files(&path).into_iter().map(|(below, bytes)| (name.join(below), bytes)));
         } else if name != Path::new("LOCK") {
             found.insert(name, fs::read(path).expect("a file"));
         }
@@ -162,10 +136,7 @@ fn compare(at: &str, old: &Value, new: &Value, differences: &mut Vec<String>) {
 
 async fn assert_same_answers(cluster: &Cluster, id: usize, known: &Value) {
     let root = cluster.root(id);
-    eventually("a leader", || async {
-        root.get("sys/mounts").await.status == 200
-    })
-    .await;
+    eventually("a leader", || async { root.get("sys/mounts").await.status == 200 }).await;
     let mut differences = Vec::new();
     for old in known["answers"].as_array().expect("answers") {
         let (method, path) = (text(&old["method"]), text(&old["path"]));
@@ -174,12 +145,7 @@ async fn assert_same_answers(cluster: &Cluster, id: usize, known: &Value) {
         let new = http.send(method, path, body).await;
         let new = json!({ "status": new.status.as_u16(), "data": new.body["data"] });
         for field in ["status", "data"] {
-            compare(
-                &format!("{path} {field}"),
-                &old[field],
-                &new[field],
-                &mut differences,
-            );
+            compare(&format!("{path} {field}"), &old[field], &new[field], &mut differences);
         }
     }
     assert!(differences.is_empty(), "{differences:#?}");
@@ -229,25 +195,16 @@ async fn migrated_data_can_be_changed_and_survives_a_restart() {
     let (root, http) = (cluster.root(1), cluster.http(1));
     let token = |name: &str| http.with_token(text(&known["tokens"][name]));
     for status in [200, 200, 403] {
-        token("two_uses")
-            .get("secret/data/app/db")
-            .await
-            .expect(status);
+        token("two_uses").get("secret/data/app/db").await.expect(status);
     }
-    token("periodic")
-        .post("auth/token/renew-self", json!({}))
-        .await
-        .expect(200);
+    token("periodic").post("auth/token/renew-self", json!({})).await.expect(200);
     let parent = token("parent").get("auth/token/lookup-self").await;
     let accessor = json!({ "accessor": parent.body["data"]["accessor"] });
     for (path, body) in [
         ("secret/undelete/app/db", json!({ "versions": [3] })),
         ("auth/token/revoke-accessor", accessor),
         ("sys/auth/userpass", json!({ "type": "userpass" })),
-        (
-            "auth/userpass/users/ann",
-            json!({ "password": "correct horse" }),
-        ),
+        ("auth/userpass/users/ann", json!({ "password": "correct horse" })),
         ("sys/mounts/gone", json!({ "type": "kv-v2" })),
     ] {
         root.post(path, body).await.expect(204);
@@ -267,9 +224,7 @@ async fn migrated_data_can_be_changed_and_survives_a_restart() {
     let child = http.with_token(text(&known["tokens"]["child"]));
     child.get("auth/token/lookup-self").await.expect(403);
     let password = json!({ "password": "correct horse" });
-    http.post("auth/userpass/login/ann", password)
-        .await
-        .expect(200);
+    http.post("auth/userpass/login/ann", password).await.expect(200);
 }
 
 #[tokio::test]
@@ -305,14 +260,8 @@ async fn refused_migration_says_why_and_changes_nothing() {
     let mut current = Cluster::ready(1).await;
     let foreign = current.keys.shares[0].clone();
     for (third, reason) in [
-        (
-            shares[0].clone(),
-            "2 different ones were given, and 3 are needed",
-        ),
-        (
-            foreign,
-            "line 3: the share is mistyped or belongs to another cluster",
-        ),
+        (shares[0].clone(), "2 different ones were given, and 3 are needed"),
+        (foreign, "line 3: the share is mistyped or belongs to another cluster"),
         ("nonsense".to_owned(), "line 3: a share must be"),
     ] {
         let given = [shares[0].clone(), shares[1].clone(), third];
@@ -337,11 +286,7 @@ async fn migrated_cluster_has_every_acknowledged_write() {
         // The stored membership has these addresses.
         let member = |id| {
             let address = ([127, 32, 0, id], 18301).into();
-            Member {
-                region: String::new(),
-                listen: address,
-                advertised: address,
-            }
+            Member { region: String::new(), listen: address, advertised: address }
         };
         let settings = Settings {
             binary: binary(),
@@ -352,21 +297,13 @@ async fn migrated_cluster_has_every_acknowledged_write() {
             members: [1, 2, 3].map(member).into(),
         };
         let mut cluster = Cluster::create(dir.path(), &settings).unwrap();
-        let known = unpack(
-            &mut cluster,
-            &["cluster-1", "cluster-2", "cluster-3"],
-            "cluster.json",
-        );
+        let known = unpack(&mut cluster, &["cluster-1", "cluster-2", "cluster-3"], "cluster.json");
         for id in [3, first] {
             migrate(&cluster, id);
             start_and_unseal(&mut cluster, id).await;
         }
         assert_same_answers(&cluster, 3, &known).await;
-        cluster
-            .root(3)
-            .post("kv/new", json!({ "a": 1 }))
-            .await
-            .expect(204);
+        cluster.root(3).post("kv/new", json!({ "a": 1 })).await.expect(204);
 
         migrate(&cluster, last);
         start_and_unseal(&mut cluster, last).await;

@@ -52,29 +52,18 @@ async fn record(fixture: &Path, format: u32) {
     let is_corrected =
         async || cluster.root(1).get("sys/clock").await.body["data"]["offset_seconds"] != 0;
     holdfast_tests::eventually("the offset", is_corrected).await;
-    cluster
-        .back_up_continuously(json!({}))
-        .await
-        .expect("the archive");
+    cluster.back_up_continuously(json!({})).await.expect("the archive");
     // A late attempt and a timely one, whose marks the log and the archive keep.
     for (deadline, status) in [(0, 503), (u64::MAX, 204)] {
-        let keyed = cluster
-            .root(1)
-            .with_header("idempotency-key", &format!("1.{deadline:016}"));
+        let keyed = cluster.root(1).with_header("idempotency-key", &format!("1.{deadline:016}"));
         let write = keyed.with_header("x-holdfast-deadline", &deadline.to_string());
-        write
-            .post("sys/mounts/keyed", json!({ "type": "kv" }))
-            .await
-            .expect(status);
+        write.post("sys/mounts/keyed", json!({ "type": "kv" })).await.expect(status);
     }
     let requests = everything::write(&cluster.root(1), &postgres, format).await;
     cluster.wait_for_archive(1).await.expect("the archive");
     let key = HolderKey::generate();
     let holders = [format!("Ann={}", key.recipient().fingerprint())];
-    let (root, rekey) = (
-        cluster.root(1),
-        json!({ "holders": holders, "secret_threshold": 1 }),
-    );
+    let (root, rekey) = (cluster.root(1), json!({ "holders": holders, "secret_threshold": 1 }));
     root.post("sys/rekey/init", rekey).await.expect(200);
     for share in &cluster.keys.shares[..cluster.keys.threshold] {
         let share = json!({ "key": share });
@@ -83,11 +72,7 @@ async fn record(fixture: &Path, format: u32) {
     cluster.node(1).kill();
     fs::create_dir(fixture).expect("a fixture is recorded only once");
     let arguments = ["-cz", "--owner=0", "--group=0", "--exclude=LOG*"];
-    tar(
-        &arguments,
-        &fixture.join("data.tar.gz"),
-        &cluster.node(1).data,
-    );
+    tar(&arguments, &fixture.join("data.tar.gz"), &cluster.node(1).data);
     let mut known = Known {
         shares: cluster.keys.shares[..cluster.keys.threshold].to_vec(),
         root_token: cluster.keys.root_token.clone(),
@@ -103,19 +88,12 @@ async fn record(fixture: &Path, format: u32) {
 /// Restores the end of the first chain that the fixture has archived.
 async fn restore_archive(cluster: &Cluster) {
     let archive = cluster.nodes[0].data.join("backups").display().to_string();
-    let listed = cluster
-        .snapshot(&["list", &archive])
-        .await
-        .expect("the archive");
+    let listed = cluster.snapshot(&["list", &archive]).await.expect("the archive");
     let at = listed[0]["restorable"]["until_index"].to_string();
     let mut new = Cluster::uninitialized(1).await;
     new.leader().await;
-    new.snapshot(&["restore", &archive, "--at", &at, "--yes"])
-        .await
-        .expect("the archive");
-    new.unseal_restored(cluster.keys.clone())
-        .await
-        .expect("the archive");
+    new.snapshot(&["restore", &archive, "--at", &at, "--yes"]).await.expect("the archive");
+    new.unseal_restored(cluster.keys.clone()).await.expect("the archive");
     new.root(1).get("old/app/db").await.expect(200);
 }
 
@@ -144,17 +122,8 @@ async fn data_of_every_format_reads_as_it_did() {
             let mut unseal = Command::new(binary());
             unseal.args(["operator", "unseal", "--key=key", "--yes"]);
             unseal.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
-            assert!(
-                unseal
-                    .current_dir(cluster.dir())
-                    .status()
-                    .unwrap()
-                    .success()
-            );
-            assert_eq!(
-                cluster.root(1).get("sys/seal-status").await.body["sealed"],
-                false
-            );
+            assert!(unseal.current_dir(cluster.dir()).status().unwrap().success());
+            assert_eq!(cluster.root(1).get("sys/seal-status").await.body["sealed"], false);
         }
         cluster.unseal(1).await;
         let mut reads = known.checks;

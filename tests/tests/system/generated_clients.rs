@@ -48,9 +48,7 @@ async fn operation_ids_are_unique_and_each_declared_one_has_a_route() {
     let document = cluster.root(1).get("sys/internal/specs/openapi").await.body;
     let mut ids = std::collections::BTreeSet::new();
     for (path, item) in document["paths"].as_object().expect("paths") {
-        for operation in ["get", "post", "patch", "delete"]
-            .iter()
-            .filter_map(|verb| item.get(verb))
+        for operation in ["get", "post", "patch", "delete"].iter().filter_map(|verb| item.get(verb))
         {
             let id = operation["operationId"].as_str().expect(path);
             assert!(ids.insert(id), "{id} is not unique");

@@ -43,10 +43,7 @@ async fn run(cluster: &Cluster, double: &Plain, args: &[&str]) -> String {
     command.args(args).env_clear().env("HOME", cluster.dir());
     command.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
     command.env("GCE_METADATA_HOST", double.host());
-    command.env(
-        "CLOUDSDK_API_ENDPOINT_OVERRIDES_IAMCREDENTIALS",
-        &double.url,
-    );
+    command.env("CLOUDSDK_API_ENDPOINT_OVERRIDES_IAMCREDENTIALS", &double.url);
     let done = command.kill_on_drop(true).output().await.expect("holdfast");
     let errors = String::from_utf8_lossy(&done.stderr);
     assert!(done.status.success(), "{args:?}: {errors}");
@@ -100,10 +97,7 @@ async fn cloud_kms_unseals_a_node_with_workload_identity_federation() {
         double.url
     );
     let mut cluster = instance(&double, &seal);
-    let (token, file) = (
-        cluster.dir().join("token"),
-        cluster.dir().join("federation.json"),
-    );
+    let (token, file) = (cluster.dir().join("token"), cluster.dir().join("federation.json"));
     fs::write(&token, SUBJECT_TOKEN).expect("a file");
     let federation = double.federation(token.to_str().expect("text"));
     fs::write(&file, federation.to_string()).expect("a file");
@@ -131,12 +125,7 @@ async fn agent_and_cli_log_in_as_the_instance_and_as_its_account() {
     let (root, url) = (cluster.root(1), &double.url);
     write(&root, "sys/auth/gcp", json!({ "type": "gcp" })).await;
     let endpoints = json!({ "api": url, "iam": url, "compute": url });
-    write(
-        &root,
-        "auth/gcp/config",
-        json!({ "custom_endpoint": endpoints }),
-    )
-    .await;
+    write(&root, "auth/gcp/config", json!({ "custom_endpoint": endpoints })).await;
     let account = format!("service_account={APP}");
     for (kind, more) in [("gce", None), ("iam", Some(account.as_str()))] {
         let role = json!({ "type": kind, "bound_service_accounts": APP });
@@ -153,12 +142,7 @@ async fn agent_and_cli_log_in_as_the_instance_and_as_its_account() {
              sink \"file\" {{ config = {{ path = {sink:?} }} }}\n}}\n"
         );
         fs::write(&file, config).expect("a file");
-        run(
-            &cluster,
-            &double,
-            &["agent", "--config", file.to_str().expect("text")],
-        )
-        .await;
+        run(&cluster, &double, &["agent", "--config", file.to_str().expect("text")]).await;
         for token in [of_cli, fs::read_to_string(sink).expect("a token")] {
             let client = root.with_token(token.trim());
             let found = client.get("auth/token/lookup-self").await.expect(200);

@@ -17,9 +17,7 @@ use tonic::{Code, Request};
 type Channel = Client<HttpConnector, tonic::body::Body>;
 
 fn channel() -> Channel {
-    Client::builder(TokioExecutor::new())
-        .http2_only(true)
-        .build_http()
+    Client::builder(TokioExecutor::new()).http2_only(true).build_http()
 }
 
 fn origin(cluster: &Cluster, id: usize) -> tonic::codegen::http::Uri {
@@ -73,24 +71,13 @@ async fn health_and_seal_status_report_node_state() {
     assert!(!status.into_inner().sealed);
 
     let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    cluster
-        .root(1)
-        .post("sys/audit/file", device)
-        .await
-        .expect(204);
+    cluster.root(1).post("sys/audit/file", device).await.expect(204);
     cluster.root(1).get("sys/mounts").await.expect(200);
     let file = cluster.nodes[0].data.join("audit/audit.log");
     std::fs::remove_file(&file).unwrap();
     std::fs::create_dir(&file).unwrap();
     cluster.root(1).get("sys/mounts").await.expect(503);
-    assert!(
-        !health
-            .check(CheckRequest {})
-            .await
-            .unwrap()
-            .into_inner()
-            .serving
-    );
+    assert!(!health.check(CheckRequest {}).await.unwrap().into_inner().serving);
 }
 
 #[tokio::test]
@@ -101,15 +88,9 @@ async fn secret_written_on_one_node_is_read_on_another() {
     let mut here = KvV2Client::with_origin(channel(), origin(&cluster, followers[0]));
     let mut there = KvV2Client::with_origin(channel(), origin(&cluster, followers[1]));
     let first = put("app/db", r#"{"n":1.10,"user":"ada"}"#, Some(0));
-    let made = here
-        .put(with_token(root, first.clone()))
-        .await
-        .expect("put");
+    let made = here.put(with_token(root, first.clone())).await.expect("put");
     let made = made.into_inner();
-    assert_eq!(
-        made.metadata.as_ref().map(|metadata| metadata.version),
-        Some(1)
-    );
+    assert_eq!(made.metadata.as_ref().map(|metadata| metadata.version), Some(1));
     assert!(made.index > 0);
     let twice = here.put(with_token(root, first)).await.expect_err("cas");
     assert_eq!(twice.code(), Code::InvalidArgument);
@@ -118,10 +99,7 @@ async fn secret_written_on_one_node_is_read_on_another() {
     for want in [None, Some(Want::AtLeastIndex(made.index))] {
         let read = there.get(with_token(root, get("app/db", want))).await;
         let read = read.expect("get").into_inner();
-        assert_eq!(
-            read.data_json.as_deref(),
-            Some(r#"{"n":1.10,"user":"ada"}"#)
-        );
+        assert_eq!(read.data_json.as_deref(), Some(r#"{"n":1.10,"user":"ada"}"#));
         assert!(read.index >= made.index);
     }
     let list = ListRequest {
@@ -139,14 +117,9 @@ async fn secret_written_on_one_node_is_read_on_another() {
         path: "app/db".to_owned(),
         versions: Vec::new(),
     };
-    there
-        .delete(with_token(root, delete))
-        .await
-        .expect("delete");
+    there.delete(with_token(root, delete)).await.expect("delete");
     let gone = here.get(with_token(root, get("app/db", None))).await;
-    let gone = gone
-        .expect("the metadata of a deleted version")
-        .into_inner();
+    let gone = gone.expect("the metadata of a deleted version").into_inner();
     assert_eq!(gone.data_json, None);
     let metadata = gone.metadata.expect("metadata");
     assert!(!metadata.deletion_time.is_empty() && !metadata.destroyed);
@@ -159,31 +132,20 @@ async fn grpc_and_http_share_data_and_access_rules() {
     let mut kv = KvV2Client::with_origin(channel(), origin(&cluster, 1));
     let body = json!({ "data": { "from": "http" } });
     root.post("secret/data/shared", body).await.expect(200);
-    let read = kv
-        .get(with_token(&cluster.keys.root_token, get("shared", None)))
-        .await;
+    let read = kv.get(with_token(&cluster.keys.root_token, get("shared", None))).await;
     let text = read.expect("get").into_inner().data_json.expect("a secret");
     let read: Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!(read, json!({ "from": "http" }));
 
     let absent = kv.get(with_token(&cluster.keys.root_token, get("none", None)));
     assert_eq!(absent.await.expect_err("absent").code(), Code::NotFound);
-    let unknown = kv
-        .get(Request::new(get("shared", None)))
-        .await
-        .expect_err("no token");
+    let unknown = kv.get(Request::new(get("shared", None))).await.expect_err("no token");
     assert_eq!(unknown.code(), Code::PermissionDenied);
     let climbing = put("../sys", "{}", None);
     let climbing = kv.put(with_token(&cluster.keys.root_token, climbing));
-    assert_eq!(
-        climbing.await.expect_err("path").code(),
-        Code::InvalidArgument
-    );
+    assert_eq!(climbing.await.expect_err("path").code(), Code::InvalidArgument);
     let canary = put("x", "{\"canary\": ", None);
-    let malformed = kv
-        .put(with_token(&cluster.keys.root_token, canary))
-        .await
-        .expect_err("JSON");
+    let malformed = kv.put(with_token(&cluster.keys.root_token, canary)).await.expect_err("JSON");
     assert_eq!(malformed.code(), Code::InvalidArgument);
     assert!(!malformed.message().contains("canary"), "{malformed}");
 }

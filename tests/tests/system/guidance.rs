@@ -39,12 +39,7 @@ async fn write(root: &Http, path: &str, body: Json) -> Json {
 async fn refused_command_names_one_cause() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    let made = write(
-        &root,
-        "auth/token/create",
-        json!({ "policies": ["default"] }),
-    )
-    .await;
+    let made = write(&root, "auth/token/create", json!({ "policies": ["default"] })).await;
     let token = made["auth"]["client_token"].as_str().expect("a token");
     let denied = |token: &str, cause: &str| {
         let text = errors(&run(&cluster, token, &["kv", "get", "secret/app"]));
@@ -59,10 +54,7 @@ async fn refused_command_names_one_cause() {
         let shown = errors(&run(&cluster, &cluster.keys.root_token, args));
         assert!(shown.contains(text), "{shown}");
     };
-    missing(
-        &["kv", "get", "secret/app/nope"],
-        "no secret at secret/app/nope",
-    );
+    missing(&["kv", "get", "secret/app/nope"], "no secret at secret/app/nope");
     write(&root, "secret/data/app/db", json!({ "data": { "a": 1 } })).await;
     let version = ["kv", "get", "--version", "7", "secret/app/db"];
     missing(&version, "secret/app/db, or it has no version 7");
@@ -90,11 +82,7 @@ async fn offline_commands_need_no_files_of_a_lost_cluster() {
     std::fs::create_dir(&folder).expect("a folder");
     let (folder, token) = (folder.to_str().expect("a path"), &cluster.keys.root_token);
     let file = format!("{folder}/a.snap");
-    shown(&run(
-        &cluster,
-        token,
-        &["operator", "snapshot", "save", &file],
-    ));
+    shown(&run(&cluster, token, &["operator", "snapshot", "save", &file]));
     for name in ["CACERT", "CAPATH", "CLIENT_CERT"] {
         let operator = |line: &str| {
             let mut command = Command::new(binary());
@@ -111,10 +99,7 @@ async fn offline_commands_need_no_files_of_a_lost_cluster() {
         ] {
             assert!(shown(&operator(&line)).contains(text), "{line}");
         }
-        for line in [
-            "snapshot list",
-            &format!("snapshot inspect {file} --contents"),
-        ] {
+        for line in ["snapshot list", &format!("snapshot inspect {file} --contents")] {
             let text = errors(&operator(line));
             assert!(text.contains("lost.pem") && text.contains(name), "{text}");
         }
@@ -157,10 +142,7 @@ async fn administrator_enrolls_user_who_cannot_log_in() {
     let rule = json!({ "mfa_method_ids": ["phone"], "auth_method_types": ["userpass"] });
     for (path, body) in [
         ("sys/auth/userpass", json!({ "type": "userpass" })),
-        (
-            "auth/userpass/users/alice",
-            json!({ "password": "correct" }),
-        ),
+        ("auth/userpass/users/alice", json!({ "password": "correct" })),
         ("identity/mfa/method/totp", method),
         ("identity/mfa/login-enforcement/people", rule),
     ] {
@@ -246,16 +228,9 @@ async fn plain_address_of_tls_node_is_corrected() {
     until("the node to listen", Duration::from_secs(20), || async {
         let mut status = Command::new(binary());
         let address = format!("http://{}", node.address);
-        status
-            .arg("status")
-            .env_clear()
-            .env("HOLDFAST_ADDR", address);
+        status.arg("status").env_clear().env("HOLDFAST_ADDR", address);
         let refused = errors(&status.output().expect("an output"));
-        if refused.ends_with(&corrected) {
-            Ok(())
-        } else {
-            Err(refused)
-        }
+        if refused.ends_with(&corrected) { Ok(()) } else { Err(refused) }
     })
     .await;
 }

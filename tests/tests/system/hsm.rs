@@ -95,27 +95,15 @@ async fn chain_from_a_module_verifies_with_openssl() {
     save("root.pem", &root["certificate"]);
     let request = run("write sub/intermediate/generate/kms common_name=Sub managed_key_name=sub");
     let csr = format!("csr={}", request["csr"].as_str().expect("a request"));
-    let sign = [
-        "write",
-        "pki/root/sign-intermediate",
-        "common_name=Sub",
-        &csr,
-    ];
+    let sign = ["write", "pki/root/sign-intermediate", "common_name=Sub", &csr];
     let signed = done(&cluster, 1, &sign);
     let sub = save("sub.pem", &signed["certificate"]);
     let certificate = format!("certificate={sub}");
-    done(
-        &cluster,
-        1,
-        &["write", "sub/intermediate/set-signed", &certificate],
-    );
+    done(&cluster, 1, &["write", "sub/intermediate/set-signed", &certificate]);
     run("write sub/roles/web allowed_domains=example.com allow_subdomains=true key_type=ec ttl=1h");
     let leaf = run("write sub/issue/web common_name=a.example.com");
     save("leaf.pem", &leaf["certificate"]);
-    openssl(
-        &dir,
-        "verify -x509_strict -CAfile root.pem -untrusted sub.pem leaf.pem",
-    );
+    openssl(&dir, "verify -x509_strict -CAfile root.pem -untrusted sub.pem leaf.pem");
 
     let list = cluster.http(2).get("sub/crl/pem").await.text;
     save("crl.pem", &json!(list));
@@ -126,10 +114,7 @@ async fn chain_from_a_module_verifies_with_openssl() {
     let url = format!("{}/v1/sub/ocsp", cluster.nodes[0].api);
     let ask = "ocsp -issuer sub.pem -cert leaf.pem -CAfile root.pem -no_nonce -url";
     let answer = openssl(&dir, &format!("{ask} {url}"));
-    assert!(
-        answer.contains("verify OK") && answer.contains("leaf.pem: good"),
-        "{answer}"
-    );
+    assert!(answer.contains("verify OK") && answer.contains("leaf.pem: good"), "{answer}");
 }
 
 const SIGN: [&str; 3] = ["write", "transit/sign/doc", "input=YQ=="];
@@ -138,28 +123,12 @@ const SIGN: [&str; 3] = ["write", "transit/sign/doc", "input=YQ=="];
 fn use_transit(cluster: &Cluster) {
     for padding in ["signature_algorithm=pss", "signature_algorithm=pkcs1v15"] {
         let signed = done(cluster, 1, &[&SIGN[..], &[padding]].concat());
-        let signature = format!(
-            "signature={}",
-            signed["signature"].as_str().expect("a text")
-        );
-        let verify = [
-            "write",
-            "transit/verify/doc",
-            "input=YQ==",
-            padding,
-            &signature,
-        ];
+        let signature = format!("signature={}", signed["signature"].as_str().expect("a text"));
+        let verify = ["write", "transit/verify/doc", "input=YQ==", padding, &signature];
         assert_eq!(done(cluster, 2, &verify)["valid"], json!(true));
     }
-    let sealed = done(
-        cluster,
-        2,
-        &["write", "transit/encrypt/doc", "plaintext=YQ=="],
-    );
-    let sealed = format!(
-        "ciphertext={}",
-        sealed["ciphertext"].as_str().expect("a text")
-    );
+    let sealed = done(cluster, 2, &["write", "transit/encrypt/doc", "plaintext=YQ=="]);
+    let sealed = format!("ciphertext={}", sealed["ciphertext"].as_str().expect("a text"));
     let decrypt = ["write", "transit/decrypt/doc", &sealed];
     assert_eq!(done(cluster, 1, &decrypt)["plaintext"], json!("YQ=="));
     let wrong = ["write", "transit/decrypt/doc", "ciphertext=vault:v1:YQ=="];
@@ -177,24 +146,15 @@ async fn failing_module_concerns_only_its_keys() {
     // Signals the process that uses the module's library.
     let signal = |name: &str| {
         let server = cluster.nodes[0].pid().to_string();
-        let sent = Command::new("/usr/bin/pkill")
-            .args(["--signal", name, "--parent", &server])
-            .status();
+        let sent =
+            Command::new("/usr/bin/pkill").args(["--signal", name, "--parent", &server]).status();
         assert!(sent.expect("pkill").success());
     };
     done(&cluster, 1, &["secrets", "enable", "transit"]);
-    let allow = [
-        "write",
-        "sys/mounts/transit/tune",
-        "allowed_managed_keys=root",
-    ];
+    let allow = ["write", "sys/mounts/transit/tune", "allowed_managed_keys=root"];
     done(&cluster, 1, &allow);
     let new = ["type=managed_key", "managed_key_name=root"];
-    done(
-        &cluster,
-        1,
-        &[&["write", "transit/keys/doc"][..], &new].concat(),
-    );
+    done(&cluster, 1, &[&["write", "transit/keys/doc"][..], &new].concat());
     use_transit(&cluster);
 
     // A crash is repaired at once. A wrong PIN is tried once.

@@ -32,10 +32,8 @@ async fn leader_that_cannot_read_reports_it_and_is_replaced() {
         tokio::spawn(async move { sick.try_send("GET", &path, None).await.is_ok() });
     }
     for path in &paths {
-        eventually("a write", || async {
-            healthy.post(path, secret.clone()).await.status == 200
-        })
-        .await;
+        eventually("a write", || async { healthy.post(path, secret.clone()).await.status == 200 })
+            .await;
     }
     eventually("another leader", || async {
         healthy.get("sys/leader").await.body["leader_id"].as_u64() > Some(1)

@@ -47,37 +47,22 @@ async fn vault_secrets_are_copied_with_versions() {
         old.post("secret/data/app/db", secret).await.expect(200);
     }
     let settings = json!({ "max_versions": 12, "custom_metadata": { "owner": "web" } });
-    old.post("secret/metadata/app/db", settings)
-        .await
-        .expect(204);
+    old.post("secret/metadata/app/db", settings).await.expect(204);
     let secret = json!({ "data": { "password": "canary" } });
     old.post("secret/data/top", secret).await.expect(200);
 
     let env = [("VAULT_TOKEN", source.keys.root_token.as_str())];
     let from = &source.nodes[0].api;
-    let args = [
-        "vault",
-        "--from",
-        from,
-        "secret/",
-        "--to",
-        "secret/old",
-        "--all-versions",
-    ];
+    let args = ["vault", "--from", from, "secret/", "--to", "secret/old", "--all-versions"];
     let plan = import(&target, &[&args[..], &["--dry-run"]].concat(), &env, "", 0);
     assert_eq!(counts(&plan), (2, 0, 0));
     new.get("secret/data/old/top").await.expect(404);
     assert_eq!(counts(&import(&target, &args, &env, "", 0)), (2, 0, 0));
     assert_eq!(counts(&import(&target, &args, &env, "", 0)), (0, 2, 0));
     let metadata = new.get("secret/metadata/old/app/db").await.expect(200);
-    assert_eq!(
-        metadata.body["data"]["custom_metadata"],
-        json!({ "owner": "web" })
-    );
+    assert_eq!(metadata.body["data"]["custom_metadata"], json!({ "owner": "web" }));
     // The source has kept the last ten.
-    new.get("secret/data/old/app/db?version=2")
-        .await
-        .expect(404);
+    new.get("secret/data/old/app/db?version=2").await.expect(404);
     for version in [3, 12] {
         let path = format!("secret/data/old/app/db?version={version}");
         let copy = new.get(&path).await.expect(200);
@@ -88,19 +73,9 @@ async fn vault_secrets_are_copied_with_versions() {
     new.post("secret/data/old/top", other).await.expect(200);
     let refused = import(&target, &args, &env, "", 1);
     assert_eq!(refused["different"], json!(["secret/old/top"]));
-    let replaced = import(
-        &target,
-        &[&args[..], &["--overwrite"]].concat(),
-        &env,
-        "",
-        4,
-    );
+    let replaced = import(&target, &[&args[..], &["--overwrite"]].concat(), &env, "", 4);
     assert_eq!(counts(&replaced), (1, 1, 0));
-    assert!(
-        replaced["left_out"]["secret/old/top"]
-            .to_string()
-            .contains("other numbers")
-    );
+    assert!(replaced["left_out"]["secret/old/top"].to_string().contains("other numbers"));
     let top = new.get("secret/data/old/top").await.expect(200);
     assert_eq!(top.body["data"]["data"], json!({ "password": "canary" }));
 }
@@ -111,9 +86,7 @@ async fn deleted_versions_and_settings_come_over_or_are_named() {
     let root = cluster.root(1);
     for mount in ["old", "new"] {
         let kind = json!({ "type": "kv", "options": { "version": "2" } });
-        root.post(&format!("sys/mounts/{mount}"), kind)
-            .await
-            .expect(204);
+        root.post(&format!("sys/mounts/{mount}"), kind).await.expect(204);
     }
     for version in 1..=5 {
         let secret = json!({ "data": { "n": version, "password": "canary" } });
@@ -122,10 +95,7 @@ async fn deleted_versions_and_settings_come_over_or_are_named() {
     for (path, body) in [
         ("old/delete/db", json!({ "versions": [2, 5] })),
         ("old/destroy/db", json!({ "versions": [3] })),
-        (
-            "old/metadata/db",
-            json!({ "max_versions": 2, "delete_version_after": "1h" }),
-        ),
+        ("old/metadata/db", json!({ "max_versions": 2, "delete_version_after": "1h" })),
         ("old/metadata/planned", json!({ "max_versions": 0 })),
         ("old/config", json!({ "max_versions": 3 })),
     ] {
@@ -140,20 +110,13 @@ async fn deleted_versions_and_settings_come_over_or_are_named() {
         assert_eq!(done["left_out"]["new/db"].as_array().map(Vec::len), Some(2));
     }
     for version in [1, 4] {
-        let copy = root
-            .get(&format!("new/data/db?version={version}"))
-            .await
-            .expect(200);
+        let copy = root.get(&format!("new/data/db?version={version}")).await.expect(200);
         assert_eq!(copy.body["data"]["data"]["n"], json!(version));
         assert_eq!(copy.body["data"]["metadata"]["deletion_time"], "");
     }
-    root.post("new/undelete/db", json!({ "versions": [2, 3, 5] }))
-        .await
-        .expect(204);
+    root.post("new/undelete/db", json!({ "versions": [2, 3, 5] })).await.expect(204);
     for version in [0, 2, 3, 5] {
-        root.get(&format!("new/data/db?version={version}"))
-            .await
-            .expect(404);
+        root.get(&format!("new/data/db?version={version}")).await.expect(404);
     }
     for (path, setting, value) in [
         ("new/config", "max_versions", json!(3)),
@@ -161,10 +124,7 @@ async fn deleted_versions_and_settings_come_over_or_are_named() {
         ("new/metadata/db", "delete_version_after", json!("1h0m0s")),
         ("new/metadata/planned", "current_version", json!(0)),
     ] {
-        assert_eq!(
-            root.get(path).await.expect(200).body["data"][setting],
-            value
-        );
+        assert_eq!(root.get(path).await.expect(200).body["data"][setting], value);
     }
 
     let latest = [&from[..], &["--to", "secret/part"]].concat();
@@ -199,9 +159,7 @@ async fn binary_values_are_marked_until_they_are_replaced() {
 async fn files_are_imported_into_both_kv_versions() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    root.post("sys/mounts/kv", json!({ "type": "kv" }))
-        .await
-        .expect(204);
+    root.post("sys/mounts/kv", json!({ "type": "kv" })).await.expect(204);
     let env = "A=canary\nB='x y'\n";
     let secret = json!({
         "kind": "Secret", "metadata": { "name": "db", "namespace": "prod" }, "data": { "password": "Y2FuYXJ5" }
@@ -216,11 +174,7 @@ async fn files_are_imported_into_both_kv_versions() {
             assert_eq!(counts(&done), copied);
         }
         let value = |body: &Json| {
-            if to == "kv" {
-                body["data"].clone()
-            } else {
-                body["data"]["data"].clone()
-            }
+            if to == "kv" { body["data"].clone() } else { body["data"]["data"].clone() }
         };
         let app = root.get(&format!("{at}/app")).await.expect(200);
         assert_eq!(value(&app.body), json!({ "A": "canary", "B": "x y" }));
@@ -241,9 +195,7 @@ impl Moto {
         let program = client_program("HOLDFAST_MOTO")?;
         let port = free_port().to_string();
         let mut moto = Command::new(program);
-        moto.args(["-H", "127.0.0.1", "-p", &port])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
+        moto.args(["-H", "127.0.0.1", "-p", &port]).stdout(Stdio::null()).stderr(Stdio::null());
         Some(Self {
             _process: Process(moto.spawn().expect("moto")),
             endpoint: format!("http://127.0.0.1:{port}"),
@@ -267,11 +219,7 @@ impl Moto {
             let answer = request.send().await.map_err(|error| error.to_string())?;
             let is_success = answer.status().is_success();
             let text = answer.text().await.unwrap_or_default();
-            if is_success {
-                Ok(serde_json::from_str(&text).expect("JSON"))
-            } else {
-                Err(text)
-            }
+            if is_success { Ok(serde_json::from_str(&text).expect("JSON")) } else { Err(text) }
         })
         .await
     }
@@ -283,11 +231,9 @@ async fn aws_secrets_are_imported() {
         return;
     };
     let cluster = Cluster::ready(1).await;
-    for (name, value) in [
-        ("prod/db", r#"{"password": "canary"}"#),
-        ("prod/key", "canary"),
-        ("test/x", "1"),
-    ] {
+    for (name, value) in
+        [("prod/db", r#"{"password": "canary"}"#), ("prod/key", "canary"), ("test/x", "1")]
+    {
         let token = "0".repeat(32);
         let secret = json!({ "Name": name, "SecretString": value, "ClientRequestToken": token });
         moto.call("CreateSecret", secret).await;
@@ -298,19 +244,9 @@ async fn aws_secrets_are_imported() {
         ("AWS_REGION", "eu-west-1"),
         ("AWS_ENDPOINT_URL", moto.endpoint.as_str()),
     ];
-    let done = import(
-        &cluster,
-        &["aws", "prod/", "--to", "secret/aws"],
-        &env,
-        "",
-        0,
-    );
+    let done = import(&cluster, &["aws", "prod/", "--to", "secret/aws"], &env, "", 0);
     assert_eq!(counts(&done), (2, 0, 0));
-    let key = cluster
-        .root(1)
-        .get("secret/data/aws/prod/key")
-        .await
-        .expect(200);
+    let key = cluster.root(1).get("secret/data/aws/prod/key").await.expect(200);
     assert_eq!(key.body["data"]["data"], json!({ "value": "canary" }));
 }
 
@@ -395,10 +331,7 @@ async fn secrets_of_google_and_azure_are_imported() {
     let file = cluster.dir().join("key.json");
     std::fs::write(&file, credentials.to_string()).expect("a file");
     let env = [
-        (
-            "GOOGLE_APPLICATION_CREDENTIALS",
-            file.to_str().expect("text"),
-        ),
+        ("GOOGLE_APPLICATION_CREDENTIALS", file.to_str().expect("text")),
         ("CLOUDSDK_API_ENDPOINT_OVERRIDES_SECRETMANAGER", &url),
         ("AZURE_AUTHORITY_HOST", &url),
         ("AZURE_TENANT_ID", "tenant"),
@@ -406,14 +339,8 @@ async fn secrets_of_google_and_azure_are_imported() {
         ("AZURE_CLIENT_SECRET", "canary"),
     ];
     for (args, key) in [
-        (
-            &["gcp", "app-", "--to", "secret/gcp"][..],
-            json!({ "binary": "/w==" }),
-        ),
-        (
-            &["azure", &url, "app-", "--to", "secret/azure"],
-            json!({ "value": "canary" }),
-        ),
+        (&["gcp", "app-", "--to", "secret/gcp"][..], json!({ "binary": "/w==" })),
+        (&["azure", &url, "app-", "--to", "secret/azure"], json!({ "value": "canary" })),
     ] {
         let limited = [args, &["--max-size", "0"]].concat();
         let done = Command::new(binary())
@@ -425,31 +352,12 @@ async fn secrets_of_google_and_azure_are_imported() {
             .output()
             .expect("holdfast");
         let text = String::from_utf8_lossy(&done.stderr).into_owned();
-        assert!(
-            text.contains("--max-size") && !done.status.success(),
-            "{text}"
-        );
+        assert!(text.contains("--max-size") && !done.status.success(), "{text}");
         assert_eq!(counts(&import(&cluster, args, &env, "", 0)), (2, 0, 0));
-        let to = args
-            .last()
-            .expect("a path")
-            .replace("secret/", "secret/data/");
-        let found = cluster
-            .root(1)
-            .get(&format!("{to}/app-key"))
-            .await
-            .expect(200);
+        let to = args.last().expect("a path").replace("secret/", "secret/data/");
+        let found = cluster.root(1).get(&format!("{to}/app-key")).await.expect(200);
         assert_eq!(found.body["data"]["data"], key);
     }
-    let all = import(
-        &cluster,
-        &["azure", &url, "--to", "secret/azure"],
-        &env,
-        "",
-        4,
-    );
-    assert_eq!(
-        all["left_out"],
-        json!({ "off": ["it is disabled at the source"] })
-    );
+    let all = import(&cluster, &["azure", &url, "--to", "secret/azure"], &env, "", 4);
+    assert_eq!(all["left_out"], json!({ "off": ["it is disabled at the source"] }));
 }

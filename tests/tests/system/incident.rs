@@ -15,10 +15,7 @@ fn incident(cluster: &Cluster, args: &[&str]) -> Output {
 }
 
 fn revoke(cluster: &Cluster, accessor: &str) -> Json {
-    let done = incident(
-        cluster,
-        &["revoke", "--accessor", accessor, "--yes", "--json"],
-    );
+    let done = incident(cluster, &["revoke", "--accessor", accessor, "--yes", "--json"]);
     assert!(done.status.success(), "{done:?}");
     serde_json::from_slice(&done.stdout).expect("a JSON object")
 }
@@ -43,9 +40,7 @@ async fn leaked_token_is_revoked_and_its_requests_reported() {
     let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
     root.post("sys/audit/file", device).await.expect(204);
     let secret = json!({ "data": { "password": "canary" } });
-    root.post("secret/data/app", secret.clone())
-        .await
-        .expect(200);
+    root.post("secret/data/app", secret.clone()).await.expect(200);
     let (token, accessor) = leaked_token(&root).await;
     let thief = cluster.http(1).with_token(&token);
     thief.get("secret/data/app").await.expect(200);
@@ -98,48 +93,27 @@ async fn leaked_token_is_revoked_and_its_requests_reported() {
 async fn incident_with_an_incomplete_plan_stays_open() {
     let mut cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    root.post("secret/data/app", json!({ "data": { "k": 1 } }))
-        .await
-        .expect(200);
+    root.post("secret/data/app", json!({ "data": { "k": 1 } })).await.expect(200);
     let (_, filtered) = leaked_token(&root).await;
     for (since, code) in [("2999-01-01T00:00:00Z", 1), ("1h", 0)] {
-        let done = incident(
-            &cluster,
-            &["revoke", "--accessor", &filtered, "--yes", "--since", since],
-        );
+        let done =
+            incident(&cluster, &["revoke", "--accessor", &filtered, "--yes", "--since", since]);
         assert_eq!(done.status.code(), Some(code), "{done:?}");
     }
-    root.get(&format!("sys/incident/open/{filtered}"))
-        .await
-        .expect(200);
+    root.get(&format!("sys/incident/open/{filtered}")).await.expect(200);
 
     let (token, accessor) = leaked_token(&root).await;
     let policy = "path \"*\" { policy = \"sudo\" } path \"secret/*\" { policy = \"deny\" }";
-    root.post("sys/policies/acl/responder", json!({ "policy": policy }))
-        .await
-        .expect(204);
-    let made = root
-        .post("auth/token/create", json!({ "policies": ["responder"] }))
-        .await;
-    cluster.keys.root_token = made.body["auth"]["client_token"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    root.post("sys/policies/acl/responder", json!({ "policy": policy })).await.expect(204);
+    let made = root.post("auth/token/create", json!({ "policies": ["responder"] })).await;
+    cluster.keys.root_token = made.body["auth"]["client_token"].as_str().unwrap().to_owned();
     // The last run has only the stored plan.
     for (flag, code) in [("--dry-run", 0), ("--yes", 4), ("--yes", 4)] {
-        let done = incident(
-            &cluster,
-            &["revoke", "--accessor", &accessor, "--json", flag],
-        );
+        let done = incident(&cluster, &["revoke", "--accessor", &accessor, "--json", flag]);
         assert_eq!(done.status.code(), Some(code), "{done:?}");
         let shown: Json = serde_json::from_slice(&done.stdout).unwrap();
         assert_eq!(shown["complete"], false, "{shown}");
     }
-    root.with_token(&token)
-        .get("secret/data/app")
-        .await
-        .expect(403);
-    root.get(&format!("sys/incident/open/{accessor}"))
-        .await
-        .expect(200);
+    root.with_token(&token).get("secret/data/app").await.expect(403);
+    root.get(&format!("sys/incident/open/{accessor}")).await.expect(200);
 }

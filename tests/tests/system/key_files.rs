@@ -16,9 +16,7 @@ async fn rotating(cluster: &Cluster) -> std::io::Result<String> {
             tokio::spawn(async move { tokio::io::copy_bidirectional(&mut from, &mut to?).await });
         }
     });
-    Ok(format!(
-        "--addr=http://{own} --request-header=Connection=close"
-    ))
+    Ok(format!("--addr=http://{own} --request-header=Connection=close"))
 }
 
 /// Runs a section of the script in the directory of `home`, against the nodes of `cluster`.

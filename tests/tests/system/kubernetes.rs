@@ -61,18 +61,11 @@ impl Fixture {
                 kubernetes.apply(&object).await;
             }
         }
-        kubernetes
-            .add_namespace("default", &["app", "default"])
-            .await;
+        kubernetes.add_namespace("default", &["app", "default"]).await;
         let ca_file = cluster.dir().join("api-ca.pem");
         std::fs::write(&ca_file, cluster.api_ca.as_deref().expect("TLS")).expect("a file");
         let root = cluster.root(1);
-        let fixture = Self {
-            kubernetes,
-            cluster,
-            root,
-            ca_file,
-        };
+        let fixture = Self { kubernetes, cluster, root, ca_file };
         fixture.configure().await;
         Some(fixture)
     }
@@ -86,22 +79,16 @@ impl Fixture {
             "kubernetes_host": kubernetes.url(), "kubernetes_ca_cert": kubernetes.ca_pem,
             "token_reviewer_jwt": kubernetes.token("holdfast", "holdfast").await,
         });
-        root.post("auth/kubernetes/config", config)
-            .await
-            .expect(204);
+        root.post("auth/kubernetes/config", config).await.expect(204);
         let policy = r#"
             path "secret/data/app/*" { capabilities = ["read", "subscribe"] }
             path "sys/events/subscribe/kv*" { capabilities = ["read"] }"#;
-        root.post("sys/policies/acl/app", json!({ "policy": policy }))
-            .await
-            .expect(204);
+        root.post("sys/policies/acl/app", json!({ "policy": policy })).await.expect(204);
         let role = json!({
             "bound_service_account_names": "app", "bound_service_account_namespaces": "default",
             "token_policies": "app", "token_ttl": "1h",
         });
-        root.post("auth/kubernetes/role/app", role)
-            .await
-            .expect(200);
+        root.post("auth/kubernetes/role/app", role).await.expect(200);
         self.write_secret(CANARY).await;
     }
 
@@ -128,10 +115,7 @@ impl Fixture {
             .env("HOME", self.cluster.dir())
             .kill_on_drop(true);
         let log = std::fs::File::create(log).expect("a log file");
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         command.spawn().expect("the component starts")
     }
 
@@ -145,9 +129,7 @@ impl Fixture {
 async fn mount(socket: &Path, volume: &str, attributes: Value) -> Result<MountResponse, Status> {
     let origin = Uri::from_static("http://localhost");
     let mut provider = CsiDriverProviderClient::with_origin(over_socket(socket), origin);
-    let version = VersionRequest {
-        version: "v1alpha1".to_owned(),
-    };
+    let version = VersionRequest { version: "v1alpha1".to_owned() };
     let version = provider.version(version).await?.into_inner();
     assert_eq!(version.version, "v1alpha1");
     let request = MountRequest {
@@ -156,27 +138,19 @@ async fn mount(socket: &Path, volume: &str, attributes: Value) -> Result<MountRe
         permission: "420".to_owned(),
         ..MountRequest::default()
     };
-    provider
-        .mount(request)
-        .await
-        .map(tonic::Response::into_inner)
+    provider.mount(request).await.map(tonic::Response::into_inner)
 }
 
 async fn csi_provider_delivers_files(fixture: &Fixture) {
     let socket = fixture.cluster.dir().join("vault.sock");
     let args = ["csi", "--socket", socket.to_str().expect("text")];
     let _provider = fixture.component("holdfast-csi", &args).await;
-    eventually("the socket", || async {
-        UnixStream::connect(&socket).await.is_ok()
-    })
-    .await;
+    eventually("the socket", || async { UnixStream::connect(&socket).await.is_ok() }).await;
     let kubernetes = &fixture.kubernetes;
     for object in manifest("example-csi.yaml") {
         kubernetes.apply(&object).await;
     }
-    let pod = kubernetes
-        .get("/api/v1/namespaces/default/pods/app-csi")
-        .await;
+    let pod = kubernetes.get("/api/v1/namespaces/default/pods/app-csi").await;
     let attributes = |role: &str| {
         json!({
             "roleName": role,
@@ -205,29 +179,15 @@ async fn csi_provider_delivers_files(fixture: &Fixture) {
         json!({ "apiGroups": [""], "resources": ["serviceaccounts/token"], "verbs": ["create"] });
     let rules = json!({ "rules": [rule] });
     kubernetes.send("PATCH", role, MERGE, &rules).await;
-    let made = until("the right to create tokens", WAIT, || {
-        mount(&socket, "a", attributes("app"))
-    })
-    .await;
+    let made =
+        until("the right to create tokens", WAIT, || mount(&socket, "a", attributes("app"))).await;
     for answer in [&made, &passed] {
-        let files: Vec<_> = answer
-            .files
-            .iter()
-            .map(|file| (&*file.path, file.mode, &*file.contents))
-            .collect();
-        assert_eq!(
-            files,
-            [
-                ("password", 0o400, CANARY.as_bytes()),
-                ("port", 0o644, b"5432")
-            ]
-        );
+        let files: Vec<_> =
+            answer.files.iter().map(|file| (&*file.path, file.mode, &*file.contents)).collect();
+        assert_eq!(files, [("password", 0o400, CANARY.as_bytes()), ("port", 0o644, b"5432")]);
     }
     assert!(made.object_version == passed.object_version && !made.object_version.is_empty());
-    let refused = mount(&socket, "a", attributes("other"))
-        .await
-        .err()
-        .expect("a refusal");
+    let refused = mount(&socket, "a", attributes("other")).await.err().expect("a refusal");
     assert!(refused.message().contains("role other"), "{refused}");
     let log = fixture.log("csi");
     assert!(!log.contains(CANARY) && !log.contains(token), "{log}");
@@ -254,10 +214,7 @@ async fn start_webhook(fixture: &Fixture) -> Child {
 /// A pod that was written for Vault's injector, with further annotations.
 fn annotated_pod(more: &[(&str, &str)]) -> Value {
     let mut annotations = json!({});
-    for (name, value) in [("agent-inject", "true"), ("role", "app")]
-        .iter()
-        .chain(more)
-    {
+    for (name, value) in [("agent-inject", "true"), ("role", "app")].iter().chain(more) {
         annotations[format!("vault.hashicorp.com/{name}")] = json!(value);
     }
     json!({
@@ -311,16 +268,9 @@ async fn webhook_adds_the_agent(fixture: &Fixture) {
         let left = kubernetes.admit(namespace, &pod).await.expect("a pod");
         assert_eq!(names(&left["spec"]["containers"]), ["app"], "{namespace}");
     }
-    let own = annotated_pod(&[
-        ("role", ""),
-        ("agent-configmap", "own"),
-        ("tls-secret", "own"),
-    ]);
+    let own = annotated_pod(&[("role", ""), ("agent-configmap", "own"), ("tls-secret", "own")]);
     kubernetes.admit("default", &own).await.expect("a pod");
-    let proxied = annotated_pod(&[
-        ("agent-inject-token", "true"),
-        ("proxy-address", "http://a"),
-    ]);
+    let proxied = annotated_pod(&[("agent-inject-token", "true"), ("proxy-address", "http://a")]);
     let refusal = kubernetes.admit("default", &proxied).await;
     let refusal = refusal.expect_err("a refusal");
     let log = fixture.log("webhook");
@@ -349,13 +299,7 @@ async fn init_container_writes_the_files(fixture: &Fixture, pod: &Value) {
     let container = &pod["spec"]["initContainers"][0];
     let mut agent = Command::new(binary());
     agent.env_clear().env("HOME", &dir);
-    agent.args(
-        container["args"]
-            .as_array()
-            .expect("arguments")
-            .iter()
-            .map(here),
-    );
+    agent.args(container["args"].as_array().expect("arguments").iter().map(here));
     for variable in container["env"].as_array().expect("variables") {
         if variable["value"].is_string() {
             agent.env(here(&variable["name"]), here(&variable["value"]));
@@ -376,17 +320,9 @@ async fn controller_follows_the_spec(fixture: &Fixture, name: &str) {
     let data = kubernetes.get(&secret).await["data"].clone();
     for (spec, message, kind) in [
         // This type needs other keys, so the Secret must stay.
-        (
-            json!({ "type": "kubernetes.io/tls" }),
-            "invalid data",
-            "Opaque",
-        ),
+        (json!({ "type": "kubernetes.io/tls" }), "invalid data", "Opaque"),
         (json!({ "type": "example.com/db" }), "", "example.com/db"),
-        (
-            json!({ "serviceAccount": "default" }),
-            "controller.serviceAccounts",
-            "example.com/db",
-        ),
+        (json!({ "serviceAccount": "default" }), "controller.serviceAccounts", "example.com/db"),
     ] {
         let patch = json!({ "spec": spec });
         let changed = kubernetes.send("PATCH", resource, MERGE, &patch).await;
@@ -426,10 +362,7 @@ async fn controller_syncs_secrets(fixture: &Fixture) {
             if secret["data"] == json!({ "DB_PASSWORD": encoded }) {
                 return Ok(secret);
             }
-            Err((
-                kubernetes.get(resource).await["status"].clone(),
-                fixture.log("controller"),
-            ))
+            Err((kubernetes.get(resource).await["status"].clone(), fixture.log("controller")))
         })
         .await
     };
@@ -440,9 +373,7 @@ async fn controller_syncs_secrets(fixture: &Fixture) {
     // A change restarts the application.
     fixture.write_secret("pass-canary-2").await;
     let refresh = |seconds: u64| json!({ "spec": { "refreshSeconds": seconds } });
-    kubernetes
-        .send("PATCH", resource, MERGE, &refresh(600))
-        .await;
+    kubernetes.send("PATCH", resource, MERGE, &refresh(600)).await;
     synced("app-db", "pass-canary-2").await;
     let deployment = "/apis/apps/v1/namespaces/default/deployments/app";
     eventually("a restart", || async {
@@ -458,20 +389,13 @@ async fn controller_syncs_secrets(fixture: &Fixture) {
 
     // Another target replaces the first one, but never a Secret of somebody else.
     let target = |name: &str| json!({ "spec": { "target": name } });
-    kubernetes
-        .send("PATCH", resource, MERGE, &target("foreign"))
-        .await;
+    kubernetes.send("PATCH", resource, MERGE, &target("foreign")).await;
     eventually("the conflict", || async {
         kubernetes.get(resource).await["status"]["conditions"][0]["reason"] == "Conflict"
     })
     .await;
-    assert_eq!(
-        kubernetes.get(&format!("{secrets}/foreign")).await["data"],
-        foreign["data"]
-    );
-    kubernetes
-        .send("PATCH", resource, MERGE, &target("renamed"))
-        .await;
+    assert_eq!(kubernetes.get(&format!("{secrets}/foreign")).await["data"], foreign["data"]);
+    kubernetes.send("PATCH", resource, MERGE, &target("renamed")).await;
     synced("renamed", "pass-canary-3").await;
     eventually("the former Secret to be deleted", || async {
         kubernetes.get(&format!("{secrets}/app-db")).await.is_null()
@@ -489,10 +413,7 @@ async fn secrets_reach_kubernetes() {
     };
     // The controller's test changes the secret.
     csi_provider_delivers_files(&fixture).await;
-    tokio::join!(
-        webhook_adds_the_agent(&fixture),
-        controller_syncs_secrets(&fixture),
-    );
+    tokio::join!(webhook_adds_the_agent(&fixture), controller_syncs_secrets(&fixture),);
 }
 
 /// With `fsGroup`, kubelet gives the group access to every file of the volume.

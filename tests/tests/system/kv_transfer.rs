@@ -28,10 +28,7 @@ fn run(cluster: &Cluster, token: &str, args: &str, code: i32) -> (String, String
 }
 
 async fn put(root: &Http, path: &str, value: &str) {
-    let (path, body) = (
-        format!("secret/data/{path}"),
-        json!({ "data": { "v": value } }),
-    );
+    let (path, body) = (format!("secret/data/{path}"), json!({ "data": { "v": value } }));
     root.post(&path, body).await.expect(200);
 }
 
@@ -128,10 +125,7 @@ async fn same_command_finishes_a_folder_after_the_node_was_killed() {
     let (left, moved) = (below(&root, "old").await, below(&root, "new").await);
     assert!(!left.is_empty(), "the node was killed too late");
     assert_eq!(left.len() + moved.len(), SECRETS);
-    assert_eq!(
-        left.into_iter().chain(moved).collect::<BTreeSet<_>>(),
-        names
-    );
+    assert_eq!(left.into_iter().chain(moved).collect::<BTreeSet<_>>(), names);
 
     run(&cluster, &token, args, 0);
     assert!(below(&root, "old").await.is_empty());

@@ -41,16 +41,11 @@ impl Balancer {
             .replace("    user haproxy\n    group haproxy\n", "")
             .replace("/etc/haproxy", &dir.to_string_lossy())
             .replace("bind :8200", &format!("bind 127.0.0.1:{port}"))
-            .replace(
-                "default-server",
-                &format!("default-server source {BALANCER}"),
-            );
+            .replace("default-server", &format!("default-server source {BALANCER}"));
         for node in &cluster.nodes {
             let name = format!("node{}.example.com", node.id);
             let address = node.api.trim_start_matches("https://");
-            text = text
-                .replace(&format!("{name}:8200"), address)
-                .replace(&name, "localhost");
+            text = text.replace(&format!("{name}:8200"), address).replace(&name, "localhost");
         }
         let (config, log) = (dir.join("haproxy.cfg"), dir.join("haproxy.log"));
         fs::write(&config, text).expect("a file");
@@ -79,17 +74,11 @@ fn read(path: &Path) -> String {
 /// A cluster with an audit device, and with the setting that the example names.
 async fn cluster_for(example: &str) -> Cluster {
     let text = read(&Path::new(EXAMPLES).join(example));
-    let flag = text
-        .split_whitespace()
-        .find_map(|word| word.strip_prefix("--"));
+    let flag = text.split_whitespace().find_map(|word| word.strip_prefix("--"));
     let key = flag.expect("a flag").replace('-', "_");
     let cluster = Cluster::configured_for_load(3).made_ready().await;
     let setting = json!({ &key: BALANCER });
-    cluster
-        .root(1)
-        .post("sys/cluster/settings", setting)
-        .await
-        .expect(200);
+    cluster.root(1).post("sys/cluster/settings", setting).await.expect(200);
     for id in 1..=3 {
         eventually("the setting to apply", async || {
             cluster.root(id).get("sys/ha-status").await.body["answered_by"][&key][0].is_string()
@@ -97,11 +86,7 @@ async fn cluster_for(example: &str) -> Cluster {
         .await;
     }
     let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    cluster
-        .root(1)
-        .post("sys/audit/file", device)
-        .await
-        .expect(204);
+    cluster.root(1).post("sys/audit/file", device).await.expect(204);
     cluster
 }
 
@@ -113,17 +98,13 @@ async fn bound_role(cluster: &Cluster) -> Json {
     let role =
         json!({ "role_id": "app", "secret_id_bound_cidrs": cidr, "token_bound_cidrs": cidr });
     root.post("auth/approle/role/app", role).await.expect(204);
-    let made = root
-        .post("auth/approle/role/app/secret-id", json!({}))
-        .await;
+    let made = root.post("auth/approle/role/app/secret-id", json!({})).await;
     json!({ "role_id": "app", "secret_id": made.expect(200).body["data"]["secret_id"] })
 }
 
 /// A client at an address. It opens a connection for each request, and always claims to be `claimed`.
 fn client_at(cluster: &Cluster, address: &str, claimed: &str) -> reqwest::Client {
-    builder_at(cluster, address, claimed)
-        .build()
-        .expect("a client")
+    builder_at(cluster, address, claimed).build().expect("a client")
 }
 
 fn builder_at(cluster: &Cluster, address: &str, claimed: &str) -> reqwest::ClientBuilder {
@@ -155,10 +136,7 @@ fn audited(cluster: &Cluster, prefix: &str) -> BTreeSet<(usize, String)> {
     for node in &cluster.nodes {
         let log = fs::read_to_string(node.data.join("audit/audit.log")).unwrap_or_default();
         // The last line can be incomplete.
-        for record in log
-            .lines()
-            .filter_map(|line| serde_json::from_str::<Json>(line).ok())
-        {
+        for record in log.lines().filter_map(|line| serde_json::from_str::<Json>(line).ok()) {
             let text = |name: &str| record["request"][name].as_str().unwrap_or("").to_owned();
             if text("path").starts_with(prefix) {
                 found.insert((node.id, text("remote_address")));
@@ -199,19 +177,12 @@ async fn check_bound_logins(cluster: &Cluster, url: &str, login: &Json) {
 async fn check_grpc_and_events(cluster: &Cluster, url: &str) {
     let token = cluster.keys.root_token.as_str();
     let ca = cluster.api_ca.clone().expect("a CA");
-    let sdk = Client::builder()
-        .addr(url)
-        .ca_cert(ca)
-        .token(Token::new(token));
+    let sdk = Client::builder().addr(url).ca_cert(ca).token(Token::new(token));
     let sdk = sdk.build().expect("a client");
     let mut watch = sdk.watch("secret/");
     watch.connect().await.expect("a subscription");
     let secret = json!({ "data": { "a": "b" } });
-    cluster
-        .root(1)
-        .post("secret/data/a", secret)
-        .await
-        .expect(200);
+    cluster.root(1).post("secret/data/a", secret).await.expect(200);
     let event = timeout(STEP_TIME, watch.next()).await;
     assert!(matches!(event, Ok(Ok(Event::Changed(_)))), "{event:?}");
     let addresses = audited_addresses(cluster, "sys/events/subscribe");
@@ -222,13 +193,7 @@ async fn check_grpc_and_events(cluster: &Cluster, url: &str) {
         path: "by-grpc".to_owned(),
         ..GetRequest::default()
     };
-    let mut frame = vec![
-        0,
-        0,
-        0,
-        0,
-        u8::try_from(get.encoded_len()).expect("a short message"),
-    ];
+    let mut frame = vec![0, 0, 0, 0, u8::try_from(get.encoded_len()).expect("a short message")];
     frame.extend(get.encode_to_vec());
     let call = builder_at(cluster, CLIENT, "10.9.9.9")
         .http2_prior_knowledge()
@@ -249,32 +214,19 @@ async fn check_partial_restore(cluster: &Cluster, url: &str) {
     let policy = r#"path "sys/storage/*" { policy = "sudo" }
         path "secret/*" { capabilities = ["read", "update", "list", "scan"] }
         path "secret/data/app/b" { policy = "read" }"#;
-    root.post("sys/policies/acl/p", json!({ "policy": policy }))
-        .await
-        .expect(204);
-    let created = root
-        .post("auth/token/create", json!({ "policies": ["p"] }))
-        .await;
-    let token = created.body["auth"]["client_token"]
-        .as_str()
-        .expect("a token");
+    root.post("sys/policies/acl/p", json!({ "policy": policy })).await.expect(204);
+    let created = root.post("auth/token/create", json!({ "policies": ["p"] })).await;
+    let token = created.body["auth"]["client_token"].as_str().expect("a token");
     let ca = cluster.dir().join("cli-ca.pem");
     fs::write(&ca, cluster.api_ca.as_ref().expect("a CA")).expect("a file");
     let write_and_run = async |value: &str, args: &[&str]| {
         for name in ["a", "b", "c"] {
-            root.post(
-                &format!("secret/data/app/{name}"),
-                json!({ "data": { "v": value } }),
-            )
-            .await
-            .expect(200);
+            root.post(&format!("secret/data/app/{name}"), json!({ "data": { "v": value } }))
+                .await
+                .expect(200);
         }
         let mut command = crate::snapshots::command(url, token, args);
-        command
-            .env("HOLDFAST_CACERT", &ca)
-            .current_dir(cluster.dir())
-            .output()
-            .expect("a process")
+        command.env("HOLDFAST_CACERT", &ca).current_dir(cluster.dir()).output().expect("a process")
     };
     write_and_run("good", &["save", "backup"]).await;
     let output = write_and_run("bad", &["restore", "backup", "--path", "secret/app"]).await;
@@ -308,17 +260,13 @@ async fn check_example(example: &str) {
     // A restarted node is sealed, and gets no requests.
     let follower = cluster.followers().await[0];
     cluster.node(follower).stop();
-    balancer
-        .wait_for(&format!("nodes/node{follower} is DOWN"))
-        .await;
+    balancer.wait_for(&format!("nodes/node{follower} is DOWN")).await;
     cluster.start(follower).await;
     let sealed = format!("nodes/node{follower} failed, reason: Layer7 wrong status, code: 503");
     balancer.wait_for(&sealed).await;
     let client = client_at(&cluster, CLIENT, "10.9.9.9");
     for _ in &cluster.nodes {
-        log_in(&client, &balancer.url, &login)
-            .await
-            .expect("a token");
+        log_in(&client, &balancer.url, &login).await.expect("a token");
     }
 
     // It is the last node, and key holders reach it.
@@ -365,9 +313,7 @@ async fn unexpected_proxy_header_is_logged_once_with_the_setting() {
     let warnings = || {
         let log = read(&cluster.nodes[0].log);
         let lines = log.lines().filter(|line| line.contains(BALANCER));
-        lines
-            .filter(|line| line.contains("api.proxy_protocol_authorized_addrs"))
-            .count()
+        lines.filter(|line| line.contains("api.proxy_protocol_authorized_addrs")).count()
     };
     eventually("the warning", || ready(warnings() > 0)).await;
     // Another balancer sends one more header from the same address.
@@ -384,24 +330,15 @@ async fn sdk_does_not_repeat_a_write_whose_node_failed() {
         return;
     }
     let (cluster, port) = (Cluster::configured_for_load(1), free_port());
-    let (dir, node) = (
-        cluster.dir(),
-        std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
-    );
-    fs::copy(
-        dir.join("certs/node-1.key"),
-        dir.join("certs/node-1.pem.key"),
-    )
-    .unwrap();
+    let (dir, node) = (cluster.dir(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    fs::copy(dir.join("certs/node-1.key"), dir.join("certs/node-1.pem.key")).unwrap();
     let config = format!(
         "listen a\nmode http\nbind 127.0.0.1:{port} ssl crt certs/node-1.pem alpn h2\nserver a {}\n",
         node.local_addr().unwrap()
     );
     fs::write(dir.join("h2.cfg"), config).unwrap();
     let mut command = Command::new(HAPROXY);
-    command
-        .args(["-db", "-n", "100", "-f", "h2.cfg"])
-        .current_dir(dir);
+    command.args(["-db", "-n", "100", "-f", "h2.cfg"]).current_dir(dir);
     let _balancer = Process::start(command, &dir.join("haproxy.log"));
     let (received, writes) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
@@ -419,10 +356,7 @@ async fn sdk_does_not_repeat_a_write_whose_node_failed() {
         .ca_cert(cluster.api_ca.clone().unwrap())
         .build()
         .unwrap();
-    eventually("the balancer", async || {
-        sdk.read("sys/health").await.is_ok()
-    })
-    .await;
+    eventually("the balancer", async || sdk.read("sys/health").await.is_ok()).await;
     assert!(sdk.write("auth/token/create", json!({})).await.is_err());
     assert_eq!(writes.try_iter().count(), 1);
 }

@@ -39,13 +39,7 @@ impl Machine {
     pub(crate) fn command(&self, args: &[String]) -> Command {
         let mut command = Command::new(&self.binary);
         command
-            .args([
-                "server",
-                "--die-with-parent",
-                "--address",
-                &self.address,
-                "--data-dir",
-            ])
+            .args(["server", "--die-with-parent", "--address", &self.address, "--data-dir"])
             .arg(&self.dir)
             .envs(self.variables.clone())
             .envs(self.clock.clone())
@@ -56,11 +50,7 @@ impl Machine {
     pub(crate) fn start(&mut self, args: &[String]) {
         let log = self.dir.with_added_extension("log");
         let log = OpenOptions::new().create(true).append(true).open(log);
-        let child = self
-            .command(args)
-            .stdin(Stdio::null())
-            .stderr(log.unwrap())
-            .spawn();
+        let child = self.command(args).stdin(Stdio::null()).stderr(log.unwrap()).spawn();
         self.process = Some(Process(child.unwrap()));
     }
 
@@ -105,20 +95,16 @@ impl Machine {
     }
 
     pub(crate) async fn unseal(&self, share: &str) {
-        until(
-            "the node to be unsealed",
-            Duration::from_secs(20),
-            || async {
-                if !self.dir.join("ca.pem").exists() {
-                    return Err(self.log());
-                }
-                let body = Some(json!({ "key": share }));
-                match self.http().try_send("PUT", "sys/unseal", body).await {
-                    Ok(answer) if answer.body["sealed"] == json!(false) => Ok(()),
-                    _ => Err(self.log()),
-                }
-            },
-        )
+        until("the node to be unsealed", Duration::from_secs(20), || async {
+            if !self.dir.join("ca.pem").exists() {
+                return Err(self.log());
+            }
+            let body = Some(json!({ "key": share }));
+            match self.http().try_send("PUT", "sys/unseal", body).await {
+                Ok(answer) if answer.body["sealed"] == json!(false) => Ok(()),
+                _ => Err(self.log()),
+            }
+        })
         .await;
     }
 }
@@ -130,26 +116,19 @@ pub(crate) struct Keys {
 }
 
 pub(crate) async fn initialize(first: &Machine) -> Keys {
-    let made = until(
-        "the cluster to be initialised",
-        Duration::from_secs(20),
-        || async {
-            if !first.dir.join("ca.pem").exists() {
-                return Err(first.log());
-            }
-            let body = json!({ "secret_shares": 1, "secret_threshold": 1 });
-            match first.http().try_send("PUT", "sys/init", Some(body)).await {
-                Ok(answer) if answer.status == 200 => Ok(answer.body),
-                _ => Err(first.log()),
-            }
-        },
-    )
+    let made = until("the cluster to be initialised", Duration::from_secs(20), || async {
+        if !first.dir.join("ca.pem").exists() {
+            return Err(first.log());
+        }
+        let body = json!({ "secret_shares": 1, "secret_threshold": 1 });
+        match first.http().try_send("PUT", "sys/init", Some(body)).await {
+            Ok(answer) if answer.status == 200 => Ok(answer.body),
+            _ => Err(first.log()),
+        }
+    })
     .await;
     let text = |value: &Value| value.as_str().unwrap().to_owned();
-    let keys = Keys {
-        share: text(&made["keys"][0]),
-        root: text(&made["root_token"]),
-    };
+    let keys = Keys { share: text(&made["keys"][0]), root: text(&made["root_token"]) };
     first.unseal(&keys.share).await;
     let ca_key = first.dir.join("ca.key");
     eventually("the authority's key to leave the disk", || {
@@ -177,41 +156,29 @@ pub(crate) fn invite(machine: &Machine, keys: &Keys, args: &[&str]) -> Vec<Strin
     let errors = String::from_utf8_lossy(&output.stderr);
     let made: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{errors}"));
     let text = |name: &str| made[name].as_str().unwrap().to_owned();
-    [
-        "--join".to_owned(),
-        text("join"),
-        "--token".to_owned(),
-        text("token"),
-    ]
-    .into()
+    ["--join".to_owned(), text("join"), "--token".to_owned(), text("token")].into()
 }
 
 /// Waits until exactly these machines, and the first one, are members with a vote.
 pub(crate) async fn await_voters(via: &Machine, keys: &Keys, machines: &[&Machine]) {
     let http = via.http().with_token(&keys.root);
-    until(
-        "all members to have a vote",
-        Duration::from_secs(40),
-        || async {
-            let answer = http.get("sys/storage/raft/configuration").await;
-            let servers = answer.body["data"]["config"]["servers"].as_array().cloned();
-            let servers = servers.unwrap_or_default();
-            let found = servers.iter().map(|server| {
-                let id = server["node_id"].as_str().unwrap().to_owned();
-                (id, server["voter"].as_bool().unwrap())
-            });
-            let ready = machines
-                .iter()
-                .all(|machine| machine.dir.join("holdfast.toml").exists());
-            let wanted = || machines.iter().map(|machine| (node_id(machine), true));
-            let first = std::iter::once(("1".to_owned(), true));
-            if ready && found.collect::<BTreeMap<_, _>>() == wanted().chain(first).collect() {
-                Ok(())
-            } else {
-                Err(answer.text)
-            }
-        },
-    )
+    until("all members to have a vote", Duration::from_secs(40), || async {
+        let answer = http.get("sys/storage/raft/configuration").await;
+        let servers = answer.body["data"]["config"]["servers"].as_array().cloned();
+        let servers = servers.unwrap_or_default();
+        let found = servers.iter().map(|server| {
+            let id = server["node_id"].as_str().unwrap().to_owned();
+            (id, server["voter"].as_bool().unwrap())
+        });
+        let ready = machines.iter().all(|machine| machine.dir.join("holdfast.toml").exists());
+        let wanted = || machines.iter().map(|machine| (node_id(machine), true));
+        let first = std::iter::once(("1".to_owned(), true));
+        if ready && found.collect::<BTreeMap<_, _>>() == wanted().chain(first).collect() {
+            Ok(())
+        } else {
+            Err(answer.text)
+        }
+    })
     .await;
 }
 
@@ -229,9 +196,7 @@ pub(crate) async fn await_write(machine: &Machine, keys: &Keys) {
 }
 
 fn contains(dir: &Path, secret: &[u8]) -> bool {
-    let entries = std::fs::read_dir(dir)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
+    let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     entries.into_iter().any(|path| {
         if path.is_dir() {
             return contains(&path, secret);
@@ -274,10 +239,7 @@ async fn cluster_grows_from_one_machine() {
     .await;
     let keys = initialize(&one).await;
     let secret = key.lines().nth(1).unwrap();
-    assert!(
-        !contains(&one.dir, secret.as_bytes()),
-        "the key is still on the disk"
-    );
+    assert!(!contains(&one.dir, secret.as_bytes()), "the key is still on the disk");
 
     let used = invite(&one, &keys, &["cluster", "invite"]);
     join_with_a_crash(&mut two, &used).await;
@@ -288,31 +250,18 @@ async fn cluster_grows_from_one_machine() {
     // A used invitation and an invented one get the same answer.
     let invented = format!("{}AAAAAAAA{}", &used[3][..30], &used[3][38..]);
     let refused = [&used[3], &invented].map(|token| {
-        let flags = [
-            used[0].clone(),
-            used[1].clone(),
-            used[2].clone(),
-            token.clone(),
-        ];
+        let flags = [used[0].clone(), used[1].clone(), used[2].clone(), token.clone()];
         let output = four.command(&flags).output().unwrap();
         String::from_utf8(output.stderr).unwrap()
     });
     assert_eq!(refused[0], refused[1]);
-    assert!(
-        refused[0].contains("invitation is not valid"),
-        "{}",
-        refused[0]
-    );
+    assert!(refused[0].contains("invitation is not valid"), "{}", refused[0]);
 
     // A broken node is replaced from outside, on the same address.
     let broken = node_id(&three);
     three.kill();
     four.address.clone_from(&three.address);
-    four.start(&invite(
-        &one,
-        &keys,
-        &["operator", "members", "replace", &broken],
-    ));
+    four.start(&invite(&one, &keys, &["operator", "members", "replace", &broken]));
     await_voters(&two, &keys, &[&one, &two, &four]).await;
     assert_ne!(node_id(&four), broken, "ids are not reused");
 
@@ -340,11 +289,7 @@ async fn replacement_of_a_permanent_non_voter_gets_no_vote() {
     assert_eq!(members().await, json!([["1", true], ["2", false]]));
 
     two.kill();
-    three.start(&invite(
-        &one,
-        &keys,
-        &["operator", "members", "replace", "2"],
-    ));
+    three.start(&invite(&one, &keys, &["operator", "members", "replace", "2"]));
     // Autopilot promotes a replacement before it removes the old node.
     until("the removal", Duration::from_secs(40), || async {
         let members = members().await;
@@ -387,11 +332,7 @@ async fn certificates_are_renewed_while_nodes_run() {
     until("the connection to end", Duration::from_secs(20), || async {
         let answer = http.get("sys/ha-status").await;
         let silent_ms = answer.body["nodes"][1]["last_contact_ms"].as_u64();
-        if silent_ms > Some(3_500) {
-            Ok(())
-        } else {
-            Err(answer.text)
-        }
+        if silent_ms > Some(3_500) { Ok(()) } else { Err(answer.text) }
     })
     .await;
     two.signal("CONT");
@@ -433,15 +374,11 @@ async fn copied_certificate_is_refused_while_the_node_runs() {
     let mut copy = copy_of(&two, &parent);
     copy.start(&[]);
     let http = one.http().with_token(&keys.root);
-    until(
-        "the copy to be reported",
-        Duration::from_secs(20),
-        || async {
-            let health = http.get("sys/health").await.text;
-            let is_reported = health.contains("second process uses the certificate of node 2");
-            if is_reported { Ok(()) } else { Err(health) }
-        },
-    )
+    until("the copy to be reported", Duration::from_secs(20), || async {
+        let health = http.get("sys/health").await.text;
+        let is_reported = health.contains("second process uses the certificate of node 2");
+        if is_reported { Ok(()) } else { Err(health) }
+    })
     .await;
     let members = http.get("sys/ha-status").await;
     let address = members.body["nodes"][1]["api_address"].as_str().unwrap();
@@ -452,10 +389,7 @@ async fn copied_certificate_is_refused_while_the_node_runs() {
     let port = three.address.rsplit_once(':').unwrap().1.to_owned();
     three.address = format!("nowhere.invalid:{port}");
     three.start(&invite(&one, &keys, &["cluster", "invite"]));
-    let (config, joining) = (
-        three.dir.join("holdfast.toml"),
-        three.dir.join("joining.json"),
-    );
+    let (config, joining) = (three.dir.join("holdfast.toml"), three.dir.join("joining.json"));
     eventually("the machine to have an identity", || {
         let has = config.exists();
         async move { has }
@@ -485,9 +419,7 @@ async fn joined_and_removed_node_says_what_is_next() {
     two.start(&invite(&one, &keys, &["cluster", "invite"]));
     await_voters(&one, &keys, &[&two]).await;
     eventually("the next step", || {
-        let is_named = two
-            .log()
-            .contains("joined; next: `holdfast operator unseal`");
+        let is_named = two.log().contains("joined; next: `holdfast operator unseal`");
         async move { is_named }
     })
     .await;
@@ -517,12 +449,8 @@ async fn joined_and_removed_node_says_what_is_next() {
     assert!(refused.contains(&remedy), "{unseal:?}");
     let read = holdfast(&two, &keys, &["read", "cubbyhole/a"]);
     let refused = String::from_utf8_lossy(&read.stderr);
-    assert!(
-        refused.contains(&remedy) && !refused.contains("seal"),
-        "{read:?}"
-    );
-    two.await_log("this node was removed from the cluster")
-        .await;
+    assert!(refused.contains(&remedy) && !refused.contains("seal"), "{read:?}");
+    two.await_log("this node was removed from the cluster").await;
 
     // It remembers, although no member is left to refuse it.
     one.kill();
@@ -540,10 +468,8 @@ async fn joined_and_removed_node_says_what_is_next() {
 async fn new_node_inherits_changed_settings_and_check_reports_a_difference() {
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
-    let (lan, wan) = (
-        "timing = \"lan\"",
-        "timing = \"wan\"\nhome_region = \"north\"\nread_leases = true",
-    );
+    let (lan, wan) =
+        ("timing = \"lan\"", "timing = \"wan\"\nhome_region = \"north\"\nread_leases = true");
     one.start(&[]);
     let keys = initialize(&one).await;
     one.kill();
@@ -566,11 +492,7 @@ async fn new_node_inherits_changed_settings_and_check_reports_a_difference() {
     two.unseal(&keys.share).await;
     await_write(&two, &keys).await;
     let findings = report()["findings"].to_string();
-    for key in [
-        "cluster.timing",
-        "cluster.home_region",
-        "cluster.read_leases",
-    ] {
+    for key in ["cluster.timing", "cluster.home_region", "cluster.read_leases"] {
         assert!(findings.contains(key), "{findings}");
     }
 }
@@ -606,11 +528,7 @@ async fn root_does_not_touch_node_of_another_user() {
 
     two.kill();
     give(&two.dir, "nobody");
-    let owner = || {
-        std::fs::metadata(two.dir.join("members.toml"))
-            .unwrap()
-            .uid()
-    };
+    let owner = || std::fs::metadata(two.dir.join("members.toml")).unwrap().uid();
     let before = owner();
     refused(&two, &["--region".to_owned(), "north".to_owned()]);
     assert_eq!(owner(), before);
@@ -630,11 +548,7 @@ async fn later_start_changes_region_and_refuses_other_address() {
     node.address = own;
     node.start(&["--region".to_owned(), "north".to_owned()]);
     node.unseal(&keys.share).await;
-    let members = node
-        .http()
-        .with_token(&keys.root)
-        .get("sys/ha-status")
-        .await;
+    let members = node.http().with_token(&keys.root).get("sys/ha-status").await;
     assert_eq!(members.body["nodes"][0]["region"], json!("north"));
 }
 
@@ -653,11 +567,7 @@ async fn machine_joins_through_node_with_own_certificate() {
     let key = KeyPair::generate().unwrap();
     let params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
     let certificate = params.signed_by(&key, &company).unwrap();
-    std::fs::write(
-        one.dir.join("api.pem"),
-        certificate.pem() + &key.serialize_pem(),
-    )
-    .unwrap();
+    std::fs::write(one.dir.join("api.pem"), certificate.pem() + &key.serialize_pem()).unwrap();
     let authority = parent.path().join("company.pem");
     std::fs::write(&authority, company.pem()).unwrap();
     let file = one.dir.join("holdfast.toml");
@@ -709,11 +619,7 @@ async fn nodes_with_the_same_flags_form_a_cluster() {
     two.start(&flags_two);
     one.start(&flags_one);
     let keys = initialize(&one).await;
-    assert!(
-        two.log().contains("Waiting for an invitation"),
-        "{}",
-        two.log()
-    );
+    assert!(two.log().contains("Waiting for an invitation"), "{}", two.log());
     let invitation = invite(&one, &keys, &["cluster", "invite"]);
     std::fs::write(file(&two), &invitation[3]).unwrap();
     await_voters(&one, &keys, &[&two]).await;
@@ -769,12 +675,7 @@ async fn waiting_service_leaves_a_join_by_hand_alone() {
     one.start(&[]);
     let keys = initialize(&one).await;
     let file = service.dir.with_added_extension("token");
-    let flags = [
-        "--join",
-        &one.address,
-        "--token-file",
-        file.to_str().unwrap(),
-    ];
+    let flags = ["--join", &one.address, "--token-file", file.to_str().unwrap()];
     service.start(&flags.map(str::to_owned));
     service.await_log("Waiting for an invitation").await;
     by_hand.start(&invite(&one, &keys, &["cluster", "invite"]));

@@ -22,11 +22,7 @@ fn text(name: &str) -> String {
 
 /// Runs a program in the directory and returns its output.
 fn run(program: &str, arguments: &[&str], dir: &Path) -> String {
-    let done = Command::new(program)
-        .args(arguments)
-        .current_dir(dir)
-        .output()
-        .unwrap();
+    let done = Command::new(program).args(arguments).current_dir(dir).output().unwrap();
     let output = String::from_utf8_lossy(&done.stdout).into_owned();
     let errors = String::from_utf8_lossy(&done.stderr);
     assert!(done.status.success(), "{arguments:?}\n{output}\n{errors}");
@@ -60,9 +56,7 @@ fn alerts_fire_in_their_cases_and_are_routed() {
     assert_eq!(receiver("severity=ticket").trim(), "tickets");
 
     let (rules, runbooks) = (text("rules.yml"), text("../../docs/operations/runbooks.md"));
-    let alerts = rules
-        .lines()
-        .filter_map(|line| line.split_once("- alert: "));
+    let alerts = rules.lines().filter_map(|line| line.split_once("- alert: "));
     for (_, alert) in alerts {
         let section = format!("### {alert}\n");
         assert!(runbooks.contains(&section), "no runbook for {alert}");
@@ -83,20 +77,13 @@ impl Prometheus {
         let dir = cluster.dir().join("prometheus");
         std::fs::create_dir(&dir).unwrap();
         let hosts = cluster.nodes.iter().map(|node| node.api.as_str());
-        let hosts: Vec<&str> = hosts
-            .map(|api| api.strip_prefix("https://").unwrap())
-            .collect();
+        let hosts: Vec<&str> = hosts.map(|api| api.strip_prefix("https://").unwrap()).collect();
         let config = text("prometheus.yml")
-            .replace(
-                "10.0.0.1:8200, 10.0.0.2:8200, 10.0.0.3:8200",
-                &hosts.join(", "),
-            )
+            .replace("10.0.0.1:8200, 10.0.0.2:8200, 10.0.0.3:8200", &hosts.join(", "))
             .replace("15s", "1s");
         assert!(config.contains(hosts[0]), "{config}");
         let rules = text("rules.yml");
-        let rules = rules
-            .lines()
-            .filter(|line| !line.starts_with("        for: "));
+        let rules = rules.lines().filter(|line| !line.starts_with("        for: "));
         let rules: Vec<&str> = rules.collect();
         let ca = cluster.api_ca.as_deref().unwrap();
         for (name, content) in [
@@ -118,10 +105,7 @@ impl Prometheus {
             .spawn()
             .unwrap();
         let url = format!("http://127.0.0.1:{port}/api/v1");
-        Self {
-            _process: Process(process),
-            url,
-        }
+        Self { _process: Process(process), url }
     }
 
     async fn get(&self, path: &str, query: &str) -> Value {
@@ -145,10 +129,7 @@ impl Prometheus {
     async fn wait_for_alert(&self, name: &str) {
         let query = format!("ALERTS{{alertstate=\"firing\", alertname=\"{name}\"}}");
         let what = format!("the alert {name}");
-        eventually(&what, || async {
-            !self.values(&query, "alertname").await.is_empty()
-        })
-        .await;
+        eventually(&what, || async { !self.values(&query, "alertname").await.is_empty() }).await;
     }
 }
 
@@ -193,28 +174,20 @@ async fn real_prometheus_reads_metrics_and_alerts() {
     let root = cluster.root(1);
     let policy = r#"path "sys/metrics" { capabilities = ["read"] }"#;
     let policy = json!({ "policy": policy });
-    root.post("sys/policies/acl/metrics", policy)
-        .await
-        .expect(204);
+    root.post("sys/policies/acl/metrics", policy).await.expect(204);
     let token = json!({ "policies": ["metrics"], "no_default_policy": true });
     let token = root.post("auth/token/create", token).await.expect(200);
     let token = token.body["auth"]["client_token"].as_str().unwrap();
     let prometheus = Prometheus::start(&cluster, token);
-    until(
-        "all nodes to be scraped",
-        Duration::from_secs(30),
-        || async {
-            let up = prometheus.values("up == 1", "instance").await;
-            if up.len() == 3 { Ok(()) } else { Err(up) }
-        },
-    )
+    until("all nodes to be scraped", Duration::from_secs(30), || async {
+        let up = prometheus.values("up == 1", "instance").await;
+        if up.len() == 3 { Ok(()) } else { Err(up) }
+    })
     .await;
 
     let mut known = exported(&root.get("sys/metrics").await.expect(200).text);
     let rules = text("rules.yml");
-    let recorded = rules
-        .lines()
-        .filter_map(|line| line.split_once("- record: "));
+    let recorded = rules.lines().filter_map(|line| line.split_once("- record: "));
     known.extend(recorded.map(|(_, name)| name.to_owned()));
     let mut queries = vec![rules.replace("- record: ", "")];
     for dashboard in ["executive", "on-call", "debug"] {

@@ -22,10 +22,7 @@ async fn provider(modules: &Path, port: u16, callback: &str) -> Child {
     node.stdin(Stdio::null()).stderr(Stdio::null());
     let started = node.spawn().expect("node runs");
     let url = format!("http://127.0.0.1:{port}/jwks");
-    eventually("the provider", || async {
-        reqwest::get(&url).await.is_ok()
-    })
-    .await;
+    eventually("the provider", || async { reqwest::get(&url).await.is_ok() }).await;
     started
 }
 
@@ -52,16 +49,13 @@ impl Visitor {
                 None => client.get(url.clone()),
             };
             let cookies = self.cookies.iter();
-            let sent: Vec<String> = cookies
-                .map(|(name, value)| format!("{name}={value}"))
-                .collect();
+            let sent: Vec<String> =
+                cookies.map(|(name, value)| format!("{name}={value}")).collect();
             let request = request.header(COOKIE, sent.join("; "));
             let answer = request.send().await.expect("an answer");
             for cookie in answer.headers().get_all(SET_COOKIE) {
                 let cookie = cookie.to_str().expect("text").split(';').next();
-                let (name, value) = cookie
-                    .and_then(|pair| pair.split_once('='))
-                    .expect("a cookie");
+                let (name, value) = cookie.and_then(|pair| pair.split_once('=')).expect("a cookie");
                 self.cookies.insert(name.to_owned(), value.to_owned());
             }
             let Some(next) = answer.headers().get(LOCATION) else {
@@ -92,9 +86,7 @@ async fn browser_login_works_with_a_real_provider() {
     let callback = format!("http://localhost:{port}/oidc/callback");
     let _provider = provider(&modules, issuer_port, &callback).await;
     let root = cluster.root(follower);
-    root.post("sys/auth/oidc", json!({ "type": "oidc" }))
-        .await
-        .expect(204);
+    root.post("sys/auth/oidc", json!({ "type": "oidc" })).await.expect(204);
     let config = json!({
         "oidc_discovery_url": format!("http://127.0.0.1:{issuer_port}"),
         "oidc_client_id": "holdfast", "oidc_client_secret": "a secret of the client",
@@ -108,30 +100,17 @@ async fn browser_login_works_with_a_real_provider() {
 
     let mut command = Command::new(binary());
     command
-        .args([
-            "login",
-            "--method",
-            "oidc",
-            "role=staff",
-            "skip_browser=true",
-        ])
+        .args(["login", "--method", "oidc", "role=staff", "skip_browser=true"])
         .arg(format!("port={port}"))
         .env("HOLDFAST_ADDR", &cluster.nodes[follower - 1].api)
         .env("HOME", cluster.dir())
         .env_remove("BROWSER")
         .kill_on_drop(true);
-    command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut login = command.spawn().expect("the command starts");
     let mut lines = BufReader::new(login.stderr.take().expect("its output")).lines();
     let page = loop {
-        let line = lines
-            .next_line()
-            .await
-            .expect("text")
-            .expect("a login page");
+        let line = lines.next_line().await.expect("text").expect("a login page");
         if line.trim().starts_with("http") {
             break line.trim().to_owned();
         }
@@ -153,19 +132,10 @@ async fn create_application(root: &Http, callback: &str) -> Json {
     let email = r#"{"email": {{identity.entity.metadata.email}}}"#;
     for (path, body) in [
         ("sys/auth/userpass", json!({ "type": "userpass" })),
-        (
-            "auth/userpass/users/ann",
-            json!({ "password": "a long password" }),
-        ),
-        (
-            client,
-            json!({ "redirect_uris": callback, "assignments": "allow_all" }),
-        ),
+        ("auth/userpass/users/ann", json!({ "password": "a long password" })),
+        (client, json!({ "redirect_uris": callback, "assignments": "allow_all" })),
         ("identity/oidc/scope/email", json!({ "template": email })),
-        (
-            "identity/oidc/provider/default",
-            json!({ "scopes_supported": "email" }),
-        ),
+        ("identity/oidc/provider/default", json!({ "scopes_supported": "email" })),
     ] {
         assert!(root.post(path, body).await.status.is_success(), "{path}");
     }

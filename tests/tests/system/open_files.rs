@@ -56,9 +56,8 @@ async fn connections_and_subscribers_leave_the_reserve() {
     let (root, secret) = (cluster.root(1), json!({ "data": { "a": "b" } }));
     root.post("secret/data/a", secret).await.expect(200);
     let metrics = root.get("sys/metrics?format=prometheus").await.text;
-    let open = metrics
-        .lines()
-        .find_map(|line| line.strip_prefix("process_open_fds")?.rsplit(' ').next());
+    let open =
+        metrics.lines().find_map(|line| line.strip_prefix("process_open_fds")?.rsplit(' ').next());
     assert!(open.unwrap().parse::<u32>().unwrap() < 400, "{open:?}");
     let log = fs::read_to_string(&node.log).unwrap();
     assert!(log.contains("limits lowered") && !log.contains("Too many open files"));

@@ -10,9 +10,7 @@ use tokio::process::Command;
 const AUDIENCE: &str = "https://holdfast.example.com:8200";
 
 fn recipe(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../cluster-config/pipelines")
-        .join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../cluster-config/pipelines").join(name)
 }
 
 /// Some of these writes are answered with a warning, others with nothing.
@@ -27,24 +25,16 @@ async fn identity(root: &Http, claims: &Value) -> String {
     let role = json!({ "key": "ci", "client_id": AUDIENCE, "template": claims.to_string() });
     write(root, "identity/oidc/role/ci", role).await;
     // Only tokens of users have an identity.
-    root.post("sys/auth/userpass", json!({ "type": "userpass" }))
-        .await;
+    root.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
     let policy =
         json!({ "policy": r#"path "identity/oidc/token/ci" { capabilities = ["read"] }"# });
     write(root, "sys/policies/acl/ci", policy).await;
     let user = json!({ "password": "pw", "token_policies": "ci" });
     write(root, "auth/userpass/users/ci", user).await;
     let login = write(root, "auth/userpass/login/ci", json!({ "password": "pw" })).await;
-    let user = root.with_token(
-        login.body["auth"]["client_token"]
-            .as_str()
-            .expect("a token"),
-    );
+    let user = root.with_token(login.body["auth"]["client_token"].as_str().expect("a token"));
     let made = user.get("identity/oidc/token/ci").await.expect(200);
-    made.body["data"]["token"]
-        .as_str()
-        .expect("a token")
-        .to_owned()
+    made.body["data"]["token"].as_str().expect("a token").to_owned()
 }
 
 /// Answers one job that asks for its identity. Returns the address.
@@ -62,10 +52,7 @@ async fn github(identity: String) -> String {
             "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );
-        stream
-            .write_all(answer.as_bytes())
-            .await
-            .expect("an answer");
+        stream.write_all(answer.as_bytes()).await.expect("an answer");
     });
     format!("http://{address}/token?version=2")
 }
@@ -104,37 +91,24 @@ async fn github_job_gets_a_masked_secret() {
     let role = configure(&root, address).await;
     let text = std::fs::read_to_string(recipe("github-actions.yml")).expect("a recipe");
     let workflow: Value = serde_saphyr::from_str(&text).expect("valid YAML");
-    let script = workflow["jobs"]["deploy"]["steps"][1]["run"]
-        .as_str()
-        .expect("a script");
-    let script = script.replace(
-        "./deploy.sh",
-        "echo \"deployed with ${#DEPLOY_PASSWORD} characters\"",
-    );
+    let script = workflow["jobs"]["deploy"]["steps"][1]["run"].as_str().expect("a script");
+    let script =
+        script.replace("./deploy.sh", "echo \"deployed with ${#DEPLOY_PASSWORD} characters\"");
     let mut fork = role["bound_claims"].clone();
     fork["repository"] = json!("fork/app");
     for (claims, is_allowed) in [(&role["bound_claims"], true), (&fork, false)] {
         let url = github(identity(&root, claims).await).await;
         let mut bash = Command::new("bash");
-        bash.args(["-e", "-c", &script])
-            .current_dir(cluster.dir())
-            .kill_on_drop(true);
-        bash.env("HOLDFAST_ADDR", address)
-            .env("HOLDFAST_ROLE", "deploy");
+        bash.args(["-e", "-c", &script]).current_dir(cluster.dir()).kill_on_drop(true);
+        bash.env("HOLDFAST_ADDR", address).env("HOLDFAST_ROLE", "deploy");
         bash.env("ACTIONS_ID_TOKEN_REQUEST_URL", url);
         bash.env("ACTIONS_ID_TOKEN_REQUEST_TOKEN", "request-token");
         let ended = bash.output().await.expect("bash runs");
         let output = String::from_utf8_lossy(&ended.stdout).into_owned();
         assert_eq!(ended.status.success(), is_allowed, "{output}");
-        assert_eq!(
-            output.contains("deployed with 6 characters"),
-            is_allowed,
-            "{output}"
-        );
+        assert_eq!(output.contains("deployed with 6 characters"), is_allowed, "{output}");
         // GitHub hides what is announced this way.
-        let shown = output
-            .lines()
-            .filter(|line| !line.starts_with("::add-mask::"));
+        let shown = output.lines().filter(|line| !line.starts_with("::add-mask::"));
         assert!(!shown.collect::<String>().contains("canary"), "{output}");
     }
 }

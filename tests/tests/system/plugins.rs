@@ -168,18 +168,8 @@ async fn plugin_creates_renews_and_revokes_accounts() {
     };
     for (name, flags, start, multiplexes) in [
         ("shared", "--env OWN=1", "v_root_shared_", true),
-        (
-            "single",
-            "--env OWN=1 --args -single",
-            "v_root_single_",
-            false,
-        ),
-        (
-            "naming",
-            "--env OWN=1 --args -prefix=X",
-            "Xv_root_naming_",
-            true,
-        ),
+        ("single", "--env OWN=1 --args -single", "v_root_single_", false),
+        ("naming", "--env OWN=1 --args -prefix=X", "Xv_root_naming_", true),
     ] {
         setup.connect(name, flags).await;
         let (_, other) = setup.credentials(name).await;
@@ -218,10 +208,7 @@ async fn plugin_creates_renews_and_revokes_accounts() {
     setup.role("crashing", "shared", "CRASH").await;
     let failed = setup.root().get("db/creds/crashing").await.expect(502).text;
     assert!(failed.contains("exited before it answered"), "{failed}");
-    eventually("the account to be removed", || async {
-        setup.count_accounts() == before
-    })
-    .await;
+    eventually("the account to be removed", || async { setup.count_accounts() == before }).await;
     setup.assert_not_logged(&["canary"]);
 }
 

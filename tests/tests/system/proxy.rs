@@ -122,10 +122,7 @@ async fn application_uses_postgres_without_seeing_the_account() {
     let password = ["--to", &to, "--listen", &listen, "--local-password"];
     let script = "psql -XAtc 'SELECT 12345'; PGPASSWORD=other psql -XAtc 'SELECT 67890'";
     let shown = run(&cluster, &[&role[..], &password].concat(), script);
-    assert!(
-        shown.contains("12345") && !shown.contains("67890"),
-        "{shown}"
-    );
+    assert!(shown.contains("12345") && !shown.contains("67890"), "{shown}");
     assert!(shown.contains("not that of the proxy"), "{shown}");
 }
 
@@ -142,24 +139,14 @@ async fn next_connection_uses_changed_credentials() {
     let cluster = open_postgres(&server, json!({})).await;
     let root = cluster.root(1);
     let create = "CREATE ROLE app LOGIN PASSWORD 'canary-app'";
-    server
-        .sql("admin", "canary-admin", create)
-        .expect("an account");
+    server.sql("admin", "canary-admin", create).expect("an account");
     let role = json!({ "db_name": "main", "username": "app", "rotation_period": "24h" });
     let created = root.post("database/static-roles/app", role).await;
     assert!(created.status.is_success(), "{}", created.text);
     let to = format!("127.0.0.1:{}", server.port);
     for (path, change, user) in [
-        (
-            "database/static-creds/app",
-            "database/rotate-role/app",
-            "app",
-        ),
-        (
-            "database/creds/app",
-            "sys/leases/revoke-prefix/database/creds/app",
-            "v-",
-        ),
+        ("database/static-creds/app", "database/rotate-role/app", "app"),
+        ("database/creds/app", "sys/leases/revoke-prefix/database/creds/app", "v-"),
     ] {
         let port = free_port();
         let listen = format!("127.0.0.1:{port}");
@@ -190,15 +177,7 @@ async fn idle_connection_ends_with_its_account() {
     let to = format!("127.0.0.1:{}", server.port);
     let port = free_port();
     let listen = format!("127.0.0.1:{port}");
-    let arguments = [
-        "postgres",
-        "--role",
-        "database/creds/app",
-        "--to",
-        &to,
-        "--listen",
-        &listen,
-    ];
+    let arguments = ["postgres", "--role", "database/creds/app", "--to", &to, "--listen", &listen];
     let log = cluster.dir().join("proxy.log");
     let _proxy = Process::start(proxy(&cluster, &arguments), &log);
     until_psql(port, "SELECT 1", "1").await;
@@ -207,9 +186,7 @@ async fn idle_connection_ends_with_its_account() {
     client.args(["-XAtq", "-d", &address]).stdin(Stdio::piped());
     let mut client = client.stdout(Stdio::piped()).spawn().expect("psql");
     let mut statements = client.stdin.take().expect("a pipe");
-    statements
-        .write_all(b"SELECT current_user;\n")
-        .expect("psql reads");
+    statements.write_all(b"SELECT current_user;\n").expect("psql reads");
     let mut name = [0; 20];
     let mut shown = client.stdout.take().expect("a pipe");
     shown.read_exact(&mut name).expect("a name");
@@ -218,11 +195,7 @@ async fn idle_connection_ends_with_its_account() {
     let count = || server.sql("admin", "canary-admin", &connected);
     assert_eq!(count().as_deref(), Ok("1"));
     until("the connection to end", Duration::from_secs(30), || async {
-        if count().as_deref() == Ok("0") {
-            Ok(())
-        } else {
-            Err(count())
-        }
+        if count().as_deref() == Ok("0") { Ok(()) } else { Err(count()) }
     })
     .await;
     until_psql(port, &format!("SELECT current_user LIKE '{name}%'"), "f").await;
@@ -262,10 +235,7 @@ async fn application_uses_mariadb_without_seeing_the_account() {
     let with_password = [&arguments[..], &["--local-password"]].concat();
     let script = "mariadb --no-defaults -Ne 'SELECT 12345'; MYSQL_PWD=x mariadb --no-defaults -Ne 'SELECT 67890'";
     let shown = run(&cluster, &with_password, script);
-    assert!(
-        shown.contains("12345") && !shown.contains("67890"),
-        "{shown}"
-    );
+    assert!(shown.contains("12345") && !shown.contains("67890"), "{shown}");
     let count = "SELECT count(*) FROM mysql.user WHERE User LIKE 'v-%'";
     let left = server.mysql("admin", "canary-admin", count);
     assert_eq!(left.as_deref(), Ok("0"), "the lease must be revoked");
@@ -323,9 +293,7 @@ fn echo() -> u16 {
             let answer = format!(
                 "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\nX-Echo: {}\r\n\r\n{seen} {head}",
                 head.len() + seen.len() + 1,
-                head.lines()
-                    .find(|line| line.contains("canary"))
-                    .unwrap_or_default()
+                head.lines().find(|line| line.contains("canary")).unwrap_or_default()
             );
             let _client_left = stream.write_all(answer.as_bytes());
         }
@@ -360,21 +328,12 @@ async fn api_gets_the_credential_and_the_application_does_not() {
     let answer = until("the proxy", Duration::from_secs(20), || async {
         let own = ["-H", "Authorization: Bearer own", "-H", "Range: bytes=0-9"];
         let answer = get("/things?a=b", &own);
-        if answer.contains("200 OK") {
-            Ok(answer)
-        } else {
-            Err(answer)
-        }
+        if answer.contains("200 OK") { Ok(answer) } else { Err(answer) }
     })
     .await;
+    assert!(answer.contains("GET /v1/things?a=b") && answer.contains("*****"), "{answer}");
     assert!(
-        answer.contains("GET /v1/things?a=b") && answer.contains("*****"),
-        "{answer}"
-    );
-    assert!(
-        !["canary", "Bearer own", "bytes=0-9"]
-            .iter()
-            .any(|text| answer.contains(text)),
+        !["canary", "Bearer own", "bytes=0-9"].iter().any(|text| answer.contains(text)),
         "{answer}"
     );
     for (path, flags) in [
@@ -386,19 +345,12 @@ async fn api_gets_the_credential_and_the_application_does_not() {
         ("/", &["--request-target", "http://other.example/"]),
     ] {
         let answer = get(path, flags);
-        assert!(
-            answer.contains("403 Forbidden"),
-            "{path} {flags:?}: {answer}"
-        );
+        assert!(answer.contains("403 Forbidden"), "{path} {flags:?}: {answer}");
     }
     put("canary-token-two").await;
     until("the new token", Duration::from_secs(40), || async {
         let answer = get("/", &[]);
-        if answer.contains("seen-true") {
-            Ok(())
-        } else {
-            Err(answer)
-        }
+        if answer.contains("seen-true") { Ok(()) } else { Err(answer) }
     })
     .await;
     process.signal("TERM");
@@ -409,46 +361,24 @@ async fn api_gets_the_credential_and_the_application_does_not() {
 async fn command_gets_an_address_with_a_password() {
     let cluster = Cluster::ready(1).await;
     let secret = json!({ "data": { "token": "canary" } });
-    cluster
-        .root(1)
-        .post("secret/data/api", secret)
-        .await
-        .expect(200);
+    cluster.root(1).post("secret/data/api", secret).await.expect(200);
     let to = format!("http://127.0.0.1:{}/v1", echo());
     let bearer = ["http", "--bearer", "secret/api#token", "--no-tls", "--to"];
     let arguments = [&bearer[..], &[&to]].concat();
     let script = r#"curl -s --noproxy '*' $HOLDFAST_PROXY_URL/x; curl -s --noproxy '*' "http://${HOLDFAST_PROXY_URL#*@}/y""#;
     let shown = run(&cluster, &arguments, script);
-    assert!(
-        shown.contains("GET /v1/x") && !shown.contains("GET /v1/y"),
-        "{shown}"
-    );
+    assert!(shown.contains("GET /v1/x") && !shown.contains("GET /v1/y"), "{shown}");
 }
 
 #[test]
 fn credential_is_not_given_to_the_network() {
     for (arguments, expected) in [
-        (
-            &["postgres", "--role=a", "--to=db", "--listen=0.0.0.0:5433"][..],
-            "port of this machine",
-        ),
-        (
-            &[
-                "http",
-                "--basic=a",
-                "--to=http://api.example",
-                "--listen=127.0.0.1:0",
-            ],
-            "without TLS",
-        ),
+        (&["postgres", "--role=a", "--to=db", "--listen=0.0.0.0:5433"][..], "port of this machine"),
+        (&["http", "--basic=a", "--to=http://api.example", "--listen=127.0.0.1:0"], "without TLS"),
         (&["mysql", "--role=a", "--to=db"], "--listen is needed"),
     ] {
         let mut command = Command::new(binary());
-        let ended = command
-            .arg("proxy")
-            .args(arguments)
-            .output()
-            .expect("holdfast");
+        let ended = command.arg("proxy").args(arguments).output().expect("holdfast");
         let errors = String::from_utf8_lossy(&ended.stderr).into_owned();
         assert!(errors.contains(expected), "{errors}");
         assert_eq!(ended.status.code(), Some(1));

@@ -14,11 +14,7 @@ async fn with_leases(holders: &[usize]) -> Cluster {
     let cluster = Cluster::configured(ALL.len());
     cluster.configure_read_leases(holders).unwrap();
     let cluster = cluster.made_ready().await;
-    let holders = if holders.is_empty() {
-        &ALL[..]
-    } else {
-        holders
-    };
+    let holders = if holders.is_empty() { &ALL[..] } else { holders };
     cluster.wait_for_read_leases(holders).await.unwrap();
     cluster
 }
@@ -99,9 +95,7 @@ async fn holders_read_locally_and_see_every_acknowledged_write() {
         value(client).await;
     }
     let revoke = Some(json!({ "token": token }));
-    send(&nodes[0], "POST", "auth/token/revoke", revoke)
-        .await
-        .expect(204);
+    send(&nodes[0], "POST", "auth/token/revoke", revoke).await.expect(204);
     for client in &clients {
         send(client, "GET", SECRET, None).await.expect(403);
     }
@@ -138,10 +132,7 @@ async fn holder_without_a_quorum_stops_answering() {
     for id in ALL.into_iter().filter(|id| *id != leader) {
         cluster.node(id).kill();
     }
-    eventually("the lease to expire", || async {
-        holder.get(SECRET).await.status == 503
-    })
-    .await;
+    eventually("the lease to expire", || async { holder.get(SECRET).await.status == 503 }).await;
 }
 
 #[tokio::test]
@@ -199,8 +190,5 @@ async fn leases_are_off_by_default() {
     await_read(&root, "quorum_reads").await;
     assert_eq!(count(&root, "local_reads").await, 0);
     let members = operator(&cluster, &["members"]);
-    assert!(
-        members.contains("Last contact") && !members.contains("lease"),
-        "{members}"
-    );
+    assert!(members.contains("Last contact") && !members.contains("lease"), "{members}");
 }

@@ -44,36 +44,18 @@ async fn holders_decrypt_their_shares_and_unseal() {
     };
     let key = ["--quick-generate-key", "holder@example", "future-default"];
     gpg(&key, b"");
-    gpg(
-        &["--output", "holder.gpg", "--export", "holder@example"],
-        b"",
-    );
+    gpg(&["--output", "holder.gpg", "--export", "holder@example"], b"");
     run("age-keygen", home, &["-o", "holder.age"], b"");
     let age = run("age-keygen", home, &["-y", "holder.age"], b"");
     let age = String::from_utf8(age).expect("a text");
 
     let address = format!("--addr={}", cluster.nodes[0].api);
     let holdfast = |args: &[&str], input: &[u8]| {
-        let made = run(
-            binary(),
-            home,
-            &[&[address.as_str(), "--json"], args].concat(),
-            input,
-        );
+        let made = run(binary(), home, &[&[address.as_str(), "--json"], args].concat(), input);
         serde_json::from_slice::<Json>(&made).expect("a JSON object")
     };
-    let init = [
-        "operator",
-        "init",
-        "--recipient",
-        "holder.gpg",
-        "--recipient",
-        age.trim(),
-    ];
-    let made = holdfast(
-        &[&init[..], &["--root-token-recipient", age.trim()]].concat(),
-        b"",
-    );
+    let init = ["operator", "init", "--recipient", "holder.gpg", "--recipient", age.trim()];
+    let made = holdfast(&[&init[..], &["--root-token-recipient", age.trim()]].concat(), b"");
     let decoded = |value: &Json| {
         let text = value.as_str().expect("a text");
         STANDARD.decode(text).expect("base64")
@@ -100,12 +82,7 @@ async fn holder_keys_decrypt_and_check_shares() {
     let dir = tempfile::tempdir().expect("a directory");
     let address = format!("--addr={}", cluster.nodes[0].api);
     let holdfast = |args: &[&str], input: &[u8]| {
-        let output = run(
-            binary(),
-            dir.path(),
-            &[&[address.as_str()], args].concat(),
-            input,
-        );
+        let output = run(binary(), dir.path(), &[&[address.as_str()], args].concat(), input);
         String::from_utf8(output).expect("a text")
     };
     let ceremony = |args: &[&str], input: &[u8]| holdfast(&[&["ceremony"], args].concat(), input);
@@ -114,15 +91,8 @@ async fn holder_keys_decrypt_and_check_shares() {
     let mode = std::fs::metadata(dir.path().join("alice")).expect("a file");
     assert_eq!(mode.permissions().mode() & 0o777, 0o600);
 
-    let init = [
-        "operator",
-        "init",
-        "--json",
-        "--recipient",
-        alice.trim(),
-        "--recipient",
-        bob.trim(),
-    ];
+    let init =
+        ["operator", "init", "--json", "--recipient", alice.trim(), "--recipient", bob.trim()];
     let made: Json = serde_json::from_str(&holdfast(&init, b"")).expect("a JSON object");
     let mut shares = Vec::new();
     for (at, holder) in ["alice", "bob"].into_iter().enumerate() {
@@ -135,10 +105,7 @@ async fn holder_keys_decrypt_and_check_shares() {
         let printed = format!("Share for {holder}: {encrypted}");
         let share = ceremony(&["open", "--key", holder], printed.as_bytes());
         let checked = ceremony(&["check", "-"], share.as_bytes());
-        assert!(
-            checked.contains("valid") && !checked.contains(&share),
-            "{checked}"
-        );
+        assert!(checked.contains("valid") && !checked.contains(&share), "{checked}");
         shares.push(share);
     }
     let set = cluster.http(1).get("sys/share-set").await.expect(200).text;
@@ -146,9 +113,7 @@ async fn holder_keys_decrypt_and_check_shares() {
     ceremony(&["check", "--share-set", "set", "-"], shares[0].as_bytes());
     let mistyped = shares[0].replacen(['0', '1', '2', '3'], "4", 1);
     let mut check = Command::new(binary());
-    check
-        .args(["ceremony", "check", "--share-set"])
-        .arg(dir.path().join("set"));
+    check.args(["ceremony", "check", "--share-set"]).arg(dir.path().join("set"));
     let refused = check.arg(mistyped).output().expect("an output");
     assert!(!refused.status.success());
 
@@ -156,8 +121,6 @@ async fn holder_keys_decrypt_and_check_shares() {
         let printed = format!("Share 11: {share}");
         holdfast(&["operator", "unseal", "-"], printed.as_bytes());
     }
-    let root = cluster
-        .http(1)
-        .with_token(made["root_token"].as_str().expect("a text"));
+    let root = cluster.http(1).with_token(made["root_token"].as_str().expect("a text"));
     root.get("auth/token/lookup-self").await.expect(200);
 }

@@ -13,10 +13,7 @@ pub(crate) fn recover(cluster: &Cluster, left: &[usize], share: &str, args: &[&s
 }
 
 fn run(cluster: &Cluster, left: &[usize], share: &str, args: &[&str]) -> Output {
-    let addresses: Vec<&str> = left
-        .iter()
-        .map(|id| cluster.nodes[id - 1].api.as_str())
-        .collect();
+    let addresses: Vec<&str> = left.iter().map(|id| cluster.nodes[id - 1].api.as_str()).collect();
     let mut child = Command::new(binary())
         .args(args)
         .env("HOLDFAST_ADDR", addresses.join(","))
@@ -54,11 +51,7 @@ async fn commands_name_nodes_that_a_majority_lacks() {
         "Start node 1 or 2. If they are gone for good: `holdfast operator recover --dry-run`.";
     until("the loss to be named", Duration::from_secs(30), || async {
         let shown = run(&["kv", "get", "secret/app"]);
-        if shown.contains(&format!("{lost}. {next}")) {
-            Ok(())
-        } else {
-            Err(shown)
-        }
+        if shown.contains(&format!("{lost}. {next}")) { Ok(()) } else { Err(shown) }
     })
     .await;
     let report = run(&["operator", "check"]);
@@ -115,10 +108,7 @@ async fn two_of_five_nodes_go_on_without_the_others() {
     let root = cluster.root(5);
     let transcripts = root.post("sys/ceremonies/transcripts", json!({})).await;
     let transcripts = transcripts.expect(200).text;
-    assert!(
-        transcripts.contains(r#"\"kind\":\"recover\""#),
-        "{transcripts}"
-    );
+    assert!(transcripts.contains(r#"\"kind\":\"recover\""#), "{transcripts}");
 
     for n in 0..30 {
         for id in [4, 5] {
@@ -129,36 +119,23 @@ async fn two_of_five_nodes_go_on_without_the_others() {
     lost_uses_are_assumed(&cluster, login).await;
     old_majority_is_shut_out(&mut cluster).await;
     let secret = json!({ "data": { "n": 1 } });
-    cluster
-        .root(5)
-        .post("secret/data/new", secret)
-        .await
-        .expect(200);
+    cluster.root(5).post("secret/data/new", secret).await.expect(200);
     cluster.root(4).get("secret/data/new").await.expect(200);
 }
 
 /// The body of a login with a new secret ID that has one use.
 async fn limited_login(root: &Http) -> Json {
-    root.post("sys/auth/approle", json!({ "type": "approle" }))
+    root.post("sys/auth/approle", json!({ "type": "approle" })).await;
+    root.post("auth/approle/role/once", json!({ "role_id": "once", "secret_id_num_uses": 1 }))
         .await;
-    root.post(
-        "auth/approle/role/once",
-        json!({ "role_id": "once", "secret_id_num_uses": 1 }),
-    )
-    .await;
-    let made = root
-        .post("auth/approle/role/once/secret-id", json!({}))
-        .await
-        .expect(200);
+    let made = root.post("auth/approle/role/once/secret-id", json!({})).await.expect(200);
     json!({ "role_id": "once", "secret_id": made.body["data"]["secret_id"] })
 }
 
 async fn lost_uses_are_assumed(cluster: &Cluster, login: Json) {
     let root = cluster.root(4);
     root.post("auth/approle/login", login).await.expect(400);
-    root.post("auth/approle/login", limited_login(&root).await)
-        .await
-        .expect(200);
+    root.post("auth/approle/login", limited_login(&root).await).await.expect(200);
     eventually("the list of what is left to do", async || {
         let status = &root.get("sys/restore/status").await.body["data"];
         status["lost_after"][0].is_string() && status["differences"][0]["names"] == json!(["once"])

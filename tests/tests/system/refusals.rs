@@ -20,25 +20,10 @@ async fn invalid_fields_are_named_but_not_echoed() {
     assert!(!text.contains("[[["), "{text}");
 
     for (path, body, status, field) in [
-        (
-            "secret/data/x",
-            json!({ "dat": { "canary": 1 } }),
-            400,
-            "data",
-        ),
+        ("secret/data/x", json!({ "dat": { "canary": 1 } }), 400, "data"),
         ("secret/data/x", json!({ "data": "canary" }), 400, "data"),
-        (
-            "secret/delete/x",
-            json!({ "versions": "canary" }),
-            400,
-            "versions",
-        ),
-        (
-            "secret/config",
-            json!({ "max_versions": "canary" }),
-            400,
-            "max_versions",
-        ),
+        ("secret/delete/x", json!({ "versions": "canary" }), 400, "versions"),
+        ("secret/config", json!({ "max_versions": "canary" }), 400, "max_versions"),
         ("auth/token/create", json!({ "ttl": "canary" }), 400, "ttl"),
         (
             "sys/policies/acl/p",
@@ -53,18 +38,12 @@ async fn invalid_fields_are_named_but_not_echoed() {
         assert!(text.contains(field), "{path}: {text}");
         assert!(!text.contains("canary"), "{path}: {text}");
     }
-    let ignored = root
-        .post(
-            "sys/policies/acl/p",
-            json!({ "policy": "", "canary": "secret" }),
-        )
-        .await;
+    let ignored =
+        root.post("sys/policies/acl/p", json!({ "policy": "", "canary": "secret" })).await;
     assert!(!ignored.text.contains("secret"), "{}", ignored.text);
 
     // The node still works.
-    root.post("secret/data/x", json!({ "data": { "a": "b" } }))
-        .await
-        .expect(200);
+    root.post("secret/data/x", json!({ "data": { "a": "b" } })).await.expect(200);
 }
 
 #[tokio::test]
@@ -84,25 +63,19 @@ async fn invalid_paths_and_methods_are_rejected() {
         let answer = raw_get(&cluster.nodes[0].api, path, &cluster.keys.root_token).await;
         assert!(answer.starts_with("HTTP/1.1 400 "), "{path}: {answer}");
     }
-    root.post("secret/data/x/", json!({ "data": {} }))
-        .await
-        .expect(400);
+    root.post("secret/data/x/", json!({ "data": {} })).await.expect(400);
     root.send("BREW", "secret/data/x", None).await.expect(405);
     root.get("secret/data/x?list=maybe").await.expect(400);
     root.get("nowhere/at/all").await.expect(404);
     // The node still works.
-    root.post("secret/data/x", json!({ "data": { "a": "b" } }))
-        .await
-        .expect(200);
+    root.post("secret/data/x", json!({ "data": { "a": "b" } })).await.expect(200);
 }
 
 /// Sends a path without normalisation and returns the whole response.
 async fn raw_get(api: &str, path: &str, token: &str) -> String {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let address = api.trim_start_matches("http://");
-    let mut stream = tokio::net::TcpStream::connect(address)
-        .await
-        .expect("a connection");
+    let mut stream = tokio::net::TcpStream::connect(address).await.expect("a connection");
     let request = format!(
         "GET /v1/{path} HTTP/1.1\r\nHost: {address}\r\nX-Vault-Token: {token}\r\nConnection: close\r\n\r\n"
     );
@@ -113,10 +86,7 @@ async fn raw_get(api: &str, path: &str, token: &str) -> String {
 }
 
 async fn raw_post(_: &Http, api: &str, token: &str, body: &'static str) -> (u16, String) {
-    let client = reqwest::Client::builder()
-        .no_proxy()
-        .build()
-        .expect("a client");
+    let client = reqwest::Client::builder().no_proxy().build().expect("a client");
     let sent = client
         .post(format!("{api}/v1/secret/data/x"))
         .header("X-Vault-Token", token)
@@ -124,20 +94,14 @@ async fn raw_post(_: &Http, api: &str, token: &str, body: &'static str) -> (u16,
         .send()
         .await;
     let answer = sent.expect("an answer");
-    (
-        answer.status().as_u16(),
-        answer.text().await.expect("a body"),
-    )
+    (answer.status().as_u16(), answer.text().await.expect("a body"))
 }
 
 #[tokio::test]
 async fn large_bodies_and_wrong_media_types_are_rejected() {
     let cluster = Cluster::ready(1).await;
     let api = &cluster.nodes[0].api;
-    let client = reqwest::Client::builder()
-        .no_proxy()
-        .build()
-        .expect("a client");
+    let client = reqwest::Client::builder().no_proxy().build().expect("a client");
     let sent = client
         .post(format!("{api}/v1/secret/data/x"))
         .header("X-Vault-Token", &cluster.keys.root_token)
@@ -173,9 +137,7 @@ async fn log_of_failed_start(cluster: &mut Cluster) -> String {
 async fn unknown_configuration_key_prevents_start() {
     let mut cluster = Cluster::configured(1);
     let path = cluster.node(1).config.clone();
-    let text = std::fs::read_to_string(&path)
-        .unwrap()
-        .replace("timing", "timming");
+    let text = std::fs::read_to_string(&path).unwrap().replace("timing", "timming");
     std::fs::write(&path, text).unwrap();
     assert!(log_of_failed_start(&mut cluster).await.contains("timming"));
 }
@@ -187,10 +149,7 @@ async fn readable_data_directory_prevents_start() {
     let data = cluster.node(1).data.clone();
     std::fs::set_permissions(&data, std::fs::Permissions::from_mode(0o755)).unwrap();
     let log = log_of_failed_start(&mut cluster).await;
-    assert!(
-        log.contains("chmod"),
-        "the error must say what to do: {log}"
-    );
+    assert!(log.contains("chmod"), "the error must say what to do: {log}");
 }
 
 #[tokio::test]
@@ -198,11 +157,8 @@ async fn certificate_of_another_cluster_prevents_start() {
     let mut cluster = Cluster::configured(1);
     let other = Cluster::configured(1);
     for file in ["node-1.pem", "node-1.key"] {
-        std::fs::copy(
-            other.dir().join("certs").join(file),
-            cluster.dir().join("certs").join(file),
-        )
-        .unwrap();
+        std::fs::copy(other.dir().join("certs").join(file), cluster.dir().join("certs").join(file))
+            .unwrap();
     }
     let log = log_of_failed_start(&mut cluster).await;
     assert!(log.contains("certificate"), "{log}");

@@ -26,17 +26,12 @@ pub(crate) fn tar(arguments: &[&str], archive: &Path, dir: &Path) {
 }
 
 async fn read(http: &Http, root: &Http, ciphertext: &Value) {
-    for (path, value) in [
-        ("secret/data/app", "second"),
-        ("secret/data/app?version=1", "first"),
-    ] {
+    for (path, value) in [("secret/data/app", "second"), ("secret/data/app?version=1", "first")] {
         let secret = root.get(path).await.expect(200).body;
         assert_eq!(secret["data"]["data"]["value"], value);
     }
     let password = json!({ "password": "correct horse" });
-    http.post("auth/userpass/login/ann", password)
-        .await
-        .expect(200);
+    http.post("auth/userpass/login/ann", password).await.expect(200);
     let ciphertext = json!({ "ciphertext": ciphertext });
     let answer = root.post("transit/decrypt/app", ciphertext).await;
     assert_eq!(answer.expect(200).body["data"]["plaintext"], "aG9sZGZhc3Q=");

@@ -56,12 +56,7 @@ impl Writer {
                 count.fetch_add(1, Ordering::Relaxed);
             }
         });
-        Self {
-            node,
-            written,
-            is_busy,
-            task,
-        }
+        Self { node, written, is_busy, task }
     }
 
     async fn makes_progress(&self) {
@@ -75,11 +70,8 @@ impl Writer {
 }
 
 async fn upgrade(cluster: &mut Cluster, id: usize, writers: &[Writer]) {
-    let (code, said) = operator(
-        cluster,
-        &cluster.keys.root_token,
-        &format!("members can-stop {id}"),
-    );
+    let (code, said) =
+        operator(cluster, &cluster.keys.root_token, &format!("members can-stop {id}"));
     assert_eq!(code, 0, "{said}");
     for writer in writers {
         writer.is_busy.store(true, Ordering::Relaxed);
@@ -124,9 +116,7 @@ async fn token_for_load(root: &Http) -> String {
     root.post("sys/mounts/load", kv).await.expect(204);
     let policy = json!({ "policy": r#"path "load/data/*" { capabilities = ["create", "read", "update"] }"# });
     root.post("sys/policies/acl/load", policy).await.expect(204);
-    let created = root
-        .post("auth/token/create", json!({ "policies": ["load"] }))
-        .await;
+    let created = root.post("auth/token/create", json!({ "policies": ["load"] })).await;
     let token = &created.expect(200).body["auth"]["client_token"];
     token.as_str().expect("a token").to_owned()
 }
@@ -159,9 +149,7 @@ async fn upgrade_under_load(stored: Stored, timing: &str) {
     if stored == Stored::BeforeTheUpgrade {
         upgrade(&mut cluster, first, &writers).await;
     }
-    let report = assert_rule_fails("versions", "different versions", &cluster)
-        .await
-        .to_string();
+    let report = assert_rule_fails("versions", "different versions", &cluster).await.to_string();
     assert!(!report.contains("unexpected response"), "{report}");
     upgrade(&mut cluster, second, &writers).await;
 

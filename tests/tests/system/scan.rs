@@ -41,36 +41,24 @@ async fn secrets_of_the_cluster_are_recognised_without_it() {
     let secret = json!({ "data": { "password": PASSWORD, "user": CHOSEN } });
     root.post("secret/data/team/db", secret).await.expect(200);
     let metadata = json!({ "custom_metadata": { "owner": "team-a" } });
-    root.post("secret/metadata/team/db", metadata)
-        .await
-        .expect(204);
+    root.post("secret/metadata/team/db", metadata).await.expect(204);
     let directory = tempfile::tempdir().expect("a directory");
     let run =
         |cluster, args: &[&str], input: &str| holdfast(directory.path(), cluster, args, input);
 
-    let learnt = run(
-        Some(&cluster),
-        &["scan", "learn", "secret/", "--out", ".index"],
-        "",
-    );
+    let learnt = run(Some(&cluster), &["scan", "learn", "secret/", "--out", ".index"], "");
     assert!(learnt.status.success(), "{learnt:?}");
     let index = std::fs::read_to_string(directory.path().join(".index")).expect("the index");
     assert!(!index.contains("team") && !index.contains(PASSWORD));
 
-    std::fs::write(
-        directory.path().join("notes"),
-        format!("the door: {PASSWORD}\n"),
-    )
-    .expect("a file");
+    std::fs::write(directory.path().join("notes"), format!("the door: {PASSWORD}\n"))
+        .expect("a file");
     let found = run(None, &["scan", "--index", ".index", "--json"], "");
     assert_eq!(found.status.code(), Some(3), "{found:?}");
     let found: Json = serde_json::from_str(&text(&found)).expect("JSON");
     assert_eq!(found["count"], 1);
     let finding = &found["findings"][0];
-    assert_eq!(
-        (&finding["file"], &finding["line"]),
-        (&json!("notes"), &json!(1))
-    );
+    assert_eq!((&finding["file"], &finding["line"]), (&json!("notes"), &json!(1)));
     let expected = json!([{
         "path": "secret/team/db",
         "key": "password",
@@ -82,10 +70,7 @@ async fn secrets_of_the_cluster_are_recognised_without_it() {
 
     let log = format!("login {CHOSEN} with {PASSWORD}\nnext\n");
     let redacted = run(None, &["redact", "--index", ".index"], &log);
-    assert_eq!(
-        text(&redacted),
-        format!("login {CHOSEN} with *****\nnext\n")
-    );
+    assert_eq!(text(&redacted), format!("login {CHOSEN} with *****\nnext\n"));
     let redacted = run(Some(&cluster), &["redact", "secret/team"], &log);
     assert_eq!(text(&redacted), "login ***** with *****\nnext\n");
     let missing = run(Some(&cluster), &["redact", "secret/missing"], &log);

@@ -45,34 +45,16 @@ async fn set_up(addresses: &[String], ca: Option<&String>, token: &str) -> Clien
     for (path, body) in [
         ("sys/policies/acl/shop", json!({ "policy": POLICY })),
         ("sys/auth/approle", json!({ "type": "approle" })),
-        (
-            "auth/approle/role/shop",
-            json!({ "token_policies": "shop", "token_ttl": "1h" }),
-        ),
-        (
-            "auth/approle/role/shop/role-id",
-            json!({ "role_id": "role" }),
-        ),
-        (
-            "auth/approle/role/shop/custom-secret-id",
-            json!({ "secret_id": "canary" }),
-        ),
+        ("auth/approle/role/shop", json!({ "token_policies": "shop", "token_ttl": "1h" })),
+        ("auth/approle/role/shop/role-id", json!({ "role_id": "role" })),
+        ("auth/approle/role/shop/custom-secret-id", json!({ "secret_id": "canary" })),
         ("sys/mounts/transit", json!({ "type": "transit" })),
         ("transit/keys/cards", json!({})),
         ("transit/keys/signer", json!({ "type": "ed25519" })),
         ("sys/mounts/pki", json!({ "type": "pki" })),
-        (
-            "pki/root/generate/internal",
-            json!({ "common_name": "CA", "key_type": "ec" }),
-        ),
-        (
-            "pki/roles/shop",
-            json!({ "allow_any_name": true, "key_type": "ec", "ttl": 24 }),
-        ),
-        (
-            "secret/data/shop/stripe",
-            json!({ "data": { "merchant": "first", "key": "test" } }),
-        ),
+        ("pki/root/generate/internal", json!({ "common_name": "CA", "key_type": "ec" })),
+        ("pki/roles/shop", json!({ "allow_any_name": true, "key_type": "ec", "ttl": 24 })),
+        ("secret/data/shop/stripe", json!({ "data": { "merchant": "first", "key": "test" } })),
     ] {
         post(&root, path, body).await;
     }
@@ -91,46 +73,27 @@ async fn typed_calls(root: &Client) -> anyhow::Result<()> {
     ];
     assert_eq!(
         errors.map(|error| error.expect("an error").kind()),
-        [
-            ErrorKind::Conflict,
-            ErrorKind::NotFound,
-            ErrorKind::PermissionDenied
-        ]
+        [ErrorKind::Conflict, ErrorKind::NotFound, ErrorKind::PermissionDenied]
     );
 
     let transit = client.transit("transit");
     let key = transit.data_key("cards").await?;
     assert_eq!(
-        transit
-            .decrypt("cards", &transit.rewrap("cards", &key.ciphertext).await?)
-            .await?,
+        transit.decrypt("cards", &transit.rewrap("cards", &key.ciphertext).await?).await?,
         key.plaintext
     );
-    assert!(
-        transit
-            .decrypt("cards", &transit.encrypt("cards", "").await?)
-            .await?
-            .is_empty()
-    );
+    assert!(transit.decrypt("cards", &transit.encrypt("cards", "").await?).await?.is_empty());
     let signature = transit.sign("signer", "a").await?;
     assert!(
         transit.is_valid("signer", "a", &signature).await?
             && !transit.is_valid("signer", "b", &signature).await?
     );
-    assert_ne!(
-        transit.hmac("cards", "a").await?,
-        transit.hmac("cards", "b").await?
-    );
+    assert_ne!(transit.hmac("cards", "a").await?, transit.hmac("cards", "b").await?);
 
-    let wanted = CertificateRequest::new("a.test")
-        .alt_names(&["b.test"])
-        .ttl(MINUTE * 10);
+    let wanted = CertificateRequest::new("a.test").alt_names(&["b.test"]).ttl(MINUTE * 10);
     let mut live = client.pki("pki").live("shop", &wanted).await?;
     let issued = live.next().await.expect("no end")?;
-    assert_eq!(
-        client.pki("pki").ca_chain().await?.trim(),
-        issued.issuing_ca
-    );
+    assert_eq!(client.pki("pki").ca_chain().await?.trim(), issued.issuing_ca);
     root.pki("pki").revoke(&issued.serial_number).await?;
     let next = timeout(MINUTE, live.next()).await?.expect("no end")?;
     assert_ne!(next.serial_number, issued.serial_number);
@@ -150,34 +113,24 @@ async fn typed_calls(root: &Client) -> anyhow::Result<()> {
 }
 
 async fn signed_jwt(root: &Client) -> String {
-    let claims = [
-        r#"{"alg":"ES256"}"#,
-        r#"{"sub":"a","iat":1,"exp":9999999999}"#,
-    ]
-    .map(|part| URL_SAFE_NO_PAD.encode(part))
-    .join(".");
+    let claims = [r#"{"alg":"ES256"}"#, r#"{"sub":"a","iat":1,"exp":9999999999}"#]
+        .map(|part| URL_SAFE_NO_PAD.encode(part))
+        .join(".");
     let signed = post(
         root,
         "transit/sign/jwt",
         json!({ "input": STANDARD.encode(&claims), "marshaling_algorithm": "jws" }),
     )
     .await;
-    claims
-        + &signed["signature"]
-            .as_str()
-            .expect("a text")
-            .replace("vault:v1:", ".")
+    claims + &signed["signature"].as_str().expect("a text").replace("vault:v1:", ".")
 }
 
 #[tokio::test]
 async fn typed_calls_and_every_login_work() -> anyhow::Result<()> {
     let cluster = Cluster::ready_with_tls(1).await;
-    let root = set_up(
-        &[cluster.nodes[0].api.clone()],
-        cluster.api_ca.as_ref(),
-        &cluster.keys.root_token,
-    )
-    .await;
+    let root =
+        set_up(&[cluster.nodes[0].api.clone()], cluster.api_ca.as_ref(), &cluster.keys.root_token)
+            .await;
     typed_calls(&root).await?;
     logins(&cluster, &root).await
 }
@@ -186,16 +139,10 @@ async fn logins(cluster: &Cluster, root: &Client) -> anyhow::Result<()> {
     let file = |name: &str, text: &str| {
         std::fs::write(cluster.dir().join(name), text).map(|()| cluster.dir().join(name))
     };
-    let issued = root
-        .pki("pki")
-        .issue("shop", &CertificateRequest::new("a.test").ttl(MINUTE * 10))
-        .await?;
+    let issued =
+        root.pki("pki").issue("shop", &CertificateRequest::new("a.test").ttl(MINUTE * 10)).await?;
     post(root, "transit/keys/jwt", json!({ "type": "ecdsa-p256" })).await;
-    let keys: Json = root
-        .read("transit/keys/jwt")
-        .await?
-        .expect("a key")
-        .decode()?;
+    let keys: Json = root.read("transit/keys/jwt").await?.expect("a key").decode()?;
     for kind in ["cert", "jwt", "userpass"] {
         post(root, &format!("sys/auth/{kind}"), json!({ "type": kind })).await;
     }
@@ -204,14 +151,8 @@ async fn logins(cluster: &Cluster, root: &Client) -> anyhow::Result<()> {
             "auth/cert/certs/shop",
             json!({ "certificate": issued.issuing_ca, "token_policies": "shop" }),
         ),
-        (
-            "auth/userpass/users/ada",
-            json!({ "password": "canary-ada", "token_policies": "shop" }),
-        ),
-        (
-            "auth/jwt/config",
-            json!({ "jwt_validation_pubkeys": [keys["keys"]["1"]["public_key"]] }),
-        ),
+        ("auth/userpass/users/ada", json!({ "password": "canary-ada", "token_policies": "shop" })),
+        ("auth/jwt/config", json!({ "jwt_validation_pubkeys": [keys["keys"]["1"]["public_key"]] })),
         (
             "auth/jwt/role/shop",
             json!({ "role_type": "jwt", "user_claim": "sub", "bound_subject": "a", "token_policies": "shop" }),
@@ -220,29 +161,16 @@ async fn logins(cluster: &Cluster, root: &Client) -> anyhow::Result<()> {
         post(root, path, body).await;
     }
     let jwt = signed_jwt(root).await;
-    let (certificate, key) = (
-        file("c", &issued.certificate)?,
-        file("k", issued.private_key.expect("a key").expose())?,
-    );
-    let token = root
-        .token_auth()
-        .create(json!({ "policies": ["shop"] }))
-        .await?
-        .client_token;
+    let (certificate, key) =
+        (file("c", &issued.certificate)?, file("k", issued.private_key.expect("a key").expose())?);
+    let token = root.token_auth().create(json!({ "policies": ["shop"] })).await?.client_token;
     for client in [
-        root.login(Cert::role("shop").files(certificate, key))
-            .await?,
+        root.login(Cert::role("shop").files(certificate, key)).await?,
         root.login(Userpass::new("ada", "canary-ada")).await?,
         root.login(Jwt::new("shop", &jwt)).await?,
         // Its request is that of a JWT login.
-        root.login(
-            Kubernetes::role("shop")
-                .mount("auth/jwt")
-                .token_file(file("j", &jwt)?),
-        )
-        .await?,
-        root.login(TokenFile::new(file("t", token.expose())?))
-            .await?,
+        root.login(Kubernetes::role("shop").mount("auth/jwt").token_file(file("j", &jwt)?)).await?,
+        root.login(TokenFile::new(file("t", token.expose())?)).await?,
     ] {
         assert_eq!(
             client.token_auth().lookup_self().await?["policies"],
@@ -256,10 +184,8 @@ async fn logins(cluster: &Cluster, root: &Client) -> anyhow::Result<()> {
 async fn cli_and_agent_use_only_the_proxy_that_is_meant_for_them() -> anyhow::Result<()> {
     let cluster = Cluster::ready(1).await;
     // A node accepts the absolute URLs that a proxy gets, and nothing listens at the address.
-    let (node, closed) = (
-        &cluster.nodes[0].api,
-        &format!("http://{}", holdfast_ports::free_address()),
-    );
+    let (node, closed) =
+        (&cluster.nodes[0].api, &format!("http://{}", holdfast_ports::free_address()));
     std::fs::write(
         cluster.dir().join("agent.hcl"),
         "exit_after_auth = true\ntemplate {\ncontents = \"a\"\ndestination = \"out\"\n}",
@@ -278,9 +204,7 @@ async fn cli_and_agent_use_only_the_proxy_that_is_meant_for_them() -> anyhow::Re
         must_succeed(run(arguments, closed, ("VAULT_HTTP_PROXY", node))).await;
         must_succeed(run(arguments, node, ("HTTP_PROXY", closed))).await;
     }
-    let failed = run("token lookup", closed, ("HTTPS_PROXY", node))
-        .output()
-        .await?;
+    let failed = run("token lookup", closed, ("HTTPS_PROXY", node)).output().await?;
     assert!(String::from_utf8(failed.stderr)?.contains("set HOLDFAST_PROXY_ADDR"));
     Ok(())
 }
@@ -301,9 +225,7 @@ impl Shop {
     ) -> Self {
         let table =
             "CREATE TABLE orders (id int PRIMARY KEY, card text); GRANT ALL ON orders TO PUBLIC";
-        postgres
-            .sql("admin", "canary-admin", table)
-            .expect("a table");
+        postgres.sql("admin", "canary-admin", table).expect("a table");
         let url = format!(
             "postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{}/postgres?sslmode=disable",
             postgres.port
@@ -324,10 +246,7 @@ impl Shop {
             .envs([("ROLE_ID", "role"), ("SECRET_ID", "canary")])
             .env("VAULT_ADDR", addresses.join(","));
         command.envs(ca.map(|pem| ("VAULT_CACERT_BYTES", pem)));
-        command.env(
-            "DATABASE",
-            format!("host=127.0.0.1 port={} dbname=postgres", postgres.port),
-        );
+        command.env("DATABASE", format!("host=127.0.0.1 port={} dbname=postgres", postgres.port));
         let mut child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -369,10 +288,7 @@ impl Shop {
     async fn sees_new_secret(&mut self, root: &Client, merchant: &str) {
         let stripe = json!({ "merchant": merchant, "key": "test", "fee": 94.52706955539223 });
         let write = async {
-            root.kv2("secret")
-                .write("shop/stripe", &stripe, None)
-                .await
-                .expect("a write")
+            root.kv2("secret").write("shop/stripe", &stripe, None).await.expect("a write")
         };
         self.changes("merchant", write).await;
     }
@@ -382,25 +298,14 @@ impl Shop {
         for prefix in ["auth/approle/login", "db/creds/shop"] {
             self.changes(
                 "account",
-                post(
-                    root,
-                    &format!("sys/leases/revoke-prefix/{prefix}"),
-                    json!({}),
-                ),
+                post(root, &format!("sys/leases/revoke-prefix/{prefix}"), json!({})),
             )
             .await;
         }
-        let account = self.receipt.borrow()["account"]
-            .as_str()
-            .expect("a name")
-            .to_owned();
+        let account = self.receipt.borrow()["account"].as_str().expect("a name").to_owned();
         let query = format!("SELECT rolname FROM pg_roles WHERE rolname = '{account}'");
         self.sees_new_secret(root, "after the revocation").await;
-        while postgres
-            .sql("admin", "canary-admin", &query)
-            .expect("rows")
-            .contains(&account)
-        {
+        while postgres.sql("admin", "canary-admin", &query).expect("rows").contains(&account) {
             self.changes("number", async {}).await;
         }
         self.changes("number", async {}).await;
@@ -430,8 +335,7 @@ async fn application_notices_no_fault() {
     // The shop uses one of them.
     for id in 1..=3 {
         cluster.node(id).signal("STOP");
-        shop.sees_new_secret(&root, &format!("without node {id}"))
-            .await;
+        shop.sees_new_secret(&root, &format!("without node {id}")).await;
         shop.changes("number", async {}).await;
         cluster.node(id).signal("CONT");
         cluster.leader().await;
@@ -439,16 +343,8 @@ async fn application_notices_no_fault() {
     shop.outlives_its_credentials(&root, &postgres).await;
 
     let large = r#"{"data":{"merchant":"m","key":"k","n":123456789012345678901234567890}}"#;
-    post(
-        &root,
-        "secret/data/shop/stripe",
-        large.parse().expect("JSON"),
-    )
-    .await;
-    let errors = timeout(MINUTE, shop.errors)
-        .await
-        .expect("an end")
-        .expect("a text");
+    post(&root, "secret/data/shop/stripe", large.parse().expect("JSON")).await;
+    let errors = timeout(MINUTE, shop.errors).await.expect("an end").expect("a text");
     assert!(errors.contains("`arbitrary_precision`"), "{errors}");
 }
 

@@ -56,9 +56,7 @@ async fn sighup_reloads_and_bad_files_change_nothing() {
     assert!(!log(&cluster).contains("canary"));
     cluster.root(1).get("sys/mounts").await.expect(200);
 
-    let changed = config
-        .replace("\"debug\"", "\"warn\"")
-        .replace("\"wan\"", "\"lan\"");
+    let changed = config.replace("\"debug\"", "\"warn\"").replace("\"wan\"", "\"lan\"");
     fs::write(&node.config, changed).expect("another level");
     signal(&cluster, "HUP", "need a restart sections=\"cluster\"").await;
     let received = log(&cluster).matches("SIGHUP received").count();
@@ -74,23 +72,15 @@ async fn audit_records_on_stdout_verify_across_a_restart() {
     cluster.node(1).kill();
     cluster.start(1).await;
     cluster.unseal(1).await;
-    eventually("an answer", async || {
-        cluster.root(1).get("secret/data/after").await.status == 404
-    })
-    .await;
+    eventually("an answer", async || cluster.root(1).get("secret/data/after").await.status == 404)
+        .await;
     let text = log(&cluster);
-    let records: String = text
-        .split_inclusive('\n')
-        .filter(|line| line.starts_with('{'))
-        .collect();
+    let records: String = text.split_inclusive('\n').filter(|line| line.starts_with('{')).collect();
     assert!(records.contains("data/before") && records.contains("data/after"));
     assert!(!cluster.nodes[0].data.join("audit/stdout").exists());
     let captured = cluster.dir().join("captured");
     fs::write(&captured, records).expect("a file");
-    let verified = audit(
-        &cluster,
-        &["verify", "--offline", captured.to_str().expect("text")],
-    );
+    let verified = audit(&cluster, &["verify", "--offline", captured.to_str().expect("text")]);
     assert!(verified.status.success(), "{verified:?}");
     let search = cluster.root(1).get("sys/audit-search").await.expect(200);
     assert_eq!(search.body["data"]["complete"], false, "{}", search.text);
@@ -113,10 +103,9 @@ async fn discarding_device_does_not_stand_in_for_a_failed_one() {
 async fn uninitialized_server_notifies_systemd() {
     let dir = tempfile::tempdir().expect("a directory");
     let name = dir.path().join("notify").display().to_string();
-    for (prefix, address) in [
-        ("", SocketAddr::from_pathname(&name)),
-        ("@", SocketAddr::from_abstract_name(&name)),
-    ] {
+    for (prefix, address) in
+        [("", SocketAddr::from_pathname(&name)), ("@", SocketAddr::from_abstract_name(&name))]
+    {
         let socket = UnixDatagram::bind_addr(&address.expect("an address")).expect("a socket");
         let limit = Some(std::time::Duration::from_secs(60));
         socket.set_read_timeout(limit).expect("a timeout");

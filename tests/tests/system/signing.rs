@@ -24,11 +24,7 @@ async fn create_key(cluster: &Cluster, name: &str, kind: &str) {
 
 /// A shell that finds `holdfast` and the cluster, but no configuration of the user.
 fn shell(cluster: &Cluster, script: &str) -> Command {
-    let mut path = binary()
-        .parent()
-        .expect("a directory")
-        .as_os_str()
-        .to_owned();
+    let mut path = binary().parent().expect("a directory").as_os_str().to_owned();
     if let Some(cosign) = std::env::var_os("HOLDFAST_COSIGN") {
         path.push(":");
         path.push(cosign);
@@ -36,9 +32,7 @@ fn shell(cluster: &Cluster, script: &str) -> Command {
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap_or_default());
     let mut command = Command::new("bash");
-    command
-        .args(["-e", "-c", script])
-        .current_dir(cluster.dir());
+    command.args(["-e", "-c", script]).current_dir(cluster.dir());
     command.env("PATH", path).env("HOME", cluster.dir());
     command.env("VAULT_ADDR", &cluster.nodes[0].api);
     command.env("VAULT_TOKEN", &cluster.keys.root_token);
@@ -70,10 +64,7 @@ async fn cosign_signs_with_transit_keys() {
     }
     let cluster = with_transit().await;
     done(&cluster, "echo content > app.tar; echo other > other.tar");
-    done(
-        &cluster,
-        "cosign generate-key-pair --kms hashivault://release",
-    );
+    done(&cluster, "cosign generate-key-pair --kms hashivault://release");
     let offline = "--use-signing-config=false --tlog-upload=false";
     let sign = format!(
         "cosign sign-blob --key hashivault://release {offline} --bundle app.bundle app.tar"
@@ -137,13 +128,7 @@ async fn openssh_logs_in_with_transit_keys() {
     }
     let cluster = with_transit().await;
     std::fs::write(cluster.dir().join("ca.pub"), "").expect("a file");
-    let kinds = [
-        "ed25519",
-        "ecdsa-p256",
-        "ecdsa-p384",
-        "ecdsa-p521",
-        "rsa-2048",
-    ];
+    let kinds = ["ed25519", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048"];
     for kind in kinds {
         create_key(&cluster, kind, kind).await;
         let public = format!("holdfast ssh-agent --key transit/keys/{kind} --public");
@@ -153,11 +138,7 @@ async fn openssh_logs_in_with_transit_keys() {
     let (_server, login) = sshd(&cluster).await;
     let with = |key: &str| format!("holdfast ssh-agent --key transit/keys/{key} -- {login}");
     for kind in kinds {
-        assert!(
-            is_welcome(&cluster, &with(kind)),
-            "{:?}",
-            run(&cluster, &with(kind))
-        );
+        assert!(is_welcome(&cluster, &with(kind)), "{:?}", run(&cluster, &with(kind)));
     }
     assert!(!is_welcome(&cluster, &with("other")));
     // The server knows only the first version.
@@ -193,11 +174,7 @@ async fn agent_offers_certificates_of_the_ssh_engine() {
     let agent = "holdfast ssh-agent --key transit/keys/anna";
     assert!(!is_welcome(&cluster, &format!("{agent} -- {login}")));
     let certified = format!("{agent} --certificate ssh/sign/dev -- {login}");
-    assert!(
-        is_welcome(&cluster, &certified),
-        "{:?}",
-        run(&cluster, &certified)
-    );
+    assert!(is_welcome(&cluster, &certified), "{:?}", run(&cluster, &certified));
 }
 
 #[tokio::test]
@@ -218,10 +195,7 @@ async fn git_verifies_commits_signed_with_transit_keys() {
             git verify-commit HEAD"
         );
         let text = done(&cluster, &script);
-        assert!(
-            text.contains("Good \"git\" signature for anna@example.com"),
-            "{text}"
-        );
+        assert!(text.contains("Good \"git\" signature for anna@example.com"), "{text}");
     }
 }
 
@@ -243,18 +217,12 @@ async fn agent_without_command_ends_with_a_signal() {
         }
     });
     let listed = listed.await;
-    let public = done(
-        &cluster,
-        "holdfast ssh-agent --key transit/keys/anna --public",
-    );
+    let public = done(&cluster, "holdfast ssh-agent --key transit/keys/anna --public");
     assert_eq!(listed, public);
     agent.signal("TERM");
     assert_eq!(agent.exit_code().await, Some(0));
     assert!(!socket.exists());
 
     let (started, text) = run(&cluster, "holdfast ssh-agent --key transit/keys/nobody");
-    assert!(
-        !started && text.contains("holdfast write transit/keys/nobody type=ed25519"),
-        "{text}"
-    );
+    assert!(!started && text.contains("holdfast write transit/keys/nobody type=ed25519"), "{text}");
 }

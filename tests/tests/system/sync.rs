@@ -77,10 +77,7 @@ async fn secrets_are_copied_to_aws() {
     run(cluster, "sync add aws-sm/prod secret/app/db", 3);
     let shown = run(cluster, "sync", 3);
     let command = "sync add aws-sm/prod secret/app/db --force";
-    assert!(
-        shown.contains("drifted") && shown.contains(command),
-        "{shown}"
-    );
+    assert!(shown.contains("drifted") && shown.contains(command), "{shown}");
     assert_eq!(aws.value().await, "x");
     run(cluster, command, 0);
     assert_eq!(aws.value().await, r#"{"password":"canary-2"}"#);
@@ -97,15 +94,10 @@ async fn secrets_are_copied_to_aws() {
     assert_eq!(aws.value().await, r#"{"password":"canary-3"}"#);
 
     // Terraform creates a secret without a value.
-    aws.moto
-        .call("CreateSecret", json!({ "Name": "empty" }))
-        .await;
+    aws.moto.call("CreateSecret", json!({ "Name": "empty" })).await;
     run(cluster, "kv put secret/empty k=v", 0);
     run(cluster, "sync add aws-sm/prod secret/empty", 0);
-    let filled = aws
-        .moto
-        .call("GetSecretValue", json!({ "SecretId": "empty" }))
-        .await;
+    let filled = aws.moto.call("GetSecretValue", json!({ "SecretId": "empty" })).await;
     assert_eq!(filled["SecretString"], r#"{"k":"v"}"#);
 }
 
@@ -174,11 +166,7 @@ async fn secrets_are_copied_to_kubernetes() {
     let data = async |encoded: &str| {
         until("the copy", Duration::from_secs(30), || async {
             let found = kubernetes.get(secret).await;
-            if found["data"] == json!({ "password": encoded }) {
-                Ok(())
-            } else {
-                Err(found)
-            }
+            if found["data"] == json!({ "password": encoded }) { Ok(()) } else { Err(found) }
         })
         .await;
     };
@@ -195,11 +183,7 @@ async fn secrets_are_copied_to_kubernetes() {
     run(&cluster, "sync add k8s/prod secret/app/db --force", 0);
     data("Y2FuYXJ5LTI=").await;
     run(&cluster, "delete sys/sync/destinations/k8s/prod", 2);
-    run(
-        &cluster,
-        "sync remove k8s/prod secret/app/db --delete-copy",
-        0,
-    );
+    run(&cluster, "sync remove k8s/prod secret/app/db --delete-copy", 0);
     assert_eq!(kubernetes.get(secret).await, Json::Null);
     run(&cluster, "delete sys/sync/destinations/k8s/prod", 0);
 }

@@ -24,10 +24,7 @@ fn command(cluster: &Cluster, line: &str) -> Command {
 async fn run(cluster: &Cluster, line: &str, expected: &str) {
     let done = command(cluster, line).output().await.unwrap();
     let text = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
-    assert!(
-        done.status.success() && text.contains(expected),
-        "{line}: {text}"
-    );
+    assert!(done.status.success() && text.contains(expected), "{line}: {text}");
 }
 
 async fn post(root: &Http, path: &str, body: Json) -> Json {
@@ -46,10 +43,7 @@ async fn rekey(cluster: &Cluster) {
     .await;
     let mut made = Json::Null;
     for share in &cluster.keys.shares[..cluster.keys.threshold] {
-        made = root
-            .post("sys/rekey/update", json!({ "key": share }))
-            .await
-            .body;
+        made = root.post("sys/rekey/update", json!({ "key": share })).await.body;
     }
     post(
         &root,
@@ -61,20 +55,13 @@ async fn rekey(cluster: &Cluster) {
 
 /// The secrets engines, among which must be one of each type.
 async fn engines(root: &Http) -> serde_json::Map<String, Json> {
-    let mut mounts = root.get("sys/mounts").await.body["data"]
-        .as_object()
-        .unwrap()
-        .clone();
+    let mut mounts = root.get("sys/mounts").await.body["data"].as_object().unwrap().clone();
     mounts.retain(|path, _| !["sys/", "identity/", "cubbyhole/"].contains(&path.as_str()));
-    for kind in root.get("sys/internal/ui/types").await.body["data"]["secret"]
-        .as_object()
-        .unwrap()
-        .keys()
+    for kind in
+        root.get("sys/internal/ui/types").await.body["data"]["secret"].as_object().unwrap().keys()
     {
         assert!(
-            mounts
-                .values()
-                .any(|mount| kind.starts_with(mount["type"].as_str().unwrap())),
+            mounts.values().any(|mount| kind.starts_with(mount["type"].as_str().unwrap())),
             "{kind}"
         );
     }
@@ -86,19 +73,14 @@ async fn assert_served(root: &Http, is_paused: bool) {
     let code = root.get("totp/code/shop").await.expect(200).body["data"].take();
     for (path, body) in [
         ("totp/code/shop", Some(code)),
-        (
-            "pki/issue/web",
-            Some(json!({ "common_name": "c.example.com" })),
-        ),
+        ("pki/issue/web", Some(json!({ "common_name": "c.example.com" }))),
         ("ssh/issue/dev", Some(json!({ "key_type": "ed25519" }))),
         ("ssh/creds/otp", Some(json!({ "ip": "10.0.0.1" }))),
         ("database/creds/app", None),
         ("database/static-creds/app", None),
         ("database/rotate-role/app", Some(json!({}))),
     ] {
-        let answer = root
-            .send(if body.is_some() { "POST" } else { "GET" }, path, body)
-            .await;
+        let answer = root.send(if body.is_some() { "POST" } else { "GET" }, path, body).await;
         let is_served = answer.status.is_success() && answer.body["data"]["valid"] != false;
         assert_eq!(
             (answer.text.contains("resume --mount"), is_served),
@@ -125,24 +107,18 @@ async fn every_engine_returns_from_a_snapshot_before_a_rekey() {
             && !line.contains("/static-")
             && !line.contains("/rotation/")
     });
-    requests.extend(mounts.keys().map(|path| {
-        format!(
-            "-uuid -accessor GET sys/mounts/{}",
-            path.trim_end_matches('/')
-        )
-    }));
+    requests.extend(
+        mounts
+            .keys()
+            .map(|path| format!("-uuid -accessor GET sys/mounts/{}", path.trim_end_matches('/'))),
+    );
     let checks = everything::record(&root, requests).await;
     let otp = post(&root, "ssh/creds/otp", json!({ "ip": "10.0.0.1" })).await;
     run(&cluster, "operator snapshot save old.snap", "").await;
     post(&root, "database/rotate-role/app", json!({})).await;
     rekey(&cluster).await;
     for path in mounts.keys() {
-        run(
-            &cluster,
-            &format!("secrets disable {path} --yes"),
-            "can be undone until",
-        )
-        .await;
+        run(&cluster, &format!("secrets disable {path} --yes"), "can be undone until").await;
         run(&cluster, &format!("secrets purge {path} --yes"), "Purged").await;
         run(
             &cluster,
@@ -154,12 +130,7 @@ async fn every_engine_returns_from_a_snapshot_before_a_rekey() {
     assert_served(&root, true).await;
     assert_rule_fails("recovery", "pki/ is paused", &cluster).await;
     for path in mounts.keys() {
-        run(
-            &cluster,
-            &format!("operator resume --mount {path}"),
-            "Resumed",
-        )
-        .await;
+        run(&cluster, &format!("operator resume --mount {path}"), "Resumed").await;
     }
     eventually("a valid static password", async || {
         let answer = root.get("database/static-creds/app").await;
@@ -170,24 +141,13 @@ async fn every_engine_returns_from_a_snapshot_before_a_rekey() {
     .await;
     everything::verify(&root, &checks).await;
     assert_served(&root, false).await;
-    root.post("ssh/verify", json!({ "otp": otp["key"] }))
-        .await
-        .expect(400);
+    root.post("ssh/verify", json!({ "otp": otp["key"] })).await.expect(400);
 }
 
 async fn crl_number(root: &Http, mount: &str) -> u64 {
     let pem = root.get(&format!("{mount}/crl/pem")).await.expect(200).text;
-    let der = x509_parser::pem::parse_x509_pem(pem.as_bytes())
-        .unwrap()
-        .1
-        .contents;
-    x509_parser::parse_x509_crl(&der)
-        .unwrap()
-        .1
-        .crl_number()
-        .unwrap()
-        .try_into()
-        .unwrap()
+    let der = x509_parser::pem::parse_x509_pem(pem.as_bytes()).unwrap().1.contents;
+    x509_parser::parse_x509_crl(&der).unwrap().1.crl_number().unwrap().try_into().unwrap()
 }
 
 #[tokio::test]
@@ -196,59 +156,30 @@ async fn commands_say_what_a_restore_would_lose() {
     let root = cluster.root(1);
     post(&root, "sys/namespaces/t", json!({})).await;
     post(&root, "t/sys/mounts/pki", json!({ "type": "pki" })).await;
-    post(
-        &root,
-        "t/pki/root/generate/internal",
-        json!({ "common_name": "ca", "key_type": "ec" }),
-    )
-    .await;
+    post(&root, "t/pki/root/generate/internal", json!({ "common_name": "ca", "key_type": "ec" }))
+        .await;
     post(
         &root,
         "t/pki/roles/any",
         json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }),
     )
     .await;
-    post(
-        &root,
-        "t/sys/policies/acl/deploy",
-        json!({ "policy": "# old" }),
-    )
-    .await;
+    post(&root, "t/sys/policies/acl/deploy", json!({ "policy": "# old" })).await;
     let issued = post(&root, "t/pki/issue/any", json!({ "common_name": "a" })).await;
     let serial = issued["serial_number"].as_str().unwrap();
     run(&cluster, "operator snapshot save old.snap", "").await;
     post(&root, "t/pki/revoke", json!({ "serial_number": serial })).await;
-    post(
-        &root,
-        "t/sys/policies/acl/deploy",
-        json!({ "policy": "# new" }),
-    )
-    .await;
+    post(&root, "t/sys/policies/acl/deploy", json!({ "policy": "# new" })).await;
     for (line, expected) in [
         ("operator snapshot inspect old.snap --contents", "t/deploy"),
         ("operator snapshot restore old.snap --dry-run", serial),
-        (
-            "operator snapshot restore old.snap --policy t/deploy --dry-run",
-            "# new",
-        ),
-        (
-            "operator snapshot restore old.snap --policy deploy --namespace t --yes",
-            ": restored",
-        ),
-        (
-            "operator snapshot restore old.snap --policy t/deploy",
-            "unchanged",
-        ),
-        (
-            "secrets disable pki --namespace t --yes",
-            "secrets undelete pki",
-        ),
+        ("operator snapshot restore old.snap --policy t/deploy --dry-run", "# new"),
+        ("operator snapshot restore old.snap --policy deploy --namespace t --yes", ": restored"),
+        ("operator snapshot restore old.snap --policy t/deploy", "unchanged"),
+        ("secrets disable pki --namespace t --yes", "secrets undelete pki"),
         ("secrets list --deleted --namespace t", "pki/"),
         ("secrets undelete pki --namespace t", "Undeleted"),
-        (
-            "operator snapshot restore old.snap --mount t/pki --to copy --yes",
-            "another namespace",
-        ),
+        ("operator snapshot restore old.snap --mount t/pki --to copy --yes", "another namespace"),
         ("operator resume --mount copy --force", serial),
     ] {
         run(&cluster, line, expected).await;
@@ -259,16 +190,11 @@ async fn commands_say_what_a_restore_would_lose() {
 
 async fn crl_numbers_only_grow(root: Http) {
     let published = crl_number(&root, "t/pki").await;
-    eventually("a later CRL", async || {
-        crl_number(&root, "copy").await > published
-    })
-    .await;
+    eventually("a later CRL", async || crl_number(&root, "copy").await > published).await;
     let published = crl_number(&root, "copy").await;
     root.delete("sys/mounts/copy").await.expect(204);
-    eventually("the original to pass it", async || {
-        crl_number(&root, "t/pki").await > published
-    })
-    .await;
+    eventually("the original to pass it", async || crl_number(&root, "t/pki").await > published)
+        .await;
 }
 
 async fn failed_preview_does_not_prevent_a_restore(cluster: &Cluster) {
@@ -279,31 +205,21 @@ async fn failed_preview_does_not_prevent_a_restore(cluster: &Cluster) {
         json!({ "policy": r#"path "sys/storage/*" { policy = "sudo" }"# }),
     )
     .await;
-    let made = root
-        .post("auth/token/create", json!({ "policies": "backup" }))
-        .await
-        .body;
+    let made = root.post("auth/token/create", json!({ "policies": "backup" })).await.body;
     let line = format!(
         "operator snapshot restore old.snap --yes --token {}",
         made["auth"]["client_token"].as_str().unwrap()
     );
     run(cluster, &line, "comparison with the live state failed").await;
-    run(
-        cluster,
-        "operator snapshot restore old.snap --dry-run",
-        "no live state to compare",
-    )
-    .await;
+    run(cluster, "operator snapshot restore old.snap --dry-run", "no live state to compare").await;
 }
 
 #[tokio::test]
 async fn restore_of_a_mount_survives_the_loss_of_its_node_and_leader() {
     let mut cluster = Cluster::ready(3).await;
     let leader = cluster.leader().await;
-    let (root, value) = (
-        cluster.root(leader % 3 + 1),
-        json!({ "data": { "v": "a".repeat(530_000) } }),
-    );
+    let (root, value) =
+        (cluster.root(leader % 3 + 1), json!({ "data": { "v": "a".repeat(530_000) } }));
     // Each takes a step of its own.
     for number in 0..40 {
         post(&root, &format!("secret/data/{number}"), value.clone()).await;
@@ -315,24 +231,16 @@ async fn restore_of_a_mount_survives_the_loss_of_its_node_and_leader() {
         json!({ "type": "file", "options": { "file_path": "audit.log" } }),
     )
     .await;
-    let addresses = [leader - 1, leader % 3]
-        .map(|at| cluster.nodes[at].api.as_str())
-        .join(",");
-    let restoring = command(
-        &cluster,
-        "operator snapshot restore old.snap --mount secret --to copy --yes",
-    )
-    .env("HOLDFAST_ADDR", addresses)
-    .stderr(Stdio::piped())
-    .spawn()
-    .unwrap();
+    let addresses = [leader - 1, leader % 3].map(|at| cluster.nodes[at].api.as_str()).join(",");
+    let restoring =
+        command(&cluster, "operator snapshot restore old.snap --mount secret --to copy --yes")
+            .env("HOLDFAST_ADDR", addresses)
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
     let log = cluster.node(leader).data.join("audit/audit.log");
     eventually("some steps", async || {
-        std::fs::read_to_string(&log)
-            .unwrap_or_default()
-            .matches("sys/restore/mount")
-            .count()
-            > 8
+        std::fs::read_to_string(&log).unwrap_or_default().matches("sys/restore/mount").count() > 8
     })
     .await;
     cluster.node(leader).kill();
@@ -353,16 +261,9 @@ async fn one_of_many_undeletes_and_purges_wins_after_a_seal() {
     let cluster = Cluster::ready(3).await;
     let root = cluster.root(1);
     for mount in 0..8 {
-        post(
-            &root,
-            &format!("sys/mounts/m{mount}"),
-            json!({ "type": "kv" }),
-        )
-        .await;
+        post(&root, &format!("sys/mounts/m{mount}"), json!({ "type": "kv" })).await;
         post(&root, &format!("m{mount}/a"), json!({ "v": mount })).await;
-        root.delete(&format!("sys/mounts/m{mount}"))
-            .await
-            .expect(204);
+        root.delete(&format!("sys/mounts/m{mount}")).await.expect(204);
     }
     post(&root, "sys/seal", json!({})).await;
     cluster.wait_for_sealed_nodes(&[1, 2, 3]).await;
@@ -376,17 +277,11 @@ async fn one_of_many_undeletes_and_purges_wins_after_a_seal() {
             let http = cluster.root(client % 3 + 1);
             match purges(client) {
                 true => http.delete(route).await,
-                false => {
-                    http.post(route, json!({ "to": format!("m{mount}-{client}") }))
-                        .await
-                }
+                false => http.post(route, json!({ "to": format!("m{mount}-{client}") })).await,
             }
         }))
         .await;
-        assert_eq!(
-            answers.iter().filter(|one| one.status.is_success()).count(),
-            1
-        );
+        assert_eq!(answers.iter().filter(|one| one.status.is_success()).count(), 1);
         for (client, answer) in answers.iter().enumerate() {
             let read = root.get(&format!("m{mount}-{client}/a")).await;
             if answer.status.is_success() && !purges(client) {
@@ -411,11 +306,9 @@ async fn suggested_undo_acts_in_the_namespace_of_the_mistake() {
     let root = cluster.root(1);
     post(&root, "sys/namespaces/t", json!({})).await;
     for flag in ["", " --namespace t"] {
-        for line in [
-            "secrets enable --path app --version 2 kv",
-            "kv put app/db a=1",
-            "kv delete app/db",
-        ] {
+        for line in
+            ["secrets enable --path app --version 2 kv", "kv put app/db a=1", "kv delete app/db"]
+        {
             run(&cluster, &format!("{line}{flag}"), "").await;
         }
     }
@@ -439,64 +332,19 @@ async fn skipped_versions_are_not_reported_as_changed() {
     }
     let policy = r#"path "app/undelete/*" { capabilities = ["update"] }"#;
     post(&root, "sys/policies/acl/undo", json!({ "policy": policy })).await;
-    let mut created = root
-        .post("auth/token/create", json!({ "policies": ["undo"] }))
-        .await;
+    let mut created = root.post("auth/token/create", json!({ "policies": ["undo"] })).await;
     let token = created.body["auth"]["client_token"].take();
-    let restricted = format!(
-        "undelete --versions 9 app/db --token {}",
-        token.as_str().unwrap()
-    );
+    let restricted = format!("undelete --versions 9 app/db --token {}", token.as_str().unwrap());
     for (line, code, said, unsaid) in [
-        (
-            "destroy --versions 1 app/other",
-            0,
-            "no versions [1]",
-            "Destroyed",
-        ),
-        (
-            "destroy --versions 1,9 app/db",
-            0,
-            "Destroyed versions [1] ",
-            "[1, 9]",
-        ),
-        (
-            "destroy --versions 1 app/db",
-            0,
-            "Destroyed versions [1] ",
-            "warning",
-        ),
-        (
-            "delete --versions 2,9 app/db",
-            0,
-            "no versions [9]",
-            "[2, 9]",
-        ),
+        ("destroy --versions 1 app/other", 0, "no versions [1]", "Destroyed"),
+        ("destroy --versions 1,9 app/db", 0, "Destroyed versions [1] ", "[1, 9]"),
+        ("destroy --versions 1 app/db", 0, "Destroyed versions [1] ", "warning"),
+        ("delete --versions 2,9 app/db", 0, "no versions [9]", "[2, 9]"),
         ("delete --versions 1 app/db", 0, "destroyed", "Deleted"),
-        (
-            "undelete --versions 1 app/other",
-            2,
-            "do not exist",
-            "Restored",
-        ),
-        (
-            "undelete --versions 1 app/db --json",
-            2,
-            "destroyed",
-            "Restored",
-        ),
-        (
-            "undelete --versions 1,2 app/db",
-            2,
-            "Restored versions [2] ",
-            "[1, 2]",
-        ),
-        (
-            "undelete --versions 2 app/db",
-            0,
-            "Restored versions [2] ",
-            "exist",
-        ),
+        ("undelete --versions 1 app/other", 2, "do not exist", "Restored"),
+        ("undelete --versions 1 app/db --json", 2, "destroyed", "Restored"),
+        ("undelete --versions 1,2 app/db", 2, "Restored versions [2] ", "[1, 2]"),
+        ("undelete --versions 2 app/db", 0, "Restored versions [2] ", "exist"),
         (&restricted, 0, "unless they do not exist", "error"),
     ] {
         let (exit, text) = outcome(&cluster, &format!("kv {line}")).await;

@@ -36,13 +36,8 @@ async fn unusual_access_is_found_and_marked_as_expected() {
     let cluster = Cluster::ready(3).await;
     let root = cluster.root(1);
     let secret = json!({ "data": { "password": "x" } });
-    root.post("secret/data/payments/db", secret)
-        .await
-        .expect(200);
-    let (payments, web) = (
-        token(&cluster, "payments").await,
-        token(&cluster, "web").await,
-    );
+    root.post("secret/data/payments/db", secret).await.expect(200);
+    let (payments, web) = (token(&cluster, "payments").await, token(&cluster, "web").await);
     let config = "sys/unusual-access/config";
     holdfast(&cluster, 1, &["write", config, "learning_time=0"]);
     assert_eq!(holdfast(&cluster, 1, &["unusual"]), "No unusual access.\n");
@@ -68,10 +63,8 @@ async fn unusual_access_is_found_and_marked_as_expected() {
     assert!(shown.contains(expected) && shown.contains(&next), "{shown}");
     let metrics = cluster.root(2).get("sys/metrics?format=prometheus").await;
     let metrics = metrics.expect(200).text;
-    let counted: Vec<_> = metrics
-        .lines()
-        .filter(|line| line.starts_with("holdfast_unusual_access_total"))
-        .collect();
+    let counted: Vec<_> =
+        metrics.lines().filter(|line| line.starts_with("holdfast_unusual_access_total")).collect();
     assert_eq!(counted, ["holdfast_unusual_access_total 1"]);
 
     holdfast(&cluster, 1, &["unusual", "expect", id]);

@@ -22,21 +22,11 @@ fn holdfast(cluster: &Cluster, args: &[&str]) -> (Option<i32>, String) {
 async fn text_for_people_is_escaped_and_data_is_exact() {
     let cluster = Cluster::ready(1).await;
     let secret = json!({ "data": { TEXT: "1", "value": TEXT } });
-    cluster
-        .root(1)
-        .post("secret/data/a", secret)
-        .await
-        .expect(200);
-    for args in [
-        &["kv", "get", "secret/a"][..],
-        &["kv", "get", "--field", "none", "secret/a"],
-    ] {
+    cluster.root(1).post("secret/data/a", secret).await.expect(200);
+    for args in [&["kv", "get", "secret/a"][..], &["kv", "get", "--field", "none", "secret/a"]] {
         let (_, shown) = holdfast(&cluster, args);
         assert!(shown.contains(r"a\u{1b}[2J"), "{shown:?}");
-        assert!(
-            !shown.contains(['\u{1b}', '\u{9b}', '\u{202e}']),
-            "{shown:?}"
-        );
+        assert!(!shown.contains(['\u{1b}', '\u{9b}', '\u{202e}']), "{shown:?}");
         assert!(!shown.contains("\nforged"), "{shown:?}");
     }
     let field = holdfast(&cluster, &["kv", "get", "--field", "value", "secret/a"]);
@@ -47,25 +37,12 @@ async fn text_for_people_is_escaped_and_data_is_exact() {
 async fn secret_sets_a_proxy_only_if_the_caller_allows_it() {
     let cluster = Cluster::ready(1).await;
     let secret = json!({ "data": { "https_proxy": "chosen" } });
-    cluster
-        .root(1)
-        .post("secret/data/a", secret)
-        .await
-        .expect(200);
+    cluster.root(1).post("secret/data/a", secret).await.expect(200);
     let run = |flags: &[&str]| {
         let start = ["run", "--no-mask", "--secret", "secret/a"];
-        holdfast(
-            &cluster,
-            &[&start, flags, &["--", "printenv", "https_proxy"]].concat(),
-        )
+        holdfast(&cluster, &[&start, flags, &["--", "printenv", "https_proxy"]].concat())
     };
     let (code, shown) = run(&[]);
-    assert!(
-        code == Some(1) && shown.contains("--allow-env https_proxy"),
-        "{shown}"
-    );
-    assert_eq!(
-        run(&["--allow-env", "https_proxy"]),
-        (Some(0), "chosen\n".to_owned())
-    );
+    assert!(code == Some(1) && shown.contains("--allow-env https_proxy"), "{shown}");
+    assert_eq!(run(&["--allow-env", "https_proxy"]), (Some(0), "chosen\n".to_owned()));
 }

@@ -74,10 +74,7 @@ async fn leader_loss_costs_no_write_and_no_event() {
             let Event::Changed(change) = event else {
                 panic!("the log was not purged, so nothing can be missed")
             };
-            assert_eq!(
-                (&*change.path, change.version),
-                ("secret/data/app/db", Some(number))
-            );
+            assert_eq!((&*change.path, change.version), ("secret/data/app/db", Some(number)));
         }
     }
 }
@@ -117,9 +114,7 @@ async fn changes_are_printed_and_examples_work() {
             }
         }
     };
-    let line = timeout(Duration::from_secs(20), printed)
-        .await
-        .expect("a line");
+    let line = timeout(Duration::from_secs(20), printed).await.expect("a line");
     let line: serde_json::Value = serde_json::from_str(&line).expect("JSON");
     assert_eq!(line["path"], "secret/data/app/db");
     assert_eq!(line["operation"], "data-write");
@@ -130,9 +125,7 @@ async fn changes_are_printed_and_examples_work() {
     }
     if let Some(program) = example("reload") {
         let body = json!({ "data": { "level": "info" } });
-        root.post("secret/data/example/settings", body)
-            .await
-            .expect(200);
+        root.post("secret/data/example/settings", body).await.expect(200);
         let mut reloading = run(&program, &cluster).spawn().expect("a process");
         let mut lines = BufReader::new(reloading.stdout.take().expect("output")).lines();
         for level in ["info", "stop"] {
@@ -140,9 +133,7 @@ async fn changes_are_printed_and_examples_work() {
             let line = line.expect("a line in time").expect("output");
             assert_eq!(line, Some(format!("level: \"{level}\"")));
             let body = json!({ "data": { "level": "stop" } });
-            root.post("secret/data/example/settings", body)
-                .await
-                .expect(200);
+            root.post("secret/data/example/settings", body).await.expect(200);
         }
         assert!(reloading.wait().await.expect("an end").success());
     }
@@ -157,9 +148,7 @@ async fn log_in_and_read(cluster: &Cluster) {
     let role = json!({ "token_policies": "test" });
     root.post("auth/approle/role/app", role).await.expect(204);
     let id = root.get("auth/approle/role/app/role-id").await.expect(200);
-    let secret_id = root
-        .post("auth/approle/role/app/secret-id", json!({}))
-        .await;
+    let secret_id = root.post("auth/approle/role/app/secret-id", json!({})).await;
     let text = |value: &serde_json::Value| value.as_str().expect("a text").to_owned();
     let role_id = text(&id.body["data"]["role_id"]);
     let secret_id = text(&secret_id.expect(200).body["data"]["secret_id"]);
@@ -179,23 +168,15 @@ async fn log_in_and_read(cluster: &Cluster) {
     assert_eq!(denied.and_then(|error| error.status()), Some(403));
     let own = Request::get("auth/token/lookup-self");
     let own = client.call(own).await.expect("a response");
-    assert_eq!(
-        own.data().expect("data")["id"],
-        "",
-        "the token is for one request"
-    );
+    assert_eq!(own.data().expect("data")["id"], "", "the token is for one request");
     let wrong = login("wrong").kv2("secret").get("app/db", None).await.err();
     assert_eq!(wrong.and_then(|error| error.status()), Some(400));
     let after = root.list("auth/token/accessors").await.expect(200).body["data"].clone();
     assert_eq!(tokens, after, "no token was stored");
     if let Some(program) = example("function") {
         let mut command = run(&program, cluster);
-        command
-            .env("ROLE_ID", &role_id)
-            .env("SECRET_ID", &secret_id);
-        root.post("secret/data/example/db", json!({ "data": { "user": "b" } }))
-            .await
-            .expect(200);
+        command.env("ROLE_ID", &role_id).env("SECRET_ID", &secret_id);
+        root.post("secret/data/example/db", json!({ "data": { "user": "b" } })).await.expect(200);
         let policy = json!({ "policy": "path \"secret/*\" { capabilities = [\"read\"] }" });
         root.post("sys/policies/acl/test", policy).await.expect(204);
         must_succeed(command).await;

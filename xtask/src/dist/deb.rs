@@ -12,11 +12,7 @@ use super::{Commit, Dist, UNIT, VERSION, write};
 /// Files in `packaging/`, with their places in the package and their modes. Those in `etc/` are conffiles.
 const FILES: [(&str, &str, u32); 5] = [
     ("holdfast.env", "etc/holdfast/holdfast.env", 0o600),
-    (
-        "deb/needrestart.conf",
-        "etc/needrestart/conf.d/holdfast.conf",
-        0o644,
-    ),
+    ("deb/needrestart.conf", "etc/needrestart/conf.d/holdfast.conf", 0o644),
     ("deb/postinst", "DEBIAN/postinst", 0o755),
     ("deb/prerm", "DEBIAN/prerm", 0o755),
     ("deb/postrm", "DEBIAN/postrm", 0o755),

@@ -55,11 +55,7 @@ const NATIVE: [Native; 3] = [
         license: "BSD-2-Clause",
         files: &["liblz4/lib/LICENSE"],
         header: "liblz4/lib/lz4.h",
-        macros: &[
-            "LZ4_VERSION_MAJOR",
-            "LZ4_VERSION_MINOR",
-            "LZ4_VERSION_RELEASE",
-        ],
+        macros: &["LZ4_VERSION_MAJOR", "LZ4_VERSION_MINOR", "LZ4_VERSION_RELEASE"],
     },
 ];
 
@@ -293,12 +289,8 @@ mod tests {
         ] {
             write(&folder.join(file), text).unwrap();
         }
-        let packages = [
-            ("holdfast", VERSION),
-            ("a", "1.0.0"),
-            ("lz4-sys", "1.1.0+x"),
-            ("tester", "1.0.0"),
-        ];
+        let packages =
+            [("holdfast", VERSION), ("a", "1.0.0"), ("lz4-sys", "1.1.0+x"), ("tester", "1.0.0")];
         let packages = packages.map(|(name, version)| {
             json!({
                 "name": name,

@@ -56,9 +56,7 @@ impl System {
         let bytes = fs::read(binary).with_context(|| format!("cannot read {shown}"))?;
         ensure!(
             bytes.starts_with(start)
-                && bytes
-                    .windows(VERSION.len())
-                    .any(|it| it == VERSION.as_bytes()),
+                && bytes.windows(VERSION.len()).any(|it| it == VERSION.as_bytes()),
             "{shown} is not Holdfast {VERSION} for {name}; pass a binary of this commit"
         );
         Ok(())
@@ -118,11 +116,7 @@ impl Commit {
         let [hash, epoch, time] = line.split_whitespace().collect::<Vec<_>>()[..] else {
             bail!("git log printed {line:?} instead of a commit");
         };
-        Ok(Self {
-            hash: hash.to_owned(),
-            epoch: epoch.to_owned(),
-            time: time.to_owned(),
-        })
+        Ok(Self { hash: hash.to_owned(), epoch: epoch.to_owned(), time: time.to_owned() })
     }
 }
 
@@ -152,10 +146,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
         (true, true) => bail!("pass either `--macos` or `--windows`"),
     };
     args.finish()?;
-    ensure!(
-        !verify || system == System::Linux,
-        "`--verify` is only for Linux"
-    );
+    ensure!(!verify || system == System::Linux, "`--verify` is only for Linux");
     ensure!(!verify || is_root(), "`--verify` needs root, for chroot");
     let binary = match (binary, system) {
         (Some(binary), _) => binary,

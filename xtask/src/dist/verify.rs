@@ -23,11 +23,8 @@ use crate::places::Places;
 /// The option with which xtask starts itself in the namespaces.
 pub(super) const ISOLATED: &str = "--isolated";
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-const NODES: [&str; 3] = [
-    "node1.example.com:8200",
-    "node2.example.com:8300",
-    "node3.example.com:8400",
-];
+const NODES: [&str; 3] =
+    ["node1.example.com:8200", "node2.example.com:8300", "node3.example.com:8400"];
 const HOSTS: &str = "127.0.0.1 localhost node1.example.com node2.example.com node3.example.com\n";
 /// How long the cluster can take for each step.
 const WAIT_MAX: Duration = Duration::from_mins(1);
@@ -133,10 +130,7 @@ fn image(names: &Names) -> Result<()> {
     let entry_point = process["args"][0].as_str().context("no entry point")?;
 
     // The archive for Docker has the same blobs.
-    host(&format!(
-        "tar -xf {} -C scratch/oci manifest.json",
-        names.docker
-    ))?;
+    host(&format!("tar -xf {} -C scratch/oci manifest.json", names.docker))?;
     host(&format!("tar --compare -f {} -C scratch/oci", names.docker))?;
     let docker: Value = serde_json::from_str(&read(Path::new("scratch/oci/manifest.json"))?)?;
     for blob in [&docker[0]["Config"], &docker[0]["Layers"][0]] {
@@ -263,11 +257,7 @@ struct Cluster<'a> {
 impl<'a> Cluster<'a> {
     /// Follows `docs/operations/deploy.md`, and stores a secret.
     fn start(root: &'a Root, user: &str, server: &str) -> Result<Self> {
-        let mut cluster = Self {
-            root,
-            nodes: Vec::new(),
-            token: String::new(),
-        };
+        let mut cluster = Self { root, nodes: Vec::new(), token: String::new() };
         cluster.add_node(user, server)?;
         let is_up = || fs::exists(root.0.join("var/lib/holdfast/ca.pem")).unwrap_or(false);
         until(|| is_up().then_some(()).context("the first node has no CA"))?;

@@ -89,23 +89,14 @@ fn id_start(name: &str, kind: TargetKind) -> String {
 
 /// The name of a target in commands: that of its crate, except for the two of the system tests.
 fn name_of<'a>(package: &'a Package, target: &'a str) -> &'a str {
-    if package.name == HARNESS {
-        target
-    } else {
-        package.short_name()
-    }
+    if package.name == HARNESS { target } else { package.short_name() }
 }
 
 /// All test targets of the workspace.
 pub(super) fn targets(workspace: &Workspace) -> Vec<Target<'_>> {
     let mut all = Vec::new();
     for package in &workspace.packages {
-        all.extend(
-            package
-                .test_targets
-                .iter()
-                .map(|target| Target { package, target }),
-        );
+        all.extend(package.test_targets.iter().map(|target| Target { package, target }));
     }
     all
 }
@@ -117,19 +108,15 @@ pub(super) fn select<'a>(
     kind: Option<TargetKind>,
 ) -> Result<Vec<Target<'a>>> {
     let name = name.strip_prefix("holdfast-").unwrap_or(name);
-    let (mut named, others): (Vec<_>, Vec<_>) = targets(workspace)
-        .into_iter()
-        .partition(|it| it.name() == name);
+    let (mut named, others): (Vec<_>, Vec<_>) =
+        targets(workspace).into_iter().partition(|it| it.name() == name);
     if named.is_empty() {
         let names: BTreeSet<&str> = others.iter().map(Target::name).collect();
         let names = Vec::from_iter(names).join(", ");
         bail!("there is no test target `{name}`; the targets are {names}");
     }
     named.retain(|it| kind.is_none_or(|kind| kind == it.target.kind));
-    ensure!(
-        !named.is_empty(),
-        "`{name}` has no tests of that kind; leave out the flag"
-    );
+    ensure!(!named.is_empty(), "`{name}` has no tests of that kind; leave out the flag");
     Ok(named)
 }
 
@@ -194,9 +181,7 @@ pub(super) fn optimize_simulations(
 ) -> Result<()> {
     let (workspace, name) = (Workspace::read(places)?, sim::PROGRAM);
     let packages = workspace.select(&[name]);
-    let args = sim::with_hot_crates(format!(
-        "test --no-run {packages} --bin {name} --test seeds"
-    ));
+    let args = sim::with_hot_crates(format!("test --no-run {packages} --bin {name} --test seeds"));
     let places = sim::places_beside_tests(places);
     let artifacts = compile(&places, Some(Need::Optimised), &args, progress)?;
     for optimized in list(&places, &workspace, &artifacts)?.tests {
@@ -223,21 +208,14 @@ fn compile(
     command.args(["--locked", "--message-format=json-render-diagnostics"]);
     let output = progress.output("test-build", cargo::LIMIT, &mut command)?;
     progress.print_warnings("test-build");
-    let messages = output
-        .lines()
-        .filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    Ok(messages
-        .filter(|it| it["reason"] == "compiler-artifact")
-        .collect())
+    let messages = output.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    Ok(messages.filter(|it| it["reason"] == "compiler-artifact").collect())
 }
 
 fn list(places: &Places, workspace: &Workspace, artifacts: &[Value]) -> Result<BuiltTests> {
     let mut built = BuiltTests {
         tests: Vec::new(),
-        variables: vec![(
-            "HOLDFAST_BIN",
-            places.built("holdfast", Profile::Dev).into(),
-        )],
+        variables: vec![("HOLDFAST_BIN", places.built("holdfast", Profile::Dev).into())],
     };
     for artifact in artifacts {
         let manifest = PathBuf::from(artifact["manifest_path"].as_str().unwrap_or_default());
@@ -270,17 +248,10 @@ fn test_binary(package: &Package, artifact: &Value) -> Option<TestBinary> {
 fn tests_of(binary: &Arc<TestBinary>) -> Result<Vec<Test>> {
     let names = |flag: Option<&str>| -> Result<Vec<String>> {
         let mut command = Command::new(&binary.path);
-        let output = command
-            .args(["--list", "--format=terse"])
-            .args(flag)
-            .output();
+        let output = command.args(["--list", "--format=terse"]).args(flag).output();
         let shown = binary.path.display();
         let output = output.with_context(|| format!("cannot run {shown}"))?;
-        ensure!(
-            output.status.success(),
-            "{shown} cannot list its tests: {}",
-            output.status
-        );
+        ensure!(output.status.success(), "{shown} cannot list its tests: {}", output.status);
         let lines = String::from_utf8(output.stdout)?;
         let names = lines.lines().filter_map(|line| line.strip_suffix(": test"));
         Ok(names.map(str::to_owned).collect())

@@ -22,8 +22,7 @@ pub(crate) struct Count {
 impl Count {
     pub(super) fn add(&mut self, finished: &Finished) {
         let id = finished.test.id();
-        self.repeated
-            .extend(finished.setup_failed.then(|| id.clone()));
+        self.repeated.extend(finished.setup_failed.then(|| id.clone()));
         match &finished.verdict {
             Verdict::Passed => self.passed += 1,
             Verdict::Failed(output) => self.failed.push((id, excerpt(output))),
@@ -64,11 +63,7 @@ fn excerpt(output: &str) -> String {
     let start = panic.unwrap_or(lines.len().saturating_sub(1));
     (lines[start..].iter().take(EXCERPT_LINES_MAX))
         .take_while(|line| !line.starts_with("stack backtrace:"))
-        .flat_map(|line| {
-            "\n    "
-                .chars()
-                .chain(line.chars().take(EXCERPT_COLUMNS_MAX))
-        })
+        .flat_map(|line| "\n    ".chars().chain(line.chars().take(EXCERPT_COLUMNS_MAX)))
         .collect()
 }
 

@@ -35,10 +35,8 @@ use runner::{Finished, Runner, Verdict};
 /// Programs that a machine on which `up` works may lack. In the first part, they fail on every machine.
 const HIDDEN_PROGRAMS: &str = "curl git go jq micromamba node npm openssl python python3 sudo";
 /// The name of the tests that generate code and pages of the manual, and their targets.
-const GENERATORS: (&str, [&str; 4]) = (
-    "reference_is_current",
-    ["proto", "holdfast", "node", "system"],
-);
+const GENERATORS: (&str, [&str; 4]) =
+    ("reference_is_current", ["proto", "holdfast", "node", "system"]);
 
 /// Built tests, ready to run.
 pub(crate) struct Suite {
@@ -57,10 +55,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
         ("--bin", TargetKind::Program),
         ("--integration", TargetKind::Integration),
     ];
-    let kinds: Vec<_> = kinds
-        .into_iter()
-        .filter(|(flag, _)| args.flag(flag))
-        .collect();
+    let kinds: Vec<_> = kinds.into_iter().filter(|(flag, _)| args.flag(flag)).collect();
     let (ignored, list) = (args.flag("--ignored"), args.flag("--list"));
     let (exact, shows_output) = (args.flag("--exact"), args.flag("--nocapture"));
     let target = args.first_word();
@@ -68,10 +63,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     if let Some(flag) = names.iter().find(|name| name.starts_with('-')) {
         bail!("unexpected argument `{flag}`; flags go before `--`, see `cargo xtask help`");
     }
-    ensure!(
-        kinds.len() <= 1,
-        "pass only one of `--lib`, `--bin` and `--integration`"
-    );
+    ensure!(kinds.len() <= 1, "pass only one of `--lib`, `--bin` and `--integration`");
     let kind = kinds.first().map(|(_, kind)| *kind);
     let is_first_part = target.is_none() && names.is_empty() && !ignored && !list;
     let mut suite = match &target {
@@ -89,10 +81,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     let matches =
         |test: &Test, name: &String| test.name == *name || !exact && test.name.contains(name);
     let mut tests = suite.tests(ignored);
-    if let Some(name) = names
-        .iter()
-        .find(|name| !tests.iter().any(|it| matches(it, name)))
-    {
+    if let Some(name) = names.iter().find(|name| !tests.iter().any(|it| matches(it, name))) {
         let place = if exact { "as its full" } else { "in its" };
         bail!("no test has `{name}` {place} name; `--list` shows the names");
     }
@@ -103,9 +92,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     }
     let which = if ignored { "ignored tests" } else { "tests" };
     ensure!(!tests.is_empty(), "the selection has no {which}");
-    let ended = Progress::step(places, "test", |it| {
-        suite.run_with_programs(tests, &mut count, it)
-    });
+    let ended = Progress::step(places, "test", |it| suite.run_with_programs(tests, &mut count, it));
     report(&count, ended)
 }
 
@@ -115,15 +102,10 @@ pub(crate) fn update_reference(places: &Places) -> Result<()> {
     let mut count = Count::default();
     let ended = targets.into_iter().try_for_each(|target| {
         let mut suite = Suite::build_target(places, target, None)?;
-        suite
-            .built
-            .variables
-            .push(("HOLDFAST_UPDATE_DOCS", "1".into()));
+        suite.built.variables.push(("HOLDFAST_UPDATE_DOCS", "1".into()));
         let mut tests = suite.tests(false);
         tests.retain(|test| test.name.contains(name));
-        Progress::step(places, target, |it| {
-            suite.run_with_programs(tests, &mut count, it)
-        })
+        Progress::step(places, target, |it| suite.run_with_programs(tests, &mut count, it))
     });
     report(&count, ended)
 }
@@ -176,13 +158,7 @@ impl Suite {
         let built = build(&workspace, &mut progress)?;
         progress.end(true, "");
         let places = places.clone();
-        Ok(Self {
-            places,
-            built,
-            jobs,
-            shows_output: false,
-            refused: &[],
-        })
+        Ok(Self { places, built, jobs, shows_output: false, refused: &[] })
     }
 
     /// Optimizes the simulations of the second part. Call it before other steps hold cargo's lock.
@@ -204,20 +180,15 @@ impl Suite {
 
     fn tests(&self, ignored: bool) -> Vec<Test> {
         let tests = self.built.tests.iter();
-        tests
-            .filter(|it| it.is_ignored == ignored)
-            .cloned()
-            .collect()
+        tests.filter(|it| it.is_ignored == ignored).cloned().collect()
     }
 
     /// The file that says which tests passed in the first part, and the stamp of the server and of the repository's files,
     /// some of which tests read when they run.
     fn record(&self) -> Result<(PathBuf, u64)> {
         let Places { root, target, .. } = &self.places;
-        let mut inputs: Vec<PathBuf> = sources::list(root)?
-            .iter()
-            .map(|it| root.join(it))
-            .collect();
+        let mut inputs: Vec<PathBuf> =
+            sources::list(root)?.iter().map(|it| root.join(it)).collect();
         inputs.push(self.places.built("holdfast", Profile::Dev));
         Ok((target.join("passed-tests"), parts::stamp(&inputs)?))
     }
@@ -230,19 +201,12 @@ impl Suite {
         checkout::remove(&file)?;
         let mut variables = self.built.variables.clone();
         variables.push(("HOLDFAST_SELF_CONTAINED", "1".into()));
-        variables.push((
-            "PATH",
-            hide_programs(&self.places.target.join("hidden-programs"))?,
-        ));
+        variables.push(("PATH", hide_programs(&self.places.target.join("hidden-programs"))?));
         let finished = self.run(tests, &variables, progress)?;
         parts::record(&file, &finished, inputs)?;
         let ran = |it: &&Finished| matches!(it.verdict, Verdict::Passed | Verdict::Failed(_));
         finished.iter().filter(ran).for_each(|it| count.add(it));
-        ensure!(
-            count.failed.is_empty(),
-            "{} of the tests failed",
-            count.failed.len()
-        );
+        ensure!(count.failed.is_empty(), "{} of the tests failed", count.failed.len());
         Ok("left to `cargo xtask ci`: slow tests, those that need other programs or root, linters, chaos, seeds".to_owned())
     }
 
@@ -279,8 +243,7 @@ impl Suite {
         tests.retain(|test| parts::is_interop(&test.id()));
         let note = format!("{} tests", tests.len());
         let programs = [&["servers", "HOLDFAST_MOTO"], INTEROP_PROGRAMS].concat();
-        self.run_all(tests, &programs, count, progress)
-            .map(|()| note)
+        self.run_all(tests, &programs, count, progress).map(|()| note)
     }
 
     /// Installs the programs first, so that no test runs twice. Fails unless every test gets a verdict.
@@ -296,10 +259,7 @@ impl Suite {
         let (listed, before) = (tests.len(), count.total());
         self.run_with_programs(tests, count, progress)?;
         let judged = count.total() - before;
-        ensure!(
-            judged == listed,
-            "{listed} tests were to run, but {judged} have a verdict"
-        );
+        ensure!(judged == listed, "{listed} tests were to run, but {judged} have a verdict");
         Ok(())
     }
 
@@ -339,10 +299,7 @@ impl Suite {
         let failed = count.failed.len() - failed_before;
         ensure!(failed == 0, "{failed} of the tests failed");
         let is_ci = env::var_os("CI").is_some();
-        ensure!(
-            missing.is_empty() || !is_ci,
-            "tests lack these programs: {missing:?}"
-        );
+        ensure!(missing.is_empty() || !is_ci, "tests lack these programs: {missing:?}");
         Ok(String::new())
     }
 
@@ -382,10 +339,7 @@ impl Suite {
             let [took, computed] = [it.took, it.computed].map(|it| it.as_secs_f64());
             format!("{took:.2}\t{computed:.2}\t{}\n", it.test.id())
         };
-        progress.append_log(
-            "test-seconds",
-            &finished.iter().map(line).collect::<String>(),
-        )?;
+        progress.append_log("test-seconds", &finished.iter().map(line).collect::<String>())?;
         Ok(finished)
     }
 }
@@ -393,9 +347,7 @@ impl Suite {
 /// How many tests compute at once.
 fn jobs() -> Result<usize> {
     let jobs: NonZeroUsize = match env::var("RUST_TEST_THREADS") {
-        Ok(text) => text
-            .parse()
-            .context("RUST_TEST_THREADS must be a number above 0")?,
+        Ok(text) => text.parse().context("RUST_TEST_THREADS must be a number above 0")?,
         Err(_) => thread::available_parallelism()?,
     };
     Ok(jobs.get())
@@ -410,8 +362,6 @@ fn hide_programs(directory: &Path) -> Result<OsString> {
         fs::set_permissions(directory.join(name), Permissions::from_mode(0o755))?;
     }
     let path = env::var_os("PATH").unwrap_or_default();
-    let directories = [directory.to_owned()]
-        .into_iter()
-        .chain(env::split_paths(&path));
+    let directories = [directory.to_owned()].into_iter().chain(env::split_paths(&path));
     env::join_paths(directories).context("the path of the checkout must not contain a colon")
 }

@@ -45,12 +45,9 @@ impl PastTimes {
     pub(super) fn update(cache: &Path, finished: &[Finished]) -> Result<()> {
         let Self(mut times) = Self::read(cache);
         let passed = finished.iter().filter(|it| it.verdict == Verdict::Passed);
-        times.extend(passed.map(|it| {
-            (
-                it.test.id(),
-                [it.took, it.computed].map(|time| time.as_millis()),
-            )
-        }));
+        times.extend(
+            passed.map(|it| (it.test.id(), [it.took, it.computed].map(|time| time.as_millis()))),
+        );
         fs::write(cache.join(FILE), serde_json::to_vec(&times)?)
             .context("cannot write to the cache")
     }
@@ -91,11 +88,7 @@ mod tests {
     #[test]
     fn unknown_and_long_tests_go_first() {
         let cache = tempfile::tempdir().unwrap();
-        fs::write(
-            cache.path().join(FILE),
-            r#"{"short": [1, 1], "long": [900, 9]}"#,
-        )
-        .unwrap();
+        fs::write(cache.path().join(FILE), r#"{"short": [1, 1], "long": [900, 9]}"#).unwrap();
         let times = PastTimes::read(cache.path());
         let mut ids = ["short", "long", "new"];
         ids.sort_by_key(|id| times.rank((*id).to_owned()));

@@ -109,11 +109,7 @@ pub(super) fn has_interop(target: &str) -> bool {
 pub(super) fn check_lists(ids: &[String]) -> Result<()> {
     for start in [LEFT_TARGETS, SLOW, INTEROP].concat() {
         let is_used = ids.iter().any(|id| id.starts_with(start));
-        ensure!(
-            is_used,
-            "no test starts with `{start}`; correct it in {}",
-            file!()
-        );
+        ensure!(is_used, "no test starts with `{start}`; correct it in {}", file!());
     }
     check_shares(ids)
 }
@@ -156,9 +152,7 @@ fn line(test: &Test, inputs: u64) -> Result<String> {
 /// Writes down which tests passed in the first part.
 pub(super) fn record(file: &Path, finished: &[Finished], inputs: u64) -> Result<()> {
     let passed = finished.iter().filter(|it| it.verdict == Verdict::Passed);
-    let lines: String = passed
-        .map(|it| line(&it.test, inputs))
-        .collect::<Result<_>>()?;
+    let lines: String = passed.map(|it| line(&it.test, inputs)).collect::<Result<_>>()?;
     fs::write(file, lines).with_context(|| format!("cannot write {}", file.display()))
 }
 

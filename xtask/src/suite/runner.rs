@@ -88,10 +88,7 @@ impl Runner<'_> {
     pub(super) fn run(&self, tests: Vec<Test>, progress: &mut Progress) -> Result<Vec<Finished>> {
         let mut finished = self.run_once(tests, progress)?;
         for first in finished.iter_mut().filter(|it| it.setup_failed) {
-            eprintln!(
-                "  its set-up failed, so it runs again alone: {}",
-                first.test.id()
-            );
+            eprintln!("  its set-up failed, so it runs again alone: {}", first.test.id());
             let again = self.run_once(vec![first.test.clone()], progress)?;
             first.verdict = again[0].verdict.clone();
         }
@@ -108,10 +105,8 @@ impl Runner<'_> {
             ensure!(!self.interrupted.load(Ordering::Relaxed), "interrupted");
             if started_after != Some(finished.len()) {
                 started_after = Some(finished.len());
-                while let Some(next) = waiting
-                    .iter()
-                    .take(LOOKAHEAD)
-                    .position(|test| self.fits(test, &running))
+                while let Some(next) =
+                    waiting.iter().take(LOOKAHEAD).position(|test| self.fits(test, &running))
                     && let Some(test) = waiting.remove(next)
                 {
                     running.push(self.start(test)?);
@@ -138,8 +133,7 @@ impl Runner<'_> {
 
     fn fits(&self, test: &Test, running: &[Running]) -> bool {
         let tests = running.iter().map(|it| &it.test).chain([test]);
-        self.times
-            .fit(&tests.map(Test::id).collect::<Vec<_>>(), self.jobs)
+        self.times.fit(&tests.map(Test::id).collect::<Vec<_>>(), self.jobs)
     }
 
     fn show_failure(&self, ended: &Running, output: &str) -> Result<()> {
@@ -177,12 +171,7 @@ impl Runner<'_> {
             .process_group(0)
             .spawn()
             .with_context(|| format!("cannot start {}", test.id()))?;
-        Ok(Running {
-            test,
-            process,
-            started: Instant::now(),
-            scratch,
-        })
+        Ok(Running { test, process, started: Instant::now(), scratch })
     }
 
     /// `None` while the test runs.
@@ -282,9 +271,7 @@ mod tests {
             interrupted: &AtomicBool::new(false),
         };
         let mut progress = Progress::start(&Places::open(home, home, home).unwrap(), "test");
-        let mut finished = runner
-            .run(names.iter().map(test).collect(), &mut progress)
-            .unwrap();
+        let mut finished = runner.run(names.iter().map(test).collect(), &mut progress).unwrap();
         finished.sort_by_key(|it| names.iter().position(|name| *name == it.test.name));
         finished
     }
@@ -292,19 +279,11 @@ mod tests {
     #[test]
     fn only_a_failed_setup_is_repeated_and_logs_are_kept() {
         let home = tempfile::tempdir().unwrap();
-        let finished = run_in(
-            home.path(),
-            &["asserts", "slow-setup", "broken-setup"],
-            LIMIT,
-        );
+        let finished = run_in(home.path(), &["asserts", "slow-setup", "broken-setup"], LIMIT);
         let result = |it: &Finished| (it.verdict == Verdict::Passed, it.setup_failed);
         let results: Vec<_> = finished.iter().map(result).collect();
         assert_eq!(results, [(false, false), (true, true), (false, true)]);
-        let is_kept = |name| {
-            home.path()
-                .join(format!("script-integration-{name}"))
-                .exists()
-        };
+        let is_kept = |name| home.path().join(format!("script-integration-{name}")).exists();
         assert!(is_kept("asserts.1/node1.log") && is_kept("slow-setup.1/output"));
         assert!(is_kept("broken-setup.2") && !is_kept("broken-setup.3"));
     }

@@ -19,11 +19,7 @@ impl TestScratch {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
         let scratch = loop {
             // The path of a Unix socket has at most 107 bytes.
-            let name = format!(
-                "hf{}-{}",
-                process::id(),
-                NEXT.fetch_add(1, Ordering::Relaxed)
-            );
+            let name = format!("hf{}-{}", process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
             let path = env::temp_dir().join(name);
             match fs::create_dir(&path) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -61,11 +57,7 @@ impl TestScratch {
         fs::create_dir_all(into)?;
         fs::copy(self.output(), into.join("output"))?;
         let has_panicked = self.kept().try_exists()?;
-        let root = if has_panicked {
-            self.kept()
-        } else {
-            self.temporary()
-        };
+        let root = if has_panicked { self.kept() } else { self.temporary() };
         let mut excerpts = String::new();
         for log in logs_below(&root) {
             let name = log.strip_prefix(&root).unwrap_or(&log).to_string_lossy();

@@ -50,9 +50,7 @@ pub(super) fn check(manifest: &str) -> Vec<String> {
         None => {
             let layers = LAYERS.iter().flat_map(|layer| layer.split(' '));
             let below = layers.skip_while(|layer| *layer != name);
-            below
-                .filter(|layer| name != "cli" || !NOT_FOR_CLI.contains(layer))
-                .collect()
+            below.filter(|layer| name != "cli" || !NOT_FOR_CLI.contains(layer)).collect()
         }
     };
     if allowed.is_empty() {
@@ -92,10 +90,7 @@ mod tests {
 
     fn is_allowed(name: &str, section: &str, dependency: &str) -> bool {
         let package = format!("[package]\nname = \"{name}\"\n\n[dependencies]\nserde = \"1\"\n");
-        check(&format!(
-            "{package}[{section}]\n{dependency}.workspace = true\n"
-        ))
-        .is_empty()
+        check(&format!("{package}[{section}]\n{dependency}.workspace = true\n")).is_empty()
     }
 
     #[test]
@@ -119,11 +114,7 @@ mod tests {
             let found = is_allowed(name, "build-dependencies", dependency);
             assert_eq!(found, allowed, "{name} → {dependency}");
         }
-        assert!(is_allowed(
-            "holdfast-types",
-            "dev-dependencies",
-            "holdfast-machine"
-        ));
+        assert!(is_allowed("holdfast-types", "dev-dependencies", "holdfast-machine"));
     }
 
     #[test]
@@ -132,21 +123,14 @@ mod tests {
             let name = format!("holdfast-{name}");
             assert!(!is_allowed("holdfast-cli", "dependencies", &name), "{name}");
         }
-        assert!(is_allowed(
-            "holdfast-cli",
-            "dependencies",
-            "holdfast-migrate"
-        ));
+        assert!(is_allowed("holdfast-cli", "dependencies", "holdfast-migrate"));
     }
 
     #[test]
     fn replication_cannot_decrypt() {
         for name in ["machine", "store", "transport", "consensus"] {
             let name = format!("holdfast-{name}");
-            assert!(
-                !is_allowed(&name, "dependencies", "holdfast-crypto"),
-                "{name}"
-            );
+            assert!(!is_allowed(&name, "dependencies", "holdfast-crypto"), "{name}");
         }
     }
 }

@@ -18,15 +18,11 @@ pub(super) fn check(files: &BTreeMap<String, String>) -> Vec<String> {
     let mut errors = Vec::new();
     for path in files.keys() {
         let Some(mut calls) = calls_for_steps(files, path) else {
-            errors.push(format!(
-                "{path}: its drill has no `const STEPS` in {DRILLS}"
-            ));
+            errors.push(format!("{path}: its drill has no `const STEPS` in {DRILLS}"));
             continue;
         };
         calls.extend(calls_for_rules(path, &files[path]));
-        let missing = calls
-            .iter()
-            .filter(|call| !code.contains(&call.replace(' ', "")));
+        let missing = calls.iter().filter(|call| !code.contains(&call.replace(' ', "")));
         errors.extend(
             missing
                 .map(|call| format!("{path}: no test makes the bad state and calls `{call} …)`")),
@@ -39,26 +35,19 @@ pub(super) fn check(files: &BTreeMap<String, String>) -> Vec<String> {
 fn calls_for_rules(path: &str, text: &str) -> Vec<String> {
     if path.starts_with("cluster-config/monitoring/") {
         let alerts = text.lines().filter_map(|line| line.split_once("- alert: "));
-        return alerts
-            .map(|(_, name)| format!("assert_fires(\"{name}\","))
-            .collect();
+        return alerts.map(|(_, name)| format!("assert_fires(\"{name}\",")).collect();
     }
     let table = text
         .split_once("[(&str, Rule);")
         .filter(|_| path.starts_with("crates/holdfast-readiness/"));
     let table = table.and_then(|(_, rest)| rest.split("];").next());
     let names = table.unwrap_or_default().split('"').skip(1).step_by(2);
-    names
-        .map(|name| format!("assert_rule_fails(\"{name}\","))
-        .collect()
+    names.map(|name| format!("assert_rule_fails(\"{name}\",")).collect()
 }
 
 /// If the file is a built-in plan, the start of the assertion for each step. `None` if the steps cannot be counted.
 fn calls_for_steps(files: &BTreeMap<String, String>, path: &str) -> Option<Vec<String>> {
-    let Some(plan) = path
-        .strip_prefix(PLANS)
-        .and_then(|name| name.strip_suffix(".toml"))
-    else {
+    let Some(plan) = path.strip_prefix(PLANS).and_then(|name| name.strip_suffix(".toml")) else {
         return Some(Vec::new());
     };
     let text = files[path].replace(' ', "");
@@ -80,14 +69,8 @@ mod tests {
     #[test]
     fn shipped_rules_and_alerts_need_their_tests() {
         for (path, call) in [
-            (
-                "crates/holdfast-readiness/src/report.rs",
-                "assert_rule_fails(\"key shares\",",
-            ),
-            (
-                "cluster-config/monitoring/rules.yml",
-                "assert_fires(\"HoldfastNoLeader\",",
-            ),
+            ("crates/holdfast-readiness/src/report.rs", "assert_rule_fails(\"key shares\","),
+            ("cluster-config/monitoring/rules.yml", "assert_fires(\"HoldfastNoLeader\","),
         ] {
             let text = std::fs::read_to_string(format!("{}/../{path}", env!("CARGO_MANIFEST_DIR")));
             let mut files = BTreeMap::from([(path.to_owned(), text.unwrap())]);

@@ -25,10 +25,7 @@ pub(super) fn check(places: &Places) -> Result<Vec<String>> {
             format!("{client} must not link {name}; see `cargo tree -p {client} -i {name}`")
         }));
     }
-    let selected = tree(
-        places,
-        &Workspace::read(places)?.select(&["holdfast-features"]),
-    )?;
+    let selected = tree(places, &Workspace::read(places)?.select(&["holdfast-features"]))?;
     for differing in tree(places, "--workspace")?.difference(&selected) {
         errors.push(format!(
             "tests/features/Cargo.toml: add the dependency that brings {differing}, or a build of one crate would \
@@ -41,13 +38,7 @@ pub(super) fn check(places: &Places) -> Result<Vec<String>> {
 /// The packages that a build uses, each with its version and features.
 fn tree(places: &Places, args: &str) -> Result<BTreeSet<String>> {
     let output = cargo::plain(places)
-        .args([
-            "tree",
-            "--locked",
-            "--quiet",
-            "--prefix=none",
-            "--format={p} [{f}]",
-        ])
+        .args(["tree", "--locked", "--quiet", "--prefix=none", "--format={p} [{f}]"])
         .args(args.split(' '))
         .env("CARGO_TERM_PROGRESS_WHEN", "auto")
         .stderr(Stdio::inherit())
@@ -55,8 +46,5 @@ fn tree(places: &Places, args: &str) -> Result<BTreeSet<String>> {
         .context("cannot run cargo tree")?;
     ensure!(output.status.success(), "`cargo tree {args}` failed");
     let text = String::from_utf8(output.stdout)?;
-    Ok(text
-        .lines()
-        .map(|line| line.trim_end_matches(" (*)").to_owned())
-        .collect())
+    Ok(text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
 }

@@ -26,18 +26,14 @@ pub(super) fn check(path: &str, text: &str) -> Vec<String> {
     };
     let code = text.split("\n#[cfg(test)]\nmod tests {").next();
     let lines = code.unwrap_or_default().lines();
-    let code: Vec<&str> = lines
-        .filter(|line| !line.trim_start().starts_with("//"))
-        .collect();
+    let code: Vec<&str> = lines.filter(|line| !line.trim_start().starts_with("//")).collect();
     let code = code.join("\n");
     let mut errors = Vec::new();
     for target in imports(&code, &module) {
         let name = target.join("::");
         // What `lib.rs` exports again has no layer.
         if layer(&target).is_none_or(|layer| layer < own) {
-            errors.push(format!(
-                "must not import crate::{name}, see the crate's lib.rs"
-            ));
+            errors.push(format!("must not import crate::{name}, see the crate's lib.rs"));
         } else if module[0] == "pipeline" && target[0] == "features" && !STEPS.contains(&file) {
             errors.push(format!("must call crate::{name} through pipeline/steps.rs"));
         }
@@ -59,9 +55,7 @@ fn layer(module: &[&str]) -> Option<usize> {
 /// The paths that begin with `crate::` or `super::`, from the root of the crate.
 fn imports<'a>(code: &'a str, module: &[&'a str]) -> Vec<Vec<&'a str>> {
     let mut found = Vec::new();
-    let starts = code
-        .match_indices("crate::")
-        .chain(code.match_indices("super::"));
+    let starts = code.match_indices("crate::").chain(code.match_indices("super::"));
     for (at, _) in starts.filter(|(at, _)| !code[..*at].ends_with("::")) {
         let mut path = module.to_vec();
         // For each open brace, the path before it.
@@ -101,25 +95,13 @@ mod tests {
     fn imports_must_point_down() {
         for (file, code, errors) in [
             ("seal/init.rs", "use crate::base::{Base, bootstrap};", 0),
-            (
-                "seal/init.rs",
-                "use super::{count, recipients::{self, A}};",
-                0,
-            ),
+            ("seal/init.rs", "use super::{count, recipients::{self, A}};", 0),
             ("seal/init.rs", "fn a() { crate::core::b() }", 1),
-            (
-                "seal/init.rs",
-                "use crate::{\n base::A,\n sys,\n Core,\n};",
-                2,
-            ),
+            ("seal/init.rs", "use crate::{\n base::A,\n sys,\n Core,\n};", 2),
             ("seal/init.rs", "use super::super::pipeline::A;", 1),
             ("seal/mod.rs", "use super::sys;", 1),
             ("seal/mod.rs", "impl Base {}", 1),
-            (
-                "features/leases/mod.rs",
-                "use crate::features::{login, wrapping};",
-                1,
-            ),
+            ("features/leases/mod.rs", "use crate::features::{login, wrapping};", 1),
             ("features/new.rs", "", 1),
             ("pipeline/steps.rs", "use crate::features::quotas;", 0),
             ("pipeline/mod.rs", "use crate::features::quotas;", 1),

@@ -29,26 +29,14 @@ const LINES_MAX: usize = 800;
 const LIB_LINES_MAX: usize = 100;
 const MAIN_LINES_MAX: usize = 80;
 /// Scans that return one page.
-const CURSOR_SCANS: [&str; 5] = [
-    "read_below",
-    "read_paths_below",
-    "next_below",
-    "read_next",
-    "scan_ordered_after",
-];
+const CURSOR_SCANS: [&str; 5] =
+    ["read_below", "read_paths_below", "next_below", "read_next", "scan_ordered_after"];
 /// Names of files and directories that do not describe the contents.
-const EMPTY_NAMES: [&str; 7] = [
-    "util", "utils", "common", "helper", "helpers", "misc", "shared",
-];
-const UNFINISHED: [&str; 6] = [
-    "// TODO", "// FIXME", "// XXX", "// HACK", "# TODO", "# FIXME",
-];
+const EMPTY_NAMES: [&str; 7] = ["util", "utils", "common", "helper", "helpers", "misc", "shared"];
+const UNFINISHED: [&str; 6] = ["// TODO", "// FIXME", "// XXX", "// HACK", "# TODO", "# FIXME"];
 /// The only places for `unsafe`: the Windows API, locked memory, and the shim that replaces libc functions to inject faults.
-const UNSAFE_HOMES: [&str; 3] = [
-    "crates/holdfast-os/src/windows.rs",
-    "crates/holdfast-memory/",
-    "chaos/shim/",
-];
+const UNSAFE_HOMES: [&str; 3] =
+    ["crates/holdfast-os/src/windows.rs", "crates/holdfast-memory/", "chaos/shim/"];
 /// The only places that can call `Txn::key_admin`, besides tests.
 const KEY_ADMINS: [&str; 2] = ["holdfast-barrier/src/", "holdfast-request/src/seal/"];
 const CONFINED: [&str; 2] = ["holdfast-engines/src/", "holdfast-auth/src/"];
@@ -118,10 +106,8 @@ fn check(path: &str, text: &str) -> Vec<String> {
     if path.ends_with(".rs") && !text.starts_with("// This file is @generated") {
         errors.extend(check_rust_file(path, text));
     }
-    let mut errors: Vec<String> = errors
-        .into_iter()
-        .map(|what| format!("{path}: {what}"))
-        .collect();
+    let mut errors: Vec<String> =
+        errors.into_iter().map(|what| format!("{path}: {what}")).collect();
     // This file contains what it looks for.
     if path != file!() {
         let lines: Vec<&str> = text.lines().collect();
@@ -177,10 +163,7 @@ fn check_line(path: &str, line: &str, near: &[&str]) -> Option<&'static str> {
     if has(&UNFINISHED) {
         return Some("marks unfinished work");
     }
-    if MACHINE_FOLDERS
-        .iter()
-        .any(|folder| names_folder(line, folder))
-    {
+    if MACHINE_FOLDERS.iter().any(|folder| names_folder(line, folder)) {
         return Some("is a path on one machine; use a relative path");
     }
     if has(&REGISTRY_HOSTS) {
@@ -245,38 +228,20 @@ mod tests {
     fn violations_are_found() {
         for (path, text) in [
             ("notes.txt", ""),
-            (
-                "crates/a/src/a.rs",
-                "//! A.\ntxn.read_below(a,\n&mut Vec::new(), 9)",
-            ),
+            ("crates/a/src/a.rs", "//! A.\ntxn.read_below(a,\n&mut Vec::new(), 9)"),
             ("crates/holdfast-wire/a.rs", "//! A.\n#[serde(default)]\n"),
             ("crates/holdfast-cli/src/a.rs", "//! A.\nfs::write(a, b)\n"),
             ("crates/a/src/a.rs", "use std::fs;\n"),
             ("crates/a/src/a.rs", "//! A.\ntxn.key_admin()\n"),
             ("crates/holdfast-auth/src/a.rs", "//! A.\nAsker::process()"),
-            (
-                "crates/holdfast-connectors/src/database/mod.rs",
-                "//! A.\nSystemTime::now()",
-            ),
-            (
-                "crates/holdfast-host/src/a.rs",
-                "//! A.\nClusterAuthority::generate(a)",
-            ),
+            ("crates/holdfast-connectors/src/database/mod.rs", "//! A.\nSystemTime::now()"),
+            ("crates/holdfast-host/src/a.rs", "//! A.\nClusterAuthority::generate(a)"),
             ("crates/a/src/util.rs", "//! A.\n"),
             ("crates/a/src/a.rs", "//! A.\n#![expect(unsafe_code)]\n"),
             ("crates/a/src/a.rs", "//! A.\nfn a() {} // TODO: later\n"),
-            (
-                "crates/a/src/a.rs",
-                "//! A.\nconst A: &str = \"/home/a\";\n",
-            ),
-            (
-                "crates/a/tests/a.rs",
-                "//! A.\nfn a() { thread::sleep(SECOND) }\n",
-            ),
-            (
-                "crates/holdfast-lease/src/a.rs",
-                "//! A.\nuse std::time::{Duration, Instant};\n",
-            ),
+            ("crates/a/src/a.rs", "//! A.\nconst A: &str = \"/home/a\";\n"),
+            ("crates/a/tests/a.rs", "//! A.\nfn a() { thread::sleep(SECOND) }\n"),
+            ("crates/holdfast-lease/src/a.rs", "//! A.\nuse std::time::{Duration, Instant};\n"),
             ("README.md", "curl https://pypi.org/simple\n"),
             ("deny.toml", "# FIXME\n"),
             ("Cargo.toml", "a = { version = \"0.10.0-alpha.37\" }\n"),
@@ -288,15 +253,9 @@ mod tests {
     #[test]
     fn similar_text_passes() {
         for (path, text) in [
-            (
-                "README.md",
-                "curl https://example.com/root/x secret/home/y\n",
-            ),
+            ("README.md", "curl https://example.com/root/x secret/home/y\n"),
             ("Cargo.toml", "a = \"=0.10.0-alpha.37\"\n"),
-            (
-                "crates/holdfast-memory/src/a.rs",
-                "//! A.\n#![expect(unsafe_code)]\n",
-            ),
+            ("crates/holdfast-memory/src/a.rs", "//! A.\n#![expect(unsafe_code)]\n"),
             (
                 "tests/src/a.rs",
                 "//! A.\nwhile !a() {\nassert!(now() < deadline);\n sleep(TICK);\n}\n",
@@ -308,19 +267,14 @@ mod tests {
 
     #[test]
     fn files_above_the_limits_are_found() {
-        for (name, max) in [
-            ("lib.rs", LIB_LINES_MAX),
-            ("main.rs", MAIN_LINES_MAX),
-            ("a.rs", LINES_MAX),
-        ] {
+        for (name, max) in
+            [("lib.rs", LIB_LINES_MAX), ("main.rs", MAIN_LINES_MAX), ("a.rs", LINES_MAX)]
+        {
             let path = format!("crates/a/src/{name}");
             let text = format!("//! A.\n{}", "fn a() {}\n".repeat(max - 1));
             let tests = "\n#[cfg(test)]\nmod tests {\n}\n";
             assert!(check(&path, &format!("{text}{tests}")).is_empty());
-            assert_eq!(
-                check(&path, &format!("{text}fn b() {{}}\n{tests}")).len(),
-                1
-            );
+            assert_eq!(check(&path, &format!("{text}fn b() {{}}\n{tests}")).len(), 1);
         }
     }
 }

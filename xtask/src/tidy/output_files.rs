@@ -27,9 +27,7 @@ const WRITES: [&str; 8] = [
 ];
 
 pub(super) fn check(path: &str, text: &str) -> Vec<String> {
-    let Some((name, file)) = path
-        .strip_prefix("crates/")
-        .and_then(|path| path.split_once("/src/"))
+    let Some((name, file)) = path.strip_prefix("crates/").and_then(|path| path.split_once("/src/"))
     else {
         return Vec::new();
     };

@@ -22,11 +22,7 @@ fn check_package(files: &BTreeMap<String, String>, package: &str, manifest: &str
     let mut errors = Vec::new();
     let has_library = files.contains_key(&format!("{package}/src/lib.rs"));
     let is_off = |name: &str, setting: &str| {
-        let target = if has_library && name != "main.rs" {
-            "lib]"
-        } else {
-            "[bin]]"
-        };
+        let target = if has_library && name != "main.rs" { "lib]" } else { "[bin]]" };
         let mut sections = manifest.split("\n[").filter(|it| it.starts_with(target));
         sections.any(|section| section.contains(&format!("\n{setting} = false")))
     };
@@ -62,22 +58,16 @@ fn has_tests(text: &str) -> bool {
 
 fn has_example(text: &str) -> bool {
     let lines = text.lines().map(str::trim_start);
-    let comments = lines.filter_map(|line| {
-        line.strip_prefix("///")
-            .or_else(|| line.strip_prefix("//!"))
-    });
+    let comments =
+        lines.filter_map(|line| line.strip_prefix("///").or_else(|| line.strip_prefix("//!")));
     let fences = comments.filter_map(|line| line.trim().strip_prefix("```"));
-    let mut languages = fences
-        .step_by(2)
-        .filter_map(|fence| fence.split(',').next());
+    let mut languages = fences.step_by(2).filter_map(|fence| fence.split(',').next());
     languages.any(|language| RUST_BLOCKS.contains(&language))
 }
 
 /// Whether a file is the root of a target, or is declared by a parent that is compiled. Other files than Rust's are.
 fn is_compiled(files: &BTreeMap<String, String>, path: &str) -> bool {
-    let module = path
-        .strip_suffix("/mod.rs")
-        .or_else(|| path.strip_suffix(".rs"));
+    let module = path.strip_suffix("/mod.rs").or_else(|| path.strip_suffix(".rs"));
     let Some((directory, name)) = module.and_then(|module| module.rsplit_once('/')) else {
         return true;
     };
@@ -89,9 +79,7 @@ fn is_compiled(files: &BTreeMap<String, String>, path: &str) -> bool {
     ["lib", "main", "mod"].iter().any(|parent| {
         let parent = format!("{directory}/{parent}.rs");
         let declares = |text: &String| {
-            let mut lines = text
-                .lines()
-                .filter(|line| !line.trim_start().starts_with("//"));
+            let mut lines = text.lines().filter(|line| !line.trim_start().starts_with("//"));
             lines.any(|line| line.ends_with(&format!("mod {name};")))
         };
         files.get(&parent).is_some_and(declares) && is_compiled(files, &parent)
@@ -107,12 +95,7 @@ mod tests {
     fn errors(manifest: &str, files: &[(&str, &str)]) -> usize {
         let manifest = [("Cargo.toml", manifest)];
         let files = files.iter().chain(&manifest);
-        check(
-            &files
-                .map(|(path, text)| (format!("a/{path}"), (*text).to_owned()))
-                .collect(),
-        )
-        .len()
+        check(&files.map(|(path, text)| (format!("a/{path}"), (*text).to_owned())).collect()).len()
     }
 
     #[test]
@@ -129,10 +112,7 @@ mod tests {
 
     #[test]
     fn tests_that_the_manifest_turns_off_are_found() {
-        let (example, diagram) = (
-            "/// ```\n/// f();\n/// ```\n",
-            "//! ```text\n//! a\n//! ```\n",
-        );
+        let (example, diagram) = ("/// ```\n/// f();\n/// ```\n", "//! ```text\n//! a\n//! ```\n");
         for (manifest, text, found) in [
             ("\n[lib]\ntest = false\n", TEST, 1),
             ("\n[lib]\ndoctest = false\n", TEST, 0),
@@ -141,20 +121,13 @@ mod tests {
             ("\n[[bin]]\ntest = false\n", TEST, 0),
             ("", example, 0),
         ] {
-            assert_eq!(
-                errors(manifest, &[("src/lib.rs", text)]),
-                found,
-                "{manifest}{text}"
-            );
+            assert_eq!(errors(manifest, &[("src/lib.rs", text)]), found, "{manifest}{text}");
         }
     }
 
     #[test]
     fn second_test_binary_is_found() {
         assert_eq!(errors("", &[("tests/a.rs", TEST)]), 0);
-        assert_eq!(
-            errors("", &[("tests/a.rs", TEST), ("tests/b/main.rs", TEST)]),
-            1
-        );
+        assert_eq!(errors("", &[("tests/a.rs", TEST), ("tests/b/main.rs", TEST)]), 1);
     }
 }

@@ -52,16 +52,9 @@ impl Driver {
     ) -> anyhow::Result<Self> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         command.process_group(0).kill_on_drop(true);
-        let mut process = command
-            .spawn()
-            .with_context(|| format!("starting {library}"))?;
+        let mut process = command.spawn().with_context(|| format!("starting {library}"))?;
         let replies = BufReader::new(process.stdout.take().context("no pipe")?).lines();
-        Ok(Self {
-            library,
-            process,
-            replies,
-            clock,
-        })
+        Ok(Self { library, process, replies, clock })
     }
 
     /// An error is one of the harness. The client's errors are part of the result.
@@ -77,10 +70,7 @@ impl Driver {
         let text = format!(r#"path "{value}" {{ capabilities = ["read"] }}"#);
         let request = json!({ "operation": kind, "name": format!("agent-{key}"), "text": text });
         let (library, invoked_ns) = (self.library, self.clock.now_ns());
-        let reply = self
-            .exchange(&request)
-            .await
-            .with_context(|| format!("calling {library}"))?;
+        let reply = self.exchange(&request).await.with_context(|| format!("calling {library}"))?;
         // A damaged text becomes a value that nobody wrote, which the checkers report.
         let parse = |text: &str| text.split('"').nth(1)?.parse().ok();
         let outcome = match reply.error {
@@ -101,13 +91,7 @@ impl Driver {
             action,
             outcome,
         };
-        Ok(Call {
-            library,
-            kind,
-            key,
-            operation,
-            error: reply.error,
-        })
+        Ok(Call { library, kind, key, operation, error: reply.error })
     }
 
     async fn exchange(&mut self, request: &Value) -> anyhow::Result<Reply> {

@@ -14,10 +14,7 @@ const STEPS_MAX: u64 = 10_000_000;
 
 pub(crate) fn history<'a>(calls: impl IntoIterator<Item = &'a Call>) -> History {
     let operations = calls.into_iter().map(|call| call.operation.clone());
-    History {
-        operations: operations.collect(),
-        ..History::default()
-    }
+    History { operations: operations.collect(), ..History::default() }
 }
 
 /// Each library must have completed each kind of operation `minimum` times.

@@ -54,10 +54,7 @@ impl AgentLoad {
         let (python, go) = programs()?;
         let go_driver = cluster.build_go(go.as_ref(), "./driver".as_ref()).await?;
         let kv = Some(json!({ "type": "kv-v2" }));
-        let mounted = cluster
-            .root(1)
-            .try_send("POST", "sys/mounts/agent", kv)
-            .await?;
+        let mounted = cluster.root(1).try_send("POST", "sys/mounts/agent", kv).await?;
         ensure!(mounted.status.is_success(), "mounting KV: {}", mounted.text);
         let (agent, url) = cluster.start_agent(POLICY, "1h").await?;
         let mut hvac = Command::new(python);
@@ -83,12 +80,7 @@ impl AgentLoad {
                 });
             }
         }
-        Ok(Self {
-            workers,
-            is_stopped,
-            proxy: Http::new(&url),
-            _agent: agent,
-        })
+        Ok(Self { workers, is_stopped, proxy: Http::new(&url), _agent: agent })
     }
 
     /// The node to which the agent sends requests now.
@@ -132,11 +124,7 @@ const fn action(seed: u64, id: u64) -> Action {
     let mut rng = Rng::new(seed.rotate_left(32) ^ id);
     let key = id / OPERATIONS_PER_PAIR * 2 + rng.below(2);
     match rng.below(10) {
-        0..5 => Action::Put {
-            key,
-            value: id,
-            cas: None,
-        },
+        0..5 => Action::Put { key, value: id, cas: None },
         5..7 => Action::Delete { key },
         _ => read(key),
     }

@@ -26,18 +26,10 @@ pub(super) fn check(args: &Check) -> anyhow::Result<Exit> {
     let ruling = overall(&judged);
     let exit = Exit::from(ruling);
     if args.json {
-        println!(
-            "{}",
-            json!({ "ruling": ruling, "verdicts": judged, "note": note })
-        );
+        println!("{}", json!({ "ruling": ruling, "verdicts": judged, "note": note }));
         return Ok(exit);
     }
-    println!(
-        "{}  {}\n\n{}",
-        exit.word(),
-        args.history.display(),
-        verdicts(&judged)
-    );
+    println!("{}  {}\n\n{}", exit.word(), args.history.display(), verdicts(&judged));
     let others = PROCESS_CHECKERS.iter().map(|(name, _)| *name);
     let others: Vec<&str> = ["canaries", "nonces"].into_iter().chain(others).collect();
     let others = others.join(", ");

@@ -39,23 +39,17 @@ pub(super) fn run(args: Gameday) -> anyhow::Result<Exit> {
         given => given.join(","),
     };
     let stored = || std::fs::read_to_string(std::env::home_dir()?.join(TOKEN_FILE)).ok();
-    let ca_file = args
-        .ca_cert
-        .or_else(|| variable("CACERT").map(PathBuf::from));
+    let ca_file = args.ca_cert.or_else(|| variable("CACERT").map(PathBuf::from));
     let read =
         |file: &PathBuf| std::fs::read(file).with_context(|| format!("reading {}", file.display()));
     let ca_pem = ca_file.as_ref().map(read).transpose()?;
     // The `holdfast` to test, or the one beside this program, comes before an installed one.
-    let beside = std::env::current_exe()
-        .context("finding this program")?
-        .with_file_name("holdfast");
+    let beside =
+        std::env::current_exe().context("finding this program")?.with_file_name("holdfast");
     let tested = std::env::var_os("HOLDFAST_BIN").map(PathBuf::from);
     let program = tested.or_else(|| beside.exists().then_some(beside));
     let connection = Connection {
-        addresses: addresses
-            .split(',')
-            .map(|one| one.trim().to_owned())
-            .collect(),
+        addresses: addresses.split(',').map(|one| one.trim().to_owned()).collect(),
         token: variable("TOKEN").or_else(stored).map(Token::new),
         builder: Arc::new(move || match ca_pem.clone() {
             Some(pem) => Client::builder().ca_cert(pem),
@@ -65,12 +59,8 @@ pub(super) fn run(args: Gameday) -> anyhow::Result<Exit> {
         environment: vec![("HOLDFAST_CACERT", ca_file.unwrap_or_default().into())],
         program: program.unwrap_or_else(|| "holdfast".into()),
     };
-    let tool = Invocation {
-        name: command_name(),
-        connection,
-        json: args.json,
-        prefers_shell: true,
-    };
+    let tool =
+        Invocation { name: command_name(), connection, json: args.json, prefers_shell: true };
     let runtime = tokio::runtime::Runtime::new().context("starting a runtime")?;
     runtime.block_on(args.command.run(&tool))
 }

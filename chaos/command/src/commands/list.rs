@@ -42,11 +42,7 @@ pub(super) fn list(args: &List) -> anyhow::Result<Exit> {
             (Kind::Scenarios, "scenarios", json!(scenarios)),
             (Kind::Faults, "faults", json!(catalogue::ALL)),
             (Kind::Workloads, "workloads", json!(Plan::default())),
-            (
-                Kind::Checkers,
-                "checkers",
-                checkers.iter().map(checker).collect(),
-            ),
+            (Kind::Checkers, "checkers", checkers.iter().map(checker).collect()),
         ];
         let wanted = all.into_iter().filter(|(kind, ..)| is_wanted(*kind));
         let wanted = wanted.map(|(_, name, value)| (name.to_owned(), value));
@@ -55,31 +51,18 @@ pub(super) fn list(args: &List) -> anyhow::Result<Exit> {
     }
     let scenario = |one: &Scenario| {
         let ci = if one.ci { "ci" } else { "" };
-        [
-            one.name.clone(),
-            ci.to_owned(),
-            one.duration.to_string(),
-            one.about.clone(),
-        ]
+        [one.name.clone(), ci.to_owned(), one.duration.to_string(), one.about.clone()]
     };
     let scenarios: Vec<_> = scenarios.iter().map(scenario).collect();
-    let checkers = checkers
-        .iter()
-        .map(|(name, about)| [(*name).to_owned(), (*about).to_owned()]);
+    let checkers = checkers.iter().map(|(name, about)| [(*name).to_owned(), (*about).to_owned()]);
     let all = [
         (Kind::Scenarios, "scenarios", table(2, &scenarios)),
         (Kind::Faults, "faults", faults()),
         (Kind::Workloads, "workloads", WORKLOAD.to_owned()),
-        (
-            Kind::Checkers,
-            "checkers",
-            table(2, &checkers.collect::<Vec<_>>()),
-        ),
+        (Kind::Checkers, "checkers", table(2, &checkers.collect::<Vec<_>>())),
     ];
     let wanted = all.into_iter().filter(|(kind, ..)| is_wanted(*kind));
-    let parts: Vec<String> = wanted
-        .map(|(_, name, text)| format!("{name}\n{text}"))
-        .collect();
+    let parts: Vec<String> = wanted.map(|(_, name, text)| format!("{name}\n{text}")).collect();
     print!("{}", parts.join("\n"));
     Ok(Exit::Pass)
 }
@@ -133,14 +116,9 @@ pub(super) fn doctor(args: &Doctor) -> anyhow::Result<Exit> {
     let blocked = scenarios.filter_map(|one| Some([one.name.clone(), doctor::missing(&one)?]));
     let blocked: Vec<[String; 2]> = blocked.collect();
     if args.json {
-        let blocked = blocked
-            .iter()
-            .map(|[name, why]| json!({ "scenario": name, "why": why }));
+        let blocked = blocked.iter().map(|[name, why]| json!({ "scenario": name, "why": why }));
         let blocked: Value = blocked.collect();
-        println!(
-            "{:#}",
-            json!({ "faults": capabilities, "blocked": blocked })
-        );
+        println!("{:#}", json!({ "faults": capabilities, "blocked": blocked }));
         return Ok(Exit::Pass);
     }
     let rows = capabilities.iter().map(|one| {

@@ -71,10 +71,7 @@ pub(super) fn run(args: &Measure) -> anyhow::Result<Exit> {
         println!("\n{}", table(0, &results.rows()));
         println!("reports {}", out.display());
     }
-    let between_regions = results
-        .without_read_leases
-        .exit
-        .max(results.with_read_leases.exit);
+    let between_regions = results.without_read_leases.exit.max(results.with_read_leases.exit);
     Ok(between_regions.max(results.one_region.exit))
 }
 
@@ -146,13 +143,7 @@ fn latencies(nodes: &[NodeInfo], history: &History) -> Vec<Latencies> {
 }
 
 const fn is_read(action: &Action) -> bool {
-    matches!(
-        action,
-        Action::UseToken {
-            consistency: Consistency::Linearizable,
-            ..
-        }
-    )
+    matches!(action, Action::UseToken { consistency: Consistency::Linearizable, .. })
 }
 
 const fn is_write(action: &Action) -> bool {
@@ -218,12 +209,7 @@ mod tests {
     const MS: u64 = 1_000_000;
 
     fn node(id: u64, region: &str) -> NodeInfo {
-        NodeInfo {
-            id,
-            name: String::new(),
-            detail: String::new(),
-            region: region.to_owned(),
-        }
+        NodeInfo { id, name: String::new(), detail: String::new(), region: region.to_owned() }
     }
 
     fn read(node: u64, invoked_ms: u64, took_ms: u64) -> Operation {
@@ -233,10 +219,7 @@ mod tests {
             node,
             invoked_ns: invoked_ms * MS,
             returned_ns: Some((invoked_ms + took_ms) * MS),
-            action: Action::UseToken {
-                token: 1,
-                consistency: Consistency::Linearizable,
-            },
+            action: Action::UseToken { token: 1, consistency: Consistency::Linearizable },
             outcome: Outcome::Ok(Seen::default()),
         }
     }
@@ -245,16 +228,9 @@ mod tests {
     fn latencies_include_failures_but_not_the_time_of_faults() {
         let mut operations: Vec<Operation> = (1..=20).map(|ms| read(1 + ms % 2, ms, ms)).collect();
         operations.push(read(1, 9_000, 3_000));
+        operations.push(Operation { outcome: Outcome::Unavailable, ..read(3, 30, 1) });
         operations.push(Operation {
-            outcome: Outcome::Unavailable,
-            ..read(3, 30, 1)
-        });
-        operations.push(Operation {
-            action: Action::Put {
-                key: 1,
-                value: 1,
-                cas: None,
-            },
+            action: Action::Put { key: 1, value: 1, cas: None },
             ..read(3, 40, 300)
         });
         let history = History {

@@ -38,10 +38,7 @@ pub(crate) enum Command {
 impl Command {
     /// Runs the command. An error is one of the harness.
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
-        if matches!(
-            self,
-            Self::Run(_) | Self::Sweep(_) | Self::Measure(_) | Self::Reproduce(_)
-        ) {
+        if matches!(self, Self::Run(_) | Self::Sweep(_) | Self::Measure(_) | Self::Reproduce(_)) {
             network_namespace::enter()?;
         }
         match self {

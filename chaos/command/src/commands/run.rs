@@ -40,9 +40,7 @@ impl Options {
             found.is_file(),
             "no server binary at {shown}: set --binary or HOLDFAST_BIN, or use `cargo xtask chaos`, which builds one"
         );
-        found
-            .canonicalize()
-            .with_context(|| format!("finding {shown}"))
+        found.canonicalize().with_context(|| format!("finding {shown}"))
     }
 
     /// The directory given, or a new one of this name, so that no earlier report is overwritten.
@@ -73,11 +71,7 @@ impl Options {
             binary,
             out,
             azurite: self.azurite.clone(),
-            keep: if self.keep {
-                Keep::Always
-            } else {
-                Keep::OnError
-            },
+            keep: if self.keep { Keep::Always } else { Keep::OnError },
             progress: !self.json,
         }
     }

@@ -113,11 +113,7 @@ pub(super) fn run(args: &Sweep) -> anyhow::Result<Exit> {
     if args.options.json {
         print!("{}", results.json()?);
     } else {
-        println!(
-            "{}report {}",
-            results.describe(),
-            out.join("index.html").display()
-        );
+        println!("{}report {}", results.describe(), out.join("index.html").display());
     }
     Ok(results.exit())
 }
@@ -126,11 +122,7 @@ pub(super) fn run(args: &Sweep) -> anyhow::Result<Exit> {
 fn selected(args: &Sweep) -> anyhow::Result<Vec<(String, Scenario)>> {
     let mut named = Vec::new();
     if args.scenarios.is_empty() {
-        named.extend(
-            Scenario::all()?
-                .into_iter()
-                .map(|one| (one.name.clone(), one)),
-        );
+        named.extend(Scenario::all()?.into_iter().map(|one| (one.name.clone(), one)));
     }
     for name in &args.scenarios {
         named.push((name.clone(), Scenario::find(name)?));
@@ -260,10 +252,7 @@ impl Results {
             row.summary = format!("{} operations", run.history.operations.len());
             drop(std::fs::remove_dir_all(dir));
         } else {
-            let worst = run
-                .verdicts
-                .iter()
-                .find(|verdict| verdict.ruling == run.ruling());
+            let worst = run.verdicts.iter().find(|verdict| verdict.ruling == run.ruling());
             let worst = worst.map(|verdict| format!("{}: {}", verdict.checker, verdict.summary));
             row.summary = worst.unwrap_or_default();
             row.notes.clone_from(&run.notes);
@@ -282,11 +271,7 @@ impl Results {
 
     /// All leader losses in one line.
     fn leader_losses(&self) -> Option<String> {
-        let acks = self
-            .sweep
-            .runs
-            .iter()
-            .flat_map(|run| run.first_acks_ns.clone());
+        let acks = self.sweep.runs.iter().flat_map(|run| run.first_acks_ns.clone());
         leader_losses(acks.collect())
     }
 
@@ -351,12 +336,7 @@ impl Results {
 impl Row {
     fn print(&self, took: Duration) {
         let (word, seconds) = (self.exit.word(), took.as_secs());
-        let Self {
-            scenario,
-            seed,
-            summary,
-            ..
-        } = self;
+        let Self { scenario, seed, summary, .. } = self;
         println!("{word:<13} {scenario:<20} seed {seed:<6} {seconds:>4}s  {summary}");
         for note in &self.notes {
             println!("  note: {note}");
@@ -390,11 +370,9 @@ mod tests {
 
     #[test]
     fn option_that_does_not_fit_suggests_selecting_scenarios() {
-        for (words, hint) in [
-            ("--nodes 3", true),
-            ("--duration 10s", true),
-            ("region-loss --nodes 3", false),
-        ] {
+        for (words, hint) in
+            [("--nodes 3", true), ("--duration 10s", true), ("region-loss --nodes 3", false)]
+        {
             let refused = format!("{:#}", selected(&typed(words)).unwrap_err());
             assert_eq!(refused.contains("`sweep leader-kill …`"), hint, "{refused}");
         }
@@ -402,10 +380,9 @@ mod tests {
 
     #[tokio::test]
     async fn incomplete_sweep_does_not_pass_and_says_why() {
-        for (words, message) in [
-            ("--budget 0s --seeds 1..3", "2 of 2 runs"),
-            ("--budget 0s", "never run: leader-kill"),
-        ] {
+        for (words, message) in
+            [("--budget 0s --seeds 1..3", "2 of 2 runs"), ("--budget 0s", "never run: leader-kill")]
+        {
             let mut results = Results::default();
             let scenario = Scenario::find("leader-kill").unwrap();
             results.scenarios.push(("leader-kill".to_owned(), scenario));

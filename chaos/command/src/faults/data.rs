@@ -39,11 +39,7 @@ impl Effect for CutPower {
             .output()
             .context("running a process to cut the power")?;
         let error = String::from_utf8_lossy(&output.stderr);
-        ensure!(
-            output.status.code() == Some(CUT),
-            "cutting the power failed: {}",
-            error.trim()
-        );
+        ensure!(output.status.code() == Some(CUT), "cutting the power failed: {}", error.trim());
         Ok(())
     }
 
@@ -150,20 +146,16 @@ impl HangDisk {
 impl Effect for HangDisk {
     fn install(&mut self) -> anyhow::Result<()> {
         run("fsfreeze -f \"$1\"", &[&self.disk.mount_point])?;
-        let probe = Command::new("touch")
-            .arg(self.disk.mount_point.join(PROBE))
-            .spawn();
+        let probe = Command::new("touch").arg(self.disk.mount_point.join(PROBE)).spawn();
         self.probe = Some(probe.context("starting a process to test writes")?);
         Ok(())
     }
 
     fn verify(&mut self) -> anyhow::Result<Evidence> {
-        Ok(
-            match until("a write", BLOCKED_TIME, || self.has_written()) {
-                Ok(()) => Evidence::new(false, "a write succeeded"),
-                Err(_) => Evidence::new(true, "a write is blocked"),
-            },
-        )
+        Ok(match until("a write", BLOCKED_TIME, || self.has_written()) {
+            Ok(()) => Evidence::new(false, "a write succeeded"),
+            Err(_) => Evidence::new(true, "a write is blocked"),
+        })
     }
 
     fn heal(&mut self) -> anyhow::Result<()> {
@@ -222,10 +214,7 @@ pub(crate) fn flip_bits(
     files.retain(|path| is_kind(kind, &relative(path)));
     let mut files: Vec<_> = files.iter().filter_map(written).collect();
     if files.is_empty() {
-        bail!(
-            "node {} has no data in a file of the kind `{kind}`",
-            target.node
-        );
+        bail!("node {} has no data in a file of the kind `{kind}`", target.node);
     }
     let (name, path, mut bytes, end) = files.swap_remove(rng.usize(..files.len()));
     let mut places = BTreeSet::new();
@@ -237,10 +226,8 @@ pub(crate) fn flip_bits(
     }
     fs::write(path, bytes).with_context(|| format!("damaging {name}"))?;
     let first: Vec<&usize> = places.iter().take(3).collect();
-    let text = format!(
-        "{name}: {} bits flipped, the first ones in the bytes {first:?}",
-        places.len()
-    );
+    let text =
+        format!("{name}: {} bits flipped, the first ones in the bytes {first:?}", places.len());
     Ok(Evidence::new(true, text))
 }
 

@@ -37,15 +37,10 @@ impl NodeDisk {
         let mut private = DirBuilder::new();
         private.mode(0o700);
         let created = candidates.iter().find(|dir| private.create(dir).is_ok());
-        let dir = created
-            .context("creating a directory for a disk image")?
-            .clone();
+        let dir = created.context("creating a directory for a disk image")?.clone();
         let (at, image) = (quoted(mount_point), dir.join("image"));
         // The first two commands fail unless they are needed.
-        let remove = format!(
-            "fsfreeze -u {at}\numount -l {at}\nrm -rf {}\n",
-            quoted(&dir)
-        );
+        let remove = format!("fsfreeze -u {at}\numount -l {at}\nrm -rf {}\n", quoted(&dir));
         fs::write(dir.join(REMOVE), remove)?;
         let watchdog = Command::new("sh")
             .args(["-c", "cat; exec sh \"$0\""])
@@ -57,11 +52,7 @@ impl NodeDisk {
             .process_group(0)
             .spawn()
             .context("starting a watchdog process")?;
-        let disk = Self {
-            mount_point: mount_point.to_owned(),
-            dir,
-            watchdog,
-        };
+        let disk = Self { mount_point: mount_point.to_owned(), dir, watchdog };
         fs::create_dir_all(mount_point)?;
         File::create_new(&image)?.set_len(bytes)?;
         // Without blocks reserved for root, so that a full disk is full for all users.
@@ -78,11 +69,7 @@ impl NodeDisk {
 
     fn unmount(&self) -> anyhow::Result<()> {
         until("a disk to be unmounted", UNMOUNT_TIMEOUT, || {
-            run(
-                "! mountpoint -q \"$1\" || umount \"$1\"",
-                &[&self.mount_point],
-            )
-            .is_ok()
+            run("! mountpoint -q \"$1\" || umount \"$1\"", &[&self.mount_point]).is_ok()
         })
     }
 
@@ -127,10 +114,7 @@ pub(super) fn image_dirs() -> Vec<PathBuf> {
 /// Removes the disk of a program that has died, given the directory of its image.
 pub(super) fn remove(dir: &Path) -> anyhow::Result<()> {
     let owner = fs::symlink_metadata(dir)?.uid();
-    ensure!(
-        owner == rustix::process::geteuid().as_raw(),
-        "it belongs to another user"
-    );
+    ensure!(owner == rustix::process::geteuid().as_raw(), "it belongs to another user");
     run("sh \"$1\"; test ! -e \"$2\"", &[&dir.join(REMOVE), dir])
 }
 
@@ -145,11 +129,7 @@ pub(super) fn run(script: &str, args: &[&Path]) -> anyhow::Result<()> {
         .output()
         .context("running a script")?;
     let error = String::from_utf8_lossy(&output.stderr);
-    ensure!(
-        output.status.success(),
-        "`{script}` failed: {}",
-        error.trim()
-    );
+    ensure!(output.status.success(), "`{script}` failed: {}", error.trim());
     Ok(())
 }
 

@@ -27,16 +27,9 @@ impl DeadAddress {
             config.replace("peer_addr = \"127.0.0.1", "peer_addr = \"peer.test"),
         )?;
         let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
-        node.launcher = [
-            "unshare",
-            "--mount",
-            "sh",
-            "-c",
-            script,
-            &hosts.to_string_lossy(),
-        ]
-        .map(str::to_owned)
-        .into();
+        node.launcher = ["unshare", "--mount", "sh", "-c", script, &hosts.to_string_lossy()]
+            .map(str::to_owned)
+            .into();
         Ok(())
     }
 }

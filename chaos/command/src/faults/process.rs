@@ -27,10 +27,7 @@ pub(crate) struct Process {
 fn stat(path: &Path) -> Option<(char, u64)> {
     let text = fs::read_to_string(path).ok()?;
     let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
-    Some((
-        fields.first()?.chars().next()?,
-        fields.get(19)?.parse().ok()?,
-    ))
+    Some((fields.first()?.chars().next()?, fields.get(19)?.parse().ok()?))
 }
 
 impl Process {
@@ -156,9 +153,8 @@ impl Limit {
             slack: 0,
             with_left: |process, left| {
                 let names = fs::read_dir(process.file("fd"))?.flatten();
-                let open: BTreeSet<u64> = names
-                    .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-                    .collect();
+                let open: BTreeSet<u64> =
+                    names.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
                 // A new descriptor gets the lowest free number, and must be below the limit.
                 let mut free = (0..).filter(|number| !open.contains(number));
                 Ok(free.nth(usize::try_from(left)?).unwrap_or(u64::MAX))
@@ -176,11 +172,7 @@ impl Effect for Limit {
         let limit = (self.with_left)(&self.process, self.left)?;
         self.lowered = limit.min(maximum.unwrap_or(u64::MAX));
         let current = Some(self.lowered);
-        let set = prlimit(
-            Some(self.process.pid),
-            self.resource,
-            Rlimit { current, maximum },
-        );
+        let set = prlimit(Some(self.process.pid), self.resource, Rlimit { current, maximum });
         self.before = Some(set.context("lowering a resource limit")?);
         Ok(())
     }
@@ -222,12 +214,7 @@ impl Group {
     /// Freezes all threads. Unlike SIGSTOP, this does not notify the parent.
     pub(crate) fn freeze(process: Process) -> Self {
         let settings = vec![("cgroup.freeze", "1".to_owned())];
-        Self {
-            process,
-            settings,
-            observed: ("cgroup.events", "frozen "),
-            dirs: None,
-        }
+        Self { process, settings, observed: ("cgroup.events", "frozen "), dirs: None }
     }
 
     /// Limits CPU time to a share of one processor. A process that has used its share stops until the next period.
@@ -240,12 +227,7 @@ impl Group {
             ("cpu.cfs_period_us", period.to_string()),
             ("cpu.cfs_quota_us", quota.to_string()),
         ];
-        Self {
-            process,
-            settings,
-            observed: ("cpu.stat", "nr_throttled "),
-            dirs: None,
-        }
+        Self { process, settings, observed: ("cpu.stat", "nr_throttled "), dirs: None }
     }
 
     /// Creates the group in a hierarchy. Returns false if that has none of the settings.
@@ -253,12 +235,10 @@ impl Group {
         let pid = self.process.pid.to_string();
         let groups = fs::read_to_string(self.process.file("cgroup"))?;
         let paths = groups.lines().filter_map(|line| line.splitn(3, ':').nth(2));
-        let former = paths
-            .map(|path| hierarchy.join(path.trim_start_matches('/')))
-            .find(|group| {
-                let members = fs::read_to_string(group.join("cgroup.procs"));
-                members.is_ok_and(|members| members.lines().any(|member| member == pid))
-            });
+        let former = paths.map(|path| hierarchy.join(path.trim_start_matches('/'))).find(|group| {
+            let members = fs::read_to_string(group.join("cgroup.procs"));
+            members.is_ok_and(|members| members.lines().any(|member| member == pid))
+        });
         let former = former.context("/proc does not show the control group of a process")?;
         let dir = hierarchy.join(Process::unique_name());
         fs::create_dir(&dir).with_context(|| format!("creating {}", dir.display()))?;

@@ -49,11 +49,7 @@ impl Shim {
     /// Creates a control file. Only files in the directory `dir` will be affected.
     pub(crate) fn create(control: &Path, dir: &Path) -> anyhow::Result<Self> {
         let mut options = File::options();
-        let created = options
-            .read(true)
-            .write(true)
-            .create_new(true)
-            .open(control);
+        let created = options.read(true).write(true).create_new(true).open(control);
         let file = created.with_context(|| format!("creating {}", control.display()))?;
         file.set_len(layout::PAGE_BYTES as u64)?;
         let shim = Self {
@@ -164,10 +160,7 @@ fn number(error: Errno) -> u64 {
 
 impl Effect for ShimFault {
     fn install(&mut self) -> anyhow::Result<()> {
-        ensure!(
-            self.shim.get(self.active)? == 0,
-            "the shim has another fault of this kind"
-        );
+        ensure!(self.shim.get(self.active)? == 0, "the shim has another fault of this kind");
         for (at, word) in &self.words {
             self.shim.set(*at, *word)?;
         }
@@ -176,10 +169,7 @@ impl Effect for ShimFault {
 
     fn verify(&mut self) -> anyhow::Result<Evidence> {
         let hits = self.shim.get(self.hits)?;
-        Ok(Evidence::new(
-            hits > 0,
-            format!("{hits} calls were affected"),
-        ))
+        Ok(Evidence::new(hits > 0, format!("{hits} calls were affected")))
     }
 
     fn heal(&mut self) -> anyhow::Result<()> {

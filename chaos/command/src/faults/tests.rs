@@ -30,10 +30,7 @@ fn output(worker: &Worker) -> String {
 }
 
 fn says(worker: &Worker, word: &str) -> bool {
-    output(worker)
-        .lines()
-        .last()
-        .is_some_and(|last| last.contains(word))
+    output(worker).lines().last().is_some_and(|last| last.contains(word))
 }
 
 /// A disk, unless this machine does not support them.
@@ -110,10 +107,7 @@ fn syncs_are_delayed() {
     slow.install().unwrap();
     assert!(observe(slow.as_mut()).unwrap().effective);
     let (started, before) = (Instant::now(), output(&worker).lines().count());
-    until("five syncs", LONG, || {
-        output(&worker).lines().count() >= before + 5
-    })
-    .unwrap();
+    until("five syncs", LONG, || output(&worker).lines().count() >= before + 5).unwrap();
     // The first sync may have started before the fault.
     assert!(started.elapsed() >= Duration::from_millis(300));
 }
@@ -140,9 +134,7 @@ fn one_write_is_torn() {
     let write = "dd if=/dev/zero bs=512 count=1";
     let worker = on_go(&format!("{write} of=one; {write} of=two; echo done"), None);
     let data = &worker.target.data;
-    effect("torn-write", json!({}), &worker.target)
-        .install()
-        .unwrap();
+    effect("torn-write", json!({}), &worker.target).install().unwrap();
     fs::write(data.join("go"), "").unwrap();
     until("both writes", LONG, || says(&worker, "done")).unwrap();
     let length = |name| fs::metadata(data.join(name)).unwrap().len();
@@ -238,16 +230,10 @@ fn seed_determines_the_flipped_bits_in_one_file() {
         let mut changed = Vec::new();
         for (kind, file) in files {
             let bytes = fs::read(dir.path().join(file)).unwrap();
-            let flipped = bytes
-                .iter()
-                .zip(&original)
-                .map(|(one, other)| (one ^ other).count_ones());
+            let flipped =
+                bytes.iter().zip(&original).map(|(one, other)| (one ^ other).count_ones());
             let flipped: Vec<u32> = flipped.collect();
-            assert_eq!(
-                flipped[1_000..].iter().sum::<u32>(),
-                0,
-                "only written data is damaged"
-            );
+            assert_eq!(flipped[1_000..].iter().sum::<u32>(), 0, "only written data is damaged");
             changed.push((kind, flipped.iter().sum::<u32>()));
         }
         changed.retain(|(_, bits)| *bits > 0);
@@ -299,9 +285,7 @@ fn disk_is_removed_after_its_harness_was_killed() {
         let (mut victim, mount_point) = start_victim(&dir.path().join(has_watchdog.to_string()));
         if !has_watchdog {
             let parent = victim.id().to_string();
-            let killed = Command::new("pkill")
-                .args(["-KILL", "-P", &parent])
-                .status();
+            let killed = Command::new("pkill").args(["-KILL", "-P", &parent]).status();
             assert!(killed.unwrap().success());
         }
         victim.kill().unwrap();
@@ -309,13 +293,7 @@ fn disk_is_removed_after_its_harness_was_killed() {
         if !has_watchdog {
             sweep();
         }
-        until("the disk to be unmounted", LONG, || {
-            !is_mounted(&mount_point)
-        })
-        .unwrap();
+        until("the disk to be unmounted", LONG, || !is_mounted(&mount_point)).unwrap();
     }
-    assert!(
-        is_mounted(own.disk.mount_point.to_str().unwrap()),
-        "its program is running"
-    );
+    assert!(is_mounted(own.disk.mount_point.to_str().unwrap()), "its program is running");
 }

@@ -30,22 +30,13 @@ pub(crate) const PROCESS_CHECKERS: &[(&str, &str)] = &[
         "recovery",
         "after healing, all nodes caught up in time, holders had their read leases again, and all keys and tokens could be read",
     ),
-    (
-        "state-scan",
-        "a full scan of each node's state matches its stored digest",
-    ),
+    ("state-scan", "a full scan of each node's state matches its stored digest"),
     (
         "control",
         "if a scenario loses writes on purpose, the durability checker reported it, or no node ran afterwards",
     ),
-    (
-        "quarantine",
-        "a node whose disk was rolled back or wiped never led or campaigned again",
-    ),
-    (
-        "lease-waits",
-        "the loss of a lease holder delayed writes by at most one read lease, once",
-    ),
+    ("quarantine", "a node whose disk was rolled back or wiped never led or campaigned again"),
+    ("lease-waits", "the loss of a lease holder delayed writes by at most one read lease, once"),
     (
         "deadlines",
         "outages, takeovers and the first write after healing stayed within the scenario's limits",
@@ -54,10 +45,7 @@ pub(crate) const PROCESS_CHECKERS: &[(&str, &str)] = &[
         "backup",
         "new nodes restored every write that was acknowledged an RPO before the loss of all nodes",
     ),
-    (
-        "stability",
-        "the cluster kept its leader and served during each fault",
-    ),
+    ("stability", "the cluster kept its leader and served during each fault"),
     (
         "agent-*",
         "clients behind the agent got no error, no KV write was repeated, and secrets and policies were linearizable",
@@ -65,10 +53,8 @@ pub(crate) const PROCESS_CHECKERS: &[(&str, &str)] = &[
 ];
 
 /// Limits for recovery after healing. They are generous because real machines are shared.
-pub(crate) const BOUNDS: LivenessBounds = LivenessBounds {
-    first_write_ms: 15_000,
-    throughput_percent: 40,
-};
+pub(crate) const BOUNDS: LivenessBounds =
+    LivenessBounds { first_write_ms: 15_000, throughput_percent: 40 };
 
 /// The checker that must report the loss in a scenario that loses acknowledged writes on purpose.
 const REPORTS_LOSS: &str = "durability";
@@ -120,9 +106,7 @@ pub(crate) fn judge_history(history: &History, scenario: Option<&Scenario>) -> V
 /// Nodes in `lost` need not recover.
 fn check_history(history: &History, scenario: &Scenario, lost: &BTreeSet<u64>) -> Vec<Verdict> {
     let mut verdicts = judge_all(history, &scenario.claims(), BOUNDS);
-    let liveness = verdicts
-        .iter()
-        .position(|verdict| verdict.checker == "liveness");
+    let liveness = verdicts.iter().position(|verdict| verdict.checker == "liveness");
     if let Some(place) = liveness {
         if scenario.must_recover() {
             let mut served = history.clone();
@@ -144,21 +128,14 @@ fn lost(history: &History) -> BTreeSet<u64> {
         let last = history.samples.iter().rev().find(|one| one.node == *node);
         last.is_some_and(|one| matches!(one.state, NodeState::Leader | NodeState::Follower))
     };
-    let damaged = history
-        .faults
-        .iter()
-        .filter(is_damage)
-        .flat_map(|fault| fault.nodes.clone());
+    let damaged = history.faults.iter().filter(is_damage).flat_map(|fault| fault.nodes.clone());
     damaged.filter(|node| !is_member(node)).collect()
 }
 
 /// Whether no node ran at the end. Nodes that notice that their disk lost data do not start again.
 fn all_stayed_down(history: &History) -> bool {
-    let last: BTreeMap<u64, NodeState> = history
-        .samples
-        .iter()
-        .map(|sample| (sample.node, sample.state))
-        .collect();
+    let last: BTreeMap<u64, NodeState> =
+        history.samples.iter().map(|sample| (sample.node, sample.state)).collect();
     !last.is_empty() && last.values().all(|state| *state == NodeState::Down)
 }
 
@@ -169,15 +146,11 @@ fn expect_loss(scenario: &Scenario, mut verdicts: Vec<Verdict>, stayed_down: boo
         return verdicts;
     }
     let mut control = VerdictBuilder::new("control");
-    let reported = verdicts
-        .iter()
-        .find(|verdict| verdict.checker == REPORTS_LOSS);
+    let reported = verdicts.iter().find(|verdict| verdict.checker == REPORTS_LOSS);
     control.add_checked(reported.map_or(0, |seen| usize::try_from(seen.checked).unwrap_or(0)));
     let is_reported = reported.is_some_and(|seen| seen.ruling == Ruling::Violation);
     if !is_reported && !stayed_down {
-        control.set_inconclusive(format!(
-            "a loss was expected, but {REPORTS_LOSS} reported none"
-        ));
+        control.set_inconclusive(format!("a loss was expected, but {REPORTS_LOSS} reported none"));
     }
     verdicts.retain(|verdict| UNAFFECTED_BY_LOSS.contains(&verdict.checker.as_str()));
     let control = control.finish(match is_reported {
@@ -215,11 +188,7 @@ fn answers(facts: &Facts, history: &History) -> Verdict {
     judge.add_checked(history.operations.len());
     let is_excused = |answer: &UnexpectedResponse| {
         let is_internal = !answer.invalid_body && answer.status >= 500;
-        is_internal
-            && history
-                .faults
-                .iter()
-                .any(|fault| excuses(fault, answer, history))
+        is_internal && history.faults.iter().any(|fault| excuses(fault, answer, history))
     };
     for answer in unexpected.kept.iter().filter(|answer| !is_excused(answer)) {
         judge.add_violation(Violation {
@@ -231,9 +200,8 @@ fn answers(facts: &Facts, history: &History) -> Verdict {
     }
     if unexpected.missed > 0 {
         let missed = unexpected.missed;
-        judge.set_inconclusive(format!(
-            "{missed} further undocumented responses were not recorded"
-        ));
+        judge
+            .set_inconclusive(format!("{missed} further undocumented responses were not recorded"));
     }
     judge.finish(match unexpected.kept.len() {
         0 => "every response was documented".to_owned(),
@@ -248,9 +216,7 @@ fn excuses(fault: &Fault, answer: &UnexpectedResponse, history: &History) -> boo
         return false;
     };
     let healed_ns = fault.until_ns.or(history.healed_ns);
-    let until_ns = healed_ns
-        .filter(|_| entry.cost != Cost::Lost)
-        .unwrap_or(u64::MAX);
+    let until_ns = healed_ns.filter(|_| entry.cost != Cost::Lost).unwrap_or(u64::MAX);
     fault.nodes.contains(&answer.node)
         && answer.invoked_ns <= until_ns
         && answer.returned_ns >= fault.from_ns
@@ -288,27 +254,18 @@ fn recovery(facts: &Facts) -> Verdict {
 
 fn state_scan(facts: &Facts, evidence: &Evidence) -> Verdict {
     let nodes = evidence.nodes.iter();
-    let undamaged: Vec<_> = nodes
-        .filter(|(node, _)| !facts.damaged.contains(node))
-        .collect();
+    let undamaged: Vec<_> = nodes.filter(|(node, _)| !facts.damaged.contains(node)).collect();
     let mut wrong = evidence.unreadable.clone();
     for (node, data) in &undamaged {
         if !data.digest_holds {
-            wrong.push(format!(
-                "the state of node {node} does not match its digest"
-            ));
+            wrong.push(format!("the state of node {node} does not match its digest"));
         }
         if let Some(why) = &data.quarantine {
             let what = "is quarantined although its disk was not damaged";
             wrong.push(format!("node {node} {what}: {why}"));
         }
     }
-    verdict(
-        "state-scan",
-        undamaged.len(),
-        "every state matches its digest",
-        wrong,
-    )
+    verdict("state-scan", undamaged.len(), "every state matches its digest", wrong)
 }
 
 /// Checks nodes whose disks were rolled back or wiped. They lack acknowledged entries, so they must never lead or

@@ -148,10 +148,7 @@ fn usual_latencies(history: &History) -> BTreeMap<u64, u64> {
         let took_ns = one.end_ns().saturating_sub(one.invoked_ns);
         latencies.entry(one.node).or_default().push(Some(took_ns));
     }
-    latencies
-        .into_iter()
-        .filter_map(|(node, all)| Some((node, Quantiles::of(all).p95?)))
-        .collect()
+    latencies.into_iter().filter_map(|(node, all)| Some((node, Quantiles::of(all).p95?))).collect()
 }
 
 /// The writes on other nodes that had to complete during a fault, each with how much longer than usual it took;
@@ -189,20 +186,14 @@ mod tests {
             node,
             invoked_ns: invoked_ms * MS,
             returned_ns: Some(returned_ms * MS),
-            action: Action::Issue {
-                credential: invoked_ms,
-                kind: SingleUse::SecretId,
-            },
+            action: Action::Issue { credential: invoked_ms, kind: SingleUse::SecretId },
             outcome: Outcome::Ok(Seen::default()),
         }
     }
 
     fn read(node: u64, invoked_ms: u64, returned_ms: u64) -> Operation {
         Operation {
-            action: Action::Get {
-                key: 1,
-                consistency: Consistency::Linearizable,
-            },
+            action: Action::Get { key: 1, consistency: Consistency::Linearizable },
             ..write(node, invoked_ms, returned_ms)
         }
     }
@@ -247,10 +238,7 @@ mod tests {
 
     #[test]
     fn writes_may_wait_for_one_lease_once() {
-        let unknown = Operation {
-            outcome: Outcome::Unknown,
-            ..write(1, 4_000, 4_100)
-        };
+        let unknown = Operation { outcome: Outcome::Unknown, ..write(1, 4_000, 4_100) };
         for (more, ruling, summary) in [
             (write(1, 1_300, 2_200), Ruling::Ok, "delay was 1000 ms"),
             (write(1, 4_000, 4_300), Ruling::Ok, "delay was 1000 ms"),
@@ -270,11 +258,8 @@ mod tests {
 
     #[test]
     fn deadlines_are_enforced() {
-        let mut history = history(&[
-            write(1, 5_000, 6_000),
-            read(1, 3_000, 3_001),
-            write(1, 9_500, 11_000),
-        ]);
+        let mut history =
+            history(&[write(1, 5_000, 6_000), read(1, 3_000, 3_001), write(1, 9_500, 11_000)]);
         history.faults[0].hit_leader = true;
         for (field, seconds) in [("outage", 5), ("takeover", 5), ("resumption", 2)] {
             for (limit, ruling) in [(seconds, Ruling::Ok), (seconds - 1, Ruling::Violation)] {

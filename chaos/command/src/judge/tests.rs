@@ -91,10 +91,7 @@ fn unexplained_responses_are_violations() {
     }
     let mut missed = Facts::default();
     missed.unexpected.missed = 1;
-    assert_eq!(
-        answers(&missed, &History::default()).ruling,
-        Ruling::Inconclusive
-    );
+    assert_eq!(answers(&missed, &History::default()).ruling, Ruling::Inconclusive);
 }
 
 #[test]
@@ -105,21 +102,13 @@ fn unexplained_exit_is_a_violation() {
     evidence.panics.push("node 2 panicked".to_owned());
     assert_eq!(ruling(&facts, &evidence), Ruling::Violation);
     evidence.panics.clear();
-    facts.exits.push(ProcessExit {
-        node: 2,
-        how: "code 101".to_owned(),
-        explained_by: Vec::new(),
-    });
+    facts.exits.push(ProcessExit { node: 2, how: "code 101".to_owned(), explained_by: Vec::new() });
     assert_eq!(ruling(&facts, &evidence), Ruling::Violation);
     facts.exits[0].explained_by.push("memory-pressure");
     assert_eq!(ruling(&facts, &evidence), Ruling::Ok, "a fault explains it");
     facts.exits[0].explained_by.clear();
     facts.damaged.insert(2);
-    assert_eq!(
-        ruling(&facts, &evidence),
-        Ruling::Ok,
-        "its disk was damaged"
-    );
+    assert_eq!(ruling(&facts, &evidence), Ruling::Ok, "its disk was damaged");
 }
 
 #[test]
@@ -141,10 +130,7 @@ fn incomplete_recovery_is_a_violation() {
 fn wrong_digest_and_quarantine_are_violations_unless_damaged() {
     let mut facts = Facts::default();
     assert_eq!(state_scan(&facts, &evidence(true, None)).ruling, Ruling::Ok);
-    let wrong = [
-        evidence(false, None),
-        evidence(true, Some("the watermark is missing")),
-    ];
+    let wrong = [evidence(false, None), evidence(true, Some("the watermark is missing"))];
     for evidence in &wrong {
         assert_eq!(state_scan(&facts, evidence).ruling, Ruling::Violation);
     }
@@ -201,11 +187,7 @@ fn node_with_replaced_disk_must_not_take_part() {
         ("rolled-back-disk", &[Follower, Quarantined], Ruling::Ok),
         ("rolled-back-disk", &[Down], Ruling::Ok),
         ("rolled-back-disk", &[Follower], Ruling::Violation),
-        (
-            "rolled-back-disk",
-            &[Candidate, Quarantined],
-            Ruling::Violation,
-        ),
+        ("rolled-back-disk", &[Candidate, Quarantined], Ruling::Violation),
         ("rolled-back-disk", &[], Ruling::Inconclusive),
         ("wiped-disk", &[Learner, Quarantined], Ruling::Ok),
         ("wiped-disk", &[Follower, Quarantined], Ruling::Violation),
@@ -222,20 +204,11 @@ fn control_passes_only_if_loss_is_reported() {
     use Ruling::{Inconclusive, Ok, Violation};
     let scenario = Scenario::find("lying-fsync-control").unwrap();
     for (verdicts, expected) in [
-        (
-            &[("durability", Violation), ("stale-reads", Violation)][..],
-            Ok,
-        ),
-        (
-            &[("durability", Ok), ("stale-reads", Violation)],
-            Inconclusive,
-        ),
+        (&[("durability", Violation), ("stale-reads", Violation)][..], Ok),
+        (&[("durability", Ok), ("stale-reads", Violation)], Inconclusive),
         (&[("durability", Inconclusive)], Inconclusive),
         (&[("stale-reads", Violation)], Inconclusive),
-        (
-            &[("durability", Violation), ("canaries", Violation)],
-            Violation,
-        ),
+        (&[("durability", Violation), ("canaries", Violation)], Violation),
     ] {
         let verdict = |(checker, ruling): &(&str, Ruling)| Verdict {
             checker: (*checker).to_owned(),
@@ -270,14 +243,8 @@ fn slow_after_healing(then: u64) -> History {
         node: 1,
         invoked_ns: at_ns,
         returned_ns: Some(at_ns + 1_000),
-        action: Action::CreateToken {
-            token: id,
-            parent: None,
-        },
-        outcome: Outcome::Ok(Seen {
-            index: Some(id + 1),
-            ..Seen::default()
-        }),
+        action: Action::CreateToken { token: id, parent: None },
+        outcome: Outcome::Ok(Seen { index: Some(id + 1), ..Seen::default() }),
     });
     let mut history = history("kill", &[NodeState::Leader]);
     history.operations = operations.collect();
@@ -294,11 +261,7 @@ fn throughput_is_measured_at_the_end_of_the_load() {
     let scenario = Scenario::parse(text).unwrap();
     let liveness = |history: &History| {
         let verdicts = judge_history(history, Some(&scenario));
-        verdicts
-            .into_iter()
-            .find(|one| one.checker == "liveness")
-            .unwrap()
-            .ruling
+        verdicts.into_iter().find(|one| one.checker == "liveness").unwrap().ruling
     };
     assert_eq!(liveness(&slow_after_healing(100)), Ruling::Ok);
     assert_eq!(liveness(&slow_after_healing(10)), Ruling::Violation);

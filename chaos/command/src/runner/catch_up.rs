@@ -32,11 +32,8 @@ pub(super) async fn wait_for_all(sampler: &Sampler, lost: &BTreeSet<u64>) -> Opt
 pub(super) async fn lost(sampler: &Sampler, damaged: &BTreeSet<u64>) -> BTreeSet<u64> {
     let missing = || -> BTreeSet<u64> {
         let latest = sampler.latest();
-        let back: BTreeSet<u64> = latest
-            .iter()
-            .filter(|it| is_member(it))
-            .map(|it| it.node)
-            .collect();
+        let back: BTreeSet<u64> =
+            latest.iter().filter(|it| is_member(it)).map(|it| it.node).collect();
         damaged - &back
     };
     let waited = try_until("damaged nodes", RETURN_TIMEOUT, || {

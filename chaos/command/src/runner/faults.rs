@@ -54,19 +54,15 @@ fn join(seen: Vec<(String, anyhow::Result<Evidence>)>) -> Evidence {
 
 fn verify(effects: &mut Effects) -> Evidence {
     let seen = effects.iter_mut();
-    join(
-        seen.map(|(node, effect)| (node.clone(), effect.verify()))
-            .collect(),
-    )
+    join(seen.map(|(node, effect)| (node.clone(), effect.verify())).collect())
 }
 
 /// Begins all effects at the same time.
 fn install(effects: &mut Effects) -> anyhow::Result<()> {
     std::thread::scope(|scope| {
         let effects = effects.iter_mut();
-        let threads: Vec<_> = effects
-            .map(|(_, effect)| scope.spawn(move || effect.install()))
-            .collect();
+        let threads: Vec<_> =
+            effects.map(|(_, effect)| scope.spawn(move || effect.install())).collect();
         for thread in threads {
             thread.join().map_err(|_| anyhow!("a thread panicked"))??;
         }
@@ -152,9 +148,7 @@ impl Timeline<'_> {
                 self.testbed.save_records(nodes)?;
                 let change = |target: &_| change(target, &step.params, step.pick);
                 let targets = self.testbed.targets(nodes)?;
-                let seen = targets
-                    .iter()
-                    .map(|target| (name(target.node), change(target)));
+                let seen = targets.iter().map(|target| (name(target.node), change(target)));
                 anyhow::Ok(join(seen.collect()))
             })?,
             Action::Affect(begin) => {
@@ -168,11 +162,7 @@ impl Timeline<'_> {
                 let all = self.testbed.cluster.ids();
                 let affects = |from, to| affects(&all, nodes, from, to);
                 let mut links = self.testbed.relay.fault(rule(&step.params), affects);
-                ensure!(
-                    !links.is_empty(),
-                    "no link of {} nodes is affected",
-                    all.len()
-                );
+                ensure!(!links.is_empty(), "no link of {} nodes is affected", all.len());
                 links.install()?;
                 effects.push((String::new(), Box::new(links)));
                 // The packets that it affects are counted when it is healed.
@@ -221,9 +211,7 @@ impl Timeline<'_> {
     /// Heals the faults whose time is over, or all. If one cannot be healed, the others are healed nevertheless.
     pub(super) fn heal(&mut self, all: bool) -> anyhow::Result<()> {
         let now = Instant::now();
-        let due = self
-            .active
-            .extract_if(.., |active| all || active.until <= now);
+        let due = self.active.extract_if(.., |active| all || active.until <= now);
         let due: Vec<Active> = due.collect();
         let mut result = Ok(());
         for mut active in due {
@@ -242,11 +230,7 @@ impl Timeline<'_> {
                 }
             }
             let (fault, nodes) = (active.fault, active.nodes);
-            self.healed.push(Healed {
-                at: Instant::now(),
-                fault,
-                nodes,
-            });
+            self.healed.push(Healed { at: Instant::now(), fault, nodes });
         }
         result
     }
@@ -255,11 +239,7 @@ impl Timeline<'_> {
     fn end(&mut self, active: &mut Active) -> anyhow::Result<Option<Evidence>> {
         let has_lasted = !active.effects.is_empty();
         let seen = has_lasted.then(|| verify(&mut active.effects));
-        if active
-            .effects
-            .iter()
-            .any(|(_, effect)| effect.heals_stopped_nodes())
-        {
+        if active.effects.iter().any(|(_, effect)| effect.heals_stopped_nodes()) {
             self.testbed.kill(&active.nodes)?;
         }
         for (_, effect) in &mut active.effects {
@@ -289,9 +269,7 @@ impl Timeline<'_> {
 
     /// Whether a fault affects this node.
     pub(super) fn is_affected(&self, node: u64) -> bool {
-        self.active
-            .iter()
-            .any(|active| active.nodes.contains(&node))
+        self.active.iter().any(|active| active.nodes.contains(&node))
     }
 
     /// Records a process that ended by itself or did not stop properly, with the faults that explain it.
@@ -303,11 +281,7 @@ impl Timeline<'_> {
             .filter(|(fault, nodes)| nodes.contains(&node) && fault.causes_errors())
             .map(|(fault, _)| fault.name)
             .collect();
-        self.facts.exits.push(ProcessExit {
-            node,
-            how,
-            explained_by,
-        });
+        self.facts.exits.push(ProcessExit { node, how, explained_by });
     }
 
     /// The active faults, for the progress line.

@@ -117,9 +117,7 @@ pub(crate) async fn run(
         Keep::OnError | Keep::Never => return Err(error),
     }
     let dir = dir.path().display();
-    Err(anyhow!(
-        "{error:#}; the files of the nodes are kept in {dir}"
-    ))
+    Err(anyhow!("{error:#}; the files of the nodes are kept in {dir}"))
 }
 
 async fn run_in(
@@ -144,11 +142,7 @@ async fn run_in(
     for (node, how) in testbed.cluster.stop_all().await {
         // All faults are healed, so nothing explains a bad exit here.
         let explained_by = Vec::new();
-        facts.exits.push(ProcessExit {
-            node,
-            how,
-            explained_by,
-        });
+        facts.exits.push(ProcessExit { node, how, explained_by });
     }
     let evidence = Evidence::gather(&mut testbed, &facts.damaged, &canaries)?;
     history.logs = evidence.logs();
@@ -232,9 +226,7 @@ async fn work(
     progress.show("reading all keys and tokens");
     let load_until_ns = recorder.now_ns();
     let finished = workload.stop().await;
-    let Timeline {
-        mut facts, history, ..
-    } = timeline;
+    let Timeline { mut facts, history, .. } = timeline;
     facts.lost = catch_up::lost(&sampler, &facts.damaged).await;
     facts.final_reads = tokio::select! {
         // They also unseal nodes.

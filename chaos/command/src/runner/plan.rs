@@ -62,11 +62,7 @@ impl RunPlan {
         }
         scenario.workload.seed = seed;
         scenario.check()?;
-        Ok(Self {
-            scenario,
-            seed,
-            command,
-        })
+        Ok(Self { scenario, seed, command })
     }
 
     /// A name for the files of the run.
@@ -88,39 +84,22 @@ mod tests {
     fn changes_apply_to_scenario_and_reproduce_command() {
         let long = plan(
             "leader-kill",
-            &Changes {
-                duration: Some("2m".parse().unwrap()),
-                nodes: Some(5),
-                over_budget: true,
-            },
+            &Changes { duration: Some("2m".parse().unwrap()), nodes: Some(5), over_budget: true },
         );
         let options = "run leader-kill --seed 9 --duration 2m --nodes 5 --over-budget";
         assert!(long.command.ends_with(options), "{}", long.command);
-        assert_eq!(
-            (long.scenario.budget(), long.scenario.must_recover()),
-            (5, false)
-        );
+        assert_eq!((long.scenario.budget(), long.scenario.must_recover()), (5, false));
         assert_eq!(long.scenario.workload.seed, 9);
         let expected = |plan: &RunPlan| {
             let expect = &plan.scenario.expect;
             (expect.operations, expect.installed["kill"])
         };
         let usual = plan("leader-kill", &Changes::default());
-        assert_eq!(
-            expected(&long),
-            expected(&usual),
-            "a longer run expects no less"
-        );
-        let short = Changes {
-            duration: Some("1s".parse().unwrap()),
-            ..Changes::default()
-        };
+        assert_eq!(expected(&long), expected(&usual), "a longer run expects no less");
+        let short = Changes { duration: Some("1s".parse().unwrap()), ..Changes::default() };
         let (operations, kills) = expected(&plan("leader-kill", &short));
         assert!(operations < expected(&usual).0 && kills == 1);
-        let five = Changes {
-            nodes: Some(5),
-            ..Changes::default()
-        };
+        let five = Changes { nodes: Some(5), ..Changes::default() };
         let all = plan("power-cut-all", &five);
         assert_eq!(all.scenario.budget(), 5, "all nodes may still be broken");
         let json = serde_json::to_string(&long).unwrap();

@@ -127,11 +127,7 @@ impl Timeline<'_> {
             regions: self.scenario.cluster.regions.clone(),
             leader: self.leader(),
             holders,
-            affected: self
-                .affected(fault.group)
-                .into_iter()
-                .chain(down.clone())
-                .collect(),
+            affected: self.affected(fault.group).into_iter().chain(down.clone()).collect(),
             broken: self
                 .broken()
                 .into_iter()
@@ -140,9 +136,7 @@ impl Timeline<'_> {
                 .collect(),
         };
         let chosen = target.and_then(|it| view.choose(&it, self.scenario.minority(), step.pick));
-        let breaks = chosen
-            .as_ref()
-            .map(|nodes| budget::breaks(&view, fault.cost, nodes));
+        let breaks = chosen.as_ref().map(|nodes| budget::breaks(&view, fault.cost, nodes));
         let reason = match (chosen, breaks) {
             (Some(nodes), Some(breaks))
                 if budget::allows(&view, self.scenario.budget(), &breaks) =>

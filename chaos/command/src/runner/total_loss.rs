@@ -37,41 +37,26 @@ pub(super) async fn restore(
         return Ok(None);
     };
     let required = writes.0.iter().filter(|(age, _)| *age >= rpo.0).count();
-    ensure!(
-        required > 0,
-        "no write is older than the RPO; make the run longer"
-    );
+    ensure!(required > 0, "no write is older than the RPO; make the run longer");
     for (_, node) in testbed.cluster.nodes() {
         fs::remove_dir_all(&node.data)?;
     }
     let dir = testbed.dir.join("new");
     fs::create_dir(&dir)?;
-    let peers = [(); 3]
-        .map(|()| free_address())
-        .map(|address| (address, address));
+    let peers = [(); 3].map(|()| free_address()).map(|address| (address, address));
     let mut new = Cluster::create(&dir, binary, &ClusterShape::default(), &peers)?.servers;
     new.start_all().await?;
     new.leader().await;
     let source = match &testbed.azurite {
-        Some(store) => vec![
-            Azurite::location(FOLDER),
-            format!("--endpoint={}", store.endpoint),
-        ],
+        Some(store) => vec![Azurite::location(FOLDER), format!("--endpoint={}", store.endpoint)],
         None => vec![archive.display().to_string()],
     };
     let restored = async {
         let args = ["restore", "--at=latest", "--yes"].into_iter();
-        new.snapshot(&Vec::from_iter(
-            args.chain(source.iter().map(String::as_str)),
-        ))
-        .await?;
-        new.unseal_restored(testbed.cluster.servers.keys.clone())
-            .await?;
+        new.snapshot(&Vec::from_iter(args.chain(source.iter().map(String::as_str)))).await?;
+        new.unseal_restored(testbed.cluster.servers.keys.clone()).await?;
         let lost = writes.oldest_lost(&new).await?;
-        ensure!(
-            lost < rpo.0,
-            "a write from {lost:.1?} before the loss is missing"
-        );
+        ensure!(lost < rpo.0, "a write from {lost:.1?} before the loss is missing");
         Ok(lost)
     };
     let mut verdict = VerdictBuilder::new("backup");
@@ -80,7 +65,7 @@ pub(super) async fn restore(
         .await
         .map_err(|why| verdict.add_violation(format!("{why:#}").into()))
         .unwrap_or_default();
-    Ok(Some(verdict.finish(format!(
-        "new nodes restored all writes but those of the last {lost:.1?}"
-    ))))
+    Ok(Some(
+        verdict.finish(format!("new nodes restored all writes but those of the last {lost:.1?}")),
+    ))
 }

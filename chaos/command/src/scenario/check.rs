@@ -20,10 +20,7 @@ impl Scenario {
         if let Err(error) = self.workload.validate() {
             anyhow::bail!("workload.{}: {}", error.field, error.what);
         }
-        ensure!(
-            self.duration.as_millis() >= 1_000,
-            "duration: must be at least 1s"
-        );
+        ensure!(self.duration.as_millis() >= 1_000, "duration: must be at least 1s");
         let whole = self.warmup.0 + self.duration.0 + self.calm.0;
         ensure!(
             !self.ci || whole.as_millis() <= CI_MILLIS_MAX,
@@ -35,8 +32,7 @@ impl Scenario {
         ensure!(fits, "budget.broken: must not exceed cluster.nodes");
         for (number, phase) in (1..).zip(&self.phases) {
             // The error names a field of the phase.
-            self.check_phase(phase)
-                .map_err(|error| anyhow::anyhow!("phase {number}: {error}"))?;
+            self.check_phase(phase).map_err(|error| anyhow::anyhow!("phase {number}: {error}"))?;
         }
         ensure!(
             !self.expect.loss || !self.must_recover(),
@@ -53,10 +49,7 @@ impl Scenario {
         );
         for fault in self.expect.installed.keys() {
             let is_used = self.faults().contains(&fault.as_str());
-            ensure!(
-                is_used,
-                "expect.installed.{fault}: is not used in any phase"
-            );
+            ensure!(is_used, "expect.installed.{fault}: is not used in any phase");
         }
         Ok(())
     }
@@ -65,10 +58,7 @@ impl Scenario {
         let name = &phase.fault;
         let fault = catalogue::find(name).with_context(|| {
             let names: Vec<&str> = catalogue::ALL.iter().map(|fault| fault.name).collect();
-            format!(
-                "fault: unknown fault `{name}`, expected one of {}",
-                names.join(", ")
-            )
+            format!("fault: unknown fault `{name}`, expected one of {}", names.join(", "))
         })?;
         check_params(fault, &phase.params)?;
         ensure!(
@@ -113,20 +103,12 @@ fn check_params(fault: &Fault, params: &Params) -> anyhow::Result<()> {
     }
     for param in fault.params {
         let allowed = param.allowed();
-        ensure!(
-            param.accepts(params),
-            "params.{}: must be {allowed}",
-            param.name
-        );
+        ensure!(param.accepts(params), "params.{}: must be {allowed}", param.name);
     }
     if let Action::Link(rule, _) = fault.action {
         let names: Vec<&str> = fault.params.iter().map(|param| param.name).collect();
         let has_effect = rule(params) != Rule::default();
-        ensure!(
-            has_effect,
-            "params: `{name}` needs at least one of {}",
-            names.join(", ")
-        );
+        ensure!(has_effect, "params: `{name}` needs at least one of {}", names.join(", "));
     }
     Ok(())
 }
@@ -138,18 +120,10 @@ impl ClusterShape {
         ensure!(is_possible, "cluster.nodes: must be 1 to {NODES_MAX}");
         for (name, nodes) in &regions.0 {
             let are_there = !nodes.is_empty() && nodes.iter().all(|id| (1..=count).contains(id));
-            ensure!(
-                are_there,
-                "cluster.regions.{name}: must contain node ids from 1 to {count}"
-            );
+            ensure!(are_there, "cluster.regions.{name}: must contain node ids from 1 to {count}");
         }
         for node in (1..=count).filter(|_| !regions.is_empty()) {
-            let times = regions
-                .0
-                .values()
-                .flatten()
-                .filter(|id| **id == node)
-                .count();
+            let times = regions.0.values().flatten().filter(|id| **id == node).count();
             ensure!(
                 times == 1,
                 "cluster.regions: node {node} must be in one region, but is in {times}"
@@ -164,10 +138,7 @@ impl ClusterShape {
             }
             let earlier = &self.distances[..place];
             let is_new = one != other && !earlier.iter().any(|it| it.joins([one, other]));
-            ensure!(
-                is_new,
-                "{field}: must be two regions, and each pair only once"
-            );
+            ensure!(is_new, "{field}: must be two regions, and each pair only once");
         }
         let holders = &self.read_lease_holders;
         ensure!(
@@ -176,10 +147,7 @@ impl ClusterShape {
         );
         if let Some(home) = &self.home {
             let is_known = regions.nodes(home).is_some();
-            ensure!(
-                is_known,
-                "cluster.home: `{home}` is not in [cluster.regions]"
-            );
+            ensure!(is_known, "cluster.home: `{home}` is not in [cluster.regions]");
         }
         Ok(())
     }

@@ -145,10 +145,7 @@ impl ClusterShape {
     /// The permanent rule of the link from one node to another.
     pub(crate) fn distance(&self, from: u64, to: u64) -> Rule {
         let regions = [self.regions.of(from), self.regions.of(to)].map(Option::unwrap_or_default);
-        let distance = self
-            .distances
-            .iter()
-            .find(|distance| distance.joins(regions));
+        let distance = self.distances.iter().find(|distance| distance.joins(regions));
         distance.map_or_else(Rule::default, |distance| Rule {
             delay: distance.round_trip.0 / 2,
             jitter: distance.jitter.0,
@@ -310,11 +307,7 @@ impl Expect {
         ] {
             share(number);
         }
-        for times in self
-            .installed
-            .values_mut()
-            .chain(&mut self.agent_operations)
-        {
+        for times in self.installed.values_mut().chain(&mut self.agent_operations) {
             share(times);
             *times = (*times).max(1);
         }
@@ -377,9 +370,7 @@ impl Scenario {
             revocations: self.expect.revocations,
             follower_reads: self.expect.follower_reads,
             local_reads: self.expect.local_reads,
-            faults: faults
-                .map(|fault| (fault.to_owned(), least(fault)))
-                .collect(),
+            faults: faults.map(|fault| (fault.to_owned(), least(fault))).collect(),
         }
     }
 

@@ -38,31 +38,17 @@ fn shipped_scenarios_are_valid_and_use_every_fault() {
         let steps = schedule(scenario, scenario.seed);
         for (fault, least) in &scenario.expect.installed {
             let times = steps.iter().filter(|step| step.fault == *fault).count() as u64;
-            assert!(
-                times >= *least,
-                "{name} schedules {fault} only {times} times"
-            );
+            assert!(times >= *least, "{name} schedules {fault} only {times} times");
         }
         let json = serde_json::to_string(scenario).unwrap();
         assert_eq!(serde_json::from_str::<Scenario>(&json).unwrap(), *scenario);
     }
     for fault in catalogue::ALL {
-        let is_used = scenarios
-            .iter()
-            .any(|one| one.faults().contains(&fault.name));
+        let is_used = scenarios.iter().any(|one| one.faults().contains(&fault.name));
         assert!(is_used, "{} is in no scenario", fault.name);
     }
-    let ci = scenarios
-        .iter()
-        .filter(|one| one.ci)
-        .map(|one| one.name.as_str());
-    let expected = [
-        "leader-kill",
-        "leader-pause",
-        "power-cut-all",
-        "partition-mix",
-        "holder-loss",
-    ];
+    let ci = scenarios.iter().filter(|one| one.ci).map(|one| one.name.as_str());
+    let expected = ["leader-kill", "leader-pause", "power-cut-all", "partition-mix", "holder-loss"];
     assert!(ci.eq(expected), "CI runs these five");
 }
 
@@ -85,57 +71,21 @@ fn invalid_values_are_rejected_with_their_field() {
         ("name = \"x\"", "name = \"X y\"", "name: "),
         ("kill", "purged-log", "phase 1: target: `purged-log` needs"),
         ("nodes = 5", "nodes = 10", "cluster.nodes: must be 1 to 9"),
-        (
-            "ap = [5]",
-            "ap = [4]",
-            "cluster.regions: node 4 must be in one region, but is in 2",
-        ),
+        ("ap = [5]", "ap = [4]", "cluster.regions: node 4 must be in one region, but is in 2"),
         ("ap = [5]", "ap = [6]", "cluster.regions.ap: "),
-        (
-            "\"us\"]",
-            "\"mars\"]",
-            "cluster.distances 1: between: `mars`",
-        ),
-        (
-            "\"us\"]",
-            "\"eu\"]",
-            "cluster.distances 1: between: must be two regions",
-        ),
-        (
-            "nodes = 5",
-            "nodes = 5\nhome = \"mars\"",
-            "cluster.home: `mars`",
-        ),
-        (
-            "[cluster]",
-            "[workload]\nseed = 7\n[cluster]",
-            "workload.seed: ",
-        ),
+        ("\"us\"]", "\"mars\"]", "cluster.distances 1: between: `mars`"),
+        ("\"us\"]", "\"eu\"]", "cluster.distances 1: between: must be two regions"),
+        ("nodes = 5", "nodes = 5\nhome = \"mars\"", "cluster.home: `mars`"),
+        ("[cluster]", "[workload]\nseed = 7\n[cluster]", "workload.seed: "),
         ("\"20s\"", "\"90s\"\nci = true", "duration: "),
         ("\"kill\"", "\"kil\"", "phase 1: fault: unknown fault `kil`"),
-        (
-            "\"kill\"",
-            "\"power-cut\"",
-            "phase 1: fault: `power-cut` needs disk",
-        ),
+        ("\"kill\"", "\"power-cut\"", "phase 1: fault: `power-cut` needs disk"),
         ("\"leader\"", "[6]", "phase 1: target: "),
-        (
-            "\"leader\"",
-            "{ region = \"mars\" }",
-            "phase 1: target: `mars`",
-        ),
+        ("\"leader\"", "{ region = \"mars\" }", "phase 1: target: `mars`"),
         ("\"leader\"", "\"all\"\nrepeat = 2", "phase 1: repeat: "),
         ("\"1s\"", "\"21s\"", "phase 1: at: "),
-        (
-            "[[phase]]",
-            "[expect]\nloss = true\n[[phase]]",
-            "expect.loss: ",
-        ),
-        (
-            "[[phase]]",
-            "[expect]\ninstalled = { pause = 1 }\n[[phase]]",
-            "expect.installed.pause: ",
-        ),
+        ("[[phase]]", "[expect]\nloss = true\n[[phase]]", "expect.loss: "),
+        ("[[phase]]", "[expect]\ninstalled = { pause = 1 }\n[[phase]]", "expect.installed.pause: "),
     ] {
         let error = refusal(from, to);
         assert!(error.starts_with(expected), "{error}");
@@ -145,21 +95,9 @@ fn invalid_values_are_rejected_with_their_field() {
 #[test]
 fn read_leases_need_valid_holders() {
     for (from, to, expected) in [
-        (
-            "nodes = 5",
-            "nodes = 5\nread_lease_holders = [6]",
-            "cluster.read_lease_holders: ",
-        ),
-        (
-            "\"leader\"",
-            "\"holder-region\"",
-            "phase 1: target: `holder-region` needs",
-        ),
-        (
-            "[[phase]]",
-            "[expect]\none_lease_wait = true\n[[phase]]",
-            "expect.one_lease_wait: ",
-        ),
+        ("nodes = 5", "nodes = 5\nread_lease_holders = [6]", "cluster.read_lease_holders: "),
+        ("\"leader\"", "\"holder-region\"", "phase 1: target: `holder-region` needs"),
+        ("[[phase]]", "[expect]\none_lease_wait = true\n[[phase]]", "expect.one_lease_wait: "),
     ] {
         let error = refusal(from, to);
         assert!(error.starts_with(expected), "{error}");
@@ -170,35 +108,16 @@ fn read_leases_need_valid_holders() {
 fn invalid_fault_parameters_are_rejected() {
     for (fault, params, expected) in [
         ("kill", "los = 0.1", "params: `kill` has no parameter `los`"),
-        (
-            "bit-flip",
-            "file = \"logs\"",
-            "params.file: must be one of log, table, log-manifest",
-        ),
+        ("bit-flip", "file = \"logs\"", "params.file: must be one of log, table, log-manifest"),
         ("bit-flip", "bits = 0", "params.bits: must be 1 to 4096"),
         ("bit-flip", "bits = 1.5", "params.bits: must be 1 to 4096"),
-        (
-            "cpu-starved",
-            "share = 0.01",
-            "params.share: must be 0.02 to 1",
-        ),
-        (
-            "clock-drift",
-            "speed = nan",
-            "params.speed: must be 0.0 to 100",
-        ),
+        ("cpu-starved", "share = 0.01", "params.share: must be 0.02 to 1"),
+        ("clock-drift", "speed = nan", "params.speed: must be 0.0 to 100"),
         ("slow-disk", "delay = 5", "params.delay: must be 1ms to 10m"),
-        (
-            "flaky",
-            "loss = 0.0",
-            "params: `flaky` needs at least one of delay, ",
-        ),
+        ("flaky", "loss = 0.0", "params: `flaky` needs at least one of delay, "),
     ] {
         let error = refusal("\"kill\"", &format!("\"{fault}\"\nparams = {{ {params} }}"));
-        assert!(
-            error.starts_with(&format!("phase 1: {expected}")),
-            "{error}"
-        );
+        assert!(error.starts_with(&format!("phase 1: {expected}")), "{error}");
     }
 }
 
@@ -207,12 +126,7 @@ fn partition_needs_nodes_on_both_sides() {
     let regions = GOOD.find("regions").unwrap()..GOOD.find("\n[[phase]]").unwrap();
     let mut whole = GOOD.replace("\"kill\"", "\"halves\"");
     whole.replace_range(regions, "regions = { us = [1, 2, 3, 4, 5] }\n");
-    for target in [
-        "\"all\"",
-        "[3, 1, 2, 5, 4]",
-        "\"leader-region\"",
-        "{ region = \"us\" }",
-    ] {
+    for target in ["\"all\"", "[3, 1, 2, 5, 4]", "\"leader-region\"", "{ region = \"us\" }"] {
         let error = Scenario::parse(&whole.replace("\"leader\"", target)).unwrap_err();
         assert!(error.to_string().contains("on the other side"), "{error}");
     }
@@ -230,10 +144,7 @@ fn scenario_in_the_manual_is_valid() {
 fn each_direction_has_half_the_round_trip() {
     let cluster = Scenario::parse(GOOD).unwrap().cluster;
     let delay = |from, to| cluster.distance(from, to).delay.as_millis();
-    assert_eq!(
-        [delay(1, 3), delay(4, 2), delay(1, 2), delay(3, 5)],
-        [40, 40, 0, 0]
-    );
+    assert_eq!([delay(1, 3), delay(4, 2), delay(1, 2), delay(3, 5)], [40, 40, 0, 0]);
 }
 
 #[test]

@@ -5,10 +5,7 @@ use std::process::Command;
 
 #[test]
 fn clients_behind_the_agent_survive_a_pause_of_its_node() {
-    if ["HOLDFAST_PYTHON", "HOLDFAST_GO"]
-        .map(client_program)
-        .contains(&None)
-    {
+    if ["HOLDFAST_PYTHON", "HOLDFAST_GO"].map(client_program).contains(&None) {
         return;
     }
     let whole = include_str!("../../../scenarios/agent-failover.toml");

@@ -10,15 +10,8 @@ fn lost_cluster_comes_back_from_azurite() {
     };
     let dir = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast-chaos"));
-    command
-        .args(["run", "total-loss", "--out", ".", "--azurite"])
-        .arg(azurite);
-    let done = command
-        .arg("--binary")
-        .arg(binary())
-        .current_dir(&dir)
-        .output()
-        .unwrap();
+    command.args(["run", "total-loss", "--out", ".", "--azurite"]).arg(azurite);
+    let done = command.arg("--binary").arg(binary()).current_dir(&dir).output().unwrap();
     let printed = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
     let run = std::fs::read_to_string(dir.path().join("run.json")).expect(&printed);
     // Not the exit code: `liveness` compares throughput, which tests beside this one disturb.

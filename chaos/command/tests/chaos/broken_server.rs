@@ -15,20 +15,12 @@ fn start_failure_names_exit_code_and_kept_log() {
     fs::write(&binary, SERVER).unwrap();
     fs::set_permissions(&binary, Permissions::from_mode(0o700)).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast-chaos"));
-    command
-        .args(["run", "leader-kill", "--json", "--binary"])
-        .arg(binary);
+    command.args(["run", "leader-kill", "--json", "--binary"]).arg(binary);
     let done = command.arg("--out").arg(folder.path()).output().unwrap();
     assert_eq!(done.status.code(), Some(3), "{done:?}");
     let message = String::from_utf8(done.stderr).unwrap();
-    assert!(
-        message.starts_with("error: node 1 did not start; see "),
-        "{message}"
-    );
-    assert!(
-        message.contains("it ended with exit status: 7"),
-        "{message}"
-    );
+    assert!(message.starts_with("error: node 1 did not start; see "), "{message}");
+    assert!(message.contains("it ended with exit status: 7"), "{message}");
     let (_, kept) = message.trim().rsplit_once("are kept in ").unwrap();
     let log = Path::new(kept).join("node1.log");
     assert!(message.contains(log.to_str().unwrap()), "{message}");

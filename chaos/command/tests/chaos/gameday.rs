@@ -66,10 +66,7 @@ fn holdfast(cluster: &Cluster, args: &[&str]) -> Output {
 /// The exit code and the outcome.
 fn outcome(done: &Output) -> (Option<i32>, Json) {
     let outcome = serde_json::from_slice(&done.stdout);
-    (
-        done.status.code(),
-        outcome.unwrap_or_else(|_| panic!("{done:?}")),
-    )
+    (done.status.code(), outcome.unwrap_or_else(|_| panic!("{done:?}")))
 }
 
 /// A file with a shipped plan after some replacements.
@@ -101,10 +98,7 @@ fn recorded(cluster: &Cluster) -> Vec<[String; 3]> {
     let mut found = Vec::new();
     for node in &cluster.nodes {
         let log = fs::read_to_string(node.data.join("audit/audit.log")).unwrap_or_default();
-        for record in log
-            .lines()
-            .map(|line| serde_json::from_str::<Json>(line).unwrap())
-        {
+        for record in log.lines().map(|line| serde_json::from_str::<Json>(line).unwrap()) {
             let metadata = &record["request"]["data"]["custom_metadata"];
             if record["type"] == "response" && metadata.is_object() {
                 let caller = text(&record["auth"]["display_name"]);
@@ -142,11 +136,7 @@ async fn rehearsal_needs_audit_and_confirmation_and_is_recorded() {
     };
     let text = |done: &Output| String::from_utf8_lossy(&done.stdout).into_owned();
     let device = json!({ "type": "file", "options": { "file_path": "discard" } });
-    cluster
-        .root(1)
-        .post("sys/audit/none", device)
-        .await
-        .expect(204);
+    cluster.root(1).post("sys/audit/none", device).await.expect(204);
     let unready = run(&["--confirm", "test"]);
     assert_eq!(unready.status.code(), Some(2), "{unready:?}");
     assert!(text(&unready).contains("NOT READY  there is no audit device"));
@@ -203,19 +193,13 @@ async fn fault_ends_by_itself_or_by_abort() {
     // This plan lies: no majority is left.
     let changes = [
         LONG[0],
-        (
-            "\"leader\"\ninject = \"isolate\"",
-            "[1, 2]\nkeeps_serving = true",
-        ),
+        ("\"leader\"\ninject = \"isolate\"", "[1, 2]\nkeeps_serving = true"),
         ("\"10s\"", "\"2s\""),
     ];
     let harmful = changed(&cluster, "leader-loss", &changes);
     let (code, failed) = outcome(&begin(&cluster, &harmful).wait_with_output().unwrap());
     let why = failed["aborted"].as_str().unwrap_or_default();
-    assert!(
-        why.ends_with("of the recent test writes failed"),
-        "{failed:#}"
-    );
+    assert!(why.ends_with("of the recent test writes failed"), "{failed:#}");
     assert_eq!(code, Some(1));
     assert!(failed["recovered_after_ms"].is_u64(), "{failed:#}");
     assert!(paused(&cluster).is_empty());
@@ -275,11 +259,7 @@ async fn failed_rotation() {
     // The plan says when it has seen the failure. The cluster reports it when it has tried again, after ten seconds.
     let seen = cluster.dir().join("seen");
     let says = format!("grep -q failing; touch {}", seen.display());
-    let plan = changed(
-        &cluster,
-        "failed-rotation",
-        &[("grep -q failing", says.as_str())],
-    );
+    let plan = changed(&cluster, "failed-rotation", &[("grep -q failing", says.as_str())]);
     let program = begin(&cluster, &plan);
     until("a failing rotation", Duration::from_secs(60), || async {
         seen.exists().then_some(()).ok_or("not yet")
@@ -312,16 +292,9 @@ async fn sealed_majority_is_noticed_until_people_unseal_it() {
     // The plan says when it has begun, and when it has seen the sealed nodes.
     let [begun, seen] = ["begun", "seen"].map(|name| cluster.dir().join(name));
     let condition = r#"test "$sealed" -gt "$((nodes / 2))""#;
-    let says = format!(
-        "touch {}; {condition}; touch {}",
-        begun.display(),
-        seen.display()
-    );
+    let says = format!("touch {}; {condition}; touch {}", begun.display(), seen.display());
     // Nodes that restart do not answer for a moment.
-    let changes = [
-        (condition, says.as_str()),
-        ("failed = 0.6", "failed = 0.95"),
-    ];
+    let changes = [(condition, says.as_str()), ("failed = 0.6", "failed = 0.95")];
     let plan = changed(&cluster, "sealed-majority", &changes);
     let program = begin(&cluster, &plan);
     eventually("the rehearsal", || async { begun.exists() }).await;
@@ -339,11 +312,7 @@ async fn sealed_majority_is_noticed_until_people_unseal_it() {
 
 #[tokio::test]
 async fn unreachable_address_is_reachable_after_abort() {
-    let usable = || {
-        Command::new("/usr/sbin/nft")
-            .args(["list", "tables"])
-            .output()
-    };
+    let usable = || Command::new("/usr/sbin/nft").args(["list", "tables"]).output();
     if !are_installed(&["/usr/sbin/nft"]) {
         return;
     }
@@ -358,14 +327,7 @@ async fn unreachable_address_is_reachable_after_abort() {
     let is_reachable = || TcpStream::connect_timeout(&address, Duration::from_millis(200)).is_ok();
     assert!(is_reachable());
     let set = format!("address={address}");
-    let args = [
-        "run",
-        "unreachable-identity-provider",
-        "--confirm",
-        "test",
-        "--set",
-        &set,
-    ];
+    let args = ["run", "unreachable-identity-provider", "--confirm", "test", "--set", &set];
     let mut program = gameday(&cluster, &args).spawn().unwrap();
     eventually("the address to be blocked", || async { !is_reachable() }).await;
     cluster.root(1).get("sys/mounts").await.expect(200);

@@ -47,11 +47,7 @@ pub fn acl_with(
         return Ok(Acl::root());
     }
     let mut policies = Vec::with_capacity(names.len() + 1);
-    let is_given = |name: &str| {
-        given
-            .as_ref()
-            .is_some_and(|(given, _)| given.as_str() == name)
-    };
+    let is_given = |name: &str| given.as_ref().is_some_and(|(given, _)| given.as_str() == name);
     for (name, stored) in load_all(txn, namespace, names)? {
         if !is_given(&name) {
             let policy = stored.policy();
@@ -63,9 +59,7 @@ pub fn acl_with(
     }
     policies.extend(given.map(|(name, policy)| (name.as_str().into(), policy)));
     // The last end that has passed gives the same rights as the exact time, which every pending entry would change.
-    let rules = policies
-        .iter()
-        .flat_map(|(_, policy)| policy.variable_rules());
+    let rules = policies.iter().flat_map(|(_, policy)| policy.variable_rules());
     let ends = rules.filter_map(|rule| rule.ends_ms);
     let passed_ms = ends
         .filter(|end_ms| txn.has_passed(txn.calendar().indicated_ms(Date::from_unix_ms(*end_ms))))

@@ -114,26 +114,18 @@ impl<'a> DecidingRules<'a> {
     /// Adds a matching rule if it is as specific as the present ones, or replaces them if it is more specific.
     fn add(&mut self, policy: &'a str, rule: &'a Rule, exact: bool) {
         let key = |rule: &'a Rule, exact| (rule.pattern.rank(), exact, rule.pattern.as_str());
-        let order = self.first().map_or(Ordering::Greater, |first| {
-            key(rule, exact).cmp(&key(first, self.exact))
-        });
+        let order = self
+            .first()
+            .map_or(Ordering::Greater, |first| key(rule, exact).cmp(&key(first, self.exact)));
         match order {
             Ordering::Less => {}
             Ordering::Equal => self.rules.push((policy, rule)),
-            Ordering::Greater => {
-                *self = Self {
-                    rules: vec![(policy, rule)],
-                    exact,
-                }
-            }
+            Ordering::Greater => *self = Self { rules: vec![(policy, rule)], exact },
         }
     }
 
     fn constraints(&self) -> Option<Constraints> {
-        let mut constraints = self
-            .rules
-            .iter()
-            .filter_map(|(_, rule)| rule.constraints.as_deref());
+        let mut constraints = self.rules.iter().filter_map(|(_, rule)| rule.constraints.as_deref());
         let mut all = constraints.next()?.clone();
         constraints.for_each(|more| all.merge(more));
         Some(all)
@@ -176,12 +168,7 @@ impl Acl {
     #[must_use]
     pub fn new(policies: Vec<(Arc<str>, Arc<Policy>)>) -> Self {
         let denials = policies.iter().any(|(_, policy)| policy.has_denials());
-        Self {
-            root: false,
-            policies,
-            denials,
-            prefix: String::new(),
-        }
+        Self { root: false, policies, denials, prefix: String::new() }
     }
 
     /// The rights that policies give to one caller at one moment, in milliseconds since the Unix epoch.
@@ -204,22 +191,14 @@ impl Acl {
     /// The rights of the `root` policy: everything is allowed.
     #[must_use]
     pub const fn root() -> Self {
-        Self {
-            root: true,
-            policies: Vec::new(),
-            denials: false,
-            prefix: String::new(),
-        }
+        Self { root: true, policies: Vec::new(), denials: false, prefix: String::new() }
     }
 
     /// The same rights for requests to a namespace below the one of the policies, given by its path with a trailing
     /// slash.
     #[must_use]
     pub fn below(self, prefix: &str) -> Self {
-        Self {
-            prefix: prefix.to_owned(),
-            ..self
-        }
+        Self { prefix: prefix.to_owned(), ..self }
     }
 
     /// The same rights for requests in whose paths these segments are names that ignore case, counted from 0. See
@@ -252,10 +231,7 @@ impl Acl {
     #[must_use]
     pub fn check(&self, path: &CanonPath, requested: Capability, inputs: &Inputs<'_>) -> Decision {
         let explained = self.explain(path, requested, inputs);
-        Decision {
-            allowed: explained.missing.is_none(),
-            sudo: explained.sudo,
-        }
+        Decision { allowed: explained.missing.is_none(), sudo: explained.sudo }
     }
 
     /// Like [`Self::check`], with the reasons.
@@ -267,11 +243,7 @@ impl Acl {
         inputs: &Inputs<'_>,
     ) -> Explanation<'_> {
         if self.root {
-            return Explanation {
-                missing: None,
-                sudo: true,
-                rules: Vec::new(),
-            };
+            return Explanation { missing: None, sudo: true, rules: Vec::new() };
         }
         let listing = matches!(requested, Capability::List | Capability::Scan);
         let deciding = self.deciding(path, listing);
@@ -301,16 +273,10 @@ impl Acl {
                 || (listing || path.is_directory()) && rule.pattern.matches(&directory)
         };
         let grants = |rule: &Rule| !rule.capabilities.denies() && rule.capabilities.has(requested);
-        let decides = |rule: &Rule| {
-            deciding
-                .rules
-                .iter()
-                .any(|(_, other)| std::ptr::eq(*other, rule))
-        };
+        let decides =
+            |rule: &Rule| deciding.rules.iter().any(|(_, other)| std::ptr::eq(*other, rule));
         let rules = self.rules();
-        rules
-            .filter(|(_, rule)| matches(rule) && grants(rule) && !decides(rule))
-            .collect()
+        rules.filter(|(_, rule)| matches(rule) && grants(rule) && !decides(rule)).collect()
     }
 
     /// Removes the keys that the caller must not see from the response to a listing.
@@ -326,21 +292,13 @@ impl Acl {
             return;
         }
         let fields = Fields::default();
-        let inputs = Inputs {
-            route: &ROUTE,
-            fields: &fields,
-            wrap_ttl: None,
-        };
+        let inputs = Inputs { route: &ROUTE, fields: &fields, wrap_ttl: None };
         let listed = match path.as_str() {
             "" => String::new(),
             path => format!("{path}/"),
         };
         let visible = |key: &str| {
-            let requested = if key.ends_with('/') {
-                Capability::List
-            } else {
-                Capability::Read
-            };
+            let requested = if key.ends_with('/') { Capability::List } else { Capability::Read };
             constraints.key_filters.iter().all(|filter| {
                 let path = filter.path_of(&listed, key);
                 path.and_then(|path| CanonPath::parse(&path).ok())
@@ -376,11 +334,7 @@ impl Acl {
     #[must_use]
     pub fn allows(&self, path: &CanonPath, requested: Capability) -> bool {
         static ROUTE: Route = Route::new("", "", &[], &[]);
-        let inputs = Inputs {
-            route: &ROUTE,
-            fields: &Fields::default(),
-            wrap_ttl: None,
-        };
+        let inputs = Inputs { route: &ROUTE, fields: &Fields::default(), wrap_ttl: None };
         let listing = matches!(requested, Capability::List | Capability::Scan);
         let (mfa_methods, approvals) = self.demands(path, listing, &[requested]);
         self.check(path, requested, &inputs).allowed
@@ -404,11 +358,7 @@ impl Acl {
     /// The names of the capabilities on a path, sorted: `["root"]` for everything, `["deny"]` for nothing.
     #[must_use]
     pub fn capabilities(&self, path: &CanonPath) -> Vec<&'static str> {
-        if self.root {
-            vec!["root"]
-        } else {
-            self.deciding(path, false).capabilities().names()
-        }
+        if self.root { vec!["root"] } else { self.deciding(path, false).capabilities().names() }
     }
 
     /// Whether `sudo` is granted on a path. If only `sudo` needs approvals there, it is not: the request did not wait for
@@ -433,11 +383,7 @@ impl Acl {
         if self.root {
             return true;
         }
-        let inputs = Inputs {
-            route: &ROUTE,
-            fields: &Fields::default(),
-            wrap_ttl: None,
-        };
+        let inputs = Inputs { route: &ROUTE, fields: &Fields::default(), wrap_ttl: None };
         let deciding = self.deciding(path, false);
         let types = deciding.constraints().map(|found| found.event_types);
         let types = types.unwrap_or_default();
@@ -546,11 +492,7 @@ impl Acl {
         // Where Vault denies because of the rule for `a/b`, a grant for `a/b/*` must not bypass a denial of `a/b/+`.
         let as_path = self.rules_for_text(&plain);
         let both_deny = as_path.capabilities().denies() && with_plus.capabilities().denies();
-        if as_path.rules.is_empty() || both_deny {
-            with_plus
-        } else {
-            found
-        }
+        if as_path.rules.is_empty() || both_deny { with_plus } else { found }
     }
 
     /// The rules that apply to a directory, given without its trailing slash. Rules for the path without the slash are
@@ -558,12 +500,8 @@ impl Acl {
     fn rules_for_directory(&self, plain: &str) -> DecidingRules<'_> {
         let as_directory = self.rules_for_text(&format!("{plain}/"));
         let as_path = self.rules_for_text(plain);
-        let one = as_directory
-            .first()
-            .map(|rule| rule.pattern.rank_without_slash());
-        let other = as_path
-            .first()
-            .map(|rule| rule.pattern.rank_without_slash());
+        let one = as_directory.first().map(|rule| rule.pattern.rank_without_slash());
+        let other = as_path.first().map(|rule| rule.pattern.rank_without_slash());
         match other.cmp(&one) {
             Ordering::Greater => as_path,
             Ordering::Equal if as_path.capabilities().has(Capability::Deny) => as_path,
@@ -572,15 +510,8 @@ impl Acl {
     }
 
     fn rules_for_text(&self, path: &str) -> DecidingRules<'_> {
-        let folded_path = if self.denials {
-            fold(path)
-        } else {
-            String::new()
-        };
-        let mut best = DecidingRules {
-            rules: Vec::new(),
-            exact: false,
-        };
+        let folded_path = if self.denials { fold(path) } else { String::new() };
+        let mut best = DecidingRules { rules: Vec::new(), exact: false };
         for (name, policy) in &self.policies {
             match policy.candidates(path) {
                 Some(rules) => best.add_matching(name, rules, path, &folded_path),

@@ -16,14 +16,8 @@ fn caller_acl(texts: &[&str], identity: Option<&Identity>) -> Acl {
 }
 
 fn rule(path: &str, capabilities: &str) -> String {
-    let quoted: Vec<String> = capabilities
-        .split_whitespace()
-        .map(|c| format!("{c:?}"))
-        .collect();
-    format!(
-        "path {path:?} {{ capabilities = [{}] }}\n",
-        quoted.join(", ")
-    )
+    let quoted: Vec<String> = capabilities.split_whitespace().map(|c| format!("{c:?}")).collect();
+    format!("path {path:?} {{ capabilities = [{}] }}\n", quoted.join(", "))
 }
 
 fn path(text: &str) -> CanonPath {
@@ -33,11 +27,7 @@ fn path(text: &str) -> CanonPath {
 /// Checks a write with this body on a route that accepts any payload.
 fn check(acl: &Acl, at: &str, requested: Capability, body: Map<String, Json>) -> bool {
     let fields = Fields::new(Vec::new(), body);
-    let inputs = Inputs {
-        route: &Route::new("", "", &[], &[]),
-        fields: &fields,
-        wrap_ttl: None,
-    };
+    let inputs = Inputs { route: &Route::new("", "", &[], &[]), fields: &fields, wrap_ttl: None };
     acl.check(&path(at), requested, &inputs).allowed
 }
 
@@ -46,10 +36,7 @@ fn allowed(acl: &Acl, at: &str, requested: Capability) -> bool {
 }
 
 fn one(rules: &[(&str, &str)]) -> Acl {
-    let text: String = rules
-        .iter()
-        .map(|(path, capabilities)| rule(path, capabilities))
-        .collect();
+    let text: String = rules.iter().map(|(path, capabilities)| rule(path, capabilities)).collect();
     acl(&[&text])
 }
 
@@ -71,15 +58,9 @@ fn most_specific_pattern_overrides_others() {
 
 #[test]
 fn rules_with_same_pattern_combine_and_deny_wins() {
-    let united = acl(&[
-        &rule("a/*", "read"),
-        &rule("a/*", "update sudo"),
-        &rule("a/b/*", "delete"),
-    ]);
-    assert_eq!(
-        united.capabilities(&path("a/x")),
-        ["read", "sudo", "update"]
-    );
+    let united =
+        acl(&[&rule("a/*", "read"), &rule("a/*", "update sudo"), &rule("a/b/*", "delete")]);
+    assert_eq!(united.capabilities(&path("a/x")), ["read", "sudo", "update"]);
     assert_eq!(united.capabilities(&path("a/b/x")), ["delete"]);
     assert!(united.has_sudo("a/x") && !united.has_sudo("a/b/x"));
     let denied = acl(&[&rule("a/*", "read sudo"), &rule("a/*", "deny")]);
@@ -104,11 +85,7 @@ fn rules_without_trailing_slash_apply_to_directories() {
     assert!(list(&[("*", "deny"), ("a/b/*", "list")]));
     assert!(list(&[("a/*", "deny"), ("a/b", "list")]));
     // Listing without the trailing slash gives the same result.
-    assert!(!allowed(
-        &one(&[("a/*", "list"), ("a/b", "deny")]),
-        "a/b",
-        Capability::List
-    ));
+    assert!(!allowed(&one(&[("a/*", "list"), ("a/b", "deny")]), "a/b", Capability::List));
 }
 
 #[test]
@@ -121,11 +98,7 @@ fn trailing_plus_matches_its_directory_unless_a_rule_matches_the_plain_path() {
     assert!(list(&[("a/b/", "list"), ("a/b/+", "deny")]));
     assert!(list(&[("a/*", "list"), ("a/b/+", "read")]));
     assert!(!list(&[("a/*", "deny"), ("a/b/+", "list")]));
-    assert!(!list(&[
-        ("*", "deny"),
-        ("a/b/*", "list"),
-        ("a/b/+", "deny")
-    ]));
+    assert!(!list(&[("*", "deny"), ("a/b/*", "list"), ("a/b/+", "deny")]));
 }
 
 #[test]
@@ -137,14 +110,9 @@ fn denials_ignore_case() {
         ("secret/é", "deny"),
         ("secret/ΑΣ*", "deny"),
     ]);
-    for denied in [
-        "secret/foo",
-        "secret/FOO",
-        "secret/Foobaz",
-        "secret/fOO/x",
-        "secret/É",
-        "secret/ασα",
-    ] {
+    for denied in
+        ["secret/foo", "secret/FOO", "secret/Foobaz", "secret/fOO/x", "secret/É", "secret/ασα"]
+    {
         assert!(!allowed(&acl, denied, Capability::Read), "{denied}");
     }
     assert!(allowed(&acl, "secret/Foobar", Capability::Read));
@@ -180,14 +148,10 @@ fn names_in_rules_ignore_case() {
 fn constraints_of_rules_with_same_pattern_combine() {
     let with =
         |more: &str| format!("path \"a\" {{ capabilities = [\"update\", \"read\"] {more} }}");
-    let acl = acl(&[
-        &with("denied_parameters = { x = [] }"),
-        &with("required_parameters = [\"y\"]"),
-    ]);
+    let acl =
+        acl(&[&with("denied_parameters = { x = [] }"), &with("required_parameters = [\"y\"]")]);
     let ask = |body: Json, requested| {
-        let Json::Object(body) = body else {
-            panic!("an object")
-        };
+        let Json::Object(body) = body else { panic!("an object") };
         check(&acl, "a", requested, body)
     };
     assert!(ask(json!({"y": 1}), Capability::Update));
@@ -205,10 +169,7 @@ fn grants_below_a_mount_are_detected() {
         (vec![("secret/data/a", "read")], true),
         (vec![("*", "read")], true),
         (vec![("*", "read"), ("secret/*", "deny")], false),
-        (
-            vec![("*", "read"), ("secret/*", "deny"), ("secret/a", "read")],
-            true,
-        ),
+        (vec![("*", "read"), ("secret/*", "deny"), ("secret/a", "read")], true),
         (vec![("secret/a", "deny")], false),
         (vec![("secret", "read"), ("other/*", "read")], false),
         (vec![("+/data/*", "read")], true),
@@ -220,13 +181,8 @@ fn grants_below_a_mount_are_detected() {
 
 #[test]
 fn resultant_acl_lists_exact_and_glob_paths() {
-    let shown = one(&[
-        ("a", "read"),
-        ("b/*", "list read"),
-        ("+/c", "deny"),
-        ("a", "update"),
-    ])
-    .resultant();
+    let shown =
+        one(&[("a", "read"), ("b/*", "list read"), ("+/c", "deny"), ("a", "update")]).resultant();
     let expected = json!({"root": false,
         "exact_paths": {"a": {"capabilities": ["read", "update"]}},
         "chroot_namespace": "",
@@ -303,10 +259,8 @@ mod oracle {
     /// The capabilities for a caller with this name; `None` for a caller without an identity.
     pub(super) fn granted_to(name: Option<&str>, rules: &[Rule], path: &str) -> u8 {
         let usable = |name: &&str| !name.is_empty() && !name.contains(['/', '*', '+']);
-        let (fixed, varying): (Vec<Rule>, Vec<Rule>) = rules
-            .iter()
-            .cloned()
-            .partition(|rule| !rule.pattern.contains(NAME));
+        let (fixed, varying): (Vec<Rule>, Vec<Rule>) =
+            rules.iter().cloned().partition(|rule| !rule.pattern.contains(NAME));
         let Some(name) = name.filter(usable) else {
             let denials = varying.iter().filter(|rule| rule.deny);
             return if denials.into_iter().any(|rule| may_fit(&rule.pattern, path)) {
@@ -315,10 +269,9 @@ mod oracle {
                 granted(&fixed, path)
             };
         };
-        let resolved = varying.into_iter().map(|rule| Rule {
-            pattern: rule.pattern.replace(NAME, name),
-            ..rule
-        });
+        let resolved = varying
+            .into_iter()
+            .map(|rule| Rule { pattern: rule.pattern.replace(NAME, name), ..rule });
         granted(&fixed.into_iter().chain(resolved).collect::<Vec<_>>(), path)
     }
 
@@ -335,18 +288,14 @@ mod oracle {
             let pattern = rule.pattern.to_lowercase();
             rule.deny && fits(pattern.as_bytes(), path.to_lowercase().as_bytes(), true)
         };
-        let best = rules
-            .iter()
-            .filter(|rule| exact(rule) || folded(rule))
-            .max_by(|one, other| {
+        let best =
+            rules.iter().filter(|rule| exact(rule) || folded(rule)).max_by(|one, other| {
                 specificity(&one.pattern, &other.pattern)
                     .then(exact(one).cmp(&exact(other)))
                     .then(one.pattern.cmp(&other.pattern))
             })?;
         let deciding = || {
-            rules
-                .iter()
-                .filter(|rule| rule.pattern == best.pattern && exact(rule) == exact(best))
+            rules.iter().filter(|rule| rule.pattern == best.pattern && exact(rule) == exact(best))
         };
         let bits = deciding().fold(0, |bits, rule| bits | rule.bits);
         Some((&best.pattern, deciding().any(|rule| rule.deny), bits))
@@ -371,11 +320,8 @@ mod oracle {
         };
         let denies = |rule| grant(rule) & !super::NEEDS_KEY == 0;
         let with_plus = on_text(rules, &format!("{path}?")).filter(|plus| {
-            found.is_none_or(|found| {
-                specificity(plus.0, found.0)
-                    .then(plus.0.cmp(found.0))
-                    .is_gt()
-            }) && file.is_none_or(|file| denies(file) && denies(*plus))
+            found.is_none_or(|found| specificity(plus.0, found.0).then(plus.0.cmp(found.0)).is_gt())
+                && file.is_none_or(|file| denies(file) && denies(*plus))
         });
         with_plus.or(found).map_or(0, grant)
     }
@@ -397,36 +343,23 @@ fn any_pattern() -> impl Strategy<Value = String> {
 }
 
 fn any_rule() -> impl Strategy<Value = oracle::Rule> {
-    (any_pattern(), prop::bool::weighted(0.3), 0..16u8).prop_map(|(pattern, deny, bits)| {
-        oracle::Rule {
-            pattern,
-            deny,
-            bits,
-        }
-    })
+    (any_pattern(), prop::bool::weighted(0.3), 0..16u8)
+        .prop_map(|(pattern, deny, bits)| oracle::Rule { pattern, deny, bits })
 }
 
 fn any_path() -> impl Strategy<Value = String> {
     let segment = prop::sample::select(vec!["a", "A", "b", "ab", "aB", "+"]);
-    (
-        prop::collection::vec(segment, 1..5),
-        prop::sample::select(vec!["", "/"]),
-    )
+    (prop::collection::vec(segment, 1..5), prop::sample::select(vec!["", "/"]))
         .prop_map(|(parts, end)| parts.join("/") + end)
 }
 
 fn text_of(rule_: &oracle::Rule) -> String {
-    let held = BITS
-        .iter()
-        .enumerate()
-        .filter(|(i, _)| rule_.bits >> i & 1 == 1);
+    let held = BITS.iter().enumerate().filter(|(i, _)| rule_.bits >> i & 1 == 1);
     let mut names: Vec<&str> = held.map(|(_, capability)| capability.as_str()).collect();
     if rule_.deny {
         names.push("deny");
     }
-    let path = rule_
-        .pattern
-        .replace(oracle::NAME, "{{identity.entity.name}}");
+    let path = rule_.pattern.replace(oracle::NAME, "{{identity.entity.name}}");
     let text = rule(&path, &names.join(" "));
     if rule_.bits & NEEDS_KEY == 0 {
         return text;
@@ -494,26 +427,15 @@ fn explanation_names_rule_and_what_is_missing() {
         &rule("a/b/c", "deny"),
     ]);
     let fields = Fields::default();
-    let inputs = Inputs {
-        route: &Route::new("", "", &[], &[]),
-        fields: &fields,
-        wrap_ttl: None,
-    };
+    let inputs = Inputs { route: &Route::new("", "", &[], &[]), fields: &fields, wrap_ttl: None };
     for (at, missing, rules) in [
         ("a/x", None, vec![("p0", 1)]),
-        (
-            "a/b/x",
-            Some(Missing::Capability(Capability::Read)),
-            vec![("p1", 2)],
-        ),
+        ("a/b/x", Some(Missing::Capability(Capability::Read)), vec![("p1", 2)]),
         ("a/b/c", Some(Missing::Denied), vec![("p2", 1)]),
         ("b", Some(Missing::Rule), vec![]),
     ] {
         let explained = acl.explain(&path(at), Capability::Read, &inputs);
-        let lines = explained
-            .rules
-            .iter()
-            .map(|(name, rule)| (*name, rule.line));
+        let lines = explained.rules.iter().map(|(name, rule)| (*name, rule.line));
         assert_eq!(lines.collect::<Vec<_>>(), rules, "{at}");
         assert_eq!(explained.missing, missing, "{at}");
     }
@@ -559,10 +481,7 @@ fn control_groups_of_rules_with_same_pattern_add_up() {
         (names.collect::<Vec<_>>().join(" "), found.ttl)
     };
     let hour = Some(std::time::Duration::from_secs(3600));
-    assert_eq!(
-        needed("a/b", Capability::Read),
-        ("one two".to_owned(), hour)
-    );
+    assert_eq!(needed("a/b", Capability::Read), ("one two".to_owned(), hour));
     assert_eq!(needed("a/b", Capability::Update), ("one".to_owned(), hour));
     assert_eq!(needed("a/open", Capability::Read), (String::new(), None));
     assert!(allowed(&acl, "a/b", Capability::Read));

@@ -12,9 +12,7 @@ impl Acl {
             return false;
         }
         let deciding = self.rules_for_text(&self.full(path));
-        let is_unresolved = deciding
-            .first()
-            .is_some_and(|rule| rule.pattern.is_unresolved());
+        let is_unresolved = deciding.first().is_some_and(|rule| rule.pattern.is_unresolved());
         deciding.capabilities().denies()
             && !deciding.rules.is_empty()
             && (is_unresolved || !deciding.exact)
@@ -24,10 +22,7 @@ impl Acl {
     #[must_use]
     pub fn drops_grant(&self, identity: Option<&Identity>, path: &str) -> bool {
         let (values, path) = (Substitution::for_policies(identity), self.full(path));
-        let mut rules = self
-            .policies
-            .iter()
-            .flat_map(|(_, policy)| policy.variable_rules());
+        let mut rules = self.policies.iter().flat_map(|(_, policy)| policy.variable_rules());
         rules.any(|rule| rule.is_dropped_grant(&values, &path))
     }
 }

@@ -65,9 +65,7 @@ impl Capability {
     /// Finds a capability by its name.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|capability| capability.as_str() == text)
+        Self::ALL.into_iter().find(|capability| capability.as_str() == text)
     }
 }
 
@@ -115,9 +113,7 @@ impl CapabilitySet {
         if self.denies() {
             return vec![Capability::Deny.as_str()];
         }
-        let held = Capability::ALL
-            .into_iter()
-            .filter(|capability| self.has(*capability));
+        let held = Capability::ALL.into_iter().filter(|capability| self.has(*capability));
         held.map(Capability::as_str).collect()
     }
 }
@@ -128,21 +124,12 @@ mod tests {
 
     #[test]
     fn capabilities_are_distinct_and_sorted() {
-        let names: Vec<_> = Capability::ALL
-            .iter()
-            .map(|capability| capability.as_str())
-            .collect();
+        let names: Vec<_> = Capability::ALL.iter().map(|capability| capability.as_str()).collect();
         assert!(names.is_sorted());
         for capability in Capability::ALL {
             assert_eq!(Capability::parse(capability.as_str()), Some(capability));
             let alone = CapabilitySet::of(&[capability]);
-            assert_eq!(
-                Capability::ALL
-                    .iter()
-                    .filter(|other| alone.has(**other))
-                    .count(),
-                1
-            );
+            assert_eq!(Capability::ALL.iter().filter(|other| alone.has(**other)).count(), 1);
         }
         assert_eq!(Capability::parse("Read"), None);
     }

@@ -84,10 +84,7 @@ impl Control {
             set == CapabilitySet::default() || used.iter().any(|capability| set.has(*capability))
         };
         let factors = self.factors.iter().filter(|(set, _)| applies(*set));
-        ControlGroup {
-            factors: factors.map(|(_, factor)| factor.clone()).collect(),
-            ttl: self.ttl,
-        }
+        ControlGroup { factors: factors.map(|(_, factor)| factor.clone()).collect(), ttl: self.ttl }
     }
 
     /// Whether a factor applies to `sudo` but not to updates, which are the requests whose handlers ask for `sudo`.
@@ -110,10 +107,7 @@ pub(super) fn parse(at: At, value: Node) -> Result<Control, PolicyError> {
         match key.as_str() {
             "ttl" => control.ttl = At { line, key: "ttl" }.duration(value)?,
             "factor" => {
-                let at = At {
-                    line,
-                    key: "factor",
-                };
+                let at = At { line, key: "factor" };
                 // In JSON, several blocks are a list.
                 let blocks = match value {
                     Node::List(blocks) => blocks,
@@ -135,15 +129,9 @@ pub(super) fn parse(at: At, value: Node) -> Result<Control, PolicyError> {
 }
 
 fn factor(block: Member) -> Result<(CapabilitySet, Factor), PolicyError> {
-    let at = At {
-        line: block.line,
-        key: "factor",
-    };
+    let at = At { line: block.line, key: "factor" };
     let mut controlled = CapabilitySet::default();
-    let mut factor = Factor {
-        name: block.key,
-        ..Factor::default()
-    };
+    let mut factor = Factor { name: block.key, ..Factor::default() };
     for Member { key, value, line } in members(at, block.value)? {
         match key.as_str() {
             "controlled_capabilities" => {

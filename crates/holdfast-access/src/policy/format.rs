@@ -14,22 +14,11 @@ pub fn format(text: &str) -> Result<String, PolicyError> {
     if has_here_document || tokens.first().is_some_and(|token| token.text == "{") {
         return Ok(text.to_owned());
     }
-    let mut printer = Printer {
-        tokens: &tokens,
-        at: 0,
-    };
+    let mut printer = Printer { tokens: &tokens, at: 0 };
     let formatted = printer.members(0);
     let same = syntax::read(&formatted).is_ok_and(|after| after == before);
-    let comments = |text| {
-        self::tokens(text)
-            .iter()
-            .filter(|token| token.is_comment())
-            .count()
-    };
-    assert!(
-        same && comments(text) == comments(&formatted),
-        "formatting must not change a policy"
-    );
+    let comments = |text| self::tokens(text).iter().filter(|token| token.is_comment()).count();
+    assert!(same && comments(text) == comments(&formatted), "formatting must not change a policy");
     Ok(formatted)
 }
 
@@ -75,10 +64,9 @@ fn tokens(text: &str) -> Vec<Token<'_>> {
         let text = text.trim_end();
         // Commas are printed elsewhere, and what follows one must not join a comment that ends with its line.
         let breaks = match tokens.last() {
-            Some(Token {
-                text: ",",
-                breaks: before,
-            }) if text.starts_with(['#', '/']) => breaks.max((*before).min(1)),
+            Some(Token { text: ",", breaks: before }) if text.starts_with(['#', '/']) => {
+                breaks.max((*before).min(1))
+            }
             _ => breaks,
         };
         tokens.push(Token { text, breaks });
@@ -153,11 +141,7 @@ impl<'a> Printer<'a> {
                 last.text.push(' ');
                 last.text.push_str(&text);
             }
-            _ => items.push(Item {
-                key: None,
-                text,
-                blank_before,
-            }),
+            _ => items.push(Item { key: None, text, blank_before }),
         }
     }
 
@@ -169,21 +153,13 @@ impl<'a> Printer<'a> {
                 "=" | ":" => {
                     let text = self.value(depth, &mut comments);
                     add_comments(comments, blank_before, items);
-                    items.push(Item {
-                        key: Some(key.join(" ")),
-                        text,
-                        blank_before,
-                    });
+                    items.push(Item { key: Some(key.join(" ")), text, blank_before });
                     return;
                 }
                 "{" => {
                     let text = format!("{} {}", key.join(" "), self.block(depth));
                     add_comments(comments, blank_before, items);
-                    items.push(Item {
-                        key: None,
-                        text,
-                        blank_before,
-                    });
+                    items.push(Item { key: None, text, blank_before });
                     return;
                 }
                 _ if token.is_comment() => comments.push(token.text),
@@ -196,11 +172,7 @@ impl<'a> Printer<'a> {
     fn block(&mut self, depth: usize) -> String {
         let inner = self.members(depth + 1);
         self.at += 1;
-        if inner.is_empty() {
-            "{}".to_owned()
-        } else {
-            format!("{{\n{inner}{}}}", indent(depth))
-        }
+        if inner.is_empty() { "{}".to_owned() } else { format!("{{\n{inner}{}}}", indent(depth)) }
     }
 
     fn value(&mut self, depth: usize, comments: &mut Vec<&'a str>) -> String {
@@ -300,10 +272,7 @@ mod tests {
 
     #[test]
     fn comment_after_a_leading_comma_stays_a_comment_of_its_own() {
-        assert_eq!(
-            format("a = 1 # x\n, /* y */").unwrap(),
-            "a = 1 # x\n/* y */\n"
-        );
+        assert_eq!(format("a = 1 # x\n, /* y */").unwrap(), "a = 1 # x\n/* y */\n");
         assert!(format("a = [1 # x\n, /* y */ 2]").is_ok());
     }
 

@@ -130,14 +130,8 @@ mod tests {
     fn filters_build_the_path_of_a_key() {
         for (text, expected) in [
             ("{{ .path }}{{ .key }}", "kv/metadata/a/b"),
-            (
-                "{{.path | replace \"metadata\" \"data\"}}{{.key}}",
-                "kv/data/a/b",
-            ),
-            (
-                "x/{{ .key | replace \"b\" \"c\" | replace \"c\" \"d\" }}",
-                "x/d",
-            ),
+            ("{{.path | replace \"metadata\" \"data\"}}{{.key}}", "kv/data/a/b"),
+            ("x/{{ .key | replace \"b\" \"c\" | replace \"c\" \"d\" }}", "x/d"),
         ] {
             let filter = KeyFilter::parse(text).unwrap();
             let path = filter.path_of("kv/metadata/a/", "b");
@@ -159,10 +153,7 @@ mod tests {
 
     #[test]
     fn growing_filter_loads_but_hides_keys_and_cannot_be_written() {
-        let filter = format!(
-            "{{{{ .key{} }}}}",
-            " | replace \"a\" \"aaaaaaaaaa\"".repeat(20)
-        );
+        let filter = format!("{{{{ .key{} }}}}", " | replace \"a\" \"aaaaaaaaaa\"".repeat(20));
         let parsed = KeyFilter::parse(&filter).unwrap();
         assert_eq!(parsed.path_of("kv/", "a"), None);
         assert_eq!(parsed.path_of("kv/", "b").as_deref(), Some("b"));

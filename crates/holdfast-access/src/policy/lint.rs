@@ -22,11 +22,7 @@ pub fn lint(text: &str, now_ms: u64) -> Result<Vec<Finding>, PolicyError> {
     let mut findings = lint_literals(&policy);
     for rule in policy.variable_rules() {
         if rule.ends_ms.is_some_and(|end_ms| end_ms <= now_ms) {
-            add(
-                &mut findings,
-                &rule.outline,
-                "the rule has expired: remove it",
-            );
+            add(&mut findings, &rule.outline, "the rule has expired: remove it");
         }
     }
     let all = policy.outline();
@@ -102,32 +98,19 @@ pub fn lint_kv2(policy: &Policy, mounts: &[String]) -> Vec<Finding> {
 }
 
 fn add(findings: &mut Vec<Finding>, rule: &Rule, text: impl Into<String>) {
-    findings.push(Finding {
-        line: rule.line,
-        text: text.into(),
-    });
+    findings.push(Finding { line: rule.line, text: text.into() });
 }
 
 fn check_path(rule: &Rule, findings: &mut Vec<Finding>) {
     let body = rule.pattern.body();
     let end = if rule.pattern.is_glob() { "x" } else { "" };
-    let sample: Vec<&str> = body
-        .split('/')
-        .map(|part| if part == "+" { "x" } else { part })
-        .collect();
+    let sample: Vec<&str> =
+        body.split('/').map(|part| if part == "+" { "x" } else { part }).collect();
     if let Err(why) = CanonPath::parse(&format!("{}{end}", sample.join("/"))) {
-        add(
-            findings,
-            rule,
-            format!("no request matches the rule: the {why}"),
-        );
+        add(findings, rule, format!("no request matches the rule: the {why}"));
     }
     if body.starts_with("v1/") {
-        add(
-            findings,
-            rule,
-            "no request matches the rule: omit \"v1/\" from the path",
-        );
+        add(findings, rule, "no request matches the rule: omit \"v1/\" from the path");
     }
 }
 
@@ -145,12 +128,7 @@ fn check_capabilities(rule: &Rule, findings: &mut Vec<Finding>) {
         return;
     }
     let covers = |directory| rule.pattern.covers(directory);
-    let changes = [
-        Capability::Create,
-        Capability::Update,
-        Capability::Patch,
-        Capability::Delete,
-    ];
+    let changes = [Capability::Create, Capability::Update, Capability::Patch, Capability::Delete];
     let can_change = changes.iter().any(|capability| granted.has(*capability));
     if granted.has(Capability::Sudo) && (covers("sys/") || covers("auth/")) {
         let text = "\"sudo\" applies to all administrative routes: name the paths that need it";
@@ -190,10 +168,8 @@ fn compare(rule: &Rule, all: &Policy, findings: &mut Vec<Finding>) {
     for other in all.rules().iter().filter(|other| other.line != rule.line) {
         if other.pattern == rule.pattern {
             if other.capabilities.has(Capability::Deny) {
-                let text = format!(
-                    "the rule has no effect: line {} denies the same path",
-                    other.line
-                );
+                let text =
+                    format!("the rule has no effect: line {} denies the same path", other.line);
                 add(findings, rule, text);
             } else if other.line < rule.line {
                 let text = format!("line {} has the same path: join the two rules", other.line);
@@ -231,10 +207,7 @@ mod tests {
 
     fn found(text: &str) -> Vec<(usize, String)> {
         let findings = lint(text, 1_000_000).unwrap();
-        findings
-            .into_iter()
-            .map(|finding| (finding.line, finding.text))
-            .collect()
+        findings.into_iter().map(|finding| (finding.line, finding.text)).collect()
     }
 
     #[test]
@@ -279,21 +252,12 @@ mod tests {
     #[test]
     fn each_doubtful_rule_is_found() {
         for (text, expected) in [
-            (
-                "path \"*\" { policy = \"sudo\" }",
-                "\"sudo\" applies to all",
-            ),
-            (
-                "path \"sys/*\" { policy = \"write\" }",
-                "grant itself everything",
-            ),
+            ("path \"*\" { policy = \"sudo\" }", "\"sudo\" applies to all"),
+            ("path \"sys/*\" { policy = \"write\" }", "grant itself everything"),
             ("path \"a//b\" { policy = \"read\" }", "no request matches"),
             ("path \"v1/a\" { policy = \"read\" }", "omit \"v1/\""),
             ("path \"a\" {}", "grants nothing"),
-            (
-                "path \"a\" { capabilities = [\"deny\", \"read\"] }",
-                "\"deny\" overrides",
-            ),
+            ("path \"a\" { capabilities = [\"deny\", \"read\"] }", "\"deny\" overrides"),
             (
                 "path \"a\" { capabilities = [\"delete\"] required_parameters = [\"x\"] }",
                 "have no effect",

@@ -93,9 +93,7 @@ fn is_plain(text: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     text.len() <= 128
         && text.bytes().next().is_some_and(plain)
-        && text
-            .bytes()
-            .all(|byte| plain(byte) || matches!(byte, b'.' | b'_' | b'-'))
+        && text.bytes().all(|byte| plain(byte) || matches!(byte, b'.' | b'_' | b'-'))
 }
 
 impl From<PolicyName> for String {
@@ -117,23 +115,10 @@ mod tests {
     #[test]
     fn names_are_normalised_and_validated() {
         assert_eq!(PolicyName::parse("  RoOt ").unwrap(), PolicyName::root());
-        for good in [
-            "Team-a_1.b",
-            "Team/Web",
-            "team:web",
-            "ann@example.com",
-            "a b",
-            "_a",
-            "É",
-        ] {
-            assert_eq!(
-                PolicyName::parse(good).unwrap().as_str(),
-                good.to_lowercase()
-            );
+        for good in ["Team-a_1.b", "Team/Web", "team:web", "ann@example.com", "a b", "_a", "É"] {
+            assert_eq!(PolicyName::parse(good).unwrap().as_str(), good.to_lowercase());
         }
-        for bad in [
-            "", " ", ".", "..", "../root", "root/", "/root", "a//b", "a\0",
-        ] {
+        for bad in ["", " ", ".", "..", "../root", "root/", "/root", "a//b", "a\0"] {
             assert_eq!(PolicyName::parse(bad), Err(PolicyNameError), "{bad:?}");
         }
         assert!(PolicyName::parse(&"a".repeat(1024)).is_ok());

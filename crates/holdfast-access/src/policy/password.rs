@@ -62,10 +62,7 @@ pub(crate) struct PasswordPolicyError {
 
 impl From<SyntaxError> for PasswordPolicyError {
     fn from(error: SyntaxError) -> Self {
-        Self {
-            line: error.line,
-            what: error.what,
-        }
+        Self { line: error.line, what: error.what }
     }
 }
 
@@ -78,10 +75,8 @@ pub(crate) struct StoredPasswordPolicy {
 
 impl Stored for StoredPasswordPolicy {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::WRITTEN_FORMS,
-        members: &["names_platform"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::WRITTEN_FORMS, members: &["names_platform"] }];
 }
 
 impl PasswordPolicy {
@@ -103,10 +98,8 @@ impl PasswordPolicy {
                 }
             }
         }
-        let mut charset: Vec<char> = rules
-            .iter()
-            .flat_map(|rule: &Charset| rule.characters.iter().copied())
-            .collect();
+        let mut charset: Vec<char> =
+            rules.iter().flat_map(|rule: &Charset| rule.characters.iter().copied()).collect();
         charset.sort_unstable();
         charset.dedup();
         if !LENGTHS.contains(&length) {
@@ -115,11 +108,7 @@ impl PasswordPolicy {
         if charset.is_empty() || charset.len() > CHARSET_MAX {
             return wrong(1, "the rules must have 1 to 256 different characters");
         }
-        Ok(Self {
-            length,
-            rules,
-            charset,
-        })
+        Ok(Self { length, rules, charset })
     }
 
     /// Generates a password from a password policy. `None` if no candidate meets the rules.
@@ -161,10 +150,7 @@ fn number(value: Node, line: usize) -> Result<usize, PasswordPolicyError> {
         let what = "expected a whole number";
         return Err(PasswordPolicyError { line, what });
     };
-    text.parse().map_err(|_| PasswordPolicyError {
-        line,
-        what: "expected a whole number",
-    })
+    text.parse().map_err(|_| PasswordPolicyError { line, what: "expected a whole number" })
 }
 
 /// Reads `rule "charset" {…}`, in JSON also lists of rules and of character sets.
@@ -177,9 +163,7 @@ fn add_rules(
     let members = match value {
         Node::Object(members) => members,
         Node::List(items) => {
-            return items
-                .into_iter()
-                .try_for_each(|item| add_rules(item, line, rules));
+            return items.into_iter().try_for_each(|item| add_rules(item, line, rules));
         }
         _ => return wrong(line, "a rule must be a block"),
     };
@@ -216,10 +200,7 @@ fn charset(block: Node, line: usize) -> Result<Charset, PasswordPolicyError> {
             }
             ("min-chars", value) => rule.at_least = number(value, line)?,
             _ => {
-                return wrong(
-                    line,
-                    "expected \"charset\", printable text, or \"min-chars\"",
-                );
+                return wrong(line, "expected \"charset\", printable text, or \"min-chars\"");
             }
         }
     }
@@ -294,10 +275,7 @@ pub fn generate(
     let text = if name.is_empty() {
         DEFAULT.to_owned()
     } else {
-        load(txn, namespace, name)?
-            .ok_or(Refusal::NotFound)?
-            .text
-            .clone()
+        load(txn, namespace, name)?.ok_or(Refusal::NotFound)?.text.clone()
     };
     let policy = PasswordPolicy::parse(&text)
         .map_err(|_| Refusal::Internal("stored password policy cannot be parsed"))?;
@@ -311,10 +289,7 @@ mod tests {
     use crate::fixture::{NS, TestNode};
 
     fn written(text: &str) -> StoredPasswordPolicy {
-        StoredPasswordPolicy {
-            text: text.to_owned(),
-            names_platform: false,
-        }
+        StoredPasswordPolicy { text: text.to_owned(), names_platform: false }
     }
 
     #[test]
@@ -335,10 +310,7 @@ mod tests {
         }
         assert_eq!(seen.len(), 9);
         assert_eq!(generate(&mut txn, NS, "").unwrap().len(), 20);
-        assert!(matches!(
-            generate(&mut txn, NS, "q"),
-            Err(Refusal::NotFound)
-        ));
+        assert!(matches!(generate(&mut txn, NS, "q"), Err(Refusal::NotFound)));
     }
 
     #[test]

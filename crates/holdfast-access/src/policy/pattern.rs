@@ -73,12 +73,7 @@ impl Pattern {
         if glob && (body == "+" || body.ends_with("/+")) {
             return Err(PatternError::PlusGlob);
         }
-        Ok(Self {
-            body: body.to_owned(),
-            glob,
-            rank: rank(body, glob),
-            text: text.into_owned(),
-        })
+        Ok(Self { body: body.to_owned(), glob, rank: rank(body, glob), text: text.into_owned() })
     }
 
     /// A pattern for every path that a text with gaps could mean. A gap stands for any text.
@@ -89,9 +84,7 @@ impl Pattern {
             None => text.into_owned(),
         };
         let gap = GAP.to_string();
-        let segments = text
-            .split('/')
-            .map(|part| if part == "+" { &gap } else { part });
+        let segments = text.split('/').map(|part| if part == "+" { &gap } else { part });
         Self {
             text: shown.to_owned(),
             body: segments.collect::<Vec<_>>().join("/"),
@@ -113,13 +106,12 @@ impl Pattern {
             return None;
         }
         let segments = self.body.split('/').enumerate();
-        let segments = segments.map(|(at, part)| {
-            if names.contains(&at) {
-                part.to_lowercase()
-            } else {
-                part.to_owned()
-            }
-        });
+        let segments =
+            segments.map(
+                |(at, part)| {
+                    if names.contains(&at) { part.to_lowercase() } else { part.to_owned() }
+                },
+            );
         let body = segments.collect::<Vec<_>>().join("/");
         let body = CanonPath::normalise(&body).into_owned();
         let end = if self.glob { "*" } else { "" };
@@ -202,13 +194,8 @@ impl Pattern {
             let mut pattern = self.body.split('/');
             let mut wanted = directory.trim_end_matches('/').split('/');
             // The first segments must match the directory, and the pattern must continue after them.
-            wanted.all(|segment| {
-                pattern
-                    .next()
-                    .is_some_and(|part| segment_matches(part, segment))
-            }) && pattern
-                .next()
-                .is_some_and(|rest| self.glob || !rest.is_empty())
+            wanted.all(|segment| pattern.next().is_some_and(|part| segment_matches(part, segment)))
+                && pattern.next().is_some_and(|rest| self.glob || !rest.is_empty())
         }
     }
 
@@ -221,9 +208,7 @@ impl Pattern {
 
 impl Ord for Pattern {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.rank
-            .cmp(&other.rank)
-            .then_with(|| self.text.cmp(&other.text))
+        self.rank.cmp(&other.rank).then_with(|| self.text.cmp(&other.text))
     }
 }
 
@@ -256,10 +241,7 @@ impl PatternTemplate {
         };
         Pattern::parse(&template.with_each("x"))?;
         template.allow_subtree();
-        Ok(Some(Self {
-            text: text.to_owned(),
-            template,
-        }))
+        Ok(Some(Self { text: text.to_owned(), template }))
     }
 
     /// The pattern for a caller. `None` if the caller has no usable value, except for rules that deny.
@@ -293,10 +275,7 @@ impl PatternTemplate {
         };
         let segments: Vec<String> = text.split('/').enumerate().map(segment).collect();
         let pattern = Pattern::parse(&segments.join("/")).ok()?;
-        Some(Pattern {
-            text: self.text.clone(),
-            ..pattern
-        })
+        Some(Pattern { text: self.text.clone(), ..pattern })
     }
 }
 
@@ -341,11 +320,7 @@ fn matches_path(body: &str, glob: bool, path: &str) -> bool {
 }
 
 fn segment_matches(part: &str, segment: &str) -> bool {
-    if part == "+" {
-        !segment.is_empty()
-    } else {
-        part == segment
-    }
+    if part == "+" { !segment.is_empty() } else { part == segment }
 }
 
 fn rank(body: &str, glob: bool) -> Rank {
@@ -430,10 +405,7 @@ mod tests {
     fn template_values_are_literals() {
         let resolve = |text: &str, name: &str, denies| {
             let template = PatternTemplate::parse(text).unwrap().unwrap();
-            let identity = Identity {
-                name: name.to_owned(),
-                ..Identity::default()
-            };
+            let identity = Identity { name: name.to_owned(), ..Identity::default() };
             template.resolve(&Substitution::for_policies(Some(&identity)), denies)
         };
         let text = "a/{{identity.entity.name}}/b*";
@@ -472,11 +444,7 @@ mod tests {
                 name: String::new(),
                 custom_metadata: Vec::new(),
             }];
-            let identity = Identity {
-                metadata,
-                aliases,
-                ..Identity::default()
-            };
+            let identity = Identity { metadata, aliases, ..Identity::default() };
             let text = ["kv/{{identity.entity.", end].concat();
             let template = PatternTemplate::parse(&text).unwrap().unwrap();
             let found = template.resolve(&Substitution::for_policies(Some(&identity)), false);
@@ -502,16 +470,10 @@ mod tests {
 
     #[test]
     fn patterns_are_ordered_by_specificity() {
-        let rising = [
-            "*", "+/b/c", "a/+/c*", "a/*", "a/+/+", "a/+/c", "a/b/*", "a/bb*", "a/b/+", "a/b",
-        ];
+        let rising =
+            ["*", "+/b/c", "a/+/c*", "a/*", "a/+/+", "a/+/c", "a/b/*", "a/bb*", "a/b/+", "a/b"];
         for pair in rising.windows(2) {
-            assert!(
-                pattern(pair[0]) < pattern(pair[1]),
-                "{} is below {}",
-                pair[0],
-                pair[1]
-            );
+            assert!(pattern(pair[0]) < pattern(pair[1]), "{} is below {}", pair[0], pair[1]);
         }
     }
 

@@ -77,9 +77,7 @@ fn name_of(namespace: NamespaceId, name: &PolicyName) -> Name {
 }
 
 fn entry(name: &PolicyName) -> Expiring {
-    Expiring::Policy {
-        name: name.to_string(),
-    }
+    Expiring::Policy { name: name.to_string() }
 }
 
 /// Loads a policy, unless it has ended. `root` is never stored.
@@ -227,9 +225,6 @@ pub(crate) fn write_default(txn: &mut Txn, namespace: NamespaceId) -> Result<(),
         txn,
         namespace,
         &PolicyName::default_policy(),
-        PolicyVersion {
-            text: DEFAULT_POLICY.to_owned(),
-            ..PolicyVersion::default()
-        },
+        PolicyVersion { text: DEFAULT_POLICY.to_owned(), ..PolicyVersion::default() },
     )
 }

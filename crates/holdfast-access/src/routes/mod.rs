@@ -58,9 +58,7 @@ fn given_token(call: &Call) -> Result<&str, Refusal> {
 /// The keyed hash of the valid token whose accessor is in the field `accessor`.
 fn key_by_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Option<String>, Refusal> {
     match call.fields.text("accessor").unwrap_or_default() {
-        "" => Err(Refusal::Invalid(
-            "invalid accessor: missing accessor".to_owned(),
-        )),
+        "" => Err(Refusal::Invalid("invalid accessor: missing accessor".to_owned())),
         accessor => Ok(key_of_accessor(ctx.txn, ctx.namespace, accessor)?),
     }
 }

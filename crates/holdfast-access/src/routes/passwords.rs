@@ -49,11 +49,7 @@ pub(super) fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refu
 
 /// The field is public, so the error can name its value, as Vault's does.
 fn unsupported(source: &str) -> Refusal {
-    let source: String = source
-        .chars()
-        .filter(char::is_ascii_graphic)
-        .take(32)
-        .collect();
+    let source: String = source.chars().filter(char::is_ascii_graphic).take(32).collect();
     let text = format!(
         "unsupported entropy source {source}; random bytes always come from the operating system \
          (compatibility.ignore_unsupported_fields in the node configuration ignores the field instead)"

@@ -39,10 +39,7 @@ pub static POLICY_ROUTES: &[Route] = &[
         "policies/detailed/acl",
         "Lists the ACL policies with their versions and contents.",
         LIST,
-        &[
-            SysMethod::read(list_detailed),
-            SysMethod::list(list_detailed),
-        ],
+        &[SysMethod::read(list_detailed), SysMethod::list(list_detailed)],
     ),
     Route::new(
         "policies/password",
@@ -76,23 +73,14 @@ pub static POLICY_ROUTES: &[Route] = &[
         "policy/{name*}",
         "Reads, writes and deletes an ACL policy. For older clients; use \"policies/acl/{name}\" instead.",
         OLD_POLICY,
-        &[
-            SysMethod::read(read_old),
-            SysMethod::write(write),
-            SysMethod::delete(delete),
-        ],
+        &[SysMethod::read(read_old), SysMethod::write(write), SysMethod::delete(delete)],
     ),
 ];
 
-const NAME: Field = Field::new("name", FieldKind::Name, "The policy's name.")
-    .public()
-    .in_path();
-const TEXT: Field = Field::new(
-    "policy",
-    FieldKind::Text,
-    "The policy in HCL or JSON, optionally base64-encoded.",
-)
-.public();
+const NAME: Field = Field::new("name", FieldKind::Name, "The policy's name.").public().in_path();
+const TEXT: Field =
+    Field::new("policy", FieldKind::Text, "The policy in HCL or JSON, optionally base64-encoded.")
+        .public();
 const CAS: Field = Field::new(
     "cas",
     FieldKind::Integer,
@@ -105,21 +93,16 @@ const CAS_REQUIRED: Field = Field::new(
     "Require \"cas\" in this write and the next one.",
 )
 .public();
-const TTL: Field = Field::new(
-    "ttl",
-    FieldKind::Duration,
-    "TTL, after which the policy is deleted.",
-)
-.public();
+const TTL: Field =
+    Field::new("ttl", FieldKind::Duration, "TTL, after which the policy is deleted.").public();
 const EXPIRATION: Field = Field::new(
     "expiration",
     FieldKind::Text,
     "Expiration time in RFC 3339, at which the policy is deleted.",
 )
 .public();
-const PASSWORD_NAME: Field = Field::new("name", FieldKind::Text, "The password policy's name.")
-    .public()
-    .in_path();
+const PASSWORD_NAME: Field =
+    Field::new("name", FieldKind::Text, "The password policy's name.").public().in_path();
 const PASSWORD_POLICY: &[Field] = &[
     PASSWORD_NAME,
     Field::new(
@@ -136,22 +119,10 @@ const PASSWORD_POLICY: &[Field] = &[
     .public(),
 ];
 const POLICY: &[Field] = &[NAME, TEXT, CAS, TTL, EXPIRATION, CAS_REQUIRED];
-const OLD_POLICY: &[Field] = &[
-    NAME,
-    TEXT.formerly(&["rules"]),
-    CAS,
-    TTL,
-    EXPIRATION,
-    CAS_REQUIRED,
-];
+const OLD_POLICY: &[Field] = &[NAME, TEXT.formerly(&["rules"]), CAS, TTL, EXPIRATION, CAS_REQUIRED];
 const LIST: &[Field] = &[
     Field::new("after", FieldKind::Text, "List only names after this one.").public(),
-    Field::new(
-        "limit",
-        FieldKind::Integer,
-        "Maximum number of names to list.",
-    )
-    .public(),
+    Field::new("limit", FieldKind::Integer, "Maximum number of names to list.").public(),
 ];
 
 fn name(call: &Call) -> Result<PolicyName, Refusal> {
@@ -194,10 +165,7 @@ fn list_detailed(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal
         let parsed = PolicyName::parse(name);
         let parsed = parsed.map_err(|_| Refusal::Internal("stored policy has an invalid name"))?;
         let stored = policy::load(ctx.txn, ctx.namespace, &parsed)?;
-        details.insert(
-            name.clone(),
-            shown(ctx.txn.calendar(), &parsed, stored.as_deref()),
-        );
+        details.insert(name.clone(), shown(ctx.txn.calendar(), &parsed, stored.as_deref()));
     }
     Ok(Reply::json(json!({ "keys": names, "key_info": details })))
 }
@@ -208,11 +176,7 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if stored.is_none() && fixed_text(&name).is_none() {
         return Err(Refusal::NotFound);
     }
-    Ok(Reply::json(shown(
-        ctx.txn.calendar(),
-        &name,
-        stored.as_deref(),
-    )))
+    Ok(Reply::json(shown(ctx.txn.calendar(), &name, stored.as_deref())))
 }
 
 /// The text of a policy that is not stored and cannot be changed.
@@ -245,14 +209,10 @@ fn shown(calendar: &Calendar, name: &PolicyName, stored: Option<&StoredPolicy>) 
 fn read_old(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(call)?;
     if let Some(text) = fixed_text(&name) {
-        return Ok(Reply::doubled(
-            json!({ "name": name.as_str(), "rules": text }),
-        ));
+        return Ok(Reply::doubled(json!({ "name": name.as_str(), "rules": text })));
     }
     let stored = policy::load(ctx.txn, ctx.namespace, &name)?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::doubled(
-        json!({ "name": name.as_str(), "rules": stored.text }),
-    ))
+    Ok(Reply::doubled(json!({ "name": name.as_str(), "rules": stored.text })))
 }
 
 fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -424,10 +384,8 @@ pub(super) fn text(fields: &Fields) -> Result<Option<String>, Refusal> {
     if given.len() > POLICY_TEXT_BYTES_MAX * 2 {
         return Err(Refusal::Invalid(policy::PolicyError::TooLarge.to_string()));
     }
-    let decoded = STANDARD
-        .decode(given.trim())
-        .ok()
-        .and_then(|bytes| String::from_utf8(bytes).ok());
+    let decoded =
+        STANDARD.decode(given.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     Ok(Some(decoded.unwrap_or_else(|| given.to_owned())))
 }
 

@@ -47,10 +47,7 @@ pub fn add_identity_policies(data: &mut Object, identity: &Identity) {
 pub(super) fn lookup(calendar: &Calendar, id: &str, record: &TokenRecord, now_ms: u64) -> Object {
     let time = |ms| Json::from(rfc3339(calendar.date(ms)));
     let seconds = |ms| Json::from(calendar.date(ms).unix_s());
-    let meta = record
-        .meta
-        .iter()
-        .map(|(key, value)| (key.clone(), Json::from(value.as_str())));
+    let meta = record.meta.iter().map(|(key, value)| (key.clone(), Json::from(value.as_str())));
     let meta: Map<String, Json> = meta.collect();
     let mut data = Object::new();
     let mut put = |key: &str, value: Json| data.insert(key.to_owned(), value);
@@ -88,11 +85,7 @@ pub(super) fn lookup(calendar: &Calendar, id: &str, record: &TokenRecord, now_ms
     put("policies", record.policies.clone().into());
     put("renewable", record.renewable.into());
     put("ttl", record.seconds_left(now_ms).into());
-    let kind = if record.is_batch() {
-        "batch"
-    } else {
-        "service"
-    };
+    let kind = if record.is_batch() { "batch" } else { "service" };
     put("type", kind.into());
     if !record.role.is_empty() {
         put("role", record.role.as_str().into());

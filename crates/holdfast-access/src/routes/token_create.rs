@@ -200,11 +200,8 @@ fn make(
     warnings.extend(unknown_policies(ctx, &preset.policies)?);
     let renewable = preset.renewable && !preset.batch && lifetime.expiry != Expiry::Never;
     let same_home = parent.record.namespace == ctx.namespace;
-    let entity_id = if same_home && !preset.orphan {
-        parent.record.entity_id.clone()
-    } else {
-        String::new()
-    };
+    let entity_id =
+        if same_home && !preset.orphan { parent.record.entity_id.clone() } else { String::new() };
     let new = NewToken {
         id: given_id(ctx, fields)?,
         batch: preset.batch,
@@ -230,24 +227,14 @@ fn make(
         let new = NewToken { entity_id, ..new };
         store(txn, new, warnings)
     });
-    Ok(Reply {
-        follow_up: Some(FollowUp::Identify {
-            alias: preset.alias,
-            then,
-        }),
-        ..Reply::none()
-    })
+    Ok(Reply { follow_up: Some(FollowUp::Identify { alias: preset.alias, then }), ..Reply::none() })
 }
 
 fn store(txn: &mut Txn, new: NewToken, warnings: Vec<String>) -> Result<Reply, Refusal> {
     let created_ms = new.created_ms;
     let created = create(txn, new)?;
     let auth = response::auth(&created.token, &created.record, created_ms);
-    Ok(Reply {
-        auth: Some(Box::new(auth)),
-        warnings,
-        ..Reply::none()
-    })
+    Ok(Reply { auth: Some(Box::new(auth)), warnings, ..Reply::none() })
 }
 
 fn invalid(text: &str) -> Refusal {
@@ -277,9 +264,7 @@ fn requested_lifetime(fields: &Fields) -> LifetimeRequest {
 }
 
 fn alias(fields: &Fields) -> Result<Option<&str>, Refusal> {
-    let alias = fields
-        .text("entity_alias")
-        .filter(|alias| !alias.is_empty());
+    let alias = fields.text("entity_alias").filter(|alias| !alias.is_empty());
     if alias.is_some_and(|alias| alias.len() > ALIAS_BYTES_MAX) {
         let text = format!("is longer than {ALIAS_BYTES_MAX} bytes");
         return Err(Refusal::field("entity_alias", &text));
@@ -300,10 +285,7 @@ fn check_batch(fields: &Fields, preset: &Preset) -> Result<(), Refusal> {
         ("num_uses", preset.num_uses > 0),
         ("period", !lifetime.period.is_zero()),
         ("explicit_max_ttl", !lifetime.explicit_max_ttl.is_zero()),
-        (
-            "policies",
-            preset.policies.iter().any(|name| name == "root"),
-        ),
+        ("policies", preset.policies.iter().any(|name| name == "root")),
     ];
     match wrong.into_iter().find(|(_, wrong)| *wrong) {
         Some(("policies", _)) => Err(invalid("batch tokens cannot be root tokens")),
@@ -319,18 +301,9 @@ fn check_privileges(
     requested: LifetimeRequest,
 ) -> Result<(), Refusal> {
     let needs = [
-        (
-            has_id(fields),
-            "root or sudo privileges required to specify token id",
-        ),
-        (
-            orphan,
-            "root or sudo privileges required to create orphan token",
-        ),
-        (
-            !requested.period.is_zero(),
-            "root or sudo privileges required to create periodic token",
-        ),
+        (has_id(fields), "root or sudo privileges required to specify token id"),
+        (orphan, "root or sudo privileges required to create orphan token"),
+        (!requested.period.is_zero(), "root or sudo privileges required to create periodic token"),
     ];
     match needs.into_iter().find(|(needed, _)| *needed && !sudo) {
         Some((_, text)) => Err(invalid(text)),
@@ -366,10 +339,7 @@ fn num_uses(fields: &Fields) -> Result<u64, Refusal> {
 
 fn meta(fields: &Fields) -> Result<Vec<(String, String)>, Refusal> {
     let meta = fields.text_map("meta").unwrap_or_default();
-    let bytes: usize = meta
-        .iter()
-        .map(|(key, value)| key.len() + value.len())
-        .sum();
+    let bytes: usize = meta.iter().map(|(key, value)| key.len() + value.len()).sum();
     if meta.len() > TOKEN_META_MAX || bytes > TOKEN_META_BYTES_MAX {
         let text =
             format!("has more than {TOKEN_META_MAX} members or {TOKEN_META_BYTES_MAX} bytes");
@@ -388,11 +358,7 @@ fn display_name(fields: &Fields) -> Result<String, Refusal> {
         return Err(Refusal::field("display_name", &text));
     }
     let plain = |c: char| {
-        if c.is_ascii_alphanumeric() || c == '-' {
-            c
-        } else {
-            '-'
-        }
+        if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' }
     };
     let name: String = name.chars().map(plain).collect();
     Ok(format!("token-{name}").trim_end_matches('-').to_owned())

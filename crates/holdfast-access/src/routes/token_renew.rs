@@ -19,18 +19,12 @@ pub(super) fn by_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, R
     }
     let valid = find_token(ctx, token)?;
     let valid = valid.ok_or_else(|| Refusal::Invalid("token not found".to_owned()))?;
-    Ok(response::with_identity(
-        run(ctx, call, &valid, token)?,
-        &valid.record,
-    ))
+    Ok(response::with_identity(run(ctx, call, &valid, token)?, &valid.record))
 }
 
 pub(super) fn by_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let valid = find_by_accessor(ctx, call)?;
-    Ok(response::with_identity(
-        run(ctx, call, &valid, "")?,
-        &valid.record,
-    ))
+    Ok(response::with_identity(run(ctx, call, &valid, "")?, &valid.record))
 }
 
 fn run(
@@ -40,9 +34,7 @@ fn run(
     token: &str,
 ) -> Result<Reply, Refusal> {
     if valid.record.is_batch() {
-        return Err(Refusal::Invalid(
-            "batch tokens cannot be renewed".to_owned(),
-        ));
+        return Err(Refusal::Invalid("batch tokens cannot be renewed".to_owned()));
     }
     // The auth method and the limits are those of the token's namespace.
     if valid.record.namespace != ctx.namespace {
@@ -69,26 +61,12 @@ fn run(
         record.period_s = record.period_s.min(role.period_s);
         record.explicit_max_ttl_s = stricter(role.explicit_max_ttl_s, record.explicit_max_ttl_s);
         // As in Vault, the maximum TTL does not apply to periodic tokens.
-        Bounds::of_login(
-            ctx.mount,
-            if record.period_s > 0 {
-                0
-            } else {
-                role.max_ttl_s
-            },
-        )
+        Bounds::of_login(ctx.mount, if record.period_s > 0 { 0 } else { role.max_ttl_s })
     };
-    let valid = Valid {
-        key: valid.key.clone(),
-        record: Arc::new(record),
-    };
+    let valid = Valid { key: valid.key.clone(), record: Arc::new(record) };
     let (record, warnings) = renew(ctx.txn, &valid, increment, bounds)?;
     let auth = response::auth(token, &record, ctx.stamp_ms());
-    Ok(Reply {
-        auth: Some(Box::new(auth)),
-        warnings,
-        ..Reply::none()
-    })
+    Ok(Reply { auth: Some(Box::new(auth)), warnings, ..Reply::none() })
 }
 
 /// The limits and the period that the issuing auth method sets now. It may also refuse the renewal.
@@ -98,8 +76,5 @@ fn issuer_bounds(ctx: &mut SysContext<'_>, issuer: &Issuer) -> Result<(Bounds, u
     let renew = kind.and_then(|kind| kind.renew_login);
     let renew = renew.ok_or(Refusal::Internal("auth method does not support renewal"))?;
     let settings = renew(&mut ctx.confined_to(&mount), issuer)?;
-    Ok((
-        Bounds::of_login(&mount, settings.max_ttl_s),
-        settings.period_s,
-    ))
+    Ok((Bounds::of_login(&mount, settings.max_ttl_s), settings.period_s))
 }

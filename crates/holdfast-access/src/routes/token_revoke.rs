@@ -46,20 +46,13 @@ pub(super) fn by_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply
     refuse_in_other_namespace(ctx, TargetSearch::Everywhere, "the token", |txn, other| {
         Ok(key_of_accessor(txn, other.id, accessor)?.is_some())
     })?;
-    Ok(counted(
-        call,
-        Reply::none().warn("No token found with this accessor"),
-        0,
-    ))
+    Ok(counted(call, Reply::none().warn("No token found with this accessor"), 0))
 }
 
 /// Vault's response has no content, so the number is sent only on request.
 fn counted(call: &Call, reply: Reply, count: usize) -> Reply {
     match call.fields.boolean("count") {
-        Some(true) => Reply {
-            sum: Some(("lease_count", count)),
-            ..Reply::none()
-        },
+        Some(true) => Reply { sum: Some(("lease_count", count)), ..Reply::none() },
         _ => reply,
     }
 }

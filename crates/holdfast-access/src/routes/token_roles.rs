@@ -34,27 +34,15 @@ const OWN: [Field; 10] = [
         FieldKind::NameList,
         "Like `allowed_policies`, with `*` as a wildcard.",
     ),
-    public(
-        "disallowed_policies",
-        FieldKind::NameList,
-        "Policies that tokens cannot have.",
-    ),
+    public("disallowed_policies", FieldKind::NameList, "Policies that tokens cannot have."),
     public(
         "disallowed_policies_glob",
         FieldKind::NameList,
         "Like `disallowed_policies`, with `*` as a wildcard.",
     ),
     public("orphan", FieldKind::Boolean, "Create orphan tokens."),
-    public(
-        "renewable",
-        FieldKind::Boolean,
-        "Whether tokens can be renewed; true by default.",
-    ),
-    public(
-        "path_suffix",
-        FieldKind::Text,
-        "Appended to the path that is stored with tokens.",
-    ),
+    public("renewable", FieldKind::Boolean, "Whether tokens can be renewed; true by default."),
+    public("path_suffix", FieldKind::Text, "Appended to the path that is stored with tokens."),
     public(
         "allowed_entity_aliases",
         FieldKind::NameList,
@@ -85,21 +73,12 @@ const SETTINGS: [Field; TOKEN_FIELDS.len()] = {
 static FIELDS: [Field; OWN.len() + SETTINGS.len()] = join(OWN, SETTINGS);
 
 pub(super) static ROUTES: &[Route] = &[
-    Route::new(
-        "roles",
-        "Lists the token roles.",
-        &[],
-        &[SysMethod::list(list)],
-    ),
+    Route::new("roles", "Lists the token roles.", &[], &[SysMethod::list(list)]),
     Route::new(
         "roles/{role}",
         "Reads, writes and deletes a token role.",
         &FIELDS,
-        &[
-            SysMethod::read(read),
-            SysMethod::write(write),
-            SysMethod::delete(delete),
-        ],
+        &[SysMethod::read(read), SysMethod::write(write), SysMethod::delete(delete)],
     )
     .merges()
     .sys_exists(exists),
@@ -275,15 +254,9 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     put("allowed_policies", sorted(&role.allowed).into());
     put("allowed_policies_glob", sorted(&role.allowed_glob).into());
     put("disallowed_policies", sorted(&role.disallowed).into());
-    put(
-        "disallowed_policies_glob",
-        sorted(&role.disallowed_glob).into(),
-    );
+    put("disallowed_policies_glob", sorted(&role.disallowed_glob).into());
     let has_aliases = was_written(ALIASES) || !role.allowed_aliases.is_empty();
-    put(
-        ALIASES,
-        has_aliases.then(|| sorted(&role.allowed_aliases)).into(),
-    );
+    put(ALIASES, has_aliases.then(|| sorted(&role.allowed_aliases)).into());
     put("orphan", role.orphan.into());
     put("renewable", role.renewable.into());
     put("path_suffix", role.path_suffix.as_str().into());
@@ -293,17 +266,13 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         fixed => fixed.name(),
     };
     put("token_type", token_type.into());
-    for (name, seconds) in [
-        ("period", role.settings.period_s),
-        ("explicit_max_ttl", role.settings.explicit_max_ttl_s),
-    ] {
+    for (name, seconds) in
+        [("period", role.settings.period_s), ("explicit_max_ttl", role.settings.explicit_max_ttl_s)]
+    {
         put(name, if was_written(name) { seconds } else { 0 }.into());
     }
     if was_written("bound_cidrs") {
-        put(
-            "bound_cidrs",
-            shown_networks(&role.settings.bound_cidrs).into(),
-        );
+        put("bound_cidrs", shown_networks(&role.settings.bound_cidrs).into());
     }
     Ok(Reply::data(data))
 }
@@ -325,13 +294,8 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     let fields = &call.fields;
     let known = load(ctx, name)?;
-    let mut role = known.map_or_else(
-        || Role {
-            renewable: true,
-            ..Role::default()
-        },
-        |role| (*role).clone(),
-    );
+    let mut role =
+        known.map_or_else(|| Role { renewable: true, ..Role::default() }, |role| (*role).clone());
     for (field, target) in [
         ("allowed_policies", &mut role.allowed),
         ("allowed_policies_glob", &mut role.allowed_glob),

@@ -41,10 +41,7 @@ static TOKEN_ROUTES: &[Route] = &[
         "lookup",
         "Looks up a token.",
         LOOKUP,
-        &[
-            SysMethod::read(token_lookup::by_token),
-            SysMethod::query(token_lookup::by_token),
-        ],
+        &[SysMethod::read(token_lookup::by_token), SysMethod::query(token_lookup::by_token)],
     ),
     Route::new(
         "lookup-self",
@@ -129,12 +126,7 @@ const TOKEN: Field = Field::new("token", FieldKind::Text, "The token.").required
 /// The field `token` of routes about the calling token. Some of Vault's clients send it.
 pub const OWN_TOKEN: Field = Field {
     sensitivity: Sensitivity::Sensitive,
-    ..Field::inert(
-        "token",
-        FieldKind::Text,
-        "\"\"",
-        "The route is always about the calling token.",
-    )
+    ..Field::inert("token", FieldKind::Text, "\"\"", "The route is always about the calling token.")
 };
 const ACCESSOR: Field = Field::new("accessor", FieldKind::Text, "The token's accessor.").required();
 const ACCESSOR_ONLY: &[Field] = &[ACCESSOR];
@@ -150,54 +142,32 @@ const INCREMENT: Field = Field::new(
     "Requested TTL; the token's creation TTL by default.",
 )
 .public();
-const LOOKUP: &[Field] = &[Field::new(
-    "token",
-    FieldKind::Text,
-    "The token; the calling token by default.",
-)];
+const LOOKUP: &[Field] =
+    &[Field::new("token", FieldKind::Text, "The token; the calling token by default.")];
 
 static CREATE_WITH_ROLE: [Field; 14] = join([token_roles::ROLE], CREATE_FIELDS);
 static CREATE: &[Field] = &CREATE_FIELDS;
 
 const CREATE_FIELDS: [Field; 13] = [
-    Field::new(
-        "id",
-        FieldKind::Text,
-        "The token itself, random by default. Requires sudo.",
-    ),
+    Field::new("id", FieldKind::Text, "The token itself, random by default. Requires sudo."),
     Field::new(
         "policies",
         FieldKind::NameList,
         "Policies of the token; the parent's policies by default.",
     )
     .public(),
-    Field::new(
-        "meta",
-        FieldKind::TextMap,
-        "Metadata, shown in lookups and audit records.",
-    )
-    .public(),
-    Field::new(
-        "no_parent",
-        FieldKind::Boolean,
-        "Create an orphan token. Requires sudo.",
-    )
-    .public(),
-    Field::new(
-        "no_default_policy",
-        FieldKind::Boolean,
-        "Do not add the policy \"default\".",
-    )
-    .public(),
+    Field::new("meta", FieldKind::TextMap, "Metadata, shown in lookups and audit records.")
+        .public(),
+    Field::new("no_parent", FieldKind::Boolean, "Create an orphan token. Requires sudo.").public(),
+    Field::new("no_default_policy", FieldKind::Boolean, "Do not add the policy \"default\".")
+        .public(),
     Field::new(
         "renewable",
         FieldKind::Boolean,
         "Whether the token can be renewed; true by default.",
     )
     .public(),
-    Field::new("ttl", FieldKind::Duration, "Initial TTL.")
-        .formerly(&["lease"])
-        .public(),
+    Field::new("ttl", FieldKind::Duration, "Initial TTL.").formerly(&["lease"]).public(),
     Field::new("type", FieldKind::Text, "Token type: `service` or `batch`.")
         .one_of(&["service", "batch"])
         .public(),
@@ -234,10 +204,7 @@ fn list_accessors(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> 
 
 #[expect(clippy::unnecessary_wraps, reason = "the shape of every handler")]
 fn tidy(_: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let reply = Reply {
-        status: Some(202),
-        ..Reply::none()
-    };
+    let reply = Reply { status: Some(202), ..Reply::none() };
     Ok(reply
         .warn("Nothing to do: records of expired and revoked tokens are deleted automatically."))
 }

@@ -117,9 +117,7 @@ fn take_use(txn: &mut Txn, valid: &Valid) -> Result<(), TxnError> {
     record.num_uses -= 1;
     if record.num_uses == 0 {
         // The leader deletes the records.
-        let what = Expiring::Token {
-            key: valid.key.clone(),
-        };
+        let what = Expiring::Token { key: valid.key.clone() };
         let now_ms = txn.now_ms();
         reschedule(txn, NamespaceId::ROOT, record.due_ms, Some(now_ms), &what)?;
         record.due_ms = Some(now_ms);

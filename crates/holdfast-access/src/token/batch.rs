@@ -36,11 +36,7 @@ pub(super) fn create(txn: &mut Txn, record: TokenRecord) -> Result<Created, Refu
             "batch token is too long: use fewer policies or less metadata, or a service token";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    Ok(Created {
-        token,
-        key: String::new(),
-        record,
-    })
+    Ok(Created { token, key: String::new(), record })
 }
 
 /// The record in a batch token, if the token and all its ancestors are valid.

@@ -23,15 +23,10 @@ pub(crate) struct ChildPolicies<'a> {
 pub(crate) fn child_policies(request: &ChildPolicies<'_>) -> Result<Vec<String>, Refusal> {
     let parent = names(request.parent)?;
     let parent_is_root = parent.iter().any(PolicyName::is_root);
-    let mut given = if request.requested.is_empty() {
-        parent.clone()
-    } else {
-        names(request.requested)?
-    };
+    let mut given =
+        if request.requested.is_empty() { parent.clone() } else { names(request.requested)? };
     if !request.sudo && !parent_is_root && !given.iter().all(|name| parent.contains(name)) {
-        return Err(Refusal::Invalid(
-            "child policies must be subset of parent".to_owned(),
-        ));
+        return Err(Refusal::Invalid("child policies must be subset of parent".to_owned()));
     }
     if given.iter().any(PolicyName::is_root) {
         if !parent_is_root {
@@ -62,10 +57,7 @@ fn names(texts: &[String]) -> Result<Vec<PolicyName>, Refusal> {
         let name =
             PolicyName::parse(text).map_err(|why| Refusal::field("policies", &why.to_string()))?;
         if name.is_internal() {
-            return Err(Refusal::field(
-                "policies",
-                "names a policy that cannot be assigned",
-            ));
+            return Err(Refusal::field("policies", "names a policy that cannot be assigned"));
         }
         Ok(name)
     };
@@ -83,78 +75,38 @@ mod tests {
         no_default: bool,
         sudo: bool,
     ) -> Result<Vec<String>, String> {
-        let texts = |names: &[&str]| {
-            names
-                .iter()
-                .map(|name| (*name).to_owned())
-                .collect::<Vec<_>>()
-        };
+        let texts =
+            |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
         let (parent, requested) = (texts(parent), texts(requested));
-        let request = ChildPolicies {
-            parent: &parent,
-            requested: &requested,
-            no_default,
-            sudo,
-        };
+        let request = ChildPolicies { parent: &parent, requested: &requested, no_default, sudo };
         child_policies(&request).map_err(|refusal| refusal.to_string())
     }
 
     #[test]
     fn child_gets_allowed_policies() {
-        assert_eq!(
-            child(&["a", "default"], &[], false, false).unwrap(),
-            ["a", "default"]
-        );
+        assert_eq!(child(&["a", "default"], &[], false, false).unwrap(), ["a", "default"]);
         assert_eq!(child(&["a", "default"], &[], true, false).unwrap(), ["a"]);
-        assert_eq!(
-            child(&["a", "default"], &["a"], false, false).unwrap(),
-            ["a", "default"]
-        );
+        assert_eq!(child(&["a", "default"], &["a"], false, false).unwrap(), ["a", "default"]);
         assert_eq!(child(&["a"], &["A "], false, false).unwrap(), ["a"]);
-        assert_eq!(
-            child(&["a"], &["b"], false, true).unwrap(),
-            ["b", "default"]
-        );
+        assert_eq!(child(&["a"], &["b"], false, true).unwrap(), ["b", "default"]);
         assert_eq!(child(&["a"], &["b"], true, true).unwrap(), ["b"]);
-        assert_eq!(
-            child(&["root"], &["b"], false, false).unwrap(),
-            ["b", "default"]
-        );
+        assert_eq!(child(&["root"], &["b"], false, false).unwrap(), ["b", "default"]);
         assert_eq!(child(&["root"], &[], false, false).unwrap(), ["root"]);
-        assert_eq!(
-            child(&["root"], &["b", "ROOT"], false, false).unwrap(),
-            ["root"]
-        );
+        assert_eq!(child(&["root"], &["b", "ROOT"], false, false).unwrap(), ["root"]);
         assert_eq!(child(&["a"], &["a", "default"], true, true).unwrap(), ["a"]);
     }
 
     #[test]
     fn policies_that_parent_may_not_grant_are_rejected() {
-        assert!(
-            child(&["a"], &["b"], false, false)
-                .unwrap_err()
-                .contains("subset")
-        );
-        assert!(
-            child(&["a"], &["default"], false, false)
-                .unwrap_err()
-                .contains("subset")
-        );
-        assert!(
-            child(&["a"], &["Root"], false, true)
-                .unwrap_err()
-                .contains("root tokens")
-        );
+        assert!(child(&["a"], &["b"], false, false).unwrap_err().contains("subset"));
+        assert!(child(&["a"], &["default"], false, false).unwrap_err().contains("subset"));
+        assert!(child(&["a"], &["Root"], false, true).unwrap_err().contains("root tokens"));
         assert!(
             child(&["root"], &["response-wrapping"], false, true)
                 .unwrap_err()
                 .contains("cannot be assigned")
         );
-        assert!(
-            child(&["root"], &["../root"], false, true)
-                .unwrap_err()
-                .contains("policies")
-        );
+        assert!(child(&["root"], &["../root"], false, true).unwrap_err().contains("policies"));
     }
 
     fn any_names() -> impl Strategy<Value = Vec<String>> {

@@ -115,16 +115,11 @@ pub(crate) fn create(txn: &mut Txn, mut new: NewToken) -> Result<Created, Refusa
         || token.len() > TOKEN_BYTES_MAX
         || !token.bytes().all(|b| b.is_ascii_graphic())
     {
-        return Err(Refusal::field(
-            "id",
-            "must be printable characters without spaces",
-        ));
+        return Err(Refusal::field("id", "must be printable characters without spaces"));
     }
     let key = stored_key(txn, &token)?;
     if load(txn, &key)?.is_some() {
-        return Err(Refusal::Invalid(
-            "cannot create a token with a duplicate ID".to_owned(),
-        ));
+        return Err(Refusal::Invalid("cannot create a token with a duplicate ID".to_owned()));
     }
     if let Some(parent) = record.parent.clone() {
         record.depth = add_child(txn, &parent, &key, record.expiry)?;
@@ -134,22 +129,12 @@ pub(crate) fn create(txn: &mut Txn, mut new: NewToken) -> Result<Created, Refusa
     record.accessor = text::accessor(&random);
     if let Expiry::At(end_ms) = record.expiry {
         record.due_ms = Some(end_ms);
-        schedule(
-            txn,
-            NamespaceId::ROOT,
-            end_ms,
-            &Expiring::Token { key: key.clone() },
-        )?;
+        schedule(txn, NamespaceId::ROOT, end_ms, &Expiring::Token { key: key.clone() })?;
     } else if !record.is_root() {
         return Err(Refusal::Internal("non-root token without an expiry"));
     }
-    let accessor = AccessorRecord {
-        token_key: key.clone(),
-    };
-    txn.store(
-        &accessor_name(record.namespace, &record.accessor),
-        &accessor,
-    )?;
+    let accessor = AccessorRecord { token_key: key.clone() };
+    txn.store(&accessor_name(record.namespace, &record.accessor), &accessor)?;
     txn.store(&token_name(&key), &record)?;
     Ok(Created { token, key, record })
 }
@@ -217,13 +202,7 @@ pub fn create_user_root(
         let text = "former tokens with this name are being deleted: try again in some seconds";
         return Err(Refusal::Unavailable(text.to_owned()));
     }
-    Ok(store_anchor(
-        txn,
-        namespace,
-        &key,
-        Some(mount_anchor(mount)),
-        1,
-    )?)
+    Ok(store_anchor(txn, namespace, &key, Some(mount_anchor(mount)), 1)?)
 }
 
 /// The parent of the tokens of a login.
@@ -303,9 +282,7 @@ pub fn create_login_token(
     let settings = login.settings;
     let mut policies = settings.policies.clone();
     if policies.iter().any(|name| name == "root") {
-        return Err(Refusal::Invalid(
-            "auth methods cannot create root tokens".to_owned(),
-        ));
+        return Err(Refusal::Invalid("auth methods cannot create root tokens".to_owned()));
     }
     if !settings.no_default_policy {
         policies.push("default".to_owned());

@@ -23,9 +23,7 @@ pub fn expire(
     let now_ms = txn.now_ms();
     let record = load(txn, key)?;
     let Some(record) = record.filter(|record| record.due_ms == Some(due_ms)) else {
-        let what = Expiring::Token {
-            key: key.to_owned(),
-        };
+        let what = Expiring::Token { key: key.to_owned() };
         unschedule(txn, NamespaceId::ROOT, due_ms, &what)?;
         return Ok(Revoked::Done);
     };
@@ -37,10 +35,7 @@ pub fn expire(
         return Err(TxnError::Corrupt("token"));
     }
     // A request that was evaluated before the expiry can still commit, until the record changes.
-    let marked = TokenRecord {
-        expiry: Expiry::At(due_ms.saturating_sub(1)),
-        ..(*record).clone()
-    };
+    let marked = TokenRecord { expiry: Expiry::At(due_ms.saturating_sub(1)), ..(*record).clone() };
     txn.store(&token_name(key), &marked)?;
     txn.note_marked_token(key);
     Ok(Revoked::Done)

@@ -28,17 +28,13 @@ pub(crate) fn renew(
     let now_ms = txn.stamp_ms();
     let renewed = Lifetime::renewed(&record, increment, bounds, now_ms);
     let Some((end_ms, warnings)) = renewed else {
-        return Err(Refusal::Invalid(
-            "past the max TTL, cannot renew".to_owned(),
-        ));
+        return Err(Refusal::Invalid("past the max TTL, cannot renew".to_owned()));
     };
     record.expiry = Expiry::At(end_ms);
     record.renewed_ms = now_ms;
     // After its last use a token is being revoked, and its index entry must not move.
     if record.state == State::Live {
-        let what = Expiring::Token {
-            key: valid.key.clone(),
-        };
+        let what = Expiring::Token { key: valid.key.clone() };
         reschedule(txn, NamespaceId::ROOT, record.due_ms, Some(end_ms), &what)?;
         record.due_ms = Some(end_ms);
     }

@@ -33,9 +33,8 @@ impl RestoredTokenSweep {
         let mut left = AT_ONCE;
         while left > 0 {
             let before = self.cursor.clone();
-            let Some((key, record)) = txn
-                .read_below::<TokenRecord>(&tokens_name(), &mut self.cursor, 1, guard)?
-                .pop()
+            let Some((key, record)) =
+                txn.read_below::<TokenRecord>(&tokens_name(), &mut self.cursor, 1, guard)?.pop()
             else {
                 self.cursor.clear();
                 return Ok(std::mem::replace(&mut self.has_passed_leases, true));

@@ -48,10 +48,7 @@ impl Budget {
     /// A budget for a number of tokens.
     #[must_use]
     pub fn of(tokens: usize) -> Self {
-        Self {
-            tokens: tokens.min(REVOKED_AT_ONCE_MAX),
-            secrets: REVOKED_SECRETS_AT_ONCE_MAX,
-        }
+        Self { tokens: tokens.min(REVOKED_AT_ONCE_MAX), secrets: REVOKED_SECRETS_AT_ONCE_MAX }
     }
 }
 
@@ -100,9 +97,7 @@ pub(crate) fn revoke_orphan(txn: &mut Txn, key: &str) -> Result<(), TxnError> {
 fn mark(txn: &mut Txn, key: &str, record: &TokenRecord, state: State) -> Result<(), TxnError> {
     let mut record = record.clone();
     let now_ms = txn.now_ms();
-    let what = Expiring::Token {
-        key: key.to_owned(),
-    };
+    let what = Expiring::Token { key: key.to_owned() };
     reschedule(txn, NamespaceId::ROOT, record.due_ms, Some(now_ms), &what)?;
     record.due_ms = Some(now_ms);
     record.state = state;
@@ -115,19 +110,15 @@ pub(crate) fn make_orphans(
     key: &str,
     budget: &mut Budget,
 ) -> Result<Revoked, TxnError> {
-    let children = txn
-        .some_below(&children_name(key), budget.tokens + 1, REVOKED)?
-        .batch();
+    let children = txn.some_below(&children_name(key), budget.tokens + 1, REVOKED)?.batch();
     for child in &children {
         if budget.tokens == 0 {
             return Ok(Revoked::More);
         }
         budget.tokens -= 1;
         if let Some(record) = load(txn, child)? {
-            let orphan = TokenRecord {
-                parent: namespace_anchor(record.namespace),
-                ..(*record).clone()
-            };
+            let orphan =
+                TokenRecord { parent: namespace_anchor(record.namespace), ..(*record).clone() };
             if let Some(anchor) = &orphan.parent {
                 txn.put(&child_name(anchor, child), Zeroizing::new(Vec::new()))?;
             }
@@ -185,15 +176,9 @@ fn visit(
     budget: &Budget,
 ) -> Result<Step, TxnError> {
     let mut is_all = true;
-    let children = txn
-        .some_below(&children_name(&key), budget.tokens + 1, REVOKED)?
-        .reported(&mut is_all);
-    Ok(Step {
-        key,
-        parent,
-        children: children.into_iter(),
-        more: !is_all,
-    })
+    let children =
+        txn.some_below(&children_name(&key), budget.tokens + 1, REVOKED)?.reported(&mut is_all);
+    Ok(Step { key, parent, children: children.into_iter(), more: !is_all })
 }
 
 /// Revokes a token's leases, then deletes all its records.
@@ -225,9 +210,7 @@ fn delete_one(
     budget.tokens = budget.tokens.saturating_sub(1);
     if let Some(record) = &record {
         if let Some(due_ms) = record.due_ms {
-            let what = Expiring::Token {
-                key: key.to_owned(),
-            };
+            let what = Expiring::Token { key: key.to_owned() };
             unschedule(txn, NamespaceId::ROOT, due_ms, &what)?;
         }
         if let Some(issuer) = &record.issuer

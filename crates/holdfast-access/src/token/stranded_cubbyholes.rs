@@ -28,10 +28,7 @@ pub fn next_cubbyholes(
     }
     let all = mounts::prefix(namespace, mounts::CUBBYHOLE);
     let names = txn.next_below(&all, cursor, limit, ScanGuard::Repeated)?;
-    Ok(names
-        .into_iter()
-        .filter_map(|name| name.into_iter().next())
-        .collect())
+    Ok(names.into_iter().filter_map(|name| name.into_iter().next()).collect())
 }
 
 /// Deletes up to `limit` records of a cubbyhole, unless its token exists. Returns their number.

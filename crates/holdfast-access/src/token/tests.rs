@@ -59,13 +59,7 @@ fn create_children(node: &TestNode, parent: &str, count: usize) -> Vec<String> {
 }
 
 fn records(node: &TestNode) -> [usize; 4] {
-    [
-        Class::Token,
-        Class::Accessor,
-        Class::TokenChild,
-        Class::Expiry,
-    ]
-    .map(|class| node.count(class))
+    [Class::Token, Class::Accessor, Class::TokenChild, Class::Expiry].map(|class| node.count(class))
 }
 
 /// Expires tokens as the leader does, until none is due. Returns the number of transactions.
@@ -132,12 +126,7 @@ fn revoked_tree_ends_at_once_and_is_deleted_later() {
     let leaves = create_children(&node, &middle, REVOKED_AT_ONCE_MAX + 130);
     node.write(ROOT, "auth/token/revoke", json!({"token": top}));
     assert!(records(&node)[0] > before[0]);
-    assert!(
-        leaves
-            .iter()
-            .chain([&top, &middle])
-            .all(|token| !node.is_valid(token))
-    );
+    assert!(leaves.iter().chain([&top, &middle]).all(|token| !node.is_valid(token)));
     // Revoked tokens cannot create children.
     let mut txn = node.txn();
     assert!(evaluate(&mut txn, &middle, Write, "auth/token/create", json!({})).is_err());
@@ -168,14 +157,8 @@ fn child_created_during_parents_revocation_is_invalid() {
     let parent = root_child(&node, ROOT);
     // The revocation commits first: the parent's record has changed since it was read.
     let mut late = node.txn();
-    evaluate(
-        &mut late,
-        &parent,
-        Write,
-        "auth/token/create",
-        json!({"ttl": "1h"}),
-    )
-    .unwrap_or_else(|why| panic!("{why}"));
+    evaluate(&mut late, &parent, Write, "auth/token/create", json!({"ttl": "1h"}))
+        .unwrap_or_else(|why| panic!("{why}"));
     node.write(ROOT, "auth/token/revoke", json!({"token": parent}));
     assert_eq!(node.try_commit(late), Err(CommitError::Conflict));
 
@@ -235,9 +218,7 @@ fn revoke_orphan_turns_children_into_orphans() {
         assert!(children.iter().all(|child| node.is_valid(child)), "{count}");
         let [tokens, _, links, _] = records(&node);
         assert_eq!((tokens, links), (1 + count, 0));
-        let orphan = node
-            .write(ROOT, "auth/token/lookup", json!({"token": children[0]}))
-            .data();
+        let orphan = node.write(ROOT, "auth/token/lookup", json!({"token": children[0]})).data();
         assert_eq!(orphan["orphan"], true);
     }
 }

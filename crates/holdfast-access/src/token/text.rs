@@ -60,18 +60,9 @@ mod tests {
         // Computed by an independent implementation.
         let counting: [u8; 32] = std::array::from_fn(|i| u8::try_from(i).unwrap());
         for (random, golden) in [
-            (
-                [0; 32],
-                "hfs.00000000000000000000000000000000000000000004UQd7D",
-            ),
-            (
-                [255; 32],
-                "hfs.yhjskwdA6OZ1AL1YmHWZWm8LLG7HjnuCA2j5rOw8Xp11jXH4t",
-            ),
-            (
-                counting,
-                "hfs.003aUlTJC7tjlCTQj2uNU3MFagCXG9LRKRcwGkBIDlf3xTU6N",
-            ),
+            ([0; 32], "hfs.00000000000000000000000000000000000000000004UQd7D"),
+            ([255; 32], "hfs.yhjskwdA6OZ1AL1YmHWZWm8LLG7HjnuCA2j5rOw8Xp11jXH4t"),
+            (counting, "hfs.003aUlTJC7tjlCTQj2uNU3MFagCXG9LRKRcwGkBIDlf3xTU6N"),
         ] {
             assert_eq!(token(&random).as_str(), golden);
         }
@@ -84,11 +75,7 @@ mod tests {
         let text = token(&[7; 32]);
         let (body, check) = text.split_at(47);
         let mut expected = String::new();
-        push_base62(
-            &mut expected,
-            &crc32fast::hash(body.as_bytes()).to_be_bytes(),
-            6,
-        );
+        push_base62(&mut expected, &crc32fast::hash(body.as_bytes()).to_be_bytes(), 6);
         assert_eq!(check, expected);
         assert_ne!(token(&[8; 32])[47..], *check);
     }

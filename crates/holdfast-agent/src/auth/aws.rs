@@ -46,13 +46,8 @@ pub(super) async fn login(
         region::DEFAULT => region::GLOBAL_STS.to_owned(),
         other => region::host("sts", other),
     };
-    let scope = Scope {
-        region,
-        service: "sts",
-        host: &host,
-        target: "",
-        time: OffsetDateTime::now_utc(),
-    };
+    let scope =
+        Scope { region, service: "sts", host: &host, target: "", time: OffsetDateTime::now_utc() };
     let mut own = vec![("content-type", FORM.to_owned())];
     own.extend(header_value.map(|value| ("x-vault-aws-iam-server-id", value.to_owned())));
     let mut headers = Map::new();
@@ -84,16 +79,10 @@ mod tests {
         let chain = Chain::new(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
         for (region, signed, host) in [
             ("us-east-1", "us-east-1", "sts.amazonaws.com"),
-            (
-                "cn-north-1",
-                "cn-north-1",
-                "sts.cn-north-1.amazonaws.com.cn",
-            ),
+            ("cn-north-1", "cn-north-1", "sts.cn-north-1.amazonaws.com.cn"),
             ("auto", "eu-west-2", "sts.eu-west-2.amazonaws.com"),
         ] {
-            let body = login(&chain, "web", region, Some("here"), None)
-                .await
-                .unwrap();
+            let body = login(&chain, "web", region, Some("here"), None).await.unwrap();
             let decoded = |name: &str| {
                 let bytes = STANDARD.decode(body[name].as_str().unwrap());
                 String::from_utf8(bytes.unwrap()).unwrap()

@@ -47,9 +47,7 @@ async fn fields(chain: &Chain, role: &str, wanted: &Wanted) -> Result<Json, Erro
 fn resource_of(token: &str) -> Option<Json> {
     let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     let claims: Json = serde_json::from_slice(&claims).ok()?;
-    let id = claims["xms_az_rid"]
-        .as_str()
-        .or(claims["xms_mirid"].as_str())?;
+    let id = claims["xms_az_rid"].as_str().or(claims["xms_mirid"].as_str())?;
     let mut segments = id.split('/');
     let (subscription, group) = (segments.nth(2)?, segments.nth(1)?);
     Some(
@@ -90,15 +88,10 @@ mod tests {
         ] {
             let token = entra::sign(&claims);
             azure.set_token(&token);
-            let set = variables
-                .iter()
-                .filter(|(name, _)| is_app || !name.starts_with("IDENTITY_"));
+            let set = variables.iter().filter(|(name, _)| is_app || !name.starts_with("IDENTITY_"));
             let chain = Chain::new(set.map(|&(name, value)| (name.to_owned(), value.to_owned())));
-            let wanted = Wanted {
-                resource: entra::AUDIENCE.to_owned(),
-                only_managed,
-                ..Wanted::default()
-            };
+            let wanted =
+                Wanted { resource: entra::AUDIENCE.to_owned(), only_managed, ..Wanted::default() };
             expected["role"] = json!("web");
             expected["jwt"] = json!(token);
             assert_eq!(fields(&chain, "web", &wanted).await.unwrap(), expected);

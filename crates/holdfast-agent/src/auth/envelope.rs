@@ -32,32 +32,21 @@ impl Recipient {
         };
         agreed().ok_or_else(|| {
             let path = encryption.key_file.display();
-            Error::invalid(format!(
-                "{path} is not JSON with a valid {PUBLIC_KEY} in base64"
-            ))
+            Error::invalid(format!("{path} is not JSON with a valid {PUBLIC_KEY} in base64"))
         })
     }
 
     fn agree(own: &PrivateKey, theirs: &[u8], derives_key: bool) -> Option<Self> {
         let own_public_key = own.compute_public_key().ok()?.as_ref().to_vec();
-        let copy = |secret: &[u8]| {
-            <[u8; 32]>::try_from(secret)
-                .map(Zeroizing::new)
-                .map_err(drop)
-        };
+        let copy = |secret: &[u8]| <[u8; 32]>::try_from(secret).map(Zeroizing::new).map_err(drop);
         let mut key = agree(own, UnparsedPublicKey::new(&X25519, theirs), (), copy).ok()?;
         if derives_key {
             // Both sides sort the public keys, so that they derive the same key.
             let ours = own_public_key.as_slice();
             let derivation = Hkdf::<Sha256>::new(Some(ours.min(theirs)), key.as_slice());
-            derivation
-                .expand(ours.max(theirs), key.as_mut_slice())
-                .ok()?;
+            derivation.expand(ours.max(theirs), key.as_mut_slice()).ok()?;
         }
-        Some(Self {
-            key,
-            own_public_key,
-        })
+        Some(Self { key, own_public_key })
     }
 
     pub(super) fn encrypt(&self, plain: &[u8], aad: &[u8]) -> Result<String, Error> {
@@ -105,15 +94,9 @@ mod tests {
             r#"{"curve25519_public_key":"WIB3bd+el1DBHXH2AbT4/W24QjFz2P5eDN+4RKJAvW0=","nonce":"b+JRk1EpzST5OwXz","encrypted_payload":"22jrmcIGiMY7B0n9UYORnYg4t8c="}"#,
         ];
         for (recorded, derives_key) in recorded.into_iter().zip([false, true]) {
-            let encryption = Encryption {
-                key_file: file.path().to_owned(),
-                derives_key,
-                aad: String::new(),
-            };
-            let ours = Recipient::read(&encryption)
-                .unwrap()
-                .encrypt(b"root", b"app")
-                .unwrap();
+            let encryption =
+                Encryption { key_file: file.path().to_owned(), derives_key, aad: String::new() };
+            let ours = Recipient::read(&encryption).unwrap().encrypt(b"root", b"app").unwrap();
             for envelope in [recorded, &ours] {
                 assert_eq!(decrypt(envelope, derives_key, "app").unwrap(), b"root");
                 assert_eq!(decrypt(envelope, derives_key, "other"), None);

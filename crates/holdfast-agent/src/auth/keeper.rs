@@ -75,10 +75,7 @@ impl Keeper {
                 return Ok(None);
             }
         };
-        let client = self
-            .authenticator
-            .client()
-            .with_token(auth.client_token.clone());
+        let client = self.authenticator.client().with_token(auth.client_token.clone());
         self.sinks.write(Issued::Token(client.clone())).await?;
         tracing::info!(seconds = auth.lease_duration, "logged in");
         self.login.replace(&match &self.namespace {
@@ -94,10 +91,7 @@ impl Keeper {
         let (failed, mut failure) = mpsc::channel(1);
         let check = async {
             let client = bare
-                .login(AutoLogin {
-                    keeper: self,
-                    failed,
-                })
+                .login(AutoLogin { keeper: self, failed })
                 .await
                 .expect("it reports failures by the channel");
             let client = Arc::new(client);

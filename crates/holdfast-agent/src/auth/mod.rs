@@ -56,13 +56,7 @@ impl Authenticator {
         let mut connection = connection.clone();
         connection.namespace = Some(auth.namespace);
         let client = connection.client(auth.wrap_ttl)?.with_lockout_protection();
-        if let Method::Certificate {
-            authority,
-            certificate,
-            key,
-            ..
-        } = &auth.method
-        {
+        if let Method::Certificate { authority, certificate, key, .. } = &auth.method {
             connection.authority = authority.clone().or(connection.authority);
             if certificate.is_some() {
                 connection.certificate.clone_from(certificate);
@@ -110,29 +104,15 @@ impl Authenticator {
             Method::AppRole { role_id, .. } => {
                 let (role_id, secret_id) =
                     (read(role_id)?, self.secret_id().await?.unwrap_or_default());
-                AppRole::new(&*role_id, &*secret_id)
-                    .mount(mount)
-                    .log_in(client)
-                    .await
+                AppRole::new(&*role_id, &*secret_id).mount(mount).log_in(client).await
             }
-            Method::Jwt {
-                role,
-                path,
-                removes,
-            } => {
+            Method::Jwt { role, path, removes } => {
                 let jwt = remembered(path, *removes, &mut self.secret)?;
                 Jwt::new(role, &*jwt).mount(mount).log_in(client).await
             }
-            Method::Password {
-                username,
-                path,
-                removes,
-            } => {
+            Method::Password { username, path, removes } => {
                 let password = remembered(path, *removes, &mut self.secret)?;
-                Userpass::new(username, &*password)
-                    .mount(mount)
-                    .log_in(client)
-                    .await
+                Userpass::new(username, &*password).mount(mount).log_in(client).await
             }
             Method::Certificate { name, .. } => {
                 let name = name.as_deref().unwrap_or_default();
@@ -147,12 +127,7 @@ impl Authenticator {
                 let body = azure::login(role, token).await?;
                 client.authenticate(route, body).await
             }
-            Method::Aws {
-                role,
-                region,
-                header_value,
-                keys,
-            } => {
+            Method::Aws { role, region, header_value, keys } => {
                 let chain = holdfast_cloud::aws::Chain::of_process();
                 let header = header_value.as_deref();
                 let body = aws::login(&chain, role, region, header, keys.as_ref()).await?;
@@ -164,12 +139,7 @@ impl Authenticator {
 
     /// The secret ID of an AppRole. Its file may contain a token that wraps it.
     async fn secret_id(&mut self) -> Result<Option<Zeroizing<String>>, Error> {
-        let Method::AppRole {
-            secret_id: Some(path),
-            removes,
-            wrapped_by,
-            ..
-        } = &self.method
+        let Method::AppRole { secret_id: Some(path), removes, wrapped_by, .. } = &self.method
         else {
             return Ok(None);
         };
@@ -209,10 +179,7 @@ impl Authenticator {
             ));
         }
         let unwrapped = self.client.wrapping().unwrap(&token).await;
-        let data = unwrapped
-            .map_err(Error::sdk("unwrap the secret ID"))?
-            .data
-            .unwrap_or_default();
+        let data = unwrapped.map_err(Error::sdk("unwrap the secret ID"))?.data.unwrap_or_default();
         let secret_id = data.get("secret_id").and_then(Json::as_str);
         Ok(Zeroizing::new(secret_id.unwrap_or_default().to_owned()))
     }
@@ -256,9 +223,7 @@ fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
     let shown = path.display();
     let failed = Error::io(format!("read {shown}"));
     if std::fs::metadata(path).map_err(&failed)?.len() > BYTES_MAX {
-        return Err(Error::invalid(format!(
-            "{shown} is too large for a credential"
-        )));
+        return Err(Error::invalid(format!("{shown} is too large for a credential")));
     }
     let text = holdfast_text::read_with(path, LineEnds::Keep).map_err(failed)?;
     if text.trim().is_empty() {

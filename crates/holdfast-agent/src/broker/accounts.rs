@@ -148,9 +148,7 @@ impl Accounts {
         };
         let end = match state.in_use.take() {
             // Connections survive the change of a password.
-            Some(InUse {
-                lease: None, end, ..
-            }) if lease.is_none() => end,
+            Some(InUse { lease: None, end, .. }) if lease.is_none() => end,
             former => {
                 if let Some(former) = former {
                     self.retire(former, &mut state.former);
@@ -165,11 +163,7 @@ impl Accounts {
             body,
             end: end.subscribe(),
         });
-        state.in_use = Some(InUse {
-            account: Arc::clone(&account),
-            lease,
-            end,
-        });
+        state.in_use = Some(InUse { account: Arc::clone(&account), lease, end });
         Ok(account)
     }
 
@@ -185,20 +179,13 @@ impl Accounts {
     }
 
     fn retire(&self, former: InUse, tasks: &mut JoinSet<()>) {
-        let InUse {
-            account,
-            lease,
-            end,
-        } = former;
+        let InUse { account, lease, end } = former;
         drop(account);
         while tasks.try_join_next().is_some() {}
         let Some(lease) = lease else {
             return;
         };
-        let until = lease
-            .ends()
-            .checked_sub(MARGIN)
-            .unwrap_or_else(Instant::now);
+        let until = lease.ends().checked_sub(MARGIN).unwrap_or_else(Instant::now);
         end.send_replace(Some(until));
         let sources = Arc::clone(&self.sources);
         tasks.spawn(async move {
@@ -224,10 +211,7 @@ impl Accounts {
     }
 
     pub(super) fn end_of(&self, account: &Account) -> End {
-        End {
-            account: account.end.clone(),
-            stop: self.stop.subscribe(),
-        }
+        End { account: account.end.clone(), stop: self.stop.subscribe() }
     }
 
     /// Ends all connections, then all leases.

@@ -74,10 +74,7 @@ fn api_client(options: &BrokerOptions) -> Result<reqwest::Client, Error> {
         .connect_timeout(Duration::from_secs(5))
         .pool_idle_timeout(Duration::from_secs(60));
     let invalid = |error| Error::invalid(format!("cannot set up TLS with this CA: {error}"));
-    let trust = Connection {
-        authority: options.to_ca.clone(),
-        ..Connection::default()
-    };
+    let trust = Connection { authority: options.to_ca.clone(), ..Connection::default() };
     if let Some(pem) = trust.authority_pem()? {
         builder =
             builder.tls_certs_only(reqwest::Certificate::from_pem_bundle(&pem).map_err(invalid)?);
@@ -128,20 +125,14 @@ impl Api {
         };
         let body = self.sources.get(&Query::Read(path.clone())).await?;
         let text = |key: &str| {
-            let value = fields(&body)
-                .and_then(|fields| fields.get(key))
-                .and_then(Json::as_str);
+            let value = fields(&body).and_then(|fields| fields.get(key)).and_then(Json::as_str);
             let value = value.map(|value| Zeroizing::new(value.trim().to_owned()));
             value.ok_or_else(|| Error::invalid(format!("{path} has no key {key} with a text")))
         };
         let (name, value, secret) = match &self.credential {
             Credential::Bearer(variable) => {
                 let secret = text(&variable.key)?;
-                (
-                    variable.name.as_str(),
-                    format!("Bearer {}", *secret),
-                    secret,
-                )
+                (variable.name.as_str(), format!("Bearer {}", *secret), secret)
             }
             Credential::Header(variable) => {
                 let secret = text(&variable.key)?;
@@ -168,9 +159,7 @@ impl Api {
         Ok(Secret {
             name,
             value: header,
-            hidden: hidden
-                .filter(|text| text.len() >= HIDDEN_BYTES_MIN)
-                .collect(),
+            hidden: hidden.filter(|text| text.len() >= HIDDEN_BYTES_MIN).collect(),
         })
     }
 
@@ -267,9 +256,7 @@ impl Api {
         let Some(password) = &self.password else {
             return true;
         };
-        let given = headers
-            .get(AUTHORIZATION)
-            .and_then(|value| value.to_str().ok());
+        let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
         let given = given.and_then(|value| value.strip_prefix("Basic "));
         let given = given.and_then(|value| BASE64_STANDARD.decode(value).ok());
         let given = given.unwrap_or_default();
@@ -280,10 +267,7 @@ impl Api {
     /// The address for a request. `None` if it is for another server, or leaves the path of the API.
     fn target(&self, uri: &Uri) -> Option<Url> {
         let path = uri.path().strip_prefix('/')?;
-        let query = uri
-            .query()
-            .map(|query| format!("?{query}"))
-            .unwrap_or_default();
+        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         let target: Url = format!("{}{path}{query}", self.base).parse().ok()?;
         let is_inside = uri.authority().is_none() && target.path().starts_with(self.base.path());
         (is_inside && !has_hidden_parent(target.path())).then_some(target)
@@ -317,13 +301,7 @@ impl Api {
         *response.version_mut() = http::Version::default();
         // The text after the status code is an extension, and can repeat the credential too.
         response.extensions_mut().clear();
-        response.map(|body| {
-            Body::wrap(Masked {
-                body,
-                masker,
-                has_ended: false,
-            })
-        })
+        response.map(|body| Body::wrap(Masked { body, masker, has_ended: false }))
     }
 
     /// Where a redirection leads, as the application has to see it.
@@ -340,8 +318,7 @@ impl Api {
 fn has_hidden_parent(path: &str) -> bool {
     let path = path.to_ascii_lowercase().replace("%2e", ".");
     let path = path.replace("%2f", "/").replace("%5c", "/");
-    path.split('/')
-        .any(|part| part == ".." || part.starts_with("..;"))
+    path.split('/').any(|part| part == ".." || part.starts_with("..;"))
 }
 
 /// A body without the credential.

@@ -15,23 +15,11 @@ use zeroize::Zeroizing;
 /// Clients of PostgreSQL expect this name, which ends with the port.
 const POSTGRES_SOCKET: &str = ".s.PGSQL.";
 /// Clients of MySQL for which an option file such as `~/.my.cnf` has precedence over variables.
-const MYSQL_CLIENTS: [&str; 7] = [
-    "mariadb",
-    "mariadb-admin",
-    "mariadb-dump",
-    "mysql",
-    "mysqladmin",
-    "mysqldump",
-    "mysqlimport",
-];
+const MYSQL_CLIENTS: [&str; 7] =
+    ["mariadb", "mariadb-admin", "mariadb-dump", "mysql", "mysqladmin", "mysqldump", "mysqlimport"];
 /// These clients accept such options only before all others.
-const MYSQL_FIRST: [&str; 5] = [
-    "--defaults-",
-    "--no-defaults",
-    "--print-defaults",
-    "--login-path",
-    "--no-login-paths",
-];
+const MYSQL_FIRST: [&str; 5] =
+    ["--defaults-", "--no-defaults", "--print-defaults", "--login-path", "--no-login-paths"];
 
 /// The address for applications.
 pub(super) struct Listener {
@@ -75,11 +63,7 @@ impl Listener {
             None => {
                 let failed = Error::io("create a directory for the socket");
                 let made = directory.insert(tempfile::tempdir().map_err(failed)?);
-                let name = if kind == Kind::Mysql {
-                    "mysql.sock"
-                } else {
-                    ""
-                };
+                let name = if kind == Kind::Mysql { "mysql.sock" } else { "" };
                 socket(kind, &made.path().join(name))
             }
         };
@@ -89,12 +73,7 @@ impl Listener {
         } else {
             None
         };
-        Ok(Self {
-            address,
-            password,
-            kind,
-            directory,
-        })
+        Ok(Self { address, password, kind, directory })
     }
 
     /// Whether every user of this machine can connect.
@@ -140,11 +119,7 @@ fn socket(kind: Kind, path: &Path) -> Address {
         }
         _ => path.to_owned(),
     };
-    Address::Unix {
-        path,
-        mode: 0o600,
-        owner: Owner::default(),
-    }
+    Address::Unix { path, mode: 0o600, owner: Owner::default() }
 }
 
 /// What clients of the protocol read from their environment.
@@ -156,10 +131,9 @@ fn variables(
     let shown = |path: &Path| path.display().to_string();
     let password = password.map(str::to_owned);
     let mut all = match (kind, place) {
-        (Kind::Postgres, Ok(address)) => vec![
-            ("PGHOST", address.ip().to_string()),
-            ("PGPORT", address.port().to_string()),
-        ],
+        (Kind::Postgres, Ok(address)) => {
+            vec![("PGHOST", address.ip().to_string()), ("PGPORT", address.port().to_string())]
+        }
         (Kind::Postgres, Err(path)) => {
             let name = shown(path);
             let (directory, port) = name.rsplit_once(POSTGRES_SOCKET).unwrap_or((&name, ""));
@@ -172,14 +146,11 @@ fn variables(
             ("MYSQL_HOST", address.ip().to_string()),
             ("MYSQL_TCP_PORT", address.port().to_string()),
         ],
-        (Kind::Mysql, Err(path)) => vec![
-            ("MYSQL_HOST", "localhost".to_owned()),
-            ("MYSQL_UNIX_PORT", shown(path)),
-        ],
+        (Kind::Mysql, Err(path)) => {
+            vec![("MYSQL_HOST", "localhost".to_owned()), ("MYSQL_UNIX_PORT", shown(path))]
+        }
         (Kind::Http, Ok(address)) => {
-            let user = password
-                .as_ref()
-                .map(|password| format!("holdfast:{password}@"));
+            let user = password.as_ref().map(|password| format!("holdfast:{password}@"));
             let user = user.unwrap_or_default();
             vec![("HOLDFAST_PROXY_URL", format!("http://{user}{address}"))]
         }
@@ -230,8 +201,7 @@ mod tests {
     fn mysql_clients_get_the_address_as_arguments() {
         let variables = |place: Result<SocketAddr, PathBuf>| -> Variables {
             let all = variables(Kind::Mysql, &place, None).into_iter();
-            all.map(|(name, value)| (name.to_owned(), Zeroizing::new(value)))
-                .collect()
+            all.map(|(name, value)| (name.to_owned(), Zeroizing::new(value))).collect()
         };
         let socket = variables(Err("/run/my.sock".into()));
         let port = variables(Ok(([127, 0, 0, 1], 3307).into()));
@@ -241,11 +211,7 @@ mod tests {
                 &socket,
                 "/usr/bin/mariadb --no-defaults --protocol=socket --socket=/run/my.sock --host=localhost -N app",
             ),
-            (
-                "mysqldump app",
-                &port,
-                "mysqldump --protocol=tcp --port=3307 --host=127.0.0.1 app",
-            ),
+            ("mysqldump app", &port, "mysqldump --protocol=tcp --port=3307 --host=127.0.0.1 app"),
             ("./server app", &socket, "./server app"),
             ("mariadb app", &Variables::new(), "mariadb app"),
         ] {
@@ -271,10 +237,7 @@ mod tests {
             let Address::Unix { path, mode, .. } = socket(Kind::Postgres, Path::new(given)) else {
                 panic!("a socket");
             };
-            assert_eq!(
-                (path.to_str(), mode),
-                (Some("/run/app/.s.PGSQL.5432"), 0o600)
-            );
+            assert_eq!((path.to_str(), mode), (Some("/run/app/.s.PGSQL.5432"), 0o600));
             let variables = variables(Kind::Postgres, &Err(path), None);
             assert_eq!(variables[0], ("PGHOST", "/run/app".to_owned()));
             assert_eq!(variables[1], ("PGPORT", "5432".to_owned()));

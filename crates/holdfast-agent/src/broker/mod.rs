@@ -179,9 +179,7 @@ async fn serve_until_end<F: Future<Output = ()> + Send + 'static>(
         };
         let (_, unchanged) = watch::channel(0);
         let collect = async || Ok(Variables::new());
-        supervisor
-            .run(variables, unchanged, &mut signals, collect)
-            .await
+        supervisor.run(variables, unchanged, &mut signals, collect).await
     };
     tokio::select! {
         code = command => code,

@@ -51,12 +51,7 @@ pub(super) struct Walk<M> {
 
 impl<M: Messages> Walk<M> {
     pub(super) const fn new(messages: M) -> Self {
-        Self {
-            messages,
-            held: Vec::new(),
-            is_edited: false,
-            left: 0,
-        }
+        Self { messages, held: Vec::new(), is_edited: false, left: 0 }
     }
 
     /// Takes the next bytes and appends what can be sent.
@@ -64,11 +59,7 @@ impl<M: Messages> Walk<M> {
         while let Some((first, rest)) = bytes.split_first() {
             if self.left > 0 {
                 let (part, rest) = bytes.split_at(self.left.min(bytes.len()));
-                let to = if self.is_edited {
-                    &mut self.held
-                } else {
-                    &mut *sent
-                };
+                let to = if self.is_edited { &mut self.held } else { &mut *sent };
                 to.extend_from_slice(part);
                 self.left -= part.len();
                 bytes = rest;

@@ -48,11 +48,7 @@ impl Upstream {
             }
             _ => None,
         };
-        Ok(Self {
-            place,
-            tls,
-            is_trusted: options.no_tls,
-        })
+        Ok(Self { place, tls, is_trusted: options.no_tls })
     }
 
     /// Opens a connection, without TLS yet. Errors name the address.
@@ -136,10 +132,7 @@ const fn needs_tls(options: &BrokerOptions, is_local: bool) -> bool {
 /// Whether a host is this machine.
 fn is_local(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    address.map_or_else(
-        |_| host.eq_ignore_ascii_case("localhost"),
-        |address| address.is_loopback(),
-    )
+    address.map_or_else(|_| host.eq_ignore_ascii_case("localhost"), |address| address.is_loopback())
 }
 
 /// Verifies the server's certificate and name.
@@ -153,9 +146,7 @@ fn connector(authority: Option<&Path>) -> Result<TlsConnector, Error> {
         Some(path) => {
             let failed = || {
                 let path = path.display();
-                Error::invalid(format!(
-                    "--to-ca: {path} is not a readable certificate in PEM"
-                ))
+                Error::invalid(format!("--to-ca: {path} is not a readable certificate in PEM"))
             };
             let pem = crate::connection::read_pem(path)?;
             for certificate in CertificateDer::pem_slice_iter(&pem) {

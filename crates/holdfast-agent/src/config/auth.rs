@@ -129,13 +129,7 @@ pub(super) fn read(root: &mut Block) -> Result<Option<AutoAuth>, ConfigError> {
         return Ok(None);
     };
     let mut methods = block.labelled("method")?;
-    let (
-        Some(Labelled {
-            label,
-            block: mut method,
-        }),
-        true,
-    ) = (methods.pop(), methods.is_empty())
+    let (Some(Labelled { label, block: mut method }), true) = (methods.pop(), methods.is_empty())
     else {
         return Err(block.invalid("exactly one method is needed"));
     };
@@ -164,14 +158,8 @@ pub(super) fn read(root: &mut Block) -> Result<Option<AutoAuth>, ConfigError> {
         mount: mount.trim_matches('/').to_owned(),
         namespace: method.text("namespace")?.unwrap_or_default(),
         wrap_ttl: method.time("wrap_ttl")?.filter(|time| !time.is_zero()),
-        pause_min: method
-            .time("min_backoff")?
-            .filter(|time| !time.is_zero())
-            .unwrap_or(PAUSE_MIN),
-        pause_max: method
-            .time("max_backoff")?
-            .filter(|time| !time.is_zero())
-            .unwrap_or(PAUSE_MAX),
+        pause_min: method.time("min_backoff")?.filter(|time| !time.is_zero()).unwrap_or(PAUSE_MIN),
+        pause_max: method.time("max_backoff")?.filter(|time| !time.is_zero()).unwrap_or(PAUSE_MAX),
         exits_on_error: method.flag("exit_on_err")?.unwrap_or(false),
         sinks: sinks(&mut block)?,
         revoke_grace: revoke_grace(&mut block)?,
@@ -202,24 +190,17 @@ fn credentials(method: &Block, kind: &str, config: Option<Block>) -> Result<Meth
         "approle" => Method::AppRole {
             role_id: config.required("role_id_file_path")?.into(),
             secret_id: config.file("secret_id_file_path")?,
-            removes: config
-                .flag("remove_secret_id_file_after_reading")?
-                .unwrap_or(true),
+            removes: config.flag("remove_secret_id_file_after_reading")?.unwrap_or(true),
             wrapped_by: config.text("secret_id_response_wrapping_path")?,
         },
         "jwt" => jwt(&mut config)?,
         "kubernetes" => Method::Jwt {
             role: config.required("role")?,
-            path: config
-                .file("token_path")?
-                .unwrap_or_else(|| POD_TOKEN.into()),
+            path: config.file("token_path")?.unwrap_or_else(|| POD_TOKEN.into()),
             removes: false,
         },
         "cert" => {
-            config.without_effect(
-                &["reload", "reload_period"],
-                "the files are read at each login",
-            );
+            config.without_effect(&["reload", "reload_period"], "the files are read at each login");
             Method::Certificate {
                 name: config.text("name")?,
                 authority: config.file("ca_cert")?,
@@ -235,9 +216,7 @@ fn credentials(method: &Block, kind: &str, config: Option<Block>) -> Result<Meth
             Method::Password {
                 username: config.required("username")?,
                 path: config.required("password_file_path")?.into(),
-                removes: config
-                    .flag("remove_password_after_reading")?
-                    .unwrap_or(true),
+                removes: config.flag("remove_password_after_reading")?.unwrap_or(true),
             }
         }
         "aws" => aws(&mut config)?,
@@ -258,10 +237,7 @@ fn credentials(method: &Block, kind: &str, config: Option<Block>) -> Result<Meth
 
 fn jwt(config: &mut Block) -> Result<Method, ConfigError> {
     config.without_effect(&["jwt_read_period"], "the file is read at each login");
-    config.without_effect(
-        &["remove_jwt_follows_symlinks"],
-        "a link is removed, not its target",
-    );
+    config.without_effect(&["remove_jwt_follows_symlinks"], "a link is removed, not its target");
     Ok(Method::Jwt {
         role: config.text("role")?.unwrap_or_default(),
         path: config.required("path")?.into(),
@@ -273,10 +249,7 @@ fn aws(config: &mut Block) -> Result<Method, ConfigError> {
     if config.text("type")?.is_some_and(|kind| kind != "iam") {
         return Err(config.invalid("type must be iam"));
     }
-    config.without_effect(
-        &["credential_poll_interval"],
-        "credentials are read at each login",
-    );
+    config.without_effect(&["credential_poll_interval"], "credentials are read at each login");
     let (id, secret) = (config.text("access_key")?, config.text("secret_key")?);
     let session = config.text("session_token")?.map(Zeroizing::new);
     let keys = match (id, secret) {
@@ -290,9 +263,7 @@ fn aws(config: &mut Block) -> Result<Method, ConfigError> {
     };
     Ok(Method::Aws {
         role: config.text("role")?.unwrap_or_default(),
-        region: config
-            .text("region")?
-            .unwrap_or_else(|| "us-east-1".to_owned()),
+        region: config.text("region")?.unwrap_or_else(|| "us-east-1".to_owned()),
         header_value: config.text("header_value")?,
         keys,
     })
@@ -349,9 +320,7 @@ fn sink(labelled: Labelled) -> Result<Sink, ConfigError> {
     if !kind.is_some_and(|kind| kind.eq_ignore_ascii_case("file")) {
         return Err(block.invalid("the type of a sink must be file"));
     }
-    let mut config = block
-        .block("config")?
-        .ok_or_else(|| block.invalid("config is missing"))?;
+    let mut config = block.block("config")?.ok_or_else(|| block.invalid("config is missing"))?;
     let (user, group) = (config.text("owner")?, config.text("group")?);
     let owner = Owner::parse(&user.unwrap_or_default(), &group.unwrap_or_default());
     let sink = Sink {
@@ -380,11 +349,7 @@ fn encryption(sink: &mut Block) -> Result<Option<Encryption>, ConfigError> {
     }
     match (sink.name("dh_type")?.as_deref(), sink.file("dh_path")?) {
         (None, None) if !derives_key && aad.is_empty() => Ok(None),
-        (Some("curve25519"), Some(key_file)) => Ok(Some(Encryption {
-            key_file,
-            derives_key,
-            aad,
-        })),
+        (Some("curve25519"), Some(key_file)) => Ok(Some(Encryption { key_file, derives_key, aad })),
         _ => Err(sink.invalid("encryption needs dh_type = \"curve25519\" and dh_path")),
     }
 }

@@ -49,12 +49,7 @@ type Read<T> = Result<Option<T>, ConfigError>;
 
 impl Block {
     pub(super) fn root(members: Vec<Member>, report: Rc<Report>) -> Self {
-        Self {
-            name: String::new(),
-            line: 1,
-            members,
-            report,
-        }
+        Self { name: String::new(), line: 1, members, report }
     }
 
     /// An error about a setting of this block.
@@ -65,26 +60,17 @@ impl Block {
 
     /// An error about the whole block.
     pub(super) fn invalid(&self, what: &str) -> ConfigError {
-        let place = if self.name.is_empty() {
-            "the configuration"
-        } else {
-            &self.name
-        };
+        let place = if self.name.is_empty() { "the configuration" } else { &self.name };
         ConfigError(format!("{}: {place}: {what}", self.report.place(self.line)))
     }
 
     fn path(&self, setting: &str) -> String {
-        if self.name.is_empty() {
-            setting.to_owned()
-        } else {
-            format!("{}.{setting}", self.name)
-        }
+        if self.name.is_empty() { setting.to_owned() } else { format!("{}.{setting}", self.name) }
     }
 
     fn take_all(&mut self, setting: &str) -> Vec<Member> {
-        let (mut taken, left): (Vec<Member>, _) = std::mem::take(&mut self.members)
-            .into_iter()
-            .partition(|member| member.key == setting);
+        let (mut taken, left): (Vec<Member>, _) =
+            std::mem::take(&mut self.members).into_iter().partition(|member| member.key == setting);
         self.members = left;
         // Generators of JSON write `null` for what is not set.
         taken.retain(|member| member.value != Node::Null);
@@ -152,12 +138,7 @@ impl Block {
         };
         let names = self.value(setting, "a list of strings", |node| match node {
             Node::List(items) => items.iter().map(name).collect(),
-            _ => Some(
-                name(node)?
-                    .split(',')
-                    .map(|one| one.trim().to_owned())
-                    .collect(),
-            ),
+            _ => Some(name(node)?.split(',').map(|one| one.trim().to_owned()).collect()),
         });
         Ok(names?.unwrap_or_default())
     }
@@ -202,10 +183,8 @@ impl Block {
 
     /// A command: a list, or a text for the shell.
     pub(super) fn command(&mut self, setting: &str) -> Read<Vec<std::ffi::OsString>> {
-        let command: Option<Vec<std::ffi::OsString>> = self.value(
-            setting,
-            "a list of strings, or a string",
-            |node| match node {
+        let command: Option<Vec<std::ffi::OsString>> =
+            self.value(setting, "a list of strings, or a string", |node| match node {
                 Node::Text(text) if text.is_empty() => Some(Vec::new()),
                 Node::Text(text) => Some(vec!["sh".into(), "-c".into(), text.into()]),
                 Node::List(items) => {
@@ -216,8 +195,7 @@ impl Block {
                     items.iter().map(text).collect::<Option<Vec<_>>>()
                 }
                 _ => None,
-            },
-        )?;
+            })?;
         // `command = ["a b"]` is also a text for the shell.
         let for_shell = |command: &[std::ffi::OsString]| match command {
             [only] => only.to_string_lossy().contains(' '),
@@ -289,10 +267,7 @@ impl Block {
             for label in labels {
                 for mut inner in block.blocks(&label)? {
                     inner.name.clone_from(&block.name);
-                    all.push(Labelled {
-                        label: Some(label.clone()),
-                        block: inner,
-                    });
+                    all.push(Labelled { label: Some(label.clone()), block: inner });
                 }
             }
         }
@@ -310,8 +285,7 @@ impl Block {
     }
 
     pub(super) fn warn(&self, text: &str) {
-        self.report
-            .warn(self.line, &format!("{}: {text}", self.name));
+        self.report.warn(self.line, &format!("{}: {text}", self.name));
     }
 
     /// Whether a setting is a single value, and not a block or list.
@@ -339,9 +313,7 @@ pub(crate) fn duration(text: &str) -> Option<Duration> {
     while !rest.is_empty() {
         let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
         let (number, unit) = rest.split_at(digits);
-        let end = unit
-            .find(|c: char| c.is_ascii_digit())
-            .unwrap_or(unit.len());
+        let end = unit.find(|c: char| c.is_ascii_digit()).unwrap_or(unit.len());
         let (unit, after) = unit.split_at(end);
         let seconds = match unit {
             "ns" => 1e-9,
@@ -367,18 +339,10 @@ mod tests {
 
     #[test]
     fn durations_are_vaults() {
-        for (text, seconds) in [
-            ("90", 90.0),
-            ("30s", 30.0),
-            ("1h30m", 5400.0),
-            ("500ms", 0.5),
-            ("7d", 604_800.0),
-        ] {
-            assert_eq!(
-                duration(text),
-                Some(Duration::from_secs_f64(seconds)),
-                "{text}"
-            );
+        for (text, seconds) in
+            [("90", 90.0), ("30s", 30.0), ("1h30m", 5400.0), ("500ms", 0.5), ("7d", 604_800.0)]
+        {
+            assert_eq!(duration(text), Some(Duration::from_secs_f64(seconds)), "{text}");
         }
         for text in ["", "5x", "m", "-1s", "1h x"] {
             assert_eq!(duration(text), None, "{text}");

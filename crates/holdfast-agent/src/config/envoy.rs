@@ -61,8 +61,5 @@ pub(super) fn read(root: &mut Block) -> Result<Option<Envoy>, ConfigError> {
     }
     let address = listener::local(&mut block)?;
     block.end()?;
-    Ok(Some(Envoy {
-        address,
-        certificates,
-    }))
+    Ok(Some(Envoy { address, certificates }))
 }

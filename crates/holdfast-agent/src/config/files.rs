@@ -32,16 +32,10 @@ pub(super) fn read(paths: &[PathBuf], report: &mut Report) -> Result<Vec<Member>
             members.retain(|member| member.key != "exit_after_auth");
         }
         all.retain(|earlier| {
-            let mut later = members
-                .iter()
-                .filter(|_| !JOINED.contains(&earlier.key.as_str()));
+            let mut later = members.iter().filter(|_| !JOINED.contains(&earlier.key.as_str()));
             let later = later.find(|later| later.key == earlier.key);
             if let Some(later) = later.filter(|later| later.value != earlier.value) {
-                let text = format!(
-                    "{} is replaced by {}",
-                    earlier.key,
-                    report.place(later.line)
-                );
+                let text = format!("{} is replaced by {}", earlier.key, report.place(later.line));
                 report.warn(earlier.line, &text);
             }
             later.is_none()

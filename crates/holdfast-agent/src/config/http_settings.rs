@@ -20,11 +20,7 @@ const TRUSTED_PROXIES: [&str; 5] = [
     "x_forwarded_for_client_cert_header_decoders",
     "proxy_protocol_authorized_addrs",
 ];
-const CORS: [&str; 3] = [
-    "cors_enabled",
-    "cors_allowed_origins",
-    "cors_allowed_headers",
-];
+const CORS: [&str; 3] = ["cors_enabled", "cors_allowed_origins", "cors_allowed_headers"];
 const METRICS: [&str; 3] = ["telemetry", "profiling", "inflight_requests_logging"];
 const OF_SERVER: [&str; 3] = ["cluster_address", "purpose", "disable_request_limiter"];
 const UNENFORCED: [&str; 7] = [
@@ -56,11 +52,7 @@ impl HttpSettings {
         warn_of_server_keys(block);
         let mut time = |key| Ok(block.time(key)?.filter(|time| !time.is_zero()));
         let body_time = time("http_read_timeout")?;
-        let head = [
-            time("http_read_header_timeout")?,
-            time("http_idle_timeout")?,
-            body_time,
-        ];
+        let head = [time("http_read_header_timeout")?, time("http_idle_timeout")?, body_time];
         let response = [time("max_request_duration")?, time("http_write_timeout")?];
         let positive = |size: i64| usize::try_from(size).ok().filter(|size| *size > 0);
         Ok(Self {
@@ -90,10 +82,7 @@ fn warn_of_server_keys(block: &mut Block) {
     block.without_effect(&METRICS, "the agent has no metrics");
     block.without_effect(&OF_SERVER, "it is a setting of Vault's server");
     block.without_effect(&["tls_prefer_server_cipher_suites"], "it is obsolete");
-    block.without_effect(
-        &UNENFORCED,
-        "like Vault Agent, this one does not enforce it",
-    );
+    block.without_effect(&UNENFORCED, "like Vault Agent, this one does not enforce it");
 }
 
 fn response_headers(listener: &mut Block) -> Result<BTreeMap<String, HeaderMap>, ConfigError> {

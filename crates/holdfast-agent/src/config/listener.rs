@@ -22,15 +22,8 @@ pub(crate) struct Listener {
 }
 
 pub(crate) enum Address {
-    Tcp {
-        address: SocketAddr,
-        tls: Option<TlsFiles>,
-    },
-    Unix {
-        path: PathBuf,
-        mode: u32,
-        owner: Owner,
-    },
+    Tcp { address: SocketAddr, tls: Option<TlsFiles> },
+    Unix { path: PathBuf, mode: u32, owner: Owner },
 }
 
 /// Certificate and key in PEM.
@@ -94,19 +87,10 @@ pub(super) fn read(root: &mut Block) -> Result<Vec<Listener>, ConfigError> {
 }
 
 fn tcp(block: &mut Block) -> Result<Address, ConfigError> {
-    let address = block
-        .text("address")?
-        .unwrap_or_else(|| "127.0.0.1:8200".to_owned());
+    let address = block.text("address")?.unwrap_or_else(|| "127.0.0.1:8200".to_owned());
     // Go reads a port without a host as all addresses.
-    let host = if address.starts_with(':') {
-        "0.0.0.0"
-    } else {
-        ""
-    };
-    let address = format!("{host}{address}")
-        .to_socket_addrs()
-        .ok()
-        .and_then(|mut all| all.next());
+    let host = if address.starts_with(':') { "0.0.0.0" } else { "" };
+    let address = format!("{host}{address}").to_socket_addrs().ok().and_then(|mut all| all.next());
     let address = address.ok_or_else(|| block.invalid("address is not HOST:PORT"))?;
     let tls = tls(block, true)?;
     if tls.is_none() && !address.ip().is_loopback() {
@@ -212,19 +196,14 @@ pub(super) fn cache(root: &mut Block) -> Result<Option<(Cache, Option<TokenUse>)
         "reads see all earlier writes",
     );
     block.without_effect(
-        &[
-            "cache_static_secrets",
-            "static_secret_token_capability_refresh_interval",
-        ],
+        &["cache_static_secrets", "static_secret_token_capability_refresh_interval"],
         "secrets without a lease are only kept for outages, if outage_time is set",
     );
     let cache = Cache {
         bytes: match block.number("size_mib")? {
             None => CACHE_BYTES,
             Some(size) => {
-                let size = u64::try_from(size)
-                    .ok()
-                    .filter(|size| (1..=65536).contains(size));
+                let size = u64::try_from(size).ok().filter(|size| (1..=65536).contains(size));
                 size.ok_or_else(|| block.invalid("size_mib is 1 to 65536"))? * 1024 * 1024
             }
         },

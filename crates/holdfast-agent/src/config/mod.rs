@@ -154,10 +154,7 @@ impl Config {
             self.retries = Some(self.server.retries.unwrap_or(RETRIES));
         }
         if let Some(text) = block.text("lease_renewal_threshold")? {
-            let threshold = text
-                .parse()
-                .ok()
-                .filter(|part: &f64| *part > 0.0 && *part <= 1.0);
+            let threshold = text.parse().ok().filter(|part: &f64| *part > 0.0 && *part <= 1.0);
             let wrong = || block.invalid("lease_renewal_threshold is above 0 and at most 1");
             self.threshold = Some(threshold.ok_or_else(wrong)?);
         }
@@ -199,17 +196,10 @@ impl Config {
     /// Checks what concerns several blocks.
     fn check(&self, root: &Block) -> Result<(), ConfigError> {
         let refuse = |is_wrong: bool, what: &str| {
-            if is_wrong {
-                Err(root.invalid(what))
-            } else {
-                Ok(())
-            }
+            if is_wrong { Err(root.invalid(what)) } else { Ok(()) }
         };
         let has_templates = !self.templates.is_empty() || !self.env_templates.is_empty();
-        let wraps = self
-            .auto_auth
-            .as_ref()
-            .is_some_and(|auth| auth.wrap_ttl.is_some());
+        let wraps = self.auto_auth.as_ref().is_some_and(|auth| auth.wrap_ttl.is_some());
         refuse(
             self.exec.is_none() && !self.env_templates.is_empty(),
             "env_template needs an exec block with the command that gets the variables",
@@ -242,10 +232,7 @@ fn server(root: &mut Block) -> Result<Server, ConfigError> {
         return Ok(Server::default());
     };
     let addresses = vault.text("address")?.unwrap_or_default();
-    let addresses = addresses
-        .split(',')
-        .map(str::trim)
-        .filter(|address| !address.is_empty());
+    let addresses = addresses.split(',').map(str::trim).filter(|address| !address.is_empty());
     let authority = vault.file("ca_cert")?;
     let mut server = Server {
         addresses: addresses.map(str::to_owned).collect(),

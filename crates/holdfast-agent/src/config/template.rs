@@ -60,14 +60,8 @@ fn file(mut block: Block) -> Result<FileTemplate, ConfigError> {
     let destination = PathBuf::from(block.required("destination")?);
     let mut source = text(&mut block, &destination.display().to_string())?;
     source.source.destination = Some(destination.clone());
-    let user = block
-        .text("user")?
-        .or(block.text("uid")?)
-        .unwrap_or_default();
-    let group = block
-        .text("group")?
-        .or(block.text("gid")?)
-        .unwrap_or_default();
+    let user = block.text("user")?.or(block.text("uid")?).unwrap_or_default();
+    let group = block.text("group")?.or(block.text("gid")?).unwrap_or_default();
     let owner = Owner::parse(&user, &group).map_err(|error| block.invalid(&error))?;
     let mut command = block.command("command")?;
     let mut command_time = block.time("command_timeout")?;
@@ -135,14 +129,9 @@ fn text(block: &mut Block, name: &str) -> Result<TemplateText, ConfigError> {
     if file.is_some() == contents.is_some() {
         return Err(block.invalid("either source or contents is needed"));
     }
-    let (left, right) = (
-        block.text("left_delimiter")?,
-        block.text("right_delimiter")?,
-    );
+    let (left, right) = (block.text("left_delimiter")?, block.text("right_delimiter")?);
     let or = |given: Option<String>, default: &str| {
-        given
-            .filter(|text| !text.is_empty())
-            .unwrap_or_else(|| default.to_owned())
+        given.filter(|text| !text.is_empty()).unwrap_or_else(|| default.to_owned())
     };
     let mut denied = block.names("function_denylist")?;
     denied.extend(block.names("function_blacklist")?);
@@ -165,9 +154,7 @@ pub(super) fn variables(root: &mut Block) -> Result<Vec<EnvTemplate>, ConfigErro
     let mut templates: Vec<EnvTemplate> = Vec::new();
     for labelled in root.labelled("env_template")? {
         let mut block = labelled.block;
-        let variable = labelled
-            .label
-            .filter(|name| !name.is_empty() && !name.contains('='));
+        let variable = labelled.label.filter(|name| !name.is_empty() && !name.contains('='));
         let variable = variable.ok_or_else(|| {
             block.invalid("needs the name of a variable: env_template \"NAME\" {…}")
         })?;
@@ -192,17 +179,12 @@ pub(super) fn exec(root: &mut Block) -> Result<Option<Exec>, ConfigError> {
         Some("never") => false,
         Some(_) => return Err(block.invalid("restart_on_secret_changes is always or never")),
     };
-    let signal = block
-        .text("restart_stop_signal")?
-        .unwrap_or_else(|| "TERM".to_owned());
+    let signal = block.text("restart_stop_signal")?.unwrap_or_else(|| "TERM".to_owned());
     let stop_signal = signals::by_name(&signal);
     let exec = Exec {
         command,
         restarts,
-        output: [
-            block.file("child_process_stdout")?,
-            block.file("child_process_stderr")?,
-        ],
+        output: [block.file("child_process_stdout")?, block.file("child_process_stderr")?],
         stop_signal: stop_signal
             .ok_or_else(|| block.invalid("restart_stop_signal is not a signal"))?,
     };

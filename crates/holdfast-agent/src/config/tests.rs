@@ -46,33 +46,19 @@ fn typical_configuration_is_read() {
     let config = parse(TYPICAL).unwrap();
     assert_eq!(config.server.addresses, ["https://vault:8200"]);
     let auth = config.auto_auth.unwrap();
-    assert_eq!(
-        (auth.mount.as_str(), auth.namespace.as_str()),
-        ("auth/approle", "team")
-    );
-    assert!(matches!(
-        auth.method,
-        Method::AppRole { removes: false, .. }
-    ));
+    assert_eq!((auth.mount.as_str(), auth.namespace.as_str()), ("auth/approle", "team"));
+    assert!(matches!(auth.method, Method::AppRole { removes: false, .. }));
     assert_eq!(
         (auth.sinks[0].mode, auth.sinks[1].wrap_ttl),
         (Some(0o600), Some(Duration::from_mins(30)))
     );
-    assert_eq!(
-        (config.token_use, config.retries),
-        (TokenUse::Missing, Some(5))
-    );
+    assert_eq!((config.token_use, config.retries), (TokenUse::Missing, Some(5)));
     assert_eq!(config.interval, Duration::from_mins(10));
     assert_eq!(config.listeners.len(), 2);
-    let [one, two] = config.templates.as_slice() else {
-        panic!("two templates")
-    };
+    let [one, two] = config.templates.as_slice() else { panic!("two templates") };
     assert!(one.source.source.text.starts_with(b"{{ with secret"));
     assert_eq!(one.command.as_ref().unwrap().len(), 3);
-    assert_eq!(
-        (one.mode, one.command_time),
-        (Some(0o640), Duration::from_secs(5))
-    );
+    assert_eq!((one.mode, one.command_time), (Some(0o640), Duration::from_secs(5)));
     assert_eq!(two.command.as_ref().unwrap()[0], "sh");
 }
 
@@ -108,10 +94,7 @@ fn sinks_and_waits_are_read() {
         template { contents = "a" destination = "b" wait = "1s:3s" }"#,
     );
     let config = config.unwrap();
-    let waits = config
-        .templates
-        .iter()
-        .map(|one| (one.wait.min.as_secs(), one.wait.max.as_secs()));
+    let waits = config.templates.iter().map(|one| (one.wait.min.as_secs(), one.wait.max.as_secs()));
     assert_eq!(waits.collect::<Vec<_>>(), [(2, 8), (1, 3)]);
     assert_eq!(config.templates[0].source.source.denied, ["env", "sprig_*"]);
     let sink = &config.auto_auth.unwrap().sinks[0];
@@ -199,11 +182,8 @@ fn json_and_variables_are_read() {
     }"#;
     let config = parse(json).unwrap();
     assert_eq!(config.auto_auth.unwrap().sinks.len(), 2);
-    let names: Vec<&str> = config
-        .env_templates
-        .iter()
-        .map(|template| template.variable.as_str())
-        .collect();
+    let names: Vec<&str> =
+        config.env_templates.iter().map(|template| template.variable.as_str()).collect();
     assert_eq!(names, ["USER_NAME", "PASSWORD"]);
     assert!(config.exec.unwrap().restarts);
 }
@@ -216,10 +196,7 @@ fn unknown_and_unsupported_settings_are_reported() {
             "listener \"tcp\" { addres = \"x\" tls_disable = true }".to_owned(),
             "listener.addres: is not a known setting",
         ),
-        (
-            "nonsense = 1\nlistener \"unix\" { address = \"x\" }".to_owned(),
-            "line 1: nonsense",
-        ),
+        ("nonsense = 1\nlistener \"unix\" { address = \"x\" }".to_owned(), "line 1: nonsense"),
         (
             format!(
                 "{auth} sink \"file\" {{ dh_type = \"curve25519\" config {{ path = \"a\" }} }} }}"
@@ -238,14 +215,8 @@ fn unknown_and_unsupported_settings_are_reported() {
             "template { contents = \"a\" source = \"b\" destination = \"c\" }".to_owned(),
             "either source or contents",
         ),
-        (
-            "template { contents = \"a\" destination = \"c\" perms = \"999\" }".to_owned(),
-            "octal",
-        ),
-        (
-            "env_template \"A\" { contents = \"a\" }".to_owned(),
-            "needs an exec block",
-        ),
+        ("template { contents = \"a\" destination = \"c\" perms = \"999\" }".to_owned(), "octal"),
+        ("env_template \"A\" { contents = \"a\" }".to_owned(), "needs an exec block"),
         (
             "api_proxy { use_auto_auth_token = true } listener \"unix\" { address = \"x\" }"
                 .to_owned(),

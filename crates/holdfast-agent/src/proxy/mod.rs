@@ -115,10 +115,7 @@ impl Proxy {
             quit: Notify::new(),
             websockets: Arc::new(Semaphore::new(WEBSOCKETS_MAX)),
         };
-        Ok(Some(Self {
-            sockets,
-            shared: Arc::new(shared),
-        }))
+        Ok(Some(Self { sockets, shared: Arc::new(shared) }))
     }
 
     /// Serves until a client stops the agent.
@@ -156,9 +153,7 @@ async fn requests(stream: Stream, shared: Arc<Shared>, rules: Arc<Rules>) {
             if !is_read {
                 announce_close(&mut response);
             }
-            rules
-                .http
-                .add_headers(response.status(), response.headers_mut());
+            rules.http.add_headers(response.status(), response.headers_mut());
             Ok::<_, Infallible>(response)
         }
     });
@@ -194,10 +189,7 @@ impl Shared {
             protocol.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"websocket"));
         let upgrade = is_websocket.then(|| hyper::upgrade::on(&mut request));
         let (parts, body) = request.into_parts();
-        let has_header = parts
-            .headers
-            .get("x-vault-request")
-            .is_some_and(|value| value == "true");
+        let has_header = parts.headers.get("x-vault-request").is_some_and(|value| value == "true");
         if rules.requires_header && !has_header {
             return refusal(
                 StatusCode::PRECONDITION_FAILED,
@@ -205,10 +197,7 @@ impl Shared {
             );
         }
         if rules.http.requires_forwarded_for && !parts.headers.contains_key("x-forwarded-for") {
-            return refusal(
-                StatusCode::BAD_REQUEST,
-                "missing the header X-Forwarded-For",
-            );
+            return refusal(StatusCode::BAD_REQUEST, "missing the header X-Forwarded-For");
         }
         let tokens = [TOKEN, http::header::AUTHORIZATION].map(|name| parts.headers.get_all(name));
         let longest = tokens.into_iter().flatten().map(HeaderValue::len).max();
@@ -218,9 +207,8 @@ impl Shared {
         }
         let is_of_page = is_of_page(&parts.headers, rules.is_local);
         let path = parts.uri.path();
-        if let Some(own) = path
-            .strip_prefix("/agent/v1/")
-            .or_else(|| path.strip_prefix("/proxy/v1/"))
+        if let Some(own) =
+            path.strip_prefix("/agent/v1/").or_else(|| path.strip_prefix("/proxy/v1/"))
         {
             let can_quit = rules.can_quit && !is_of_page;
             return self.own(&parts.method, own, can_quit);
@@ -237,11 +225,7 @@ impl Shared {
         *is_read = true;
         let mut forward = Forward {
             method: parts.method,
-            target: parts
-                .uri
-                .path_and_query()
-                .map_or("/", |target| target.as_str())
-                .to_owned(),
+            target: parts.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
             headers: upstream::end_to_end(&parts.headers),
             body: body.to_bytes(),
         };
@@ -262,11 +246,7 @@ impl Shared {
         let Some(token) = token else {
             return self.send(forward, &mut upgrade).await;
         };
-        if forward
-            .headers
-            .get("x-holdfast-attempt")
-            .is_some_and(|attempt| attempt == "repeated")
-        {
+        if forward.headers.get("x-holdfast-attempt").is_some_and(|attempt| attempt == "repeated") {
             return refusal(StatusCode::SERVICE_UNAVAILABLE, OTHER_TOKEN);
         }
         set_token(&mut forward.headers, &token);
@@ -303,9 +283,9 @@ impl Shared {
         let is_wanted = match self.token_use {
             TokenUse::Never => false,
             // As in Vault Agent, an empty header is no token.
-            TokenUse::Missing => !headers
-                .iter()
-                .any(|(name, value)| is_credential(name) && !value.is_empty()),
+            TokenUse::Missing => {
+                !headers.iter().any(|(name, value)| is_credential(name) && !value.is_empty())
+            }
             TokenUse::Always => true,
         };
         if is_wanted && is_of_page {
@@ -409,11 +389,7 @@ pub(crate) fn refusal(status: StatusCode, error: &str) -> Response<Body> {
     let body = json!({ "errors": [error] }).to_string();
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    let answer = Answer {
-        status,
-        headers,
-        body: Bytes::from(body),
-    };
+    let answer = Answer { status, headers, body: Bytes::from(body) };
     answer.response()
 }
 

@@ -74,12 +74,9 @@ impl Upstream {
     }
 
     pub(super) async fn send(&self, forward: &Forward) -> Result<reqwest::Response, Unreachable> {
-        let request = http::Request::builder()
-            .method(&forward.method)
-            .uri(&forward.target);
-        let mut request = request
-            .body(forward.body.clone())
-            .map_err(|_| Unreachable { was_sent: false })?;
+        let request = http::Request::builder().method(&forward.method).uri(&forward.target);
+        let mut request =
+            request.body(forward.body.clone()).map_err(|_| Unreachable { was_sent: false })?;
         request.headers_mut().clone_from(&forward.headers);
         let response = timeout(ANSWER_TIME, self.0.forward(request)).await;
         response.or(Err(LOST))?.map_err(|error| {
@@ -132,11 +129,7 @@ pub(super) async fn whole(response: reqwest::Response) -> Result<Answer, Unreach
     let Ok(Ok(body)) = timeout(ANSWER_TIME, body).await else {
         return Err(LOST);
     };
-    Ok(Answer {
-        status,
-        headers,
-        body: body.to_bytes(),
-    })
+    Ok(Answer { status, headers, body: body.to_bytes() })
 }
 
 #[cfg(test)]
@@ -147,21 +140,12 @@ mod tests {
     #[test]
     fn headers_of_the_connection_are_removed() {
         let mut headers = HeaderMap::new();
-        for (name, value) in [
-            ("connection", "close, x-hop"),
-            ("x-hop", "1"),
-            ("host", "a"),
-            ("x-vault-token", "t"),
-        ] {
-            headers.insert(
-                HeaderName::from_static(name),
-                HeaderValue::from_static(value),
-            );
+        for (name, value) in
+            [("connection", "close, x-hop"), ("x-hop", "1"), ("host", "a"), ("x-vault-token", "t")]
+        {
+            headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
         }
         let left = end_to_end(&headers);
-        assert_eq!(
-            left.keys().map(HeaderName::as_str).collect::<Vec<_>>(),
-            ["x-vault-token"]
-        );
+        assert_eq!(left.keys().map(HeaderName::as_str).collect::<Vec<_>>(), ["x-vault-token"]);
     }
 }

@@ -227,10 +227,7 @@ impl Sources {
     async fn adopt(&self, client: &Client, query: &Query, body: Json) -> Result<Entry, FetchError> {
         let pem = body["data"]["certificate"].as_str().unwrap_or_default();
         let standing = client.keep_certificate(query.path(), pem, self.options(query));
-        let renewal = match standing
-            .await
-            .map_err(|error| Failed::Call(error).at(query))?
-        {
+        let renewal = match standing.await.map_err(|error| Failed::Call(error).at(query))? {
             CertificateStanding::Trusted(renewal) => renewal,
             CertificateStanding::Distrusted => return self.fetch(client, query).await,
             // Only a new certificate shows which issuer the role uses now.
@@ -273,9 +270,7 @@ impl Sources {
             && self.is_static_role(query, &entry)
             && !client.has_limited_token()
         {
-            entry.due = entry
-                .due
-                .min(entry.read + pause::half_random(CHECK_INTERVAL));
+            entry.due = entry.due.min(entry.read + pause::half_random(CHECK_INTERVAL));
             entry.is_urgent = true;
         }
         Ok(entry)
@@ -303,15 +298,13 @@ impl Sources {
         let request = match query {
             Query::Read(_) => {
                 let request = Request::get(&self.mounts.route(client, path, "data").await?);
-                version.into_iter().fold(request, |request, version| {
-                    request.query("version", version)
-                })
+                version
+                    .into_iter()
+                    .fold(request, |request, version| request.query("version", version))
             }
             Query::Get(_, parameters) => {
                 let request = Request::get(&self.mounts.route(client, path, "data").await?);
-                parameters
-                    .iter()
-                    .fold(request, |request, (name, value)| request.query(name, value))
+                parameters.iter().fold(request, |request, (name, value)| request.query(name, value))
             }
             Query::List(_) => Request::list(&self.mounts.route(client, path, "metadata").await?),
             Query::Write(_, fields) => {
@@ -338,9 +331,7 @@ impl Sources {
 
     fn entry(&self, query: &Query, body: Json, renewal: Option<Renewal>) -> Entry {
         let renewal = renewal.map(Arc::new);
-        let lease = renewal
-            .as_ref()
-            .and_then(|renewal| Lease::of(&body, renewal));
+        let lease = renewal.as_ref().and_then(|renewal| Lease::of(&body, renewal));
         let interval = self.interval.unwrap_or(IDLE);
         let part = |life: Duration| life.mul_f64(self.threshold.unwrap_or(THRESHOLD));
         let issued = match query {
@@ -394,10 +385,7 @@ impl Sources {
             return;
         };
         let body = json!({ "lease_id": lease.id });
-        match client
-            .call(Request::post("sys/leases/revoke", body).repeatable())
-            .await
-        {
+        match client.call(Request::post("sys/leases/revoke", body).repeatable()).await {
             // It has ended before.
             Err(error) if error.status() != Some(400) => {
                 tracing::warn!(%error, "cannot revoke a lease, it will expire");
@@ -463,9 +451,7 @@ fn content(body: &Json) -> Json {
 /// The fields of a secret: its current version, if it has versions.
 pub(crate) fn fields(body: &Json) -> Option<&Map<String, Json>> {
     let data = &body["data"];
-    let version = data["data"]
-        .as_object()
-        .filter(|_| data["metadata"].is_object());
+    let version = data["data"].as_object().filter(|_| data["metadata"].is_object());
     version.or_else(|| data.as_object())
 }
 

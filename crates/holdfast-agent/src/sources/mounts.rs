@@ -38,10 +38,7 @@ impl Mounts {
                 Err(error) => return Err(error),
             },
         };
-        let inner = path
-            .strip_prefix(mount.as_str())
-            .unwrap_or_default()
-            .trim_matches('/');
+        let inner = path.strip_prefix(mount.as_str()).unwrap_or_default().trim_matches('/');
         let has_kind = match (kind, inner.split_once('/')) {
             ("metadata", _) => is_below(inner, kind),
             (_, Some((first, _))) => ["data", "metadata", "subkeys"].contains(&first),
@@ -50,9 +47,7 @@ impl Mounts {
         if version < 2 || has_kind {
             return Ok(path.to_owned());
         }
-        Ok(format!("{mount}/{kind}/{inner}")
-            .trim_matches('/')
-            .to_owned())
+        Ok(format!("{mount}/{kind}/{inner}").trim_matches('/').to_owned())
     }
 
     /// A path without the `data` or `metadata` that KV version 2 has after the mount. `None` if it is in no known KV mount.
@@ -142,10 +137,7 @@ mod tests {
         let common = |paths: &[&str]| common_path(paths.iter().map(|path| (*path).to_owned()));
         assert_eq!(common(&[]), None);
         assert_eq!(common(&["secret/app/db"]).unwrap(), "secret/app/db");
-        assert_eq!(
-            common(&["secret/app/db", "secret/app/dc"]).unwrap(),
-            "secret/app"
-        );
+        assert_eq!(common(&["secret/app/db", "secret/app/dc"]).unwrap(), "secret/app");
         assert_eq!(common(&["secret/a", "old/a"]).unwrap(), "");
     }
 }

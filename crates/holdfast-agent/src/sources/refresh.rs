@@ -40,11 +40,7 @@ impl Sources {
                 let secrets = entries.keys().filter_map(|query| self.secret(query));
                 let renewals = entries.values().filter_map(|entry| entry.renewal.as_ref());
                 let ends: FuturesUnordered<_> = renewals.map(|one| one.end_signal()).collect();
-                (
-                    idle.map(|entry| entry.due).min(),
-                    common_path(secrets),
-                    ends,
-                )
+                (idle.map(|entry| entry.due).min(), common_path(secrets), ends)
             };
             if watch.is_none() || watched != secrets {
                 let client = self.login.client().await;

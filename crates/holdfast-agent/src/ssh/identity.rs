@@ -52,9 +52,7 @@ pub(super) async fn versions(client: &Client, path: &str) -> Result<Vec<Identity
     let latest = number("latest_version");
     let mut versions = Vec::new();
     for version in (first.max(1)..=latest).rev().take(VERSIONS_MAX) {
-        let public = data
-            .get("keys")
-            .and_then(|keys| keys.get(version.to_string()));
+        let public = data.get("keys").and_then(|keys| keys.get(version.to_string()));
         let public = public.and_then(|public| public["public_key"].as_str());
         let key = public.and_then(parse).ok_or_else(|| {
             let text = "is not a key for SSH, which needs the type ed25519, ecdsa-… or rsa-…";
@@ -68,9 +66,7 @@ pub(super) async fn versions(client: &Client, path: &str) -> Result<Vec<Identity
         });
     }
     if versions.is_empty() {
-        return Err(Error::invalid(format!(
-            "{path} has no version that can sign"
-        )));
+        return Err(Error::invalid(format!("{path} has no version that can sign")));
     }
     Ok(versions)
 }
@@ -182,9 +178,7 @@ fn algorithm(key: &KeyData, flags: u32) -> Result<(Algorithm, &'static str), Err
                 _ if flags & RSA_SHA2_512 != 0 => (HashAlg::Sha512, "sha2-512"),
                 _ if flags & RSA_SHA2_256 != 0 => (HashAlg::Sha256, "sha2-256"),
                 _ => {
-                    return Err(Error::invalid(
-                        "an SSH client asked for SHA-1, which is not safe",
-                    ));
+                    return Err(Error::invalid("an SSH client asked for SHA-1, which is not safe"));
                 }
             };
             return Ok((Algorithm::Rsa { hash: Some(hash) }, name));
@@ -216,12 +210,7 @@ mod tests {
     fn only_paths_of_keys_are_accepted() {
         assert_eq!(sign_path("transit/keys/anna").unwrap(), "transit/sign/anna");
         assert_eq!(sign_path("/a/keys/keys/b/").unwrap(), "a/keys/sign/b");
-        for bad in [
-            "transit/anna",
-            "keys/anna",
-            "transit/keys/",
-            "transit/keys/a/config",
-        ] {
+        for bad in ["transit/anna", "keys/anna", "transit/keys/", "transit/keys/a/config"] {
             assert!(sign_path(bad).is_err(), "{bad}");
         }
     }
@@ -233,9 +222,6 @@ mod tests {
         let key = KeyData::Rsa(key);
         assert!(algorithm(&key, 0).is_err());
         assert_eq!(algorithm(&key, RSA_SHA2_256).unwrap().1, "sha2-256");
-        assert_eq!(
-            algorithm(&key, RSA_SHA2_256 | RSA_SHA2_512).unwrap().1,
-            "sha2-512"
-        );
+        assert_eq!(algorithm(&key, RSA_SHA2_256 | RSA_SHA2_512).unwrap().1, "sha2-512");
     }
 }

@@ -95,11 +95,7 @@ impl SshAgent {
         let own = directory.as_ref().map(|dir| dir.path().join("agent.sock"));
         let path = std::path::absolute(socket.or(own).unwrap_or_default());
         let path = path.map_err(Error::io("use the path of the socket"))?;
-        let address = Address::Unix {
-            path: path.clone(),
-            mode: 0o600,
-            owner: Owner::default(),
-        };
+        let address = Address::Unix { path: path.clone(), mode: 0o600, owner: Owner::default() };
         Ok(Self {
             client,
             keys,
@@ -302,10 +298,7 @@ mod tests {
 
     #[tokio::test]
     async fn long_messages_end_the_connection() {
-        let keys = SshKeys {
-            paths: Vec::new(),
-            certificate: None,
-        };
+        let keys = SshKeys { paths: Vec::new(), certificate: None };
         let (_sender, login) = Login::channel();
         let (mut client, server) = tokio::io::duplex(64);
         let served = async { answer_all(Box::new(server), &keys, &login).await };

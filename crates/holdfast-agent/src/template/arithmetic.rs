@@ -4,21 +4,11 @@ use super::library::{Pure, done};
 use holdfast_template::{Call, Outcome, Value};
 
 pub(super) const ALL: &[Pure] = &[
-    ("add", "aa", |c| {
-        calculate(c, i128::checked_add, |a, b| Some(a + b))
-    }),
-    ("subtract", "aa", |c| {
-        calculate(c, i128::checked_sub, |a, b| Some(a - b))
-    }),
-    ("multiply", "aa", |c| {
-        calculate(c, i128::checked_mul, |a, b| Some(a * b))
-    }),
-    ("divide", "aa", |c| {
-        calculate(c, i128::checked_div, |a, b| Some(a / b))
-    }),
-    ("modulo", "aa", |c| {
-        calculate(c, i128::checked_rem, |_, _| None)
-    }),
+    ("add", "aa", |c| calculate(c, i128::checked_add, |a, b| Some(a + b))),
+    ("subtract", "aa", |c| calculate(c, i128::checked_sub, |a, b| Some(a - b))),
+    ("multiply", "aa", |c| calculate(c, i128::checked_mul, |a, b| Some(a * b))),
+    ("divide", "aa", |c| calculate(c, i128::checked_div, |a, b| Some(a / b))),
+    ("modulo", "aa", |c| calculate(c, i128::checked_rem, |_, _| None)),
     ("minimum", "aa", |c| choose(c, |a, b| a < b)),
     ("maximum", "aa", |c| choose(c, |a, b| a > b)),
 ];

@@ -15,21 +15,11 @@ use std::rc::Rc;
 
 pub(super) const ALL: &[Pure] = &[
     ("base64Encode", "s", |c| done(STANDARD.encode(c.bytes(0)))),
-    ("base64URLEncode", "s", |c| {
-        done(URL_SAFE.encode(c.bytes(0)))
-    }),
-    ("base64Decode", "s", |c| {
-        text::from_base64(c, &alphabet::STANDARD)
-    }),
-    ("base64URLDecode", "s", |c| {
-        text::from_base64(c, &alphabet::URL_SAFE)
-    }),
-    ("md5sum", "s", |c| {
-        done(hex::encode(Md5::digest(c.bytes(0))))
-    }),
-    ("sha256Hex", "s", |c| {
-        done(hex::encode(Sha256::digest(c.bytes(0))))
-    }),
+    ("base64URLEncode", "s", |c| done(URL_SAFE.encode(c.bytes(0)))),
+    ("base64Decode", "s", |c| text::from_base64(c, &alphabet::STANDARD)),
+    ("base64URLDecode", "s", |c| text::from_base64(c, &alphabet::URL_SAFE)),
+    ("md5sum", "s", |c| done(hex::encode(Md5::digest(c.bytes(0))))),
+    ("sha256Hex", "s", |c| done(hex::encode(Sha256::digest(c.bytes(0))))),
     ("hmacSHA256Hex", "ss", hmac),
     ("trim", "ss", text::trim),
     ("trimPrefix", "ss", text::trim_prefix),
@@ -40,18 +30,14 @@ pub(super) const ALL: &[Pure] = &[
     ("toTitle", "s", title),
     ("indent", "is", indent),
     ("replaceAll", "sss", text::replace),
-    ("split", "ss", |c| {
-        Ok(Value::list(ListKind::Texts, parts(c, 1)?))
-    }),
+    ("split", "ss", |c| Ok(Value::list(ListKind::Texts, parts(c, 1)?))),
     ("splitToMap", "sss", split_to_map),
     ("join", "st", |c| {
         let items: Vec<&[u8]> = c.list(1)?.iter().filter_map(Value::bytes).collect();
         done(items.join(c.bytes(0)))
     }),
     ("in", "aa", |c| done(contains(&c.value(0), &c.value(1))?)),
-    ("contains", "aa", |c| {
-        done(contains(&c.value(1), &c.value(0))?)
-    }),
+    ("contains", "aa", |c| done(contains(&c.value(1), &c.value(0))?)),
     ("containsAll", "la", |c| done(!found(c)?.contains(&false))),
     ("containsAny", "la", |c| done(found(c)?.contains(&true))),
     ("containsNone", "la", |c| done(!found(c)?.contains(&true))),
@@ -67,12 +53,8 @@ pub(super) const ALL: &[Pure] = &[
         "" | "0" | "f" | "F" | "false" | "FALSE" | "False" => done(false),
         _ => Err("the text is not a boolean".into()),
     }),
-    ("parseFloat", "s", |c| {
-        done(parsed(c.text(0)?, text::float)?)
-    }),
-    ("parseInt", "s", |c| {
-        Ok(Value::Int64(parsed(c.text(0)?, |text| text.parse().ok())?))
-    }),
+    ("parseFloat", "s", |c| done(parsed(c.text(0)?, text::float)?)),
+    ("parseInt", "s", |c| Ok(Value::Int64(parsed(c.text(0)?, |text| text.parse().ok())?))),
     ("parseUint", "s", |c| {
         let parse = |text: &str| text.parse().ok().filter(|_| !text.starts_with('+'));
         Ok(Value::Uint(parsed(c.text(0)?, parse)?))
@@ -81,12 +63,8 @@ pub(super) const ALL: &[Pure] = &[
     ("parseYAML", "s", |c| document(c, yaml::read)),
     ("toJSON", "a", |c| json::write(c, Style::Compact, true)),
     ("toJSONPretty", "a", |c| json::write(c, Style::Pretty, true)),
-    ("toUnescapedJSON", "a", |c| {
-        json::write(c, Style::Compact, false)
-    }),
-    ("toUnescapedJSONPretty", "a", |c| {
-        json::write(c, Style::Pretty, false)
-    }),
+    ("toUnescapedJSON", "a", |c| json::write(c, Style::Compact, false)),
+    ("toUnescapedJSONPretty", "a", |c| json::write(c, Style::Pretty, false)),
     ("toYAML", "a", |c| yaml::write(&c.value(0))),
     ("toTOML", "a", |c| toml::write(&c.value(0))),
 ];
@@ -94,9 +72,7 @@ pub(super) const ALL: &[Pure] = &[
 fn hmac(call: &Call<'_>) -> Outcome {
     let mac = Hmac::<Sha256>::new_from_slice(call.bytes(1));
     let mac = mac.map_err(|_| "the key cannot be used")?;
-    done(hex::encode(
-        mac.chain_update(call.bytes(0)).finalize().into_bytes(),
-    ))
+    done(hex::encode(mac.chain_update(call.bytes(0)).finalize().into_bytes()))
 }
 
 /// Words are those of Unicode: digits, `_` and a single `'`, `.` or `:` do not end one.

@@ -27,14 +27,10 @@ pub(super) const ALL: &[Hosted] = &[
     ("writeToFile", "ssssss*", write_file),
     ("plugin", "ss*", plugin),
     ("env", "s", |_, c| done(variable(c).unwrap_or_default())),
-    ("envOrDefault", "ss", |_, c| {
-        Ok(variable(c).map_or(c.value(1), Value::from))
-    }),
-    ("mustEnv", "s", |_, c| {
-        match variable(c).filter(|value| !value.is_empty()) {
-            Some(value) => done(value),
-            None => Err(format!("the environment variable {} is empty", c.text(0)?).into()),
-        }
+    ("envOrDefault", "ss", |_, c| Ok(variable(c).map_or(c.value(1), Value::from))),
+    ("mustEnv", "s", |_, c| match variable(c).filter(|value| !value.is_empty()) {
+        Some(value) => done(value),
+        None => Err(format!("the environment variable {} is empty", c.text(0)?).into()),
     }),
     ("timestamp", "s*", |_, c| timestamp(c)),
 ];
@@ -136,9 +132,7 @@ fn read_file(host: &Host, call: &Call<'_>) -> Outcome {
         return Err(format!("{path} is outside of sandbox_path").into());
     }
     let mut content = Vec::new();
-    let mut file = std::fs::File::open(real)
-        .map_err(cannot)?
-        .take(FILE_BYTES_MAX + 1);
+    let mut file = std::fs::File::open(real).map_err(cannot)?.take(FILE_BYTES_MAX + 1);
     file.read_to_end(&mut content).map_err(cannot)?;
     if file.limit() == 0 {
         return Err(format!("{path} is larger than 32 MiB").into());
@@ -171,14 +165,7 @@ fn write_file(host: &Host, call: &Call<'_>) -> Outcome {
     };
     content.extend(added);
     content.extend(flags.contains("newline").then_some(b'\n'));
-    files.insert(
-        path,
-        File {
-            content,
-            mode,
-            owner,
-        },
-    );
+    files.insert(path, File { content, mode, owner });
     done("")
 }
 
@@ -189,9 +176,7 @@ fn plugin(host: &Host, call: &Call<'_>) -> Outcome {
         return done("");
     }
     let arguments = call.rest(1).iter().filter_map(Value::bytes);
-    let arguments = arguments
-        .map(<[u8]>::trim_ascii)
-        .filter(|one| !one.is_empty());
+    let arguments = arguments.map(<[u8]>::trim_ascii).filter(|one| !one.is_empty());
     let mut command = tokio::process::Command::new(name);
     command.args(arguments.map(os_string));
     command.stdin(Stdio::null()).kill_on_drop(true);

@@ -21,9 +21,7 @@ pub(super) fn of_secret(json: &Json) -> Outcome {
 /// A document, whose numbers become floats.
 pub(super) fn read(text: &str) -> Outcome {
     let json: Json = serde_json::from_str(text).map_err(|_| "the text is not JSON")?;
-    convert(&json, |digits| {
-        done(text::float(digits).ok_or("a number is too large")?)
-    })
+    convert(&json, |digits| done(text::float(digits).ok_or("a number is too large")?))
 }
 
 fn convert(json: &Json, number: fn(&str) -> Outcome) -> Outcome {
@@ -52,11 +50,7 @@ pub(super) fn members(value: &Value) -> Option<Vec<(Text, Value)>> {
         Value::Map(map) => Some(map.entries()),
         Value::Struct(value) => {
             let fields = value.fields.iter();
-            Some(
-                fields
-                    .map(|(name, field)| (name.as_bytes().into(), field.clone()))
-                    .collect(),
-            )
+            Some(fields.map(|(name, field)| (name.as_bytes().into(), field.clone())).collect())
         }
         _ => None,
     }
@@ -76,11 +70,7 @@ pub(super) fn as_number(value: &Value) -> Value {
 /// Writes the first argument.
 pub(super) fn write(call: &Call<'_>, style: Style, escapes_html: bool) -> Outcome {
     call.value(0).check_depth()?;
-    let mut writer = Writer {
-        out: String::new(),
-        style,
-        escapes_html,
-    };
+    let mut writer = Writer { out: String::new(), style, escapes_html };
     writer.value(&call.value(0), 0)?;
     done(writer.out)
 }
@@ -133,11 +123,7 @@ impl Writer {
             self.line(depth + 1);
             if let Some(key) = key {
                 self.text(key);
-                self.out += if self.style == Style::Pretty {
-                    ": "
-                } else {
-                    ":"
-                };
+                self.out += if self.style == Style::Pretty { ": " } else { ":" };
             }
             self.value(item, depth + 1)?;
         }

@@ -12,20 +12,12 @@ pub(super) const ALL: &[Pure] = &[
 
 pub(super) const SCRATCH: &[Hosted] = &[
     ("scratch", "", |_, _| Ok(Value::Opaque("Scratch"))),
-    ("Scratch.Key", "as", |h, c| {
-        done(h.scratch.get(c.bytes(1)).is_some())
-    }),
-    ("Scratch.Get", "as", |h, c| {
-        Ok(h.scratch.get(c.bytes(1)).unwrap_or(Value::Nil))
-    }),
+    ("Scratch.Key", "as", |h, c| done(h.scratch.get(c.bytes(1)).is_some())),
+    ("Scratch.Get", "as", |h, c| Ok(h.scratch.get(c.bytes(1)).unwrap_or(Value::Nil))),
     ("Scratch.Set", "asa", |h, c| set(&h.scratch, c, 1, true)),
     ("Scratch.SetX", "asa", |h, c| set(&h.scratch, c, 1, false)),
-    ("Scratch.MapSet", "assa", |h, c| {
-        set(&inner(&h.scratch, c.bytes(1))?, c, 2, true)
-    }),
-    ("Scratch.MapSetX", "assa", |h, c| {
-        set(&inner(&h.scratch, c.bytes(1))?, c, 2, false)
-    }),
+    ("Scratch.MapSet", "assa", |h, c| set(&inner(&h.scratch, c.bytes(1))?, c, 2, true)),
+    ("Scratch.MapSetX", "assa", |h, c| set(&inner(&h.scratch, c.bytes(1))?, c, 2, false)),
     ("Scratch.MapValues", "as", map_values),
 ];
 

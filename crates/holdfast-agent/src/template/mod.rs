@@ -64,10 +64,7 @@ pub(crate) struct RenderError {
 
 impl RenderError {
     pub(crate) fn new(text: impl ToString, is_temporary: bool) -> Self {
-        Self {
-            text: text.to_string(),
-            is_temporary,
-        }
+        Self { text: text.to_string(), is_temporary }
     }
 }
 
@@ -82,10 +79,7 @@ impl Source {
             Ok(text) => text.as_bytes().to_vec(),
             // Actions in UTF-32 or damaged UTF-16 would be copied instead of run.
             Err(error) if hides_actions() => return Err(error),
-            Err(_) => bytes
-                .strip_prefix(b"\xef\xbb\xbf")
-                .unwrap_or(bytes)
-                .to_vec(),
+            Err(_) => bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes).to_vec(),
         };
         Ok(())
     }
@@ -116,14 +110,7 @@ impl Source {
     /// The arguments of each `pkiCert`, as they are written.
     pub(crate) fn certificates(&self) -> impl Iterator<Item = &str> {
         let calls = self.actions();
-        calls.filter_map(|action| {
-            action
-                .split_once("pkiCert")?
-                .1
-                .split(')')
-                .next()
-                .map(str::trim)
-        })
+        calls.filter_map(|action| action.split_once("pkiCert")?.1.split(')').next().map(str::trim))
     }
 
     /// Whether a certificate is of no use without this field. Vault Agent would write an empty file.

@@ -6,9 +6,7 @@ use regex::{NoExpand, Regex};
 
 pub(super) const ALL: &[Pure] = &[
     ("regexMatch", "ss", is_match),
-    ("regexReplaceAll", "sss", |c| {
-        done(&*regex(c)?.replace_all(c.text(2)?, c.text(1)?))
-    }),
+    ("regexReplaceAll", "sss", |c| done(&*regex(c)?.replace_all(c.text(2)?, c.text(1)?))),
 ];
 
 pub(super) const SPRIG: &[Pure] = &[
@@ -24,11 +22,9 @@ pub(super) const SPRIG: &[Pure] = &[
     ("regexReplaceAll mustRegexReplaceAll", "sss", |c| {
         done(&*regex(c)?.replace_all(c.text(1)?, c.text(2)?))
     }),
-    (
-        "regexReplaceAllLiteral mustRegexReplaceAllLiteral",
-        "sss",
-        |c| done(&*regex(c)?.replace_all(c.text(1)?, NoExpand(c.text(2)?))),
-    ),
+    ("regexReplaceAllLiteral mustRegexReplaceAllLiteral", "sss", |c| {
+        done(&*regex(c)?.replace_all(c.text(1)?, NoExpand(c.text(2)?)))
+    }),
     ("regexSplit mustRegexSplit", "ssi", split),
     ("regexQuoteMeta", "s", |c| {
         let mut out = Vec::new();
@@ -67,11 +63,7 @@ fn split(call: &Call<'_>) -> Outcome {
         parts.push(&text[start..]);
     }
     let parts = Value::list(ListKind::Texts, parts);
-    Ok(if limit == 0 {
-        parts.nil_if_empty()
-    } else {
-        parts
-    })
+    Ok(if limit == 0 { parts.nil_if_empty() } else { parts })
 }
 
 fn regex(call: &Call<'_>) -> Result<Regex, &'static str> {
@@ -114,9 +106,7 @@ fn translate(pattern: &str) -> Option<String> {
             '[' if !is_in_class => {
                 is_in_class = true;
                 out.push('[');
-                let start = ["^]", "^", "]"]
-                    .into_iter()
-                    .find(|one| rest.starts_with(one));
+                let start = ["^]", "^", "]"].into_iter().find(|one| rest.starts_with(one));
                 copied = start.map_or(0, str::len);
             }
             '[' if rest.starts_with(':') && rest.contains(":]") => {

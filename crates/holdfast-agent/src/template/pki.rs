@@ -86,10 +86,7 @@ impl Bundle {
             let key_id = key_id.map(|one| one.value).unwrap_or_default();
             self.issuer = [parsed.issuer().as_raw(), key_id].concat();
             let validity = parsed.validity();
-            self.validity = Some((
-                validity.not_before.timestamp(),
-                validity.not_after.timestamp(),
-            ));
+            self.validity = Some((validity.not_before.timestamp(), validity.not_after.timestamp()));
             self.certificate = pem;
         }
         Some(())

@@ -20,9 +20,7 @@ pub(super) const ALL: &[Hosted] = &[
     ("json.Number.String", "a", |_, c| done(c.bytes(0))),
     ("json.Number.Int64", "a", |_, c| {
         let number = c.text(0)?.parse();
-        Ok(Value::Int64(
-            number.map_err(|_| "the number is not an integer")?,
-        ))
+        Ok(Value::Int64(number.map_err(|_| "the number is not an integer")?))
     }),
     ("json.Number.Float64", "a", |_, c| {
         done(super::text::float(c.text(0)?).ok_or("the number is too large")?)
@@ -56,11 +54,7 @@ fn url(text: &str) -> Result<(String, Pairs), &'static str> {
     let text = text.trim().split('#').next().unwrap_or_default();
     let (start, query) = text.split_once('?').unwrap_or((text, ""));
     let mut pairs = Vec::new();
-    for pair in query
-        .replace('+', " ")
-        .split('&')
-        .filter(|pair| !pair.is_empty())
-    {
+    for pair in query.replace('+', " ").split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         pairs.push((sprig::unescaped(name)?, sprig::unescaped(value)?));
     }
@@ -109,19 +103,14 @@ fn certificate(host: &Host, call: &Call<'_>) -> Outcome {
     let query = Query::Certificate {
         path: url(call.text(0)?)?.0,
         fields,
-        file: source
-            .destination
-            .clone()
-            .filter(|_| !source.shares_certificate),
+        file: source.destination.clone().filter(|_| !source.shares_certificate),
     };
     let written = source.destination.as_deref().and_then(Bundle::of_file);
     let written = written.filter(|bundle| {
         (!bundle.key.is_empty() || !source.needs(".Key"))
             && (!bundle.chain.is_empty() || !source.needs(".CA"))
             && bundle.is_for(name.as_deref())
-            && bundle
-                .time_left(host.sources.threshold())
-                .is_some_and(|left| !left.is_zero())
+            && bundle.time_left(host.sources.threshold()).is_some_and(|left| !left.is_zero())
     });
     if let Some(written) = written {
         let offer = host.sources.offer(&query, written.to_response());
@@ -137,10 +126,7 @@ fn certificate(host: &Host, call: &Call<'_>) -> Outcome {
             ("Cert", bundle.certificate.as_str().into()),
             ("Key", bundle.key.as_str().into()),
             ("CA", chain().next().unwrap_or_default().into()),
-            (
-                "CAChain",
-                Value::list(ListKind::Texts, chain()).nil_if_empty(),
-            ),
+            ("CAChain", Value::list(ListKind::Texts, chain()).nil_if_empty()),
         ];
         Ok(Value::structure("dependency.PemEncoded", fields))
     })
@@ -190,10 +176,7 @@ fn auth(auth: &Json) -> Value {
         ("ClientToken", text(&auth["client_token"])),
         ("Accessor", text(&auth["accessor"])),
         ("Policies", texts(&auth["policies"])),
-        (
-            "Metadata",
-            Value::Map(Map::new(MapKind::Texts, metadata)).nil_if_empty(),
-        ),
+        ("Metadata", Value::Map(Map::new(MapKind::Texts, metadata)).nil_if_empty()),
         ("LeaseDuration", int(&auth["lease_duration"])),
         ("Renewable", (auth["renewable"] == true).into()),
     ];

@@ -84,11 +84,7 @@ pub(super) fn integer(text: &str) -> Option<i128> {
         return None;
     }
     let magnitude = i128::from_str_radix(&digits.replace('_', ""), radix).ok()?;
-    Some(if text.starts_with('-') {
-        -magnitude
-    } else {
-        magnitude
-    })
+    Some(if text.starts_with('-') { -magnitude } else { magnitude })
 }
 
 /// A float. One that is too large is an error, not infinity.

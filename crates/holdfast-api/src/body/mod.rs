@@ -166,9 +166,7 @@ impl BodyBudget {
             };
             let is_tiny =
                 body.size_hint().exact().is_some() && declared <= self.limits.tiny_body_bytes;
-            let slot = pool
-                .take(source)
-                .or_else(|| is_tiny.then(|| self.tiny.take(source))?);
+            let slot = pool.take(source).or_else(|| is_tiny.then(|| self.tiny.take(source))?);
             Arriving::Small(slot.ok_or_else(no_memory)?)
         };
         // A request that waits for its body uses memory, too.
@@ -190,10 +188,7 @@ impl BodyBudget {
         } else {
             memory.keep()?
         };
-        Ok(Whole {
-            bytes: bytes.freeze(),
-            memory: Arc::new(memory),
-        })
+        Ok(Whole { bytes: bytes.freeze(), memory: Arc::new(memory) })
     }
 
     /// Only the shares in use are stored.
@@ -201,11 +196,7 @@ impl BodyBudget {
         let units = (self.limits.body_bytes_total / UNIT_BYTES).div_ceil(2);
         let mut shares = self.large_per_source.lock();
         shares.retain(|_, share| Arc::strong_count(share) > 1);
-        Arc::clone(
-            shares
-                .entry(source)
-                .or_insert_with(|| Arc::new(Semaphore::new(units))),
-        )
+        Arc::clone(shares.entry(source).or_insert_with(|| Arc::new(Semaphore::new(units))))
     }
 
     fn length_max(&self, class: BodyClass) -> usize {
@@ -231,10 +222,8 @@ impl BodyBudget {
             let taken = from.try_acquire_many_owned(more);
             taken.map_err(|_| no_memory())
         };
-        let mut units = Units {
-            share: take(self.share_of(source))?,
-            all: take(Arc::clone(&self.large))?,
-        };
+        let mut units =
+            Units { share: take(self.share_of(source))?, all: take(Arc::clone(&self.large))? };
         if let Some(held) = held {
             units.all.merge(held.all);
             units.share.merge(held.share);
@@ -284,14 +273,10 @@ impl Arriving {
     /// Keeps the memory for as long as the request lasts.
     fn keep(self) -> Result<BodyMemory, Refusal> {
         Ok(match self {
-            Self::Small(slot) => BodyMemory {
-                small: Some(slot.in_use().ok_or_else(no_memory)?),
-                large: None,
-            },
-            Self::Large(units) => BodyMemory {
-                small: None,
-                large: units,
-            },
+            Self::Small(slot) => {
+                BodyMemory { small: Some(slot.in_use().ok_or_else(no_memory)?), large: None }
+            }
+            Self::Large(units) => BodyMemory { small: None, large: units },
         })
     }
 }
@@ -370,10 +355,7 @@ impl Whole {
 
 /// Parses a JSON object within the limits for JSON.
 pub(crate) fn json_object(text: &[u8]) -> Result<Map<String, Json>, Refusal> {
-    let limits = JsonLimits {
-        depth: JSON_DEPTH_MAX,
-        values: JSON_NODES_MAX,
-    };
+    let limits = JsonLimits { depth: JSON_DEPTH_MAX, values: JSON_NODES_MAX };
     json_limits::check(text, limits).map_err(|why| Refusal::Invalid(why.to_string()))?;
     // The parser's own message could quote the body.
     serde_json::from_slice(text).map_err(|why| {
@@ -405,13 +387,8 @@ fn form_object(text: &[u8]) -> Result<Map<String, Json>, Refusal> {
             let text = "the body has a member whose name is reserved";
             return Err(Refusal::Invalid(text.to_owned()));
         }
-        if object
-            .insert(name.into_owned(), Json::from(value))
-            .is_some()
-        {
-            return Err(Refusal::Invalid(
-                "the body has the same member twice".to_owned(),
-            ));
+        if object.insert(name.into_owned(), Json::from(value)).is_some() {
+            return Err(Refusal::Invalid("the body has the same member twice".to_owned()));
         }
     }
     Ok(object)

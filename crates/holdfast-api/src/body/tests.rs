@@ -43,25 +43,17 @@ fn silent() -> Body {
 fn object(text: &str, kind: &'static str) -> Result<Map<String, Json>, Refusal> {
     let mut headers = HeaderMap::new();
     headers.insert(http::header::CONTENT_TYPE, HeaderValue::from_static(kind));
-    let whole = Whole {
-        bytes: Bytes::from(text.to_owned()),
-        memory: Arc::default(),
-    };
+    let whole = Whole { bytes: Bytes::from(text.to_owned()), memory: Arc::default() };
     whole.object(&headers)
 }
 
 #[tokio::test]
 async fn body_over_its_limit_is_refused() {
-    let budget = BodyBudget::new(&Limits {
-        body_bytes: 200,
-        body_bytes_without_token: 150,
-        ..limits()
-    });
-    for (class, length_max) in [
-        (BodyClass::WithToken, 200),
-        (BodyClass::WithoutToken, 150),
-        (BodyClass::Reserved, 100),
-    ] {
+    let budget =
+        BodyBudget::new(&Limits { body_bytes: 200, body_bytes_without_token: 150, ..limits() });
+    for (class, length_max) in
+        [(BodyClass::WithToken, 200), (BodyClass::WithoutToken, 150), (BodyClass::Reserved, 100)]
+    {
         let whole = read_as(class, "x".repeat(length_max), &budget).await;
         assert_eq!(whole.ok().unwrap().bytes.len(), length_max);
         for body in ["x".repeat(length_max + 1).into(), chunked(2, length_max)] {
@@ -74,19 +66,13 @@ async fn body_over_its_limit_is_refused() {
 #[tokio::test]
 async fn silent_body_is_refused() {
     let budget = BodyBudget::new(&limits());
-    let Err(Refusal::Invalid(text)) = read(silent(), &budget).await else {
-        panic!("refused")
-    };
+    let Err(Refusal::Invalid(text)) = read(silent(), &budget).await else { panic!("refused") };
     assert!(text.contains("in time"), "{text}");
 }
 
 #[test]
 fn slow_body_runs_out_of_time() {
-    let limits = Limits {
-        body_silence: Duration::from_secs(10),
-        body_rate_min: 100,
-        ..limits()
-    };
+    let limits = Limits { body_silence: Duration::from_secs(10), body_rate_min: 100, ..limits() };
     let start = Instant::now();
     let at = |seconds| start + Duration::from_secs(seconds);
     let mut pace = Pace::new(&limits, start);
@@ -104,10 +90,7 @@ async fn large_bodies_leave_room_for_small_ones() {
     let budget = BodyBudget::new(&limits());
     let large = read(chunked(2, UNIT_BYTES), &budget).await.ok().unwrap();
     // This source has its half.
-    assert!(matches!(
-        read(chunked(2, 100), &budget).await,
-        Err(Refusal::Unavailable(_))
-    ));
+    assert!(matches!(read(chunked(2, 100), &budget).await, Err(Refusal::Unavailable(_))));
     let other = Source::of([127, 0, 0, 2].into());
     let deadline = Instant::now() + Duration::from_secs(5);
     let body = chunked(2, UNIT_BYTES);
@@ -115,10 +98,7 @@ async fn large_bodies_leave_room_for_small_ones() {
     assert!(others.await.is_ok());
     let small = read("x", &budget).await.ok().unwrap();
     // The only slot is in use until its request is answered.
-    assert!(matches!(
-        read("x", &budget).await,
-        Err(Refusal::Unavailable(_))
-    ));
+    assert!(matches!(read("x", &budget).await, Err(Refusal::Unavailable(_))));
     assert!(read("", &budget).await.is_ok());
     drop((large, small));
     assert!(read("x", &budget).await.is_ok());
@@ -127,10 +107,7 @@ async fn large_bodies_leave_room_for_small_ones() {
 
 #[tokio::test]
 async fn tiny_body_frees_its_slot_when_it_has_arrived() {
-    let budget = BodyBudget::new(&Limits {
-        tiny_body_bytes: 1,
-        ..limits()
-    });
+    let budget = BodyBudget::new(&Limits { tiny_body_bytes: 1, ..limits() });
     let tiny = read("x", &budget).await.ok().unwrap();
     let small = read("xx", &budget).await.ok().unwrap();
     assert_eq!((tiny.memory.weight(), small.memory.weight()), (1, 4));
@@ -138,10 +115,7 @@ async fn tiny_body_frees_its_slot_when_it_has_arrived() {
 
 #[tokio::test]
 async fn slow_small_body_gives_way_to_a_new_one() {
-    let budget = BodyBudget::new(&Limits {
-        body_silence: Duration::from_secs(60),
-        ..limits()
-    });
+    let budget = BodyBudget::new(&Limits { body_silence: Duration::from_secs(60), ..limits() });
     let slow = read(silent(), &budget);
     let others = async {
         tokio::task::yield_now().await;
@@ -153,17 +127,10 @@ async fn slow_small_body_gives_way_to_a_new_one() {
 
 #[test]
 fn forms_are_read_only_if_declared() {
-    let json = object(r#"{"a": 1e400}"#, "application/x-www-form-urlencoded")
-        .ok()
-        .unwrap();
+    let json = object(r#"{"a": 1e400}"#, "application/x-www-form-urlencoded").ok().unwrap();
     assert_eq!(json["a"].to_string(), "1e+400");
-    let form = object("a=1&b=x%20y", "application/x-www-form-urlencoded")
-        .ok()
-        .unwrap();
-    assert_eq!(
-        (form["a"].as_str(), form["b"].as_str()),
-        (Some("1"), Some("x y"))
-    );
+    let form = object("a=1&b=x%20y", "application/x-www-form-urlencoded").ok().unwrap();
+    assert_eq!((form["a"].as_str(), form["b"].as_str()), (Some("1"), Some("x y")));
     for empty in ["", "  ", " null\n"] {
         assert!(object(empty, "application/json").ok().unwrap().is_empty());
     }
@@ -188,14 +155,9 @@ fn errors_never_quote_the_body() {
         r#"{"canary": 1, "canary": 2}"#,
         "{\"a\": \"canary\n\"}",
     ] {
-        let Err(refusal) = object(bad, "") else {
-            panic!("{bad}")
-        };
+        let Err(refusal) = object(bad, "") else { panic!("{bad}") };
         let text = refusal.to_string();
-        assert!(
-            text.starts_with("the body") && !text.contains("canary"),
-            "{text}"
-        );
+        assert!(text.starts_with("the body") && !text.contains("canary"), "{text}");
     }
 }
 

@@ -59,9 +59,7 @@ pub(super) fn split<T>(request: Request<T>) -> (Caller, T) {
     let (metadata, mut extensions, message) = request.into_parts();
     let caller = Caller {
         headers: metadata.into_headers(),
-        origin: extensions
-            .remove()
-            .expect("the gRPC front adds the origin to every request"),
+        origin: extensions.remove().expect("the gRPC front adds the origin to every request"),
     };
     (caller, message)
 }
@@ -75,11 +73,7 @@ pub(super) async fn execute(
     let incoming = incoming(caller, call).map_err(|refusal| status_of(&refusal))?;
     let request_id = incoming.request_id.clone();
     let answer = dispatch.answer(incoming, &caller.origin).await;
-    Ok(Outcome {
-        result: answer.result,
-        index: answer.index.unwrap_or(0),
-        request_id,
-    })
+    Ok(Outcome { result: answer.result, index: answer.index.unwrap_or(0), request_id })
 }
 
 impl Outcome {
@@ -134,10 +128,7 @@ pub(super) fn malformed() -> Status {
 
 /// A member of an answer by name; empty when absent.
 pub(super) fn text(data: &Map<String, Json>, name: &str) -> String {
-    data.get(name)
-        .and_then(Json::as_str)
-        .unwrap_or_default()
-        .to_owned()
+    data.get(name).and_then(Json::as_str).unwrap_or_default().to_owned()
 }
 
 pub(super) fn flag(data: &Map<String, Json>, name: &str) -> bool {

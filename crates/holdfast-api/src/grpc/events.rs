@@ -68,8 +68,6 @@ fn change(event: &Event) -> Change {
         path: event.change.data_path.clone(),
         operation: event.change.operation.to_owned(),
         time: event.time.clone(),
-        metadata: metadata
-            .map(|(name, value)| ((*name).to_owned(), value.clone()))
-            .collect(),
+        metadata: metadata.map(|(name, value)| ((*name).to_owned(), value.clone())).collect(),
     }
 }

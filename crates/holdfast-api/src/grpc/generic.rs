@@ -47,10 +47,7 @@ impl api_server::Api for GenericApi {
             Ok(text) => Some(call_response::Body::BodyBytes(text.into_bytes())),
             Err(binary) => Some(call_response::Body::BodyBytes(binary.into_bytes())),
         };
-        Ok(Response::new(CallResponse {
-            body,
-            ..head(&parts)
-        }))
+        Ok(Response::new(CallResponse { body, ..head(&parts) }))
     }
 
     async fn download(
@@ -78,9 +75,7 @@ impl GenericApi {
         headers: HeaderMap,
         origin: Origin,
     ) -> Result<(Parts, Body), Status> {
-        let request = self
-            .request(wanted, headers)
-            .map_err(|refusal| status_of(&refusal))?;
+        let request = self.request(wanted, headers).map_err(|refusal| status_of(&refusal))?;
         let (mut parts, body) = self.http.answer(request, origin).await.into_parts();
         let Some(failure) = parts.extensions.remove::<CallFailure>() else {
             return Ok((parts, body));
@@ -133,9 +128,8 @@ impl GenericApi {
 /// A response without its body.
 fn head(parts: &Parts) -> CallResponse {
     let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-    let headers: HashMap<_, _> = (parts.headers.iter())
-        .map(|(name, value)| (name.to_string(), text(value)))
-        .collect();
+    let headers: HashMap<_, _> =
+        (parts.headers.iter()).map(|(name, value)| (name.to_string(), text(value))).collect();
     let encoded = headers.get("x-vault-index");
     CallResponse {
         status: parts.status.as_u16().into(),

@@ -42,14 +42,10 @@ impl kv_v2_server::KvV2 for KvV2 {
         let mut call = at(Operation::Write, &wanted.mount, "data", &wanted.path)?;
         call.body.insert("data".to_owned(), Json::Object(secret));
         if let Some(cas) = wanted.cas {
-            call.body
-                .insert("options".to_owned(), json!({ "cas": cas }));
+            call.body.insert("options".to_owned(), json!({ "cas": cas }));
         }
         let (data, index) = execute(&self.0, &caller, call).await?.data()?;
-        Ok(Response::new(PutResponse {
-            metadata: Some(metadata(&data)),
-            index,
-        }))
+        Ok(Response::new(PutResponse { metadata: Some(metadata(&data)), index }))
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
@@ -63,15 +59,8 @@ impl kv_v2_server::KvV2 for KvV2 {
         }
         call.consistency = wanted.consistency;
         let (data, index) = execute(&self.0, &caller, call).await?.data()?;
-        let keys = data
-            .get("keys")
-            .and_then(Json::as_array)
-            .ok_or_else(malformed)?;
-        let keys = keys
-            .iter()
-            .filter_map(Json::as_str)
-            .map(str::to_owned)
-            .collect();
+        let keys = data.get("keys").and_then(Json::as_array).ok_or_else(malformed)?;
+        let keys = keys.iter().filter_map(Json::as_str).map(str::to_owned).collect();
         Ok(Response::new(ListResponse { keys, index }))
     }
 
@@ -84,8 +73,7 @@ impl kv_v2_server::KvV2 for KvV2 {
             at(Operation::Delete, &wanted.mount, "data", &wanted.path)?
         } else {
             let mut call = at(Operation::Write, &wanted.mount, "delete", &wanted.path)?;
-            call.body
-                .insert("versions".to_owned(), Json::from(wanted.versions));
+            call.body.insert("versions".to_owned(), Json::from(wanted.versions));
             call
         };
         let (_, index) = execute(&self.0, &caller, call).await?.data()?;
@@ -102,11 +90,8 @@ fn at(operation: Operation, mount: &str, kind: &str, path: &str) -> Result<Call,
     if path.is_empty() && kind != "metadata" {
         return Err(status_of(&Refusal::field("path", "is required")));
     }
-    let path = if path.is_empty() {
-        format!("{mount}/{kind}")
-    } else {
-        format!("{mount}/{kind}/{path}")
-    };
+    let path =
+        if path.is_empty() { format!("{mount}/{kind}") } else { format!("{mount}/{kind}/{path}") };
     let mount = CanonPath::parse(mount)
         .map_err(|why| status_of(&Refusal::field("mount", &why.to_string())))?;
     Ok(Call {
@@ -120,19 +105,9 @@ fn in_field(name: &str, why: &Refusal) -> Refusal {
 }
 
 fn get_response(data: &Map<String, Json>, index: u64) -> Result<GetResponse, Status> {
-    let known = data
-        .get("metadata")
-        .and_then(Json::as_object)
-        .ok_or_else(malformed)?;
-    let secret = data
-        .get("data")
-        .filter(|secret| !secret.is_null())
-        .map(Json::to_string);
-    Ok(GetResponse {
-        data_json: secret,
-        metadata: Some(metadata(known)),
-        index,
-    })
+    let known = data.get("metadata").and_then(Json::as_object).ok_or_else(malformed)?;
+    let secret = data.get("data").filter(|secret| !secret.is_null()).map(Json::to_string);
+    Ok(GetResponse { data_json: secret, metadata: Some(metadata(known)), index })
 }
 
 fn metadata(data: &Map<String, Json>) -> VersionMetadata {

@@ -38,11 +38,8 @@ use tower::ServiceExt as _;
 /// Maximum size of a gRPC request to `KvV2` in bytes: one full record and its envelope.
 const MESSAGE_BYTES_MAX: usize = 2 * RECORD_PLAINTEXT_BYTES_MAX;
 /// Services that show a node's state, as path prefixes.
-const RESERVED: [&str; 3] = [
-    "/grpc.health.v1.Health/",
-    "/holdfast.v1.Health/",
-    "/holdfast.v1.Seal/",
-];
+const RESERVED: [&str; 3] =
+    ["/grpc.health.v1.Health/", "/holdfast.v1.Health/", "/holdfast.v1.Seal/"];
 
 /// Answers gRPC calls.
 pub(crate) struct GrpcFront {
@@ -54,10 +51,8 @@ pub(crate) struct GrpcFront {
 impl GrpcFront {
     pub(crate) fn new(http: &HttpFront, limits: &Limits) -> Self {
         let (dispatch, request_time) = (&http.dispatch, limits.request_time);
-        let generic = generic::GenericApi {
-            http: http.clone(),
-            head_bytes: limits.head_bytes as usize,
-        };
+        let generic =
+            generic::GenericApi { http: http.clone(), head_bytes: limits.head_bytes as usize };
         let health = standard_health::StandardHealth(Arc::clone(dispatch));
         let reflection = ServerReflectionServer::new(reflection::Reflection { request_time })
             .max_decoding_message_size(limits.tiny_body_bytes);
@@ -72,11 +67,7 @@ impl GrpcFront {
             .add_service(reflection)
             .prepare()
             .into_axum_router();
-        Self {
-            services,
-            bodies: Arc::clone(&http.bodies),
-            request_time,
-        }
+        Self { services, bodies: Arc::clone(&http.bodies), request_time }
     }
 
     pub(crate) async fn answer(&self, request: Request<Body>, origin: Origin) -> Response<Body> {
@@ -111,10 +102,7 @@ impl GrpcFront {
             BodyClass::of_token(headers::token(&parts.headers)?.as_deref())
         };
         let deadline = Instant::now() + self.request_time;
-        let whole = self
-            .bodies
-            .read(body, class, origin.source(), deadline)
-            .await?;
+        let whole = self.bodies.read(body, class, origin.source(), deadline).await?;
         // The decoder would allocate the length that a message claims.
         if let Some(([_, length @ ..], message)) = whole.bytes.split_first_chunk::<5>()
             && u32::from_be_bytes(*length) as usize != message.len()

@@ -56,12 +56,13 @@ impl server_reflection_server::ServerReflection for Reflection {
         request: Request<Streaming<ServerReflectionRequest>>,
     ) -> Result<Response<Self::ServerReflectionInfoStream>, Status> {
         let (caller, requests) = split(request);
-        let responses = requests
-            .take_until(tokio::time::sleep(self.request_time))
-            .map_ok(|request| ServerReflectionResponse {
-                valid_host: request.host.clone(),
-                message_response: Some(answer(request.message_request.as_ref())),
-                original_request: Some(request),
+        let responses =
+            requests.take_until(tokio::time::sleep(self.request_time)).map_ok(|request| {
+                ServerReflectionResponse {
+                    valid_host: request.host.clone(),
+                    message_response: Some(answer(request.message_request.as_ref())),
+                    original_request: Some(request),
+                }
             });
         Ok(Response::new(relay(responses.boxed(), caller.origin)))
     }

@@ -17,12 +17,7 @@ pub(super) type Messages<T> = BoxStream<'static, Result<T, Status>>;
 /// Keeps the connection open for the messages. If the origin has a place among the open requests, a new request can
 /// take it and end the stream. That bounds the streams of clients without a token.
 pub(super) fn relay<T: Send + 'static>(mut source: Messages<T>, origin: Origin) -> Messages<T> {
-    let Origin {
-        running,
-        place,
-        mut stopping,
-        ..
-    } = origin;
+    let Origin { running, place, mut stopping, .. } = origin;
     let unavailable = |text: &str| status_of(&Refusal::Unavailable(text.to_owned()));
     // `None` marks the regular end.
     let (sender, receiver) = mpsc::channel(1);

@@ -16,13 +16,9 @@ impl seal_server::Seal for Seal {
         request: Request<SealStatusRequest>,
     ) -> Result<Response<SealStatusResponse>, Status> {
         let (caller, _) = split(request);
-        let (data, _) = execute(
-            &self.0,
-            &caller,
-            Call::new(Operation::Read, "sys/seal-status"),
-        )
-        .await?
-        .data()?;
+        let (data, _) = execute(&self.0, &caller, Call::new(Operation::Read, "sys/seal-status"))
+            .await?
+            .data()?;
         let count = |name| u32::try_from(number(&data, name)).unwrap_or(u32::MAX);
         Ok(Response::new(SealStatusResponse {
             initialized: flag(&data, "initialized"),

@@ -36,10 +36,7 @@ pub(crate) const RESERVED: &str = "$serde_json::private::";
 
 enum Level<'a> {
     Array,
-    Object {
-        names: HashSet<Cow<'a, str>>,
-        name_next: bool,
-    },
+    Object { names: HashSet<Cow<'a, str>>, name_next: bool },
 }
 
 /// Refuses a body over its limits. `Ok` does not mean that it is valid JSON.
@@ -64,10 +61,7 @@ pub(crate) fn check(text: &[u8], limits: JsonLimits) -> Result<(), JsonRefusal> 
                 levels.push(if byte == b'[' {
                     Level::Array
                 } else {
-                    Level::Object {
-                        names: HashSet::new(),
-                        name_next: true,
-                    }
+                    Level::Object { names: HashSet::new(), name_next: true }
                 });
                 at += 1;
             }
@@ -106,11 +100,7 @@ pub(crate) fn check(text: &[u8], limits: JsonLimits) -> Result<(), JsonRefusal> 
             }
         }
     }
-    if levels.is_empty() && values > 0 {
-        Ok(())
-    } else {
-        Err(JsonRefusal::Malformed(text.len()))
-    }
+    if levels.is_empty() && values > 0 { Ok(()) } else { Err(JsonRefusal::Malformed(text.len())) }
 }
 
 fn count(values: &mut usize, limits: JsonLimits) -> Result<(), JsonRefusal> {
@@ -127,9 +117,7 @@ fn take_name<'a>(
     quoted: &'a [u8],
     at: usize,
 ) -> Result<(), JsonRefusal> {
-    let inner = quoted
-        .get(1..quoted.len().saturating_sub(1))
-        .unwrap_or_default();
+    let inner = quoted.get(1..quoted.len().saturating_sub(1)).unwrap_or_default();
     let name = if inner.contains(&b'\\') {
         Cow::Owned(
             serde_json::from_slice::<String>(quoted).map_err(|_| JsonRefusal::Malformed(at))?,
@@ -140,11 +128,7 @@ fn take_name<'a>(
     if name.starts_with(RESERVED) {
         return Err(JsonRefusal::Reserved(at));
     }
-    if names.insert(name) {
-        Ok(())
-    } else {
-        Err(JsonRefusal::Twice(at))
-    }
+    if names.insert(name) { Ok(()) } else { Err(JsonRefusal::Twice(at)) }
 }
 
 /// Position after the closing quote of the string that begins at `start`.

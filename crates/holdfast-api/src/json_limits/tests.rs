@@ -4,10 +4,7 @@ use super::*;
 use proptest::prelude::*;
 use serde_json::{Map, Value as Json};
 
-const LOOSE: JsonLimits = JsonLimits {
-    depth: 64,
-    values: 100_000,
-};
+const LOOSE: JsonLimits = JsonLimits { depth: 64, values: 100_000 };
 
 fn refusal(text: &str) -> Option<JsonRefusal> {
     check(text.as_bytes(), LOOSE).err()
@@ -15,64 +12,34 @@ fn refusal(text: &str) -> Option<JsonRefusal> {
 
 #[test]
 fn only_objects_are_accepted() {
-    assert_eq!(
-        refusal(r#" {"a": [1, -2.5e3, true, null, "x{[\"", {}]} "#),
-        None
-    );
+    assert_eq!(refusal(r#" {"a": [1, -2.5e3, true, null, "x{[\"", {}]} "#), None);
     for not in ["[]", "1", "\"a\"", "null", "x{}"] {
         assert_eq!(refusal(not), Some(JsonRefusal::NotAnObject), "{not}");
     }
-    for bad in [
-        "{",
-        "{\"a",
-        "{]",
-        "{}}",
-        "{} {}",
-        "{\"a\": [}",
-        "",
-        " ",
-        r#"{"a\"#,
-    ] {
-        assert!(
-            matches!(refusal(bad), Some(JsonRefusal::Malformed(_))),
-            "{bad}"
-        );
+    for bad in ["{", "{\"a", "{]", "{}}", "{} {}", "{\"a\": [}", "", " ", r#"{"a\"#] {
+        assert!(matches!(refusal(bad), Some(JsonRefusal::Malformed(_))), "{bad}");
     }
 }
 
 #[test]
 fn depth_and_values_are_limited() {
-    let nested = |levels: usize| {
-        format!(
-            "{{\"a\":{}{}}}",
-            "[".repeat(levels - 1),
-            "]".repeat(levels - 1)
-        )
-    };
+    let nested =
+        |levels: usize| format!("{{\"a\":{}{}}}", "[".repeat(levels - 1), "]".repeat(levels - 1));
     assert_eq!(refusal(&nested(64)), None);
     assert_eq!(refusal(&nested(65)), Some(JsonRefusal::TooDeep(64)));
     let many = |count: usize| format!("{{\"a\":[{}]}}", vec!["0"; count - 1].join(","));
     assert_eq!(refusal(&many(100_000)), None);
     assert_eq!(refusal(&many(100_001)), Some(JsonRefusal::TooMany(100_000)));
     // Refused at the limit, without reading on.
-    assert_eq!(
-        refusal(&"{\"a\":".repeat(1_000_000)),
-        Some(JsonRefusal::TooDeep(64))
-    );
+    assert_eq!(refusal(&"{\"a\":".repeat(1_000_000)), Some(JsonRefusal::TooDeep(64)));
 }
 
 #[test]
 fn duplicate_member_is_refused_in_any_spelling() {
     assert_eq!(refusal(r#"{"a":1,"b":{"a":2}}"#), None);
     assert_eq!(refusal(r#"{"a":1,"a":2}"#), Some(JsonRefusal::Twice(7)));
-    assert_eq!(
-        refusal(r#"{"a":1,"\u0061":2}"#),
-        Some(JsonRefusal::Twice(7))
-    );
-    assert_eq!(
-        refusal(r#"{"x":[{"a":1,"a":2}]}"#),
-        Some(JsonRefusal::Twice(13))
-    );
+    assert_eq!(refusal(r#"{"a":1,"\u0061":2}"#), Some(JsonRefusal::Twice(7)));
+    assert_eq!(refusal(r#"{"x":[{"a":1,"a":2}]}"#), Some(JsonRefusal::Twice(13)));
 }
 
 #[test]

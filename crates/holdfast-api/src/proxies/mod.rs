@@ -43,9 +43,7 @@ impl TrustedProxies {
     pub fn of(settings: &ClusterSettings) -> Result<Self, String> {
         let networks = |list: &[String]| -> Result<Vec<_>, String> {
             let parse = |text: &String| {
-                holdfast_types::normal_cidr(text)
-                    .parse::<IpNet>()
-                    .map_err(|why| why.to_string())
+                holdfast_types::normal_cidr(text).parse::<IpNet>().map_err(|why| why.to_string())
             };
             list.iter().map(parse).collect()
         };
@@ -101,11 +99,7 @@ pub(crate) struct Peer {
 
 impl Peer {
     pub(crate) fn new(address: SocketAddr) -> Self {
-        Self {
-            address: canonical(address),
-            lacks_header: false,
-            named_by: None,
-        }
+        Self { address: canonical(address), lacks_header: false, named_by: None }
     }
 
     fn is_in(self, networks: &[IpNet]) -> bool {
@@ -123,10 +117,7 @@ pub struct Proxies {
 
 impl Proxies {
     pub(crate) fn new(trusted: TrustedProxies) -> Self {
-        Self {
-            trusted: RwLock::new(trusted),
-            warned: Some(Mutex::default()),
-        }
+        Self { trusted: RwLock::new(trusted), warned: Some(Mutex::default()) }
     }
 
     /// Uses other rules, also for further requests on open connections.
@@ -161,10 +152,7 @@ impl Proxies {
     pub(crate) async fn read_header(&self, stream: &mut TcpStream, peer: Peer) -> io::Result<Peer> {
         let is_trusted = peer.is_in(&self.trusted.read().protocol.authorized);
         let Some(version) = protocol::peek(stream, is_trusted).await? else {
-            return Ok(Peer {
-                lacks_header: is_trusted,
-                ..peer
-            });
+            return Ok(Peer { lacks_header: is_trusted, ..peer });
         };
         if !is_trusted {
             let message = "connection closed: PROXY header from an address that is not trusted";
@@ -177,10 +165,7 @@ impl Proxies {
                 self.warn(peer, PROTOCOL_ADDRS, message);
             }
         })?;
-        Ok(client.map_or(peer, |client| Peer {
-            named_by: Some(peer.address),
-            ..Peer::new(client)
-        }))
+        Ok(client.map_or(peer, |client| Peer { named_by: Some(peer.address), ..Peer::new(client) }))
     }
 
     /// The client that a trusted proxy names in `X-Forwarded-For`; `None` if the request is the peer's own.
@@ -199,9 +184,7 @@ impl Proxies {
                 "{text}; see {setting} in the node's configuration or the cluster settings"
             ))
         };
-        if peer
-            .named_by
-            .is_some_and(|proxy| !Peer::new(proxy).is_in(&trusted.protocol.authorized))
+        if peer.named_by.is_some_and(|proxy| !Peer::new(proxy).is_in(&trusted.protocol.authorized))
         {
             return Err(refuse(
                 PROTOCOL_ADDRS,
@@ -262,10 +245,7 @@ pub(crate) fn trial(peer: Peer, forwarded_for: Vec<HeaderValue>) -> ProxyTrial {
         request.headers_mut().append(forwarded_for::HEADER, line);
     }
     ProxyTrial(Box::new(move |settings| {
-        let proxies = Proxies {
-            trusted: RwLock::new(TrustedProxies::of(settings)?),
-            warned: None,
-        };
+        let proxies = Proxies { trusted: RwLock::new(TrustedProxies::of(settings)?), warned: None };
         let from = peer.named_by.unwrap_or(peer.address);
         if !proxies.accepts(Peer::new(from)) {
             return Err(format!(
@@ -273,21 +253,14 @@ pub(crate) fn trial(peer: Peer, forwarded_for: Vec<HeaderValue>) -> ProxyTrial {
                 from.ip()
             ));
         }
-        let client = proxies
-            .forwarded_client(&request, peer)
-            .map_err(|why| why.to_string())?;
+        let client = proxies.forwarded_client(&request, peer).map_err(|why| why.to_string())?;
         Ok(client.unwrap_or(peer.address).ip())
     }))
 }
 
 /// The lines of a request's `X-Forwarded-For` header.
 pub(crate) fn forwarded_for<B>(request: &Request<B>) -> Vec<HeaderValue> {
-    request
-        .headers()
-        .get_all(forwarded_for::HEADER)
-        .iter()
-        .cloned()
-        .collect()
+    request.headers().get_all(forwarded_for::HEADER).iter().cloned().collect()
 }
 
 fn canonical(address: SocketAddr) -> SocketAddr {

@@ -12,10 +12,8 @@ const V1_BYTES_MAX: usize = 107;
 const V2_BYTES_MAX: usize = 4096;
 /// The part of a header of version 2 that ends with the length of the rest.
 const V2_FIXED_BYTES: usize = 16;
-const SIGNATURES: [(Version, &[u8]); 2] = [
-    (Version::One, v1::PROTOCOL_PREFIX.as_bytes()),
-    (Version::Two, v2::PROTOCOL_PREFIX),
-];
+const SIGNATURES: [(Version, &[u8]); 2] =
+    [(Version::One, v1::PROTOCOL_PREFIX.as_bytes()), (Version::Two, v2::PROTOCOL_PREFIX)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
@@ -132,10 +130,7 @@ mod tests {
         (ipv6[15], ipv6[33]) = (1, 7);
         let extended = [IPV4.as_slice(), [0xea, 0, 1, 0].as_slice()].concat();
         for (header, expected) in [
-            (
-                b"PROXY TCP4 10.0.0.1 10.0.0.2 7 8\r\n".to_vec(),
-                Some("10.0.0.1:7"),
-            ),
+            (b"PROXY TCP4 10.0.0.1 10.0.0.2 7 8\r\n".to_vec(), Some("10.0.0.1:7")),
             (b"PROXY TCP6 ::1 ::2 7 8\r\n".to_vec(), Some("[::1]:7")),
             (b"PROXY UNKNOWN\r\n".to_vec(), None),
             (b"PROXY UNKNOWN ::1 ::2 7 8\r\n".to_vec(), None),

@@ -109,11 +109,7 @@ fn success(reply: &Reply, answer: &Answer) -> Rendered {
         Form::Bare => rendered.body = bytes(&reply.data),
         Form::Text | Form::Binary => {
             let text = |name: &str| {
-                reply
-                    .data
-                    .as_ref()
-                    .and_then(|data| data.get(name))
-                    .and_then(Json::as_str)
+                reply.data.as_ref().and_then(|data| data.get(name)).and_then(Json::as_str)
             };
             rendered.body = if reply.form == Form::Binary {
                 let decoded = STANDARD.decode(text("base64").unwrap_or_default());
@@ -132,10 +128,7 @@ fn success(reply: &Reply, answer: &Answer) -> Rendered {
 fn refused(refusal: &Refusal, answer: &Answer) -> Rendered {
     let codes = status::of(refusal);
     let body = if let Refusal::Gone(data) = refusal {
-        bytes(&Envelope {
-            data: Some(data),
-            ..Envelope::of(&Reply::none(), answer, false)
-        })
+        bytes(&Envelope { data: Some(data), ..Envelope::of(&Reply::none(), answer, false) })
     } else if matches!(refusal, Refusal::InvalidToken) {
         bytes(&json!({ "errors": [INVALID_TOKEN] }))
     } else if let Refusal::Misdirected(hint) = refusal {
@@ -146,9 +139,7 @@ fn refused(refusal: &Refusal, answer: &Answer) -> Rendered {
         let errors: Vec<String> = status::message(refusal).into_iter().collect();
         bytes(&json!({ "errors": errors }))
     };
-    let index = matches!(refusal, Refusal::Gone(_))
-        .then_some(answer.index)
-        .flatten();
+    let index = matches!(refusal, Refusal::Gone(_)).then_some(answer.index).flatten();
     Rendered {
         headers: Vec::new(),
         status: codes.http,
@@ -268,11 +259,8 @@ impl Serialize for Envelope<'_> {
         map.serialize_entry("auth", &self.auth.map(Auth))?;
         map.serialize_entry("mount_type", self.mount_type)?;
         if self.doubled {
-            let members = self
-                .data
-                .into_iter()
-                .flatten()
-                .filter(|(key, _)| !KEYS.contains(&key.as_str()));
+            let members =
+                self.data.into_iter().flatten().filter(|(key, _)| !KEYS.contains(&key.as_str()));
             for (key, value) in members {
                 map.serialize_entry(key, value)?;
             }
@@ -322,10 +310,7 @@ impl Serialize for Auth<'_> {
         let identity = Some(&auth.identity_policies).filter(|policies| !policies.is_empty());
         map.serialize_entry("identity_policies", &identity)?;
         let metadata: Option<Map<String, Json>> = auth.metadata.as_ref().map(|pairs| {
-            pairs
-                .iter()
-                .map(|(key, value)| (key.clone(), Json::from(value.as_str())))
-                .collect()
+            pairs.iter().map(|(key, value)| (key.clone(), Json::from(value.as_str()))).collect()
         });
         map.serialize_entry("metadata", &metadata)?;
         map.serialize_entry("lease_duration", &auth.lease_duration_s)?;

@@ -18,30 +18,17 @@ fn answer(result: Result<Reply, Refusal>) -> Answer {
 fn rendered(result: Result<Reply, Refusal>) -> (u16, String) {
     let response = response(answer(result));
     let status = response.status().as_u16();
-    (
-        status,
-        String::from_utf8(response.into_body().to_vec()).unwrap(),
-    )
+    (status, String::from_utf8(response.into_body().to_vec()).unwrap())
 }
 
 #[test]
 fn refusals_by_quota_have_rate_limit_headers() {
     let refusal = Refusal::RateLimited("t".to_owned());
-    let rate = holdfast_request::RateState {
-        limit: 5,
-        remaining: 0,
-        reset_s: 30,
-    };
-    let response = response(Answer {
-        rate: Some(rate),
-        ..answer(Err(refusal))
-    });
+    let rate = holdfast_request::RateState { limit: 5, remaining: 0, reset_s: 30 };
+    let response = response(Answer { rate: Some(rate), ..answer(Err(refusal)) });
     let header = |name: &str| response.headers()[name].to_str().unwrap().to_owned();
     assert_eq!(response.status(), 429);
-    assert_eq!(
-        (header("x-ratelimit-limit"), header("retry-after")),
-        ("5".into(), "30".into())
-    );
+    assert_eq!((header("x-ratelimit-limit"), header("retry-after")), ("5".into(), "30".into()));
 }
 
 #[test]
@@ -58,20 +45,10 @@ fn envelope_always_has_all_keys() {
 fn leases_warnings_and_numbers_are_kept() {
     let number: Json = serde_json::from_str("123456789012345678901234567890.10").unwrap();
     let mut reply = Reply::json(json!({ "n": number })).warn("careful");
-    reply.lease = Some(LeaseReply {
-        lease_id: "l".to_owned(),
-        duration_s: 60,
-        renewable: true,
-    });
+    reply.lease = Some(LeaseReply { lease_id: "l".to_owned(), duration_s: 60, renewable: true });
     let (_, text) = rendered(Ok(reply));
-    assert!(
-        text.contains(r#""lease_id":"l","renewable":true,"lease_duration":60"#),
-        "{text}"
-    );
-    assert!(
-        text.contains(r#""n":123456789012345678901234567890.10"#),
-        "{text}"
-    );
+    assert!(text.contains(r#""lease_id":"l","renewable":true,"lease_duration":60"#), "{text}");
+    assert!(text.contains(r#""n":123456789012345678901234567890.10"#), "{text}");
     assert!(text.contains(r#""warnings":["careful"]"#), "{text}");
 }
 
@@ -86,9 +63,7 @@ fn empty_answer_is_204_unless_it_has_a_warning() {
 
 #[test]
 fn doubled_data_never_replaces_an_envelope_key() {
-    let (_, text) = rendered(Ok(Reply::doubled(
-        json!({ "secret/": { "a": 1 }, "data": 2 }),
-    )));
+    let (_, text) = rendered(Ok(Reply::doubled(json!({ "secret/": { "a": 1 }, "data": 2 }))));
     let parsed: Map<String, Json> = serde_json::from_str(&text).unwrap();
     assert_eq!(parsed["secret/"], parsed["data"]["secret/"]);
     assert_eq!(text.matches("\"data\":").count(), 2, "{text}");
@@ -99,10 +74,7 @@ fn bare_and_text_answers_have_no_envelope() {
     let mut reply = Reply::bare(json!({ "sealed": true }));
     reply.status = Some(503);
     assert_eq!(rendered(Ok(reply)), (503, r#"{"sealed":true}"#.to_owned()));
-    for reply in [
-        Reply::text("text/x", "a 1\n"),
-        Reply::binary("text/x", "YSAxCg=="),
-    ] {
+    for reply in [Reply::text("text/x", "a 1\n"), Reply::binary("text/x", "YSAxCg==")] {
         let response = response(answer(Ok(reply)));
         assert_eq!(response.headers()[CONTENT_TYPE], "text/x");
         assert_eq!(response.body().as_ref(), b"a 1\n");
@@ -121,10 +93,7 @@ fn token_answer_has_all_members() {
         renewable: true,
         ..AuthReply::default()
     };
-    let (_, text) = rendered(Ok(Reply {
-        auth: Some(Box::new(auth)),
-        ..Reply::default()
-    }));
+    let (_, text) = rendered(Ok(Reply { auth: Some(Box::new(auth)), ..Reply::default() }));
     assert!(
         text.contains(r#""auth":{"client_token":"hvs.x","accessor":"acc","policies":["default"],"token_policies":["default"],"identity_policies":null,"metadata":{"k":"v"},"lease_duration":3600,"renewable":true,"entity_id":"","token_type":"service","orphan":false,"mfa_requirement":null,"num_uses":0}"#),
         "{text}"
@@ -135,16 +104,10 @@ fn token_answer_has_all_members() {
 fn login_that_waits_for_mfa_describes_no_token() {
     let auth = AuthReply {
         entity_id: "ann".to_owned(),
-        mfa: Some(MfaRequirement {
-            request_id: "r".to_owned(),
-            constraints: Vec::new(),
-        }),
+        mfa: Some(MfaRequirement { request_id: "r".to_owned(), constraints: Vec::new() }),
         ..AuthReply::default()
     };
-    let (_, text) = rendered(Ok(Reply {
-        auth: Some(Box::new(auth)),
-        ..Reply::default()
-    }));
+    let (_, text) = rendered(Ok(Reply { auth: Some(Box::new(auth)), ..Reply::default() }));
     assert!(text.contains(r#""policies":[],"#), "{text}");
     assert!(text.contains(r#""entity_id":"","token_type":"default""#));
 }
@@ -168,14 +131,8 @@ fn refusals_have_the_expected_bodies() {
     );
     let invalid =
         r#"{"errors":["2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n"]}"#;
-    assert_eq!(
-        rendered(Err(Refusal::InvalidToken)),
-        (403, invalid.to_owned())
-    );
-    assert_eq!(
-        rendered(Err(Refusal::NotFound)),
-        (404, r#"{"errors":[]}"#.to_owned())
-    );
+    assert_eq!(rendered(Err(Refusal::InvalidToken)), (403, invalid.to_owned()));
+    assert_eq!(rendered(Err(Refusal::NotFound)), (404, r#"{"errors":[]}"#.to_owned()));
     assert_eq!(
         rendered(Err(Refusal::Internal("canary"))),
         (500, r#"{"errors":["internal error"]}"#.to_owned())
@@ -200,21 +157,14 @@ fn answers_have_the_expected_headers() {
     let sealed = response(answer(Err(Refusal::Sealed)));
     assert_eq!(sealed.headers()[RETRY_AFTER], "1");
     assert!(!sealed.headers().contains_key("x-vault-index"));
-    assert!(
-        !response(answer(Err(Refusal::Denied)))
-            .headers()
-            .contains_key(RETRY_AFTER)
-    );
+    assert!(!response(answer(Err(Refusal::Denied))).headers().contains_key(RETRY_AFTER));
 }
 
 #[test]
 fn local_reads_are_marked_also_if_they_find_nothing() {
     for is_local in [false, true] {
         for result in [Ok(Reply::none()), Err(Refusal::NotFound)] {
-            let response = response(Answer {
-                is_local,
-                ..answer(result)
-            });
+            let response = response(Answer { is_local, ..answer(result) });
             let mark = response.headers().get("x-holdfast-read");
             assert_eq!(mark.is_some_and(|mark| mark == "local"), is_local);
         }

@@ -14,60 +14,34 @@ async fn panic_fails_only_its_request() {
     let (served, _) = scripted(Limits::default()).await;
     let client = client();
     let (status, _, body) = send(client.get(served.url("/v1/panic"))).await;
-    assert_eq!(
-        (status, body.to_string().as_str()),
-        (500, r#"{"errors":["internal error"]}"#)
-    );
+    assert_eq!((status, body.to_string().as_str()), (500, r#"{"errors":["internal error"]}"#));
     assert_eq!(send(client.get(served.url("/v1/a"))).await.0, 200);
 }
 
 #[tokio::test]
 async fn oversized_body_is_refused() {
-    let (served, _) = scripted(Limits {
-        body_bytes: 1024 * 1024,
-        ..Limits::default()
-    })
-    .await;
+    let (served, _) = scripted(Limits { body_bytes: 1024 * 1024, ..Limits::default() }).await;
     let client = client();
     let body = format!("{{\"a\":\"{}\"}}", "x".repeat(1024 * 1024));
-    let request = client
-        .post(served.url("/v1/a"))
-        .header("x-vault-token", "t");
+    let request = client.post(served.url("/v1/a")).header("x-vault-token", "t");
     let (status, _, answer) = send(request.body(body)).await;
     assert_eq!(status, 413, "{answer}");
-    assert_eq!(
-        send(client.post(served.url("/v1/a")).body("{}")).await.0,
-        200
-    );
+    assert_eq!(send(client.post(served.url("/v1/a")).body("{}")).await.0, 200);
 }
 
 #[tokio::test]
 async fn health_and_unseal_are_answered_under_load() {
-    let limits = Limits {
-        requests: 1,
-        queue_time: Duration::from_millis(50),
-        ..Limits::default()
-    };
+    let limits = Limits { requests: 1, queue_time: Duration::from_millis(50), ..Limits::default() };
     let (served, pipeline) = scripted(limits).await;
     let client = client();
     let slow = tokio::spawn(send(client.get(served.url("/v1/slow"))));
-    tokio::time::timeout(PATIENCE, pipeline.slow_started.notified())
-        .await
-        .unwrap();
+    tokio::time::timeout(PATIENCE, pipeline.slow_started.notified()).await.unwrap();
     let (status, headers, _) = send(client.get(served.url("/v1/a"))).await;
-    assert_eq!(
-        (status, headers["retry-after"].to_str().unwrap()),
-        (503, "1")
-    );
+    assert_eq!((status, headers["retry-after"].to_str().unwrap()), (503, "1"));
     for path in ["/v1/sys/health", "/v1/sys/seal-status"] {
         assert_eq!(send(client.get(served.url(path))).await.0, 200, "{path}");
     }
-    assert_eq!(
-        send(client.put(served.url("/v1/sys/unseal")).body("{}"))
-            .await
-            .0,
-        200
-    );
+    assert_eq!(send(client.put(served.url("/v1/sys/unseal")).body("{}")).await.0, 200);
     pipeline.slow.notify_one();
     assert_eq!(slow.await.unwrap().0, 200);
     assert_eq!(send(client.get(served.url("/v1/a"))).await.0, 200);
@@ -75,19 +49,13 @@ async fn health_and_unseal_are_answered_under_load() {
 
 #[tokio::test]
 async fn stalled_writes_leave_slots_to_reads_and_revocations() {
-    let limits = Limits {
-        requests: 4,
-        queued_requests: 1,
-        queue_time: PATIENCE * 2,
-        ..Limits::default()
-    };
+    let limits =
+        Limits { requests: 4, queued_requests: 1, queue_time: PATIENCE * 2, ..Limits::default() };
     let (served, pipeline) = scripted(limits).await;
     let post = |path| send(client().post(served.url(path)).body("{}"));
     for _ in 0..3 {
         tokio::spawn(post("/v1/slow"));
-        tokio::time::timeout(PATIENCE, pipeline.slow_started.notified())
-            .await
-            .unwrap();
+        tokio::time::timeout(PATIENCE, pipeline.slow_started.notified()).await.unwrap();
     }
     // One is queued, and the other is refused at once.
     let both = futures::future::select_all(["/v1/a"; 2].map(|path| Box::pin(post(path))));
@@ -101,10 +69,7 @@ async fn stalled_writes_leave_slots_to_reads_and_revocations() {
 
 #[tokio::test]
 async fn requests_without_their_bodies_keep_nobody_out() {
-    let limits = Limits {
-        open_requests: 4,
-        ..Limits::default()
-    };
+    let limits = Limits { open_requests: 4, ..Limits::default() };
     let (served, pipeline) = scripted(limits).await;
     let running = tokio::spawn(send(client().get(served.url("/v1/slow"))));
     let started = pipeline.slow_started.notified();
@@ -123,10 +88,7 @@ async fn requests_without_their_bodies_keep_nobody_out() {
         let mut answer = [0; 12];
         let own = waiting.len() - 3;
         let replaced = waiting[own].read_exact(&mut answer);
-        tokio::time::timeout(PATIENCE, replaced)
-            .await
-            .unwrap()
-            .unwrap();
+        tokio::time::timeout(PATIENCE, replaced).await.unwrap().unwrap();
         assert_eq!(&answer, b"HTTP/1.1 503");
     }
     assert_eq!(send(client().get(served.url("/v1/a"))).await.0, 200);
@@ -136,17 +98,11 @@ async fn requests_without_their_bodies_keep_nobody_out() {
 
 #[tokio::test]
 async fn overdue_request_has_unknown_outcome() {
-    let limits = Limits {
-        request_time: Duration::from_millis(50),
-        ..Limits::default()
-    };
+    let limits = Limits { request_time: Duration::from_millis(50), ..Limits::default() };
     let (served, _) = scripted(limits).await;
     let (status, headers, body) = send(client().get(served.url("/v1/slow"))).await;
     assert_eq!(status, 503, "{body}");
-    assert!(
-        !headers.contains_key("retry-after"),
-        "a write must not be repeated"
-    );
+    assert!(!headers.contains_key("retry-after"), "a write must not be repeated");
 }
 
 #[tokio::test]
@@ -164,9 +120,7 @@ async fn pipeline_sees_that_client_has_left() {
 /// Whether the server closes the connection by itself.
 async fn is_closed(stream: &mut TcpStream) -> bool {
     let mut sink = Vec::new();
-    tokio::time::timeout(PATIENCE, stream.read_to_end(&mut sink))
-        .await
-        .is_ok()
+    tokio::time::timeout(PATIENCE, stream.read_to_end(&mut sink)).await.is_ok()
 }
 
 #[tokio::test]
@@ -192,11 +146,7 @@ async fn silent_clients_are_disconnected() {
 async fn oversized_head_is_refused() {
     let (served, _) = scripted(Limits::default()).await;
     let huge = "x".repeat(200_000);
-    let asked = client()
-        .get(served.url("/v1/a"))
-        .header("x-vault-token", huge)
-        .send()
-        .await;
+    let asked = client().get(served.url("/v1/a")).header("x-vault-token", huge).send().await;
     assert!(asked.is_err() || asked.is_ok_and(|answer| answer.status().is_client_error()));
 }
 
@@ -205,9 +155,7 @@ async fn shutdown_finishes_running_requests() {
     let (mut served, pipeline) = scripted(Limits::default()).await;
     let client = client();
     let running = tokio::spawn(send(client.get(served.url("/v1/slow"))));
-    tokio::time::timeout(PATIENCE, pipeline.slow_started.notified())
-        .await
-        .unwrap();
+    tokio::time::timeout(PATIENCE, pipeline.slow_started.notified()).await.unwrap();
     let addr = served.addr;
     served.stop();
     let mut tries = 0;
@@ -218,19 +166,14 @@ async fn shutdown_finishes_running_requests() {
     }
     pipeline.slow.notify_one();
     assert_eq!(running.await.unwrap().0, 200);
-    tokio::time::timeout(PATIENCE, served.stopped())
-        .await
-        .unwrap();
+    tokio::time::timeout(PATIENCE, served.stopped()).await.unwrap();
 }
 
 /// A client that has just sent its next request when the node stops must get an answer.
 #[tokio::test]
 async fn open_connections_take_one_more_request_after_shutdown_began() {
-    let (mut served, _) = scripted(Limits {
-        last_request_time: PATIENCE,
-        ..Limits::default()
-    })
-    .await;
+    let (mut served, _) =
+        scripted(Limits { last_request_time: PATIENCE, ..Limits::default() }).await;
     let mut stream = TcpStream::connect(served.addr).await.unwrap();
     let request = b"GET /v1/a HTTP/1.1\r\nhost: h\r\n\r\n";
     stream.write_all(request).await.unwrap();
@@ -246,26 +189,17 @@ async fn open_connections_take_one_more_request_after_shutdown_began() {
     let mut last = String::new();
     stream.read_to_string(&mut last).await.unwrap();
     assert!(last.to_lowercase().contains("connection: close"), "{last}");
-    tokio::time::timeout(PATIENCE, served.stopped())
-        .await
-        .unwrap();
+    tokio::time::timeout(PATIENCE, served.stopped()).await.unwrap();
 }
 
 #[tokio::test]
 async fn shutdown_has_a_time_limit() {
-    let (mut served, pipeline) = scripted(Limits {
-        drain_time: Duration::from_millis(50),
-        ..Limits::default()
-    })
-    .await;
+    let (mut served, pipeline) =
+        scripted(Limits { drain_time: Duration::from_millis(50), ..Limits::default() }).await;
     let running = tokio::spawn(client().get(served.url("/v1/slow")).send());
-    tokio::time::timeout(PATIENCE, pipeline.slow_started.notified())
-        .await
-        .unwrap();
+    tokio::time::timeout(PATIENCE, pipeline.slow_started.notified()).await.unwrap();
     served.stop();
-    tokio::time::timeout(PATIENCE, served.stopped())
-        .await
-        .unwrap();
+    tokio::time::timeout(PATIENCE, served.stopped()).await.unwrap();
     assert!(running.await.unwrap().is_err());
 }
 

@@ -57,9 +57,7 @@ async fn upload(served: &Served, path: &str, declared: usize, sent: usize) -> Tc
 }
 
 fn http2() -> Client<HttpConnector, Body> {
-    Client::builder(TokioExecutor::new())
-        .http2_only(true)
-        .build_http()
+    Client::builder(TokioExecutor::new()).http2_only(true).build_http()
 }
 
 /// A gRPC call whose request begins with `sent` and then stays silent.
@@ -75,10 +73,7 @@ async fn silent_call(served: &Served, sent: Vec<u8>) -> Response<hyper::body::In
 
 #[tokio::test]
 async fn silent_grpc_upload_is_refused() {
-    let limits = Limits {
-        body_silence: Duration::from_millis(100),
-        ..Limits::default()
-    };
+    let limits = Limits { body_silence: Duration::from_millis(100), ..Limits::default() };
     let (served, _) = scripted(limits).await;
     let response = silent_call(&served, vec![0, 0, 0, 0, 9, 1]).await;
     assert_eq!(response.headers()["grpc-status"], "3");
@@ -86,10 +81,7 @@ async fn silent_grpc_upload_is_refused() {
 
 #[tokio::test]
 async fn grpc_upload_counts_against_body_budget() {
-    let limits = Limits {
-        body_bytes_total: 128 * KIB,
-        ..Limits::default()
-    };
+    let limits = Limits { body_bytes_total: 128 * KIB, ..Limits::default() };
     let (served, _) = scripted(limits).await;
     let response = silent_call(&served, vec![0; 256 * KIB]).await;
     assert_eq!(response.headers()["grpc-status"], "14");
@@ -97,11 +89,7 @@ async fn grpc_upload_counts_against_body_budget() {
 
 #[tokio::test]
 async fn reads_waiting_for_an_index_leave_room_for_others() {
-    let limits = Limits {
-        requests: 1,
-        queue_time: Duration::from_millis(50),
-        ..Limits::default()
-    };
+    let limits = Limits { requests: 1, queue_time: Duration::from_millis(50), ..Limits::default() };
     let (served, _) = scripted(limits).await;
     let index = crate::scripted::index(APPLIED + 1);
     let read = format!("GET /v1/a HTTP/1.1\r\nhost: h\r\nx-vault-index: {index}\r\n\r\n");
@@ -119,9 +107,8 @@ async fn reads_waiting_for_an_index_leave_room_for_others() {
 #[tokio::test]
 async fn index_far_ahead_is_refused_at_once() {
     let (served, _) = scripted(Limits::default()).await;
-    let read = client()
-        .get(served.url("/v1/a"))
-        .header("x-vault-index", crate::scripted::index(u64::MAX));
+    let read =
+        client().get(served.url("/v1/a")).header("x-vault-index", crate::scripted::index(u64::MAX));
     let (status, headers, _) = soon(send(read)).await;
     assert_eq!(status, 412);
     assert!(headers.contains_key("retry-after"));
@@ -129,10 +116,7 @@ async fn index_far_ahead_is_refused_at_once() {
 
 #[tokio::test]
 async fn slow_large_uploads_leave_room_for_small_bodies() {
-    let limits = Limits {
-        body_bytes_total: 256 * KIB,
-        ..Limits::default()
-    };
+    let limits = Limits { body_bytes_total: 256 * KIB, ..Limits::default() };
     let (served, _) = scripted(limits).await;
     let mut uploads = Vec::new();
     for _ in 0..4 {
@@ -150,10 +134,7 @@ async fn slow_large_uploads_leave_room_for_small_bodies() {
 
 #[tokio::test]
 async fn dripping_body_is_refused() {
-    let limits = Limits {
-        body_silence: Duration::from_millis(200),
-        ..Limits::default()
-    };
+    let limits = Limits { body_silence: Duration::from_millis(200), ..Limits::default() };
     let (served, _) = scripted(limits).await;
     let (mut answer, mut body) = upload(&served, "/v1/a", 64 * KIB, 1).await.into_split();
     let drip = async {
@@ -177,10 +158,7 @@ async fn dripping_body_is_refused() {
 #[tokio::test]
 async fn large_body_takes_memory_before_it_arrives() {
     // One body for each source.
-    let limits = Limits {
-        body_bytes_total: 32 * KIB,
-        ..Limits::default()
-    };
+    let limits = Limits { body_bytes_total: 32 * KIB, ..Limits::default() };
     let (served, _) = scripted(limits).await;
     let answered = async || {
         let mut stream = upload(&served, "/v1/a", 128 * KIB, 0).await;
@@ -211,10 +189,7 @@ async fn repeated_headers_are_refused() {
 
 #[tokio::test]
 async fn client_that_receives_no_response_is_disconnected() {
-    let limits = Limits {
-        response_time: Duration::from_millis(100),
-        ..Limits::default()
-    };
+    let limits = Limits { response_time: Duration::from_millis(100), ..Limits::default() };
     let (served, _) = scripted(limits).await;
     let client = Client::builder(TokioExecutor::new())
         .http2_only(true)
@@ -242,10 +217,7 @@ async fn large_body_without_token_is_refused() {
 
 #[tokio::test]
 async fn idle_connections_leave_room_for_new_ones() {
-    let limits = Limits {
-        connections: 4,
-        ..Limits::default()
-    };
+    let limits = Limits { connections: 4, ..Limits::default() };
     let (served, _) = scripted(limits).await;
     let mut idle = Vec::new();
     for text in [
@@ -264,10 +236,7 @@ async fn idle_connections_leave_room_for_new_ones() {
 
 #[tokio::test]
 async fn connection_with_a_running_request_is_kept() {
-    let limits = Limits {
-        connections: 4,
-        ..Limits::default()
-    };
+    let limits = Limits { connections: 4, ..Limits::default() };
     let (served, pipeline) = scripted(limits).await;
     let slow = tokio::spawn(send(client().get(served.url("/v1/slow"))));
     soon(pipeline.slow_started.notified()).await;
@@ -305,14 +274,10 @@ async fn unseal_attempt_cannot_be_reset_from_another_address() {
     assert_eq!(given["progress"], 1);
     // As hvac sends it.
     let reset = json!({ "migrate": false, "reset": true });
-    let stranger = reqwest::Client::builder()
-        .no_proxy()
-        .local_address(std::net::IpAddr::from([127, 0, 0, 2]));
-    let request = stranger
-        .build()
-        .unwrap()
-        .put(served.url("/v1/sys/unseal"))
-        .body(reset.to_string());
+    let stranger =
+        reqwest::Client::builder().no_proxy().local_address(std::net::IpAddr::from([127, 0, 0, 2]));
+    let request =
+        stranger.build().unwrap().put(served.url("/v1/sys/unseal")).body(reset.to_string());
     let (status, _, body) = soon(send(request)).await;
     assert_eq!((status, &body["progress"]), (200, &json!(1)));
     let guessed = json!({ "reset": true, "key": "00" });

@@ -22,16 +22,12 @@ use tonic_types::StatusExt as _;
 type Channel = Client<HttpConnector, tonic::body::Body>;
 
 fn channel() -> Channel {
-    Client::builder(TokioExecutor::new())
-        .http2_only(true)
-        .build_http()
+    Client::builder(TokioExecutor::new()).http2_only(true).build_http()
 }
 
 fn with_token<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request
-        .metadata_mut()
-        .insert("x-vault-token", token.parse().unwrap());
+    request.metadata_mut().insert("x-vault-token", token.parse().unwrap());
     request
 }
 
@@ -46,11 +42,7 @@ async fn health_and_seal_need_no_token() {
     unsealed(&served).await;
     let after = health.check(CheckRequest {}).await.unwrap().into_inner();
     assert!(after.serving && after.initialized && !after.sealed);
-    let status = seal
-        .status(SealStatusRequest {})
-        .await
-        .unwrap()
-        .into_inner();
+    let status = seal.status(SealStatusRequest {}).await.unwrap().into_inner();
     assert!(!status.sealed);
     assert_eq!((status.threshold, status.shares), (1, 1));
 }
@@ -67,11 +59,7 @@ async fn secret_is_written_read_and_deleted() {
         data_json: r#"{"n":1.10}"#.to_owned(),
         cas: Some(0),
     };
-    let written = kv
-        .put(with_token(&token, put.clone()))
-        .await
-        .unwrap()
-        .into_inner();
+    let written = kv.put(with_token(&token, put.clone())).await.unwrap().into_inner();
     assert_eq!(written.metadata.unwrap().version, 1);
     assert!(written.index > 0);
     let stale_cas = kv.put(with_token(&token, put)).await.unwrap_err();
@@ -82,51 +70,21 @@ async fn secret_is_written_read_and_deleted() {
         mount: mount.clone(),
         path: path.clone(),
         version: 0,
-        consistency: Some(Consistency {
-            want: Some(Want::AtLeastIndex(written.index)),
-        }),
+        consistency: Some(Consistency { want: Some(Want::AtLeastIndex(written.index)) }),
     };
-    let got = kv
-        .get(with_token(&token, get.clone()))
-        .await
-        .unwrap()
-        .into_inner();
+    let got = kv.get(with_token(&token, get.clone())).await.unwrap().into_inner();
     assert_eq!(got.data_json.as_deref(), Some(r#"{"n":1.10}"#));
 
-    let list = ListRequest {
-        mount: mount.clone(),
-        ..ListRequest::default()
-    };
-    assert_eq!(
-        kv.list(with_token(&token, list))
-            .await
-            .unwrap()
-            .into_inner()
-            .keys,
-        ["app/"]
-    );
+    let list = ListRequest { mount: mount.clone(), ..ListRequest::default() };
+    assert_eq!(kv.list(with_token(&token, list)).await.unwrap().into_inner().keys, ["app/"]);
 
-    let delete = DeleteRequest {
-        mount: mount.clone(),
-        path: path.clone(),
-        versions: vec![1],
-    };
+    let delete = DeleteRequest { mount: mount.clone(), path: path.clone(), versions: vec![1] };
     kv.delete(with_token(&token, delete)).await.unwrap();
-    let deleted = kv
-        .get(with_token(&token, get.clone()))
-        .await
-        .unwrap()
-        .into_inner();
+    let deleted = kv.get(with_token(&token, get.clone())).await.unwrap().into_inner();
     assert_eq!(deleted.data_json, None);
     assert!(!deleted.metadata.unwrap().deletion_time.is_empty());
-    let absent = GetRequest {
-        path: "none".to_owned(),
-        ..get
-    };
-    assert_eq!(
-        kv.get(with_token(&token, absent)).await.unwrap_err().code(),
-        Code::NotFound
-    );
+    let absent = GetRequest { path: "none".to_owned(), ..get };
+    assert_eq!(kv.get(with_token(&token, absent)).await.unwrap_err().code(), Code::NotFound);
 }
 
 #[tokio::test]
@@ -139,29 +97,14 @@ async fn refusals_have_grpc_codes() {
         path: path.to_owned(),
         ..GetRequest::default()
     };
-    let denied = kv
-        .get(with_token("wrong", get("secret", "a")))
-        .await
-        .unwrap_err();
+    let denied = kv.get(with_token("wrong", get("secret", "a"))).await.unwrap_err();
     assert_eq!(
         (denied.code(), denied.message()),
         (Code::PermissionDenied, "permission denied: invalid token")
     );
-    for (mount, path) in [
-        ("secret", "a/../../b"),
-        ("secret/..", "a"),
-        ("", "a"),
-        ("secret", ""),
-    ] {
-        let refused = kv
-            .get(with_token(&token, get(mount, path)))
-            .await
-            .unwrap_err();
-        assert_eq!(
-            refused.code(),
-            Code::InvalidArgument,
-            "{mount} {path}: {refused}"
-        );
+    for (mount, path) in [("secret", "a/../../b"), ("secret/..", "a"), ("", "a"), ("secret", "")] {
+        let refused = kv.get(with_token(&token, get(mount, path))).await.unwrap_err();
+        assert_eq!(refused.code(), Code::InvalidArgument, "{mount} {path}: {refused}");
     }
     let put = |text: &str| PutRequest {
         mount: "secret".to_owned(),
@@ -207,10 +150,7 @@ async fn put_is_refused_unless_mount_names_a_version_2_mount() {
 
 #[tokio::test]
 async fn health_watch_gives_its_place_to_a_new_request() {
-    let limits = Limits {
-        open_requests: 2,
-        ..Limits::default()
-    };
+    let limits = Limits { open_requests: 2, ..Limits::default() };
     let (served, _) = scripted(limits).await;
     let mut health = StandardHealthClient::with_origin(channel(), served.url("").parse().unwrap());
     let server = HealthCheckRequest::default;

@@ -102,25 +102,16 @@ fn options(forwarded_for: ForwardedFor, protocol: ProxyProtocol) -> ListenerOpti
         addr: "127.0.0.1:0".parse().unwrap(),
         security: Security::PlainLoopback,
         limits: Limits::default(),
-        proxies: TrustedProxies {
-            forwarded_for,
-            protocol,
-        },
+        proxies: TrustedProxies { forwarded_for, protocol },
     }
 }
 
 fn http_proxy() -> ForwardedFor {
-    ForwardedFor {
-        authorized: vec!["127.0.0.1/32".parse().unwrap()],
-        ..ForwardedFor::default()
-    }
+    ForwardedFor { authorized: vec!["127.0.0.1/32".parse().unwrap()], ..ForwardedFor::default() }
 }
 
 fn tcp_proxy() -> ProxyProtocol {
-    ProxyProtocol {
-        authorized: vec!["127.0.0.1/32".parse().unwrap()],
-        deny_unauthorized: false,
-    }
+    ProxyProtocol { authorized: vec!["127.0.0.1/32".parse().unwrap()], deny_unauthorized: false }
 }
 
 #[track_caller]
@@ -144,14 +135,8 @@ async fn forwarded_for_counts_only_from_a_trusted_proxy() {
     for (headers, expected) in [
         ("", "127.0.0.1"),
         (FORWARDED, "10.0.0.9"),
-        (
-            "x-forwarded-for: forged, 10.0.0.1, 10.0.0.2:443\r\n",
-            "10.0.0.2",
-        ),
-        (
-            "x-forwarded-for: 10.0.0.1\r\nX-Forwarded-For: fd00::3\r\n",
-            "fd00::3",
-        ),
+        ("x-forwarded-for: forged, 10.0.0.1, 10.0.0.2:443\r\n", "10.0.0.2"),
+        ("x-forwarded-for: 10.0.0.1\r\nX-Forwarded-For: fd00::3\r\n", "fd00::3"),
         ("x-forwarded-for: ::ffff:10.0.0.4\r\n", "10.0.0.4"),
     ] {
         assert_eq!(node.ask(PROXY, "", "a", headers).await, expected);
@@ -229,18 +214,12 @@ async fn client_behind_a_tcp_proxy_cannot_name_another_address() {
     assert_eq!(node.ask(PROXY, V1, "a", FORWARDED).await, "10.0.0.7");
     // A second header is not HTTP.
     let response = node.ask(PROXY, &format!("{V2}{V1}"), "a", "").await;
-    assert!(
-        response.is_empty() || response.starts_with("HTTP/1.1 400"),
-        "{response}"
-    );
+    assert!(response.is_empty() || response.starts_with("HTTP/1.1 400"), "{response}");
 }
 
 #[tokio::test]
 async fn deny_unauthorized_closes_other_connections() {
-    let rules = ProxyProtocol {
-        deny_unauthorized: true,
-        ..tcp_proxy()
-    };
+    let rules = ProxyProtocol { deny_unauthorized: true, ..tcp_proxy() };
     let node = Node::start(options(ForwardedFor::default(), rules)).await;
     assert_eq!(node.ask(STRANGER, "", "a", "").await, "");
     assert_eq!(node.ask(PROXY, V1, "a", "").await, "10.0.0.7");

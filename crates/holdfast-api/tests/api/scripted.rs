@@ -122,23 +122,14 @@ pub(crate) async fn serve_with<P: Pipeline>(pipeline: Arc<P>, options: ListenerO
     let addr = listener.local_addr();
     let (stop, stopping) = oneshot::channel::<()>();
     let task = tokio::spawn(async move {
-        listener
-            .serve(pipeline, async { drop(stopping.await) })
-            .await;
+        listener.serve(pipeline, async { drop(stopping.await) }).await;
     });
-    Served {
-        addr,
-        stop: Some(stop),
-        task,
-    }
+    Served { addr, stop: Some(stop), task }
 }
 
 pub(crate) async fn scripted(limits: Limits) -> (Served, Arc<Scripted>) {
     let pipeline = Arc::new(Scripted::default());
-    (
-        serve(Arc::clone(&pipeline), Security::PlainLoopback, limits).await,
-        pipeline,
-    )
+    (serve(Arc::clone(&pipeline), Security::PlainLoopback, limits).await, pipeline)
 }
 
 /// A listener with the real pipeline on a replica in memory.
@@ -155,12 +146,8 @@ pub(crate) async fn node_on(replica: Arc<MemoryReplica>) -> Served {
         audit_directory: None,
         snapshot_directory: None,
     };
-    serve(
-        Arc::new(Core::new(Arc::new(barrier), info)),
-        Security::PlainLoopback,
-        Limits::default(),
-    )
-    .await
+    serve(Arc::new(Core::new(Arc::new(barrier), info)), Security::PlainLoopback, Limits::default())
+        .await
 }
 
 pub(crate) fn client() -> reqwest::Client {
@@ -173,11 +160,7 @@ pub(crate) async fn send(request: reqwest::RequestBuilder) -> (u16, http::Header
     let response = request.send().await.unwrap();
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     let text = response.text().await.unwrap();
-    (
-        status,
-        headers,
-        serde_json::from_str(&text).unwrap_or(Json::String(text)),
-    )
+    (status, headers, serde_json::from_str(&text).unwrap_or(Json::String(text)))
 }
 
 /// Initialises and unseals the node and mounts a KV v2 engine. Returns the root token.
@@ -188,16 +171,9 @@ pub(crate) async fn unsealed(served: &Served) -> String {
         .body(r#"{"secret_shares": 1, "secret_threshold": 1}"#);
     let (_, _, made) = send(init).await;
     let body = json!({ "key": made["keys"][0] }).to_string();
-    assert_eq!(
-        send(client.put(served.url("/v1/sys/unseal")).body(body))
-            .await
-            .0,
-        200
-    );
+    assert_eq!(send(client.put(served.url("/v1/sys/unseal")).body(body)).await.0, 200);
     let token = made["root_token"].as_str().unwrap().to_owned();
-    let mount = client
-        .post(served.url("/v1/sys/mounts/secret"))
-        .header("x-vault-token", &token);
+    let mount = client.post(served.url("/v1/sys/mounts/secret")).header("x-vault-token", &token);
     assert_eq!(send(mount.body(r#"{"type": "kv-v2"}"#)).await.0, 204);
     token
 }

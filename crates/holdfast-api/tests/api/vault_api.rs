@@ -16,10 +16,7 @@ async fn requests_reach_the_pipeline_decoded() {
     let (served, _) = scripted(Limits::default()).await;
     let client = client();
     let request = client
-        .request(
-            verb("LIST"),
-            served.url("/v1/secret/metadata/a%20b/?after=x"),
-        )
+        .request(verb("LIST"), served.url("/v1/secret/metadata/a%20b/?after=x"))
         .header("authorization", "Bearer tok")
         .header("x-vault-namespace", "/ns/")
         .header("x-holdfast-consistency", "bounded=250ms");
@@ -29,10 +26,7 @@ async fn requests_reach_the_pipeline_decoded() {
     assert_eq!(seen["operation"], "List");
     assert_eq!(seen["path"], "secret/metadata/a b/");
     assert_eq!(seen["query"], json!([["after", "x"]]));
-    assert_eq!(
-        (&seen["token"], &seen["namespace"]),
-        (&json!("tok"), &json!("ns"))
-    );
+    assert_eq!((&seen["token"], &seen["namespace"]), (&json!("tok"), &json!("ns")));
     assert_eq!(seen["freshness"], "BoundedMs(250)");
     assert!(seen["remote"].as_str().unwrap().starts_with("127.0.0.1:"));
     let basic = client.get(served.url("/v1/a"));
@@ -46,24 +40,14 @@ async fn requests_reach_the_pipeline_decoded() {
     assert!(policy.contains("default-src 'none'"), "{policy}");
 
     let index = headers["x-vault-index"].to_str().unwrap().to_owned();
-    let (_, _, body) = send(
-        client
-            .get(served.url("/v1/a"))
-            .header("x-vault-index", index),
-    )
-    .await;
+    let (_, _, body) = send(client.get(served.url("/v1/a")).header("x-vault-index", index)).await;
     assert_eq!(body["data"]["freshness"], "AtLeast(7)");
 
     let (_, _, body) = send(
-        client
-            .put(served.url("/v1/a"))
-            .body(r#"{"n": 1.10, "big": 12345678901234567890123}"#),
+        client.put(served.url("/v1/a")).body(r#"{"n": 1.10, "big": 12345678901234567890123}"#),
     )
     .await;
-    assert_eq!(
-        body["data"]["body"].to_string(),
-        r#"{"n":1.10,"big":12345678901234567890123}"#
-    );
+    assert_eq!(body["data"]["body"].to_string(), r#"{"n":1.10,"big":12345678901234567890123}"#);
     assert_eq!(body["data"]["operation"], "Write");
     assert_eq!(body["request_id"].as_str().unwrap().len(), 36);
 
@@ -97,20 +81,13 @@ async fn invalid_requests_have_the_expected_status() {
             "{method} {path}: {body}"
         );
     }
-    let patch = client
-        .patch(served.url("/v1/a"))
-        .header("content-type", "application/merge-patch+json");
+    let patch =
+        client.patch(served.url("/v1/a")).header("content-type", "application/merge-patch+json");
     assert_eq!(send(patch.body("{}")).await.0, 200);
     for body in ["[]", "{", "{\"a\":1,\"a\":2}", "null 1"] {
-        assert_eq!(
-            send(client.post(served.url("/v1/a")).body(body)).await.0,
-            400,
-            "{body}"
-        );
+        assert_eq!(send(client.post(served.url("/v1/a")).body(body)).await.0, 400, "{body}");
     }
-    let wrapped = client
-        .get(served.url("/v1/a"))
-        .header("x-vault-wrap-ttl", "soon");
+    let wrapped = client.get(served.url("/v1/a")).header("x-vault-wrap-ttl", "soon");
     assert_eq!(send(wrapped).await.0, 400);
 }
 
@@ -120,11 +97,7 @@ async fn null_body_is_read_as_empty() {
     let (served, _) = scripted(Limits::default()).await;
     for body in ["null", " null\n", ""] {
         let (status, _, answer) = send(client().put(served.url("/v1/a")).body(body)).await;
-        assert_eq!(
-            (status, &answer["data"]["body"]),
-            (200, &json!({})),
-            "{body}"
-        );
+        assert_eq!((status, &answer["data"]["body"]), (200, &json!({})), "{body}");
     }
 }
 
@@ -152,11 +125,7 @@ async fn head_answer_has_no_body() {
     let (served, _) = scripted(Limits::default()).await;
     let response = client().head(served.url("/v1/a")).send().await.unwrap();
     assert_eq!(response.status(), 200);
-    let length: usize = response.headers()["content-length"]
-        .to_str()
-        .unwrap()
-        .parse()
-        .unwrap();
+    let length: usize = response.headers()["content-length"].to_str().unwrap().parse().unwrap();
     assert!(length > 10);
     assert!(response.bytes().await.unwrap().is_empty());
 }
@@ -167,19 +136,13 @@ async fn secret_is_written_read_and_deleted() {
     let client = client();
     let (status, _, body) = send(client.get(served.url("/v1/sys/health"))).await;
     assert_eq!((status, &body["initialized"]), (501, &json!(false)));
-    let (status, _, body) = send(
-        client
-            .get(served.url("/v1/secret/data/a"))
-            .header("x-vault-token", "t"),
-    )
-    .await;
+    let (status, _, body) =
+        send(client.get(served.url("/v1/secret/data/a")).header("x-vault-token", "t")).await;
     assert_eq!(status, 503, "{body}");
 
     let token = unsealed(&served).await;
     let ask = |method: &str, path: &str| {
-        client
-            .request(verb(method), served.url(path))
-            .header("x-vault-token", &token)
+        client.request(verb(method), served.url(path)).header("x-vault-token", &token)
     };
 
     let (status, headers, body) =
@@ -187,10 +150,7 @@ async fn secret_is_written_read_and_deleted() {
     assert_eq!((status, &body["data"]["version"]), (200, &json!(1)));
     assert!(headers.contains_key("x-vault-index"));
     let (status, _, body) = send(ask("GET", "/v1/secret/data/a")).await;
-    assert_eq!(
-        (status, body["data"]["data"].to_string().as_str()),
-        (200, r#"{"n":1.10}"#)
-    );
+    assert_eq!((status, body["data"]["data"].to_string().as_str()), (200, r#"{"n":1.10}"#));
     assert_eq!(body["mount_type"], "kv");
     let (_, _, body) = send(ask("GET", "/v1/secret/metadata?list=true")).await;
     assert_eq!(body["data"]["keys"], json!(["a"]));
@@ -201,28 +161,17 @@ async fn secret_is_written_read_and_deleted() {
     assert_eq!(body["data"]["metadata"]["version"], 1);
     let (status, _, body) = send(ask("GET", "/v1/secret/data/none")).await;
     assert_eq!((status, body), (404, json!({ "errors": [] })));
-    let (status, _, body) = send(
-        client
-            .get(served.url("/v1/secret/data/a"))
-            .header("x-vault-token", "wrong"),
-    )
-    .await;
+    let (status, _, body) =
+        send(client.get(served.url("/v1/secret/data/a")).header("x-vault-token", "wrong")).await;
     let invalid = "2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n";
     assert_eq!((status, body), (403, json!({ "errors": [invalid] })));
 
     let (status, _, body) = send(ask("HELP", "/v1/secret/data/a")).await;
     assert_eq!(status, 200, "{body}");
-    assert_eq!(
-        body["openapi"]["paths"].as_object().unwrap().len(),
-        1,
-        "{body}"
-    );
+    assert_eq!(body["openapi"]["paths"].as_object().unwrap().len(), 1, "{body}");
     let (status, headers, _) = send(ask("GET", "/v1/sys/metrics?format=prometheus")).await;
     assert_eq!(status, 200);
-    assert!(
-        headers["content-type"].to_str().unwrap().contains("text"),
-        "{headers:?}"
-    );
+    assert!(headers["content-type"].to_str().unwrap().contains("text"), "{headers:?}");
 }
 
 #[tokio::test]
@@ -232,9 +181,7 @@ async fn only_allowed_origins_are_served_once_cors_is_enabled() {
     let ask = |method: &str, path: &str, page: &str| {
         let request = client.request(verb(method), served.url(path));
         let request = request.header("access-control-request-method", "PUT");
-        request
-            .header("x-vault-token", &token)
-            .header("origin", page)
+        request.header("x-vault-token", &token).header("origin", page)
     };
     let (good, bad) = ("https://a.example", "https://b.example");
     assert_eq!(send(ask("OPTIONS", "/v1/sys/mounts", good)).await.0, 405);
@@ -255,10 +202,7 @@ async fn only_allowed_origins_are_served_once_cors_is_enabled() {
         let (status, headers, _) = send(ask(method, "/v1/sys/config/cors", bad)).await;
         assert!(status == 403 && !headers.contains_key("access-control-allow-origin"));
     }
-    assert_eq!(
-        send(ask("DELETE", "/v1/sys/config/cors", good)).await.0,
-        204
-    );
+    assert_eq!(send(ask("DELETE", "/v1/sys/config/cors", good)).await.0, 204);
     assert_eq!(send(ask("GET", "/v1/secret/?help=1", bad)).await.0, 200);
 }
 
@@ -291,11 +235,7 @@ async fn custom_ui_headers_are_sent_and_cannot_weaken_the_pages() {
     let names = ["Content-Security-Policy", "X-Frame-Options", "X-Team"];
     for (method, name, data) in [
         ("GET", "X-Team", json!({ "value": "a, b" })),
-        (
-            "GET",
-            "x-team?multivalue=true",
-            json!({ "values": ["a, b", "c"] }),
-        ),
+        ("GET", "x-team?multivalue=true", json!({ "values": ["a, b", "c"] })),
         ("LIST", "", json!({ "keys": names })),
     ] {
         assert_eq!(send(ask(method, name)).await.2["data"], data);
@@ -336,9 +276,8 @@ async fn wrapping_jwt_names_the_server_and_works_once() {
         let request = client.post(served.url(&format!("/v1/sys/wrapping/{route}")));
         request.header("x-vault-token", token)
     };
-    let wrap = post("wrap", &root)
-        .header("x-vault-wrap-ttl", "60")
-        .header("x-vault-wrap-format", "jwt");
+    let wrap =
+        post("wrap", &root).header("x-vault-wrap-ttl", "60").header("x-vault-wrap-format", "jwt");
     let (_, _, wrapped) = send(wrap.body(r#"{"a":1}"#)).await;
     let token = wrapped["wrap_info"]["token"].as_str().unwrap();
     let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1).unwrap());
@@ -347,9 +286,6 @@ async fn wrapping_jwt_names_the_server_and_works_once() {
     assert_eq!(claims["exp"], claims["iat"].as_u64().unwrap() + 60);
     let unsigned = token.rsplit_once('.').unwrap().0;
     assert_eq!(send(post("unwrap", unsigned)).await.0, 400);
-    assert_eq!(
-        send(post("unwrap", token)).await.2["data"],
-        json!({ "a": 1 })
-    );
+    assert_eq!(send(post("unwrap", token)).await.2["data"], json!({ "a": 1 }));
     assert_eq!(send(post("unwrap", token)).await.0, 400);
 }

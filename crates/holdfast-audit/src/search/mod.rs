@@ -143,9 +143,7 @@ impl Devices {
         let mut found = found.map_err(failed)?;
         // Requests go on if another device stores their records.
         let states = self.states();
-        let own = states
-            .iter()
-            .find(|state| state.accessor == device.accessor);
+        let own = states.iter().find(|state| state.accessor == device.accessor);
         let failures = own.map_or(0, |state| state.failures);
         if failures > 0 {
             let gap = format!("{failures} records were not written since this node started");
@@ -272,10 +270,7 @@ impl Search {
         if !steps.is_empty() {
             // An unreadable file fails the search when it is opened again.
             files.sort_by_cached_key(|file| {
-                (
-                    file.path != path,
-                    Reverse(file.last().ok().flatten().map(|last| last.seq)),
-                )
+                (file.path != path, Reverse(file.last().ok().flatten().map(|last| last.seq)))
             });
         }
         for file in files {
@@ -313,10 +308,7 @@ impl Search {
     fn read_section(
         &mut self,
         file: &File,
-        Section {
-            mut bytes,
-            is_ordered,
-        }: Section,
+        Section { mut bytes, is_ordered }: Section,
     ) -> std::io::Result<bool> {
         if is_ordered {
             let until_ms = self.query.until_ms.saturating_add(DISORDER_MS);
@@ -417,9 +409,7 @@ impl Search {
     fn finish(self, mut gaps: Vec<String>, is_cut: bool) -> Found {
         let read_ms = self.earliest_ms.checked_add(DISORDER_MS).filter(|_| is_cut);
         let first = self.events.first_key_value();
-        let kept_ms = first
-            .filter(|_| self.is_full)
-            .map(|((time_ms, _), _)| *time_ms);
+        let kept_ms = first.filter(|_| self.is_full).map(|((time_ms, _), _)| *time_ms);
         if self.damaged > 0 {
             gaps.push(format!("{} lines are damaged", self.damaged));
         }

@@ -78,15 +78,9 @@ fn filters_select_requests_newest_first() {
     let cases: [(Change<'_>, &[&str]); 7] = [
         (&|query| query.since_ms = 8_000, &["r10", "r9", "r8"]),
         (&|query| query.until_ms = 2_000, &["r2", "r1"]),
-        (
-            &|query| "team/kv/1".clone_into(&mut query.path),
-            &["r10", "r1"],
-        ),
+        (&|query| "team/kv/1".clone_into(&mut query.path), &["r10", "r1"]),
         (&|query| "delete".clone_into(&mut query.operation), &[]),
-        (
-            &|query| "e1".clone_into(&mut query.entity_id),
-            &["r9", "r7", "r5", "r3", "r1"],
-        ),
+        (&|query| "e1".clone_into(&mut query.entity_id), &["r9", "r7", "r5", "r3", "r1"]),
         (&|query| "r4".clone_into(&mut query.request_id), &["r4"]),
         (&|query| query.errors = true, &["r9"]),
     ];
@@ -103,24 +97,12 @@ fn filters_select_requests_newest_first() {
 fn incomplete_results_say_so() {
     let text = (1..=9).map(pair).collect::<String>();
     let found = search(&text, |query| query.limit = 3);
-    assert_eq!(
-        (ids(&found), found.stopped_ms),
-        (vec!["r9", "r8", "r7"], Some(7_000))
-    );
+    assert_eq!((ids(&found), found.stopped_ms), (vec!["r9", "r8", "r7"], Some(7_000)));
     // The first line has the number 2, so there was one before it.
     let all = search(&text, |_| {});
-    assert_eq!(
-        all.gaps,
-        ["this node has no records from before 1970-01-01T00:00:01Z"]
-    );
-    assert!(
-        search(&text, |query| query.since_ms = 5_000)
-            .gaps
-            .is_empty()
-    );
-    let damaged = search(&format!("{text}{{]\n{{\"half"), |query| {
-        query.since_ms = 5_000
-    });
+    assert_eq!(all.gaps, ["this node has no records from before 1970-01-01T00:00:01Z"]);
+    assert!(search(&text, |query| query.since_ms = 5_000).gaps.is_empty());
+    let damaged = search(&format!("{text}{{]\n{{\"half"), |query| query.since_ms = 5_000);
     assert_eq!(damaged.gaps, ["1 lines are damaged"]);
     let removed = search(&text.replace(&pair(7), ""), |query| query.since_ms = 5_000);
     assert_eq!(removed.gaps, ["2 records are missing"]);
@@ -128,9 +110,7 @@ fn incomplete_results_say_so() {
 
 #[test]
 fn file_that_seems_older_than_its_records_is_searched() {
-    let found = search(&pair(9_000_000_000), |query| {
-        query.since_ms = 8_000_000_000_000
-    });
+    let found = search(&pair(9_000_000_000), |query| query.since_ms = 8_000_000_000_000);
     assert_eq!(found.events.len(), 1);
 }
 
@@ -139,22 +119,13 @@ fn slow_read_does_not_end_the_search() {
     let mut slow = record("request", 9);
     slow["time"] = record("request", 1)["time"].take();
     let text = format!("{}{slow}\n{}\n", pair(8), record("response", 9));
-    assert_eq!(
-        ids(&search(&text, |query| query.since_ms = 5_000)),
-        ["r9", "r8"]
-    );
+    assert_eq!(ids(&search(&text, |query| query.since_ms = 5_000)), ["r9", "r8"]);
 }
 
 #[test]
 fn records_are_found_on_all_sides_of_clock_steps() {
     // The clock is right, behind, right, ahead and right again.
-    let runs = [
-        5_000..6_500,
-        100..1_600,
-        6_500..6_510,
-        90_000..91_500,
-        6_400..9_000,
-    ];
+    let runs = [5_000..6_500, 100..1_600, 6_500..6_510, 90_000..91_500, 6_400..9_000];
     let seconds: Vec<u64> = runs.into_iter().flatten().collect();
     for per_file in [10_000, 1_500, 2_000] {
         let dir = tempfile::tempdir().unwrap();
@@ -167,33 +138,18 @@ fn records_are_found_on_all_sides_of_clock_steps() {
             let (mut file, mut watch) = (File::create(&path).unwrap(), StepWatch::default());
             for second in part {
                 seq += 1;
-                watch
-                    .observe(
-                        dir.path(),
-                        &path,
-                        Stamp {
-                            seq,
-                            time_ms: second * 1_000,
-                        },
-                    )
-                    .unwrap();
+                watch.observe(dir.path(), &path, Stamp { seq, time_ms: second * 1_000 }).unwrap();
                 let mut line = record("response", *second);
                 (line["seq"], line["prev"]) = (seq.into(), "0".repeat(400).into());
                 file.write_all(format!("{line}\n").as_bytes()).unwrap();
             }
-            file.set_modified(UNIX_EPOCH + Duration::from_secs(part[part.len() - 1]))
-                .unwrap();
+            file.set_modified(UNIX_EPOCH + Duration::from_secs(part[part.len() - 1])).unwrap();
         }
         for since in [200, 1_590, 5_100, 6_490, 8_990, 90_700, 91_490] {
-            let query = Query {
-                since_ms: since * 1_000,
-                until_ms: (since + 30) * 1_000,
-                ..query()
-            };
+            let query =
+                Query { since_ms: since * 1_000, until_ms: (since + 30) * 1_000, ..query() };
             let found = Search::new(query).run(dir.path(), &path).unwrap();
-            let expected = seconds
-                .iter()
-                .filter(|second| (since..=since + 30).contains(second));
+            let expected = seconds.iter().filter(|second| (since..=since + 30).contains(second));
             assert_eq!(
                 (found.events.len(), found.gaps),
                 (expected.count(), vec![]),
@@ -208,12 +164,7 @@ fn records_are_found_on_all_sides_of_clock_steps() {
 
 #[test]
 fn interrupted_request_is_found() {
-    let text = format!(
-        "{}\n{}\n{}",
-        record("request", 1),
-        record("request", 90),
-        pair(100)
-    );
+    let text = format!("{}\n{}\n{}", record("request", 1), record("request", 90), pair(100));
     let found = search(&text, |query| query.until_ms = 100_000);
     assert_eq!(ids(&found), ["r100", "r1"]);
     assert_eq!(found.events[1].error, "no response");
@@ -231,9 +182,7 @@ async fn number_of_searches_is_limited() {
         accessor: String::new(),
         required: true,
     };
-    let others: Vec<_> = (0..AT_ONCE_MAX)
-        .map(|_| devices.searches().try_acquire_owned())
-        .collect();
+    let others: Vec<_> = (0..AT_ONCE_MAX).map(|_| devices.searches().try_acquire_owned()).collect();
     let refused = devices.search(&device, true, query()).await;
     assert_eq!(refused, Err(SearchError::Busy));
     drop(others);

@@ -20,12 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) static IMPORTS: &[Import] = &[
-    Import {
-        name: "record",
-        state: role_state,
-        put: put_role,
-        remove: remove_role,
-    },
+    Import { name: "record", state: role_state, put: put_role, remove: remove_role },
     Import {
         name: "secret-id",
         state: secret_id_state,
@@ -162,12 +157,7 @@ fn target<'a>(ctx: &mut Context<'_>, key: &'a str) -> Result<Option<Target<'a>>,
     };
     let name = link_name(ctx, &role.key, hmac);
     let link = ctx.txn.load::<Link>(&name)?;
-    Ok(Some(Target {
-        role,
-        hmac,
-        name,
-        link,
-    }))
+    Ok(Some(Target { role, hmac, name, link }))
 }
 
 /// Logins and destruction are no conflicts: an import never undoes them.
@@ -208,20 +198,13 @@ fn put_secret_id(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Re
     let target = target(ctx, key)?;
     let target = target.ok_or_else(|| Refusal::Invalid("its role has not moved".to_owned()))?;
     let role_key = &target.role.key;
-    let mut link = Link {
-        accessor,
-        uses: given.uses,
-        expires_ms: given.expires_ms,
-        is_removed: false,
-    };
+    let mut link =
+        Link { accessor, uses: given.uses, expires_ms: given.expires_ms, is_removed: false };
     match &target.link {
         // Only the remaining uses of a secret ID can change. Those spent on either server count.
         Some(known) if known.accessor == link.accessor => {
-            link = Link {
-                uses: known.uses.min(given.uses),
-                is_removed: false,
-                ..Link::clone(known)
-            };
+            link =
+                Link { uses: known.uses.min(given.uses), is_removed: false, ..Link::clone(known) };
             if let Some(found) = secret_id::load(ctx, role_key, &link.accessor)? {
                 let spent = known.uses - link.uses;
                 secret_id::take_uses(ctx, role_key, &link.accessor, &found, spent)?;
@@ -246,19 +229,10 @@ fn put_secret_id(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Re
 }
 
 fn remove_secret_id(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
-    let Some(Target {
-        role,
-        name,
-        link: Some(link),
-        ..
-    }) = target(ctx, key)?
-    else {
+    let Some(Target { role, name, link: Some(link), .. }) = target(ctx, key)? else {
         return Ok(());
     };
     secret_id::end_if_valid(ctx, &role.key, &link.accessor)?;
-    let removed = Link {
-        is_removed: true,
-        ..Link::clone(&link)
-    };
+    let removed = Link { is_removed: true, ..Link::clone(&link) };
     Ok(ctx.txn.store(&name, &removed)?)
 }

@@ -52,10 +52,8 @@ const ROLE_ID: Field = Field::new(
 );
 const SECRET_ID: Field = Field::new("secret_id", FieldKind::Text, "The secret ID.");
 const ACCESSOR: Field = text("secret_id_accessor", "Accessor of the secret ID.");
-const BIND_SECRET_ID: Field = flag(
-    "bind_secret_id",
-    "Whether a login requires a secret ID; true by default.",
-);
+const BIND_SECRET_ID: Field =
+    flag("bind_secret_id", "Whether a login requires a secret ID; true by default.");
 const BOUND_CIDRS: Field = Field::new(
     "secret_id_bound_cidrs",
     FieldKind::TextList,
@@ -80,18 +78,8 @@ const LOCAL: Field = Field::inert(
     "There is no replication between clusters. It can only be set on creation.",
 );
 
-static ROLE_FIELDS: [Field; 7 + LOGIN_FIELDS.len()] = join(
-    [
-        ROLE,
-        ROLE_ID,
-        BIND_SECRET_ID,
-        BOUND_CIDRS,
-        NUM_USES,
-        TTL,
-        LOCAL,
-    ],
-    LOGIN_FIELDS,
-);
+static ROLE_FIELDS: [Field; 7 + LOGIN_FIELDS.len()] =
+    join([ROLE, ROLE_ID, BIND_SECRET_ID, BOUND_CIDRS, NUM_USES, TTL, LOCAL], LOGIN_FIELDS);
 
 /// Fields of a new secret ID.
 const NEW_SECRET_ID: [Field; 6] = [
@@ -114,11 +102,7 @@ const NEW_SECRET_ID: [Field; 6] = [
         FieldKind::Integer,
         "Number of logins that the secret ID allows; by default and at most the role's.",
     ),
-    public(
-        "ttl",
-        FieldKind::Duration,
-        "TTL of the secret ID; by default and at most the role's.",
-    ),
+    public("ttl", FieldKind::Duration, "TTL of the secret ID; by default and at most the role's."),
 ];
 static CUSTOM_SECRET_ID: [Field; 7] = join([SECRET_ID], NEW_SECRET_ID);
 
@@ -129,32 +113,18 @@ const fn setting(pattern: &'static str, fields: &'static [Field]) -> Route {
         Method::write(role::write_setting),
         Method::delete(role::reset_setting),
     ];
-    Route::new(
-        pattern,
-        "Reads, updates or resets one setting of a role.",
-        fields,
-        METHODS,
-    )
+    Route::new(pattern, "Reads, updates or resets one setting of a role.", fields, METHODS)
 }
 
 static ROLE_ROUTES: &[Route] = &[
-    Route::new(
-        "login",
-        "Logs in.",
-        &[ROLE_ID, SECRET_ID],
-        &[Method::write(login::login)],
-    )
-    .guard(Guard::Open),
+    Route::new("login", "Logs in.", &[ROLE_ID, SECRET_ID], &[Method::write(login::login)])
+        .guard(Guard::Open),
     Route::new("role", "Lists the roles.", &[], &[Method::list(role::list)]),
     Route::new(
         "role/{role_name}",
         "A role: rules for its secret IDs and settings of issued tokens.",
         &ROLE_FIELDS,
-        &[
-            Method::read(role::read),
-            Method::write(role::write),
-            Method::delete(role::delete),
-        ],
+        &[Method::read(role::read), Method::write(role::write), Method::delete(role::delete)],
     )
     .merges()
     .exists(role::exists),
@@ -162,40 +132,19 @@ static ROLE_ROUTES: &[Route] = &[
         "role/{role_name}/role-id",
         "The role's ID.",
         &[ROLE, ROLE_ID],
-        &[
-            Method::read(role::read_role_id),
-            Method::write(role::write_role_id),
-        ],
+        &[Method::read(role::read_role_id), Method::write(role::write_role_id)],
     ),
     setting("role/{role_name}/policies", &[ROLE, TOKEN_POLICIES]),
     setting("role/{role_name}/bound-cidr-list", &[ROLE, BOUND_CIDRS]),
-    setting(
-        "role/{role_name}/secret-id-bound-cidrs",
-        &[ROLE, BOUND_CIDRS],
-    ),
-    setting(
-        "role/{role_name}/token-bound-cidrs",
-        &[ROLE, token_field("token_bound_cidrs")],
-    ),
+    setting("role/{role_name}/secret-id-bound-cidrs", &[ROLE, BOUND_CIDRS]),
+    setting("role/{role_name}/token-bound-cidrs", &[ROLE, token_field("token_bound_cidrs")]),
     setting("role/{role_name}/bind-secret-id", &[ROLE, BIND_SECRET_ID]),
     setting("role/{role_name}/secret-id-num-uses", &[ROLE, NUM_USES]),
     setting("role/{role_name}/secret-id-ttl", &[ROLE, TTL]),
-    setting(
-        "role/{role_name}/token-num-uses",
-        &[ROLE, token_field("token_num_uses")],
-    ),
-    setting(
-        "role/{role_name}/token-ttl",
-        &[ROLE, token_field("token_ttl")],
-    ),
-    setting(
-        "role/{role_name}/token-max-ttl",
-        &[ROLE, token_field("token_max_ttl")],
-    ),
-    setting(
-        "role/{role_name}/period",
-        &[ROLE, token_field("token_period")],
-    ),
+    setting("role/{role_name}/token-num-uses", &[ROLE, token_field("token_num_uses")]),
+    setting("role/{role_name}/token-ttl", &[ROLE, token_field("token_ttl")]),
+    setting("role/{role_name}/token-max-ttl", &[ROLE, token_field("token_max_ttl")]),
+    setting("role/{role_name}/period", &[ROLE, token_field("token_period")]),
     Route::new(
         "role/{role_name}/local-secret-ids",
         "Shows whether the role was created with `local_secret_ids`.",
@@ -209,10 +158,7 @@ static SECRET_ID_ROUTES: &[Route] = &[
         "role/{role_name}/secret-id",
         "Generates a secret ID, or lists the secret ID accessors.",
         &NEW_SECRET_ID,
-        &[
-            Method::write(secret_id::generate),
-            Method::list(secret_id::list),
-        ],
+        &[Method::write(secret_id::generate), Method::list(secret_id::list)],
     ),
     Route::new(
         "role/{role_name}/custom-secret-id",
@@ -230,10 +176,7 @@ static SECRET_ID_ROUTES: &[Route] = &[
         "role/{role_name}/secret-id/destroy",
         "Destroys a secret ID.",
         &[ROLE, SECRET_ID],
-        &[
-            Method::write(secret_id::destroy),
-            Method::delete(secret_id::destroy),
-        ],
+        &[Method::write(secret_id::destroy), Method::delete(secret_id::destroy)],
     ),
     Route::new(
         "role/{role_name}/secret-id-accessor/lookup",
@@ -245,10 +188,7 @@ static SECRET_ID_ROUTES: &[Route] = &[
         "role/{role_name}/secret-id-accessor/destroy",
         "Destroys the secret ID with an accessor.",
         &[ROLE, ACCESSOR],
-        &[
-            Method::write(secret_id::destroy_accessor),
-            Method::delete(secret_id::destroy_accessor),
-        ],
+        &[Method::write(secret_id::destroy_accessor), Method::delete(secret_id::destroy_accessor)],
     ),
     Route::new(
         "tidy/secret-id",

@@ -39,18 +39,9 @@ pub(super) struct Role {
 impl Stored for Role {
     const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::ALIAS_METADATA,
-            members: &["alias_metadata"],
-        },
-        Appended {
-            format: FormatGate::WRITTEN_FORMS,
-            members: &["written"],
-        },
-        Appended {
-            format: FormatGate::VAULT_MIGRATION,
-            members: &["imported_hmac_key"],
-        },
+        Appended { format: FormatGate::ALIAS_METADATA, members: &["alias_metadata"] },
+        Appended { format: FormatGate::WRITTEN_FORMS, members: &["written"] },
+        Appended { format: FormatGate::VAULT_MIGRATION, members: &["imported_hmac_key"] },
     ];
 }
 

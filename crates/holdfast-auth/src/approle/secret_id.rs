@@ -43,14 +43,8 @@ pub(super) struct SecretId {
 impl Stored for SecretId {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::VAULT_MIGRATION,
-            members: &["imported_ms"],
-        },
-        Appended {
-            format: FormatGate::RESTORE_IDS,
-            members: &["after_restore"],
-        },
+        Appended { format: FormatGate::VAULT_MIGRATION, members: &["imported_ms"] },
+        Appended { format: FormatGate::RESTORE_IDS, members: &["after_restore"] },
     ];
 }
 
@@ -106,9 +100,7 @@ pub(super) fn load(
         return Ok(None);
     };
     let credential = credential(ctx, role_key, accessor);
-    let ended = ctx
-        .txn
-        .has_ended(&credential, found.after_restore, found.known_since_ms())?;
+    let ended = ctx.txn.has_ended(&credential, found.after_restore, found.known_since_ms())?;
     Ok((!ended).then_some(found))
 }
 
@@ -153,11 +145,7 @@ fn end(
     // With limited uses it is invalid after a restore in any case, see `may_be_used_up`.
     if secret_id.uses == 0 {
         let credential = credential(ctx, role_key, accessor);
-        ctx.txn.end_credential(
-            &credential,
-            secret_id.known_since_ms(),
-            secret_id.expires_ms,
-        )?;
+        ctx.txn.end_credential(&credential, secret_id.known_since_ms(), secret_id.expires_ms)?;
     }
     remove(ctx, role_key, accessor, secret_id)
 }
@@ -176,9 +164,7 @@ pub(super) fn end_if_valid(
 /// Whether history was lost since the secret ID was created, so that its remaining logins are not known.
 pub(super) fn may_be_used_up(ctx: &Context<'_>, secret_id: &SecretId) -> bool {
     secret_id.uses > 0
-        && ctx
-            .txn
-            .may_have_lost_uses(secret_id.after_restore, secret_id.known_since_ms())
+        && ctx.txn.may_have_lost_uses(secret_id.after_restore, secret_id.known_since_ms())
 }
 
 /// See [`holdfast_contract::Kind::limited_roles`].
@@ -187,18 +173,12 @@ pub(super) fn limited_roles(
     only_ended: bool,
 ) -> Result<Vec<String>, Refusal> {
     let (guard, mut found) = (ScanGuard::PointInTime, Vec::new());
-    for (_, role) in ctx
-        .txn
-        .read_all_below::<Role>(&ctx.root().with("role"), guard)?
-    {
+    for (_, role) in ctx.txn.read_all_below::<Role>(&ctx.root().with("role"), guard)? {
         let (below, mut cursor) = (names(ctx, &role.key), Vec::new());
         while let page @ [_, ..] =
-            &ctx.txn
-                .read_below::<SecretId>(&below, &mut cursor, 100, guard)?[..]
+            &ctx.txn.read_below::<SecretId>(&below, &mut cursor, 100, guard)?[..]
         {
-            if page
-                .iter()
-                .any(|(_, one)| one.uses > 0 && (!only_ended || may_be_used_up(ctx, one)))
+            if page.iter().any(|(_, one)| one.uses > 0 && (!only_ended || may_be_used_up(ctx, one)))
             {
                 found.push(role.name);
                 break;
@@ -211,18 +191,14 @@ pub(super) fn limited_roles(
 /// The next secret IDs of a role. A role that needs none logs in with its role ID.
 pub(super) fn held(ctx: &mut Context<'_>, scan: &mut HeldScan) -> Result<Vec<HeldSecret>, Refusal> {
     let (guard, mut next) = (ScanGuard::PointInTime, scan.cursor.clone());
-    let Some((_, role)) = ctx
-        .txn
-        .read_below::<Role>(&ctx.root().with("role"), &mut next, 1, guard)?
-        .pop()
+    let Some((_, role)) =
+        ctx.txn.read_below::<Role>(&ctx.root().with("role"), &mut next, 1, guard)?.pop()
     else {
         scan.cursor.clear();
         return Ok(Vec::new());
     };
     let (path, mut found) = (format!("role/{}", role.name), Vec::new());
-    let page = ctx
-        .txn
-        .next_below(&names(ctx, &role.key), &mut scan.inner, PAGE, guard)?;
+    let page = ctx.txn.next_below(&names(ctx, &role.key), &mut scan.inner, PAGE, guard)?;
     if page.len() < PAGE {
         (scan.cursor, scan.inner) = (next, Vec::new());
         if !role.bind_secret_id {
@@ -257,11 +233,8 @@ pub(super) fn take_uses(
         0 => Ok(()),
         uses if uses <= count => remove(ctx, role_key, accessor, secret_id),
         uses => {
-            let used = SecretId {
-                uses: uses - count,
-                updated_ms: ctx.stamp_ms(),
-                ..secret_id.clone()
-            };
+            let used =
+                SecretId { uses: uses - count, updated_ms: ctx.stamp_ms(), ..secret_id.clone() };
             ctx.txn.store(&names(ctx, role_key).with(accessor), &used)
         }
     }
@@ -277,11 +250,7 @@ pub(super) fn add_custom(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Re
     let role = role::known(ctx, call)?;
     let secret_id = call.fields.text("secret_id").unwrap_or_default();
     if secret_id.is_empty() || secret_id.len() > SECRET_ID_BYTES_MAX {
-        let missing = if secret_id.is_empty() {
-            " (missing secret_id)"
-        } else {
-            ""
-        };
+        let missing = if secret_id.is_empty() { " (missing secret_id)" } else { "" };
         let text = format!("must have 1 to {SECRET_ID_BYTES_MAX} bytes{missing}");
         return Err(Refusal::field("secret_id", &text));
     }
@@ -410,10 +379,7 @@ fn metadata(call: &Call) -> Result<Vec<(String, String)>, Refusal> {
 
 /// The metadata, unless it is too large for a token.
 pub(super) fn limited(pairs: Vec<(String, String)>) -> Result<Vec<(String, String)>, Refusal> {
-    let bytes: usize = pairs
-        .iter()
-        .map(|(key, value)| key.len() + value.len())
-        .sum();
+    let bytes: usize = pairs.iter().map(|(key, value)| key.len() + value.len()).sum();
     // Tokens also get the role's name.
     if pairs.len() >= TOKEN_META_MAX || bytes > TOKEN_META_BYTES_MAX / 2 {
         return Err(Refusal::field("metadata", "is too large"));
@@ -456,10 +422,7 @@ pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 /// The secret ID in the call.
 fn given(call: &Call) -> Result<&str, Refusal> {
     match call.fields.text("secret_id").unwrap_or_default() {
-        "" => Err(Refusal::field(
-            "secret_id",
-            "is required (missing secret_id)",
-        )),
+        "" => Err(Refusal::field("secret_id", "is required (missing secret_id)")),
         text => Ok(text),
     }
 }
@@ -524,9 +487,6 @@ pub(super) fn destroy_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Rep
 
 #[expect(clippy::unnecessary_wraps, reason = "the signature of every handler")]
 pub(super) fn tidy(_: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let reply = Reply {
-        status: Some(202),
-        ..Reply::none()
-    };
+    let reply = Reply { status: Some(202), ..Reply::none() };
     Ok(reply.warn("Nothing to do: expired secret IDs are deleted automatically."))
 }

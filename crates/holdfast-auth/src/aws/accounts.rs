@@ -16,12 +16,8 @@ const STS_ROLE: Field = Field::inert(
     "\"\"",
     "ARN of the role to assume. It needs `iam:GetRole`.",
 );
-const EXTERNAL_ID: Field = Field::inert(
-    "external_id",
-    FieldKind::Text,
-    "\"\"",
-    "External ID that the role requires.",
-);
+const EXTERNAL_ID: Field =
+    Field::inert("external_id", FieldKind::Text, "\"\"", "External ID that the role requires.");
 static FIELDS: &[Field] = &[
     text("account_id", "ID of the AWS account.").in_path(),
     enforced(STS_ROLE),
@@ -39,11 +35,7 @@ pub(super) static ROUTES: &[Route] = &[
         "config/sts/{account_id}",
         "The STS role with which the paths of IAM roles in another AWS account are looked up.",
         FIELDS,
-        &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
-        ],
+        &[Method::read(read), Method::write(write), Method::delete(delete)],
     )
     .exists(exists),
 ];
@@ -67,12 +59,10 @@ pub(super) fn role_for(
     account: &str,
 ) -> Result<Option<(String, String)>, Refusal> {
     let name = ctx.root().with("sts").with(account);
-    Ok(ctx.txn.load::<StsRole>(&name)?.map(|role| {
-        (
-            inert_text(&role.inert, STS_ROLE),
-            inert_text(&role.inert, EXTERNAL_ID),
-        )
-    }))
+    Ok(ctx
+        .txn
+        .load::<StsRole>(&name)?
+        .map(|role| (inert_text(&role.inert, STS_ROLE), inert_text(&role.inert, EXTERNAL_ID))))
 }
 
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
@@ -103,10 +93,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut role = known.as_deref().cloned().unwrap_or_default();
     role.inert.update(&[STS_ROLE, EXTERNAL_ID], &call.fields);
     if inert_text(&role.inert, STS_ROLE).is_empty() {
-        return Err(Refusal::field(
-            STS_ROLE.name,
-            "is required (missing sts role)",
-        ));
+        return Err(Refusal::field(STS_ROLE.name, "is required (missing sts role)"));
     }
     ctx.txn.store(&name, &role)?;
     Ok(Reply::none())

@@ -42,9 +42,7 @@ pub(super) fn is_bound(bound: &str) -> bool {
 
 /// Whether a bound ARN covers the ARN of a principal with its path.
 pub(super) fn covers(bound: &str, full: &str) -> bool {
-    bound
-        .strip_suffix('*')
-        .map_or(bound == full, |start| full.starts_with(start))
+    bound.strip_suffix('*').map_or(bound == full, |start| full.starts_with(start))
 }
 
 /// Whether [`covers`] depends on the path that the canonical ARN of a role lacks.

@@ -52,10 +52,7 @@ static CLIENT: [Field; 8 + unused::CLIENT.len()] = join(
             "sts_endpoint",
             "URL to which logins are sent, such as a VPC endpoint of AWS STS; by default that of the region or the global one.",
         ),
-        text(
-            "sts_region",
-            "Region of AWS STS, for which clients must sign.",
-        ),
+        text("sts_region", "Region of AWS STS, for which clients must sign."),
         flag(
             "use_sts_region_from_client",
             "Send each login to AWS STS in the region that it is signed for.",
@@ -64,10 +61,7 @@ static CLIENT: [Field; 8 + unused::CLIENT.len()] = join(
             "iam_server_id_header_value",
             "Value that X-Vault-AWS-IAM-Server-ID must have in signed requests, so that requests for other servers are not accepted.",
         ),
-        list(
-            "allowed_sts_header_values",
-            "Additional headers that signed requests can have.",
-        ),
+        list("allowed_sts_header_values", "Additional headers that signed requests can have."),
         enforced(ACCESS_KEY),
         Field::new(
             "secret_key",
@@ -96,11 +90,7 @@ pub(super) static ROUTES: &[Route] = &[
         "config/client",
         "The STS endpoint and the headers of signed requests.",
         &CLIENT,
-        &[
-            Method::read(read_client),
-            Method::write(write_client),
-            Method::delete(delete_client),
-        ],
+        &[Method::read(read_client), Method::write(write_client), Method::delete(delete_client)],
     )
     .vault_requires_create(|ctx, _| Ok(!Config::load(ctx)?.no_client)),
     Route::new(
@@ -150,10 +140,7 @@ impl Stored for Config {
                 "written",
             ],
         },
-        Appended {
-            format: FormatGate::VAULT_MIGRATION,
-            members: &["omits_user_paths"],
-        },
+        Appended { format: FormatGate::VAULT_MIGRATION, members: &["omits_user_paths"] },
     ];
 }
 
@@ -268,9 +255,7 @@ fn read_client(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     });
     config.inert_of_client.show(&IN_INERT, &mut shown);
     let mut reply = Reply::json(shown);
-    config
-        .written
-        .show(reply.data.get_or_insert_default(), NULLABLE);
+    config.written.show(reply.data.get_or_insert_default(), NULLABLE);
     Ok(reply)
 }
 
@@ -282,10 +267,7 @@ fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         ("sts_endpoint", &mut config.sts_endpoint),
         ("sts_region", &mut config.sts_region),
         ("secret_key", &mut config.secret_key),
-        (
-            "iam_server_id_header_value",
-            &mut config.iam_server_id_header_value,
-        ),
+        ("iam_server_id_header_value", &mut config.iam_server_id_header_value),
     ] {
         if let Some(text) = fields.text(name) {
             short(name, text)?.clone_into(target);
@@ -311,11 +293,7 @@ fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let is_too_early =
         !is_protected(&endpoint) && !ctx.txn.supports(FormatGate::AWS_AUTH_CLIENT)?;
     if !is_valid || is_too_early {
-        let field = if config.sts_endpoint.is_empty() {
-            "sts_region"
-        } else {
-            "sts_endpoint"
-        };
+        let field = if config.sts_endpoint.is_empty() { "sts_region" } else { "sts_endpoint" };
         let text = "must result in a URL such as https://sts.eu-west-1.amazonaws.com";
         return Err(Refusal::field(field, text));
     }
@@ -353,10 +331,8 @@ fn read_identity(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn alias(fields: &Fields, name: &str, known: &[&str]) -> Result<Option<String>, Refusal> {
     match fields.text(name).filter(|alias| !alias.is_empty()) {
         Some(alias) if !known.contains(&alias) => {
-            let text = format!(
-                "must be one of {} (not in set of allowed values)",
-                known.join(", ")
-            );
+            let text =
+                format!("must be one of {} (not in set of allowed values)", known.join(", "));
             Err(Refusal::field(name, &text))
         }
         alias => Ok(alias.map(str::to_owned)),
@@ -389,20 +365,12 @@ fn write_identity(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
         config.iam_metadata = names;
     }
     let of_ec2 = [
-        (
-            "ec2_alias",
-            alias(fields, "ec2_alias", EC2_ALIASES)?.map(Value::Text),
-        ),
-        (
-            "ec2_metadata",
-            metadata(fields, "ec2_metadata", EC2_METADATA)?.map(Value::TextList),
-        ),
+        ("ec2_alias", alias(fields, "ec2_alias", EC2_ALIASES)?.map(Value::Text)),
+        ("ec2_metadata", metadata(fields, "ec2_metadata", EC2_METADATA)?.map(Value::TextList)),
     ];
     for (name, value) in of_ec2 {
         if let Some(value) = value {
-            config
-                .inert_of_identity
-                .update(&unused::IDENTITY, &one_field(name, value));
+            config.inert_of_identity.update(&unused::IDENTITY, &one_field(name, value));
         }
     }
     config.store(ctx)?;

@@ -82,41 +82,11 @@ mod tests {
         let global = Some(GLOBAL_STS);
         for (config, signed, region, url, host) in [
             (config("", "", false), GLOBAL, "us-east-1", GLOBAL, None),
-            (
-                config("", "eu-west-1", false),
-                GLOBAL,
-                "eu-west-1",
-                IRELAND,
-                global,
-            ),
-            (
-                config("", "cn-north-1", false),
-                BEIJING,
-                "cn-north-1",
-                BEIJING,
-                None,
-            ),
-            (
-                config(PRIVATE, "", false),
-                GLOBAL,
-                "eu-west-1",
-                PRIVATE,
-                global,
-            ),
-            (
-                config(PRIVATE, "", true),
-                PRIVATE,
-                "eu-west-1",
-                PRIVATE,
-                None,
-            ),
-            (
-                config(PRIVATE, "", true),
-                IRELAND,
-                "eu-west-1",
-                IRELAND,
-                None,
-            ),
+            (config("", "eu-west-1", false), GLOBAL, "eu-west-1", IRELAND, global),
+            (config("", "cn-north-1", false), BEIJING, "cn-north-1", BEIJING, None),
+            (config(PRIVATE, "", false), GLOBAL, "eu-west-1", PRIVATE, global),
+            (config(PRIVATE, "", true), PRIVATE, "eu-west-1", PRIVATE, None),
+            (config(PRIVATE, "", true), IRELAND, "eu-west-1", IRELAND, None),
             (config("", "", true), GLOBAL, "eu-west-1", IRELAND, global),
             (config("", "", true), GLOBAL, "us-east-1", GLOBAL, None),
             (config("", "", true), BEIJING, "cn-north-1", BEIJING, None),
@@ -146,10 +116,7 @@ mod tests {
             }
         }
         for region in ["", "s3", "s3-eu-west-1", "example#", "eu-west-1.elb"] {
-            assert!(
-                choose(&config("", "", true), GLOBAL, region).is_err(),
-                "{region}"
-            );
+            assert!(choose(&config("", "", true), GLOBAL, region).is_err(), "{region}");
         }
     }
 }

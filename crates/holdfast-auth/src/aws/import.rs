@@ -43,12 +43,7 @@ pub(super) fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), R
         return import::put(ctx, key, data);
     };
     check_case(key)?;
-    let RoleDescription {
-        fields,
-        needs,
-        role_id,
-        unique_ids,
-    } = described(data)?;
+    let RoleDescription { fields, needs, role_id, unique_ids } = described(data)?;
     import::replace(ctx, key, Description { fields, needs })?;
     role::set_ids(ctx, name, &role_id, &unique_ids)
 }

@@ -26,13 +26,7 @@ pub(crate) static AWS: Kind = Kind::new(
     "aws",
     Class::Auth,
     "Log in as an AWS IAM user or role.",
-    &[
-        config::ROUTES,
-        rotation::ROUTES,
-        accounts::ROUTES,
-        ROUTES,
-        role::ROUTES,
-    ],
+    &[config::ROUTES, rotation::ROUTES, accounts::ROUTES, ROUTES, role::ROUTES],
 )
 .held(&[config::HELD])
 .imports(&[&[crate::import::record(import::put)]])
@@ -41,21 +35,10 @@ pub(crate) static AWS: Kind = Kind::new(
 
 static LOGIN: [Field; 5 + unused::LOGIN.len()] = join(
     [
-        public(
-            "role",
-            FieldKind::Name,
-            "Name of the role; by default that of the AWS principal.",
-        ),
-        text(
-            "iam_http_request_method",
-            "`POST`, or `GET` for a presigned URL.",
-        ),
+        public("role", FieldKind::Name, "Name of the role; by default that of the AWS principal."),
+        text("iam_http_request_method", "`POST`, or `GET` for a presigned URL."),
         // A presigned URL is a credential, so audit records hash it.
-        Field::new(
-            "iam_request_url",
-            FieldKind::Text,
-            "URL of the signed request, base64.",
-        ),
+        Field::new("iam_request_url", FieldKind::Text, "URL of the signed request, base64."),
         text("iam_request_body", "Body of the signed request, base64."),
         Field::new(
             "iam_request_headers",
@@ -96,9 +79,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             role
         }
         _ => {
-            return Err(refused(
-                "the role does not exist, or is not for this AWS principal",
-            ));
+            return Err(refused("the role does not exist, or is not for this AWS principal"));
         }
     };
     role.record_unique_id(ctx, &name, &principal, unique_id)?;
@@ -137,9 +118,9 @@ fn signer(verdict: &Verdict) -> Result<&Signer, Refusal> {
         Verdict::Signed(signer) => Ok(signer),
         Verdict::Refused(None) => Err(Refusal::Invalid(refused.to_owned())),
         Verdict::Refused(Some(code)) => Err(Refusal::Invalid(format!("{refused} ({code})"))),
-        Verdict::Throttled => Err(Refusal::RateLimited(
-            "AWS STS is throttling requests; try again later".to_owned(),
-        )),
+        Verdict::Throttled => {
+            Err(Refusal::RateLimited("AWS STS is throttling requests; try again later".to_owned()))
+        }
     }
 }
 

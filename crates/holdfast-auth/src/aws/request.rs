@@ -17,10 +17,8 @@ use std::collections::BTreeMap;
 use url::form_urlencoded;
 
 /// The only requests that are sent. Clients differ in the order, and sign the bytes.
-const BODIES: [&str; 2] = [
-    "Action=GetCallerIdentity&Version=2011-06-15",
-    "Version=2011-06-15&Action=GetCallerIdentity",
-];
+const BODIES: [&str; 2] =
+    ["Action=GetCallerIdentity&Version=2011-06-15", "Version=2011-06-15&Action=GetCallerIdentity"];
 /// Maximum size of the encoded URL, body or headers of a signed AWS login request in bytes.
 const PART_BYTES_MAX: usize = 16 * 1024;
 /// Headers that are sent as they are.
@@ -254,7 +252,7 @@ impl WhoSigned {
         let id = &config.iam_server_id_header_value;
         if !id.is_empty() && (given.get(SERVER_ID) != Some(id) || !is_signed(SERVER_ID)) {
             return Err(
-                "X-Vault-AWS-IAM-Server-ID must have the configured value and be signed".into(),
+                "X-Vault-AWS-IAM-Server-ID must have the configured value and be signed".into()
             );
         }
         let mut sent = BTreeMap::new();
@@ -282,11 +280,7 @@ impl WhoSigned {
                 ));
             }
         }
-        Ok(Self {
-            endpoint,
-            headers: sent,
-            parameters,
-        })
+        Ok(Self { endpoint, headers: sent, parameters })
     }
 }
 

@@ -34,21 +34,12 @@ static FIELDS: [Field; OWN.len() + LOGIN_FIELDS.len()] = join(OWN, LOGIN_FIELDS)
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new("role", "Lists the roles.", &[], &[Method::list(list_roles)]),
-    Route::new(
-        "roles",
-        "Lists the roles.",
-        &[],
-        &[Method::list(list_roles)],
-    ),
+    Route::new("roles", "Lists the roles.", &[], &[Method::list(list_roles)]),
     Route::new(
         "role/{role}",
         "A role: who can log in, and settings of issued tokens.",
         &FIELDS,
-        &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
-        ],
+        &[Method::read(read), Method::write(write), Method::delete(delete)],
     )
     .merges()
     .exists(exists),
@@ -74,10 +65,7 @@ impl Stored for Role {
             format: FormatGate::AWS_AUTH_UNIQUE_IDS,
             members: &["alias_metadata", "resolve_aws_unique_ids", "unique_ids"],
         },
-        Appended {
-            format: FormatGate::WRITTEN_FORMS,
-            members: &["written"],
-        },
+        Appended { format: FormatGate::WRITTEN_FORMS, members: &["written"] },
     ];
 }
 
@@ -163,8 +151,7 @@ pub(super) fn set_ids(
         }
         for (bound, id) in exact.zip(unique_ids) {
             let id = short("unique_ids", id)?.to_owned();
-            role.unique_ids
-                .insert(arn::without_path(bound, ":role/"), id);
+            role.unique_ids.insert(arn::without_path(bound, ":role/"), id);
         }
     }
     Ok(ctx.txn.store(&role_name(ctx, name), &role)?)

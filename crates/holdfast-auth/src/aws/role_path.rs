@@ -51,11 +51,7 @@ impl Lookup for GetRole {
     fn run(&self) -> BoxFuture<'_, Result<Option<String>, LookupError>> {
         Box::pin(async {
             let principal = &self.principal;
-            let key = (
-                self.mount,
-                self.account.iam_endpoint.clone(),
-                principal.clone(),
-            );
+            let key = (self.mount, self.account.iam_endpoint.clone(), principal.clone());
             if let Some(role) = CACHE.lock().get(&key).filter(|role| self.is_caller(role)) {
                 return Ok(Some(role.arn.clone()));
             }
@@ -65,10 +61,7 @@ impl Lookup for GetRole {
                 LookupError::Failed(FAILED.to_owned())
             })?;
             let Some(role) = found.filter(|role| self.is_caller(role)) else {
-                tracing::warn!(
-                    principal,
-                    "iam role not found; another account needs config/sts"
-                );
+                tracing::warn!(principal, "iam role not found; another account needs config/sts");
                 return Ok(None);
             };
             let mut cache = CACHE.lock();

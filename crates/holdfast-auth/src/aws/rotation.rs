@@ -43,9 +43,7 @@ fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
             )));
         }
     }
-    account
-        .check()
-        .map_err(|why| Refusal::Invalid(why.to_string()))?;
+    account.check().map_err(|why| Refusal::Invalid(why.to_string()))?;
     ctx.allow_changes();
     // An empty name stands for the owner of the key.
     let user = String::new();
@@ -60,11 +58,7 @@ fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     } else if config.retiring_key == id {
         let keep = vec![id];
         let created = ctx.lookup(&Step(account, Task::ReplaceKey { user, keep }))?;
-        config.set_key(
-            created
-                .first()
-                .ok_or(Refusal::Internal("no new access key"))?,
-        );
+        config.set_key(created.first().ok_or(Refusal::Internal("no new access key"))?);
         Reply::again()
     } else {
         let old = std::mem::take(&mut config.retiring_key);

@@ -36,12 +36,7 @@ pub(super) const LOGIN: [Field; 4] = [
 
 pub(super) const IDENTITY: [Field; 2] = [
     Field::inert("ec2_alias", FieldKind::Text, "\"role_id\"", NO_EC2),
-    Field::inert(
-        "ec2_metadata",
-        FieldKind::TextList,
-        r#"["account_id", "auth_type"]"#,
-        NO_EC2,
-    ),
+    Field::inert("ec2_metadata", FieldKind::TextList, r#"["account_id", "auth_type"]"#, NO_EC2),
 ];
 
 pub(super) const CLIENT: [Field; 5 + ROTATION_FIELDS.len()] = join(
@@ -49,12 +44,7 @@ pub(super) const CLIENT: [Field; 5 + ROTATION_FIELDS.len()] = join(
         Field::inert("endpoint", FieldKind::Text, "\"\"", FIXED_CALLS),
         Field::inert("max_retries", FieldKind::Integer, "-1", FIXED_CALLS),
         Field::inert("role_arn", FieldKind::Text, "\"\"", FIXED_CALLS),
-        Field::inert(
-            "identity_token_audience",
-            FieldKind::Text,
-            "\"\"",
-            FIXED_CALLS,
-        ),
+        Field::inert("identity_token_audience", FieldKind::Text, "\"\"", FIXED_CALLS),
         Field::inert("identity_token_ttl", FieldKind::Duration, "0", FIXED_CALLS),
     ],
     ROTATION_FIELDS,

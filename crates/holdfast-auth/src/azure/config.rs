@@ -46,19 +46,12 @@ const UNUSED: [Field; 5 + ROTATION_FIELDS.len()] = join(
 static FIELDS: [Field; 8 + UNUSED.len()] = join(
     [
         text("tenant_id", "ID of the tenant whose tokens are accepted."),
-        text(
-            "resource",
-            "Audience of the tokens, such as `https://management.azure.com/`.",
-        ),
+        text("resource", "Audience of the tokens, such as `https://management.azure.com/`."),
         text(
             "environment",
             "`AzurePublicCloud` (default), `AzureUSGovernmentCloud` or `AzureChinaCloud`.",
         )
-        .one_of(&[
-            "AzurePublicCloud",
-            "AzureUSGovernmentCloud",
-            "AzureChinaCloud",
-        ]),
+        .one_of(&["AzurePublicCloud", "AzureUSGovernmentCloud", "AzureChinaCloud"]),
         text(
             "client_id",
             "Client ID of the application that reads resources, or of one of the node's managed identities.",
@@ -78,10 +71,7 @@ static FIELDS: [Field; 8 + UNUSED.len()] = join(
             FieldKind::Text,
             "Base URL of all APIs in place of the cloud's, for a gateway.",
         ),
-        text(
-            "ca_cert",
-            "Trusted CA certificates (PEM); by default those of the operating system.",
-        ),
+        text("ca_cert", "Trusted CA certificates (PEM); by default those of the operating system."),
     ],
     UNUSED,
 );
@@ -90,11 +80,7 @@ pub(super) static ROUTES: &[Route] = &[Route::new(
     "config",
     "The tenant, the audience of tokens, and the credentials for Azure.",
     &FIELDS,
-    &[
-        Method::read(read),
-        Method::write(write),
-        Method::delete(delete),
-    ],
+    &[Method::read(read), Method::write(write), Method::delete(delete)],
 )
 .exists(exists)];
 
@@ -175,10 +161,7 @@ impl Config {
         }
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
         if !self.tenant_id.chars().all(is_plain) || self.tenant_id.starts_with('.') {
-            return Err(Refusal::field(
-                "tenant_id",
-                "must be an ID or a domain name",
-            ));
+            return Err(Refusal::field("tenant_id", "must be an ID or a domain name"));
         }
         let is_address = is_protected(&self.endpoint) && !self.endpoint.contains(['@', '?', '#']);
         if !self.endpoint.is_empty() && !is_address {
@@ -186,10 +169,7 @@ impl Config {
             return Err(Refusal::field("endpoint", text));
         }
         if !self.ca_pem.is_empty() && !is_ca_pem(&self.ca_pem) {
-            return Err(Refusal::field(
-                "ca_cert",
-                "must contain certificates in PEM",
-            ));
+            return Err(Refusal::field("ca_cert", "must contain certificates in PEM"));
         }
         self.tenant().map(drop)
     }
@@ -245,9 +225,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if fields.has("client_secret") {
         config.rotation = Rotation::default();
     }
-    config.root_ttl_s = fields
-        .seconds("root_password_ttl")
-        .unwrap_or(known.root_ttl_s);
+    config.root_ttl_s = fields.seconds("root_password_ttl").unwrap_or(known.root_ttl_s);
     config.inert.update(&UNUSED, fields);
     config.check()?;
     let is_moved = config.endpoint != known.endpoint || config.ca_pem != known.ca_pem;

@@ -36,31 +36,17 @@ pub(crate) static AZURE: Kind = Kind::new(
 
 static LOGIN: [Field; 7] = [
     public("role", FieldKind::Name, "Name of the role."),
-    Field::new(
-        "jwt",
-        FieldKind::Text,
-        "Access token for the configured `resource`.",
-    ),
+    Field::new("jwt", FieldKind::Text, "Access token for the configured `resource`."),
     text("subscription_id", "Subscription of the client."),
     text("resource_group_name", "Resource group of the client."),
-    text(
-        "vm_name",
-        "Name of its virtual machine. `vmss_name` takes precedence.",
-    ),
+    text("vm_name", "Name of its virtual machine. `vmss_name` takes precedence."),
     text("vmss_name", "Name of its virtual machine scale set."),
-    text(
-        "resource_id",
-        "ID of any other resource on which it runs, such as a web app.",
-    ),
+    text("resource_id", "ID of any other resource on which it runs, such as a web app."),
 ];
 
-static ROUTES: &[Route] = &[Route::new(
-    "login",
-    "Logs in with an access token.",
-    &LOGIN,
-    &[Method::write(login)],
-)
-.guard(Guard::Open)];
+static ROUTES: &[Route] =
+    &[Route::new("login", "Logs in with an access token.", &LOGIN, &[Method::write(login)])
+        .guard(Guard::Open)];
 
 fn refused(text: &str) -> Refusal {
     Refusal::Invalid(text.to_owned())

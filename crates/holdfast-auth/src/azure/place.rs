@@ -117,12 +117,7 @@ impl Place {
     pub(super) fn confirmed_by(&self, found: &Self) -> Vec<(String, String)> {
         let mut pairs = Vec::new();
         for (name, given, actual, is_always_there) in [
-            (
-                "subscription_id",
-                &self.subscription,
-                &found.subscription,
-                true,
-            ),
+            ("subscription_id", &self.subscription, &found.subscription, true),
             ("resource_group_name", &self.group, &found.group, true),
             ("vm_name", &self.machine, &found.machine, false),
             ("vmss_name", &self.scale_set, &found.scale_set, false),
@@ -163,18 +158,11 @@ pub(super) fn check(
         return Ok(origin.as_ref().map(Place::of).unwrap_or_default());
     }
     if given.subscription.is_empty() || given.group.is_empty() {
-        return Err(refused(
-            "subscription_id and resource_group_name are required",
-        ));
+        return Err(refused("subscription_id and resource_group_name are required"));
     }
     // Each way to find the place stays in this subscription.
     admit(&bound.subscriptions, &given.subscription, "subscription")?;
-    let mut search = Search {
-        ctx,
-        tenant,
-        principal: &identity.principal,
-        given,
-    };
+    let mut search = Search { ctx, tenant, principal: &identity.principal, given };
     let found = match origin {
         Some(host) if !host.is_identity() => search.on_host(&host)?,
         None if !identity.origin.is_empty() => {

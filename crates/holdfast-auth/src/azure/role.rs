@@ -21,14 +21,7 @@ const SUBSCRIPTIONS: &str = "bound_subscription_ids";
 const GROUPS: &str = "bound_resource_groups";
 const LOCATIONS: &str = "bound_locations";
 const SCALE_SETS: &str = "bound_scale_sets";
-const LISTS: &[&str] = &[
-    PRINCIPALS,
-    GROUP_IDS,
-    SUBSCRIPTIONS,
-    GROUPS,
-    LOCATIONS,
-    SCALE_SETS,
-];
+const LISTS: &[&str] = &[PRINCIPALS, GROUP_IDS, SUBSCRIPTIONS, GROUPS, LOCATIONS, SCALE_SETS];
 
 static FIELDS: [Field; 7 + LOGIN_FIELDS.len()] = join(
     [
@@ -55,11 +48,7 @@ pub(super) static ROUTES: &[Route] = &[
         "role/{name}",
         "A role: who can log in and from where, and settings of issued tokens.",
         &FIELDS,
-        &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete_role),
-        ],
+        &[Method::read(read), Method::write(write), Method::delete(delete_role)],
     )
     .merges()
     .exists(role_exists),
@@ -90,22 +79,14 @@ pub(super) struct Bound {
 
 impl Bound {
     pub(super) fn restricts_place(&self) -> bool {
-        let lists = [
-            &self.subscriptions,
-            &self.groups,
-            &self.locations,
-            &self.scale_sets,
-        ];
+        let lists = [&self.subscriptions, &self.groups, &self.locations, &self.scale_sets];
         lists.iter().any(|entries| !entries.is_empty())
     }
 }
 
 /// Azure ignores the case of IDs and names. An empty value is unknown, and matches nothing.
 pub(super) fn contains(entries: &[String], value: &str) -> bool {
-    !value.is_empty()
-        && entries
-            .iter()
-            .any(|entry| entry.eq_ignore_ascii_case(value))
+    !value.is_empty() && entries.iter().any(|entry| entry.eq_ignore_ascii_case(value))
 }
 
 fn is_wildcard(entries: &[String]) -> bool {

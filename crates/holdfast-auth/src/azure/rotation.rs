@@ -67,9 +67,7 @@ fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut config = Arc::unwrap_or_clone(Config::require(ctx)?);
     let tenant = config.tenant()?;
     if tenant.client_id.is_empty() || tenant.client_secret.is_empty() {
-        return Err(refused(
-            "config has no client_id and client_secret to rotate",
-        ));
+        return Err(refused("config has no client_id and client_secret to rotate"));
     }
     ctx.allow_changes();
     let reply = if !config.rotation.old_key_id.is_empty() {
@@ -93,11 +91,8 @@ fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         let mut random = [0; 16];
         ctx.txn.fill_random(&mut random);
         let name = format!("vault-root-{}", holdfast_types::uuid_v4(random));
-        let ends_s = ctx
-            .txn
-            .checked_date(ctx.stamp_ms())?
-            .unix_s()
-            .saturating_add(config.root_ttl_s());
+        let ends_s =
+            ctx.txn.checked_date(ctx.stamp_ms())?.unix_s().saturating_add(config.root_ttl_s());
         config.rotation.next = Some((name, ends_s));
         Reply::again()
     };

@@ -45,12 +45,8 @@ impl Identity {
                 "the token is not a version 1.0 access token that Entra ID has signed for the configured tenant",
             ));
         };
-        Self::of_claims(
-            claims,
-            audience,
-            ctx.txn.checked_date(ctx.now_ms())?.unix_s(),
-        )
-        .map_err(refused)
+        Self::of_claims(claims, audience, ctx.txn.checked_date(ctx.now_ms())?.unix_s())
+            .map_err(refused)
     }
 
     fn of_claims(claims: &Claims, audience: &str, now_s: u64) -> Result<Self, &'static str> {

@@ -71,10 +71,7 @@ impl<'a> Certificate<'a> {
 
     /// The signed part and the signature.
     pub(super) fn signed(&self) -> (&[u8], &[u8]) {
-        (
-            self.0.tbs_certificate.as_ref(),
-            &self.0.signature_value.data,
-        )
+        (self.0.tbs_certificate.as_ref(), &self.0.signature_value.data)
     }
 
     /// Whether it was issued to sign OCSP answers.
@@ -205,10 +202,8 @@ impl<'a> Certificate<'a> {
             match extension.parsed_extension() {
                 ParsedExtension::SubjectKeyIdentifier(id) => own_id = hex(id.0),
                 ParsedExtension::AuthorityKeyIdentifier(ids) => {
-                    issuer_id = ids
-                        .key_identifier
-                        .as_ref()
-                        .map_or_else(String::new, |id| hex(id.0));
+                    issuer_id =
+                        ids.key_identifier.as_ref().map_or_else(String::new, |id| hex(id.0));
                 }
                 _ => {}
             }

@@ -30,9 +30,8 @@ pub(super) fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), R
         Some(number.to_signed_bytes_be())
     };
     let serials: Option<Vec<Vec<u8>>> = given.serials.iter().map(encoded).collect();
-    let mut serials = serials
-        .filter(|serials| serials.len() <= CRL_ENTRIES_MAX)
-        .ok_or_else(|| {
+    let mut serials =
+        serials.filter(|serials| serials.len() <= CRL_ENTRIES_MAX).ok_or_else(|| {
             let text = format!("must be at most {CRL_ENTRIES_MAX} decimal numbers");
             Refusal::field("serials", &text)
         })?;

@@ -32,16 +32,12 @@ use x509_parser::prelude::FromDer;
 use x509_parser::revocation_list::CertificateRevocationList;
 
 /// The kind.
-pub(crate) static CERT: Kind = Kind::new(
-    "cert",
-    Class::Auth,
-    "Log in with a TLS client certificate.",
-    &[ROUTES],
-)
-.held(&[])
-.imports(&[&[crate::import::record(import::put)]])
-.renew_login(renew)
-.without_lockout();
+pub(crate) static CERT: Kind =
+    Kind::new("cert", Class::Auth, "Log in with a TLS client certificate.", &[ROUTES])
+        .held(&[])
+        .imports(&[&[crate::import::record(import::put)]])
+        .renew_login(renew)
+        .without_lockout();
 
 /// Maximum number of CRLs per mount of the cert auth method.
 const CRLS_MAX: usize = 64;
@@ -52,10 +48,8 @@ const CRL_ENTRIES_MAX: usize = 40_000;
 const NAME: Field = public("name", FieldKind::Name, "Name of the role.").in_path();
 const CRL_NAME: Field = public("name", FieldKind::Name, "Name of the CRL.").in_path();
 static ROLE_FIELDS: [Field; 1 + role::FIELDS.len()] = join([NAME], role::FIELDS);
-static ROLE: [Field; ROLE_FIELDS.len() + LOGIN_FIELDS.len()] = join(
-    ROLE_FIELDS,
-    login_fields_with("token_ttl", &["ttl", "lease"]),
-);
+static ROLE: [Field; ROLE_FIELDS.len() + LOGIN_FIELDS.len()] =
+    join(ROLE_FIELDS, login_fields_with("token_ttl", &["ttl", "lease"]));
 
 static CONFIG: &[Field] = &[
     flag(
@@ -73,12 +67,7 @@ static CONFIG: &[Field] = &[
         "Failed logins do not return details of the certificate.",
     )
     .public(),
-    Field::inert(
-        "ocsp_cache_size",
-        FieldKind::Integer,
-        "0",
-        "OCSP responses are not cached.",
-    ),
+    Field::inert("ocsp_cache_size", FieldKind::Integer, "0", "OCSP responses are not cached."),
     Field::inert(
         "role_cache_size",
         FieldKind::Integer,
@@ -88,21 +77,12 @@ static CONFIG: &[Field] = &[
 ];
 
 static ROUTES: &[Route] = &[
-    Route::new(
-        "certs",
-        "Lists the roles.",
-        &[],
-        &[Method::list(list_roles)],
-    ),
+    Route::new("certs", "Lists the roles.", &[], &[Method::list(list_roles)]),
     Route::new(
         "certs/{name}",
         "A role: trusted certificates, and settings of issued tokens.",
         &ROLE,
-        &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
-        ],
+        &[Method::read(read), Method::write(write), Method::delete(delete)],
     )
     .vault_requires_update()
     .merges()
@@ -122,11 +102,7 @@ static ROUTES: &[Route] = &[
             )
             .public(),
         ],
-        &[
-            Method::read(read_crl),
-            Method::write(write_crl),
-            Method::delete(delete_crl),
-        ],
+        &[Method::read(read_crl), Method::write(write_crl), Method::delete(delete_crl)],
     ),
     Route::new(
         "config",
@@ -190,9 +166,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = short("name", call.param("name"))?;
     let known = load(ctx, name)?;
     if known.is_none() && names(ctx, "role")?.len() >= ROLES_MAX {
-        return Err(Refusal::Invalid(format!(
-            "there are already {ROLES_MAX} roles"
-        )));
+        return Err(Refusal::Invalid(format!("there are already {ROLES_MAX} roles")));
     }
     let mut role = known.map_or_else(Role::default, |known| (*known).clone());
     role.update(ctx, &call.fields)?;
@@ -256,18 +230,13 @@ fn store_crl(ctx: &mut Context<'_>, name: &str, crl: &Crl) -> Result<(), Refusal
 fn parse_crl(pem: &str) -> Result<Crl, Refusal> {
     let wrong = |text: &str| Refusal::field("crl", text);
     let invalid = || wrong("must be a certificate revocation list in PEM form");
-    let der = pem_block(pem, &[PemKind::Crl])
-        .map_err(|why| wrong(&why.to_string()))?
-        .der;
+    let der = pem_block(pem, &[PemKind::Crl]).map_err(|why| wrong(&why.to_string()))?.der;
     let (_, list) = CertificateRevocationList::from_der(&der).map_err(|_| invalid())?;
     // Entries of an indirect list can belong to other issuers.
-    let indirect = list
-        .extensions()
-        .iter()
-        .any(|extension| match extension.parsed_extension() {
-            ParsedExtension::IssuingDistributionPoint(point) => point.indirect_crl,
-            _ => false,
-        });
+    let indirect = list.extensions().iter().any(|extension| match extension.parsed_extension() {
+        ParsedExtension::IssuingDistributionPoint(point) => point.indirect_crl,
+        _ => false,
+    });
     if indirect {
         return Err(wrong("must contain only certificates of its own issuer"));
     }
@@ -277,10 +246,7 @@ fn parse_crl(pem: &str) -> Result<Crl, Refusal> {
         return Err(wrong(&format!("has more than {CRL_ENTRIES_MAX} entries")));
     }
     serials.sort_unstable();
-    Ok(Crl {
-        issuer: list.issuer().to_string(),
-        serials,
-    })
+    Ok(Crl { issuer: list.issuer().to_string(), serials })
 }
 
 fn delete_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -301,10 +267,7 @@ fn config(ctx: &mut Context<'_>) -> Result<Config, Refusal> {
     let roles = ctx.root().with("role");
     let is_new = ctx.txn.supports(FormatGate::CERT_AUTH_METADATA_OPT_IN)?
         && !ctx.txn.has_at_least(&roles, 1, ScanGuard::PointInTime)?;
-    Ok(Config {
-        no_alias_metadata: is_new,
-        ..Config::default()
-    })
+    Ok(Config { no_alias_metadata: is_new, ..Config::default() })
 }
 
 /// Stores the default configuration before the roles change, because it depends on them.

@@ -38,10 +38,7 @@ const SKEW_S: u64 = 300;
 const RESPONDERS_MAX: usize = 4;
 
 pub(super) const FIELDS: [Field; 7] = [
-    flag(
-        "ocsp_enabled",
-        "Ask OCSP servers whether a certificate was revoked.",
-    ),
+    flag("ocsp_enabled", "Ask OCSP servers whether a certificate was revoked."),
     text(
         "ocsp_ca_certificates",
         "Certificates of additional trusted OCSP responders in PEM format, or one in base64.",
@@ -50,10 +47,7 @@ pub(super) const FIELDS: [Field; 7] = [
         "ocsp_servers_override",
         "URLs or host names of the OCSP servers; by default those in the certificate.",
     ),
-    flag(
-        "ocsp_fail_open",
-        "Accept a certificate if no server knows whether it was revoked.",
-    ),
+    flag("ocsp_fail_open", "Accept a certificate if no server knows whether it was revoked."),
     flag(
         "ocsp_query_all_servers",
         "Accept a certificate only if all servers agree. By default, the first valid response decides.",
@@ -162,11 +156,7 @@ fn responders(text: &str) -> Result<Vec<Vec<u8>>, Refusal> {
 
 /// OCSP responses are signed, so servers usually offer plain HTTP.
 fn with_scheme(server: &str) -> String {
-    if server.contains("://") {
-        server.to_owned()
-    } else {
-        format!("http://{server}")
-    }
+    if server.contains("://") { server.to_owned() } else { format!("http://{server}") }
 }
 
 fn is_http(text: &str) -> bool {
@@ -183,20 +173,16 @@ pub(super) fn permits(
     let chain = std::sync::Arc::clone(&ctx.client.certificates);
     let known = chain.iter().skip(1).chain(trusted);
     let known = known.chain(&settings.responders);
-    let status = match question(
-        &chain,
-        known,
-        settings,
-        ctx.txn.checked_date(ctx.now_ms())?.unix_s(),
-    ) {
-        Some(Question::SelfSigned) => return Ok(true),
-        Some(Question::Ask(ask)) => match ctx.lookup(&*ask) {
-            Ok(status) => *status,
-            Err(Refusal::Upstream(_)) => Status::Unknown,
-            Err(other) => return Err(other),
-        },
-        None => Status::Unknown,
-    };
+    let status =
+        match question(&chain, known, settings, ctx.txn.checked_date(ctx.now_ms())?.unix_s()) {
+            Some(Question::SelfSigned) => return Ok(true),
+            Some(Question::Ask(ask)) => match ctx.lookup(&*ask) {
+                Ok(status) => *status,
+                Err(Refusal::Upstream(_)) => Status::Unknown,
+                Err(other) => return Err(other),
+            },
+            None => Status::Unknown,
+        };
     if status == Status::Unknown && !settings.fail_open {
         let text = "no OCSP server confirms that the certificate is still valid";
         return Err(Refusal::Upstream(text.to_owned()));
@@ -228,11 +214,7 @@ fn question<'a>(
         parsed.is_some_and(|parsed| parsed.subject_der() == client.issuer_der())
             && has_signed(issuer, content, signature)
     })?;
-    let mut servers: Vec<String> = settings
-        .servers
-        .iter()
-        .map(|url| with_scheme(url))
-        .collect();
+    let mut servers: Vec<String> = settings.servers.iter().map(|url| with_scheme(url)).collect();
     if servers.is_empty() {
         let own = client.ocsp_servers().into_iter();
         servers.extend(own.filter(|url| is_http(url)).take(SERVERS_MAX));
@@ -290,11 +272,7 @@ impl Ask {
                 Err(error) => tracing::warn!(server, error, "OCSP request failed"),
             }
         }
-        if good == self.servers.len() {
-            Status::Good
-        } else {
-            Status::Unknown
-        }
+        if good == self.servers.len() { Status::Good } else { Status::Unknown }
     }
 
     async fn ask(&self, server: &str, deadline: Instant) -> Result<Status, String> {
@@ -343,10 +321,7 @@ impl Ask {
 
     fn is_authentic(&self, response: &BasicResponse, data: &[u8], signature: &[u8]) -> bool {
         let trusted = std::iter::once(&self.issuer).chain(&self.responders);
-        if trusted
-            .into_iter()
-            .any(|der| has_signed(der, data, signature))
-        {
+        if trusted.into_iter().any(|der| has_signed(der, data, signature)) {
             return true;
         }
         let delegates = response.certificates.iter().flatten().take(RESPONDERS_MAX);

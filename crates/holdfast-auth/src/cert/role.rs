@@ -22,15 +22,11 @@ type Names = fn(&Certificate<'_>) -> Vec<String>;
 /// Lists of patterns with the names to which they apply. If a list is not empty, one of the names must match.
 const RULES: [(&str, Names); 6] = [
     ("allowed_names", |client| owned(client.names())),
-    ("allowed_common_names", |client| {
-        owned(client.common_names())
-    }),
+    ("allowed_common_names", |client| owned(client.common_names())),
     ("allowed_dns_sans", |client| owned(client.dns_names())),
     ("allowed_email_sans", |client| owned(client.emails())),
     ("allowed_uri_sans", |client| owned(client.uris())),
-    ("allowed_organizational_units", |client| {
-        owned(client.units())
-    }),
+    ("allowed_organizational_units", |client| owned(client.units())),
 ];
 
 const NULLABLE: &[&str] = &[
@@ -53,39 +49,21 @@ fn owned(names: Vec<&str>) -> Vec<String> {
 pub(super) const FIELDS: [Field; OWN.len() + ocsp::FIELDS.len()] = join(OWN, ocsp::FIELDS);
 
 const OWN: [Field; 11] = [
-    text(
-        "certificate",
-        "Trusted CA certificates or client certificates in PEM format.",
-    ),
-    text(
-        "display_name",
-        "Display name of issued tokens. The role's name by default.",
-    ),
+    text("certificate", "Trusted CA certificates or client certificates in PEM format."),
+    text("display_name", "Display name of issued tokens. The role's name by default."),
     list(
         "allowed_names",
         "Patterns, one of which the common name, a DNS name or an email address must match.",
     ),
     list("allowed_common_names", "Patterns for the common name."),
-    list(
-        "allowed_dns_sans",
-        "Patterns, one of which a DNS SAN must match.",
-    ),
-    list(
-        "allowed_email_sans",
-        "Patterns, one of which an email SAN must match.",
-    ),
-    list(
-        "allowed_uri_sans",
-        "Patterns, one of which a URI SAN must match.",
-    ),
+    list("allowed_dns_sans", "Patterns, one of which a DNS SAN must match."),
+    list("allowed_email_sans", "Patterns, one of which an email SAN must match."),
+    list("allowed_uri_sans", "Patterns, one of which a URI SAN must match."),
     list(
         "allowed_organizational_units",
         "Patterns, one of which an organizational unit must match.",
     ),
-    list(
-        "allowed_organizations",
-        "Patterns, one of which an organization must match.",
-    ),
+    list("allowed_organizations", "Patterns, one of which an organization must match."),
     list(
         "required_extensions",
         "Extensions with patterns for their text, as `oid:pattern`, or `hex:oid:pattern` for any value. All must match.",
@@ -127,10 +105,7 @@ impl Stored for Role {
             format: FormatGate::CERT_AUTH_OPTIONS,
             members: &["allowed_organizations", "alias_metadata"],
         },
-        Appended {
-            format: FormatGate::WRITTEN_FORMS,
-            members: &["written"],
-        },
+        Appended { format: FormatGate::WRITTEN_FORMS, members: &["written"] },
     ];
 
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
@@ -186,18 +161,9 @@ impl Role {
             let patterns = self.allowed.get(name).cloned();
             put(name, patterns.unwrap_or_default().into());
         }
-        put(
-            "required_extensions",
-            self.required_extensions.clone().into(),
-        );
-        put(
-            "allowed_metadata_extensions",
-            self.metadata_extensions.clone().into(),
-        );
-        put(
-            "allowed_organizations",
-            self.allowed_organizations.clone().into(),
-        );
+        put("required_extensions", self.required_extensions.clone().into());
+        put("allowed_metadata_extensions", self.metadata_extensions.clone().into());
+        put("allowed_organizations", self.allowed_organizations.clone().into());
         self.alias_metadata.show(&mut data);
         self.ocsp.show(&mut data);
         self.settings.show(&mut data);
@@ -215,11 +181,8 @@ impl Role {
             && allows(&self.allowed_organizations, &owned(client.organizations()))
             && self.required_extensions.iter().all(|rule| {
                 required(rule).is_some_and(|(hex, oid, wanted)| {
-                    let value = if hex {
-                        client.extension_hex(oid)
-                    } else {
-                        client.extension_text(oid)
-                    };
+                    let value =
+                        if hex { client.extension_hex(oid) } else { client.extension_text(oid) };
                     value.is_some_and(|value| pattern::matches(wanted, &value))
                 })
             })
@@ -247,14 +210,8 @@ fn required(rule: &str) -> Option<(bool, &str, &str)> {
 pub(crate) fn parse_certificates(field: &str, pem: &str) -> Result<Vec<Vec<u8>>, Refusal> {
     let wrong = |text: &str| Refusal::field(field, text);
     let blocks = pem_blocks(pem, &[PemKind::Certificate]).map_err(|why| wrong(&why.to_string()))?;
-    if let Some(block) = blocks
-        .iter()
-        .find(|block| Certificate::parse(&block.der).is_none())
-    {
-        return Err(wrong(&format!(
-            "PEM block {} is not a valid certificate",
-            block.number
-        )));
+    if let Some(block) = blocks.iter().find(|block| Certificate::parse(&block.der).is_none()) {
+        return Err(wrong(&format!("PEM block {} is not a valid certificate", block.number)));
     }
     let trusted: Vec<Vec<u8>> = blocks.iter().map(|block| block.der.to_vec()).collect();
     if trusted.len() > TRUSTED_MAX {

@@ -30,9 +30,7 @@ pub(super) struct Crl {
 impl Crl {
     fn revokes(&self, certificate: &Certificate<'_>) -> bool {
         let serial = certificate.serial();
-        let found = self
-            .serials
-            .binary_search_by(|known| known.as_slice().cmp(serial));
+        let found = self.serials.binary_search_by(|known| known.as_slice().cmp(serial));
         found.is_ok() && (self.issuer.is_empty() || self.issuer == certificate.issuer())
     }
 }
@@ -51,24 +49,14 @@ pub(super) struct Check<'a> {
 impl Check<'_> {
     /// The first role that accepts the client.
     pub(super) fn find<'r>(&self, roles: &'r [Named]) -> Option<&'r Named> {
-        let presented = self
-            .chain
-            .first()
-            .filter(|_| self.chain.len() <= CHAIN_MAX)?;
+        let presented = self.chain.first().filter(|_| self.chain.len() <= CHAIN_MAX)?;
         let client = Certificate::parse(presented)?;
         if !self.is_usable(&client) || !client.is_for_clients() {
             return None;
         }
-        let roles: Vec<&Named> = roles
-            .iter()
-            .filter(|(_, role)| role.admits(&client))
-            .collect();
+        let roles: Vec<&Named> = roles.iter().filter(|(_, role)| role.admits(&client)).collect();
         let same = |(_, role): &&&Named| role.trusted.contains(presented);
-        roles
-            .iter()
-            .find(same)
-            .copied()
-            .or_else(|| self.issued(&roles))
+        roles.iter().find(same).copied().or_else(|| self.issued(&roles))
     }
 
     fn is_usable(&self, certificate: &Certificate<'_>) -> bool {
@@ -121,15 +109,7 @@ impl Check<'_> {
         let verified = EndEntityCert::try_from(client).and_then(|client| {
             let (algorithms, usage) = (webpki::ALL_VERIFICATION_ALGS, KeyUsage::client_auth());
             client
-                .verify_for_usage(
-                    algorithms,
-                    &anchors,
-                    others,
-                    time,
-                    usage,
-                    None,
-                    Some(&accept),
-                )
+                .verify_for_usage(algorithms, &anchors, others, time, usage, None, Some(&accept))
                 .map(drop)
         });
         if verified.is_err() || constrain_policies(others) {

@@ -126,10 +126,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.not_before = now - BACKDATE;
         params.not_after = now + VALIDITY;
-        Ok(Self {
-            certificate: params.self_signed(&key)?.pem(),
-            key: key.serialize_pem(),
-        })
+        Ok(Self { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() })
     }
 
     /// Issues a certificate for clients, PEM.

@@ -25,11 +25,7 @@ impl Code {
     pub(super) fn new(ctx: &Context<'_>, name: &str) -> Self {
         let mut id = [0; PART];
         ctx.txn.fill_random(&mut id);
-        Self {
-            id,
-            proof: proof(ctx, &id, name),
-            name: name.to_owned(),
-        }
+        Self { id, proof: proof(ctx, &id, name), name: name.to_owned() }
     }
 
     pub(super) fn to_text(&self) -> Zeroizing<String> {

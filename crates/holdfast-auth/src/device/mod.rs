@@ -203,10 +203,7 @@ struct Config {
 
 impl Default for Config {
     fn default() -> Self {
-        Self {
-            validity_s: VALIDITY_S,
-            tpm_authorities: Vec::new(),
-        }
+        Self { validity_s: VALIDITY_S, tpm_authorities: Vec::new() }
     }
 }
 
@@ -300,11 +297,7 @@ fn invite(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     device.code_ends_ms = (ctx.stamp_ms() / 1000 + ttl.as_secs()) * 1000;
     store(ctx, name, &device)?;
     let mut code = code.to_text();
-    if let Some(pem) = call
-        .fields
-        .text("server_authority")
-        .filter(|pem| !pem.is_empty())
-    {
+    if let Some(pem) = call.fields.text("server_authority").filter(|pem| !pem.is_empty()) {
         code.push('.');
         code.push_str(&authority::keep_server(ctx, pem)?);
     }
@@ -343,10 +336,7 @@ fn enroll(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let presented = Presented::by(client)?;
     let (name, mut device) = invited(ctx, call, &presented)?;
     let was_bound = device.hardware_bound;
-    let secret = call
-        .fields
-        .text("tpm_secret")
-        .filter(|text| !text.is_empty());
+    let secret = call.fields.text("tpm_secret").filter(|text| !text.is_empty());
     if let Some(secret) = secret {
         tpm::check(ctx, &presented, secret)?;
         device.hardware_bound = true;
@@ -445,14 +435,7 @@ fn login(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let metadata = [
         ("device", name.as_str()),
         ("owner", &device.owner),
-        (
-            "hardware_bound",
-            if device.hardware_bound {
-                "true"
-            } else {
-                "false"
-            },
-        ),
+        ("hardware_bound", if device.hardware_bound { "true" } else { "false" }),
     ];
     let metadata = metadata.map(|(key, value)| (key.to_owned(), value.to_owned()));
     Ok(Reply::login(Login {
@@ -500,8 +483,7 @@ fn revoke(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let device = load(ctx, name)?.ok_or(Refusal::NotFound)?;
     if !device.key.is_empty() {
         let credential = credential(ctx, &device);
-        ctx.txn
-            .end_credential(&credential, device.enrolled_ms, device.expires_ms)?;
+        ctx.txn.end_credential(&credential, device.enrolled_ms, device.expires_ms)?;
         ctx.host().revoke_user_tokens(name)?;
     }
     delete(ctx, name, &device)?;

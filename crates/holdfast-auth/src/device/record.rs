@@ -34,10 +34,8 @@ pub(super) struct Device {
 
 impl Stored for Device {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::RESTORE_IDS,
-        members: &["after_restore"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::RESTORE_IDS, members: &["after_restore"] }];
 }
 
 /// The device that has a key, stored under the key. Otherwise a revoked device could go on under another name.
@@ -116,9 +114,7 @@ pub(super) fn update(device: &mut Device, call: &Call) -> Result<(), Refusal> {
 }
 
 pub(super) fn time_text(ctx: &Context<'_>, ms: u64) -> Json {
-    (ms > 0)
-        .then(|| holdfast_types::rfc3339(ctx.txn.date(ms).truncated()))
-        .into()
+    (ms > 0).then(|| holdfast_types::rfc3339(ctx.txn.date(ms).truncated())).into()
 }
 
 fn show(ctx: &mut Context<'_>, name: &str, device: &Device) -> Result<Object, Refusal> {
@@ -133,15 +129,9 @@ fn show(ctx: &mut Context<'_>, name: &str, device: &Device) -> Result<Object, Re
     let mut data = Object::new();
     let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
     put("owner", device.owner.as_str().into());
-    put(
-        "state",
-        if ends_ms > now_ms { state } else { "expired" }.into(),
-    );
+    put("state", if ends_ms > now_ms { state } else { "expired" }.into());
     put("expire_time", time_text(ctx, ends_ms));
-    put(
-        "last_login",
-        last.map_or(Json::Null, |last| time_text(ctx, last.at_ms)),
-    );
+    put("last_login", last.map_or(Json::Null, |last| time_text(ctx, last.at_ms)));
     put("hardware_bound", device.hardware_bound.into());
     Ok(data)
 }
@@ -199,9 +189,7 @@ mod tests {
             assert!(is_name(name), "{name}");
         }
         let long = "a".repeat(64);
-        for name in [
-            "", "-a", "a-", "a..b", "a/b", "Anna", "a b", "ä", ".", &long,
-        ] {
+        for name in ["", "-a", "a-", "a..b", "a/b", "Anna", "a b", "ä", ".", &long] {
             assert!(!is_name(name), "{name}");
         }
     }

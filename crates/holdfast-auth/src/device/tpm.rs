@@ -85,22 +85,16 @@ pub(super) fn challenge(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Ref
     let mut seed = Zeroizing::new([0; 32]);
     ctx.txn.fill_random(&mut *seed);
     let credential = credential(&endorsed, &seed, &key_name(point), &secret(ctx, &presented))?;
-    Ok(Reply::json(
-        json!({ "credential": STANDARD.encode(credential) }),
-    ))
+    Ok(Reply::json(json!({ "credential": STANDARD.encode(credential) })))
 }
 
 /// The RSA key in an endorsement certificate, if one of the authorities has issued it.
 fn endorsed_key(authorities: &[Vec<u8>], certificate: &[u8], now_s: u64) -> Option<PublicKey> {
     let der = CertificateDer::from(certificate);
-    let authorities: Vec<CertificateDer<'_>> = authorities
-        .iter()
-        .map(|der| CertificateDer::from(der.as_slice()))
-        .collect();
-    let anchors: Vec<TrustAnchor<'_>> = authorities
-        .iter()
-        .filter_map(|der| anchor_from_trusted_cert(der).ok())
-        .collect();
+    let authorities: Vec<CertificateDer<'_>> =
+        authorities.iter().map(|der| CertificateDer::from(der.as_slice())).collect();
+    let anchors: Vec<TrustAnchor<'_>> =
+        authorities.iter().filter_map(|der| anchor_from_trusted_cert(der).ok()).collect();
     let time = UnixTime::since_unix_epoch(Duration::from_secs(now_s));
     let algorithms = webpki::ALL_VERIFICATION_ALGS;
     let usage = KeyUsage::required_if_present(ENDORSEMENT);
@@ -109,13 +103,7 @@ fn endorsed_key(authorities: &[Vec<u8>], certificate: &[u8], now_s: u64) -> Opti
         path.map(drop)
     });
     if verified.is_err() {
-        anchor_of(
-            certificate,
-            &[],
-            &authorities,
-            Purpose::Other(ENDORSEMENT),
-            time,
-        )?;
+        anchor_of(certificate, &[], &authorities, Purpose::Other(ENDORSEMENT), time)?;
     }
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let key = PublicKey::from_spki_der(parsed.public_key().raw).ok()?;
@@ -132,13 +120,7 @@ fn key_name(point: &[u8]) -> Vec<u8> {
 
 /// `KDFa` of the TPM 2.0 specification, part 1, section 11.4.10.2.
 fn derive(seed: &[u8; 32], label: &[u8], context: &[u8], bits: u32) -> Zeroizing<Vec<u8>> {
-    let message = [
-        &1_u32.to_be_bytes()[..],
-        label,
-        &[0],
-        context,
-        &bits.to_be_bytes(),
-    ];
+    let message = [&1_u32.to_be_bytes()[..], label, &[0], context, &bits.to_be_bytes()];
     Zeroizing::new(Hash::Sha256.hmac(seed, &message.concat()))
 }
 
@@ -156,10 +138,8 @@ fn credential(
     let key = Array::try_from(&key[..16]).map_err(|_| Refusal::Internal("length of a key"))?;
     let mut identity = [&[0, 32][..], secret].concat();
     encrypt_cfb(&Aes128Enc::new(&key), &mut identity);
-    let integrity = Hash::Sha256.hmac(
-        &derive(seed, b"INTEGRITY", &[], 256),
-        &[&identity, name].concat(),
-    );
+    let integrity =
+        Hash::Sha256.hmac(&derive(seed, b"INTEGRITY", &[], 256), &[&identity, name].concat());
     let object = [&[0, 32][..], &integrity, &identity].concat();
     let mut file = FILE_HEADER.to_vec();
     for part in [object, encrypted_seed] {

@@ -42,9 +42,7 @@ pub(super) fn check(
     let claim = |name: &str| claims.get(name).unwrap_or(&Json::Null);
     let expires_s = claim("exp").as_u64();
     let Some(expires_s) = expires_s.filter(|at_s| at_s.saturating_add(CLOCK_S) >= now_s) else {
-        return Err(refused(
-            "JWT is expired or does not have proper 'exp' claim",
-        ));
+        return Err(refused("JWT is expired or does not have proper 'exp' claim"));
     };
     let start = claim("nbf");
     if !start.is_null() && start.as_u64().is_none_or(|at_s| at_s > now_s + CLOCK_S) {
@@ -71,11 +69,7 @@ pub(super) fn check(
         // A service account can put anything into a JWT that it signs itself.
         let machine = Machine::deserialize(&claim("google")["compute_engine"]).ok();
         let text = "expected JWT to have claims with GCE metadata; get an identity token from the metadata server with format=full";
-        Some(
-            machine
-                .filter(|_| is_identity_token)
-                .ok_or_else(|| refused(text))?,
-        )
+        Some(machine.filter(|_| is_identity_token).ok_or_else(|| refused(text))?)
     } else {
         None
     };

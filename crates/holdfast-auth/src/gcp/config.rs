@@ -15,12 +15,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeMap;
 
-const IAM_METADATA: [&str; 4] = [
-    "project_id",
-    "role",
-    "service_account_id",
-    "service_account_email",
-];
+const IAM_METADATA: [&str; 4] =
+    ["project_id", "role", "service_account_id", "service_account_email"];
 const GCE_METADATA: [&str; 9] = [
     "instance_creation_timestamp",
     "instance_id",
@@ -37,28 +33,12 @@ const AUTHENTICATED: [&str; 3] = ["iam", "crm", "compute"];
 
 const NO_FEDERATION: &str =
     "Holdfast issues no identity tokens for auth methods. Give the node a Google identity instead.";
-const EMAIL: Field = Field::inert(
-    "service_account_email",
-    FieldKind::Text,
-    "\"\"",
-    NO_FEDERATION,
-);
+const EMAIL: Field = Field::inert("service_account_email", FieldKind::Text, "\"\"", NO_FEDERATION);
 /// The inert and refused fields that Vault always returns.
 const SHOWN: [Field; 2 + ROTATION_FIELDS.len()] = join(
     [
-        Field::refused(
-            "identity_token_audience",
-            FieldKind::Text,
-            "\"\"",
-            NO_FEDERATION,
-        )
-        .public(),
-        Field::inert(
-            "identity_token_ttl",
-            FieldKind::Duration,
-            "0",
-            NO_FEDERATION,
-        ),
+        Field::refused("identity_token_audience", FieldKind::Text, "\"\"", NO_FEDERATION).public(),
+        Field::inert("identity_token_ttl", FieldKind::Duration, "0", NO_FEDERATION),
     ],
     ROTATION_FIELDS,
 );
@@ -79,25 +59,14 @@ static FIELDS: [Field; 8 + SHOWN.len()] = join(
             "Name of the entity alias for `gce` roles: `role_id` (default) or `instance_id`.",
         )
         .one_of(&["role_id", "instance_id"]),
-        list(
-            "iam_metadata",
-            "Metadata of tokens and aliases for `iam` roles.",
-        ),
-        list(
-            "gce_metadata",
-            "Metadata of tokens and aliases for `gce` roles.",
-        ),
+        list("iam_metadata", "Metadata of tokens and aliases for `iam` roles."),
+        list("gce_metadata", "Metadata of tokens and aliases for `gce` roles."),
         public(
             "custom_endpoint",
             FieldKind::TextMap,
             "Base URLs in place of Google's, for `api`, `iam`, `crm` and `compute`.",
         ),
-        Field::inert(
-            "google_certs_endpoint",
-            FieldKind::Text,
-            "\"\"",
-            "Vault ignores it too.",
-        ),
+        Field::inert("google_certs_endpoint", FieldKind::Text, "\"\"", "Vault ignores it too."),
         EMAIL,
     ],
     SHOWN,
@@ -210,10 +179,9 @@ impl Config {
         let endpoint = self.endpoint(service);
         match &self.credentials {
             Some(credentials) => credentials.account(endpoint),
-            None if ctx.namespace == NamespaceId::ROOT => Ok(ServiceAccount {
-                endpoint: endpoint.to_owned(),
-                ..ServiceAccount::default()
-            }),
+            None if ctx.namespace == NamespaceId::ROOT => {
+                Ok(ServiceAccount { endpoint: endpoint.to_owned(), ..ServiceAccount::default() })
+            }
             None => Err(Refusal::field(
                 "credentials",
                 "is required in config; only the root namespace can use the node's Google identity",
@@ -285,18 +253,8 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     config.update_endpoints(fields)?;
     update_alias(fields, "iam_alias", "unique_id", &mut config.iam_alias)?;
     update_alias(fields, "gce_alias", "instance_id", &mut config.gce_alias)?;
-    update_metadata(
-        fields,
-        "iam_metadata",
-        &IAM_METADATA,
-        &mut config.iam_metadata,
-    )?;
-    update_metadata(
-        fields,
-        "gce_metadata",
-        &GCE_METADATA,
-        &mut config.gce_metadata,
-    )?;
+    update_metadata(fields, "iam_metadata", &IAM_METADATA, &mut config.iam_metadata)?;
+    update_metadata(fields, "gce_metadata", &GCE_METADATA, &mut config.gce_metadata)?;
     config.inert.update(&FIELDS, fields);
     config.store(ctx)?;
     Ok(Reply::none())

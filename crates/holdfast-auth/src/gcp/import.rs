@@ -23,11 +23,7 @@ pub(super) fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), R
         return import::put(ctx, key, data);
     };
     check_case(key)?;
-    let RoleDescription {
-        fields,
-        needs,
-        role_id,
-    } = described(data)?;
+    let RoleDescription { fields, needs, role_id } = described(data)?;
     import::replace(ctx, key, Description { fields, needs })?;
     let mut role = Arc::unwrap_or_clone(role::load(ctx, name)?.ok_or(Refusal::NotFound)?);
     if !short("role_id", &role_id)?.is_empty() {

@@ -47,11 +47,7 @@ impl Lookup for Describe {
             let client = self.0.client().await.map_err(unavailable)?;
             match client.describe(&self.1).await {
                 // By its ID, an account that does not exist gives 403.
-                Err(
-                    error @ Error::Refused {
-                        status: 403 | 404, ..
-                    },
-                ) => {
+                Err(error @ Error::Refused { status: 403 | 404, .. }) => {
                     tracing::info!(%error, "cannot read the service account of a login");
                     Ok(None)
                 }
@@ -85,10 +81,7 @@ impl Inspect {
         }
         for group in &self.groups {
             for place in &places {
-                if client
-                    .is_in_group(project, *place, group, &instance)
-                    .await?
-                {
+                if client.is_in_group(project, *place, group, &instance).await? {
                     return Ok(Some((instance, true)));
                 }
             }
@@ -118,9 +111,7 @@ impl Lookup for Ancestry {
         Box::pin(async {
             let client = self.0.client().await.map_err(unavailable)?;
             let ancestors = client.ancestry(&self.1).await.map_err(unavailable)?;
-            let aliases = ancestors
-                .into_iter()
-                .map(|(kind, id)| format!("{kind}-{id}"));
+            let aliases = ancestors.into_iter().map(|(kind, id)| format!("{kind}-{id}"));
             Ok(aliases.collect::<Vec<String>>())
         })
     }

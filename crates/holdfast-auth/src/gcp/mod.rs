@@ -86,13 +86,8 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let Some((signer, claims)) = &*verified else {
         return Err(unverified(ctx, "the signature of the JWT is not valid"));
     };
-    let mut proof = claims::check(
-        *signer,
-        claims,
-        name,
-        &role,
-        ctx.txn.checked_date(ctx.now_ms())?.unix_s(),
-    )?;
+    let mut proof =
+        claims::check(*signer, claims, name, &role, ctx.txn.checked_date(ctx.now_ms())?.unix_s())?;
     let account = authorize(ctx, &config, &role, &proof)?;
     // An account that is created again with the same address must not renew the token.
     proof.subject.clone_from(&account.unique_id);
@@ -154,9 +149,7 @@ fn authorize(
     let machine = proof.machine.as_ref();
     let project = machine.map_or(&account.project_id, |machine| &machine.project_id);
     if !role.projects.is_empty() && !role.projects.contains(project) {
-        return Err(refused(
-            "the service account or instance is not in bound projects",
-        ));
+        return Err(refused("the service account or instance is not in bound projects"));
     }
     let Some(machine) = machine else {
         return Ok(account);
@@ -175,18 +168,14 @@ fn authorize(
         instance.id == machine.instance_id && ACTIVE.contains(&instance.status.as_str())
     });
     let Some((instance, is_in_group)) = found else {
-        return Err(refused(
-            "unable to find instance: it was deleted, replaced or stopped",
-        ));
+        return Err(refused("unable to find instance: it was deleted, replaced or stopped"));
     };
     let has = |(key, value): (&String, &String)| instance.labels.get(key) == Some(value);
     if !role.labels.iter().all(has) {
         return Err(refused("instance missing bound label"));
     }
     if !role.instance_groups.is_empty() && !*is_in_group {
-        return Err(refused(
-            "instance is not part of instance groups of the role",
-        ));
+        return Err(refused("instance is not part of instance groups of the role"));
     }
     Ok(account)
 }

@@ -24,12 +24,8 @@ const GROUPS_MAX: usize = 32;
 const BOUND_MAX: usize = 4096;
 
 const ONLY_IAM: [&str; 2] = ["max_jwt_exp", "allow_gce_inference"];
-const ONLY_GCE: [&str; 4] = [
-    "bound_zones",
-    "bound_regions",
-    "bound_instance_groups",
-    "bound_labels",
-];
+const ONLY_GCE: [&str; 4] =
+    ["bound_zones", "bound_regions", "bound_instance_groups", "bound_labels"];
 
 const NAME: Field = public("name", FieldKind::Name, "Name of the role.").in_path();
 const OWN: [Field; 11] = [
@@ -72,21 +68,12 @@ static FIELDS: [Field; OWN.len() + LOGIN_FIELDS.len()] = join(OWN, LOGIN_FIELDS)
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new("role", "Lists the roles.", &[], &[Method::list(list_roles)]),
-    Route::new(
-        "roles",
-        "Lists the roles.",
-        &[],
-        &[Method::list(list_roles)],
-    ),
+    Route::new("roles", "Lists the roles.", &[], &[Method::list(list_roles)]),
     Route::new(
         "role/{name}",
         "A role: who can log in, and settings of issued tokens.",
         &FIELDS,
-        &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete_role),
-        ],
+        &[Method::read(read), Method::write(write), Method::delete(delete_role)],
     )
     .merges()
     .exists(role_exists),
@@ -173,10 +160,7 @@ impl Role {
             (&self.zones, zone)
         };
         // An entry can be a self-link.
-        bound.is_empty()
-            || bound
-                .iter()
-                .any(|one| one.rsplit('/').next() == Some(place))
+        bound.is_empty() || bound.iter().any(|one| one.rsplit('/').next() == Some(place))
     }
 
     fn new(ctx: &Context<'_>, kind: Option<&str>) -> Result<Self, Refusal> {
@@ -201,22 +185,13 @@ impl Role {
         let wrong = |field: &str, text: &str| Err(Refusal::field(field, text));
         let accounts = "bound_service_accounts";
         if self.kind == Type::Iam && self.accounts.is_empty() {
-            return wrong(
-                accounts,
-                "IAM role type must have at least one service account",
-            );
+            return wrong(accounts, "IAM role type must have at least one service account");
         }
         if self.accounts.len() > 1 && self.accounts.iter().any(|one| one == "*") {
-            return wrong(
-                accounts,
-                "cannot have the wildcard * with other service accounts",
-            );
+            return wrong(accounts, "cannot have the wildcard * with other service accounts");
         }
         if self.accounts.len().max(self.labels.len()) > BOUND_MAX {
-            return wrong(
-                "add",
-                &format!("would give the role more than {BOUND_MAX} entries"),
-            );
+            return wrong("add", &format!("would give the role more than {BOUND_MAX} entries"));
         }
         if self.max_jwt_exp_s > JWT_EXP_S_MAX {
             return wrong("max_jwt_exp", "cannot be more than 60 minutes");
@@ -313,10 +288,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         Some(known) => (*known).clone(),
         None => Role::new(ctx, fields.text("type"))?,
     };
-    if fields
-        .text("type")
-        .is_some_and(|kind| kind != role.kind.name())
-    {
+    if fields.text("type").is_some_and(|kind| kind != role.kind.name()) {
         return Err(refused("role type cannot be changed for an existing role"));
     }
     check_deprecated(fields)?;
@@ -375,10 +347,7 @@ fn check_deprecated(fields: &Fields) -> Result<(), Refusal> {
 }
 
 fn labels(fields: &Fields, field: &str) -> Result<BTreeMap<String, String>, Refusal> {
-    let plain = |text: &str| {
-        text.chars()
-            .all(|c| c.is_ascii_alphanumeric() || "_-".contains(c))
-    };
+    let plain = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
     let mut labels = BTreeMap::new();
     for label in texts(fields, field)?.unwrap_or_default() {
         let pair = label.split_once(':').filter(|(key, value)| {
@@ -410,8 +379,7 @@ fn to_edit(ctx: &mut Context<'_>, call: &Call, kind: Type) -> Result<(Role, Vec<
 
 fn edit_accounts(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (mut role, removed) = to_edit(ctx, call, Type::Iam)?;
-    role.accounts
-        .extend(texts(&call.fields, "add")?.unwrap_or_default());
+    role.accounts.extend(texts(&call.fields, "add")?.unwrap_or_default());
     role.accounts.retain(|account| !removed.contains(account));
     store(ctx, call, role)
 }

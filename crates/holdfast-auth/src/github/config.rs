@@ -59,9 +59,7 @@ impl Config {
     }
 
     pub(super) fn api(&self) -> Api {
-        Api {
-            base_url: self.base_url.clone(),
-        }
+        Api { base_url: self.base_url.clone() }
     }
 }
 
@@ -103,10 +101,7 @@ fn base_url(given: &str) -> Result<String, Refusal> {
         let text = "must be a URL such as https://github.example.com/api/v3/, because users' tokens are sent there; unlike Vault, Holdfast refuses plain HTTP except on loopback";
         return Err(Refusal::field("base_url", text));
     }
-    Ok(format!(
-        "{}/",
-        short("base_url", given)?.trim_end_matches('/')
-    ))
+    Ok(format!("{}/", short("base_url", given)?.trim_end_matches('/')))
 }
 
 fn updated(ctx: &Context<'_>, mut config: Config, fields: &Fields) -> Result<Config, Refusal> {
@@ -114,9 +109,7 @@ fn updated(ctx: &Context<'_>, mut config: Config, fields: &Fields) -> Result<Con
         short("organization", name)?.clone_into(&mut config.organization);
     }
     if config.organization.is_empty() {
-        return Err(Refusal::Invalid(
-            "organization is a required parameter".to_owned(),
-        ));
+        return Err(Refusal::Invalid("organization is a required parameter".to_owned()));
     }
     if let Some(url) = fields.text("base_url") {
         config.base_url = base_url(url)?;
@@ -172,9 +165,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     ctx.txn.store(&ctx.root().with("config"), &config)?;
     if config.organization_id == known.organization_id
-        && !config
-            .organization
-            .eq_ignore_ascii_case(&known.organization)
+        && !config.organization.eq_ignore_ascii_case(&known.organization)
         && !fields.has("organization_id")
     {
         let text = "organization_id is unchanged, so the same members can log in. If this is another organization, write organization_id=0.";

@@ -25,21 +25,11 @@ const FIELDS: &[Field] = &[
     public("value", FieldKind::NameList, "Comma-separated policies.").formerly(&["policies"]),
 ];
 const LISTING: &[Method] = &[Method::list(list), Method::read(read_all)];
-const METHODS: &[Method] = &[
-    Method::read(read),
-    Method::write(write),
-    Method::delete(delete),
-];
+const METHODS: &[Method] = &[Method::read(read), Method::write(write), Method::delete(delete)];
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new("map/teams", "Lists the teams with policies.", &[], LISTING),
-    Route::new(
-        "map/teams/{key}",
-        "Policies of a team's members.",
-        FIELDS,
-        METHODS,
-    )
-    .exists(exists),
+    Route::new("map/teams/{key}", "Policies of a team's members.", FIELDS, METHODS).exists(exists),
     Route::new("map/users", "Lists the users with policies.", &[], LISTING),
     Route::new("map/users/{key}", "Policies of a user.", FIELDS, METHODS).exists(exists),
 ];
@@ -79,8 +69,7 @@ pub(super) fn policies(
 
 /// The directory of the map in the call's path.
 fn directory(ctx: &Context<'_>, call: &Call) -> MountName {
-    ctx.root()
-        .with(call.path.segments().nth(1).unwrap_or_default())
+    ctx.root().with(call.path.segments().nth(1).unwrap_or_default())
 }
 
 fn stored_name(ctx: &Context<'_>, call: &Call) -> MountName {
@@ -105,10 +94,7 @@ fn read_all(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let Some(mapping) = ctx.txn.load::<Mapping>(&stored_name(ctx, call))? else {
         // Vault answers 200 without data. The Terraform provider crashes on a 404.
-        return Ok(Reply {
-            status: Some(200),
-            ..Reply::none()
-        });
+        return Ok(Reply { status: Some(200), ..Reply::none() });
     };
     let reply = Reply::json(json!({ "key": mapping.key }));
     Ok(match &mapping.value {
@@ -125,11 +111,8 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     };
     let policies = policies.unwrap_or_default();
     check_policies("value", &policies)?;
-    let mapping = Mapping {
-        policies,
-        key: short("key", call.written_name("key"))?.to_owned(),
-        value,
-    };
+    let mapping =
+        Mapping { policies, key: short("key", call.written_name("key"))?.to_owned(), value };
     ctx.txn.store(&stored_name(ctx, call), &mapping)?;
     Ok(Reply::none())
 }

@@ -44,11 +44,7 @@ const TEAMS_MAX: usize = 750;
 static ROUTES: &[Route] = &[Route::new(
     "login",
     "Logs in with a GitHub token.",
-    &[Field::new(
-        "token",
-        FieldKind::Text,
-        "A personal access token with the scope `read:org`.",
-    )],
+    &[Field::new("token", FieldKind::Text, "A personal access token with the scope `read:org`.")],
     &[Method::write(login)],
 )
 .guard(Guard::Open)];
@@ -111,24 +107,16 @@ fn verify(ctx: &mut Context<'_>, config: &Config, token: &str) -> Result<Verifie
         }
     };
     if member.teams.len() > TEAMS_MAX {
-        return Err(refused(&format!(
-            "the user has more than {TEAMS_MAX} teams"
-        )));
+        return Err(refused(&format!("the user has more than {TEAMS_MAX} teams")));
     }
     let teams = member.teams.iter();
     let groups: BTreeSet<&String> = teams.flat_map(|team| [&team.name, &team.slug]).collect();
     let groups: Vec<String> = groups.into_iter().cloned().collect();
     let mut policies = mapping::policies(ctx, &member.login, &groups)?;
     policies.extend(config.settings.policies.iter().cloned());
-    let settings = TokenSettings {
-        policies: policies.into_iter().collect(),
-        ..config.settings.clone()
-    };
-    Ok(Verified {
-        member,
-        groups,
-        settings,
-    })
+    let settings =
+        TokenSettings { policies: policies.into_iter().collect(), ..config.settings.clone() };
+    Ok(Verified { member, groups, settings })
 }
 
 fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -144,14 +132,8 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if !config.settings.admits(ctx.client.ip()) {
         return Err(Refusal::Denied);
     }
-    let Verified {
-        member,
-        groups,
-        settings,
-    } = verify(ctx, &config, token)?;
-    let is_renamed = !member
-        .organization
-        .eq_ignore_ascii_case(&config.organization);
+    let Verified { member, groups, settings } = verify(ctx, &config, token)?;
+    let is_renamed = !member.organization.eq_ignore_ascii_case(&config.organization);
     let warning = is_renamed.then(|| {
         format!(
             "the organization name has changed to {:?}; update organization in the method's configuration",
@@ -190,9 +172,7 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
         return Err(refused("the GitHub user was renamed, not renewing"));
     }
     if verified.settings.policies != issuer.policies {
-        return Err(refused(
-            "policies do not match those of the login, not renewing",
-        ));
+        return Err(refused("policies do not match those of the login, not renewing"));
     }
     ctx.host().update_groups(&issuer.alias, &verified.groups)?;
     Ok(verified.settings)

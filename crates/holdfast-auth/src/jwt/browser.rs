@@ -66,12 +66,7 @@ static CALLBACK: [Field; 8] = [
         "\"\"",
         "Anyone can send it, so it is not shown.",
     ),
-    Field::inert(
-        "error_uri",
-        FieldKind::Text,
-        "\"\"",
-        "Anyone can send it, so it is not shown.",
-    ),
+    Field::inert("error_uri", FieldKind::Text, "\"\"", "Anyone can send it, so it is not shown."),
     Field::refused(
         "id_token",
         FieldKind::Text,
@@ -192,9 +187,7 @@ impl Attempt {
         let id = u128::from_be_bytes(self.id);
         let period = self.started_ms / STATE_MS;
         let names = [format!("{period}"), format!("{id:032x}")];
-        ctx.root()
-            .with("state")
-            .with_all(names.iter().map(String::as_str))
+        ctx.root().with("state").with_all(names.iter().map(String::as_str))
     }
 
     fn secret(&self, ctx: &Context<'_>, purpose: &[u8; 8]) -> String {
@@ -253,19 +246,11 @@ fn auth_url(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     });
     let Some(role) = role else {
         // Vault's clients expect this answer. It does not reveal whether the role exists.
-        log_refused(
-            ctx,
-            "no role of type oidc with this name allows the redirect_uri",
-        );
+        log_refused(ctx, "no role of type oidc with this name allows the redirect_uri");
         return Ok(Reply::json(json!({ "auth_url": "" })));
     };
     let mut scopes = vec!["openid"];
-    scopes.extend(
-        role.scopes
-            .iter()
-            .map(String::as_str)
-            .filter(|scope| *scope != "openid"),
-    );
+    scopes.extend(role.scopes.iter().map(String::as_str).filter(|scope| *scope != "openid"));
     let scopes = scopes.join(" ");
     if role.mode == Mode::Device {
         return start_device(ctx, attempt, &role, provider, scopes);
@@ -446,11 +431,7 @@ fn accepted(
             log_refused(ctx, why);
             return Err(Refusal::Invalid(why.to_owned()));
         }
-        Granted::User {
-            claims,
-            more,
-            access_token,
-        } => (claims, more, access_token),
+        Granted::User { claims, more, access_token } => (claims, more, access_token),
     };
     let mut all = more.clone();
     all.extend(claims.clone());
@@ -458,9 +439,7 @@ fn accepted(
         .and_then(|()| check_bounds(&all, role))
         .map_err(|why| refused(ctx, &why))?;
     let ca_pem = &config.discovery_ca_pem;
-    config
-        .provider
-        .add_groups(ctx, &mut all, role, access_token, ca_pem)?;
+    config.provider.add_groups(ctx, &mut all, role, access_token, ca_pem)?;
     workspace::add_claims(ctx, config, role, &mut all)?;
     Ok(all)
 }
@@ -530,28 +509,18 @@ fn page(text: &str, more: &str) -> Reply {
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>Login</title><p>{text}</p>{more}</html>"
     );
     let data = json!({ "text": html, "content_type": "text/html; charset=utf-8" });
-    Reply {
-        form: holdfast_contract::Form::Text,
-        ..Reply::json(data)
-    }
+    Reply { form: holdfast_contract::Form::Text, ..Reply::json(data) }
 }
 
 fn forget_expired(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     let states = ctx.root().with("state");
     let current = ctx.now_ms() / STATE_MS;
     let mut left = DELETED_AT_ONCE;
-    for period in ctx
-        .txn
-        .some_below(&states, DELETED_AT_ONCE, ScanGuard::Repeated)?
-        .batch()
-    {
-        let expired = period
-            .parse::<u64>()
-            .is_ok_and(|period| period + 1 < current);
+    for period in ctx.txn.some_below(&states, DELETED_AT_ONCE, ScanGuard::Repeated)?.batch() {
+        let expired = period.parse::<u64>().is_ok_and(|period| period + 1 < current);
         if expired && left > 0 {
             left -=
-                ctx.txn
-                    .delete_below(&states.clone().with(&period), left, ScanGuard::Repeated)?;
+                ctx.txn.delete_below(&states.clone().with(&period), left, ScanGuard::Repeated)?;
         }
     }
     Ok((left == 0).then_some(Duration::from_secs(1)))

@@ -28,9 +28,7 @@ pub(super) fn find<'a>(claims: &'a Claims, name: &str) -> Option<&'a Json> {
     let Some(pointer) = name.strip_prefix('/') else {
         return claims.get(name);
     };
-    let (first, rest) = pointer
-        .find('/')
-        .map_or((pointer, ""), |at| pointer.split_at(at));
+    let (first, rest) = pointer.find('/').map_or((pointer, ""), |at| pointer.split_at(at));
     let first = first.replace("~1", "/").replace("~0", "~");
     claims.get(&first)?.pointer(rest)
 }
@@ -70,13 +68,9 @@ fn time(claims: &Claims, name: &str) -> Result<Option<i64>, Reason> {
         return Ok(None);
     };
     #[expect(clippy::cast_possible_truncation, reason = "a cast from f64 saturates")]
-    let number = value
-        .as_i64()
-        .or_else(|| value.as_f64().map(|time| time as i64));
+    let number = value.as_i64().or_else(|| value.as_f64().map(|time| time as i64));
     let number = number.filter(|time| (0..i64::MAX / 4).contains(time));
-    number
-        .map(Some)
-        .ok_or_else(|| format!("claim {name} is not a time"))
+    number.map(Some).ok_or_else(|| format!("claim {name} is not a time"))
 }
 
 /// Checks `exp`, `nbf`, `iat` and, if the role limits it, the time since the user was asked to log in.
@@ -86,11 +80,8 @@ pub(super) fn check_times(claims: &Claims, role: &Role, now_s: i64) -> Result<()
         set => set.max(0),
     };
     let skew = leeway(role.clock_skew_leeway_s, SKEW_S);
-    let (issued, not_before, expires) = (
-        time(claims, "iat")?,
-        time(claims, "nbf")?,
-        time(claims, "exp")?,
-    );
+    let (issued, not_before, expires) =
+        (time(claims, "iat")?, time(claims, "nbf")?, time(claims, "exp")?);
     let from = not_before
         .or(issued)
         .or_else(|| expires.map(|end| end - leeway(role.not_before_leeway_s, UNSTATED_S)))
@@ -141,10 +132,7 @@ pub(super) fn check_strictly(claims: &Claims, role: &Role) -> Result<(), Refusal
             discriminant(bound) == discriminant(given)
                 && texts.is_some_and(|(bound, given)| role.allows(&bound, &given))
         };
-        if !items(bound)
-            .iter()
-            .any(|bound| given.iter().any(|given| matches(bound, given)))
-        {
+        if !items(bound).iter().any(|bound| given.iter().any(|given| matches(bound, given))) {
             return Err(Refusal::Invalid(format!(
                 "error validating claims: claim {claim:?} does not match any associated bound claim values, because \
                  its JSON type differs; correct bound_claims, or set bound_claims_as_text=true on the role"
@@ -200,19 +188,12 @@ impl User {
         };
         let groups: Option<Vec<&str>> = match (groups, separator) {
             (Some(Json::String(all)), Some(separator)) => Some(all.split(separator).collect()),
-            _ => groups
-                .map(items)
-                .unwrap_or_default()
-                .iter()
-                .map(Json::as_str)
-                .collect(),
+            _ => groups.map(items).unwrap_or_default().iter().map(Json::as_str).collect(),
         };
         let mut groups = groups.ok_or("the claim with the groups is no list of names")?;
         groups.retain(|group| !group.is_empty());
         if !groups.iter().all(is_name) {
-            return Err(format!(
-                "the name of a group is longer than {NAME_BYTES_MAX} bytes"
-            ));
+            return Err(format!("the name of a group is longer than {NAME_BYTES_MAX} bytes"));
         }
         let mapped =
             |(claim, key): &(String, String)| Some((key.clone(), scalar(find(claims, claim)?)?));
@@ -257,11 +238,7 @@ mod tests {
         assert!(!at(1000, json!({ "iat": 1000, "exp": -1 })));
         // Without `exp`, a token is valid for a short time.
         assert!(at(1210, json!({ "iat": 1000 })) && !at(1211, json!({ "iat": 1000 })));
-        let role = Role {
-            max_age_s: 100,
-            clock_skew_leeway_s: -1,
-            ..Role::default()
-        };
+        let role = Role { max_age_s: 100, clock_skew_leeway_s: -1, ..Role::default() };
         let check = |json: Json| check_times(&claims(json), &role, 1500);
         assert!(check(json!({ "iat": 1000, "exp": 2000, "auth_time": 1400 })).is_ok());
         assert!(check(json!({ "iat": 1000, "exp": 2000, "auth_time": 1399 })).is_err());
@@ -293,19 +270,14 @@ mod tests {
             bad[name] = value;
             assert!(!check(bad.clone()), "{bad}");
         }
-        let literal = Role {
-            glob: false,
-            ..role
-        };
+        let literal = Role { glob: false, ..role };
         assert!(check_bounds(&claims(good), &literal).is_err());
     }
 
     #[test]
     fn roles_stored_without_types_compare_bound_claims_as_text() {
-        let role = Role {
-            bound_claims: vec![Bound::new("verified", &["true"])],
-            ..Role::default()
-        };
+        let role =
+            Role { bound_claims: vec![Bound::new("verified", &["true"])], ..Role::default() };
         let token = claims(json!({ "verified": true }));
         assert!(check_bounds(&token, &role).is_ok() && check_strictly(&token, &role).is_ok());
     }

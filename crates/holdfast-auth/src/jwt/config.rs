@@ -42,12 +42,8 @@ const OWN: [Field; 16] = [
         "CA certificates of the provider (PEM). By default those of the operating system.",
     ),
     text("oidc_client_id", "OAuth client ID for OIDC logins."),
-    Field::new(
-        "oidc_client_secret",
-        FieldKind::Text,
-        "OAuth client secret for OIDC logins.",
-    )
-    .resent(),
+    Field::new("oidc_client_secret", FieldKind::Text, "OAuth client secret for OIDC logins.")
+        .resent(),
     text("oidc_response_mode", "query (default) or form_post.").one_of(&["query", "form_post"]),
     list("oidc_response_types", "Only code is supported."),
     text("jwks_url", "URL of a JSON Web Key Set."),
@@ -63,33 +59,20 @@ const OWN: [Field; 16] = [
         "How the provider sends groups. `provider` is azure, gsuite, ibmisam or secureauth.",
     )
     .resent(),
-    list(
-        "jwt_validation_pubkeys",
-        "Public keys or certificates (PEM).",
-    ),
-    text(
-        "bound_issuer",
-        "Required issuer of tokens. By default oidc_discovery_url.",
-    ),
+    list("jwt_validation_pubkeys", "Public keys or certificates (PEM)."),
+    text("bound_issuer", "Required issuer of tokens. By default oidc_discovery_url."),
     list(
         "jwt_supported_algs",
         "Accepted signature algorithms. By default all that the keys allow.",
     ),
-    public(
-        "default_role",
-        FieldKind::Name,
-        "Role for logins that do not specify one.",
-    ),
+    public("default_role", FieldKind::Name, "Role for logins that do not specify one."),
     Field::inert(
         "namespace_in_state",
         FieldKind::Boolean,
         "true",
         "The state always belongs to its namespace.",
     ),
-    flag(
-        "skip_jwks_validation",
-        "Save the configuration even if the provider does not answer.",
-    ),
+    flag("skip_jwks_validation", "Save the configuration even if the provider does not answer."),
 ];
 
 pub(super) static ROUTES: &[Route] = &[Route::new(
@@ -129,10 +112,7 @@ impl Stored for Config {
             format: FormatGate::JWT_PROVIDERS,
             members: &["jwks_pairs", "provider", "written"],
         },
-        Appended {
-            format: FormatGate::JWT_GOOGLE_WORKSPACE,
-            members: &["gsuite_service_account"],
-        },
+        Appended { format: FormatGate::JWT_GOOGLE_WORKSPACE, members: &["gsuite_service_account"] },
     ];
 }
 
@@ -217,10 +197,7 @@ impl Config {
     /// Where the keys for tokens come from.
     pub(super) fn sources(&self) -> Vec<Source> {
         let set = |url: &str, ca_pem: &str| {
-            Source::Keys(Keys::Set(Document {
-                url: url.to_owned(),
-                ca_pem: ca_pem.to_owned(),
-            }))
+            Source::Keys(Keys::Set(Document { url: url.to_owned(), ca_pem: ca_pem.to_owned() }))
         };
         if !self.discovery_url.is_empty() {
             vec![Source::Provider(self.issuer_as_provider())]
@@ -230,9 +207,7 @@ impl Config {
             vec![Source::Keys(Keys::Pem(self.public_keys.clone()))]
         } else {
             let pairs = self.jwks_pairs.iter();
-            pairs
-                .map(|pair| set(&pair.url, pair.ca_pem.as_deref().unwrap_or_default()))
-                .collect()
+            pairs.map(|pair| set(&pair.url, pair.ca_pem.as_deref().unwrap_or_default())).collect()
         }
     }
 
@@ -314,32 +289,19 @@ impl Config {
             return Err(Refusal::field("bound_issuer", text));
         }
         check_public_keys(&self.public_keys).map_err(|why| {
-            Refusal::field(
-                "jwt_validation_pubkeys",
-                &format!("{why} (error parsing public key)"),
-            )
+            Refusal::field("jwt_validation_pubkeys", &format!("{why} (error parsing public key)"))
         })?;
-        let of_pairs = self
-            .jwks_pairs
-            .iter()
-            .filter_map(|pair| pair.ca_pem.as_ref());
-        let own = [
-            ("oidc_discovery_ca_pem", &self.discovery_ca_pem),
-            ("jwks_ca_pem", &self.jwks_ca_pem),
-        ];
-        for (field, pem) in own
-            .into_iter()
-            .chain(of_pairs.map(|pem| ("jwks_ca_pem", pem)))
-        {
+        let of_pairs = self.jwks_pairs.iter().filter_map(|pair| pair.ca_pem.as_ref());
+        let own =
+            [("oidc_discovery_ca_pem", &self.discovery_ca_pem), ("jwks_ca_pem", &self.jwks_ca_pem)];
+        for (field, pem) in own.into_iter().chain(of_pairs.map(|pem| ("jwks_ca_pem", pem))) {
             holdfast_keys::check_ca_pem(pem.trim())
                 .map_err(|why| Refusal::field(field, &format!("{why} (error checking {field})")))?;
         }
         let known = |name: &String| ALGORITHMS.contains(&name.as_str());
         if !self.algorithms.iter().all(known) {
-            let what = format!(
-                "must be some of {} (invalid jwt_supported_algs)",
-                ALGORITHMS.join(", ")
-            );
+            let what =
+                format!("must be some of {} (invalid jwt_supported_algs)", ALGORITHMS.join(", "));
             return Err(Refusal::field("jwt_supported_algs", &what));
         }
         Ok(())
@@ -371,10 +333,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
         reply = reply.warn(text);
     } else if let Ok(provider) = config.provider()
-        && ctx
-            .lookup(&Discover(provider))?
-            .authorization_endpoint
-            .is_empty()
+        && ctx.lookup(&Discover(provider))?.authorization_endpoint.is_empty()
     {
         let text = "The issuer has no login page (authorization_endpoint), so only roles of type jwt will work.";
         reply = reply.warn(text);
@@ -430,9 +389,6 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 pub(super) const HELD: ListHeld = |ctx, scan| {
     scan.describe(ctx, "config", |_, config: &Config| {
-        HeldSecret::connection(
-            "config",
-            [&config.client_secret, &config.gsuite_service_account],
-        )
+        HeldSecret::connection("config", [&config.client_secret, &config.gsuite_service_account])
     })
 };

@@ -27,28 +27,20 @@ use role::Role;
 use zeroize::Zeroizing;
 
 /// The method as `jwt`.
-pub(crate) static JWT: Kind = Kind::new(
-    "jwt",
-    Class::Auth,
-    "Log in with a JWT, or in a browser with OIDC.",
-    TABLES,
-)
-.held(&[config::HELD])
-.imports(&[&[crate::import::record(config::put)]])
-.renew_login(renew)
-.jobs(browser::JOBS);
+pub(crate) static JWT: Kind =
+    Kind::new("jwt", Class::Auth, "Log in with a JWT, or in a browser with OIDC.", TABLES)
+        .held(&[config::HELD])
+        .imports(&[&[crate::import::record(config::put)]])
+        .renew_login(renew)
+        .jobs(browser::JOBS);
 
 /// The method as `oidc`.
-pub(crate) static OIDC: Kind = Kind::new(
-    "oidc",
-    Class::Auth,
-    "Log in with OIDC in a browser, or with a JWT.",
-    TABLES,
-)
-.held(&[config::HELD])
-.imports(&[&[crate::import::record(config::put)]])
-.renew_login(renew)
-.jobs(browser::JOBS);
+pub(crate) static OIDC: Kind =
+    Kind::new("oidc", Class::Auth, "Log in with OIDC in a browser, or with a JWT.", TABLES)
+        .held(&[config::HELD])
+        .imports(&[&[crate::import::record(config::put)]])
+        .renew_login(renew)
+        .jobs(browser::JOBS);
 
 static TABLES: &[&[Route]] = &[config::ROUTES, role::ROUTES, browser::ROUTES, ROUTES];
 
@@ -68,11 +60,8 @@ static ROUTES: &[Route] = &[Route::new(
 )
 .guard(Guard::Open)];
 
-const ROLE: Field = public(
-    "role",
-    FieldKind::Name,
-    "Name of the role. By default that of the configuration.",
-);
+const ROLE: Field =
+    public("role", FieldKind::Name, "Name of the role. By default that of the configuration.");
 
 /// The answer to every token that is not accepted.
 const REFUSED: &str =
@@ -125,9 +114,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let access_token = call.fields.text("distributed_claim_access_token");
     let access_token = access_token.unwrap_or_default().trim();
     let ca_pem = &config.discovery_ca_pem;
-    config
-        .provider
-        .add_groups(ctx, &mut claims, role, access_token, ca_pem)?;
+    config.provider.add_groups(ctx, &mut claims, role, access_token, ca_pem)?;
     workspace::add_claims(ctx, &config, role, &mut claims)?;
     admit(ctx, &config, name, role, &claims)
 }
@@ -144,9 +131,7 @@ fn check(claims: &Claims, config: &Config, role: &Role, now_s: i64) -> Result<()
         return Err("the token has another issuer".to_owned());
     }
     // A token for another service must not work here.
-    let audience = claims
-        .get("aud")
-        .filter(|given| !given.as_array().is_some_and(Vec::is_empty));
+    let audience = claims.get("aud").filter(|given| !given.as_array().is_some_and(Vec::is_empty));
     if role.bound_audiences.is_empty() && audience.is_some() {
         return Err("the token has an audience, but the role has no bound_audiences".to_owned());
     }

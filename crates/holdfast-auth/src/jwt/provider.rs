@@ -45,9 +45,7 @@ impl ProviderConfig {
             Some("gsuite") => workspace::check(&settings).map_err(|why| wrong(&why))?,
             Some("azure" | "ibmisam" | "secureauth") => String::new(),
             _ => {
-                return Err(wrong(
-                    "'provider' must be azure, gsuite, ibmisam or secureauth",
-                ));
+                return Err(wrong("'provider' must be azure, gsuite, ibmisam or secureauth"));
             }
         };
         settings.remove(workspace::KEY);
@@ -109,9 +107,7 @@ impl ProviderConfig {
         // A distributed claim: OpenID Connect Core 1.0, section 5.6.2.
         let source = claims.get("_claim_names")?.get(claim)?.as_str()?;
         let endpoint = claims.get("_claim_sources")?.get(source)?["endpoint"].as_str()?;
-        let url = Url::parse(endpoint)
-            .ok()
-            .filter(|_| is_protected(endpoint))?;
+        let url = Url::parse(endpoint).ok().filter(|_| is_protected(endpoint))?;
         let mut hosts = RETIRED_HOSTS.iter();
         Some(match hosts.find(|(old, _)| url.host_str() == Some(old)) {
             Some((_, host)) => format!("https://{host}/v1.0{}", url.path()),

@@ -20,13 +20,8 @@ use std::sync::Arc;
 /// Maximum leeway of a JWT role in seconds (ten years).
 const LEEWAY_S_MAX: i64 = 3650 * 86_400;
 
-const NULLABLE: &[&str] = &[
-    "allowed_redirect_uris",
-    "bound_audiences",
-    "bound_claims",
-    "claim_mappings",
-    "oidc_scopes",
-];
+const NULLABLE: &[&str] =
+    &["allowed_redirect_uris", "bound_audiences", "bound_claims", "claim_mappings", "oidc_scopes"];
 
 const NAME: Field = public("name", FieldKind::Name, "Name of the role.").in_path();
 
@@ -66,14 +61,8 @@ static FIELDS: [Field; 22 + LOGIN_FIELDS.len()] = join(
             "groups_claim_optional",
             "Accept tokens without groups_claim. Some providers omit it for users without groups.",
         ),
-        text(
-            "clock_skew_leeway",
-            "Allowed clock skew. 0 means 60 s, -1 none.",
-        ),
-        text(
-            "expiration_leeway",
-            "Validity of tokens without exp. 0 means 150 s, -1 none.",
-        ),
+        text("clock_skew_leeway", "Allowed clock skew. 0 means 60 s, -1 none."),
+        text("expiration_leeway", "Validity of tokens without exp. 0 means 150 s, -1 none."),
         text(
             "not_before_leeway",
             "Validity before exp of tokens without nbf and iat. 0 means 150 s, -1 none.",
@@ -118,11 +107,7 @@ pub(super) static ROUTES: &[Route] = &[
         "role/{name}",
         "A role: accepted claims and settings of issued tokens.",
         &FIELDS,
-        &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete_role),
-        ],
+        &[Method::read(read), Method::write(write), Method::delete(delete_role)],
     )
     .merges()
     .exists(role_exists),
@@ -140,11 +125,8 @@ pub(super) enum Mode {
     Device,
 }
 
-const MODES: [(&str, Mode); 3] = [
-    ("client", Mode::Client),
-    ("direct", Mode::Direct),
-    ("device", Mode::Device),
-];
+const MODES: [(&str, Mode); 3] =
+    [("client", Mode::Client), ("direct", Mode::Direct), ("device", Mode::Device)];
 
 /// A required claim.
 #[derive(Clone, Serialize, Deserialize)]
@@ -198,10 +180,7 @@ impl Stored for Role {
                 "alias_metadata",
             ],
         },
-        Appended {
-            format: FormatGate::WRITTEN_FORMS,
-            members: &["written"],
-        },
+        Appended { format: FormatGate::WRITTEN_FORMS, members: &["written"] },
     ];
 }
 
@@ -219,11 +198,7 @@ impl Bound {
 impl Role {
     /// Whether a claim's text matches one value of `bound_claims`.
     pub(super) fn allows(&self, bound: &str, text: &str) -> bool {
-        if self.glob {
-            matches(bound, text)
-        } else {
-            bound == text
-        }
+        if self.glob { matches(bound, text) } else { bound == text }
     }
 
     /// `bound_claims` with the JSON types of its values, if they are known.
@@ -239,8 +214,7 @@ impl Role {
             };
             (bound.claim.clone(), values)
         };
-        self.typed_claims()
-            .unwrap_or_else(|| self.bound_claims.iter().map(as_text).collect())
+        self.typed_claims().unwrap_or_else(|| self.bound_claims.iter().map(as_text).collect())
     }
 
     /// Before the upgrade is complete, all nodes compare claims as text.
@@ -306,9 +280,7 @@ impl Role {
         if let Some(mode) = fields.text("callback_mode").filter(|mode| !mode.is_empty()) {
             let known = MODES.iter().find(|(name, _)| *name == mode);
             let text = "must be client, direct or device";
-            self.mode = known
-                .ok_or_else(|| Refusal::field("callback_mode", text))?
-                .1;
+            self.mode = known.ok_or_else(|| Refusal::field("callback_mode", text))?.1;
         }
         for (list, name) in [
             (&mut self.bound_audiences, "bound_audiences"),
@@ -340,13 +312,10 @@ impl Role {
     }
 
     fn update_times(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        for (seconds, name) in [
-            (&mut self.max_age_s, "max_age"),
-            (&mut self.poll_interval_s, "poll_interval"),
-        ] {
-            *seconds = fields
-                .duration(name)
-                .map_or(*seconds, |time| time.as_secs());
+        for (seconds, name) in
+            [(&mut self.max_age_s, "max_age"), (&mut self.poll_interval_s, "poll_interval")]
+        {
+            *seconds = fields.duration(name).map_or(*seconds, |time| time.as_secs());
         }
         for (seconds, name) in [
             (&mut self.clock_skew_leeway_s, "clock_skew_leeway"),
@@ -396,11 +365,7 @@ fn bounds(given: &Json) -> Result<Vec<Bound>, Refusal> {
             one => (std::slice::from_ref(one), false),
         };
         let values: Option<Vec<String>> = values.iter().map(super::claims::scalar).collect();
-        Some(Bound {
-            claim: claim.clone(),
-            values: values?,
-            is_list,
-        })
+        Some(Bound { claim: claim.clone(), values: values?, is_list })
     };
     let claims = given.as_object().into_iter().flatten();
     let bounds: Option<Vec<Bound>> = claims.map(one).collect();
@@ -413,13 +378,8 @@ pub(super) fn load(ctx: &mut Context<'_>, role: &str) -> Result<Option<Arc<Role>
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = short("name", call.param("name"))?;
-    let mut role = load(ctx, name)?.map_or_else(
-        || Role {
-            oidc: true,
-            ..Role::default()
-        },
-        |role| (*role).clone(),
-    );
+    let mut role = load(ctx, name)?
+        .map_or_else(|| Role { oidc: true, ..Role::default() }, |role| (*role).clone());
     role.update_bound_claims(&ctx.txn, &call.fields)?;
     role.update(call)?;
     role.written.keep_empty(&call.fields, NULLABLE);

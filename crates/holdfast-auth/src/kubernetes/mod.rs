@@ -32,15 +32,11 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// The kind.
-pub(crate) static KUBERNETES: Kind = Kind::new(
-    "kubernetes",
-    Class::Auth,
-    "Log in with a Kubernetes service account.",
-    &[ROUTES],
-)
-.held(&[HELD])
-.imports(&[&[crate::import::record(crate::import::put)]])
-.renew_login(renew);
+pub(crate) static KUBERNETES: Kind =
+    Kind::new("kubernetes", Class::Auth, "Log in with a Kubernetes service account.", &[ROUTES])
+        .held(&[HELD])
+        .imports(&[&[crate::import::record(crate::import::put)]])
+        .renew_login(renew);
 
 const SELECTOR: &str = "bound_service_account_namespace_selector";
 
@@ -83,14 +79,8 @@ static CONFIG: [Field; 8] = [
 static ROLE_FIELDS: [Field; 6 + LOGIN_FIELDS.len()] = join(
     [
         ROLE,
-        list(
-            "bound_service_account_names",
-            "Allowed service accounts; * matches any characters.",
-        ),
-        list(
-            "bound_service_account_namespaces",
-            "Allowed namespaces; * matches any characters.",
-        ),
+        list("bound_service_account_names", "Allowed service accounts; * matches any characters."),
+        list("bound_service_account_namespaces", "Allowed namespaces; * matches any characters."),
         public(
             "bound_service_account_namespace_selector",
             FieldKind::Any,
@@ -118,11 +108,7 @@ static ROUTES: &[Route] = &[
         "role/{name}",
         "A role: allowed service accounts and settings of issued tokens.",
         &ROLE_FIELDS,
-        &[
-            Method::read(read_role),
-            Method::write(write_role),
-            Method::delete(delete_role),
-        ],
+        &[Method::read(read_role), Method::write(write_role), Method::delete(delete_role)],
     )
     .merges()
     .exists(role_exists),
@@ -190,14 +176,8 @@ struct Role {
 impl Stored for Role {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::ALIAS_METADATA,
-            members: &["alias_metadata"],
-        },
-        Appended {
-            format: FormatGate::WRITTEN_FORMS,
-            members: &["written"],
-        },
+        Appended { format: FormatGate::ALIAS_METADATA, members: &["alias_metadata"] },
+        Appended { format: FormatGate::WRITTEN_FORMS, members: &["written"] },
     ];
 }
 
@@ -228,10 +208,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         reviewer: text("token_reviewer_jwt").trim().to_owned(),
         pem_keys: pem_list(&call.fields, "pem_keys")?,
         issuer: text("issuer"),
-        any_issuer: call
-            .fields
-            .boolean("disable_iss_validation")
-            .unwrap_or(true),
+        any_issuer: call.fields.boolean("disable_iss_validation").unwrap_or(true),
         local: !call.fields.boolean("disable_local_ca_jwt").unwrap_or(false),
         use_annotations_as_alias_metadata: call
             .fields
@@ -265,11 +242,7 @@ fn load_role(ctx: &mut Context<'_>, role: &str) -> Result<Option<Arc<Role>>, Ref
 
 fn read_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = load_role(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    let source = if role.alias_is_name {
-        "serviceaccount_name"
-    } else {
-        "serviceaccount_uid"
-    };
+    let source = if role.alias_is_name { "serviceaccount_name" } else { "serviceaccount_uid" };
     let mut reply = Reply::json(json!({
         "bound_service_account_names": role.names,
         "bound_service_account_namespaces": role.namespaces,
@@ -474,11 +447,7 @@ fn check<'a>(
     }
     let mut admitted = any(&role.namespaces, &account.namespace);
     if !admitted && !role.selector.is_empty() {
-        let question = Labels {
-            cluster,
-            token,
-            namespace: account.namespace.clone(),
-        };
+        let question = Labels { cluster, token, namespace: account.namespace.clone() };
         let labels = ctx.lookup(&question)?;
         admitted = Selector::selects(&role.selector, &labels);
     }
@@ -507,11 +476,7 @@ fn admitted(
     account: ServiceAccount,
     claims: &Claims,
 ) -> Login {
-    let ServiceAccount {
-        namespace,
-        name,
-        uid,
-    } = account;
+    let ServiceAccount { namespace, name, uid } = account;
     // Tokens from before Kubernetes 1.24 belong to a secret.
     let secret = claims.get("kubernetes.io/serviceaccount/secret.name");
     let secret = secret.and_then(Json::as_str).unwrap_or_default();
@@ -524,11 +489,7 @@ fn admitted(
     ];
     let metadata = metadata.map(|(key, value)| (key.to_owned(), value.to_owned()));
     Login {
-        alias: if role.alias_is_name {
-            format!("{namespace}/{name}")
-        } else {
-            uid
-        },
+        alias: if role.alias_is_name { format!("{namespace}/{name}") } else { uid },
         display_name: display_name(ctx, &format!("{namespace}-{name}")),
         metadata: metadata.to_vec(),
         role: role_name,

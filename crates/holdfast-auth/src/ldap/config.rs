@@ -19,38 +19,19 @@ use std::time::Duration;
 const TEXT_BYTES_MAX: usize = 64 * 1024;
 
 const OWN: [Field; 33] = [
-    text(
-        "url",
-        "Comma-separated URLs of the LDAP servers. They are tried in order.",
-    ),
+    text("url", "Comma-separated URLs of the LDAP servers. They are tried in order."),
     text("binddn", "Bind DN of the account that searches for users."),
-    Field::new(
-        "bindpass",
-        FieldKind::Text,
-        "Password of the bind DN. It is never returned.",
-    ),
+    Field::new("bindpass", FieldKind::Text, "Password of the bind DN. It is never returned."),
     text("userdn", "Base DN of user searches."),
-    text(
-        "userattr",
-        "Attribute with the user's name; `cn` by default.",
-    ),
-    text(
-        "userfilter",
-        "Filter that finds a user, with `{{.UserAttr}}` and `{{.Username}}`.",
-    ),
+    text("userattr", "Attribute with the user's name; `cn` by default."),
+    text("userfilter", "Filter that finds a user, with `{{.UserAttr}}` and `{{.Username}}`."),
     text("groupdn", "Base DN of group searches."),
     text(
         "groupfilter",
         "Filter that finds a user's groups, with `{{.UserDN}}` and `{{.Username}}`.",
     ),
-    text(
-        "groupattr",
-        "Attribute with the group's name; `cn` by default.",
-    ),
-    text(
-        "upndomain",
-        "Users authenticate as NAME@DOMAIN, for Active Directory.",
-    ),
+    text("groupattr", "Attribute with the group's name; `cn` by default."),
+    text("upndomain", "Users authenticate as NAME@DOMAIN, for Active Directory."),
     text(
         "certificate",
         "CA certificates of the servers (PEM); by default those of the operating system.",
@@ -61,29 +42,19 @@ const OWN: [Field; 33] = [
         FieldKind::Text,
         "Private key of the TLS client certificate. It is never returned.",
     ),
-    text(
-        "tls_min_version",
-        "`tls12` or `tls13`. Older versions are accepted, but not used.",
-    )
-    .one_of(&["tls12", "tls13"]),
+    text("tls_min_version", "`tls12` or `tls13`. Older versions are accepted, but not used.")
+        .one_of(&["tls12", "tls13"]),
     text("tls_max_version", "`tls12` or `tls13`.").one_of(&["tls12", "tls13"]),
-    text(
-        "dereference_aliases",
-        "`never`, `finding`, `searching` or `always`.",
-    )
-    .one_of(&["never", "finding", "searching", "always"]),
+    text("dereference_aliases", "`never`, `finding`, `searching` or `always`.").one_of(&[
+        "never",
+        "finding",
+        "searching",
+        "always",
+    ]),
     flag("starttls", "Use StartTLS on connections to `ldap://` URLs."),
-    flag(
-        "insecure_tls",
-        "Do not verify the servers' certificates. Do not use this.",
-    ),
+    flag("insecure_tls", "Do not verify the servers' certificates. Do not use this."),
     flag("discoverdn", "Search for users with an anonymous bind."),
-    Field::inert(
-        "deny_null_bind",
-        FieldKind::Boolean,
-        "true",
-        "An empty password never logs in.",
-    ),
+    Field::inert("deny_null_bind", FieldKind::Boolean, "true", "An empty password never logs in."),
     flag(
         "enable_samaccountname_login",
         "With `upndomain` and the default `userfilter`, also find users by `sAMAccountName`.",
@@ -92,10 +63,7 @@ const OWN: [Field; 33] = [
         "allow_missing_user_entry",
         "With `upndomain`, admit users whose password is correct but who have no entry below `userdn`.",
     ),
-    flag(
-        "anonymous_group_search",
-        "Search for groups with an anonymous bind.",
-    ),
+    flag("anonymous_group_search", "Search for groups with an anonymous bind."),
     flag(
         "use_token_groups",
         "Read the groups from Active Directory's `tokenGroups`, which contains nested groups.",
@@ -104,11 +72,7 @@ const OWN: [Field; 33] = [
         "username_as_alias",
         "Name the entity alias after the username of the login, not after the directory's attribute.",
     ),
-    public(
-        "request_timeout",
-        FieldKind::Duration,
-        "Timeout of each request.",
-    ),
+    public("request_timeout", FieldKind::Duration, "Timeout of each request."),
     public(
         "connection_timeout",
         FieldKind::Duration,
@@ -154,13 +118,8 @@ const SCHEMA: Field = Field::inert(
 const IN_INERT: [Field; 3 + ROTATION_FIELDS.len()] =
     join([PASSWORD_POLICY, ROTATION_URL, SCHEMA], ROTATION_FIELDS);
 /// An empty text restores the default of these fields, but is read back as written.
-const EMPTY_IS_DEFAULT: &[&str] = &[
-    "userattr",
-    "userfilter",
-    "groupattr",
-    "groupfilter",
-    "dereference_aliases",
-];
+const EMPTY_IS_DEFAULT: &[&str] =
+    &["userattr", "userfilter", "groupattr", "groupfilter", "dereference_aliases"];
 const SETTINGS: [Field; OWN.len() + ROTATION_FIELDS.len()] = join(OWN, ROTATION_FIELDS);
 pub(super) static FIELDS: [Field; SETTINGS.len() + LOGIN_FIELDS.len()] =
     join(SETTINGS, LOGIN_FIELDS);
@@ -238,10 +197,7 @@ impl Stored for Config {
                 "written",
             ],
         },
-        Appended {
-            format: FormatGate::VAULT_MIGRATION,
-            members: &["has_vault_names"],
-        },
+        Appended { format: FormatGate::VAULT_MIGRATION, members: &["has_vault_names"] },
     ];
 }
 
@@ -315,31 +271,19 @@ impl Config {
     }
 
     fn secrets(&mut self) -> [(&'static str, &mut String); 2] {
-        [
-            ("bindpass", &mut self.bindpass),
-            ("client_tls_key", &mut self.client_tls_key),
-        ]
+        [("bindpass", &mut self.bindpass), ("client_tls_key", &mut self.client_tls_key)]
     }
 
     fn flags(&mut self) -> [(&'static str, &mut bool); 11] {
         [
             ("case_sensitive_names", &mut self.case_sensitive),
-            (
-                "use_pre111_group_cn_behavior",
-                &mut self.use_pre111_group_cn_behavior,
-            ),
+            ("use_pre111_group_cn_behavior", &mut self.use_pre111_group_cn_behavior),
             ("starttls", &mut self.starttls),
             ("insecure_tls", &mut self.insecure_tls),
             ("discoverdn", &mut self.discoverdn),
             ("deny_null_bind", &mut self.deny_null_bind),
-            (
-                "enable_samaccountname_login",
-                &mut self.enable_samaccountname_login,
-            ),
-            (
-                "allow_missing_user_entry",
-                &mut self.allow_missing_user_entry,
-            ),
+            ("enable_samaccountname_login", &mut self.enable_samaccountname_login),
+            ("allow_missing_user_entry", &mut self.allow_missing_user_entry),
             ("anonymous_group_search", &mut self.anonymous_group_search),
             ("use_token_groups", &mut self.use_token_groups),
             ("username_as_alias", &mut self.username_as_alias),
@@ -364,11 +308,7 @@ impl Config {
         for ((name, target), (_, default)) in self.texts().into_iter().zip(defaults.texts()) {
             update_text(fields, name, target, default)?;
         }
-        fields.check_moved(
-            "bindpass",
-            before.1,
-            !before.0.eq_ignore_ascii_case(&self.url),
-        )?;
+        fields.check_moved("bindpass", before.1, !before.0.eq_ignore_ascii_case(&self.url))?;
         if fields.has("bindpass") {
             self.next_bindpass.clear();
         }
@@ -388,8 +328,7 @@ impl Config {
         if let Some(size) = fields.integer("max_page_size") {
             // Vault's clients send -1 for "all".
             self.max_page_size = u32::try_from(size.max(0)).unwrap_or(u32::MAX);
-            self.written
-                .set("max_page_size", (size < 0).then(|| size.into()));
+            self.written.set("max_page_size", (size < 0).then(|| size.into()));
         }
         update_settings(&mut self.settings, fields)?;
         self.written.keep_empty(fields, EMPTY_IS_DEFAULT);
@@ -404,10 +343,9 @@ impl Config {
         if !self.urls().all(is_url) || self.urls().next().is_none() {
             return wrong("url", "must be URLs such as ldaps://directory.example.com");
         }
-        for (name, version) in [
-            ("tls_min_version", &self.tls_min_version),
-            ("tls_max_version", &self.tls_max_version),
-        ] {
+        for (name, version) in
+            [("tls_min_version", &self.tls_min_version), ("tls_max_version", &self.tls_max_version)]
+        {
             if !["tls10", "tls11", "tls12", "tls13"].contains(&version.as_str()) {
                 return Err(Refusal::Invalid(format!("invalid '{name}'")));
             }
@@ -422,18 +360,14 @@ impl Config {
         }
         holdfast_keys::check_ca_pem(&self.certificate)
             .map_err(|why| Refusal::field("certificate", &why.to_string()))?;
-        for (field, pem) in [
-            ("client_tls_cert", &self.client_tls_cert),
-            ("client_tls_key", &self.client_tls_key),
-        ] {
+        for (field, pem) in
+            [("client_tls_cert", &self.client_tls_cert), ("client_tls_key", &self.client_tls_key)]
+        {
             holdfast_keys::check_client_pem(pem)
                 .map_err(|why| Refusal::field(field, &why.to_string()))?;
         }
         if !self.server().has_valid_tls() {
-            return wrong(
-                "certificate",
-                "or the client's certificate or key is not valid PEM",
-            );
+            return wrong("certificate", "or the client's certificate or key is not valid PEM");
         }
         let known = ["never", "finding", "searching", "always"];
         if !known.contains(&self.dereference_aliases.as_str()) {
@@ -546,9 +480,7 @@ impl Config {
         }
         let name = format!("{username}@{}", self.upndomain);
         if self.enable_samaccountname_login && !self.has_own_user_filter() {
-            return Some(format!(
-                "(|(userPrincipalName={name})(sAMAccountName={username}))"
-            ));
+            return Some(format!("(|(userPrincipalName={name})(sAMAccountName={username}))"));
         }
         let values = [("UserAttr", "userPrincipalName"), ("Username", &name)];
         render(&self.userfilter, &values)
@@ -556,10 +488,7 @@ impl Config {
 
     /// The filter that finds a user's groups. The names are already escaped.
     pub(super) fn group_filter(&self, user_dn: &str, username: &str) -> Option<String> {
-        render(
-            &self.groupfilter,
-            &[("UserDN", user_dn), ("Username", username)],
-        )
+        render(&self.groupfilter, &[("UserDN", user_dn), ("Username", username)])
     }
 }
 

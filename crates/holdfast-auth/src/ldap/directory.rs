@@ -68,9 +68,7 @@ impl Ask {
             entry = self.find_user(&mut directory, &self.username).await?;
         }
         let mut accepted = entry.is_some() || !searches;
-        let mut dn = entry
-            .as_ref()
-            .map_or_else(|| self.bind_name(), |entry| entry.dn.clone());
+        let mut dn = entry.as_ref().map_or_else(|| self.bind_name(), |entry| entry.dn.clone());
         if let Some(password) = &self.password {
             // Unknown users cost a bind, too.
             accepted &= directory.bind(&dn, password).await?;
@@ -82,17 +80,12 @@ impl Ask {
         let lacks_entry = accepted && entry.is_none() && config.requires_entry();
         accepted &= !lacks_entry;
         let name = self.name(entry.as_ref());
-        let spellings = entry
-            .as_ref()
-            .map_or_else(Vec::new, |entry| self.spellings(entry));
+        let spellings = entry.as_ref().map_or_else(Vec::new, |entry| self.spellings(entry));
         if accepted && spellings.len() > NAMES_MAX {
             return Err(Error::TooMany);
         }
-        let mut names: Vec<String> = spellings
-            .iter()
-            .take(NAMES_MAX)
-            .map(|one| normal_name(one))
-            .collect();
+        let mut names: Vec<String> =
+            spellings.iter().take(NAMES_MAX).map(|one| normal_name(one)).collect();
         if !names.contains(&name) {
             names.insert(0, name.clone());
         }
@@ -109,13 +102,9 @@ impl Ask {
                 self.become_account(&mut directory).await?;
             }
             // `memberUid` distinguishes case. If `userattr` does not have the name, only the user knows the spelling.
-            let is_known = spellings
-                .iter()
-                .any(|one| normal_name(one) == self.username);
+            let is_known = spellings.iter().any(|one| normal_name(one) == self.username);
             let unknown = (!is_known).then_some(&self.typed);
-            let spelled = spellings
-                .iter()
-                .filter(|one| own.contains(&normal_name(one)));
+            let spelled = spellings.iter().filter(|one| own.contains(&normal_name(one)));
             let members: Vec<&String> = own.iter().chain(spelled).chain(unknown).collect();
             groups = self.find_groups(&mut directory, &dn, &members).await?;
         }
@@ -149,12 +138,7 @@ impl Ask {
 
     /// The name with which a user authenticates who was not searched for.
     fn bind_name(&self) -> String {
-        let Config {
-            upndomain,
-            userattr,
-            userdn,
-            ..
-        } = &*self.config;
+        let Config { upndomain, userattr, userdn, .. } = &*self.config;
         if upndomain.is_empty() {
             return format!("{userattr}={},{userdn}", escape_dn(self.username.as_str()));
         }
@@ -189,9 +173,7 @@ impl Ask {
         if config.upndomain.is_empty() || config.has_vault_names {
             return entry.texts(&config.userattr).map(str::to_owned).collect();
         }
-        let principals = entry
-            .texts(PRINCIPAL)
-            .filter_map(|name| name.rsplit_once('@'));
+        let principals = entry.texts(PRINCIPAL).filter_map(|name| name.rsplit_once('@'));
         let principals =
             principals.filter(|(_, domain)| domain.eq_ignore_ascii_case(&config.upndomain));
         let names = principals.map(|(name, _)| name).chain(entry.texts(ACCOUNT));
@@ -206,11 +188,7 @@ impl Ask {
     ) -> Result<Option<Entry>, Error> {
         let filter = self.config.user_filter(&escape_filter(name));
         let attributes = [self.config.userattr.as_str(), PRINCIPAL, ACCOUNT];
-        let wanted = if self.config.upndomain.is_empty() {
-            1
-        } else {
-            attributes.len()
-        };
+        let wanted = if self.config.upndomain.is_empty() { 1 } else { attributes.len() };
         let search = Search {
             base: &self.config.userdn,
             filter: &filter.ok_or(Error::Filter)?,
@@ -259,20 +237,14 @@ impl Ask {
         let Some(entry) = entry.filter(|_| !typed) else {
             return self.username.clone();
         };
-        let names: Vec<String> = entry
-            .texts(&self.config.userattr)
-            .map(normal_name)
-            .collect();
+        let names: Vec<String> = entry.texts(&self.config.userattr).map(normal_name).collect();
         if let Some(first) = names.first().filter(|_| config.has_vault_names) {
             return first.clone();
         }
         if names.contains(&self.username) {
             return self.username.clone();
         }
-        names
-            .into_iter()
-            .min()
-            .unwrap_or_else(|| self.username.clone())
+        names.into_iter().min().unwrap_or_else(|| self.username.clone())
     }
 
     /// The groups that name the entry, or one of `members`.
@@ -295,10 +267,7 @@ impl Ask {
         }
         let mut groups = BTreeSet::new();
         for filter in filters {
-            groups.extend(
-                self.search_groups(directory, &filter.ok_or(Error::Filter)?)
-                    .await?,
-            );
+            groups.extend(self.search_groups(directory, &filter.ok_or(Error::Filter)?).await?);
             if groups.len() > GROUPS_MAX {
                 return Err(Error::TooMany);
             }
@@ -388,9 +357,7 @@ fn common_name(text: &str) -> String {
             b'\\' => {
                 let next = bytes.next().unwrap_or(b'\\');
                 let digit = |byte: u8| {
-                    char::from(byte)
-                        .to_digit(16)
-                        .and_then(|digit| u8::try_from(digit).ok())
+                    char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok())
                 };
                 let low = bytes.clone().next().and_then(digit);
                 match (digit(next), low) {

@@ -28,15 +28,11 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// The kind.
-pub(crate) static LDAP: Kind = Kind::new(
-    "ldap",
-    Class::Auth,
-    "Log in with an LDAP username and password.",
-    &[ROUTES],
-)
-.held(&[config::HELD, config::HELD_KEY])
-.imports(&[&[import::record(put)]])
-.renew_login(renew);
+pub(crate) static LDAP: Kind =
+    Kind::new("ldap", Class::Auth, "Log in with an LDAP username and password.", &[ROUTES])
+        .held(&[config::HELD, config::HELD_KEY])
+        .imports(&[&[import::record(put)]])
+        .renew_login(renew);
 
 const USERNAME: Field = public("username", FieldKind::Name, "Name of the user.").in_path();
 const GROUP: Field = public("name", FieldKind::Name, "Name of the group.").in_path();
@@ -66,40 +62,18 @@ static ROUTES: &[Route] = &[
     Route::new(
         "users/{username*}",
         "Policies and additional groups of a user.",
-        &[
-            USERNAME,
-            POLICIES,
-            public("groups", FieldKind::TextList, "Additional groups."),
-        ],
-        &[
-            Method::read(read_user),
-            Method::write(write_user),
-            Method::delete(delete_user),
-        ],
+        &[USERNAME, POLICIES, public("groups", FieldKind::TextList, "Additional groups.")],
+        &[Method::read(read_user), Method::write(write_user), Method::delete(delete_user)],
     ),
-    Route::new(
-        "groups",
-        "Lists the groups with policies.",
-        &[],
-        &[Method::list(list_groups)],
-    ),
+    Route::new("groups", "Lists the groups with policies.", &[], &[Method::list(list_groups)]),
     Route::new(
         "groups/{name*}",
         "Policies of a group's members.",
         &[GROUP, POLICIES],
-        &[
-            Method::read(read_group),
-            Method::write(write_group),
-            Method::delete(delete_group),
-        ],
+        &[Method::read(read_group), Method::write(write_group), Method::delete(delete_group)],
     ),
-    Route::new(
-        "login/{username*}",
-        "Logs in.",
-        &[USERNAME, PASSWORD],
-        &[Method::write(login)],
-    )
-    .guard(Guard::Open),
+    Route::new("login/{username*}", "Logs in.", &[USERNAME, PASSWORD], &[Method::write(login)])
+        .guard(Guard::Open),
 ];
 
 /// What the members of a group, or one user, get.
@@ -128,10 +102,9 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     config.update(ctx, &call.fields)?;
     ctx.txn.store(&ctx.root().with("config"), &config)?;
     let searches = config.searches_before_bind() || !config.upndomain.is_empty();
-    for (field, filter) in [
-        ("userfilter", config.user_filter("x")),
-        ("groupfilter", config.group_filter("x", "x")),
-    ] {
+    for (field, filter) in
+        [("userfilter", config.user_filter("x")), ("groupfilter", config.group_filter("x", "x"))]
+    {
         // A warning in the response would change the status 204, which clients check. The error of a login says it again.
         if filter.is_some_and(|filter| !is_valid_filter(&filter)) {
             tracing::warn!(mount = %ctx.mount.id, field, "invalid LDAP filter, logins that use it will fail");
@@ -208,10 +181,7 @@ fn write_grant(
         let names: BTreeSet<String> = names.filter(|name| !name.is_empty()).collect();
         Ok::<_, Refusal>(Vec::from_iter(names))
     };
-    let grant = Grant {
-        policies: sorted("policies")?,
-        groups: sorted("groups")?,
-    };
+    let grant = Grant { policies: sorted("policies")?, groups: sorted("groups")? };
     check_policies("policies", &grant.policies)?;
     ctx.txn.store(&ctx.root().with(class).with(name), &grant)?;
     Ok(Reply::none())
@@ -230,9 +200,7 @@ fn list_users(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn read_user(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = local_name(ctx, call, "username")?;
     let user = grant(ctx, "user", name)?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(
-        json!({ "policies": user.policies, "groups": user.groups.join(",") }),
-    ))
+    Ok(Reply::json(json!({ "policies": user.policies, "groups": user.groups.join(",") })))
 }
 
 fn write_user(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

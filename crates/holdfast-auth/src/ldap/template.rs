@@ -30,10 +30,7 @@ mod tests {
     fn only_known_placeholders_are_replaced() {
         let values = [("Username", "{{.UserDN}}"), ("UserDN", "cn=a")];
         let rendered = render("(|(uid={{.Username}})(member={{ .UserDN }}))", &values);
-        assert_eq!(
-            rendered.as_deref(),
-            Some("(|(uid={{.UserDN}})(member=cn=a))")
-        );
+        assert_eq!(rendered.as_deref(), Some("(|(uid={{.UserDN}})(member=cn=a))"));
         assert_eq!(render("(uid={{.Password}})", &values), None);
         assert_eq!(render("(uid={{.Username)", &values), None);
     }

@@ -329,11 +329,8 @@ impl Barrier {
             return Ok(None);
         }
         let providers = self.automatic.providers();
-        let known = |seal: &AutomaticSeal| {
-            providers
-                .iter()
-                .any(|provider| provider.name() == seal.name)
-        };
+        let known =
+            |seal: &AutomaticSeal| providers.iter().any(|provider| provider.name() == seal.name);
         Ok(SealConfig::of(&*view)?.filter(|config| config.automatic.iter().any(known)))
     }
 

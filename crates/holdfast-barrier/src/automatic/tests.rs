@@ -9,11 +9,7 @@ use holdfast_machine::testing::MemoryReplica;
 use std::sync::atomic::{AtomicU8, AtomicUsize};
 
 const SOON: Duration = Duration::from_secs(5);
-const OPTIONS: InitOptions = InitOptions {
-    cluster_name: String::new(),
-    shares: 3,
-    threshold: 2,
-};
+const OPTIONS: InitOptions = InitOptions { cluster_name: String::new(), shares: 3, threshold: 2 };
 
 /// A system that returns what it was given, like a safe.
 #[derive(Default)]
@@ -77,11 +73,7 @@ impl SealProvider for Safe {
             }
             let key = self.keys.lock()[usize::from(encrypted[0])].duplicate();
             let lies = self.lies.load(Ordering::SeqCst);
-            Ok(if lies {
-                SecretKey::from_bytes(&mut [7; 32])
-            } else {
-                key
-            })
+            Ok(if lies { SecretKey::from_bytes(&mut [7; 32]) } else { key })
         })
     }
 }
@@ -101,12 +93,7 @@ async fn minutes(count: u64) {
 }
 
 /// A cluster with two nodes, which have unsealed themselves, and its shares.
-async fn cluster() -> (
-    Arc<MemoryReplica>,
-    Arc<Safe>,
-    [Arc<Barrier>; 2],
-    Vec<String>,
-) {
+async fn cluster() -> (Arc<MemoryReplica>, Arc<Safe>, [Arc<Barrier>; 2], Vec<String>) {
     let replica = Arc::new(MemoryReplica::new());
     let safe = Arc::new(Safe::default());
     let nodes = [node(&replica, &safe), node(&replica, &safe)];
@@ -173,10 +160,7 @@ async fn manual_seal_holds_until_shares_unseal_one_node() {
     let mut txn = restarted.begin_local().unwrap();
     txn.key_admin().rotate_audit_key().unwrap();
     restarted.commit(txn, SOON).await.unwrap();
-    nodes
-        .iter()
-        .chain([&restarted])
-        .for_each(|node| node.forget_keys());
+    nodes.iter().chain([&restarted]).for_each(|node| node.forget_keys());
     minutes(1).await;
     assert!(!restarted.is_sealed());
 }
@@ -259,26 +243,18 @@ async fn seals_stay_valid_when_the_keys_are_rotated() {
 #[tokio::test(start_paused = true)]
 async fn rekey_waits_for_no_system_and_seals_are_renewed_afterwards() {
     let (replica, safe, nodes, _) = cluster().await;
-    let seal_key = || {
-        nodes[0].config().unwrap().unwrap().automatic[0]
-            .encrypted_seal_key
-            .clone()
-    };
+    let seal_key = || nodes[0].config().unwrap().unwrap().automatic[0].encrypted_seal_key.clone();
     let before = seal_key();
     replica.set_time_ms(nodes[0].environment().wall_ms());
     replica.commit_elsewhere(Command::Tick { proposed_at_ms: 0 });
     safe.away.store(true, Ordering::SeqCst);
     let mut txn = nodes[0].begin_local().unwrap();
-    txn.retire_keys(&nodes[0].config().unwrap().unwrap())
-        .unwrap();
+    txn.retire_keys(&nodes[0].config().unwrap().unwrap()).unwrap();
     nodes[0].commit(txn, SOON).await.unwrap();
     minutes(10).await;
     assert_eq!(seal_key(), before);
     safe.away.store(false, Ordering::SeqCst);
-    assert_eq!(
-        nodes[0].seal_reports().await.unwrap()[0].state,
-        SealState::Works
-    );
+    assert_eq!(nodes[0].seal_reports().await.unwrap()[0].state, SealState::Works);
     minutes(10).await;
     let renewed = seal_key();
     assert_ne!(renewed, before);
@@ -292,12 +268,7 @@ async fn rekey_waits_for_no_system_and_seals_are_renewed_afterwards() {
 async fn seal_follows_a_key_version_only_if_that_decrypts() {
     let (replica, safe, nodes, _) = cluster().await;
     safe.version.store(1, Ordering::SeqCst);
-    for (disabled, works) in [
-        (Some(1), true),
-        (Some(0), false),
-        (None, true),
-        (Some(0), true),
-    ] {
+    for (disabled, works) in [(Some(1), true), (Some(0), false), (None, true), (Some(0), true)] {
         *safe.disabled_version.lock() = disabled;
         minutes(11).await;
         assert_eq!(nodes[0].seal_health()["safe"], works, "{disabled:?}");

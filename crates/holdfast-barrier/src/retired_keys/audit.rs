@@ -36,9 +36,7 @@ impl Txn {
             .0
             .iter()
             .map(|bytes| {
-                derive(AuditKey::new(&SecretKey::fill_with(|key| {
-                    key.copy_from_slice(bytes)
-                })))
+                derive(AuditKey::new(&SecretKey::fill_with(|key| key.copy_from_slice(bytes))))
             })
             .collect())
     }
@@ -46,12 +44,7 @@ impl Txn {
     /// Whether the state of a snapshot has another audit key. An attacker with retired keys can write such a snapshot.
     #[must_use]
     pub fn has_other_audit_key(&self, saved: &Self) -> bool {
-        !bool::from(
-            self.keys
-                .keyring
-                .audit_key()
-                .ct_eq(saved.keys.keyring.audit_key()),
-        )
+        !bool::from(self.keys.keyring.audit_key().ct_eq(saved.keys.keyring.audit_key()))
     }
 }
 

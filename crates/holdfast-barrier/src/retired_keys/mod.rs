@@ -47,16 +47,13 @@ impl Txn {
     /// When the newest retired key of batch tokens was retired; `None` if all are erased.
     #[must_use]
     pub fn batch_key_retired_ms(&self) -> Option<u64> {
-        self.last_rekey_ms()
-            .filter(|_| self.keys.keyring.batch_key_times().len() > 1)
+        self.last_rekey_ms().filter(|_| self.keys.keyring.batch_key_times().len() > 1)
     }
 
     /// Adds the root key that this transaction retires.
     pub(crate) fn keep_root_key(&mut self) -> Result<(), TxnError> {
         let known = self.get(&root_keys_record())?.unwrap_or_default();
-        let excess = known
-            .len()
-            .saturating_sub((RETIRED_ROOT_KEYS_MAX - 1) * KEY_BYTES);
+        let excess = known.len().saturating_sub((RETIRED_ROOT_KEYS_MAX - 1) * KEY_BYTES);
         let all = Zeroizing::new([&known[excess..], self.keys.root_key.expose()].concat());
         self.put(&root_keys_record(), all)
     }

@@ -32,11 +32,7 @@ impl SnapshotWriter {
 /// Adds a part. Returns what this adds to the packed archive.
 fn add(archive: &mut Builder<GzEncoder<Vec<u8>>>, part: &[u8], number: u64) -> io::Result<Vec<u8>> {
     let is_last = part.first() == Some(&END);
-    let name = if is_last {
-        "SHA256SUMS.sealed".to_owned()
-    } else {
-        format!("part-{number:08}")
-    };
+    let name = if is_last { "SHA256SUMS.sealed".to_owned() } else { format!("part-{number:08}") };
     let mut header = Header::new_gnu();
     header.set_size(part.len() as u64);
     header.set_mode(0o600);
@@ -56,19 +52,14 @@ fn add(archive: &mut Builder<GzEncoder<Vec<u8>>>, part: &[u8], number: u64) -> i
 /// When the file cannot be read.
 pub fn unpacked<'a>(mut file: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut start = Vec::new();
-    file.by_ref()
-        .take(GZIP.len() as u64)
-        .read_to_end(&mut start)?;
+    file.by_ref().take(GZIP.len() as u64).read_to_end(&mut start)?;
     let is_archive = start == GZIP;
     let file = Cursor::new(start).chain(file);
     if !is_archive {
         return Ok(Box::new(file));
     }
     Ok(Box::new(Contents {
-        archive: Stored {
-            gzip: MultiGzDecoder::new(file.take(u64::MAX)),
-            length: 0,
-        },
+        archive: Stored { gzip: MultiGzDecoder::new(file.take(u64::MAX)), length: 0 },
         left: 0,
         filling: 0,
     }))

@@ -30,11 +30,7 @@ pub(super) fn recipient_of(keys: &OpenKeys) -> Vec<u8> {
 }
 
 const fn context(cluster: ClusterId) -> WrapContext {
-    WrapContext {
-        purpose: "carried data",
-        cluster,
-        epoch: 0,
-    }
+    WrapContext { purpose: "carried data", cluster, epoch: 0 }
 }
 
 /// Encrypts the data for the keys of a snapshot. `None` if the snapshot was written by an older version or a sealed node.

@@ -222,10 +222,7 @@ pub(super) struct Marks {
 
 impl Marks {
     pub(super) fn of(keys: &OpenKeys) -> Self {
-        Self {
-            tag_key: tag_key(keys),
-            recipient: carried::recipient_of(keys),
-        }
+        Self { tag_key: tag_key(keys), recipient: carried::recipient_of(keys) }
     }
 }
 

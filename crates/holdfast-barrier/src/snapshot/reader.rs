@@ -238,8 +238,7 @@ impl Snapshot {
             && !rows.is_empty()
         {
             keys.extend(
-                rows.into_iter()
-                    .filter(|(key, _)| key.first() == Some(&(Space::System as u8))),
+                rows.into_iter().filter(|(key, _)| key.first() == Some(&(Space::System as u8))),
             );
         }
         reader.into_snapshot(keys)

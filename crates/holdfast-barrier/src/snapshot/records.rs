@@ -34,14 +34,8 @@ impl RowPages {
         if self.page.is_empty()
             && let Some(from) = &self.from
         {
-            self.page = txn
-                .view
-                .scan_bytes(prefix, from, ROWS_AT_ONCE, PART_BYTES)?
-                .into();
-            self.from = self
-                .page
-                .back()
-                .map(|(key, _)| [key.as_slice(), &[0]].concat());
+            self.page = txn.view.scan_bytes(prefix, from, ROWS_AT_ONCE, PART_BYTES)?.into();
+            self.from = self.page.back().map(|(key, _)| [key.as_slice(), &[0]].concat());
         }
         Ok(self.page.front())
     }
@@ -60,10 +54,7 @@ impl Txn {
         except: &[&str],
         cursor: &mut Vec<u8>,
     ) -> Result<usize, TxnError> {
-        let (keys, path) = (
-            saved.namespace_keys(from.namespace)?,
-            saved.encrypt_name(from)?,
-        );
+        let (keys, path) = (saved.namespace_keys(from.namespace)?, saved.encrypt_name(from)?);
         let rows = saved.view.scan_bytes(
             &path.key,
             cursor.as_slice().max(&path.key),
@@ -72,10 +63,7 @@ impl Txn {
         )?;
         for (key, row) in &rows {
             let segments = decrypt_segments(&keys.names, path.iv, key, path.key.len())?;
-            if segments
-                .first()
-                .is_none_or(|folder| !except.contains(&folder.as_str()))
-            {
+            if segments.first().is_none_or(|folder| !except.contains(&folder.as_str())) {
                 let name = to.clone().with_all(segments.iter().map(String::as_str));
                 self.put(&name, saved.decrypt(from.namespace, from.class, key, row)?)?;
             }
@@ -96,23 +84,15 @@ impl Txn {
         budget: &mut usize,
         mut visit: impl FnMut(RecordDifference, &[String]),
     ) -> Result<(), TxnError> {
-        let has = [
-            self.has_namespace(name.namespace)?,
-            saved.has_namespace(name.namespace)?,
-        ];
+        let has = [self.has_namespace(name.namespace)?, saved.has_namespace(name.namespace)?];
         if has[1] {
             saved.namespace_keys(name.namespace)?;
         }
         // The keys of names never change, so both states have their records in the same order.
         let either = if has[0] { &mut *self } else { &mut *saved };
-        let (keys, path) = (
-            either.namespace_keys(name.namespace)?,
-            either.encrypt_name(name)?,
-        );
-        let [mut live, mut old] = has.map(|has| RowPages {
-            from: has.then(|| path.key.clone()),
-            page: VecDeque::new(),
-        });
+        let (keys, path) = (either.namespace_keys(name.namespace)?, either.encrypt_name(name)?);
+        let [mut live, mut old] =
+            has.map(|has| RowPages { from: has.then(|| path.key.clone()), page: VecDeque::new() });
         while *budget > 0 {
             let order = match (live.peek(self, &path.key)?, old.peek(saved, &path.key)?) {
                 (Some((live, _)), Some((old, _))) => live.cmp(old),
@@ -122,11 +102,7 @@ impl Txn {
             let open = |txn: &Self, key: &[u8], row: &Row| {
                 txn.decrypt(name.namespace, name.class, key, row)
             };
-            let writer = |row: &Row| {
-                RecordHeader::parse(&row.value)
-                    .ok()
-                    .map(|header| header.txn)
-            };
+            let writer = |row: &Row| RecordHeader::parse(&row.value).ok().map(|header| header.txn);
             *budget -= 1;
             let (key, difference) = match (
                 live.page.pop_front_if(|_| order.is_le()),
@@ -144,10 +120,7 @@ impl Txn {
                     (key, RecordDifference::Changed)
                 }
             };
-            visit(
-                difference,
-                &decrypt_segments(&keys.names, path.iv, &key, path.key.len())?,
-            );
+            visit(difference, &decrypt_segments(&keys.names, path.iv, &key, path.key.len())?);
         }
         Ok(())
     }
@@ -159,9 +132,7 @@ impl Txn {
     pub fn lacks_shares_of(&self, saved: &Self) -> Result<bool, TxnError> {
         let (now, then) = (SealConfig::of(&*self.view)?, SealConfig::of(&*saved.view)?);
         Ok(then.iter().flat_map(SealConfig::seals).any(|old| {
-            now.iter()
-                .flat_map(SealConfig::seals)
-                .all(|valid| valid.shares != old.shares)
+            now.iter().flat_map(SealConfig::seals).all(|valid| valid.shares != old.shares)
         }))
     }
 
@@ -170,9 +141,7 @@ impl Txn {
     /// # Errors
     /// When the snapshot cannot be read.
     pub fn is_opened_by(&self, saved: &mut Self) -> Result<bool, TxnError> {
-        let mut known = saved
-            .retired_root_keys()?
-            .chain([saved.keys.root_key.duplicate()]);
+        let mut known = saved.retired_root_keys()?.chain([saved.keys.root_key.duplicate()]);
         Ok(known.any(|key| key.expose().ct_eq(self.keys.root_key.expose()).into()))
     }
 }

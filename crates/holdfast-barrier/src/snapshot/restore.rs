@@ -124,8 +124,7 @@ const MARK_VERSION: u8 = 1;
 
 impl Mark {
     fn allow(&mut self, snapshot: &Snapshot) {
-        self.snapshots
-            .extend([snapshot.end.digest, snapshot.beginning]);
+        self.snapshots.extend([snapshot.end.digest, snapshot.beginning]);
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -178,11 +177,7 @@ impl Barrier {
     /// # Errors
     /// When the disk fails.
     pub fn has_rejected_restore(&self) -> Result<bool, StorageFault> {
-        Ok(self.has_rejected(
-            self.replica()
-                .view()?
-                .written_at(&SystemKey::Keyring.to_bytes())?,
-        ))
+        Ok(self.has_rejected(self.replica().view()?.written_at(&SystemKey::Keyring.to_bytes())?))
     }
 
     fn has_rejected(&self, keyring_at: u64) -> bool {
@@ -284,10 +279,7 @@ impl Barrier {
                 self.carry_over(snapshot, &mut asserts, &mut writes)?;
                 let removed = rows.into_iter().zip([&config, &keyring]);
                 writes.extend(removed.map(|(key, row)| remove(key, row.written_at)));
-                mark.old = Some(OldKeys {
-                    config: config.value,
-                    keyring: keyring.value,
-                });
+                mark.old = Some(OldKeys { config: config.value, keyring: keyring.value });
             }
             _ => return Err(RestoreError::Changed),
         }
@@ -380,10 +372,7 @@ impl Barrier {
         marks: Option<Marks>,
         keep: Keep,
     ) -> Result<Snapshot, String> {
-        let row = |value: &Vec<u8>| Row {
-            written_at: 1,
-            value: value.clone(),
-        };
+        let row = |value: &Vec<u8>| Row { written_at: 1, value: value.clone() };
         let view = self.replica().view().map_err(|fault| fault.to_string())?;
         let writer = SnapshotWriter::new(
             RecordSource::Stored(view),
@@ -424,9 +413,7 @@ impl Barrier {
             };
             from = [rows.last()?.0.as_slice(), &[0]].concat();
             let removed = rows.into_iter();
-            Some(Ok(removed
-                .map(|(key, row)| remove(key, row.written_at))
-                .collect()))
+            Some(Ok(removed.map(|(key, row)| remove(key, row.written_at)).collect()))
         });
         self.apply_all(pages, marked_at).await
     }
@@ -483,11 +470,7 @@ impl Barrier {
         let (restored, writes) = {
             let view = self.replica().view()?;
             let calendar = self.continue_calendar(&*view, &snapshot.header, mark)?;
-            let earliest_ms = if calendar.is_some() {
-                snapshot.header.time_ms
-            } else {
-                0
-            };
+            let earliest_ms = if calendar.is_some() { snapshot.header.time_ms } else { 0 };
             let mut restored = Restored {
                 salt,
                 at_ms: view.position().time_ms.max(earliest_ms),
@@ -545,10 +528,7 @@ impl Barrier {
             return Ok(None);
         }
         let (own, now_ms) = (Calendar::of(view)?, view.position().time_ms);
-        let date = self
-            .replica()
-            .wall_clock()
-            .map_or(own.date(now_ms), |wall| wall.trusted);
+        let date = self.replica().wall_clock().map_or(own.date(now_ms), |wall| wall.trusted);
         let mut calendar = header.calendar.clone();
         calendar.continue_at(
             header.time_ms,
@@ -616,19 +596,11 @@ fn not_carried(why: TxnError) -> RestoreError {
 }
 
 fn put(key: SystemKey, replaces: u64, value: Vec<u8>) -> Write {
-    Write::Put(Put {
-        key: key.to_bytes(),
-        replaces,
-        value,
-    })
+    Write::Put(Put { key: key.to_bytes(), replaces, value })
 }
 
 const fn add(key: Key, value: Vec<u8>) -> Write {
-    Write::Put(Put {
-        key,
-        replaces: 0,
-        value,
-    })
+    Write::Put(Put { key, replaces: 0, value })
 }
 
 const fn remove(key: Key, replaces: u64) -> Write {
@@ -667,19 +639,13 @@ mod tests {
     async fn snapshot_that_can_carry_nothing_is_refused_after_a_rotation() {
         let (barrier, _) = Barrier::unsealed_for_test().await;
         barrier.carry(|_| Ok(Vec::new().into()));
-        let file: Vec<u8> = barrier
-            .snapshot()
-            .unwrap()
-            .flat_map(Result::unwrap)
-            .collect();
+        let file: Vec<u8> = barrier.snapshot().unwrap().flat_map(Result::unwrap).collect();
         let mut snapshot = Snapshot::check(&*file).unwrap();
         snapshot.header.recipient.clear();
         let mut txn = barrier.begin_local().unwrap();
         txn.key_admin().rotate_audit_key().unwrap();
         barrier.commit(txn, DEADLINE).await.unwrap();
-        let marked = barrier
-            .mark(&snapshot, Restorer::Operator { force: true })
-            .await;
+        let marked = barrier.mark(&snapshot, Restorer::Operator { force: true }).await;
         assert_eq!(marked.err(), Some(RestoreError::LosesRotation));
         assert!(barrier.begin_local().is_ok());
     }

@@ -60,10 +60,8 @@ impl OpenSnapshot {
     /// # Errors
     /// When it is damaged, or cannot be read.
     pub fn new(file: File) -> Result<Self, SnapshotError> {
-        let mut reader = SnapshotReader::open(BufReader::new(holdfast_os::ReadAt {
-            file: &file,
-            offset: 0,
-        }))?;
+        let mut reader =
+            SnapshotReader::open(BufReader::new(holdfast_os::ReadAt { file: &file, offset: 0 }))?;
         let (mut parts, mut before) = (Vec::new(), 0);
         loop {
             let offset = reader.offset();
@@ -76,13 +74,7 @@ impl OpenSnapshot {
         }
         let header = reader.header().clone();
         let end = reader.end().copied().ok_or(SnapshotError::Truncated)?;
-        Ok(Self(Arc::new(Inner {
-            file,
-            header,
-            end,
-            parts,
-            recent: Mutex::new(None),
-        })))
+        Ok(Self(Arc::new(Inner { file, header, end, parts, recent: Mutex::new(None) })))
     }
 
     /// Its header.
@@ -113,10 +105,7 @@ impl Inner {
         let Some((_, offset, before)) = earlier.last() else {
             return Ok(0);
         };
-        Ok(before
-            + self
-                .rows(*offset)?
-                .partition_point(|(known, _)| known < key))
+        Ok(before + self.rows(*offset)?.partition_point(|(known, _)| known < key))
     }
 
     /// The rows of a part.
@@ -137,18 +126,12 @@ impl View for OpenSnapshot {
     }
 
     fn position(&self) -> Position {
-        Position {
-            index: self.0.header.index,
-            time_ms: self.0.header.time_ms,
-        }
+        Position { index: self.0.header.index, time_ms: self.0.header.time_ms }
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Row>, StorageFault> {
         let found = self.scan(key, key, 1)?;
-        Ok(found
-            .into_iter()
-            .find(|(known, _)| known == key)
-            .map(|(_, row)| row))
+        Ok(found.into_iter().find(|(known, _)| known == key).map(|(_, row)| row))
     }
 
     fn scan(

@@ -86,13 +86,7 @@ impl Barrier {
             return Err(BeginError::Uninitialized);
         };
         let marks = Some(Marks::of(&txn.keys));
-        let source = match txn
-            .keys
-            .keyring
-            .terms()
-            .filter(|term| term.is_in_use())
-            .count()
-        {
+        let source = match txn.keys.keyring.terms().filter(|term| term.is_in_use()).count() {
             1 => RecordSource::Stored(txn.view),
             _ => RecordSource::Reencrypted(Box::new(txn)),
         };
@@ -153,10 +147,7 @@ impl SnapshotWriter {
             }
             Next::Records(mut from) => loop {
                 let prefix = [Space::Record as u8];
-                let rows = self
-                    .source
-                    .view()
-                    .scan_bytes(&prefix, &from, PART_ROWS, PART_BYTES)?;
+                let rows = self.source.view().scan_bytes(&prefix, &from, PART_ROWS, PART_BYTES)?;
                 let Some((last, _)) = rows.last() else {
                     self.next = Next::Keys;
                     return self.part();

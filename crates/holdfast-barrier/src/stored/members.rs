@@ -5,11 +5,7 @@ use std::fmt::Error;
 
 /// The first of these members whose encoding is not a single zero.
 pub(super) fn first_set(value: &impl Serialize, names: &[&str]) -> Option<&'static str> {
-    let search = Search {
-        names,
-        seen: 0,
-        set: None,
-    };
+    let search = Search { names, seen: 0, set: None };
     let found = value.serialize(search);
     found.expect("the appended members are the last ones of a struct")
 }
@@ -39,9 +35,7 @@ impl SerializeStruct for Search<'_> {
     }
 
     fn end(self) -> Result<Self::Ok, Error> {
-        (self.seen == self.names.len())
-            .then_some(self.set)
-            .ok_or(Error)
+        (self.seen == self.names.len()).then_some(self.set).ok_or(Error)
     }
 }
 

@@ -27,9 +27,7 @@ pub trait Stored: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// added as zeros before, and `version` is then [`Stored::VERSION`].
     #[must_use]
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
-        (version == Self::VERSION)
-            .then(|| postcard::from_bytes(bytes).ok())
-            .flatten()
+        (version == Self::VERSION).then(|| postcard::from_bytes(bytes).ok()).flatten()
     }
 
     /// Decodes the content of a record; `None` if it is invalid.
@@ -102,22 +100,13 @@ mod tests {
     impl Stored for Role {
         const VERSION: u8 = 3;
         const APPENDED: &'static [Appended] = &[
-            Appended {
-                format: FormatGate::INERT_FIELDS,
-                members: &["local", "window"],
-            },
-            Appended {
-                format: FormatGate::RING_AND_REVISION,
-                members: &["hosts"],
-            },
+            Appended { format: FormatGate::INERT_FIELDS, members: &["local", "window"] },
+            Appended { format: FormatGate::RING_AND_REVISION, members: &["hosts"] },
         ];
     }
 
     fn stored(change: impl FnOnce(&mut Role)) -> (Vec<u8>, Option<(u32, &'static str)>) {
-        let mut role = Role {
-            name: "a".to_owned(),
-            ..Role::default()
-        };
+        let mut role = Role { name: "a".to_owned(), ..Role::default() };
         change(&mut role);
         let (bytes, needs) = encode(&role);
         assert_eq!(decode(&bytes), Some(role));

@@ -11,11 +11,8 @@ use zeroize::Zeroizing;
 
 pub(crate) const SOON: Duration = Duration::from_secs(10);
 
-pub(crate) const THREE_OF_FIVE: InitOptions = InitOptions {
-    cluster_name: String::new(),
-    shares: 5,
-    threshold: 3,
-};
+pub(crate) const THREE_OF_FIVE: InitOptions =
+    InitOptions { cluster_name: String::new(), shares: 5, threshold: 3 };
 
 pub(crate) fn name(segments: &[&str]) -> Name {
     Name::new(NamespaceId::ROOT, Class::Engine).with_all(segments.iter().copied())
@@ -26,10 +23,7 @@ pub(crate) fn bytes(text: &str) -> Zeroizing<Vec<u8>> {
 }
 
 pub(crate) fn sealed(replica: &Arc<MemoryReplica>) -> Arc<Barrier> {
-    Arc::new(Barrier::new(
-        Arc::clone(replica) as _,
-        Arc::new(SystemEnvironment),
-    ))
+    Arc::new(Barrier::new(Arc::clone(replica) as _, Arc::new(SystemEnvironment)))
 }
 
 /// Initializes the cluster with a threshold of 3, and returns the 5 shares.

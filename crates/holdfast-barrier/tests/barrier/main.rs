@@ -1,8 +1,5 @@
 //! Tests of barriers on in-memory replicas.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail the test that calls them")]
 
 mod fixture;
 mod pages;

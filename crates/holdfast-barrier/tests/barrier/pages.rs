@@ -21,25 +21,15 @@ fn check_pages(txn: &mut Txn) {
         let mut paged: Vec<String> = Vec::new();
         loop {
             let after = paged.last().map_or("", String::as_str);
-            let page = txn.page(
-                &name(&["dir"]),
-                depth,
-                after,
-                70,
-                |_| true,
-                ScanGuard::PointInTime,
-            );
+            let page =
+                txn.page(&name(&["dir"]), depth, after, 70, |_| true, ScanGuard::PointInTime);
             let page = page.unwrap();
             if page.is_empty() {
                 break;
             }
             paged.extend(page);
         }
-        assert_eq!(
-            paged,
-            txn.names(&name(&["dir"]), depth, ScanGuard::PointInTime)
-                .unwrap()
-        );
+        assert_eq!(paged, txn.names(&name(&["dir"]), depth, ScanGuard::PointInTime).unwrap());
     }
 }
 

@@ -24,20 +24,13 @@ async fn enough_shares_on_any_nodes_unseal_every_node() {
     assert_eq!(first.nodes.len(), 2);
     for node in &first.nodes {
         let state = node.state.as_ref().unwrap();
-        assert_eq!(
-            (state.sealed, state.progress, state.threshold),
-            (true, 1, 3)
-        );
+        assert_eq!((state.sealed, state.progress, state.threshold), (true, 1, 3));
     }
     cluster.submit(2, 1).await;
     assert!(cluster.nodes().all(|node| node.is_sealed()));
     let last = cluster.submit(3, 2).await;
     assert!(cluster.nodes().all(|node| !node.is_sealed()));
-    assert!(
-        last.nodes
-            .iter()
-            .all(|node| !node.state.as_ref().unwrap().sealed)
-    );
+    assert!(last.nodes.iter().all(|node| !node.state.as_ref().unwrap().sealed));
     for share in &cluster.shares {
         let bytes = hex::decode(share).unwrap();
         assert!(!cluster.has_sent(&bytes[..16]), "a share was sent in clear");
@@ -50,13 +43,7 @@ async fn invalid_share_causes_no_traffic() {
     let wrong = format!("{}{}", "00".repeat(32), &cluster.shares[0][64..]);
     for share in [wrong.as_str(), "x"] {
         assert!(cluster.node(1).submit_share(share, None).await.is_err());
-        assert!(
-            cluster
-                .node(1)
-                .reset_attempt(None, Some(share))
-                .await
-                .is_err()
-        );
+        assert!(cluster.node(1).reset_attempt(None, Some(share)).await.is_err());
     }
     cluster.node(1).reset_attempt(None, None).await.unwrap();
     assert_eq!(cluster.replica.messages().len(), 0);
@@ -88,11 +75,7 @@ async fn reset_with_a_share_clears_all_nodes() {
     let cluster = Cluster::sealed(3).await;
     let holder = Some("10.0.0.1".parse().unwrap());
     let progress = |at| cluster.node(at).seal_status().unwrap().progress;
-    cluster
-        .node(1)
-        .submit_share(&cluster.shares[0], holder)
-        .await
-        .unwrap();
+    cluster.node(1).submit_share(&cluster.shares[0], holder).await.unwrap();
     cluster.submit(2, 1).await;
     // Without a share, a reset removes only what came from that address, but on all nodes.
     cluster.node(1).reset_attempt(holder, None).await.unwrap();
@@ -156,9 +139,7 @@ async fn node_that_connects_during_the_unsealing_gets_shares() {
 async fn node_that_was_away_during_the_unsealing_asks_peers() {
     let cluster = Cluster::sealed(3).await;
     cluster.unseal().await;
-    cluster
-        .nodes()
-        .for_each(|node| node.allow_unseal_from_peers());
+    cluster.nodes().for_each(|node| node.allow_unseal_from_peers());
     let away = cluster.node(3);
     let asks = Arc::clone(&away);
     tokio::spawn(async move { asks.unseal_from_peers().await });
@@ -179,9 +160,7 @@ async fn node_that_was_away_during_the_unsealing_asks_peers() {
 async fn node_sealed_without_quorum_asks_no_peers() {
     let cluster = Cluster::sealed(2).await;
     cluster.unseal().await;
-    cluster
-        .nodes()
-        .for_each(|node| node.allow_unseal_from_peers());
+    cluster.nodes().for_each(|node| node.allow_unseal_from_peers());
     let node = cluster.node(2);
     cluster.replica.set_available(false);
     assert!(node.seal_cluster(SOON).await.is_err());
@@ -194,9 +173,7 @@ async fn node_sealed_without_quorum_asks_no_peers() {
 async fn sealed_cluster_is_not_opened_by_peers() {
     let cluster = Cluster::sealed(3).await;
     cluster.unseal().await;
-    cluster
-        .nodes()
-        .for_each(|node| node.allow_unseal_from_peers());
+    cluster.nodes().for_each(|node| node.allow_unseal_from_peers());
     let restarted = cluster.restart(3);
     // Node 2 has not noticed the seal yet: its keys are older.
     cluster.node(1).seal_cluster(SOON).await.unwrap();
@@ -229,8 +206,7 @@ async fn contribute(
     share: usize,
 ) -> Result<Contribution, CeremonyError> {
     let (node, share) = (cluster.node(node), &cluster.shares[share]);
-    node.contribute(CeremonyKind::GenerateRoot, "", share, None)
-        .await
+    node.contribute(CeremonyKind::GenerateRoot, "", share, None).await
 }
 
 #[tokio::test]
@@ -356,16 +332,9 @@ async fn only_unsealed_nodes_exchange_questions() {
 async fn share_reaches_only_the_nodes_that_it_covers() {
     let cluster = Cluster::sealed(3).await;
     let only = [NodeId(2)].into();
-    cluster
-        .node(1)
-        .submit_share_for(&cluster.shares[0], None, only)
-        .await
-        .unwrap();
+    cluster.node(1).submit_share_for(&cluster.shares[0], None, only).await.unwrap();
     // Node 2 must neither return it to node 3 nor send it on.
     cluster.submit(3, 1).await;
     cluster.submit(2, 2).await;
-    assert_eq!(
-        [1, 2, 3].map(|at| cluster.node(at).is_sealed()),
-        [true, false, true]
-    );
+    assert_eq!([1, 2, 3].map(|at| cluster.node(at).is_sealed()), [true, false, true]);
 }

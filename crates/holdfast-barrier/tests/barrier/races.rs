@@ -104,8 +104,7 @@ async fn commit_verifies_reads_after_discarding_writes() {
     txn.get(&name(&["guard"])).unwrap();
     txn.put(&name(&["guard"]), bytes("mine")).unwrap();
     txn.discard_writes();
-    txn.put(&name(&["result"]), bytes("concluded from no guard"))
-        .unwrap();
+    txn.put(&name(&["result"]), bytes("concluded from no guard")).unwrap();
     let mut other = begin(&node).await;
     other.put(&name(&["guard"]), bytes("theirs")).unwrap();
     node.commit(other, SOON).await.unwrap();
@@ -139,25 +138,16 @@ async fn records_deleted_in_bulk_can_be_written_again() {
     let (_, node, _) = opened().await;
     let mut txn = begin(&node).await;
     for at in 0..300 {
-        txn.put(&name(&["many", &at.to_string()]), bytes("x"))
-            .unwrap();
+        txn.put(&name(&["many", &at.to_string()]), bytes("x")).unwrap();
     }
     node.commit(txn, SOON).await.unwrap();
     let mut txn = begin(&node).await;
     txn.put(&name(&["many", "8"]), bytes("pending")).unwrap();
-    assert_eq!(
-        txn.delete_below(&name(&["many"]), 1_000, ScanGuard::PointInTime)
-            .unwrap(),
-        300
-    );
+    assert_eq!(txn.delete_below(&name(&["many"]), 1_000, ScanGuard::PointInTime).unwrap(), 300);
     txn.put(&name(&["many", "7"]), bytes("again")).unwrap();
     node.commit(txn, SOON).await.unwrap();
     let mut txn = begin(&node).await;
-    assert_eq!(
-        txn.count_below(&name(&["many"]), ScanGuard::PointInTime)
-            .unwrap(),
-        1
-    );
+    assert_eq!(txn.count_below(&name(&["many"]), ScanGuard::PointInTime).unwrap(), 1);
     let kept = txn.get(&name(&["many", "7"])).unwrap().unwrap();
     assert_eq!(kept.as_slice(), b"again");
 }
@@ -168,8 +158,7 @@ async fn listings_do_not_read_values() {
     let mut txn = node.begin_local().unwrap();
     // Records, a directory that is larger than a page, and a name that is both.
     for at in 0..300 {
-        txn.put(&name(&["dir", "large", &at.to_string()]), bytes("x"))
-            .unwrap();
+        txn.put(&name(&["dir", "large", &at.to_string()]), bytes("x")).unwrap();
     }
     for path in [&["dir", "large"][..], &["dir", "leaf"], &["dir", "f", "g"]] {
         txn.put(&name(path), bytes("x")).unwrap();
@@ -178,34 +167,13 @@ async fn listings_do_not_read_values() {
     replica.forbid_value_scans();
     let mut txn = node.begin_local().unwrap();
     let listed = txn.list(&name(&["dir"]), ScanGuard::PointInTime).unwrap();
-    let shown: Vec<(&str, bool, bool)> = listed
-        .iter()
-        .map(|child| (child.segment.as_str(), child.leaf, child.folder))
-        .collect();
+    let shown: Vec<(&str, bool, bool)> =
+        listed.iter().map(|child| (child.segment.as_str(), child.leaf, child.folder)).collect();
+    assert_eq!(shown, [("f", false, true), ("large", true, true), ("leaf", true, false)]);
+    assert_eq!(txn.walk(&name(&["dir"]), 1_000, ScanGuard::PointInTime).unwrap().len(), 303);
+    assert_eq!(txn.count_below(&name(&["dir"]), ScanGuard::PointInTime).unwrap(), 303);
     assert_eq!(
-        shown,
-        [
-            ("f", false, true),
-            ("large", true, true),
-            ("leaf", true, false)
-        ]
-    );
-    assert_eq!(
-        txn.walk(&name(&["dir"]), 1_000, ScanGuard::PointInTime)
-            .unwrap()
-            .len(),
-        303
-    );
-    assert_eq!(
-        txn.count_below(&name(&["dir"]), ScanGuard::PointInTime)
-            .unwrap(),
-        303
-    );
-    assert_eq!(
-        txn.some_below(&name(&["dir"]), 1, ScanGuard::PointInTime)
-            .unwrap()
-            .batch()
-            .len(),
+        txn.some_below(&name(&["dir"]), 1, ScanGuard::PointInTime).unwrap().batch().len(),
         1
     );
 }

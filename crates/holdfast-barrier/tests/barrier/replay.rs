@@ -33,11 +33,7 @@ async fn revoked_token_cannot_be_restored_without_keys() {
         txn_id: TxnId([0; 16]),
         proposed_at_ms: 0,
         asserts: Vec::new(),
-        writes: vec![Write::Put(Put {
-            key,
-            replaces: 0,
-            value: row.value,
-        })],
+        writes: vec![Write::Put(Put { key, replaces: 0, value: row.value })],
     }));
     assert!(!begin(&barrier).await.contains(&token).unwrap());
 }

@@ -31,10 +31,7 @@ impl Cluster {
     /// The encrypted key ring.
     fn keyring(&self) -> Vec<u8> {
         let view = self.replica.view().unwrap();
-        view.get(&SystemKey::Keyring.to_bytes())
-            .unwrap()
-            .unwrap()
-            .value
+        view.get(&SystemKey::Keyring.to_bytes()).unwrap().unwrap().value
     }
 
     /// The terms of all stored records.
@@ -42,16 +39,12 @@ impl Cluster {
         let view = self.replica.view().unwrap();
         let rows = view.scan(&[Space::Record as u8], &[], usize::MAX).unwrap();
         let header = |value: &[u8]| RecordHeader::parse(value).unwrap();
-        rows.iter()
-            .map(|(_, row)| header(&row.value).term)
-            .collect()
+        rows.iter().map(|(_, row)| header(&row.value).term).collect()
     }
 }
 
 fn name(namespace: NamespaceId, segment: &str) -> Name {
-    Name::new(namespace, Class::Engine)
-        .with("mount")
-        .with(segment)
+    Name::new(namespace, Class::Engine).with("mount").with(segment)
 }
 
 async fn change(node: &Barrier, change: impl FnOnce(&mut Txn)) -> Result<Committed, CommitError> {
@@ -83,9 +76,7 @@ async fn all_nodes_use_a_new_term_at_once() {
     let (one, two) = (cluster.node().await, cluster.node().await);
     put(&one, NamespaceId::ROOT, "old").await;
     let mut before = two.begin_local().unwrap();
-    before
-        .put(&name(NamespaceId::ROOT, "late"), bytes("late"))
-        .unwrap();
+    before.put(&name(NamespaceId::ROOT, "late"), bytes("late")).unwrap();
 
     rotate(&one).await;
     assert_eq!(two.commit(before, SOON).await, Err(CommitError::Conflict));
@@ -125,9 +116,7 @@ async fn rotation_does_not_hide_a_seal() {
 async fn old_keys_are_erased_when_no_record_uses_them() {
     let cluster = Cluster::new().await;
     let (one, away) = (cluster.node().await, cluster.node().await);
-    change(&one, |txn| txn.create_namespace(TENANT).unwrap())
-        .await
-        .unwrap();
+    change(&one, |txn| txn.create_namespace(TENANT).unwrap()).await.unwrap();
     assert!(one.begin_local().unwrap().create_namespace(TENANT).is_err());
     let many: Vec<String> = (0..300).map(|at| format!("record {at}")).collect();
     let namespace = |segment: &str| match segment.ends_with('7') {
@@ -155,9 +144,7 @@ async fn old_keys_are_erased_when_no_record_uses_them() {
     let mut txn = one.begin_local().unwrap();
     assert_eq!(txn.key_admin().reencrypt(&[]).unwrap().changed, 0);
     assert!(!txn.has_writes());
-    change(&one, |txn| txn.key_admin().erase_old_terms().unwrap())
-        .await
-        .unwrap();
+    change(&one, |txn| txn.key_admin().erase_old_terms().unwrap()).await.unwrap();
 
     for node in [&one, &away, &cluster.node().await] {
         let mut txn = node.begin_local().unwrap();
@@ -191,22 +178,14 @@ async fn shares_and_nodes_survive_new_root_keys() {
 
     // After an hour only shares help a node that was away.
     let late = cluster.node().await;
-    change(&one, |txn| txn.key_admin().rotate_root_key().unwrap())
-        .await
-        .unwrap();
-    change(&one, |txn| txn.key_admin().delete_next_root_keys().unwrap())
-        .await
-        .unwrap();
+    change(&one, |txn| txn.key_admin().rotate_root_key().unwrap()).await.unwrap();
+    change(&one, |txn| txn.key_admin().delete_next_root_keys().unwrap()).await.unwrap();
     assert!(late.begin_local().is_ok(), "the row is kept for an hour");
-    change(&one, |txn| txn.key_admin().rotate_root_key().unwrap())
-        .await
-        .unwrap();
+    change(&one, |txn| txn.key_admin().rotate_root_key().unwrap()).await.unwrap();
     let now_ms = one.environment().wall_ms();
     cluster.replica.set_time_ms(now_ms + 3_700_000);
     put(&one, NamespaceId::ROOT, "later").await;
-    change(&one, |txn| txn.key_admin().delete_next_root_keys().unwrap())
-        .await
-        .unwrap();
+    change(&one, |txn| txn.key_admin().delete_next_root_keys().unwrap()).await.unwrap();
     assert!(matches!(late.begin_local(), Err(BeginError::Sealed)));
     unseal(&late, &cluster.shares).await;
 }

@@ -16,11 +16,7 @@ use zeroize::Zeroizing;
 const SOON: Duration = Duration::from_secs(5);
 const OPERATOR: Restorer = Restorer::Operator { force: false };
 const FORCED: Restorer = Restorer::Operator { force: true };
-const ONE_SHARE: InitOptions = InitOptions {
-    cluster_name: String::new(),
-    shares: 1,
-    threshold: 1,
-};
+const ONE_SHARE: InitOptions = InitOptions { cluster_name: String::new(), shares: 1, threshold: 1 };
 
 /// A node of a cluster in memory.
 struct Node {

@@ -28,22 +28,13 @@ async fn only_committed_writes_are_visible() {
     let (_, barrier, _) = opened().await;
     put(&barrier, &["a", "b"], "one").await.unwrap();
     let mut txn = begin(&barrier).await;
-    assert_eq!(
-        txn.get(&name(&["a", "b"])).unwrap().as_deref(),
-        Some(&b"one".to_vec())
-    );
+    assert_eq!(txn.get(&name(&["a", "b"])).unwrap().as_deref(), Some(&b"one".to_vec()));
     assert!(txn.get(&name(&["a"])).unwrap().is_none());
     txn.put(&name(&["a", "b"]), bytes("two")).unwrap();
-    assert_eq!(
-        txn.get(&name(&["a", "b"])).unwrap().as_deref(),
-        Some(&b"two".to_vec())
-    );
+    assert_eq!(txn.get(&name(&["a", "b"])).unwrap().as_deref(), Some(&b"two".to_vec()));
     drop(txn);
     let mut txn = begin(&barrier).await;
-    assert_eq!(
-        txn.get(&name(&["a", "b"])).unwrap().as_deref(),
-        Some(&b"one".to_vec())
-    );
+    assert_eq!(txn.get(&name(&["a", "b"])).unwrap().as_deref(), Some(&b"one".to_vec()));
     txn.delete(&name(&["a", "b"])).unwrap();
     txn.delete(&name(&["never", "there"])).unwrap();
     barrier.commit(txn, SOON).await.unwrap();
@@ -56,16 +47,14 @@ async fn commit_conflicts_if_a_read_record_changed() {
     put(&barrier, &["guard"], "1").await.unwrap();
     let mut slow = begin(&barrier).await;
     slow.get(&name(&["guard"])).unwrap();
-    slow.put(&name(&["result"]), bytes("concluded from 1"))
-        .unwrap();
+    slow.put(&name(&["result"]), bytes("concluded from 1")).unwrap();
     put(&barrier, &["guard"], "2").await.unwrap();
     assert_eq!(barrier.commit(slow, SOON).await, Err(CommitError::Conflict));
 
     // A record that was deleted and created again with the same value has changed too.
     let mut slow = begin(&barrier).await;
     slow.get(&name(&["guard"])).unwrap();
-    slow.put(&name(&["result"]), bytes("concluded from 2"))
-        .unwrap();
+    slow.put(&name(&["result"]), bytes("concluded from 2")).unwrap();
     let mut txn = begin(&barrier).await;
     txn.delete(&name(&["guard"])).unwrap();
     barrier.commit(txn, SOON).await.unwrap();
@@ -85,10 +74,7 @@ async fn cached_values_are_never_stale() {
         let first = txn.load::<Thing>(&name(&["t"])).unwrap().unwrap();
         let second = txn.load::<Thing>(&name(&["t"])).unwrap().unwrap();
         assert_eq!(first.0, text);
-        assert!(
-            Arc::ptr_eq(&first, &second),
-            "the second load is served from the cache"
-        );
+        assert!(Arc::ptr_eq(&first, &second), "the second load is served from the cache");
     }
 }
 
@@ -107,8 +93,7 @@ async fn listings_are_sorted_and_distinguish_records_and_directories() {
         txn.put(&name(segments), bytes("v")).unwrap();
     }
     for n in 0..400 {
-        txn.put(&name(&["many", &format!("k{n:03}"), "deep"]), bytes("v"))
-            .unwrap();
+        txn.put(&name(&["many", &format!("k{n:03}"), "deep"]), bytes("v")).unwrap();
     }
     barrier.commit(txn, SOON).await.unwrap();
     let mut txn = begin(&barrier).await;
@@ -120,37 +105,23 @@ async fn listings_are_sorted_and_distinguish_records_and_directories() {
         .collect();
     assert_eq!(
         shown,
-        [
-            ("a".into(), true, true),
-            ("b".into(), true, false),
-            ("c".into(), false, true)
-        ]
+        [("a".into(), true, true), ("b".into(), true, false), ("c".into(), false, true)]
     );
     assert_eq!(
-        txn.walk(&name(&["d"]), 100, ScanGuard::PointInTime)
-            .unwrap(),
+        txn.walk(&name(&["d"]), 100, ScanGuard::PointInTime).unwrap(),
         ["a", "a/x", "a/y/z", "b", "c/1"]
     );
     let many = txn.list(&name(&["many"]), ScanGuard::PointInTime).unwrap();
     assert_eq!(many.len(), 400);
     assert!(many.is_sorted() && many.iter().all(|child| child.folder && !child.leaf));
 
-    let removed = txn
-        .delete_below(&name(&["many"]), 150, ScanGuard::PointInTime)
-        .unwrap();
+    let removed = txn.delete_below(&name(&["many"]), 150, ScanGuard::PointInTime).unwrap();
     assert_eq!(removed, 150);
     barrier.commit(txn, SOON).await.unwrap();
     let mut txn = begin(&barrier).await;
+    assert_eq!(txn.list(&name(&["many"]), ScanGuard::PointInTime).unwrap().len(), 250);
     assert_eq!(
-        txn.list(&name(&["many"]), ScanGuard::PointInTime)
-            .unwrap()
-            .len(),
-        250
-    );
-    assert_eq!(
-        txn.list(&name(&["d"]), ScanGuard::PointInTime)
-            .unwrap()
-            .len(),
+        txn.list(&name(&["d"]), ScanGuard::PointInTime).unwrap().len(),
         3,
         "other directories are not deleted"
     );
@@ -168,30 +139,15 @@ async fn ordered_names_are_scanned_by_order() {
     barrier.commit(txn, SOON).await.unwrap();
     let mut txn = begin(&barrier).await;
     let due = txn
-        .scan_ordered(
-            NamespaceId::ROOT,
-            Class::Expiry,
-            1_000,
-            10,
-            ScanGuard::PointInTime,
-        )
+        .scan_ordered(NamespaceId::ROOT, Class::Expiry, 1_000, 10, ScanGuard::PointInTime)
         .unwrap()
         .batch();
+    assert_eq!(due, [(5, vec!["5".to_owned()]), (900, vec!["900".to_owned()])]);
     assert_eq!(
-        due,
-        [(5, vec!["5".to_owned()]), (900, vec!["900".to_owned()])]
-    );
-    assert_eq!(
-        txn.scan_ordered(
-            NamespaceId::ROOT,
-            Class::Expiry,
-            u64::MAX,
-            2,
-            ScanGuard::PointInTime
-        )
-        .unwrap()
-        .batch()
-        .len(),
+        txn.scan_ordered(NamespaceId::ROOT, Class::Expiry, u64::MAX, 2, ScanGuard::PointInTime)
+            .unwrap()
+            .batch()
+            .len(),
         2
     );
 }
@@ -203,11 +159,7 @@ async fn only_one_initialisation_succeeds() {
     assert_eq!(again.err(), Some(InitError::Already));
     let fresh = sealed(&Arc::default());
     for (shares, threshold) in [(0, 0), (3, 4), (3, 0), (3, 1)] {
-        let options = InitOptions {
-            cluster_name: String::new(),
-            shares,
-            threshold,
-        };
+        let options = InitOptions { cluster_name: String::new(), shares, threshold };
         assert!(matches!(
             fresh.initialize(&options, SOON, |_| Ok(())).await,
             Err(InitError::Options(..))
@@ -253,23 +205,12 @@ async fn wrong_shares_are_rejected_and_not_counted() {
     assert!(status.repeated && !first.repeated);
     let index = u8::from_str_radix(&shares[1][64..], 16).unwrap();
     let wrong = format!("{}{}", "00".repeat(32), &shares[1][64..]);
-    assert_eq!(
-        barrier.submit_share(&wrong, None).await,
-        Err(UnsealError::Wrong(index))
-    );
+    assert_eq!(barrier.submit_share(&wrong, None).await, Err(UnsealError::Wrong(index)));
     let taken: Vec<&str> = shares.iter().map(|share| &share[64..]).collect();
-    let free = (1..=255u8)
-        .find(|x| !taken.contains(&format!("{x:02x}").as_str()))
-        .unwrap();
+    let free = (1..=255u8).find(|x| !taken.contains(&format!("{x:02x}").as_str())).unwrap();
     let foreign = format!("{}{free:02x}", &shares[1][..64]);
-    assert_eq!(
-        barrier.submit_share(&foreign, None).await,
-        Err(UnsealError::Foreign(free))
-    );
-    assert_eq!(
-        barrier.submit_share("x", None).await,
-        Err(UnsealError::Malformed)
-    );
+    assert_eq!(barrier.submit_share(&foreign, None).await, Err(UnsealError::Foreign(free)));
+    assert_eq!(barrier.submit_share("x", None).await, Err(UnsealError::Malformed));
     assert_eq!(barrier.seal_status().unwrap().progress, 1);
     unseal(&barrier, &shares[2..4]).await;
 }
@@ -281,23 +222,11 @@ async fn reset_removes_only_shares_from_the_same_address() {
     let holder = Some("10.0.0.1".parse().unwrap());
     let other = Some("10.0.0.2".parse().unwrap());
     barrier.submit_share(&shares[0], holder).await.unwrap();
-    assert_eq!(
-        barrier.reset_attempt(other, None).await.unwrap().progress,
-        1
-    );
-    assert_eq!(
-        barrier.reset_attempt(other, Some("x")).await,
-        Err(UnsealError::Malformed)
-    );
-    assert_eq!(
-        barrier.reset_attempt(holder, None).await.unwrap().progress,
-        0
-    );
+    assert_eq!(barrier.reset_attempt(other, None).await.unwrap().progress, 1);
+    assert_eq!(barrier.reset_attempt(other, Some("x")).await, Err(UnsealError::Malformed));
+    assert_eq!(barrier.reset_attempt(holder, None).await.unwrap().progress, 0);
     barrier.submit_share(&shares[0], holder).await.unwrap();
-    let status = barrier
-        .reset_attempt(other, Some(&shares[1]))
-        .await
-        .unwrap();
+    let status = barrier.reset_attempt(other, Some(&shares[1])).await.unwrap();
     assert_eq!(status.progress, 0);
     unseal(&barrier, &shares[..3]).await;
 }
@@ -313,10 +242,7 @@ async fn cluster_seal_aborts_transactions_on_other_nodes() {
     began_before.put(&name(&["a"]), bytes("2")).unwrap();
     barrier.seal_cluster(SOON).await.unwrap();
     assert!(barrier.is_sealed());
-    assert_eq!(
-        other.commit(began_before, SOON).await,
-        Err(CommitError::Conflict)
-    );
+    assert_eq!(other.commit(began_before, SOON).await, Err(CommitError::Conflict));
     // `watch` does not run on the other node, but beginning a transaction detects the seal.
     assert!(matches!(
         other.begin(Freshness::Linearizable, SOON).await.err(),
@@ -325,18 +251,13 @@ async fn cluster_seal_aborts_transactions_on_other_nodes() {
     assert!(other.is_sealed());
 
     unseal(&other, &shares[..3]).await;
-    assert_eq!(
-        begin(&other).await.get(&name(&["a"])).unwrap().as_deref(),
-        Some(&b"1".to_vec())
-    );
+    assert_eq!(begin(&other).await.get(&name(&["a"])).unwrap().as_deref(), Some(&b"1".to_vec()));
 }
 
 #[tokio::test]
 async fn no_plaintext_is_stored() {
     let (replica, barrier, shares) = opened().await;
-    put(&barrier, &["canary-folder", "canary-name"], "canary-value")
-        .await
-        .unwrap();
+    put(&barrier, &["canary-folder", "canary-name"], "canary-value").await.unwrap();
     let view = replica.view().unwrap();
     let mut rows = 0;
     for (key, row) in view.scan(&[], &[], 10_000).unwrap() {

@@ -126,8 +126,7 @@ impl Canaries {
         }
         self.search(chunk);
         if self.tail.is_empty() {
-            self.tail
-                .extend_from_slice(&chunk[chunk.len().saturating_sub(keep)..]);
+            self.tail.extend_from_slice(&chunk[chunk.len().saturating_sub(keep)..]);
         } else {
             let over = self.tail.len().saturating_sub(keep);
             self.tail.drain(..over);
@@ -144,10 +143,7 @@ impl Canaries {
         for found in self.automaton.find_overlapping_iter(bytes) {
             let form = self.forms[found.pattern().as_usize()];
             if self.found.len() < PLACES_MAX || self.found.contains_key(&self.place) {
-                self.found
-                    .entry(self.place.clone())
-                    .or_default()
-                    .insert(form);
+                self.found.entry(self.place.clone()).or_default().insert(form);
             }
         }
     }
@@ -184,14 +180,8 @@ fn encodings(pattern: &[u8]) -> Vec<(Encoding, Vec<u8>)> {
         (Encoding::HexUpper, hex::encode_upper(pattern).into_bytes()),
     ];
     for alignment in 0..3 {
-        all.push((
-            Encoding::Base64,
-            base64(pattern, alignment, &STANDARD_NO_PAD),
-        ));
-        all.push((
-            Encoding::Base64Url,
-            base64(pattern, alignment, &URL_SAFE_NO_PAD),
-        ));
+        all.push((Encoding::Base64, base64(pattern, alignment, &STANDARD_NO_PAD)));
+        all.push((Encoding::Base64Url, base64(pattern, alignment, &URL_SAFE_NO_PAD)));
     }
     // The formats of Rust's debug output and of JSON.
     for between in [", ", ","] {

@@ -34,10 +34,7 @@ fn every_encoding_and_alignment_is_found_across_chunks() {
             serde_json::to_vec(&plain).unwrap(),
         ] {
             for chunk in [1, 2, 3, 7, 16, 1_000] {
-                assert!(
-                    found(&text, chunk),
-                    "{before} bytes before, chunks of {chunk}"
-                );
+                assert!(found(&text, chunk), "{before} bytes before, chunks of {chunk}");
             }
         }
     }
@@ -73,18 +70,14 @@ fn findings_do_not_contain_the_canary() {
     let verdict = canaries.verdict();
     assert_eq!(verdict.violations.len(), 1);
     assert!(
-        verdict
-            .summary
-            .contains("canary 1 (13 bytes) was found as raw bytes in log of node 2")
+        verdict.summary.contains("canary 1 (13 bytes) was found as raw bytes in log of node 2")
     );
     assert!(!verdict.summary.contains("second"));
 }
 
 #[test]
 fn short_patterns_fail_and_empty_searches_are_inconclusive() {
-    let error = Canaries::new(&[&b"longenough"[..], &b"short"[..]])
-        .err()
-        .unwrap();
+    let error = Canaries::new(&[&b"longenough"[..], &b"short"[..]]).err().unwrap();
     assert!(error.to_string().contains("pattern 1 has 5 bytes"));
     assert!(!error.to_string().contains("short"));
     let none: [&[u8]; 0] = [];

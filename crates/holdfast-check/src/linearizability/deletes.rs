@@ -118,9 +118,8 @@ fn check_empty_reads<'a>(
         let able = deletes.partition_point(|delete| {
             delete.first <= one.last && delete.op.invoked_ns <= read.op.end_ns()
         });
-        let found = able
-            .checked_sub(1)
-            .is_some_and(|at| one.first <= one.last && reach[at] >= one.first);
+        let found =
+            able.checked_sub(1).is_some_and(|at| one.first <= one.last && reach[at] >= one.first);
         if !found {
             let mut operations = vec![read.op];
             operations.extend(slots[one.first - 1].after.first_returned);

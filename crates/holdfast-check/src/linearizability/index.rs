@@ -65,11 +65,8 @@ pub(crate) fn check_real_time(
             continue;
         };
         if index < least || index == least && always_writes(op) {
-            let when = if op.is_linearizable() {
-                "it started"
-            } else {
-                "its requested or reported age"
-            };
+            let when =
+                if op.is_linearizable() { "it started" } else { "its requested or reported age" };
             let what = format!(
                 "operation {} was evaluated at index {index}, although operation {} had returned index {least} before {when}",
                 op.id, before.id
@@ -89,23 +86,13 @@ pub(crate) const fn always_writes(op: &Operation) -> bool {
 /// others.
 pub(crate) fn check_key(key: &Key<'_>, linearizable: bool, verdict: &mut VerdictBuilder) {
     let writes = writes(key, linearizable, verdict);
-    let deletes: BTreeMap<u64, &Operation> = key
-        .deletes
-        .iter()
-        .filter_map(|op| Some((op.index()?, *op)))
-        .collect();
+    let deletes: BTreeMap<u64, &Operation> =
+        key.deletes.iter().filter_map(|op| Some((op.index()?, *op))).collect();
     for read in &key.reads {
         if read.op.is_linearizable() == linearizable
             && let Some(index) = read.op.index()
         {
-            check_read(
-                *read,
-                index,
-                &writes,
-                &deletes,
-                key.deletes.is_empty(),
-                verdict,
-            );
+            check_read(*read, index, &writes, &deletes, key.deletes.is_empty(), verdict);
         }
     }
 }
@@ -157,9 +144,7 @@ fn check_read(
 ) {
     let id = read.op.id;
     let last = writes.range(..=index).next_back();
-    let next = index
-        .checked_add(1)
-        .and_then(|from| writes.range(from..).next());
+    let next = index.checked_add(1).and_then(|from| writes.range(from..).next());
     let version = match (read.seen.version, read.seen.value) {
         (Some(version), _) => version,
         (None, Some(_)) => return,

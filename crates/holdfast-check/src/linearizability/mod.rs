@@ -30,10 +30,8 @@ pub fn linearizability(history: &History) -> Verdict {
         check_key(number, &key, &mut verdict);
     }
     let of_secrets = |op: &Operation| {
-        let of_secret = matches!(
-            op.action,
-            Action::Put { .. } | Action::Delete { .. } | Action::Get { .. }
-        );
+        let of_secret =
+            matches!(op.action, Action::Put { .. } | Action::Delete { .. } | Action::Get { .. });
         of_secret && op.is_linearizable()
     };
     index::check_real_time(history, of_secrets, &mut verdict);

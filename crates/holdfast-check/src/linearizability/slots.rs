@@ -23,10 +23,7 @@ impl<'a> Span<'a> {
     }
 
     fn add_invocation(&mut self, op: &'a Operation) {
-        if self
-            .last_invoked
-            .is_none_or(|b| op.invoked_ns > b.invoked_ns)
-        {
+        if self.last_invoked.is_none_or(|b| op.invoked_ns > b.invoked_ns) {
             self.last_invoked = Some(op);
         }
     }
@@ -90,11 +87,7 @@ pub(crate) fn slots<'a>(versions: &Versions<'a>) -> Vec<Slot<'a>> {
         if let Some(op) = version.shown_by {
             write.add_return(op);
         }
-        slots.push(Slot {
-            number: *number,
-            write,
-            ..Slot::default()
-        });
+        slots.push(Slot { number: *number, write, ..Slot::default() });
     }
     for (read, result) in &versions.reads {
         let (number, live) = match result {
@@ -104,11 +97,7 @@ pub(crate) fn slots<'a>(versions: &Versions<'a>) -> Vec<Slot<'a>> {
             ReadResult::AbsentOrDeleted => continue,
         };
         let at = place.get(&number).copied().unwrap_or(0);
-        let span = if live {
-            &mut slots[at].reads
-        } else {
-            &mut slots[at].deleted_reads
-        };
+        let span = if live { &mut slots[at].reads } else { &mut slots[at].deleted_reads };
         span.add(read.op);
     }
     compute_bounds(&mut slots);
@@ -127,10 +116,7 @@ fn compute_bounds(slots: &mut [Slot<'_>]) {
     let mut from_here = Span::default();
     for slot in slots.iter_mut().rev() {
         slot.after = from_here;
-        from_here = from_here
-            .join(slot.write)
-            .join(slot.reads)
-            .join(slot.deleted_reads);
+        from_here = from_here.join(slot.write).join(slot.reads).join(slot.deleted_reads);
     }
 }
 
@@ -162,11 +148,7 @@ pub(crate) fn real_time_violation<'a>(
 pub(crate) fn latest_start_ns(slots: &[Slot<'_>], number: u64) -> u64 {
     let at = slots.partition_point(|slot| slot.number < number);
     slots.get(at).map_or(u64::MAX, |slot| {
-        let here = slot
-            .write
-            .join(slot.reads)
-            .join(slot.deleted_reads)
-            .join(slot.after);
+        let here = slot.write.join(slot.reads).join(slot.deleted_reads).join(slot.after);
         here.first_returned_ns()
     })
 }
@@ -174,11 +156,7 @@ pub(crate) fn latest_start_ns(slots: &[Slot<'_>], number: u64) -> u64 {
 /// The earliest time at which the next version can have replaced this one.
 pub(crate) fn earliest_replacement_ns(slots: &[Slot<'_>], number: u64) -> u64 {
     let next = slots.partition_point(|slot| slot.number <= number);
-    let upto = next
-        .checked_sub(1)
-        .map_or(0, |at| slots[at].upto.last_invoked_ns());
-    let write = slots
-        .get(next)
-        .filter(|slot| slot.number == number.saturating_add(1));
+    let upto = next.checked_sub(1).map_or(0, |at| slots[at].upto.last_invoked_ns());
+    let write = slots.get(next).filter(|slot| slot.number == number.saturating_add(1));
     upto.max(write.map_or(0, |slot| slot.write.last_invoked_ns()))
 }

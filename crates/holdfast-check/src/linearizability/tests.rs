@@ -11,10 +11,7 @@ const STEPS: u64 = 2_000_000;
 
 fn run_both(history: &History) -> (Ruling, Ruling) {
     let keys = by_key(history);
-    let rulings: Vec<Ruling> = keys
-        .keys()
-        .map(|key| wgl_key(history, *key, STEPS))
-        .collect();
+    let rulings: Vec<Ruling> = keys.keys().map(|key| wgl_key(history, *key, STEPS)).collect();
     let wgl = if rulings.contains(&Ruling::Violation) {
         Ruling::Violation
     } else if rulings.contains(&Ruling::Inconclusive) {
@@ -36,12 +33,7 @@ fn correct_histories_pass_both_checkers() {
         };
         let history = correct(shape, seed);
         let verdict = linearizability(&history);
-        assert_eq!(
-            verdict.ruling,
-            Ruling::Ok,
-            "seed {seed}: {}",
-            verdict.summary
-        );
+        assert_eq!(verdict.ruling, Ruling::Ok, "seed {seed}: {}", verdict.summary);
         assert_ne!(run_both(&history).1, Ruling::Violation, "seed {seed}");
     }
 }
@@ -128,14 +120,8 @@ fn both_checkers_agree_on_corrupted_histories() {
         violations += u32::from(first == Ruling::Violation);
     }
     assert!(missed < 15, "{missed} missed");
-    assert!(
-        corrupted > 1_000,
-        "only {corrupted} histories were corrupted"
-    );
-    assert!(
-        violations > 600,
-        "{violations} violations among {corrupted}"
-    );
+    assert!(corrupted > 1_000, "only {corrupted} histories were corrupted");
+    assert!(violations > 600, "{violations} violations among {corrupted}");
 }
 
 #[test]
@@ -156,19 +142,13 @@ fn anomalies_are_found() {
         ),
         // Only a write with unknown outcome explains a gap.
         ("1 put 7 =2 -> unknown; 1 put 7 =3 -> i9 v2", ""),
-        (
-            "1 put 7 =2 -> unavailable; 1 put 7 =3 -> i9 v2",
-            "version 1 exists",
-        ),
+        ("1 put 7 =2 -> unavailable; 1 put 7 =3 -> i9 v2", "version 1 exists"),
         ("1 put 7 =1 -> v18446744073709551615", "version 1 exists"),
         (
             "1 put 7 =1 -> i5 v1; 1 put 7 =2 cas=1 -> mismatch",
             "refused by check-and-set on version 1",
         ),
-        (
-            "1 put 7 =1 -> i5 v1; 1 delete 7; 1 get 7 -> i7 v1 =1",
-            "delete 1 was acknowledged",
-        ),
+        ("1 put 7 =1 -> i5 v1; 1 delete 7; 1 get 7 -> i7 v1 =1", "delete 1 was acknowledged"),
     ] {
         expect(&linearizability(&history(steps)), wrong);
     }
@@ -181,21 +161,11 @@ fn anomalies_are_found() {
 #[expect(clippy::print_stdout, reason = "the measured times are for the reader")]
 fn hundred_thousand_operations_pass() {
     for (keys, unknown) in [(100, 5), (10, 5), (1, 2)] {
-        let shape = Shape {
-            operations: 100_000,
-            keys,
-            unknown,
-            at_once: 16,
-            ..Shape::default()
-        };
+        let shape = Shape { operations: 100_000, keys, unknown, at_once: 16, ..Shape::default() };
         let history = correct(shape, 42);
         let began = Instant::now();
         let verdict = linearizability(&history);
-        println!(
-            "{keys} secrets, {} operations: {:?}",
-            verdict.checked,
-            began.elapsed()
-        );
+        println!("{keys} secrets, {} operations: {:?}", verdict.checked, began.elapsed());
         assert_eq!(verdict.ruling, Ruling::Ok, "{}", verdict.summary);
     }
 }

@@ -82,10 +82,8 @@ fn votes_persist(history: &History, verdict: &mut VerdictBuilder) {
     for sample in history.samples.iter().filter(relevant) {
         let (node, term) = (sample.node, sample.term);
         if led.get(&node).is_some_and(|led| *led > term) {
-            let what = format!(
-                "node {node} led in term {} and fell back to term {term}",
-                led[&node]
-            );
+            let what =
+                format!("node {node} led in term {} and fell back to term {term}", led[&node]);
             verdict.add_violation(by_nodes(what, Some(sample.at_ns), &[node]));
             led.remove(&node);
         }
@@ -124,11 +122,7 @@ impl LostState {
     fn of(history: &History) -> Self {
         let loses_state = |kind: &str| LOSES_STATE.iter().any(|part| kind.contains(part));
         let mut lost_from_ns: BTreeMap<u64, u64> = BTreeMap::new();
-        for fault in history
-            .faults
-            .iter()
-            .filter(|fault| loses_state(&fault.kind))
-        {
+        for fault in history.faults.iter().filter(|fault| loses_state(&fault.kind)) {
             for node in &fault.nodes {
                 let from_ns = lost_from_ns.entry(*node).or_insert(fault.from_ns);
                 *from_ns = (*from_ns).min(fault.from_ns);
@@ -138,9 +132,7 @@ impl LostState {
         let quarantined = samples.filter(|sample| sample.state == NodeState::Quarantined);
         Self {
             lost_from_ns,
-            quarantined: quarantined
-                .map(|sample| (sample.node, sample.life))
-                .collect(),
+            quarantined: quarantined.map(|sample| (sample.node, sample.life)).collect(),
         }
     }
 
@@ -166,10 +158,7 @@ pub fn log_matching(history: &History) -> Verdict {
     if history.logs.len() < 2 || verdict.total() == 0 {
         verdict.set_inconclusive("there are no two logs to compare");
     }
-    let summary = format!(
-        "{} common entries, all with the same predecessors",
-        verdict.total()
-    );
+    let summary = format!("{} common entries, all with the same predecessors", verdict.total());
     verdict.finish(summary)
 }
 
@@ -188,16 +177,9 @@ fn has_no_gaps(log: &NodeLog, verdict: &mut VerdictBuilder) {
 
 fn compare(log: &NodeLog, other: &NodeLog, verdict: &mut VerdictBuilder) {
     let at: BTreeMap<u64, &LogRecord> = other.records.iter().map(|r| (r.index, r)).collect();
-    let both = || {
-        log.records
-            .iter()
-            .filter_map(|record| Some((record, *at.get(&record.index)?)))
-    };
+    let both = || log.records.iter().filter_map(|record| Some((record, *at.get(&record.index)?)));
     let one_leader = |a: &LogRecord, b: &LogRecord| (a.term, a.leader) == (b.term, b.leader);
-    let last_equal = both()
-        .filter(|(a, b)| one_leader(a, b))
-        .map(|(a, _)| a.index)
-        .max();
+    let last_equal = both().filter(|(a, b)| one_leader(a, b)).map(|(a, _)| a.index).max();
     let Some(last_equal) = last_equal else { return };
     for (record, theirs) in both().filter(|(record, _)| record.index <= last_equal) {
         verdict.add_checked(1);
@@ -234,10 +216,7 @@ pub fn committed_immutable(history: &History) -> Verdict {
     if verdict.total() == 0 {
         verdict.set_inconclusive("there are no committed entries to compare");
     }
-    let summary = format!(
-        "{} committed entries, the same on all nodes",
-        verdict.total()
-    );
+    let summary = format!("{} committed entries, the same on all nodes", verdict.total());
     verdict.finish(summary)
 }
 
@@ -349,10 +328,7 @@ impl Last {
             && is < (term, was)
             && term == sample.term
         {
-            wrong.push(format!(
-                "it followed node {was} and then node {} in term {term}",
-                is.1
-            ));
+            wrong.push(format!("it followed node {was} and then node {} in term {term}", is.1));
         }
         self.leader = leader.or(self.leader);
         wrong
@@ -390,9 +366,6 @@ pub fn digests(history: &History) -> Verdict {
     if verdict.total() == 0 {
         verdict.set_inconclusive("no two digests could be compared");
     }
-    let summary = format!(
-        "{} digest comparisons at {indexes} indexes, all equal",
-        verdict.total()
-    );
+    let summary = format!("{} digest comparisons at {indexes} indexes, all equal", verdict.total());
     verdict.finish(summary)
 }

@@ -6,9 +6,7 @@ use crate::{NodeSample, NodeState, Verdict, revocation, sealed, single_use};
 /// Judges what happens after the revocation of token 1, the parent of token 2.
 fn after_revocation(revoked: &str, then: &str) -> Verdict {
     let family = "1 create 1 -> i5; 1 create 2 of=1 -> i6";
-    revocation(&history(&format!(
-        "{family}; 1 revoke 1 -> {revoked}; {then}"
-    )))
+    revocation(&history(&format!("{family}; 1 revoke 1 -> {revoked}; {then}")))
 }
 
 #[test]
@@ -57,16 +55,8 @@ fn revocation_finds_refused_valid_tokens() {
         ("i7", "3 revoke 2 -> denied", ""),
         ("i7", "2 get 7 stale -> denied", ""),
         ("i7", "2 get 7 -> denied", "node 2 refused the root token"),
-        (
-            "i7",
-            "2 put 7 =1 -> denied",
-            "node 2 refused the root token",
-        ),
-        (
-            "i7",
-            "2 delete 7 -> denied",
-            "node 2 refused the root token",
-        ),
+        ("i7", "2 put 7 =1 -> denied", "node 2 refused the root token"),
+        ("i7", "2 delete 7 -> denied", "node 2 refused the root token"),
     ] {
         expect(&after_revocation(revoked, then), wrong);
     }
@@ -108,11 +98,7 @@ fn check_sealed(steps: &str, samples: &str, wrong: &str) {
             NodeSample {
                 life: text.trim_end_matches(['s', 'q']).parse().unwrap(),
                 sealed: text.ends_with('s'),
-                state: if text.ends_with('q') {
-                    NodeState::Quarantined
-                } else {
-                    sample.state
-                },
+                state: if text.ends_with('q') { NodeState::Quarantined } else { sample.state },
                 ..sample
             }
         })
@@ -148,40 +134,16 @@ fn sealed_finds_unsealed_nodes_without_unseal_request() {
 fn sealed_finds_responses_of_sealed_nodes() {
     let unknown = "2 unseal -> unknown; 2 seal; 2 get 7 stale -> i9";
     for (steps, samples, wrong) in [
-        (
-            "1 seal; 1 get 7 stale -> i9",
-            "",
-            "node 1 answered operation 1 after",
-        ),
-        (
-            "1 seal; 2 get 7 -> i9",
-            "",
-            "node 2 answered operation 1 after",
-        ),
-        (
-            "1 seal; 2 put 7 =1 -> i9",
-            "",
-            "node 2 answered operation 1 after",
-        ),
+        ("1 seal; 1 get 7 stale -> i9", "", "node 1 answered operation 1 after"),
+        ("1 seal; 2 get 7 -> i9", "", "node 2 answered operation 1 after"),
+        ("1 seal; 2 put 7 =1 -> i9", "", "node 2 answered operation 1 after"),
         ("1 seal; 2 get 7 stale -> i9", "", ""),
         ("1 seal; 2 unseal; 2 get 7 -> i9", "", ""),
         // A slow response does not hide later ones.
-        (
-            "1 seal; 1 get 7 to=1000 -> i9; 1 get 7 -> i9; 1 unseal",
-            "",
-            "answered operation 2",
-        ),
-        (
-            "1 seal -> unknown; 2 get 7 stale -> i9",
-            "1s 1s 1s 1s",
-            "while it reported being sealed",
-        ),
+        ("1 seal; 1 get 7 to=1000 -> i9; 1 get 7 -> i9; 1 unseal", "", "answered operation 2"),
+        ("1 seal -> unknown; 2 get 7 stale -> i9", "1s 1s 1s 1s", "while it reported being sealed"),
         ("1 seal -> unknown; 2 get 7 stale -> i9", "1 1s 1s 1s", ""),
-        (
-            "2 unseal -> unknown; 2 get 7 stale -> i9",
-            "1s 1s 1s 1s",
-            "",
-        ),
+        ("2 unseal -> unknown; 2 get 7 stale -> i9", "1s 1s 1s 1s", ""),
         // An unseal with unknown outcome may still take effect, unless its process has ended.
         (unknown, "1 1@12 1@18", ""),
         (unknown, "1 1@12 2@18", "answered operation 2"),

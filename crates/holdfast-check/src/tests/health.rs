@@ -31,18 +31,12 @@ fn digests_finds_different_states_at_one_index() {
         digests_of(samples.to_vec())
     };
     expect(&with("ab"), "");
-    expect(
-        &with("cd"),
-        "nodes 1 and 3 have different states at index 100",
-    );
+    expect(&with("cd"), "nodes 1 and 3 have different states at index 100");
     assert_eq!(digests_of(Vec::new()).ruling, Ruling::Inconclusive);
 }
 
 fn digests_of(samples: Vec<NodeSample>) -> crate::Verdict {
-    digests(&History {
-        samples,
-        ..History::default()
-    })
+    digests(&History { samples, ..History::default() })
 }
 
 #[test]
@@ -51,10 +45,7 @@ fn coverage_is_inconclusive_below_claimed_counts() {
     history.faults = vec![kill(true), kill(false)];
     let missing = |claims: &Claims| {
         let verdict = coverage(&history, claims);
-        assert_eq!(
-            verdict.ruling == Ruling::Inconclusive,
-            !verdict.violations.is_empty()
-        );
+        assert_eq!(verdict.ruling == Ruling::Inconclusive, !verdict.violations.is_empty());
         verdict.violations.len()
     };
     let claims = |operations, leader_changes, kills| Claims {
@@ -65,13 +56,8 @@ fn coverage_is_inconclusive_below_claimed_counts() {
     };
     assert_eq!(missing(&claims(100, 0, 1)), 0);
     assert_eq!(missing(&claims(10_000, 1, 2)), 3);
-    let more = Claims {
-        seals: 1,
-        revocations: 1,
-        follower_reads: 1,
-        local_reads: 1,
-        ..Claims::default()
-    };
+    let more =
+        Claims { seals: 1, revocations: 1, follower_reads: 1, local_reads: 1, ..Claims::default() };
     assert_eq!(missing(&more), 4);
 }
 
@@ -110,17 +96,13 @@ fn liveness_finds_low_throughput() {
     let without = |from: u64, to: u64| {
         let mut history = recovering(1);
         let gap = from * SECOND..to * SECOND;
-        history
-            .operations
-            .retain(|op| !gap.contains(&op.invoked_ns));
+        history.operations.retain(|op| !gap.contains(&op.invoked_ns));
         history
     };
     // A stall is no violation if throughput recovers before the end.
     judge(&without(13, 17), true);
     let mut at_once = without(13, 17);
-    at_once
-        .operations
-        .retain(|op| op.invoked_ns < 35 * SECOND / 2);
+    at_once.operations.retain(|op| op.invoked_ns < 35 * SECOND / 2);
     judge(&at_once, false);
     // No client gets a response, so none sends another request.
     let mut hangs = without(13, 20);
@@ -129,20 +111,14 @@ fn liveness_finds_low_throughput() {
     hangs.load_until_ns = Some(13 * SECOND);
     judge(&hangs, true);
     let mut refuses = recovering(1);
-    let late = refuses
-        .operations
-        .iter_mut()
-        .filter(|op| op.invoked_ns >= 12 * SECOND);
+    let late = refuses.operations.iter_mut().filter(|op| op.invoked_ns >= 12 * SECOND);
     late.for_each(|op| op.outcome = Outcome::Unavailable);
     judge(&refuses, false);
 }
 
 #[test]
 fn liveness_finds_unavailable_and_lagging_nodes() {
-    let bounds = LivenessBounds {
-        first_write_ms: 2_000,
-        throughput_percent: 50,
-    };
+    let bounds = LivenessBounds { first_write_ms: 2_000, throughput_percent: 50 };
     let judge = |change: fn(&mut History), wrong: &str| {
         let mut history = recovering(1);
         change(&mut history);
@@ -165,14 +141,9 @@ fn liveness_finds_unavailable_and_lagging_nodes() {
         },
         "node 2 had applied only up to index 150 at the end",
     );
-    judge(
-        |down| down.samples[2].state = NodeState::Down,
-        "node 3 is down at the end",
-    );
-    for change in [
-        |run: &mut History| run.faults.clear(),
-        |run: &mut History| run.healed_ns = None,
-    ] {
+    judge(|down| down.samples[2].state = NodeState::Down, "node 3 is down at the end");
+    for change in [|run: &mut History| run.faults.clear(), |run: &mut History| run.healed_ns = None]
+    {
         let mut history = recovering(1);
         change(&mut history);
         assert_eq!(liveness(&history, bounds).ruling, Ruling::Inconclusive);

@@ -12,11 +12,7 @@ mod writes;
 #[test]
 fn correct_histories_pass_every_checker() {
     for seed in 0..60 {
-        let shape = Shape {
-            unknown: seed % 4 * 20,
-            indexes: seed % 5 != 0,
-            ..Shape::default()
-        };
+        let shape = Shape { unknown: seed % 4 * 20, indexes: seed % 5 != 0, ..Shape::default() };
         let history = correct(shape, seed);
         let verdicts = judge_all(&history, &Claims::default(), LivenessBounds::default());
         for verdict in &verdicts {
@@ -36,32 +32,18 @@ fn correct_histories_pass_every_checker() {
 
 #[test]
 fn verdicts_follow_the_list_of_checkers() {
-    let verdicts = judge_all(
-        &History::default(),
-        &Claims::default(),
-        LivenessBounds::default(),
-    );
-    let names: Vec<&str> = verdicts
-        .iter()
-        .map(|verdict| verdict.checker.as_str())
-        .collect();
+    let verdicts = judge_all(&History::default(), &Claims::default(), LivenessBounds::default());
+    let names: Vec<&str> = verdicts.iter().map(|verdict| verdict.checker.as_str()).collect();
     let listed: Vec<&str> = CHECKERS.iter().map(|(name, _)| *name).collect();
     assert_eq!(names, listed[..names.len()]);
     assert_eq!(listed[names.len()..], ["canaries", "nonces"]);
-    assert_eq!(
-        overall(&verdicts),
-        Ruling::Inconclusive,
-        "an empty run does not pass"
-    );
+    assert_eq!(overall(&verdicts), Ruling::Inconclusive, "an empty run does not pass");
     assert_eq!(overall(&[]), Ruling::Inconclusive);
 }
 
 #[test]
 fn history_round_trips_through_ndjson() {
-    let shape = Shape {
-        unknown: 100,
-        ..Shape::default()
-    };
+    let shape = Shape { unknown: 100, ..Shape::default() };
     let history = correct(shape, 4);
     let text = history.to_ndjson();
     assert_eq!(History::from_ndjson(&text).unwrap(), history);
@@ -85,10 +67,7 @@ fn parse_errors_name_line_and_field_but_not_content() {
     ] {
         let error = History::from_ndjson(&format!("{good}{bad}\n")).unwrap_err();
         let text = format!("{error} {error:?}");
-        assert!(
-            text.starts_with("line 3") && text.contains(expected),
-            "{text}"
-        );
+        assert!(text.starts_with("line 3") && text.contains(expected), "{text}");
         assert!(!text.contains("hunter2"), "{text}");
     }
     assert_eq!(History::from_ndjson("{").unwrap_err().line, 1);

@@ -89,18 +89,9 @@ fn lists_with_missing_or_unwritten_names_are_found() {
 fn phantoms_finds_unwritten_and_refused_values() {
     for (steps, wrong) in [
         ("1 put 7 =1 -> unknown; 2 get 7 stale -> i9 v1 =1", ""),
-        (
-            "1 put 7 =1 cas=0 -> mismatch; 2 get 7 stale -> i9 v1 =1",
-            "which was refused",
-        ),
-        (
-            "1 put 7 =1 -> unknown; 2 get 7 stale -> i9 v1 =2",
-            "never written",
-        ),
-        (
-            "2 get 7 stale -> i9 v1 =1; 1 put 7 =1 -> i9 v1",
-            "before that write started",
-        ),
+        ("1 put 7 =1 cas=0 -> mismatch; 2 get 7 stale -> i9 v1 =1", "which was refused"),
+        ("1 put 7 =1 -> unknown; 2 get 7 stale -> i9 v1 =2", "never written"),
+        ("2 get 7 stale -> i9 v1 =1; 1 put 7 =1 -> i9 v1", "before that write started"),
     ] {
         expect(&phantoms(&history(steps)), wrong);
     }

@@ -27,10 +27,7 @@ fn durability_finds_writes_missing_from_logs() {
     expect(&replaced, "different committed entry at index 6");
     let without_index = judged(|history| {
         let is_put = |action: &Action| matches!(action, Action::Put { .. });
-        let mut puts = history
-            .operations
-            .iter_mut()
-            .filter(|op| is_put(&op.action));
+        let mut puts = history.operations.iter_mut().filter(|op| is_put(&op.action));
         if let Some(Outcome::Ok(seen)) = puts.find(|op| op.is_ok()).map(|op| &mut op.outcome) {
             seen.index = None;
         }
@@ -102,28 +99,16 @@ fn durability_checks_old_versions() {
     for (steps, read, wrong) in [
         (newer(0), "i9 v1 =1", ""),
         (newer(0), "i9 v1 =2", "operation 2 read a different value"),
-        (
-            newer(0),
-            "i9 v1",
-            "version 1 of acknowledged write 0 is lost",
-        ),
+        (newer(0), "i9 v1", "version 1 of acknowledged write 0 is lost"),
         // Only the latest version was deleted.
         (newer(0) + "; 1 delete 7 -> i3", "i9", "is lost"),
-        (
-            "1 put 7 =1 -> i1 v1; 1 delete 7 -> unknown".to_owned(),
-            "i9",
-            "",
-        ),
+        ("1 put 7 =1 -> i1 v1; 1 delete 7 -> unknown".to_owned(), "i9", ""),
         // Ten versions are kept.
         (newer(8), "i9", "is lost"),
         (newer(9), "i9", ""),
         // A write with unknown outcome may have created a version that was never acknowledged.
         (newer(8) + "; 1 put 7 =50 -> unknown", "i9", ""),
-        (
-            "1 put 8 =1 -> i1 v1; 1 put 7 =9 -> unknown".to_owned(),
-            "i9 v1 =9",
-            "",
-        ),
+        ("1 put 8 =1 -> i1 v1; 1 put 7 =9 -> unknown".to_owned(), "i9 v1 =9", ""),
         ("1 put 7 =9 -> unavailable".to_owned(), "i9 v1 =9", unknown),
         ("1 put 7 =9 -> i5 v2".to_owned(), "i9 v1 =9", unknown),
     ] {
@@ -141,18 +126,9 @@ fn durability_checks_old_versions() {
 #[test]
 fn duplicates_finds_repeated_values_and_extra_versions() {
     for (steps, wrong) in [
-        (
-            "1 put 7 =1 -> i6 v2; 2 get 7 -> i5 v1 =1",
-            "was applied twice",
-        ),
-        (
-            "1 put 7 =1 -> i6 v2",
-            "version 1 exists, but no write can have created it",
-        ),
-        (
-            "1 put 7 =1 -> i6 v1; 1 put 8 =2 -> i6 v1",
-            "both acknowledged at index 6",
-        ),
+        ("1 put 7 =1 -> i6 v2; 2 get 7 -> i5 v1 =1", "was applied twice"),
+        ("1 put 7 =1 -> i6 v2", "version 1 exists, but no write can have created it"),
+        ("1 put 7 =1 -> i6 v1; 1 put 8 =2 -> i6 v1", "both acknowledged at index 6"),
     ] {
         expect(&duplicates(&history(steps)), wrong);
     }
@@ -161,18 +137,9 @@ fn duplicates_finds_repeated_values_and_extra_versions() {
 #[test]
 fn cas_finds_double_acceptance_and_wrong_versions() {
     for (steps, wrong) in [
-        (
-            "1 put 7 =1 cas=0 -> i5 v1; 2 put 7 =2 cas=0 -> i6 v1",
-            "one of them is lost",
-        ),
-        (
-            "1 put 7 =1 -> i5 v1; 2 put 7 =2 -> i6 v1",
-            "one of them is lost",
-        ),
-        (
-            "1 put 7 =1 cas=0 -> i5 v2",
-            "required version 0 but created version 2",
-        ),
+        ("1 put 7 =1 cas=0 -> i5 v1; 2 put 7 =2 cas=0 -> i6 v1", "one of them is lost"),
+        ("1 put 7 =1 -> i5 v1; 2 put 7 =2 -> i6 v1", "one of them is lost"),
+        ("1 put 7 =1 cas=0 -> i5 v2", "required version 0 but created version 2"),
     ] {
         expect(&cas(&history(steps)), wrong);
     }

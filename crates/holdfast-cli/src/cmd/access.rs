@@ -42,17 +42,9 @@ impl Access {
         let policies: Vec<_> = items("policies").iter().map(policy).collect();
         out.table(&["Policy", "Capabilities", "Rule"], &policies)?;
         for (name, headings, fields) in [
-            (
-                "logins",
-                &["User or role", "Type", "Path", "Policies"][..],
-                "name type path",
-            ),
+            ("logins", &["User or role", "Type", "Path", "Policies"][..], "name type path"),
             ("identities", &["Identity", "Type", "Policies"], "name type"),
-            (
-                "tokens",
-                &["Token", "Accessor", "Policies"],
-                "display_name accessor",
-            ),
+            ("tokens", &["Token", "Accessor", "Policies"], "display_name accessor"),
         ] {
             let row = |one: &Json| {
                 let cells = fields.split(' ').map(|field| plain_text(&one[field]));

@@ -83,15 +83,10 @@ impl Agent {
 
     /// Flags override environment variables, which override the configuration.
     fn log(self, configured: &LogSettings, dialect: Dialect) -> Result<LogSettings, Failure> {
-        let level = dialect
-            .variable("LOG_LEVEL")
-            .map(|name| log_level(&name))
-            .transpose();
+        let level = dialect.variable("LOG_LEVEL").map(|name| log_level(&name)).transpose();
         let level = level.map_err(|why| Failure::local(format!("VAULT_LOG_LEVEL {why}")))?;
         let format = self.log_format.or_else(|| dialect.variable("LOG_FORMAT"));
-        let file = self
-            .log_file
-            .or_else(|| dialect.variable("LOG_FILE").map(PathBuf::from));
+        let file = self.log_file.or_else(|| dialect.variable("LOG_FILE").map(PathBuf::from));
         Ok(LogSettings {
             level: self.log_level.or(level).or(configured.level),
             is_json: format.map_or(configured.is_json, |name| name.eq_ignore_ascii_case("json")),
@@ -111,13 +106,9 @@ fn connection(global: Global) -> Result<Connection, Failure> {
     let headers = crate::input::text_pairs(&global.request_header, "--request-header")?;
     let headers = headers.into_iter();
     let headers = headers.filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())));
-    let timeout = dialect
-        .variable("CLIENT_TIMEOUT")
-        .map(|text| log_duration(&text));
+    let timeout = dialect.variable("CLIENT_TIMEOUT").map(|text| log_duration(&text));
     let timeout = timeout.transpose();
-    let retries = dialect
-        .variable("MAX_RETRIES")
-        .map(|text| text.parse::<u32>());
+    let retries = dialect.variable("MAX_RETRIES").map(|text| text.parse::<u32>());
     let retries = retries.transpose();
     Ok(Connection {
         timeout: timeout.map_err(|why| Failure::local(format!("VAULT_CLIENT_TIMEOUT {why}")))?,

@@ -62,17 +62,12 @@ impl Approvals {
                 return if session.out.is_json() {
                     session.out.json(&json!({ "data": { "keys": [] } }))
                 } else {
-                    session
-                        .out
-                        .line("No requests are waiting for your approval.")
+                    session.out.line("No requests are waiting for your approval.")
                 };
             }
             answer => answer?,
         };
-        let warnings = response
-            .body
-            .iter()
-            .filter_map(|body| body["warnings"].as_array());
+        let warnings = response.body.iter().filter_map(|body| body["warnings"].as_array());
         for warning in warnings.flatten() {
             print_stderr(&format!("warning: {}", plain_text(warning)));
         }
@@ -94,15 +89,7 @@ impl Approvals {
             ]
         };
         let rows: Vec<_> = response.keys().into_iter().map(row).collect();
-        let headings = [
-            "Who",
-            "Operation",
-            "Path",
-            "Parameters",
-            "Needs",
-            "Until (UTC)",
-            "Id",
-        ];
+        let headings = ["Who", "Operation", "Path", "Parameters", "Needs", "Until (UTC)", "Id"];
         session.out.records(&headings, &rows)
     }
 }
@@ -143,9 +130,7 @@ impl Reject {
         let body = json!({ "accessor": self.id });
         let request = Request::post("sys/control-group/reject", body);
         session.call(request).await?;
-        session
-            .out
-            .done("Rejected. The request will not be executed.")
+        session.out.done("Rejected. The request will not be executed.")
     }
 }
 
@@ -175,10 +160,8 @@ impl Elevate {
     /// Warns if the caller's own token ends clearly before the time that was asked for.
     async fn warn_of_end(&self, session: &Session) {
         let request = Request::get("auth/token/lookup-self");
-        let (Ok(asked), Ok(own)) = (
-            parse_duration(&self.time),
-            session.client.call(request).await,
-        ) else {
+        let (Ok(asked), Ok(own)) = (parse_duration(&self.time), session.client.call(request).await)
+        else {
             return;
         };
         let field = |name: &str| own.data().and_then(|data| data.get(name));

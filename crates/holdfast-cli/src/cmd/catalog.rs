@@ -48,12 +48,7 @@ impl Plugin {
         let (kind, name, field, version) = match self {
             Self::List { kind, detailed } => return list(session, kind.as_deref(), detailed).await,
             Self::External(command) => return command.run(session).await,
-            Self::Info {
-                kind,
-                name,
-                field,
-                version,
-            } => (kind, name, field, version),
+            Self::Info { kind, name, field, version } => (kind, name, field, version),
         };
         let mut request = Request::get(&format!("{CATALOG}/{kind}/{name}"));
         if let Some(version) = version {
@@ -81,9 +76,7 @@ async fn list(session: &Session, kind: Option<&str>, detailed: bool) -> Result<(
     let is_listed = |own: &str| kind.is_none_or(|kind| kind == own);
     let data = data_of(&response);
     let plugins = elements(&data["detailed"]).iter();
-    let plugins: Vec<_> = plugins
-        .filter(|plugin| is_listed(&cell(&plugin["type"])))
-        .collect();
+    let plugins: Vec<_> = plugins.filter(|plugin| is_listed(&cell(&plugin["type"]))).collect();
     if session.out.is_json() {
         let mut catalog = json!({ "details": plugins });
         for kind in TYPES.into_iter().filter(|kind| is_listed(kind)) {
@@ -104,9 +97,7 @@ async fn list(session: &Session, kind: Option<&str>, detailed: bool) -> Result<(
         plugin["container"] = (!cell(&plugin["oci_image"]).is_empty()).into();
         cells(&plugin, names)
     };
-    session
-        .out
-        .table(headings, &plugins.into_iter().map(row).collect::<Vec<_>>())
+    session.out.table(headings, &plugins.into_iter().map(row).collect::<Vec<_>>())
 }
 
 pub(crate) async fn version_history(session: &Session) -> Result<(), Failure> {
@@ -116,14 +107,9 @@ pub(crate) async fn version_history(session: &Session) -> Result<(), Failure> {
     }
     let data = data_of(&response);
     let row = |version: String| {
-        let times = cells(
-            &data["key_info"][&version],
-            "timestamp_installed build_date",
-        );
+        let times = cells(&data["key_info"][&version], "timestamp_installed build_date");
         [vec![version], times].concat()
     };
     let rows: Vec<_> = response.keys().into_iter().map(row).collect();
-    session
-        .out
-        .table(&["Version", "Installation Time", "Build Date"], &rows)
+    session.out.table(&["Version", "Installation Time", "Build Date"], &rows)
 }

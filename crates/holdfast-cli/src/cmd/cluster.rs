@@ -60,12 +60,7 @@ pub(crate) struct Certs {
     #[arg(long, value_name = "NAME")]
     name: String,
     /// Create certificates for nodes 1 to COUNT.
-    #[arg(
-        long,
-        value_name = "COUNT",
-        required_unless_present = "node",
-        conflicts_with = "node"
-    )]
+    #[arg(long, value_name = "COUNT", required_unless_present = "node", conflicts_with = "node")]
     nodes: Option<u64>,
     /// Create a certificate for node N, also valid for its API on these hosts. Can be repeated.
     #[arg(long, value_name = "N[=HOST,...]")]
@@ -115,14 +110,8 @@ pub(crate) async fn invite(
     })?;
     let voters = members.iter().filter(|member| member["voter"] == true);
     let adds_voter = body["standby"] != true && body["replaces"].is_null();
-    let warning = if adds_voter {
-        advice(voters.count() + 1)
-    } else {
-        ""
-    };
-    let made = session
-        .call(Request::post("sys/cluster/invite", body))
-        .await?;
+    let warning = if adds_voter { advice(voters.count() + 1) } else { "" };
+    let made = session.call(Request::post("sys/cluster/invite", body)).await?;
     let mut made = made.body.unwrap_or_default()["data"].clone();
     let token = made["token"].as_str().unwrap_or_default();
     let join = address.strip_prefix("https://").unwrap_or(address);
@@ -188,21 +177,12 @@ impl Certs {
     fn requested_nodes(&self) -> Result<Vec<NodeRequest>, Failure> {
         let mut nodes: Vec<NodeRequest> = match self.nodes {
             Some(count) => (1..=count.min(NODES_MAX as u64 + 1))
-                .map(|id| NodeRequest {
-                    id,
-                    hosts: Vec::new(),
-                })
+                .map(|id| NodeRequest { id, hosts: Vec::new() })
                 .collect(),
-            None => self
-                .node
-                .iter()
-                .map(|text| parse(text))
-                .collect::<Result<_, _>>()?,
+            None => self.node.iter().map(|text| parse(text)).collect::<Result<_, _>>()?,
         };
         if nodes.is_empty() || nodes.len() > NODES_MAX {
-            return Err(Failure::local(format!(
-                "a cluster has 1 to {NODES_MAX} nodes"
-            )));
+            return Err(Failure::local(format!("a cluster has 1 to {NODES_MAX} nodes")));
         }
         for node in &mut nodes {
             node.hosts.extend(self.hosts.iter().cloned());
@@ -232,14 +212,8 @@ fn parse(text: &str) -> Result<NodeRequest, Failure> {
     let (id, hosts) = text.split_once('=').unwrap_or((text, ""));
     let id = id.trim().parse().ok().filter(|id| *id > 0);
     let id = id.ok_or_else(|| Failure::local("--node takes N or N=HOST,HOST, with N from 1"))?;
-    let hosts = hosts
-        .split(',')
-        .map(str::trim)
-        .filter(|host| !host.is_empty());
-    Ok(NodeRequest {
-        id,
-        hosts: hosts.map(str::to_owned).collect(),
-    })
+    let hosts = hosts.split(',').map(str::trim).filter(|host| !host.is_empty());
+    Ok(NodeRequest { id, hosts: hosts.map(str::to_owned).collect() })
 }
 
 fn cert_file(directory: &Path, id: u64) -> PathBuf {
@@ -278,9 +252,7 @@ mod tests {
             hosts: vec!["localhost".to_owned()],
             out: directory.to_owned(),
         };
-        certs
-            .run(Output::new(true, Dialect::Holdfast))
-            .map_err(|failure| failure.text)
+        certs.run(Output::new(true, Dialect::Holdfast)).map_err(|failure| failure.text)
     }
 
     #[test]
@@ -288,17 +260,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let directory = dir.path().join("certs");
         certs(&directory, Some(2), &[]).unwrap();
-        for (file, mode) in [
-            ("ca.key", 0o600),
-            ("ca.pem", 0o644),
-            ("node-2.key", 0o600),
-            ("node-2.pem", 0o644),
-        ] {
-            let found = std::fs::metadata(directory.join(file))
-                .unwrap()
-                .permissions()
-                .mode()
-                & 0o777;
+        for (file, mode) in
+            [("ca.key", 0o600), ("ca.pem", 0o644), ("node-2.key", 0o600), ("node-2.pem", 0o644)]
+        {
+            let found =
+                std::fs::metadata(directory.join(file)).unwrap().permissions().mode() & 0o777;
             assert_eq!(found, mode, "{file}");
         }
         let authority = std::fs::read(directory.join("ca.pem")).unwrap();
@@ -330,16 +296,9 @@ mod tests {
         for bad in ["", "0", "x", "-1", "=h"] {
             assert!(parse(bad).is_err(), "{bad}");
         }
-        let expected = NodeRequest {
-            id: 2,
-            hosts: vec!["a".to_owned(), "b".to_owned()],
-        };
+        let expected = NodeRequest { id: 2, hosts: vec!["a".to_owned(), "b".to_owned()] };
         assert_eq!(parse("2=a, b").ok().unwrap(), expected);
         let dir = tempfile::tempdir().unwrap();
-        assert!(
-            certs(dir.path(), Some(10_000), &[])
-                .unwrap_err()
-                .contains("1 to")
-        );
+        assert!(certs(dir.path(), Some(10_000), &[]).unwrap_err().contains("1 to"));
     }
 }

@@ -86,10 +86,7 @@ impl SettingsArgs {
             print_stderr(&warning);
             confirm("Change it anyway?", self.yes)?;
             changes.insert("allow_lockout".to_owned(), true.into());
-            result = session
-                .client
-                .call(Request::post(PATH, changes.into()))
-                .await;
+            result = session.client.call(Request::post(PATH, changes.into())).await;
         }
         let settings = data_of(&session.answered(PATH, result).await?);
         if session.out.is_json() {

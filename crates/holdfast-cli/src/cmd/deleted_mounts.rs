@@ -44,10 +44,8 @@ pub(crate) struct Purge {
 impl Undelete {
     pub(super) async fn run(self, session: &Session, table: Table) -> Result<(), Failure> {
         let route = format!("{}/{}", table.deleted_route, self.path.trim_matches('/'));
-        let request = Request::post(
-            &route,
-            without_nulls(&json!({ "to": self.to, "id": self.id })).into(),
-        );
+        let request =
+            Request::post(&route, without_nulls(&json!({ "to": self.to, "id": self.id })).into());
         let (mut state, mut since) = (String::new(), Instant::now());
         let response = loop {
             // The server waits some seconds before it gives this answer.
@@ -101,15 +99,8 @@ pub(super) async fn list(session: &Session, table: Table) -> Result<(), Failure>
     if deleted.mounts.is_empty() {
         return session.out.line("No deleted mount is retained.");
     }
-    let row = |one: DeletedMount| {
-        vec![
-            one.path,
-            one.kind,
-            one.deletion_time,
-            one.purge_time,
-            one.id,
-        ]
-    };
+    let row =
+        |one: DeletedMount| vec![one.path, one.kind, one.deletion_time, one.purge_time, one.id];
     session.out.records(
         &["Path", "Type", "Deleted", "Retained until", "ID"],
         &Vec::from_iter(deleted.mounts.into_iter().map(row)),

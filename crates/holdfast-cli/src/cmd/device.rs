@@ -99,11 +99,7 @@ impl Invite {
             "server_authority": session.authority().map(String::from_utf8_lossy),
         });
         let path = format!("{mount}/invite/{}", self.name);
-        let made = match session
-            .client
-            .call(Request::post(&path, body.clone()))
-            .await
-        {
+        let made = match session.client.call(Request::post(&path, body.clone())).await {
             Err(error) if error.status() == Some(404) => {
                 let method = json!({ "type": "device" });
                 let enable = format!("sys/{mount}");
@@ -188,9 +184,7 @@ async fn list(session: &Session, mount: &str) -> Result<(), Failure> {
     loop {
         let last = all.keys().next_back().cloned().unwrap_or_default();
         let request = Request::list(&format!("{mount}/devices"));
-        let request = request
-            .query("after", last)
-            .query("limit", PAGE.to_string());
+        let request = request.query("after", last).query("limit", PAGE.to_string());
         let Some(found) = optional(session.client.call(request).await)? else {
             break;
         };
@@ -207,16 +201,10 @@ async fn list(session: &Session, mount: &str) -> Result<(), Failure> {
         return session.out.json(&all.into());
     }
     if all.is_empty() {
-        return session
-            .out
-            .line("There are no devices: `holdfast device invite NAME`.");
+        return session.out.line("There are no devices: `holdfast device invite NAME`.");
     }
     let row = |(name, one): (&String, &Json)| {
-        let key = if one["hardware_bound"] == true {
-            "TPM"
-        } else {
-            ""
-        };
+        let key = if one["hardware_bound"] == true { "TPM" } else { "" };
         vec![
             name.clone(),
             plain_text(&one["owner"]),
@@ -227,14 +215,7 @@ async fn list(session: &Session, mount: &str) -> Result<(), Failure> {
         ]
     };
     let rows: Vec<_> = all.iter().map(row).collect();
-    let headings = [
-        "Name",
-        "Owner",
-        "State",
-        "Last login (UTC)",
-        "Expires (UTC)",
-        "Key",
-    ];
+    let headings = ["Name", "Owner", "State", "Last login (UTC)", "Expires (UTC)", "Key"];
     session.out.table(&headings, &rows)
 }
 

@@ -88,10 +88,9 @@ async fn register(session: &Session, command: Register) -> Result<(), Failure> {
     });
     let request = Request::post(&format!("{CATALOG}/{name}"), body);
     session.call(request).await?;
-    session.out.success(
-        &format!("Registered the plugin {name}."),
-        &format!("Registered plugin: {name}"),
-    )
+    session
+        .out
+        .success(&format!("Registered the plugin {name}."), &format!("Registered plugin: {name}"))
 }
 
 async fn deregister(session: &Session, named: Named) -> Result<(), Failure> {

@@ -21,26 +21,12 @@ pub(super) fn run(command: GamedayCommand, global: Global) -> Result<ExitCode, F
     let flags: [(&str, Option<OsString>); 6] = [
         ("HOLDFAST_CACERT", global.ca_cert.clone().map(Into::into)),
         ("HOLDFAST_CAPATH", global.ca_path.clone().map(Into::into)),
-        (
-            "HOLDFAST_CLIENT_CERT",
-            global.client_cert.clone().map(Into::into),
-        ),
-        (
-            "HOLDFAST_CLIENT_KEY",
-            global.client_key.clone().map(Into::into),
-        ),
-        (
-            "HOLDFAST_TLS_SERVER_NAME",
-            global.tls_server_name.clone().map(Into::into),
-        ),
-        (
-            "HOLDFAST_SKIP_VERIFY",
-            global.skip_verify.then(|| "true".into()),
-        ),
+        ("HOLDFAST_CLIENT_CERT", global.client_cert.clone().map(Into::into)),
+        ("HOLDFAST_CLIENT_KEY", global.client_key.clone().map(Into::into)),
+        ("HOLDFAST_TLS_SERVER_NAME", global.tls_server_name.clone().map(Into::into)),
+        ("HOLDFAST_SKIP_VERIFY", global.skip_verify.then(|| "true".into())),
     ];
-    let environment = flags
-        .into_iter()
-        .filter_map(|(name, value)| Some((name, value?)));
+    let environment = flags.into_iter().filter_map(|(name, value)| Some((name, value?)));
     let session = Session::open(global).map_err(|failure| failure.with_code(code))?;
     run_in(session, true, async |session| {
         let tool = Invocation {
@@ -50,7 +36,6 @@ pub(super) fn run(command: GamedayCommand, global: Global) -> Result<ExitCode, F
             prefers_shell: false,
         };
         let done = Box::pin(command.run(&tool)).await;
-        done.map(ExitCode::from)
-            .map_err(|why| Failure::new(code, format!("{why:#}")))
+        done.map(ExitCode::from).map_err(|why| Failure::new(code, format!("{why:#}")))
     })
 }

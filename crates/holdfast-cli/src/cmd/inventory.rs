@@ -69,14 +69,7 @@ impl Inventory {
         if items.is_empty() {
             return out.line("No matching secrets. Only mounts of KV version 2 are examined.");
         }
-        let headings = [
-            "Path",
-            "Owner",
-            "Class",
-            "Changed",
-            "Change by",
-            "Last read",
-        ];
+        let headings = ["Path", "Owner", "Class", "Changed", "Change by", "Last read"];
         let rows: Vec<_> = items.iter().map(|item| item.row(now)).collect();
         out.table(&headings, &rows)?;
         out.line("\nReads of the last five minutes may be missing.")
@@ -91,9 +84,8 @@ impl Inventory {
         }
         let mut found = Vec::new();
         for prefix in super::namespace::prefixes(session, self.child_namespaces).await? {
-            let answer = session
-                .call(Request::get(&format!("{prefix}sys/internal/ui/mounts")))
-                .await?;
+            let answer =
+                session.call(Request::get(&format!("{prefix}sys/internal/ui/mounts"))).await?;
             let mounts = answer.data().and_then(|data| data["secret"].as_object());
             let is_versioned =
                 |mount: &Json| mount["type"] == "kv" && mount["options"]["version"] == "2";
@@ -130,9 +122,7 @@ async fn read(
             Err(error) if error.status() == Some(404) => return Ok(()),
             Err(error) if error.status() == Some(403) => {
                 let path = location.shown();
-                print_stderr(&format!(
-                    "warning: left out {path}: the token needs \"scan\" on it"
-                ));
+                print_stderr(&format!("warning: left out {path}: the token needs \"scan\" on it"));
                 return Ok(());
             }
             Err(error) => return Err(error.into()),
@@ -178,11 +168,7 @@ impl Item {
             },
         };
         let change_by = self.change_by.map_or_else(String::new, |time| {
-            let late = if self.is_overdue(now) {
-                ", overdue"
-            } else {
-                ""
-            };
+            let late = if self.is_overdue(now) { ", overdue" } else { "" };
             format!("{}{late}", time.date())
         });
         vec![

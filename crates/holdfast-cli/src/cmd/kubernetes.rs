@@ -118,10 +118,9 @@ impl Kubernetes {
             Self::Webhook(webhook) => {
                 let certificate = match (webhook.cert_file, webhook.key_file) {
                     (Some(certificate), Some(key)) => Certificate::Files { certificate, key },
-                    _ => Certificate::Own {
-                        api: webhook.account.api_server()?,
-                        name: webhook.name,
-                    },
+                    _ => {
+                        Certificate::Own { api: webhook.account.api_server()?, name: webhook.name }
+                    }
                 };
                 let defaults = Defaults {
                     connection,

@@ -95,17 +95,10 @@ impl Revoke {
     fn route(&self) -> (String, Json) {
         let prefix = self.id.trim_matches('/');
         match (self.prefix, self.force) {
-            (false, _) => (
-                "sys/leases/revoke".to_owned(),
-                json!({ "lease_id": self.id }),
-            ),
+            (false, _) => ("sys/leases/revoke".to_owned(), json!({ "lease_id": self.id })),
             (true, false) => (format!("sys/leases/revoke-prefix/{prefix}"), json!({})),
             (true, true) => {
-                let body = if self.removed {
-                    json!({ "removed": true })
-                } else {
-                    json!({})
-                };
+                let body = if self.removed { json!({ "removed": true }) } else { json!({}) };
                 (format!("sys/leases/revoke-force/{prefix}"), body)
             }
         }
@@ -154,13 +147,7 @@ mod tests {
     #[test]
     fn revoke_flags_select_the_route() {
         let route = |prefix, force, removed| {
-            let revoke = Revoke {
-                id: "db/creds/".to_owned(),
-                prefix,
-                force,
-                removed,
-                sync: false,
-            };
+            let revoke = Revoke { id: "db/creds/".to_owned(), prefix, force, removed, sync: false };
             revoke.route()
         };
         let one = json!({ "lease_id": "db/creds/" });
@@ -177,13 +164,8 @@ mod tests {
     #[test]
     fn result_says_how_many_leases_there_were() {
         let result = |force, count| {
-            let revoke = Revoke {
-                id: "db".to_owned(),
-                prefix: true,
-                force,
-                removed: false,
-                sync: false,
-            };
+            let revoke =
+                Revoke { id: "db".to_owned(), prefix: true, force, removed: false, sync: false };
             revoke.result(count)
         };
         assert_eq!(result(false, Some(40)), "Revoked 40 leases below db");

@@ -197,9 +197,7 @@ impl Login {
         let mut fields = input::credentials(&self.args)?;
         let default = match self.method {
             Method::Approle if !fields.contains_key("role_id") => {
-                return Err(Failure::local(
-                    "approle needs role_id=ID and usually secret_id=ID",
-                ));
+                return Err(Failure::local("approle needs role_id=ID and usually secret_id=ID"));
             }
             Method::Github if !fields.contains_key("token") => {
                 let given = dialect.variable("AUTH_GITHUB_TOKEN");
@@ -234,16 +232,10 @@ impl Login {
         response: &Response,
         fields: &Map<String, Json>,
     ) -> Result<(), Failure> {
-        let stored = (!self.no_store)
-            .then(|| store(token, session.dialect()))
-            .transpose()?;
-        let overridden = stored
-            .as_ref()
-            .and_then(|_| overriding_variable(session.dialect()));
+        let stored = (!self.no_store).then(|| store(token, session.dialect())).transpose()?;
+        let overridden = stored.as_ref().and_then(|_| overriding_variable(session.dialect()));
         if session.is_vault() || self.no_print || self.field.is_some() {
-            overridden
-                .iter()
-                .for_each(|text| print_stderr(&format!("warning: {text}")));
+            overridden.iter().for_each(|text| print_stderr(&format!("warning: {text}")));
             return self.print_briefly(session, response);
         }
         if session.out.is_json() {
@@ -269,9 +261,7 @@ impl Login {
         }
         if self.field.is_none() {
             let text = if self.no_store { NOT_STORED } else { STORED };
-            session
-                .out
-                .done(&format!("Success! You are now authenticated. {text}\n"))?;
+            session.out.done(&format!("Success! You are now authenticated. {text}\n"))?;
         }
         print_response(session, response, self.field.as_deref())
     }
@@ -308,10 +298,7 @@ fn as_login(token: &Token, mut lookup: Response) -> Response {
 /// The fields of a login with the AWS credentials in the environment.
 async fn signed_for_aws(given: &Map<String, Json>) -> Result<Map<String, Json>, Failure> {
     let known = ["role", "region", "header_value"];
-    if !given
-        .iter()
-        .all(|(key, value)| known.contains(&key.as_str()) && value.is_string())
-    {
+    if !given.iter().all(|(key, value)| known.contains(&key.as_str()) && value.is_string()) {
         return Err(Failure::local(
             "aws takes role=, region= and header_value= once each, or the fields of a signed request",
         ));
@@ -324,10 +311,7 @@ async fn signed_for_aws(given: &Map<String, Json>) -> Result<Map<String, Json>, 
 
 /// Continues a login that needs more factors. Asks for a code of one method of each requirement.
 async fn second_factor(client: &Client, response: Response) -> Result<Response, Failure> {
-    let required = response
-        .body
-        .as_ref()
-        .map(|body| &body["auth"]["mfa_requirement"]);
+    let required = response.body.as_ref().map(|body| &body["auth"]["mfa_requirement"]);
     let required = required.filter(|required| required.is_object());
     let Some(required) = required else {
         return Ok(response);
@@ -338,10 +322,7 @@ async fn second_factor(client: &Client, response: Response) -> Result<Response, 
         let methods = constraint["any"].as_array().map(Vec::as_slice);
         let methods = methods.unwrap_or_default();
         let id = |method: &Json| method["id"].as_str().unwrap_or_default().to_owned();
-        if methods
-            .iter()
-            .any(|method| payload.contains_key(&id(method)))
-        {
+        if methods.iter().any(|method| payload.contains_key(&id(method))) {
             continue;
         }
         let method = methods.first();
@@ -367,9 +348,7 @@ async fn second_factor(client: &Client, response: Response) -> Result<Response, 
 fn store(token: &Token, dialect: Dialect) -> Result<PathBuf, Failure> {
     let home = std::env::var_os(HOME).filter(|home| !home.is_empty());
     let home = home.ok_or_else(|| {
-        Failure::local(format!(
-            "{HOME} is not set, so the token cannot be stored; use --no-store"
-        ))
+        Failure::local(format!("{HOME} is not set, so the token cannot be stored; use --no-store"))
     })?;
     token_file::write(&PathBuf::from(home), token, dialect)
 }
@@ -399,9 +378,7 @@ impl Credentials {
         };
         let (username, password) = (take("username")?, take("password")?);
         if !fields.is_empty() {
-            return Err(Failure::local(
-                "this method takes only username=… and password=…",
-            ));
+            return Err(Failure::local("this method takes only username=… and password=…"));
         }
         let username = username.filter(|name| !name.is_empty());
         Ok(Self {

@@ -40,9 +40,9 @@ pub(super) async fn log_in(
     let text = |name: &str| given.get(name).and_then(Json::as_str);
     let port = match text("port") {
         None => PORT,
-        Some(port) => port
-            .parse()
-            .map_err(|_| Failure::local("port must be a number from 1 to 65535"))?,
+        Some(port) => {
+            port.parse().map_err(|_| Failure::local("port must be a number from 1 to 65535"))?
+        }
     };
     let nonce = nonce()?;
     let mut body = Map::new();
@@ -77,12 +77,10 @@ pub(super) async fn log_in(
         let polling = poll_until_done(client, mount, &poll, interval);
         return timeout(DEVICE_PATIENCE, polling).await.map_err(late)?;
     }
-    let listener = TcpListener::bind(("127.0.0.1", port))
-        .await
-        .map_err(|why| {
-            let text = format!("cannot listen on port {port}; choose another with port=NUMBER");
-            Failure::caused_by(&text, &why)
-        })?;
+    let listener = TcpListener::bind(("127.0.0.1", port)).await.map_err(|why| {
+        let text = format!("cannot listen on port {port}; choose another with port=NUMBER");
+        Failure::caused_by(&text, &why)
+    })?;
     show(page, None, opens);
     let state = state_of(page);
     let received = timeout(PATIENCE, receive(&listener, &state)).await;
@@ -171,19 +169,11 @@ async fn receive(listener: &TcpListener, state: &str) -> Result<(Fields, TcpStre
         tokio::spawn(timeout(PATIENCE, async move {
             let mut stream = stream;
             let fields = read_request(&mut stream).await.unwrap_or_default();
-            if fields
-                .iter()
-                .any(|(name, value)| name == "state" && *value == state)
-            {
+            if fields.iter().any(|(name, value)| name == "state" && *value == state) {
                 // Fails only when the login is already over.
                 drop(found.send((fields, stream)).await);
             } else {
-                respond(
-                    &mut stream,
-                    "404 Not Found",
-                    "This is not the expected login.",
-                )
-                .await;
+                respond(&mut stream, "404 Not Found", "This is not the expected login.").await;
             }
         }));
     }
@@ -225,11 +215,7 @@ fn parse_request(text: &str) -> Option<Option<Fields>> {
         return None;
     }
     let fields = if method == Some("POST") { body } else { query };
-    Some(Some(
-        form_urlencoded::parse(fields.as_bytes())
-            .into_owned()
-            .collect(),
-    ))
+    Some(Some(form_urlencoded::parse(fields.as_bytes()).into_owned().collect()))
 }
 
 async fn respond(stream: &mut TcpStream, status: &str, text: &str) {
@@ -256,10 +242,7 @@ mod tests {
         let post = "POST /oidc/callback HTTP/1.1\r\nContent-Length: 11\r\n\r\nstate=a%20b";
         assert_eq!(parse_request(post), Some(Some(expected)));
         assert_eq!(parse_request(&post[..60]), None);
-        assert_eq!(
-            parse_request("GET /favicon.ico HTTP/1.1\r\n\r\n"),
-            Some(None)
-        );
+        assert_eq!(parse_request("GET /favicon.ico HTTP/1.1\r\n\r\n"), Some(None));
     }
 
     #[tokio::test]

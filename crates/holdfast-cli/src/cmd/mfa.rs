@@ -100,9 +100,7 @@ async fn list(session: &Session) -> Result<(), Failure> {
     if session.out.is_json() {
         return session.out.body(response.body.as_ref());
     }
-    let info = response
-        .data()
-        .and_then(|data| data.get("key_info")?.as_object());
+    let info = response.data().and_then(|data| data.get("key_info")?.as_object());
     let row = |(id, method): (&String, &Json)| {
         let text = |name: &str| method.get(name).map(plain_text).unwrap_or_default();
         vec![text("name"), text("type"), text("issuer"), id.clone()]

@@ -63,10 +63,7 @@ use std::process::{ExitCode, Termination};
 
 /// The scope of a command that calls clouds. It follows `HTTPS_PROXY`, as their own commands do.
 fn behind_proxy() -> Asker {
-    let rules = Rules {
-        proxy_from_environment: true,
-        ..Rules::default()
-    };
+    let rules = Rules { proxy_from_environment: true, ..Rules::default() };
     if let Err(why) = rules.install_proxy() {
         print_stderr(&format!("Warning: no proxy is used. {why}"));
     }
@@ -238,16 +235,14 @@ fn dispatch(cli: Cli, server: ServerCommands, hardening: &Hardening) -> Result<E
             }),
         },
         Command::Operator(c) if c.is_offline() => {
-            run_in(Session::open_offline(global)?, false, async |s| {
-                c.run(s).await
-            })
+            run_in(Session::open_offline(global)?, false, async |s| c.run(s).await)
         }
         Command::Status => run_in(Session::open(global)?, false, status::run),
         Command::Login(c) => run_in(Session::open(global)?, false, async |s| c.run(s).await),
         Command::Logout(c) => run_in(Session::open(global)?, false, async |s| c.run(s).await),
-        Command::Device(c) => run_in(Session::open(global)?, !c.enrolls(), async |s| {
-            c.run(s).await
-        }),
+        Command::Device(c) => {
+            run_in(Session::open(global)?, !c.enrolls(), async |s| c.run(s).await)
+        }
         Command::Import(c) => run_in(c.session(global)?, true, async |s| {
             behind_proxy().scope(Box::pin(c.run(s))).await
         }),
@@ -258,9 +253,7 @@ fn dispatch(cli: Cli, server: ServerCommands, hardening: &Hardening) -> Result<E
         Command::VersionHistory => client(global, catalog::version_history),
         Command::Print(c) => match Session::open(global.clone()) {
             Ok(session) => run_in(session, true, async |s| c.run(s)),
-            Err(_) => run_in(Session::open_without_tls_files(global)?, false, async |s| {
-                c.run(s)
-            }),
+            Err(_) => run_in(Session::open_without_tls_files(global)?, false, async |s| c.run(s)),
         },
         Command::Write(c) => client(global, async |s| c.run(s, Request::post).await),
         Command::Patch(c) => client(global, async |s| c.run(s, Request::patch).await),
@@ -313,11 +306,7 @@ fn report(failure: Failure, out: Output) -> ExitCode {
         return ExitCode::from(EXIT_LOCAL);
     }
     if !failure.text.is_empty() {
-        let prefix = if out.dialect().is_vault() {
-            ""
-        } else {
-            "error: "
-        };
+        let prefix = if out.dialect().is_vault() { "" } else { "error: " };
         print_stderr(&format!("{prefix}{}", failure.text));
     }
     ExitCode::from(failure.code)

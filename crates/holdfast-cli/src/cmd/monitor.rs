@@ -35,11 +35,7 @@ impl Monitor {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         // Vault's CLI ignores VAULT_FORMAT here.
         let is_json = session.out.is_json() && !session.is_vault();
-        let format = if is_json {
-            "json"
-        } else {
-            self.log_format.as_str()
-        };
+        let format = if is_json { "json" } else { self.log_format.as_str() };
         loop {
             let opened = LogStream::open(&session.client, &self.log_level, format).await;
             let mut stream = opened.map_err(|error| vault::exits_with(EXIT_LOCAL)(error.into()))?;
@@ -75,10 +71,7 @@ impl LogStream {
             .query("log_format", format.to_ascii_lowercase())
             // The log is needed most when there is no leader.
             .consistency(Consistency::Stale);
-        Ok(Self {
-            download: client.download_with(&request).await?,
-            pending: Vec::new(),
-        })
+        Ok(Self { download: client.download_with(&request).await?, pending: Vec::new() })
     }
 
     /// The next complete lines; `None` when the stream has ended or the connection broke.

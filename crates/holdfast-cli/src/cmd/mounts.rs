@@ -182,11 +182,8 @@ impl Mounts {
             Self::List { detailed, .. } => list(session, table, detailed).await,
             Self::Tune(Tune { path, settings }) => match settings.into_body()? {
                 body if body.is_empty() && !session.is_vault() => {
-                    paths::show(
-                        session,
-                        Request::get(&table.tune_route(&path, session.dialect())),
-                    )
-                    .await
+                    paths::show(session, Request::get(&table.tune_route(&path, session.dialect())))
+                        .await
                 }
                 body => table.tune(session, &path, body.into()).await,
             },
@@ -239,17 +236,11 @@ impl Table {
         path: &str,
         body: Json,
     ) -> Result<(), Failure> {
-        session
-            .call(Request::post(
-                &self.tune_route(path, session.dialect()),
-                body,
-            ))
-            .await?;
+        session.call(Request::post(&self.tune_route(path, session.dialect()), body)).await?;
         let path = path.trim_matches('/');
-        session.out.success(
-            &format!("Tuned: {path}/"),
-            &format!("Tuned the {} at: {path}/", self.noun),
-        )
+        session
+            .out
+            .success(&format!("Tuned: {path}/"), &format!("Tuned the {} at: {path}/", self.noun))
     }
 
     async fn remount(self, session: &Session, from: &str, to: &str) -> Result<(), Failure> {
@@ -260,10 +251,7 @@ impl Table {
         });
         let request = Request::post("sys/remount", json!({ "from": from, "to": to }));
         let id = plain_text(&data_of(&session.call(request).await?)["migration_id"]);
-        let what = format!(
-            "moving {} {from} to {to}, with migration ID {id}",
-            self.noun
-        );
+        let what = format!("moving {} {from} to {to}, with migration ID {id}", self.noun);
         if session.is_vault() {
             session.out.line(&format!("Started {what}"))?;
         }
@@ -288,10 +276,8 @@ impl Table {
 impl Settings {
     fn into_body(self) -> Result<Map<String, Json>, Failure> {
         let mut options = input::text_pairs(&self.options, "--option")?;
-        options.extend(
-            self.version
-                .map(|number| ("version".to_owned(), number.to_string().into())),
-        );
+        options
+            .extend(self.version.map(|number| ("version".to_owned(), number.to_string().into())));
         let lockout = without_nulls(&json!({
             "lockout_threshold": self.user_lockout_threshold.map(|count| count.to_string()),
             "lockout_duration": self.user_lockout_duration,

@@ -71,9 +71,8 @@ pub(super) async fn prefixes(
 ) -> Result<Vec<String>, Failure> {
     let (mut found, mut next) = (vec![String::new()], 0);
     while has_children && let Some(above) = found.get(next).cloned() {
-        if let Some(response) = session
-            .find(Request::list(&format!("{above}sys/namespaces")))
-            .await?
+        if let Some(response) =
+            session.find(Request::list(&format!("{above}sys/namespaces"))).await?
         {
             let names = crate::response::data_of(&response)["keys"].take();
             found.extend(
@@ -94,19 +93,12 @@ impl Namespace {
             Self::List { detailed } => {
                 paths::list(session, "sys/namespaces", false, detailed).await
             }
-            Self::Create {
-                name,
-                custom_metadata,
-            } => {
+            Self::Create { name, custom_metadata } => {
                 let metadata = input::text_pairs(&custom_metadata, "--custom-metadata")?;
                 let body = json!({ "custom_metadata": metadata });
                 paths::show(session, Request::post(&route(&name), body)).await
             }
-            Self::Patch {
-                path,
-                custom_metadata,
-                remove_custom_metadata: removed,
-            } => {
+            Self::Patch { path, custom_metadata, remove_custom_metadata: removed } => {
                 let mut metadata = input::text_pairs(&custom_metadata, "--custom-metadata")?;
                 metadata.extend(removed.into_iter().map(|key| (key, json!(null))));
                 let body = json!({ "custom_metadata": metadata });

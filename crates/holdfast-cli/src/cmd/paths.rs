@@ -70,10 +70,7 @@ pub(crate) struct PathHelp {
 
 impl Read {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let request = with_query(
-            Request::get(&session.dialect().path(&self.path)),
-            &self.query,
-        )?;
+        let request = with_query(Request::get(&session.dialect().path(&self.path)), &self.query)?;
         if !session.out.is_raw() || self.field.is_some() {
             let response = session.read(request).await?;
             return print_response(session, &response, self.field.as_deref());
@@ -82,9 +79,7 @@ impl Read {
         while let Some(part) = download.next().await? {
             session.out.bytes(&part)?;
         }
-        session
-            .out
-            .bytes(if session.is_vault() { b"\n" } else { b"" })
+        session.out.bytes(if session.is_vault() { b"\n" } else { b"" })
     }
 }
 
@@ -100,10 +95,8 @@ impl Write {
                 "no data: pass key=value, @file.json or -, or use --force to write without data",
             ));
         }
-        let (path, body) = (
-            &session.dialect().path(&self.path),
-            input::object(&self.data, session.dialect())?,
-        );
+        let (path, body) =
+            (&session.dialect().path(&self.path), input::object(&self.data, session.dialect())?);
         let response = session.call(request(path, body.into())).await?;
         if is_empty(&response) {
             return confirm_write(session, &format!("Written: {path}"), path);
@@ -114,22 +107,14 @@ impl Write {
 
 impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        list(
-            session,
-            &session.dialect().path(&self.path),
-            self.recursive,
-            self.detailed,
-        )
-        .await
+        list(session, &session.dialect().path(&self.path), self.recursive, self.detailed).await
     }
 }
 
 impl Delete {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let path = &session.dialect().path(&self.path);
-        let response = session
-            .call(with_query(Request::delete(path), &self.query)?)
-            .await?;
+        let response = session.call(with_query(Request::delete(path), &self.query)?).await?;
         let is_table = !session.is_vault() && !session.out.is_json() && self.field.is_none();
         if response.body.is_none() || is_table && is_empty(&response) {
             return confirm_delete(session, &format!("Deleted (if it existed): {path}"), path);
@@ -152,9 +137,7 @@ impl PathHelp {
 
 /// Prints `text`, or Vault's confirmation of a write to this API path.
 pub(crate) fn confirm_write(session: &Session, text: &str, path: &str) -> Result<(), Failure> {
-    session
-        .out
-        .changed(text, &format!("Data written to: {path}"))
+    session.out.changed(text, &format!("Data written to: {path}"))
 }
 
 /// Prints `text`, or Vault's confirmation of a delete at this API path.
@@ -170,11 +153,7 @@ pub(crate) async fn list(
     recursive: bool,
     detailed: bool,
 ) -> Result<(), Failure> {
-    let request = if recursive {
-        Request::scan(path)
-    } else {
-        Request::list(path)
-    };
+    let request = if recursive { Request::scan(path) } else { Request::list(path) };
     if session.is_vault() {
         let response = session.find(request).await?;
         return vault::listings::keys(session.out, path, response.as_ref(), detailed);
@@ -188,9 +167,7 @@ pub(crate) async fn list(
 
 fn with_query(request: Request, pairs: &[String]) -> Result<Request, Failure> {
     let pairs = input::text_pairs(pairs, "a query parameter")?;
-    Ok(pairs.iter().fold(request, |request, (name, value)| {
-        request.query(name, plain_text(value))
-    }))
+    Ok(pairs.iter().fold(request, |request, (name, value)| request.query(name, plain_text(value))))
 }
 
 /// Prints the keys of a list response.
@@ -211,9 +188,7 @@ pub(crate) fn print_field(
     let missing = || {
         let names: Vec<&str> = data.keys().map(String::as_str).collect();
         let names = one_line(&names.join(", "));
-        Failure::local(format!(
-            "the response has no field \"{name}\"; it has: {names}"
-        ))
+        Failure::local(format!("the response has no field \"{name}\"; it has: {names}"))
     };
     print_value(session, data.get(name).ok_or_else(missing)?)
 }
@@ -241,17 +216,12 @@ pub(crate) fn print_response(
         return vault::secret::print(session.out, response, only);
     }
     let body = response.body.as_ref();
-    let parts = ["data", "auth", "wrap_info"].map(|part| {
-        body.and_then(|body| body.get(part))
-            .and_then(Json::as_object)
-    });
+    let parts = ["data", "auth", "wrap_info"]
+        .map(|part| body.and_then(|body| body.get(part)).and_then(Json::as_object));
     if let Some(name) = only {
         let whole = body.and_then(Json::as_object);
-        let found = parts
-            .into_iter()
-            .chain([whole])
-            .flatten()
-            .find(|object| object.contains_key(name));
+        let found =
+            parts.into_iter().chain([whole]).flatten().find(|object| object.contains_key(name));
         let special = body.and_then(|body| vault::secret::special_field(body, name));
         if let (None, Some(value)) = (found, special) {
             return print_value(session, value);
@@ -284,21 +254,14 @@ pub(crate) fn is_empty(response: &Response) -> bool {
 
 /// The lease of a response, under the names that Vault's CLI prints.
 fn lease_fields(body: &Json) -> Map<String, Json> {
-    let has_lease = body
-        .get("lease_id")
-        .and_then(Json::as_str)
-        .is_some_and(|id| !id.is_empty());
+    let has_lease = body.get("lease_id").and_then(Json::as_str).is_some_and(|id| !id.is_empty());
     let labels = [
         ("lease_id", "lease_id"),
         ("lease_duration", "lease_duration"),
         ("renewable", "lease_renewable"),
     ];
     let field = |(name, label): (&str, &str)| Some((label.to_owned(), body.get(name)?.clone()));
-    labels
-        .into_iter()
-        .filter(|_| has_lease)
-        .filter_map(field)
-        .collect()
+    labels.into_iter().filter(|_| has_lease).filter_map(field).collect()
 }
 
 #[cfg(test)]

@@ -119,22 +119,14 @@ fn bearer(text: &str) -> Result<Variable, String> {
 impl Proxy {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, Failure> {
         let (protocol, to, connection) = match self.protocol {
-            ProxyCommand::Postgres(database) => (
-                Protocol::Postgres(database.role),
-                database.to,
-                database.connection,
-            ),
-            ProxyCommand::Mysql(database) => (
-                Protocol::Mysql(database.role),
-                database.to,
-                database.connection,
-            ),
+            ProxyCommand::Postgres(database) => {
+                (Protocol::Postgres(database.role), database.to, database.connection)
+            }
+            ProxyCommand::Mysql(database) => {
+                (Protocol::Mysql(database.role), database.to, database.connection)
+            }
             ProxyCommand::Http(http) => {
-                let HttpCredential {
-                    bearer,
-                    header,
-                    basic,
-                } = http.credential;
+                let HttpCredential { bearer, header, basic } = http.credential;
                 let credential = bearer.map(Credential::Bearer);
                 let credential = credential
                     .or_else(|| header.map(Credential::Header))

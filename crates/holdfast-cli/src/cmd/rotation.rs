@@ -27,22 +27,12 @@ pub(crate) enum Rotation {
 impl Rotation {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let mut response = session.call(Request::get("sys/rotations")).await?;
-        let has_children = matches!(
-            self,
-            Self::List {
-                child_namespaces: true
-            }
-        );
+        let has_children = matches!(self, Self::List { child_namespaces: true });
         for prefix in &super::namespace::prefixes(session, has_children).await?[1..] {
-            let below = data_of(
-                &session
-                    .call(Request::get(&format!("{prefix}sys/rotations")))
-                    .await?,
-            );
-            if let Some(Json::Array(all)) = response
-                .body
-                .as_mut()
-                .and_then(|body| body.pointer_mut("/data/rotations"))
+            let below =
+                data_of(&session.call(Request::get(&format!("{prefix}sys/rotations"))).await?);
+            if let Some(Json::Array(all)) =
+                response.body.as_mut().and_then(|body| body.pointer_mut("/data/rotations"))
             {
                 for mut one in elements(&below["rotations"]).iter().cloned() {
                     one["namespace"] = prefix.as_str().into();
@@ -97,13 +87,6 @@ fn show(session: &Session, all: &[Json]) -> Result<(), Failure> {
         ]
     };
     let rows: Vec<_> = all.iter().map(row).collect();
-    let headings = [
-        "Path",
-        "State",
-        "Last (UTC)",
-        "Next (UTC)",
-        "Not fetched by",
-        "Error",
-    ];
+    let headings = ["Path", "State", "Last (UTC)", "Next (UTC)", "Not fetched by", "Error"];
     session.out.table(&headings, &rows)
 }

@@ -72,11 +72,7 @@ pub(super) fn variable(text: &str) -> Result<Variable, String> {
         Some((name, path, key))
             if !name.is_empty() && !name.contains('/') && !path.is_empty() && !key.is_empty() =>
         {
-            Ok(Variable {
-                name: name.to_owned(),
-                path: path.to_owned(),
-                key: key.to_owned(),
-            })
+            Ok(Variable { name: name.to_owned(), path: path.to_owned(), key: key.to_owned() })
         }
         _ => Err("it must have the form NAME=PATH#KEY".to_owned()),
     }
@@ -141,15 +137,7 @@ mod tests {
             (one.name.as_str(), one.path.as_str(), one.key.as_str()),
             ("PW", "secret/a=b#c", "password")
         );
-        for bad in [
-            "",
-            "PW",
-            "PW=secret/a",
-            "=a#b",
-            "PW=#b",
-            "PW=a#",
-            "../PW=a#b",
-        ] {
+        for bad in ["", "PW", "PW=secret/a", "=a#b", "PW=#b", "PW=a#", "../PW=a#b"] {
             assert!(variable(bad).is_err(), "{bad}");
         }
     }

@@ -51,10 +51,7 @@ impl SshAgentArgs {
             return Ok(ExitCode::SUCCESS);
         }
         holdfast_agent::start_logging("warn", out.is_json());
-        let keys = SshKeys {
-            paths: self.key,
-            certificate: self.certificate,
-        };
+        let keys = SshKeys { paths: self.key, certificate: self.certificate };
         let agent = SshAgent::open(session.client.clone(), keys, self.socket).await?;
         if self.command.is_empty() {
             let path = agent.path().display().to_string();

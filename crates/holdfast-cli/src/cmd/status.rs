@@ -53,11 +53,7 @@ pub(crate) async fn run(session: &Session) -> Result<ExitCode, Failure> {
         }
         session.out.pairs(&fields)?;
     }
-    Ok(if sealed {
-        ExitCode::from(EXIT_REFUSED)
-    } else {
-        ExitCode::SUCCESS
-    })
+    Ok(if sealed { ExitCode::from(EXIT_REFUSED) } else { ExitCode::SUCCESS })
 }
 
 /// Adds the fields of `from` that are set, under their labels.

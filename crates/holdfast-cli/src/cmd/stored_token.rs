@@ -34,9 +34,7 @@ impl Logout {
             Some(token) if self.revoke => {
                 let client = session.client.with_token(token);
                 // If this fails, the token stays stored, so that the command can be repeated.
-                client
-                    .call(Request::post("auth/token/revoke-self", json!({})))
-                    .await?;
+                client.call(Request::post("auth/token/revoke-self", json!({}))).await?;
                 token_file::erase(&home, dialect)?;
                 "Logged out. The token is revoked."
             }

@@ -117,20 +117,13 @@ impl Sync {
                 }
                 out.done(&format!("Synced to {}: {}", pair.destination, pair.secret))
             }
-            Some(Command::Remove {
-                pair,
-                delete_copy,
-                force,
-            }) => {
+            Some(Command::Remove { pair, delete_copy, force }) => {
                 let flags = json!({ "delete_copy": delete_copy, "force": force });
                 let response = pair.send(session, "remove", flags).await?;
                 if out.is_json() {
                     return out.body(response.body.as_ref());
                 }
-                out.line(&format!(
-                    "No longer synced to {}: {}",
-                    pair.destination, pair.secret
-                ))
+                out.line(&format!("No longer synced to {}: {}", pair.destination, pair.secret))
             }
         }
     }
@@ -162,9 +155,7 @@ async fn show(session: &Session) -> Result<(), Failure> {
     if session.out.is_json() {
         session.out.json(&Json::Object(all))?;
     } else if all.is_empty() {
-        session
-            .out
-            .line("No secrets are synced. `holdfast sync --help` shows how to start.")?;
+        session.out.line("No secrets are synced. `holdfast sync --help` shows how to start.")?;
     } else {
         let mut rows = Vec::new();
         for (destination, list) in &all {
@@ -175,14 +166,7 @@ async fn show(session: &Session) -> Result<(), Failure> {
             }
             rows.extend(secrets.iter().map(|secret| row(destination, secret, &flag)));
         }
-        let headings = [
-            "Destination",
-            "Secret",
-            "State",
-            "Compared",
-            "Copy",
-            "What to do",
-        ];
+        let headings = ["Destination", "Secret", "State", "Compared", "Copy", "What to do"];
         session.out.table(&headings, &rows)?;
     }
     if attention {
@@ -240,9 +224,7 @@ fn advice(destination: &str, secret: &Json, flag: &str) -> Option<String> {
         }
         "ORPHANED" => {
             let delete = command(&format!("remove {destination} {path} --delete-copy"));
-            Some(format!(
-                "deleted here, but not there; to delete the copy: {delete}"
-            ))
+            Some(format!("deleted here, but not there; to delete the copy: {delete}"))
         }
         "DELETING" if error.is_empty() => None,
         _ => Some(error),
@@ -275,10 +257,7 @@ mod tests {
         for (status, expected) in [
             ("SYNCED", None),
             ("PENDING", None),
-            (
-                "DRIFTED",
-                Some("holdfast sync add gh/web secret/app --force --namespace t"),
-            ),
+            ("DRIFTED", Some("holdfast sync add gh/web secret/app --force --namespace t")),
             (
                 "ORPHANED",
                 Some("holdfast sync remove gh/web secret/app --delete-copy --namespace t"),
@@ -287,10 +266,7 @@ mod tests {
         ] {
             let advice = advice("gh/web", &secret(status), " --namespace t");
             assert_eq!(advice.is_some(), expected.is_some(), "{status}");
-            assert!(
-                advice.unwrap_or_default().ends_with(expected.unwrap_or("")),
-                "{status}"
-            );
+            assert!(advice.unwrap_or_default().ends_with(expected.unwrap_or("")), "{status}");
         }
     }
 }

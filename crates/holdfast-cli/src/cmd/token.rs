@@ -199,11 +199,7 @@ impl Create {
             (_, None) => "auth/token/create".to_owned(),
         };
         let request = Request::post(&path, Json::Object(body));
-        print_response(
-            session,
-            &session.call(request).await?,
-            self.field.as_deref(),
-        )
+        print_response(session, &session.call(request).await?, self.field.as_deref())
     }
 }
 
@@ -215,10 +211,7 @@ impl Revoke {
             ));
         }
         let ((path, body), text) = match self.mode {
-            None => (
-                self.target.request("auth/token/revoke")?,
-                "the token and all its children",
-            ),
+            None => (self.target.request("auth/token/revoke")?, "the token and all its children"),
             Some(Mode::Orphan) => (
                 self.target.request("auth/token/revoke-orphan")?,
                 "the token; its children are orphans now",
@@ -231,10 +224,7 @@ impl Revoke {
         };
         // These two fail unless the token is valid.
         let count = if self.own || self.mode == Some(Mode::Orphan) {
-            session
-                .call(Request::post(&path, body.into()))
-                .await
-                .map(|_| Some(1))?
+            session.call(Request::post(&path, body.into())).await.map(|_| Some(1))?
         } else {
             revoke_counting(session, &path, body.into()).await?
         };
@@ -254,9 +244,7 @@ impl Capabilities {
     async fn run(mut self, session: &Session) -> Result<(), Failure> {
         let (path, token) = (self.args.pop(), self.args.pop());
         if self.args.len() + usize::from(token.is_some() && self.accessor.is_some()) > 0 {
-            return Err(Failure::local(
-                "pass one path, and at most one token or accessor",
-            ));
+            return Err(Failure::local("pass one path, and at most one token or accessor"));
         }
         let accessor = self.accessor;
         let (route, mut body) = Target { token, accessor }.request("sys/capabilities")?;

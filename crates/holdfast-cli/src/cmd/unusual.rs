@@ -82,10 +82,7 @@ fn show(finding: &Json, flag: &str) -> String {
     let time: String = text("last_time").chars().take(16).collect();
     let mut lines = vec![format!("{} UTC: {}.", time.replace('T', " "), text("text"))];
     lines.extend(secrets(finding));
-    lines.push(format!(
-        "  If it is expected:  holdfast unusual expect {}{flag}",
-        text("id")
-    ));
+    lines.push(format!("  If it is expected:  holdfast unusual expect {}{flag}", text("id")));
     let (accessor, entity) = (text("accessor"), text("entity_id"));
     if !accessor.is_empty() {
         let accessor = quoted(&accessor);
@@ -99,9 +96,7 @@ fn show(finding: &Json, flag: &str) -> String {
         ));
     }
     let secret = quoted(&plain_text(&finding["secrets"][0]));
-    lines.push(format!(
-        "  Rotate the secret:  holdfast incident revoke --path {secret}{flag}"
-    ));
+    lines.push(format!("  Rotate the secret:  holdfast incident revoke --path {secret}{flag}"));
     // Whoever chooses a name could otherwise add commands.
     let lines = lines.iter().map(|line| one_line(line));
     lines.collect::<Vec<String>>().join("\n")
@@ -114,9 +109,7 @@ fn secrets(finding: &Json) -> Vec<String> {
         return Vec::new();
     }
     let listed = all.iter().take(LISTED_MAX);
-    let mut lines: Vec<String> = listed
-        .map(|path| format!("    {}", plain_text(path)))
-        .collect();
+    let mut lines: Vec<String> = listed.map(|path| format!("    {}", plain_text(path))).collect();
     let others = all.len().saturating_sub(LISTED_MAX);
     if finding["more_secrets"] == true {
         lines.push(format!(
@@ -124,9 +117,7 @@ fn secrets(finding: &Json) -> Vec<String> {
             all.len()
         ));
     } else if others > 0 {
-        lines.push(format!(
-            "    and {others} more; `holdfast unusual --json` lists all"
-        ));
+        lines.push(format!("    and {others} more; `holdfast unusual --json` lists all"));
     }
     lines
 }

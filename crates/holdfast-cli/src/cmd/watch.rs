@@ -35,12 +35,7 @@ impl Watch {
         loop {
             match watch.next().await? {
                 Event::Changed(change) if out.is_json() => {
-                    let Change {
-                        path,
-                        operation,
-                        version,
-                        index,
-                    } = change;
+                    let Change { path, operation, version, index } = change;
                     out.json_line(&json!({ "path": path, "operation": operation, "version": version, "index": index }))
                 }
                 Event::Missed if out.is_json() => out.json_line(&json!({ "missed": true })),

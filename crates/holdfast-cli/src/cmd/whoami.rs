@@ -60,9 +60,6 @@ impl Whoami {
         let row =
             |(path, granted): (&String, &Json)| vec![path.clone(), list(&granted["capabilities"])];
         let patterns = rights["patterns"].as_object().into_iter().flatten();
-        out.table(
-            &["Path", "Capabilities"],
-            &patterns.map(row).collect::<Vec<_>>(),
-        )
+        out.table(&["Path", "Capabilities"], &patterns.map(row).collect::<Vec<_>>())
     }
 }

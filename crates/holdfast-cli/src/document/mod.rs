@@ -60,11 +60,7 @@ impl Value {
 
 impl From<holdfast_hcl::Member> for Member {
     fn from(member: holdfast_hcl::Member) -> Self {
-        Self {
-            key: member.key,
-            value: member.value.into(),
-            line: member.line,
-        }
+        Self { key: member.key, value: member.value.into(), line: member.line }
     }
 }
 
@@ -83,11 +79,7 @@ impl From<Node> for Value {
 
 impl From<Json> for Value {
     fn from(json: Json) -> Self {
-        let member = |(key, value): (String, Json)| Member {
-            key,
-            value: value.into(),
-            line: 0,
-        };
+        let member = |(key, value): (String, Json)| Member { key, value: value.into(), line: 0 };
         match json {
             Json::Null => Self::Null,
             Json::Bool(_) | Json::Number(_) => Self::Bare(json.to_string()),

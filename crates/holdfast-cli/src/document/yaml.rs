@@ -13,12 +13,8 @@ const MERGE: &str = "<<";
 
 /// The documents of a text with their first lines. Empty documents are left out.
 pub(crate) fn parse(text: &str) -> Result<Vec<(usize, Value)>, String> {
-    let mut reader = Reader {
-        parser: Parser::new_from_str(text),
-        line: 1,
-        anchors: BTreeMap::new(),
-        copied: 0,
-    };
+    let mut reader =
+        Reader { parser: Parser::new_from_str(text), line: 1, anchors: BTreeMap::new(), copied: 0 };
     let mut documents = Vec::new();
     loop {
         match reader.event()? {
@@ -118,9 +114,7 @@ impl<'a> Reader<'a> {
                 event => self.value(event, depth + 1)?,
             };
             let line = self.line;
-            let name = key
-                .text()
-                .ok_or_else(|| self.wrong("a key must be a string"))?;
+            let name = key.text().ok_or_else(|| self.wrong("a key must be a string"))?;
             let is_merge = matches!(&key, Value::Bare(word) if word == MERGE);
             if !is_merge && !keys.insert(name.to_owned()) {
                 return Err(self.wrong(&format!("{name} is given twice")));
@@ -129,20 +123,14 @@ impl<'a> Reader<'a> {
             match self.value(event, depth + 1)? {
                 Value::List(objects) if is_merge => merged.extend(objects),
                 object if is_merge => merged.push(object),
-                value => members.push(Member {
-                    key: name.to_owned(),
-                    value,
-                    line,
-                }),
+                value => members.push(Member { key: name.to_owned(), value, line }),
             }
         }
         for object in merged {
             let Value::Object(more) = object else {
                 return Err(self.wrong("<< takes a mapping or a list of mappings"));
             };
-            let new = more
-                .into_iter()
-                .filter(|more| keys.insert(more.key.clone()));
+            let new = more.into_iter().filter(|more| keys.insert(more.key.clone()));
             members.extend(new);
         }
         Ok(Value::Object(members))

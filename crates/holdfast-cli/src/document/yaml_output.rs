@@ -68,9 +68,7 @@ fn scalar(text: &str) -> String {
         None => false,
     };
     if is_plain
-        && text
-            .chars()
-            .all(|c| c.is_alphanumeric() || " _-./+=:@,()*".contains(c))
+        && text.chars().all(|c| c.is_alphanumeric() || " _-./+=:@,()*".contains(c))
         && !text.ends_with([' ', ':'])
         && !text.contains(": ")
         && !KEYWORDS.contains(&text.to_lowercase().as_str())

@@ -7,28 +7,13 @@ use clap::{Command, CommandFactory};
 
 /// The visible commands by task, separated by spaces.
 pub const GROUPS: [(&str, &str); 8] = [
-    (
-        "Get started",
-        "dev status login logout whoami print version completion man",
-    ),
-    (
-        "Manage secrets",
-        "kv secrets lease rotation sync import migrate",
-    ),
-    (
-        "Call the API",
-        "read write patch list delete watch unwrap path-help",
-    ),
+    ("Get started", "dev status login logout whoami print version completion man"),
+    ("Manage secrets", "kv secrets lease rotation sync import migrate"),
+    ("Call the API", "read write patch list delete watch unwrap path-help"),
     ("Deliver secrets", "run agent proxy ssh-agent kubernetes"),
-    (
-        "Control access",
-        "auth token policy access mfa device elevate approvals approve reject",
-    ),
+    ("Control access", "auth token policy access mfa device elevate approvals approve reject"),
     ("Manage configuration", "namespace apply diff plugin"),
-    (
-        "Audit and respond",
-        "audit inventory unusual incident scan redact",
-    ),
+    ("Audit and respond", "audit inventory unusual incident scan redact"),
     (
         "Operate a cluster",
         "server cluster operator ceremony gameday dashboard monitor debug version-history",
@@ -62,10 +47,7 @@ pub fn command(server: ServerCommands, dialect: Dialect) -> Command {
     template += &format!("\nRun `{name} help COMMAND` for details and examples.\n");
     template += &format!("\n{header}Global options:{header:#}\n{{options}}{{after-help}}");
     let root = root.help_template(template);
-    if root
-        .find_subcommand("server")
-        .is_some_and(Command::is_hide_set)
-    {
+    if root.find_subcommand("server").is_some_and(Command::is_hide_set) {
         let lines = OVERVIEW.split_inclusive('\n');
         let overview: String = lines.filter(|line| !line.contains("(`server`)")).collect();
         return root.about(ABOUT_CLIENT).after_long_help(overview);

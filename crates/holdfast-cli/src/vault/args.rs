@@ -13,24 +13,16 @@ const RENAMED: [(&str, &str); 6] = [
     ("dev-skip-init", "sealed"),
 ];
 /// Boolean flags whose value `false` has an effect, with the flag that has this effect.
-const NEGATED: [(&str, &str); 2] = [
-    ("renewable", "--no-renew"),
-    ("tls-skip-verify", "--no-skip-verify"),
-];
+const NEGATED: [(&str, &str); 2] =
+    [("renewable", "--no-renew"), ("tls-skip-verify", "--no-skip-verify")];
 /// Boolean flags of `server` that ask for what happens anyway, or for something that Holdfast does not have.
-const WITHOUT_EFFECT: [&str; 5] = [
-    "dev",
-    "dev-ha",
-    "dev-transactional",
-    "dev-plugin-init",
-    "exit-on-core-shutdown",
-];
+const WITHOUT_EFFECT: [&str; 5] =
+    ["dev", "dev-ha", "dev-transactional", "dev-plugin-init", "exit-on-core-shutdown"];
 /// Each of these flags makes `server` a development server.
 const DEV_MODES: [&str; 5] = ["dev", "dev-tls", "dev-ha", "dev-kv-v1", "dev-no-kv"];
 /// Flags for which an empty value means the default. Scripts pass variables that may be empty.
-const EMPTY_IS_DEFAULT: [&str; 9] = [
-    "address", "ca-cert", "ca-path", "field", "format", "mode", "mount", "path", "role",
-];
+const EMPTY_IS_DEFAULT: [&str; 9] =
+    ["address", "ca-cert", "ca-path", "field", "format", "mode", "mount", "path", "role"];
 
 /// Gives each flag two dashes and its value after `=`. `root` says which flags take a value.
 pub(crate) fn translated(root: &Command, mut args: Vec<OsString>) -> Vec<OsString> {
@@ -124,9 +116,7 @@ fn declared<'a>(root: &'a Command, command: &'a Command, name: &str) -> Option<&
         flags.find(|flag| {
             flag.get_long() == Some(name)
                 || flag.get_all_aliases().unwrap_or_default().contains(&name)
-                || flag
-                    .get_short()
-                    .is_some_and(|short| name.chars().eq([short]))
+                || flag.get_short().is_some_and(|short| name.chars().eq([short]))
         })
     };
     find(name).or_else(|| find(RENAMED.iter().find(|(old, _)| *old == name)?.1))
@@ -141,9 +131,7 @@ fn written(
 ) -> Option<OsString> {
     let mut written = OsString::from(format!("--{}", flag.get_long().unwrap_or(name)));
     let is_switch = !flag.get_action().takes_values();
-    let is_optional = flag
-        .get_num_args()
-        .is_some_and(|count| count.min_values() == 0);
+    let is_optional = flag.get_num_args().is_some_and(|count| count.min_values() == 0);
     let value = match value.map_or(Some(true), boolean) {
         Some(on) if is_switch => return on.then_some(written),
         Some(on) if is_optional => Some(on.to_string().into()),
@@ -170,42 +158,21 @@ mod tests {
         let root = crate::help::command(UNAVAILABLE, Dialect::Vault)
             .mut_subcommand("dev", |dev| dev.arg(Arg::new("id").long("root-token")));
         for (given, expected) in [
-            (
-                "kv get -format json -ns=a -field= b",
-                "kv get --format=json --namespace=a b",
-            ),
+            ("kv get -format json -ns=a -field= b", "kv get --format=json --namespace=a b"),
             ("write -f a k=-x -", "write --force a k=-x -"),
             ("write -force=false a", "write a"),
-            (
-                "secrets tune -description -a b",
-                "secrets tune --description=-a b",
-            ),
-            (
-                "kv metadata put -cas-required a",
-                "kv metadata put --cas-required=true a",
-            ),
-            (
-                "token create -renewable=false -policy=",
-                "token create --no-renew --policy=",
-            ),
-            (
-                "token renew -accessor -i 1h a",
-                "token renew --increment=1h --accessor a",
-            ),
+            ("secrets tune -description -a b", "secrets tune --description=-a b"),
+            ("kv metadata put -cas-required a", "kv metadata put --cas-required=true a"),
+            ("token create -renewable=false -policy=", "token create --no-renew --policy="),
+            ("token renew -accessor -i 1h a", "token renew --increment=1h --accessor a"),
             ("token lookup -accessor", "token lookup --accessor"),
-            (
-                "status -tls-skip-verify=0 -bogus -h",
-                "status --no-skip-verify --bogus -h",
-            ),
+            ("status -tls-skip-verify=0 -bogus -h", "status --no-skip-verify --bogus -h"),
             ("server -dev -dev-root-token-id r", "dev --root-token=r"),
             ("server -dev=false", "server"),
             ("run -- ls -all", "run -- ls -all"),
             ("-v", "version"),
             ("write -f -force=false -dev a", "write --dev a"),
-            (
-                "operator snapshot restore -path= a",
-                "operator snapshot restore --path= a",
-            ),
+            ("operator snapshot restore -path= a", "operator snapshot restore --path= a"),
         ] {
             let args = ["vault"].into_iter().chain(given.split(' '));
             let line = translated(&root, args.map(OsString::from).collect());

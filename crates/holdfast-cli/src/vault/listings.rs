@@ -59,12 +59,7 @@ fn by_path(out: Output, entries: &Json, columns: &[&str]) -> Result<(), Failure>
         let values = columns.iter().map(|heading| column(entry, heading));
         [path.clone()].into_iter().chain(values).collect()
     };
-    let rows: Vec<_> = entries
-        .as_object()
-        .into_iter()
-        .flat_map(in_order)
-        .map(row)
-        .collect();
+    let rows: Vec<_> = entries.as_object().into_iter().flat_map(in_order).map(row).collect();
     out.table(&[&["Path"], columns].concat(), &rows)
 }
 
@@ -103,11 +98,7 @@ pub(crate) fn mounts(
     is_auth: bool,
     detailed: bool,
 ) -> Result<(), Failure> {
-    let special = if is_auth {
-        "Token Type"
-    } else {
-        "Force No Cache"
-    };
+    let special = if is_auth { "Token Type" } else { "Force No Cache" };
     let all = format!(
         "Plugin,Accessor,Default TTL,Max TTL,{special},Replication,Seal Wrap,External Entropy Access,\
          Options,Description,UUID,Version,Running Version,Running SHA256,Deprecation Status"
@@ -139,10 +130,7 @@ pub(crate) fn members(out: Output, nodes: &Json) -> Result<(), Failure> {
                     Redundancy Zone,Last Echo";
     let names = "hostname api_address cluster_address active_node version upgrade_version \
                  redundancy_zone last_echo";
-    let rows: Vec<_> = elements(nodes)
-        .iter()
-        .map(|node| cells(node, names))
-        .collect();
+    let rows: Vec<_> = elements(nodes).iter().map(|node| cells(node, names)).collect();
     out.table(&headings.split(',').collect::<Vec<_>>(), &rows)
 }
 
@@ -153,18 +141,11 @@ pub(crate) fn peers(out: Output, response: &Response) -> Result<(), Failure> {
     }
     let row = |server: &Json| {
         let mut row = cells(server, "node_id address voter");
-        let state = if server["leader"] == true {
-            "leader"
-        } else {
-            "follower"
-        };
+        let state = if server["leader"] == true { "leader" } else { "follower" };
         row.insert(2, state.to_owned());
         row
     };
     let data = data_of(response);
-    let rows: Vec<_> = elements(&data["config"]["servers"])
-        .iter()
-        .map(row)
-        .collect();
+    let rows: Vec<_> = elements(&data["config"]["servers"]).iter().map(row).collect();
     out.table(&["Node", "Address", "State", "Voter"], &rows)
 }

@@ -28,10 +28,7 @@ pub(crate) async fn status(session: &Session, seal: &Json) -> Result<(), Failure
     let mut status = Json::Object(seal.as_object().cloned().unwrap_or_default());
     // A sealed Vault does not answer this.
     let leader = session.client.call(Request::get("sys/leader")).await;
-    let leader = leader
-        .ok()
-        .and_then(|leader| leader.body)
-        .unwrap_or_default();
+    let leader = leader.ok().and_then(|leader| leader.body).unwrap_or_default();
     status["ha_enabled"] = (leader["ha_enabled"] != false).into();
     status["active_time"] = NO_TIME.into();
     for name in LEADER {
@@ -72,16 +69,8 @@ fn status_rows(status: &Json) -> Vec<Vec<String>> {
         ("HA Enabled", text("ha_enabled"), true),
         ("HA Cluster", text("leader_cluster_address"), serves),
         ("HA Mode", mode.to_owned(), serves),
-        (
-            "Active Since",
-            text("active_time"),
-            serves && text("active_time") != NO_TIME,
-        ),
-        (
-            "Active Node Address",
-            text("leader_address"),
-            serves && !active,
-        ),
+        ("Active Since", text("active_time"), serves && text("active_time") != NO_TIME),
+        ("Active Node Address", text("leader_address"), serves && !active),
         if_set("Raft Committed Index", "raft_committed_index"),
         if_set("Raft Applied Index", "raft_applied_index"),
     ];
@@ -137,10 +126,7 @@ pub(crate) fn initialized(out: Output, keys: &Json, threshold: &Json) -> Result<
 
 /// Prints the data of `sys/key-status`.
 pub(crate) fn key_status(out: Output, data: &Json) -> Result<(), Failure> {
-    let key = shaped(
-        data,
-        json!({ "term": 0, "install_time": NO_TIME, "encryptions": 0 }),
-    );
+    let key = shaped(data, json!({ "term": 0, "install_time": NO_TIME, "encryptions": 0 }));
     if out.is_json() {
         return out.json(&key);
     }
@@ -201,10 +187,7 @@ pub(crate) fn rekey(out: Output, status: &Json) -> Result<(), Failure> {
             return out.line("\nThe keys are shown only once: give each to a different person.");
         }
         out.line("\nThe current keys stay valid until the new ones are verified.\n")?;
-        return print_rows(
-            out,
-            &[row("Verification Nonce", text("verification_nonce"))],
-        );
+        return print_rows(out, &[row("Verification Nonce", text("verification_nonce"))]);
     }
     let started = status["started"] == true;
     let is_verification = status["required"].is_null();
@@ -215,18 +198,10 @@ pub(crate) fn rekey(out: Output, status: &Json) -> Result<(), Failure> {
         ("Rekey Progress", fraction(status, "required"), is_rekey),
         ("New Shares", text("n"), started),
         ("New Threshold", text("t"), started),
-        (
-            "Verification Required",
-            text("verification_required"),
-            is_rekey,
-        ),
+        ("Verification Required", text("verification_required"), is_rekey),
         ("Verification Nonce", text("verification_nonce"), verifies),
         ("Verification Nonce", text("nonce"), is_verification),
-        (
-            "Verification Progress",
-            fraction(status, "t"),
-            is_verification,
-        ),
+        ("Verification Progress", fraction(status, "t"), is_verification),
     ];
     print_rows(out, &shown(rows))
 }

@@ -83,9 +83,7 @@ pub(crate) fn print(out: Output, response: &Response, only: Option<&str>) -> Res
 /// Prints the value of a field.
 pub(crate) fn print_field(out: Output, name: &str, value: &Json) -> Result<(), Failure> {
     match value {
-        Json::Null => Err(Failure::local(format!(
-            "Field {name:?} not present in secret"
-        ))),
+        Json::Null => Err(Failure::local(format!("Field {name:?} not present in secret"))),
         _ if out.is_yaml() => out.json(value),
         _ if out.is_json() => out.value(&text::json(&sorted(value))),
         _ => out.value(&text::value(value)),
@@ -152,11 +150,7 @@ fn auth_rows(auth: &Json) -> Vec<Vec<String>> {
 
 fn mfa_rows(required: &Json) -> Vec<Vec<String>> {
     let mut rows = vec![row("mfa_request_id", cell(&required["mfa_request_id"]))];
-    for (name, constraint) in required["mfa_constraints"]
-        .as_object()
-        .into_iter()
-        .flatten()
-    {
+    for (name, constraint) in required["mfa_constraints"].as_object().into_iter().flatten() {
         for method in constraint["any"].as_array().into_iter().flatten() {
             let prefix = format!("mfa_constraint_{name}_{}", cell(&method["type"]));
             let part = |part| row(&format!("{prefix}_{part}"), cell(&method[part]));
@@ -175,14 +169,8 @@ fn wrapping_rows(info: &Json) -> Vec<Vec<String>> {
         row("wrapping_token:", cell(&info["token"])),
         row("wrapping_accessor:", cell(&info["accessor"])),
         row("wrapping_token_ttl:", duration(&info["ttl"])),
-        row(
-            "wrapping_token_creation_time:",
-            created.replace('Z', " +0000 UTC"),
-        ),
-        row(
-            "wrapping_token_creation_path:",
-            cell(&info["creation_path"]),
-        ),
+        row("wrapping_token_creation_time:", created.replace('Z', " +0000 UTC")),
+        row("wrapping_token_creation_path:", cell(&info["creation_path"])),
     ];
     if info["wrapped_accessor"] != "" {
         rows.push(row("wrapped_accessor:", cell(&info["wrapped_accessor"])));

@@ -49,11 +49,7 @@ pub(crate) fn value(json: &Json) -> String {
 
 /// The value of a struct's field, which is empty if the server has left it out.
 pub(crate) fn cell(json: &Json) -> String {
-    if json.is_null() {
-        String::new()
-    } else {
-        value(json)
-    }
+    if json.is_null() { String::new() } else { value(json) }
 }
 
 /// The fields of an object whose names are separated by spaces, as cells.
@@ -82,9 +78,7 @@ pub(crate) fn duration(seconds: &Json) -> String {
     let Some(count) = seconds.as_u64() else {
         return value(seconds);
     };
-    format_go_duration(Duration::from_secs(count))
-        .replace("m0s", "m")
-        .replace("h0m", "h")
+    format_go_duration(Duration::from_secs(count)).replace("m0s", "m").replace("h0m", "h")
 }
 
 /// The value of a field. Its name decides whether a number is shown as a duration.
@@ -105,9 +99,7 @@ pub(crate) fn row(key: &str, value: impl Into<String>) -> Vec<String> {
 /// One row for each member of an object.
 pub(crate) fn rows(object: &Json) -> Vec<Vec<String>> {
     let members = object.as_object().into_iter().flat_map(in_order);
-    members
-        .map(|(key, json)| row(key, field(key, json)))
-        .collect()
+    members.map(|(key, json)| row(key, field(key, json))).collect()
 }
 
 /// Aligned columns. An empty cell is `n/a`, so that every row has the same number of fields.
@@ -144,16 +136,10 @@ pub(crate) fn banner(title: &str, width: usize) -> String {
 
 /// An error of the server, in which scripts look for the status and the messages.
 pub(crate) fn refusal(refusal: &ServerRefusal) -> String {
-    let errors = refusal
-        .errors
-        .iter()
-        .chain(&refusal.warnings)
-        .map(|error| error.replace('\n', "\n  "));
+    let errors =
+        refusal.errors.iter().chain(&refusal.warnings).map(|error| error.replace('\n', "\n  "));
     let errors: String = errors.map(|error| format!("\n* {error}")).collect();
-    format!(
-        "Error making API request.\n\nCode: {}. Errors:\n{errors}",
-        refusal.status
-    )
+    format!("Error making API request.\n\nCode: {}. Errors:\n{errors}", refusal.status)
 }
 
 #[cfg(test)]
@@ -164,11 +150,7 @@ mod tests {
     #[test]
     fn fields_are_written_as_in_vault() {
         for (name, given, expected) in [
-            (
-                "o",
-                json!({ "z": 1, "a": [1.5, "x", null] }),
-                "map[a:[1.5 x <nil>] z:1]",
-            ),
+            ("o", json!({ "z": 1, "a": [1.5, "x", null] }), "map[a:[1.5 x <nil>] z:1]"),
             ("ttl", json!(0), "0s"),
             ("max_ttl", json!(2_764_800), "768h"),
             ("period", json!(5400), "1h30m"),

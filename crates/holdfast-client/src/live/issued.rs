@@ -65,10 +65,7 @@ impl<T: Send + Sync + 'static> LiveSource for IssuedSource<T> {
             Some(path) => path.named_issuer(&self.client).await,
             None => None,
         };
-        let (body, grant) = self
-            .client
-            .granted::<Json>(self.request.clone(), "")
-            .await?;
+        let (body, grant) = self.client.granted::<Json>(self.request.clone(), "").await?;
         let mut lifetime = Lifetime::of(decode(&body)?, grant.asked).issued_at(&self.request.path);
         if let (None, Some(end)) = (&lifetime.lease_id, body["data"]["expiration"].as_u64()) {
             let left = Duration::from_secs(end)
@@ -98,14 +95,8 @@ impl<T: Send + Sync + 'static> LiveSource for IssuedSource<T> {
     }
 
     fn ends(&self) -> Vec<Expiry> {
-        let token = self
-            .owner
-            .as_ref()
-            .and_then(|token| self.client.expiry_of(token));
-        token
-            .into_iter()
-            .chain([self.lifetime.expiry.clone()])
-            .collect()
+        let token = self.owner.as_ref().and_then(|token| self.client.expiry_of(token));
+        token.into_iter().chain([self.lifetime.expiry.clone()]).collect()
     }
 
     fn revocation_check(&self) -> Option<RevocationCheck> {

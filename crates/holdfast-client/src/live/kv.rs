@@ -49,10 +49,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> LiveSource for KvSource<T> {
     type Value = T;
 
     async fn fetch(&mut self) -> Result<Option<T>, SdkError> {
-        let data = self
-            .client
-            .typed::<Json>(self.request.clone(), self.part)
-            .await;
+        let data = self.client.typed::<Json>(self.request.clone(), self.part).await;
         let data =
             data.inspect_err(|error| drop(self.last.take_if(|_| !error.kind().is_transient())))?;
         let is_new = self.last.take().is_none_or(|last| last != data);
@@ -66,11 +63,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> LiveSource for KvSource<T> {
         // A subscription is silent about secrets that the token may no longer read, or not subscribe to.
         let interval = self.client.shared.poll_interval;
         let due = Instant::now()
-            + half_random(if self.watch.is_connected() {
-                AGE_MAX.max(interval)
-            } else {
-                interval
-            });
+            + half_random(if self.watch.is_connected() { AGE_MAX.max(interval) } else { interval });
         while let Ok(Ok(Step::Nothing)) = timeout_at(due, self.watch.step_or_wait()).await {}
     }
 }

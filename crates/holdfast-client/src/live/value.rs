@@ -54,10 +54,7 @@ impl<T> LiveState<T> {
     fn ended(&self, time: Duration) -> Option<SdkError> {
         self.result.as_ref().ok()?;
         if self.logout.has_passed() {
-            return Some(SdkError::new(
-                ErrorKind::InvalidToken,
-                "the client has logged out",
-            ));
+            return Some(SdkError::new(ErrorKind::InvalidToken, "the client has logged out"));
         }
         let text = "the value has expired or was revoked, and the cluster has given no new one yet";
         self.ends
@@ -92,11 +89,7 @@ impl<T> fmt::Debug for Live<T> {
 
 impl<T> Clone for Live<T> {
     fn clone(&self) -> Self {
-        Self {
-            state: self.state.clone(),
-            task: self.task.clone(),
-            ..*self
-        }
+        Self { state: self.state.clone(), task: self.task.clone(), ..*self }
     }
 }
 
@@ -117,11 +110,7 @@ impl<T: Send + Sync + 'static> Live<T> {
         let task = OwnedTask::spawn(async move {
             tokio::join!(follow(source, &state, poll_interval), report_ends(&state));
         });
-        Ok(Self {
-            wait_time: client.wait_time(),
-            task: Some(Arc::new(task)),
-            ..live
-        })
+        Ok(Self { wait_time: client.wait_time(), task: Some(Arc::new(task)), ..live })
     }
 
     /// A value without a client, for unit tests, and a function that changes it.
@@ -133,36 +122,22 @@ impl<T: Send + Sync + 'static> Live<T> {
             version: 1,
             is_wanted: false,
         });
-        let live = Self {
-            state: state.clone(),
-            seen: 0,
-            wait_time: Duration::ZERO,
-            task: None,
-        };
-        (live, move |result| {
-            state.send_modify(|state| state.publish(result))
-        })
+        let live = Self { state: state.clone(), seen: 0, wait_time: Duration::ZERO, task: None };
+        (live, move |result| state.send_modify(|state| state.publish(result)))
     }
 
     /// The value now, without a request. It is an error from the moment that the value is known to have ended.
     pub fn current(&self) -> Result<Arc<T>, SdkError> {
         let state = self.state.borrow();
-        state
-            .ended(Duration::ZERO)
-            .map_or_else(|| state.result.clone(), Err)
+        state.ended(Duration::ZERO).map_or_else(|| state.result.clone(), Err)
     }
 
     /// Like [`Self::current`], but if the value has ended, waits for the next as long as a call would.
     pub async fn get(&self) -> Result<Arc<T>, SdkError> {
         let (mut changes, began) = (self.state.subscribe(), Instant::now());
         loop {
-            let (result, left) = (
-                self.current(),
-                self.wait_time.saturating_sub(began.elapsed()),
-            );
-            if !result
-                .as_ref()
-                .is_err_and(|error| error.kind().is_transient())
+            let (result, left) = (self.current(), self.wait_time.saturating_sub(began.elapsed()));
+            if !result.as_ref().is_err_and(|error| error.kind().is_transient())
                 || timeout(left, changes.changed()).await.is_err()
             {
                 return result;
@@ -188,22 +163,14 @@ impl<T: Send + Sync + 'static> Live<T> {
     pub async fn replace(&self, refused: &Arc<T>) -> Result<Arc<T>, SdkError> {
         let began = Instant::now();
         self.state.send_modify(|state| {
-            state.is_wanted |= state
-                .result
-                .as_ref()
-                .is_ok_and(|value| Arc::ptr_eq(value, refused));
+            state.is_wanted |= state.result.as_ref().is_ok_and(|value| Arc::ptr_eq(value, refused));
         });
         drop(
-            timeout(
-                self.wait_time,
-                self.state.subscribe().wait_for(|state| !state.is_wanted),
-            )
-            .await,
+            timeout(self.wait_time, self.state.subscribe().wait_for(|state| !state.is_wanted))
+                .await,
         );
         let left = self.wait_time.saturating_sub(began.elapsed());
-        timeout(left, self.get())
-            .await
-            .unwrap_or_else(|_| self.current())
+        timeout(left, self.get()).await.unwrap_or_else(|_| self.current())
     }
 }
 
@@ -225,15 +192,9 @@ impl ReplacementPace {
             let Some(check) = check else { return };
             if self.last.elapsed() >= self.pause {
                 let was_calm = self.last.elapsed() >= REPLACE_PAUSE_MAX * 2;
-                let pause = if was_calm {
-                    Duration::ZERO
-                } else {
-                    self.pause * 2
-                };
-                (self.last, self.pause) = (
-                    Instant::now(),
-                    pause.clamp(FETCH_INTERVAL_MIN * 2, REPLACE_PAUSE_MAX),
-                );
+                let pause = if was_calm { Duration::ZERO } else { self.pause * 2 };
+                (self.last, self.pause) =
+                    (Instant::now(), pause.clamp(FETCH_INTERVAL_MIN * 2, REPLACE_PAUSE_MAX));
                 return;
             }
             if check.is_revoked().await {
@@ -250,16 +211,10 @@ async fn follow<S: LiveSource>(
     state: &watch::Sender<LiveState<S::Value>>,
     poll_interval: Duration,
 ) {
-    let mut pace = ReplacementPace {
-        last: Instant::now(),
-        pause: Duration::ZERO,
-    };
+    let mut pace = ReplacementPace { last: Instant::now(), pause: Duration::ZERO };
     let mut is_refused = false;
     loop {
-        let (earliest, check) = (
-            Instant::now() + FETCH_INTERVAL_MIN,
-            source.revocation_check(),
-        );
+        let (earliest, check) = (Instant::now() + FETCH_INTERVAL_MIN, source.revocation_check());
         if is_refused {
             sleep(poll_interval).await;
             if let Some(check) = &check {
@@ -299,10 +254,7 @@ async fn report_ends<T>(state: &watch::Sender<LiveState<T>>) {
     loop {
         sleep(GRACE_TIME).await;
         state.send_if_modified(|state| {
-            state
-                .ended(GRACE_TIME)
-                .map(|error| state.publish(Err(error)))
-                .is_some()
+            state.ended(GRACE_TIME).map(|error| state.publish(Err(error))).is_some()
         });
     }
 }

@@ -26,10 +26,7 @@ async fn hung_node_is_left_after_one_shared_check() {
         client.forward(forwarded)
     )
     .unwrap();
-    assert_eq!(
-        (hung.count(""), other.count(""), *hung.checks.borrow()),
-        (20, 22, 1)
-    );
+    assert_eq!((hung.count(""), other.count(""), *hung.checks.borrow()), (20, 22, 1));
 }
 
 #[tokio::test]
@@ -37,11 +34,7 @@ async fn queued_request_waits_and_is_not_repeated_when_its_node_hangs() {
     let (slow, other, client) = pair().await;
     slow.holds.send_replace(Some("/db/"));
     let hang = async {
-        slow.checks
-            .subscribe()
-            .wait_for(|count| *count > 3)
-            .await
-            .unwrap();
+        slow.checks.subscribe().wait_for(|count| *count > 3).await.unwrap();
         assert_eq!((slow.count(""), other.count("")), (2, 0));
         slow.holds.send_replace(Some(""));
     };
@@ -90,48 +83,22 @@ async fn write_keeps_its_key_exactly_while_an_attempt_is_unanswered() {
     for (answers, keys, expected) in [
         (vec![lost(), busy(), done()], 1, None),
         (vec![busy(), lost(), done()], 2, None),
-        (
-            vec![
-                lost(),
-                refusal(503, "the Idempotency-Key is used up"),
-                done(),
-            ],
-            2,
-            None,
-        ),
-        (
-            vec![lost(), refusal(403, "no")],
-            1,
-            Some(ErrorKind::PermissionDenied),
-        ),
+        (vec![lost(), refusal(503, "the Idempotency-Key is used up"), done()], 2, None),
+        (vec![lost(), refusal(403, "no")], 1, Some(ErrorKind::PermissionDenied)),
         (vec![lost(), applied], 1, Some(ErrorKind::Applied)),
-        (
-            vec![lost(), answer("403 No", "", "<html>")],
-            1,
-            Some(ErrorKind::UnknownOutcome),
-        ),
-        (
-            vec![lost(), refusal(503, "it cannot be repeated")],
-            1,
-            Some(ErrorKind::UnknownOutcome),
-        ),
+        (vec![lost(), answer("403 No", "", "<html>")], 1, Some(ErrorKind::UnknownOutcome)),
+        (vec![lost(), refusal(503, "it cannot be repeated")], 1, Some(ErrorKind::UnknownOutcome)),
     ] {
         let server = scripted(answers.clone()).await;
         *server.leader.lock().unwrap() =
             json!({ "raft_applied_index": 1, "leader_id": 1, "cluster_time_ms": 1 });
         let result = server.builder().build().unwrap().delete("a").await;
-        assert_eq!(
-            result.err().map(|error| error.kind()),
-            expected,
-            "{answers:?}"
-        );
+        assert_eq!(result.err().map(|error| error.kind()), expected, "{answers:?}");
         assert_eq!(server.count("x-holdfast-deadline: "), answers.len());
         assert_eq!(server.count("attempt: first"), keys);
         let asked = server.asked.lock().unwrap().concat();
-        let mut sent: Vec<_> = asked
-            .lines()
-            .filter(|line| line.starts_with("idempotency-key"))
-            .collect();
+        let mut sent: Vec<_> =
+            asked.lines().filter(|line| line.starts_with("idempotency-key")).collect();
         sent.dedup();
         assert_eq!(sent.len(), keys);
     }

@@ -1,8 +1,5 @@
 //! The client with mock servers on real sockets.
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test that cannot set up its servers should stop there"
-)]
+#![expect(clippy::unwrap_used, reason = "a test that cannot set up its servers should stop there")]
 
 mod failover;
 mod logins;

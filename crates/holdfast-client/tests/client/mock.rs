@@ -20,18 +20,11 @@ pub(crate) struct MockNode {
 
 impl MockNode {
     pub(crate) fn count(&self, part: &str) -> usize {
-        self.asked
-            .lock()
-            .unwrap()
-            .iter()
-            .filter(|one| one.contains(part))
-            .count()
+        self.asked.lock().unwrap().iter().filter(|one| one.contains(part)).count()
     }
 
     pub(crate) fn builder(&self) -> ClientBuilder {
-        Client::builder()
-            .addr(&self.address)
-            .patience(Duration::from_secs(60))
+        Client::builder().addr(&self.address).patience(Duration::from_secs(60))
     }
 }
 
@@ -101,9 +94,5 @@ pub(crate) fn ok(body: Json) -> String {
 }
 
 pub(crate) fn refusal(status: u16, text: &str) -> String {
-    answer(
-        &format!("{status} No"),
-        "",
-        &format!(r#"{{"errors":["{text}"]}}"#),
-    )
+    answer(&format!("{status} No"), "", &format!(r#"{{"errors":["{text}"]}}"#))
 }

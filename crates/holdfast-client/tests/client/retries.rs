@@ -20,33 +20,18 @@ fn client(addresses: &[&str]) -> Client {
 
 #[tokio::test]
 async fn unreachable_address_is_skipped() {
-    let up = scripted(vec![answer(
-        "200 OK",
-        "",
-        r#"{"data":{"keys":["a","b/"]}}"#,
-    )])
-    .await;
+    let up = scripted(vec![answer("200 OK", "", r#"{"data":{"keys":["a","b/"]}}"#)]).await;
     let client = client(&[&closed_address(), &up.address]);
     assert_eq!(client.list("secret/x y").await.unwrap(), ["a", "b/"]);
     let asked = up.asked.lock().unwrap();
-    assert!(
-        asked[0].starts_with("get /v1/secret/x%20y?list=true http/1.1"),
-        "{}",
-        asked[0]
-    );
-    assert!(
-        asked[0].contains("x-vault-token: canary-token\r\n"),
-        "{}",
-        asked[0]
-    );
+    assert!(asked[0].starts_with("get /v1/secret/x%20y?list=true http/1.1"), "{}", asked[0]);
+    assert!(asked[0].contains("x-vault-token: canary-token\r\n"), "{}", asked[0]);
 }
 
 #[tokio::test]
 async fn error_names_all_unreachable_addresses() {
     let (one, two) = (closed_address(), closed_address());
-    let Err(error) = client(&[&one, &two]).read("a").await else {
-        panic!("no server listens")
-    };
+    let Err(error) = client(&[&one, &two]).read("a").await else { panic!("no server listens") };
     let text = format!("{error} {error:?}");
     assert!(text.contains(&one) && text.contains(&two), "{text}");
     assert!(!text.contains("canary"), "{text}");
@@ -60,10 +45,7 @@ async fn write_is_repeated_only_if_nothing_was_done() {
         answer("204 No Content", "", ""),
     ])
     .await;
-    client(&[&busy.address])
-        .write("a", json!({"k": "v"}))
-        .await
-        .unwrap();
+    client(&[&busy.address]).write("a", json!({"k": "v"})).await.unwrap();
     assert_eq!(busy.asked.lock().unwrap().len(), 2);
 
     let unknown = scripted(vec![answer("503 Service Unavailable", "", refused)]).await;
@@ -85,18 +67,11 @@ async fn write_is_repeated_only_if_nothing_was_done() {
 #[tokio::test]
 async fn sealed_node_is_skipped_and_not_repeated() {
     let sealed = || {
-        answer(
-            "503 Service Unavailable",
-            "retry-after: 1\r\n",
-            r#"{"errors":["Vault is sealed"]}"#,
-        )
+        answer("503 Service Unavailable", "retry-after: 1\r\n", r#"{"errors":["Vault is sealed"]}"#)
     };
     let closed = scripted(vec![sealed()]).await;
     let open = scripted(vec![answer("204 No Content", "", "")]).await;
-    client(&[&closed.address, &open.address])
-        .write("a", json!({}))
-        .await
-        .unwrap();
+    client(&[&closed.address, &open.address]).write("a", json!({})).await.unwrap();
     let alone = scripted(vec![sealed()]).await;
     let refused = client(&[&alone.address]).read("a").await;
     assert!(matches!(refused, Err(CallError::Refused(refusal)) if refusal.status == 503));
@@ -158,10 +133,7 @@ async fn redirect_keeps_token_and_body() {
     let leader = scripted(vec![answer("200 OK", "", r#"{"data":{"ok":true}}"#)]).await;
     let to = format!("location: {}/v1/a\r\n", leader.address);
     let standby = scripted(vec![answer("307 Temporary Redirect", &to, "")]).await;
-    client(&[&standby.address])
-        .write("a", json!({"k": "v"}))
-        .await
-        .unwrap();
+    client(&[&standby.address]).write("a", json!({"k": "v"})).await.unwrap();
     let asked = leader.asked.lock().unwrap();
     assert!(
         asked[0].contains("canary-token") && asked[0].ends_with(r#"{"k":"v"}"#),
@@ -183,12 +155,7 @@ async fn absent_and_deleted_secrets_differ() {
     .await;
     let client = client(&[&server.address]);
     assert!(client.kv2("secret").get("a", None).await.unwrap().is_none());
-    let deleted = client
-        .kv2("secret")
-        .get("a", Some(3))
-        .await
-        .unwrap()
-        .unwrap();
+    let deleted = client.kv2("secret").get("a", Some(3)).await.unwrap().unwrap();
     assert!(deleted.data.is_none());
     assert_eq!(deleted.metadata.version, 3);
 }

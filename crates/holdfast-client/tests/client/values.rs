@@ -20,10 +20,7 @@ async fn server(poll_ms: u64, first: String) -> (Arc<MockNode>, Client, Sender<S
     })
     .await;
     let builder = Client::builder().addr(&server.address).attempts(1);
-    let client = builder
-        .poll_interval(Duration::from_millis(poll_ms))
-        .build()
-        .unwrap();
+    let client = builder.poll_interval(Duration::from_millis(poll_ms)).build().unwrap();
     (server, client, sender)
 }
 
@@ -33,32 +30,20 @@ async fn cache_sees_writes_of_clones_by_any_route() {
     let cache = client.with_namespace("team").cache("kv/");
     let read = async || cache.read("kv/data/a").await.unwrap().unwrap();
     while !Arc::ptr_eq(&read().await, &read().await) {}
-    for (path, is_kept) in [
-        ("data/b", true),
-        ("data/a", false),
-        ("destroy/a", false),
-        ("metadata/a", false),
-    ] {
+    for (path, is_kept) in
+        [("data/b", true), ("data/a", false), ("destroy/a", false), ("metadata/a", false)]
+    {
         let before = read().await;
-        client
-            .write(&format!("team/kv/{path}"), json!({}))
-            .await
-            .unwrap();
+        client.write(&format!("team/kv/{path}"), json!({})).await.unwrap();
         assert_eq!(Arc::ptr_eq(&before, &read().await), is_kept, "{path}");
     }
 }
 
 #[tokio::test]
 async fn stale_value_is_served_on_request_and_never_after_403() {
-    for (path, text) in [
-        ("kv/data/a", "permission denied"),
-        ("other", "invalid token"),
-    ] {
+    for (path, text) in [("kv/data/a", "permission denied"), ("other", "invalid token")] {
         let (_server, client, response) = server(100, version(1)).await;
-        let (strict, cache) = (
-            client.cache("kv/"),
-            client.cache("kv/").serve_stale(Duration::MAX),
-        );
+        let (strict, cache) = (client.cache("kv/"), client.cache("kv/").serve_stale(Duration::MAX));
         cache.read("kv/data/a").await.unwrap();
         strict.read("kv/data/a").await.unwrap();
         response.send_replace(String::new());
@@ -93,11 +78,7 @@ async fn live_secret_survives_an_outage_but_not_a_refusal() {
     ] {
         response.send_replace(next);
         let got = live.next().await.unwrap();
-        assert_eq!(
-            got.map(|value| value["n"].clone())
-                .map_err(|error| error.kind()),
-            expected
-        );
+        assert_eq!(got.map(|value| value["n"].clone()).map_err(|error| error.kind()), expected);
     }
 }
 
@@ -117,10 +98,7 @@ async fn live_account_is_replaced_once_on_request_and_expires_in_an_outage() {
     assert!(Arc::ptr_eq(&one, &two) && server.count("creds") == 2);
     response.send_replace(String::new());
     assert!(live.next().await.unwrap().is_ok());
-    assert_eq!(
-        live.next().await.unwrap().unwrap_err().kind(),
-        ErrorKind::Unavailable
-    );
+    assert_eq!(live.next().await.unwrap().unwrap_err().kind(), ErrorKind::Unavailable);
     response.send_replace(account(60));
     assert!(live.next().await.unwrap().is_ok());
 }
@@ -129,12 +107,7 @@ async fn live_account_is_replaced_once_on_request_and_expires_in_an_outage() {
 async fn wrapped_and_plain_responses_are_not_lost() {
     let (_server, client, response) =
         server(100, ok(json!({ "wrap_info": { "token": "w", "ttl": 5 } }))).await;
-    let wrapped = client
-        .with_wrap_ttl("5s")
-        .write("a", json!({}))
-        .await
-        .unwrap()
-        .unwrap();
+    let wrapped = client.with_wrap_ttl("5s").write("a", json!({})).await.unwrap().unwrap();
     assert_eq!(wrapped.wrap_info().unwrap().token.expose(), "w");
     let waiting = client.kv1("kv").write("a", &json!({})).await.unwrap_err();
     assert!(waiting.kind() == ErrorKind::Wrapped && waiting.wrap_info().is_some());
@@ -182,9 +155,7 @@ async fn password_of_a_static_role_ends_with_its_rotation() {
 async fn concurrent_misses_are_one_request() {
     let (server, client, _response) = server(60_000, version(1)).await;
     let cache = client.cache("kv/");
-    futures::future::try_join_all((0..100).map(|_| cache.read("kv/data/a")))
-        .await
-        .unwrap();
+    futures::future::try_join_all((0..100).map(|_| cache.read("kv/data/a"))).await.unwrap();
     assert_eq!(server.count("kv/data/a"), 1);
 }
 

@@ -91,8 +91,7 @@ impl Chain {
 
     async fn load(&self) -> Result<Expiring<Key>, Error> {
         let (source, key) = Box::pin(sources::load(&self.context)).await?;
-        self.logged
-            .call_once(|| tracing::info!(source, "aws credentials found"));
+        self.logged.call_once(|| tracing::info!(source, "aws credentials found"));
         Ok(key)
     }
 }

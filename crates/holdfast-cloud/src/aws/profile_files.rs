@@ -6,10 +6,8 @@ use reqsign_core::{Context, Error, FileRead};
 use std::path::Path;
 
 /// The variable that names each file, and its usual path.
-pub(super) const PROFILE_FILES: [(&str, &str); 2] = [
-    ("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials"),
-    ("AWS_CONFIG_FILE", "~/.aws/config"),
-];
+pub(super) const PROFILE_FILES: [(&str, &str); 2] =
+    [("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials"), ("AWS_CONFIG_FILE", "~/.aws/config")];
 
 /// Has the paths of the two files. It reads others, such as tokens, as they are.
 #[derive(Debug)]

@@ -90,10 +90,7 @@ pub fn is_endpoint(service: &str, host: &str) -> bool {
             let rest = rest.join(".");
             rest == domain(region) || rest == "api.aws"
         }
-        _ => matches!(
-            after.join(".").as_str(),
-            DOMAIN | "us-gov.amazonaws.com" | "global.api.aws"
-        ),
+        _ => matches!(after.join(".").as_str(), DOMAIN | "us-gov.amazonaws.com" | "global.api.aws"),
     }
 }
 
@@ -107,26 +104,10 @@ mod tests {
         for (region, name, signed) in [
             ("eu-west-1", "iam.amazonaws.com", "us-east-1"),
             ("us-gov-east-1", "iam.us-gov.amazonaws.com", "us-gov-west-1"),
-            (
-                "cn-northwest-1",
-                "iam.cn-north-1.amazonaws.com.cn",
-                "cn-north-1",
-            ),
-            (
-                "eusc-de-east-1",
-                "iam.eusc-de-east-1.amazonaws.eu",
-                "eusc-de-east-1",
-            ),
-            (
-                "us-iso-west-1",
-                "iam.us-iso-east-1.c2s.ic.gov",
-                "us-iso-east-1",
-            ),
-            (
-                "us-isob-east-1",
-                "iam.us-isob-east-1.sc2s.sgov.gov",
-                "us-isob-east-1",
-            ),
+            ("cn-northwest-1", "iam.cn-north-1.amazonaws.com.cn", "cn-north-1"),
+            ("eusc-de-east-1", "iam.eusc-de-east-1.amazonaws.eu", "eusc-de-east-1"),
+            ("us-iso-west-1", "iam.us-iso-east-1.c2s.ic.gov", "us-iso-east-1"),
+            ("us-isob-east-1", "iam.us-isob-east-1.sc2s.sgov.gov", "us-isob-east-1"),
         ] {
             assert_eq!(iam(region), (name.to_owned(), signed));
             assert!(is_endpoint("iam", name), "{name}");
@@ -142,11 +123,7 @@ mod tests {
             ("sts", "sts.eu-west-1.api.aws", true),
             ("sts", "vpce-0a-b1.sts.eu-west-1.vpce.amazonaws.com", true),
             ("s3", "backups.s3.dualstack.eu-west-1.amazonaws.com", true),
-            (
-                "s3",
-                "bucket.vpce-0a-b1.s3.eu-west-1.vpce.amazonaws.com",
-                true,
-            ),
+            ("s3", "bucket.vpce-0a-b1.s3.eu-west-1.vpce.amazonaws.com", true),
             ("sts", "kms.eu-west-1.amazonaws.com", false),
             ("sts", "sts.s3.amazonaws.com", false),
             ("sts", "sts.s3-eu-west-1.amazonaws.com", false),

@@ -55,11 +55,8 @@ pub fn headers_with(
     let day = time.get(..8).unwrap_or_default();
     let path = format!("{day}/{}/{}/aws4_request", scope.region, scope.service);
     let request = HEXLOWER.encode(&Sha256::digest(request.as_bytes()));
-    let signature = sign(
-        &key.secret,
-        &path,
-        &format!("AWS4-HMAC-SHA256\n{time}\n{path}\n{request}"),
-    );
+    let signature =
+        sign(&key.secret, &path, &format!("AWS4-HMAC-SHA256\n{time}\n{path}\n{request}"));
     let authorization = format!(
         "AWS4-HMAC-SHA256 Credential={}/{path}, SignedHeaders={names}, Signature={signature}",
         key.id

@@ -90,18 +90,9 @@ async fn profile(context: &Context) -> Result<Option<Credential>, Error> {
     if setting("role_arn").is_some() {
         return Err(unsupported("role_arn"));
     }
-    let others = [
-        "credential_process",
-        "login_session",
-        "sso_session",
-        "sso_start_url",
-    ];
+    let others = ["credential_process", "login_session", "sso_session", "sso_start_url"];
     let other = others.into_iter().find(|name| profile.get(name).is_some());
-    match (
-        setting("aws_access_key_id"),
-        setting("aws_secret_access_key"),
-        other,
-    ) {
+    match (setting("aws_access_key_id"), setting("aws_secret_access_key"), other) {
         (Some(id), Some(secret), _) => Ok(Some(Credential {
             access_key_id: id.to_owned(),
             secret_access_key: secret.to_owned(),
@@ -110,9 +101,7 @@ async fn profile(context: &Context) -> Result<Option<Credential>, Error> {
         })),
         (None, None, Some(name)) => Err(unsupported(name)),
         (None, None, None) if profile.name() == "default" => Ok(None),
-        _ => Err(refused(
-            "must have aws_access_key_id and aws_secret_access_key",
-        )),
+        _ => Err(refused("must have aws_access_key_id and aws_secret_access_key")),
     }
 }
 

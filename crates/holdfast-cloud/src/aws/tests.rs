@@ -58,21 +58,10 @@ async fn first_configured_source_gives_the_credentials() {
     let mut variables = vec![("AWS_ACCESS_KEY_ID", "")];
     for (more, id, token) in [
         (vec![], "ASIAINSTANCE", aws::SESSION_TOKEN),
-        (
-            vec![CONTAINER, CONTAINER_TOKEN],
-            "ASIACONTAINER",
-            aws::SESSION_TOKEN,
-        ),
+        (vec![CONTAINER, CONTAINER_TOKEN], "ASIACONTAINER", aws::SESSION_TOKEN),
         (vec![("AWS_PROFILE", "keys")], "AKIAFILE", ""),
         (vec![ROLE, WEB_TOKEN], "ASIAWEB", aws::SESSION_TOKEN),
-        (
-            vec![
-                ("AWS_ACCESS_KEY_ID", "AKIAENV"),
-                ("AWS_SECRET_ACCESS_KEY", "s"),
-            ],
-            "AKIAENV",
-            "",
-        ),
+        (vec![("AWS_ACCESS_KEY_ID", "AKIAENV"), ("AWS_SECRET_ACCESS_KEY", "s")], "AKIAENV", ""),
     ] {
         variables.extend(more);
         let key = machine.chain(&variables).key().await.unwrap();
@@ -87,29 +76,14 @@ async fn source_that_fails_is_not_replaced_by_the_instance_role() {
         (vec![("AWS_SECRET_ACCESS_KEY", "canary")], "set both"),
         (vec![ROLE], "set both"),
         (vec![ROLE, (WEB_TOKEN.0, "$HOME/none")], "No such file"),
-        (
-            vec![ROLE, (WEB_TOKEN.0, "$HOME/wrong")],
-            "InvalidIdentityToken",
-        ),
-        (
-            vec![("AWS_SHARED_CREDENTIALS_FILE", "$HOME/none")],
-            "cannot read",
-        ),
-        (
-            vec![("AWS_PROFILE", "unknown")],
-            "must have aws_access_key_id",
-        ),
+        (vec![ROLE, (WEB_TOKEN.0, "$HOME/wrong")], "InvalidIdentityToken"),
+        (vec![("AWS_SHARED_CREDENTIALS_FILE", "$HOME/none")], "cannot read"),
+        (vec![("AWS_PROFILE", "unknown")], "must have aws_access_key_id"),
         (vec![("AWS_PROFILE", "half")], "must have aws_access_key_id"),
         (vec![("AWS_PROFILE", "role")], "has role_arn"),
         (vec![("AWS_PROFILE", "program")], "has credential_process"),
-        (
-            vec![CONTAINER, (CONTAINER_TOKEN.0, "$HOME/wrong")],
-            "container",
-        ),
-        (
-            vec![("AWS_EC2_METADATA_DISABLED", "TRUE")],
-            "AWS_EC2_METADATA_DISABLED",
-        ),
+        (vec![CONTAINER, (CONTAINER_TOKEN.0, "$HOME/wrong")], "container"),
+        (vec![("AWS_EC2_METADATA_DISABLED", "TRUE")], "AWS_EC2_METADATA_DISABLED"),
     ] {
         let error = machine.chain(&variables).key().await.err().unwrap().0;
         assert!(error.contains(expected), "{variables:?}: {error}");

@@ -152,9 +152,7 @@ impl Chain {
         } else if workload && has("AZURE_FEDERATED_TOKEN_FILE") {
             Ok(Source::Workload)
         } else if !managed {
-            refused(&format!(
-                "{SELECTION} selects a source that is not configured"
-            ))
+            refused(&format!("{SELECTION} selects a source that is not configured"))
         } else if !has("IDENTITY_ENDPOINT") && !has("MSI_ENDPOINT") {
             Ok(Source::Machine)
         } else if has("IDENTITY_HEADER") && !has("IDENTITY_SERVER_THUMBPRINT") {
@@ -176,8 +174,7 @@ impl Chain {
         };
         let body = Zeroizing::new(body.map_err(|why| failed(&why))?);
         let token = Token::parse(&body, source).ok_or_else(|| failed("the response has none"))?;
-        self.logged
-            .call_once(|| tracing::info!(source = name, "azure credentials found"));
+        self.logged.call_once(|| tracing::info!(source = name, "azure credentials found"));
         Ok(token)
     }
 

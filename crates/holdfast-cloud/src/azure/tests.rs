@@ -18,10 +18,7 @@ fn chain(azure: &Azure, variables: &[(&str, &str)]) -> Chain {
 }
 
 fn management() -> Wanted {
-    Wanted {
-        resource: MANAGEMENT.to_owned(),
-        ..Wanted::default()
-    }
+    Wanted { resource: MANAGEMENT.to_owned(), ..Wanted::default() }
 }
 
 /// The token, or the error.
@@ -59,10 +56,7 @@ async fn first_configured_source_is_used() {
         let found = text(&chain(&azure, &all[..count]), &management()).await;
         assert_eq!(found, format!("management-canary-{expected}"));
     }
-    let managed = Wanted {
-        only_managed: true,
-        ..management()
-    };
+    let managed = Wanted { only_managed: true, ..management() };
     let found = text(&chain(&azure, &all[..6]), &managed).await;
     assert_eq!(found, "management-canary-app");
 }
@@ -80,15 +74,9 @@ async fn broken_source_does_not_fall_back_to_the_machine() {
         (vec![secret, ("AZURE_TENANT_ID", "")], "set AZURE_TENANT_ID"),
         (vec![secret, ("AZURE_TENANT_ID", "a/b")], "must be an ID"),
         (vec![secret, ("AZURE_AUTHORITY_HOST", "entra")], "https://"),
-        (
-            vec![("AZURE_FEDERATED_TOKEN_FILE", expired)],
-            "AADSTS700024",
-        ),
+        (vec![("AZURE_FEDERATED_TOKEN_FILE", expired)], "AADSTS700024"),
         (vec![("AZURE_FEDERATED_TOKEN_FILE", missing)], "cannot read"),
-        (
-            vec![("AZURE_CLIENT_CERTIFICATE_PATH", "a")],
-            "not supported",
-        ),
+        (vec![("AZURE_CLIENT_CERTIFICATE_PATH", "a")], "not supported"),
         (vec![("IDENTITY_ENDPOINT", azure.url.as_str())], "Azure Arc"),
         (vec![(SELECTION, "EnvironmentCredential")], "not configured"),
         (vec![(SELECTION, "dev")], "must be prod"),
@@ -96,10 +84,7 @@ async fn broken_source_does_not_fall_back_to_the_machine() {
         let variables = [APPLICATION.to_vec(), more].concat();
         let error = text(&chain(&azure, &variables), &management()).await;
         assert!(error.contains(expected), "{error}");
-        assert!(
-            !error.contains("canary") && !error.contains('\n'),
-            "{error}"
-        );
+        assert!(!error.contains("canary") && !error.contains('\n'), "{error}");
     }
     let without_machine = chain(&azure, &[(SELECTION, "EnvironmentCredential")]);
     assert!(without_machine.instance().await.is_err());
@@ -110,14 +95,8 @@ async fn broken_source_does_not_fall_back_to_the_machine() {
 async fn tokens_are_cached_for_each_audience_and_identity() {
     let azure = azure::start().await;
     let chain = chain(&azure, &[]);
-    let graph = Wanted {
-        resource: "https://graph.microsoft.com".to_owned(),
-        ..Wanted::default()
-    };
-    let by_object = Wanted {
-        object_id: "object".to_owned(),
-        ..management()
-    };
+    let graph = Wanted { resource: "https://graph.microsoft.com".to_owned(), ..Wanted::default() };
+    let by_object = Wanted { object_id: "object".to_owned(), ..management() };
     for _ in 0..2 {
         for (wanted, expected) in [
             (&management(), "management-canary-machine"),

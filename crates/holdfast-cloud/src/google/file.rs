@@ -9,12 +9,8 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use zeroize::Zeroizing;
 
-const TYPES: [&str; 4] = [
-    "service_account",
-    "external_account",
-    "impersonated_service_account",
-    "authorized_user",
-];
+const TYPES: [&str; 4] =
+    ["service_account", "external_account", "impersonated_service_account", "authorized_user"];
 
 /// Has no `Debug`, because it can contain a key.
 pub(super) struct File {
@@ -55,11 +51,7 @@ impl File {
             let why = "credential_source.executable is not supported; use a file or a URL";
             return Err(unavailable(source, why));
         }
-        Ok(Self {
-            text,
-            source,
-            facts,
-        })
+        Ok(Self { text, source, facts })
     }
 
     /// The service account. Users and federated principals have none, unless they impersonate one.

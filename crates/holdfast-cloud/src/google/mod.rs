@@ -17,9 +17,7 @@ pub const ALL_APIS: &str = "https://www.googleapis.com/auth/cloud-platform";
 pub const DOMAIN: &str = "googleapis.com";
 
 fn unavailable(source: &str, why: impl std::fmt::Display) -> Error {
-    Error(format!(
-        "cannot get Google credentials from {source}: {why}"
-    ))
+    Error(format!("cannot get Google credentials from {source}: {why}"))
 }
 
 #[cfg(test)]

@@ -52,10 +52,7 @@ impl Chain {
         let body = json!({ "payload": claims.to_string() }).to_string();
         let call = Call {
             method: Method::POST,
-            url: format!(
-                "{base}/v1/projects/-/serviceAccounts/{}:signJwt",
-                escape(account)
-            ),
+            url: format!("{base}/v1/projects/-/serviceAccounts/{}:signJwt", escape(account)),
             headers,
             body: body.into_bytes(),
         };

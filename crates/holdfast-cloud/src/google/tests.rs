@@ -15,10 +15,7 @@ struct Machine {
 
 impl Machine {
     async fn start() -> Self {
-        Self {
-            double: google::start_plain().await,
-            home: tempfile::tempdir().unwrap(),
-        }
+        Self { double: google::start_plain().await, home: tempfile::tempdir().unwrap() }
     }
 
     /// Returns the path.
@@ -76,9 +73,8 @@ async fn first_configured_source_gives_the_token() {
     assert_eq!(chain.project().await, Ok(None));
 
     let url = &machine.double.url;
-    file["service_account_impersonation_url"] = json!(format!(
-        "{url}/v1/projects/-/serviceAccounts/{APP}:generateAccessToken"
-    ));
+    file["service_account_impersonation_url"] =
+        json!(format!("{url}/v1/projects/-/serviceAccounts/{APP}:generateAccessToken"));
     file["service_account_impersonation"] = json!({ "token_lifetime_seconds": 600 });
     // The double returns the lifetime as the token.
     let chain = machine.chain_with(&file);
@@ -107,10 +103,9 @@ async fn file_that_fails_is_not_replaced_by_the_metadata_server() {
         assert!(error.contains(expected) && error.contains(FILE), "{error}");
         assert!(!error.contains("canary"), "{error}");
     }
-    for (variable, expected) in [
-        ((FILE, "/dev/null/file"), "cannot read"),
-        (("NO_GCE_CHECK", "TRUE"), "NO_GCE_CHECK"),
-    ] {
+    for (variable, expected) in
+        [((FILE, "/dev/null/file"), "cannot read"), (("NO_GCE_CHECK", "TRUE"), "NO_GCE_CHECK")]
+    {
         let error = machine.chain(&[variable]).token().await.err().unwrap().0;
         assert!(error.contains(expected), "{error}");
     }

@@ -12,10 +12,7 @@ impl Account {
         for group in &session.groups {
             let attached = self.list_of_group("ListAttachedGroupPolicies", group, "PolicyArn");
             session.policies.extend(attached.await?);
-            for name in self
-                .list_of_group("ListGroupPolicies", group, "member")
-                .await?
-            {
+            for name in self.list_of_group("ListGroupPolicies", group, "member").await? {
                 documents.push(self.group_policy(group, &name).await?);
             }
         }
@@ -44,9 +41,7 @@ impl Account {
         let answer = self.call(Service::Iam, action, &given).await?;
         // A missing policy may be one that denies something.
         if xml::first(&answer, "IsTruncated").as_deref() == Some("true") {
-            return Err(Error::Limit(
-                "a group has more policies than AWS lists at once",
-            ));
+            return Err(Error::Limit("a group has more policies than AWS lists at once"));
         }
         Ok(xml::all(&answer, element))
     }

@@ -55,10 +55,7 @@ impl Account {
             answer => answer?,
         };
         let text = |name| xml::first(&answer, name).ok_or(Error::Unexpected("GetRole"));
-        Ok(Some(IamRole {
-            arn: text("Arn")?,
-            id: text("RoleId")?,
-        }))
+        Ok(Some(IamRole { arn: text("Arn")?, id: text("RoleId")? }))
     }
 
     async fn iam(
@@ -93,11 +90,8 @@ impl Account {
     }
 
     pub(super) async fn replace_key(&self, user: &str, keep: &[String]) -> Result<Key, Error> {
-        let (kept, others): (Vec<String>, Vec<String>) = self
-            .keys(user)
-            .await?
-            .into_iter()
-            .partition(|id| keep.contains(id));
+        let (kept, others): (Vec<String>, Vec<String>) =
+            self.keys(user).await?.into_iter().partition(|id| keep.contains(id));
         let too_many = kept.len().saturating_sub(KEYS_MAX - 1);
         for id in others.iter().chain(kept.iter().take(too_many)) {
             self.delete_key(user, id).await?;
@@ -109,10 +103,7 @@ impl Account {
         let action = "CreateAccessKey";
         let answer = self.iam(action, parameters(&[("UserName", user)])).await?;
         let key = key(&answer).ok_or(Error::Unexpected(action))?;
-        let with_it = Self {
-            key: key.clone(),
-            ..self.clone()
-        };
+        let with_it = Self { key: key.clone(), ..self.clone() };
         // If AWS does not accept it in time, it will later.
         drop(with_it.await_key().await);
         Ok(key)
@@ -129,20 +120,15 @@ impl Account {
             created => drop(created?),
         }
         for arn in &user.policies {
-            self.change("AttachUserPolicy", &[name, ("PolicyArn", arn)])
-                .await?;
+            self.change("AttachUserPolicy", &[name, ("PolicyArn", arn)]).await?;
         }
         if !user.own_policy.is_empty() {
             let document = ("PolicyDocument", user.own_policy.as_str());
-            self.change(
-                "PutUserPolicy",
-                &[name, ("PolicyName", &user.own_policy_name), document],
-            )
-            .await?;
+            self.change("PutUserPolicy", &[name, ("PolicyName", &user.own_policy_name), document])
+                .await?;
         }
         for group in &user.groups {
-            self.change("AddUserToGroup", &[name, ("GroupName", group)])
-                .await?;
+            self.change("AddUserToGroup", &[name, ("GroupName", group)]).await?;
         }
         self.replace_key(&user.name, &[]).await
     }
@@ -151,30 +137,10 @@ impl Account {
     pub(super) async fn remove_user(&self, name: &str) -> Result<bool, Error> {
         let user = ("UserName", name);
         for (list, element, delete, parameter) in [
-            (
-                "ListAccessKeys",
-                "AccessKeyId",
-                "DeleteAccessKey",
-                "AccessKeyId",
-            ),
-            (
-                "ListAttachedUserPolicies",
-                "PolicyArn",
-                "DetachUserPolicy",
-                "PolicyArn",
-            ),
-            (
-                "ListUserPolicies",
-                "member",
-                "DeleteUserPolicy",
-                "PolicyName",
-            ),
-            (
-                "ListGroupsForUser",
-                "GroupName",
-                "RemoveUserFromGroup",
-                "GroupName",
-            ),
+            ("ListAccessKeys", "AccessKeyId", "DeleteAccessKey", "AccessKeyId"),
+            ("ListAttachedUserPolicies", "PolicyArn", "DetachUserPolicy", "PolicyArn"),
+            ("ListUserPolicies", "member", "DeleteUserPolicy", "PolicyName"),
+            ("ListGroupsForUser", "GroupName", "RemoveUserFromGroup", "GroupName"),
         ] {
             let found = match self.iam(list, parameters(&[user])).await {
                 Err(why) if why.is("NoSuchEntity") => return Ok(false),

@@ -26,8 +26,8 @@ pub(crate) async fn signing_key(given: &Key, service: &str, url: &Url) -> Result
     }
     let host = url.host_str().unwrap_or_default();
     outbound::check_identity(host, region::is_endpoint(service, host)).map_err(Error::Settings)?;
-    let chain = CHAIN.get().ok_or(Error::Settings(
-        "there is no access key, and this process has no AWS identity",
-    ))?;
+    let chain = CHAIN
+        .get()
+        .ok_or(Error::Settings("there is no access key, and this process has no AWS identity"))?;
     Ok(chain.key().await?)
 }

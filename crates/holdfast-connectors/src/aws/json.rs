@@ -16,14 +16,9 @@ pub(crate) struct Service {
     target: &'static str,
 }
 
-pub(crate) const KMS: Service = Service {
-    name: "kms",
-    target: "TrentService",
-};
-pub(crate) const SECRETS_MANAGER: Service = Service {
-    name: "secretsmanager",
-    target: "secretsmanager",
-};
+pub(crate) const KMS: Service = Service { name: "kms", target: "TrentService" };
+pub(crate) const SECRETS_MANAGER: Service =
+    Service { name: "secretsmanager", target: "secretsmanager" };
 
 /// Where requests go.
 pub(crate) struct Api<'a> {
@@ -43,11 +38,9 @@ pub(crate) fn endpoint(service: &Service, region: &str, given: &str) -> Result<U
     }
     let usual = format!("https://{}", region::host(service.name, region));
     let url = Url::parse(if given.is_empty() { &usual } else { given });
-    url.ok()
-        .filter(|url| http::is_protected(url.as_str()) && url.path() == "/")
-        .ok_or(Error::Settings(
-            "endpoint must be a URL such as https://kms.eu-west-1.amazonaws.com",
-        ))
+    url.ok().filter(|url| http::is_protected(url.as_str()) && url.path() == "/").ok_or(
+        Error::Settings("endpoint must be a URL such as https://kms.eu-west-1.amazonaws.com"),
+    )
 }
 
 impl Api<'_> {
@@ -74,10 +67,7 @@ impl Api<'_> {
             request = request.header(HeaderName::from_static(name), value);
         }
         let body = body.as_bytes().to_vec();
-        let answer = request
-            .body("application/x-amz-json-1.1", body)
-            .send()
-            .await?;
+        let answer = request.body("application/x-amz-json-1.1", body).send().await?;
         let status = answer.status;
         let json: Json = answer.json().unwrap_or_default();
         match status {

@@ -179,9 +179,7 @@ type Parameters = Vec<(String, String)>;
 /// Parameters from fixed names.
 fn parameters(given: &[(&str, &str)]) -> Parameters {
     let given = given.iter().filter(|(_, value)| !value.is_empty());
-    given
-        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-        .collect()
+    given.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
 /// Adds tags.
@@ -201,8 +199,7 @@ impl Account {
         for service in [Service::Iam, Service::Sts] {
             self.endpoint(service)?;
         }
-        self.fallbacks()
-            .try_for_each(|other| other.endpoint(Service::Sts).map(drop))
+        self.fallbacks().try_for_each(|other| other.endpoint(Service::Sts).map(drop))
     }
 
     /// The account with each further address of STS.
@@ -222,10 +219,7 @@ impl Account {
         let keys = match task {
             Task::Keys(user) => {
                 let ids = self.keys(user).await?.into_iter();
-                let with_id = |id| Key {
-                    id,
-                    ..Key::default()
-                };
+                let with_id = |id| Key { id, ..Key::default() };
                 ids.map(with_id).collect()
             }
             Task::AwaitKey => {
@@ -244,17 +238,11 @@ impl Account {
             }
             Task::CreateUser(user) => vec![self.create_user(user).await?],
             Task::RemoveUser(name) => {
-                return Ok(Answer {
-                    removed: self.remove_user(name).await?,
-                    ..Answer::default()
-                });
+                return Ok(Answer { removed: self.remove_user(name).await?, ..Answer::default() });
             }
             Task::Open(session) => return self.open(session).await,
         };
-        Ok(Answer {
-            keys,
-            ..Answer::default()
-        })
+        Ok(Answer { keys, ..Answer::default() })
     }
 
     /// The address of a service, and the region that its requests are signed for.
@@ -286,9 +274,7 @@ impl Account {
             given if given.contains("://") => Url::parse(given),
             host => Url::parse(&format!("https://{host}")),
         };
-        let url = url
-            .ok()
-            .filter(|url| http::is_protected(url.as_str()) && url.path() == "/");
+        let url = url.ok().filter(|url| http::is_protected(url.as_str()) && url.path() == "/");
         let text = "endpoints must be URLs such as https://sts.eu-west-1.amazonaws.com";
         Ok((url.ok_or(Error::Settings(text))?, region))
     }
@@ -390,16 +376,8 @@ mod tests {
         };
         for (region, iam, sts) in [
             ("", "iam.amazonaws.com", "sts.us-east-1.amazonaws.com"),
-            (
-                "eu-west-1",
-                "iam.amazonaws.com",
-                "sts.eu-west-1.amazonaws.com",
-            ),
-            (
-                "cn-north-1",
-                "iam.cn-north-1.amazonaws.com.cn",
-                "sts.cn-north-1.amazonaws.com.cn",
-            ),
+            ("eu-west-1", "iam.amazonaws.com", "sts.eu-west-1.amazonaws.com"),
+            ("cn-north-1", "iam.cn-north-1.amazonaws.com.cn", "sts.cn-north-1.amazonaws.com.cn"),
         ] {
             let account = account(region, "");
             for (service, expected) in [(Service::Iam, iam), (Service::Sts, sts)] {
@@ -415,11 +393,9 @@ mod tests {
             let account = account(region, endpoint);
             assert_eq!(account.endpoint(Service::Iam).unwrap().1, signed);
         }
-        for (region, endpoint) in [
-            ("evil.example/", ""),
-            ("", "http://iam.example"),
-            ("", "https://iam.example/x"),
-        ] {
+        for (region, endpoint) in
+            [("evil.example/", ""), ("", "http://iam.example"), ("", "https://iam.example/x")]
+        {
             assert!(account(region, endpoint).check().is_err());
         }
     }

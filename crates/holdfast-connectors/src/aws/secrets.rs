@@ -47,10 +47,7 @@ impl Secrets {
             let secrets = answer["SecretList"].as_array();
             let page = secrets.ok_or(Error::Unexpected("ListSecrets"))?;
             let page = page.iter().filter_map(|secret| secret["Name"].as_str());
-            names.extend(
-                page.filter(|name| name.starts_with(&self.prefix))
-                    .map(str::to_owned),
-            );
+            names.extend(page.filter(|name| name.starts_with(&self.prefix)).map(str::to_owned));
             match answer["NextToken"].as_str() {
                 Some(next) => request["NextToken"] = next.into(),
                 None => return Ok(names),
@@ -142,10 +139,7 @@ impl secret_store::Secrets for Secrets {
 
     /// AWS keeps it for 30 days, in which it can be restored.
     async fn delete(&self, name: &str) -> Result<(), secret_store::Error> {
-        match self
-            .call("DeleteSecret", &json!({ "SecretId": name }))
-            .await
-        {
+        match self.call("DeleteSecret", &json!({ "SecretId": name })).await {
             Err(why) if why.is(MISSING) || why.is(DELETED) => Ok(()),
             deleted => Ok(deleted.map(drop)?),
         }

@@ -73,10 +73,7 @@ impl Account {
         ]);
         let answer = self.call(Service::Sts, "AssumeRole", &given).await?;
         let key = key(&answer).ok_or(Error::Unexpected("AssumeRole"))?;
-        Ok(Self {
-            key,
-            ..self.clone()
-        })
+        Ok(Self { key, ..self.clone() })
     }
 
     /// Waits until AWS accepts the account's key.

@@ -105,15 +105,9 @@ impl Client<'_> {
         let application = match known.into_iter().next() {
             Some(known) => known,
             None => {
-                let audience = if audience.is_empty() {
-                    "AzureADMyOrg"
-                } else {
-                    audience
-                };
+                let audience = if audience.is_empty() { "AzureADMyOrg" } else { audience };
                 let new = json!({ "displayName": name, "signInAudience": audience, "tags": tags });
-                let answer = self
-                    .call(Method::POST, "/v1.0/applications", Some(&new))
-                    .await?;
+                let answer = self.call(Method::POST, "/v1.0/applications", Some(&new)).await?;
                 answer.accepted()?.json()?
             }
         };
@@ -146,12 +140,9 @@ impl Client<'_> {
         let found = self.find("/v1.0/applications", "displayName", name).await?;
         for application in &found {
             let app_id = text(application, "appId");
-            let principals = self
-                .find("/v1.0/servicePrincipals", "appId", &app_id)
-                .await?;
+            let principals = self.find("/v1.0/servicePrincipals", "appId", &app_id).await?;
             for principal in &principals {
-                self.discard("servicePrincipals", principal, for_good)
-                    .await?;
+                self.discard("servicePrincipals", principal, for_good).await?;
             }
             // The application last: it is needed to find the principals.
             self.discard("applications", application, for_good).await?;
@@ -169,10 +160,7 @@ impl Client<'_> {
         principal: &str,
         for_good: bool,
     ) -> Result<(), Error> {
-        for (collection, id) in [
-            ("servicePrincipals", principal),
-            ("applications", application),
-        ] {
+        for (collection, id) in [("servicePrincipals", principal), ("applications", application)] {
             if !id.is_empty() {
                 let object = json!({ "id": id });
                 self.discard(collection, &object, for_good).await?;
@@ -212,21 +200,13 @@ impl Client<'_> {
         let path = format!("/v1.0/applications/{}/addPassword", escape(id));
         let lock = self.lock_of(id);
         let _changing = lock.lock().await;
-        let made = self.call_while(
-            |answer| answer.status == 404,
-            Method::POST,
-            &path,
-            Some(&new),
-        );
+        let made = self.call_while(|answer| answer.status == 404, Method::POST, &path, Some(&new));
         let made: Json = made.await?.accepted()?.json()?;
         let secret = Zeroizing::new(text(&made, "secretText"));
         if secret.is_empty() {
             return Err(self.malformed());
         }
-        Ok(NewSecret {
-            key_id: text(&made, "keyId"),
-            text: secret,
-        })
+        Ok(NewSecret { key_id: text(&made, "keyId"), text: secret })
     }
 
     /// Removes the secrets of an application that have this name. Returns false if there are none.

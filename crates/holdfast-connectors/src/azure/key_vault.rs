@@ -114,10 +114,7 @@ impl Client<'_> {
 
 impl Secrets for Client<'_> {
     async fn read(&self, name: &str) -> Result<Content, secret_store::Error> {
-        Ok(self
-            .secret(name)
-            .await?
-            .map_or(Content::Absent, Content::Value))
+        Ok(self.secret(name).await?.map_or(Content::Absent, Content::Value))
     }
 
     /// A deleted secret keeps its name for up to 90 days, so it is recovered and gets a new version.
@@ -184,10 +181,7 @@ mod tests {
     fn address_of_a_vault_names_its_cloud() {
         for (url, cloud) in [
             ("https://a.vault.azure.net/", ""),
-            (
-                "https://a.vault.usgovcloudapi.net",
-                "AzureUSGovernmentCloud",
-            ),
+            ("https://a.vault.usgovcloudapi.net", "AzureUSGovernmentCloud"),
             ("https://a.vault.azure.cn", "AzureChinaCloud"),
         ] {
             assert_eq!(Some(Cloud::of_vault(url)), Cloud::named(cloud), "{url}");

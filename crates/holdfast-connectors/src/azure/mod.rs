@@ -94,9 +94,7 @@ impl Cloud {
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let name = if name.is_empty() { CLOUDS[0].0 } else { name };
-        let found = CLOUDS
-            .iter()
-            .find(|(own, _)| own.eq_ignore_ascii_case(name));
+        let found = CLOUDS.iter().find(|(own, _)| own.eq_ignore_ascii_case(name));
         found.map(|(_, cloud)| *cloud)
     }
 
@@ -113,10 +111,8 @@ impl Cloud {
 
     fn of_host(url: &str, domain: fn(&Self) -> &'static str) -> Self {
         let host = url.trim_end_matches('/');
-        let is_in = |cloud: &Self| {
-            host.strip_suffix(domain(cloud))
-                .is_some_and(|rest| rest.ends_with('.'))
-        };
+        let is_in =
+            |cloud: &Self| host.strip_suffix(domain(cloud)).is_some_and(|rest| rest.ends_with('.'));
         let mut clouds = CLOUDS.iter().map(|(_, cloud)| *cloud);
         clouds.find(is_in).unwrap_or(CLOUDS[0].1)
     }
@@ -168,11 +164,7 @@ impl Tenant {
         base: &'a str,
     ) -> Result<Client<'a>, Error> {
         let base = base.trim_end_matches('/');
-        Ok(Client {
-            tenant: self,
-            base,
-            token: self.token(audience, base).await?,
-        })
+        Ok(Client { tenant: self, base, token: self.token(audience, base).await? })
     }
 
     /// The address that is used for one of the cloud's.
@@ -275,8 +267,7 @@ impl Client<'_> {
     /// The path of the page after this one of a listing; `None` after the last.
     fn next_page(&self, page: &Json) -> Result<Option<String>, Error> {
         let link = page["nextLink"].as_str().filter(|link| !link.is_empty());
-        link.map(|link| self.own_path(link).ok_or_else(|| self.malformed()))
-            .transpose()
+        link.map(|link| self.own_path(link).ok_or_else(|| self.malformed())).transpose()
     }
 
     /// The path of a link to this API. Only the API itself gets the token. Azure adds the port to links.
@@ -288,9 +279,7 @@ impl Client<'_> {
     }
 
     fn malformed(&self) -> Error {
-        Error::Malformed {
-            host: self.base.to_owned(),
-        }
+        Error::Malformed { host: self.base.to_owned() }
     }
 }
 
@@ -315,9 +304,7 @@ async fn pause() {
 
 fn escape(text: &str) -> String {
     // A plus sign stands for a space only in forms.
-    byte_serialize(text.as_bytes())
-        .collect::<String>()
-        .replace('+', "%20")
+    byte_serialize(text.as_bytes()).collect::<String>().replace('+', "%20")
 }
 
 fn text(object: &Json, member: &str) -> String {

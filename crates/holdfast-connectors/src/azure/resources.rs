@@ -54,10 +54,7 @@ impl ResourceId {
         }
         let segments: Vec<&str> = text.strip_prefix('/')?.split('/').collect();
         let mut words =
-            segments
-                .iter()
-                .step_by(2)
-                .zip(["subscriptions", "resourceGroups", "providers"]);
+            segments.iter().step_by(2).zip(["subscriptions", "resourceGroups", "providers"]);
         let is_valid = segments.len() >= TOP_LEVEL
             && segments.len().is_multiple_of(2)
             && segments.iter().all(|segment| is_segment(segment))
@@ -162,9 +159,7 @@ impl Client<'_> {
         let path =
             format!("/subscriptions/{subscription}/providers/{provider}?api-version=2021-04-01");
         let request = self.request(Method::GET, &path);
-        let answer = self
-            .send(request.answer_bytes_max(PROVIDER_BYTES_MAX))
-            .await?;
+        let answer = self.send(request.answer_bytes_max(PROVIDER_BYTES_MAX)).await?;
         if not_found::in_azure(&answer) {
             return Ok(None);
         }
@@ -204,10 +199,7 @@ impl Client<'_> {
             }
             let page: Json = answer.accepted()?.json()?;
             let all = page["value"].as_array().ok_or_else(|| self.malformed())?;
-            if all
-                .iter()
-                .any(|one| one["properties"]["principalId"] == principal)
-            {
+            if all.iter().any(|one| one["properties"]["principalId"] == principal) {
                 return Ok(true);
             }
             match self.next_page(&page)? {

@@ -43,10 +43,7 @@ async fn token_of_chain(
     is_trusted: bool,
 ) -> Result<Arc<Expiring<Token>>, Error> {
     let host = url.host_str().unwrap_or_default();
-    let failed = |why: &str| Error::Failed {
-        host: host.to_owned(),
-        why: why.to_owned(),
-    };
+    let failed = |why: &str| Error::Failed { host: host.to_owned(), why: why.to_owned() };
     outbound::check_identity(host, is_trusted).map_err(failed)?;
     let chain = CHAIN.get().ok_or_else(|| {
         failed("there is no client secret, and this process has no Azure identity")
@@ -128,10 +125,7 @@ impl Tenant {
     /// # Errors
     /// When the tenant's keys are not available.
     pub async fn verify(&self, token: &str) -> Result<Option<Claims>, Error> {
-        let document = |url: String| Document {
-            url,
-            ca_pem: self.ca_pem.clone(),
-        };
+        let document = |url: String| Document { url, ca_pem: self.ca_pem.clone() };
         let pick = |json: &Json| {
             let (issuer, keys) = (text(json, "issuer"), text(json, "jwks_uri"));
             (!issuer.is_empty() && is_protected(&keys)).then_some((issuer, keys))
@@ -150,9 +144,7 @@ impl Tenant {
     }
 
     fn malformed(&self) -> Error {
-        Error::Malformed {
-            host: self.address_of(self.cloud.login).to_owned(),
-        }
+        Error::Malformed { host: self.address_of(self.cloud.login).to_owned() }
     }
 }
 

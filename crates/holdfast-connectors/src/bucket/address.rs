@@ -11,11 +11,7 @@ use url::{Host, Url};
 use zeroize::Zeroizing;
 
 /// Signatures require that everything but the unreserved characters is encoded.
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'~');
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 /// A bucket, or a container of Azure. Has no `Debug`, because it contains a secret.
 #[derive(Clone, PartialEq, Eq)]
@@ -113,21 +109,14 @@ impl Bucket {
                 let account = AzureAccount {
                     name: name.to_owned(),
                     environment: String::new(),
-                    login: AzureLogin::Identity {
-                        client_id: String::new(),
-                        only_managed: false,
-                    },
+                    login: AzureLogin::Identity { client_id: String::new(), only_managed: false },
                 };
                 (StorageService::Azure(account), rest)
             }
             _ => return None,
         };
         let (name, path) = first(rest);
-        let bucket = Self {
-            name: name.to_owned(),
-            endpoint: String::new(),
-            service,
-        };
+        let bucket = Self { name: name.to_owned(), endpoint: String::new(), service };
         Some((bucket, path))
     }
 
@@ -148,10 +137,9 @@ impl Bucket {
     /// When one is not valid.
     pub fn check(&self) -> Result<(), BucketError> {
         match &self.service {
-            StorageService::Azure(AzureAccount {
-                login: AzureLogin::Key(key),
-                ..
-            }) => drop(azure_key(key)?),
+            StorageService::Azure(AzureAccount { login: AzureLogin::Key(key), .. }) => {
+                drop(azure_key(key)?)
+            }
             StorageService::Google(file) if !file.is_empty() => drop(google_key(file)?),
             _ => {}
         }
@@ -173,10 +161,8 @@ impl Bucket {
                     let text = "the region must be one such as eu-west-1";
                     return Err(BucketError::Settings(text));
                 }
-                endpoint.map_or_else(
-                    || format!("https://{}", region::host("s3", region)),
-                    String::from,
-                )
+                endpoint
+                    .map_or_else(|| format!("https://{}", region::host("s3", region)), String::from)
             }
             (StorageService::Azure(account), endpoint) => {
                 let (name, domain) = (&account.name, self.azure_cloud(account)?.blob_domain());
@@ -244,9 +230,7 @@ impl Bucket {
     pub(super) fn file_url(&self, name: &str) -> Result<String, BucketError> {
         // A URL would resolve them, and could leave the bucket.
         if name.split('/').any(|part| matches!(part, "." | "..")) {
-            return Err(BucketError::Settings(
-                "no part of a name may be `.` or `..`",
-            ));
+            return Err(BucketError::Settings("no part of a name may be `.` or `..`"));
         }
         let parts = Vec::from_iter(name.split('/').map(encoded));
         Ok(format!("{}/{}", self.url()?, parts.join("/")))
@@ -257,10 +241,7 @@ impl Bucket {
             return Ok(None);
         }
         let is_bare = |url: &Url| {
-            url.query()
-                .or_else(|| url.fragment())
-                .or_else(|| url.password())
-                .is_none()
+            url.query().or_else(|| url.fragment()).or_else(|| url.password()).is_none()
                 && url.username().is_empty()
         };
         let url = Url::parse(&self.endpoint).ok();
@@ -284,12 +265,8 @@ impl Bucket {
 
 pub(super) fn azure_key(key: &str) -> Result<AzureAccessKey, BucketError> {
     // The decoder's error is discarded, because it quotes the key.
-    let key = AzureAccessKey::try_new(key)
-        .ok()
-        .filter(|_| !key.is_empty());
-    key.ok_or(BucketError::Settings(
-        "the key of the storage account must be in base64",
-    ))
+    let key = AzureAccessKey::try_new(key).ok().filter(|_| !key.is_empty());
+    key.ok_or(BucketError::Settings("the key of the storage account must be in base64"))
 }
 
 pub(super) fn google_key(file: &str) -> Result<KeyFile, BucketError> {

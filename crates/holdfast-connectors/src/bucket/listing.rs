@@ -52,12 +52,7 @@ impl Object {
     /// A subfolder, whose name ends in a slash.
     #[must_use]
     pub const fn folder(name: String) -> Self {
-        Self {
-            name,
-            bytes: 0,
-            modified: OffsetDateTime::UNIX_EPOCH,
-            version: None,
-        }
+        Self { name, bytes: 0, modified: OffsetDateTime::UNIX_EPOCH, version: None }
     }
 }
 
@@ -99,9 +94,7 @@ impl Bucket {
             };
             let mut is_past = false;
             for mut object in page.objects {
-                is_past |= listing
-                    .before
-                    .is_some_and(|end| object.name.as_str() >= end);
+                is_past |= listing.before.is_some_and(|end| object.name.as_str() >= end);
                 if listing.selects(&mut object) {
                     all.push(object);
                 }
@@ -132,11 +125,7 @@ impl Bucket {
                 "key-marker"
             }
             (StorageService::Azure(_), versions) => {
-                query.extend([
-                    ("restype", "container"),
-                    ("comp", "list"),
-                    ("maxresults", "1000"),
-                ]);
+                query.extend([("restype", "container"), ("comp", "list"), ("maxresults", "1000")]);
                 query.extend(versions.then_some(("include", "versions")));
                 "startFrom"
             }
@@ -153,9 +142,7 @@ impl Bucket {
             query.push((start, listing.after));
         }
         query.extend(next.iter().map(|(name, value)| (*name, value.as_str())));
-        let pairs = query
-            .iter()
-            .map(|(name, value)| format!("{name}={}", encoded(value)));
+        let pairs = query.iter().map(|(name, value)| format!("{name}={}", encoded(value)));
         Ok(format!("{url}?{}", Vec::from_iter(pairs).join("&")))
     }
 
@@ -218,12 +205,7 @@ fn s3_page(page: &XmlPage, is_of_versions: bool) -> Option<Page> {
             objects.extend(item.get("Prefix").cloned().map(Object::folder));
         }
     }
-    let filled = |name: &str| {
-        page.fields
-            .get(name)
-            .filter(|text| !text.is_empty())
-            .cloned()
-    };
+    let filled = |name: &str| page.fields.get(name).filter(|text| !text.is_empty()).cloned();
     let next = match (page.fields.get("IsTruncated")?.trim(), filled(token)) {
         ("false", _) => None,
         ("true", Some(token)) => {
@@ -248,9 +230,7 @@ fn azure_page(page: &XmlPage) -> Option<Page> {
         if kind == "BlobPrefix" {
             objects.push(Object::folder(name));
         } else if !is("ResourceType", "directory") {
-            let version = item
-                .get("VersionId")
-                .filter(|_| !is("IsCurrentVersion", "true"));
+            let version = item.get("VersionId").filter(|_| !is("IsCurrentVersion", "true"));
             objects.push(Object {
                 name,
                 bytes: item.get("Content-Length")?.parse().ok()?,
@@ -309,14 +289,8 @@ struct XmlPage {
 }
 
 impl XmlPage {
-    const ITEMS: [&str; 6] = [
-        "Contents",
-        "Version",
-        "DeleteMarker",
-        "CommonPrefixes",
-        "Blob",
-        "BlobPrefix",
-    ];
+    const ITEMS: [&str; 6] =
+        ["Contents", "Version", "DeleteMarker", "CommonPrefixes", "Blob", "BlobPrefix"];
 
     /// `None` unless the document is well-formed up to the end of its root.
     fn parse(body: &[u8]) -> Option<Self> {

@@ -61,12 +61,7 @@ impl fmt::Debug for Transport {
 
 impl Transport {
     pub(super) fn new(bucket: &Bucket, action: &'static str) -> Self {
-        Self {
-            bucket: bucket.clone(),
-            action,
-            attempts: ATTEMPTS_MAX,
-            silence: SILENCE_TIME,
-        }
+        Self { bucket: bucket.clone(), action, attempts: ATTEMPTS_MAX, silence: SILENCE_TIME }
     }
 
     pub(super) const fn once(mut self) -> Self {
@@ -84,10 +79,7 @@ impl Transport {
     pub(super) fn store(&self, name: &str) -> Result<(Box<dyn Store>, Path), BucketError> {
         let (bucket, connector) = (&self.bucket, self.clone());
         let url = bucket.file_url(name)?;
-        let retry = RetryConfig {
-            max_retries: 0,
-            ..RetryConfig::default()
-        };
+        let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
         let failed = |why| self.cause(&why);
         Ok(match &bucket.service {
             StorageService::S3(_) => {
@@ -136,10 +128,7 @@ impl Transport {
     }
 
     pub(super) fn unexpected(&self, why: impl ToString) -> BucketError {
-        BucketError::Unexpected {
-            action: self.action,
-            why: short(&why.to_string()),
-        }
+        BucketError::Unexpected { action: self.action, why: short(&why.to_string()) }
     }
 
     /// Sends a request without a body.
@@ -227,10 +216,7 @@ impl Transport {
             StorageService::Azure(account) => {
                 let credential = match &account.login {
                     AzureLogin::Key(key) => AzureCredential::AccessKey(azure_key(key)?),
-                    AzureLogin::Identity {
-                        client_id,
-                        only_managed,
-                    } => {
+                    AzureLogin::Identity { client_id, only_managed } => {
                         let cloud = self.bucket.azure_cloud(account)?;
                         let token = cloud.storage_token(&url, client_id, *only_managed).await;
                         let token = token.map_err(|why| unavailable(&why))?;
@@ -296,10 +282,7 @@ impl Transport {
         if let StorageService::S3(account) = &self.bucket.service {
             for (name, value) in [
                 ("x-amz-server-side-encryption", &account.encryption),
-                (
-                    "x-amz-server-side-encryption-aws-kms-key-id",
-                    &account.kms_key,
-                ),
+                ("x-amz-server-side-encryption-aws-kms-key-id", &account.kms_key),
             ] {
                 if begins_file && !value.is_empty() {
                     head.headers.insert(name, header(value)?);
@@ -313,10 +296,7 @@ impl Transport {
         let range = request.headers().get(RANGE);
         let reads_from_start = range.is_some_and(|range| range.as_bytes().starts_with(b"bytes=0-"));
         let mut answer = self.repeat(self.complete(request).await?, Ok).await?;
-        let (body, mut status) = (
-            Bytes::from(std::mem::take(&mut *answer.body)),
-            answer.status,
-        );
+        let (body, mut status) = (Bytes::from(std::mem::take(&mut *answer.body)), answer.status);
         // Azurite sends an empty range at the end of a file.
         if body.is_empty() && (status == 206 || reads_from_start) {
             return Err(self.refusal(416, &answer));
@@ -357,10 +337,7 @@ fn is_temporary(error: &BucketError) -> bool {
         BucketError::Http(http::Error::Failed { .. }) | BucketError::Unexpected { .. } => true,
         BucketError::Refused { status, code, .. } => {
             matches!(status, 408 | 429 | 500 | 502..)
-                || matches!(
-                    code.as_str(),
-                    "RequestTimeout" | "BadDigest" | "Md5Mismatch"
-                )
+                || matches!(code.as_str(), "RequestTimeout" | "BadDigest" | "Md5Mismatch")
                 || code.starts_with("Throttling")
         }
         _ => false,

@@ -34,10 +34,7 @@ impl Limited {
     }
 
     fn new(socket: impl Socket + 'static) -> Self {
-        Self {
-            socket: Box::new(socket),
-            received: 0,
-        }
+        Self { socket: Box::new(socket), received: 0 }
     }
 }
 

@@ -170,10 +170,7 @@ impl Task {
 
     /// The end of the account's validity in seconds since the Unix epoch.
     const fn end_s(&self) -> u64 {
-        self.now
-            .unix_s()
-            .saturating_add(SLACK.as_secs())
-            .saturating_add(self.valid_s)
+        self.now.unix_s().saturating_add(SLACK.as_secs()).saturating_add(self.valid_s)
     }
 
     /// The same in SQL.
@@ -246,11 +243,7 @@ pub enum Error {
 }
 
 const fn login_state(is_locked: &bool) -> &'static str {
-    if *is_locked {
-        "is locked"
-    } else {
-        "could not be locked, and may still log in"
-    }
+    if *is_locked { "is locked" } else { "could not be locked, and may still log in" }
 }
 
 impl Server {
@@ -284,11 +277,7 @@ impl Server {
 
     /// The part of a server's certificate to verify, unless the address says otherwise.
     const fn verify(&self) -> Verify {
-        if self.insecure {
-            Verify::Nothing
-        } else {
-            Verify::Full
-        }
+        if self.insecure { Verify::Nothing } else { Verify::Full }
     }
 }
 

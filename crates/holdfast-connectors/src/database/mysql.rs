@@ -81,11 +81,7 @@ pub(super) fn check(server: &Server) -> Result<Warning, Error> {
 fn options(server: &Server) -> Result<(OptsBuilder, Address<'_>, Options), Error> {
     let wrong = "expected {{username}}:{{password}}@tcp(HOST:3306)/DATABASE";
     let address = Address::parse(&server.url).ok_or(Error::Url(wrong))?;
-    let given = mysql_options::parse(if server.uses_parameters {
-        address.query
-    } else {
-        ""
-    })?;
+    let given = mysql_options::parse(if server.uses_parameters { address.query } else { "" })?;
     let setup = given.setup.iter().map(String::as_str).chain([MODE]);
     let mut options = OptsBuilder::default()
         .db_name(Some(address.database).filter(|name| !name.is_empty()))
@@ -106,12 +102,8 @@ fn options(server: &Server) -> Result<(OptsBuilder, Address<'_>, Options), Error
         tls::install_provider();
         let mut ssl = SslOpts::default().with_danger_accept_invalid_certs(insecure);
         if !server.ca_pem.is_empty() {
-            let ca = holdfast_keys::pem_normalized(&server.ca_pem)
-                .as_bytes()
-                .to_vec();
-            ssl = ssl
-                .with_disable_built_in_roots(true)
-                .with_root_certs(vec![ca.into()]);
+            let ca = holdfast_keys::pem_normalized(&server.ca_pem).as_bytes().to_vec();
+            ssl = ssl.with_disable_built_in_roots(true).with_root_certs(vec![ca.into()]);
         }
         if !server.client_pem.is_empty() {
             let client_pem = holdfast_keys::pem_normalized(&server.client_pem);
@@ -129,11 +121,7 @@ fn is_insecure(server: &Server, address: &Address<'_>) -> bool {
 }
 
 fn tls_config(server: &Server, address: &Address<'_>) -> Result<ClientConfig, Error> {
-    let verify = if is_insecure(server, address) {
-        Verify::Nothing
-    } else {
-        Verify::Full
-    };
+    let verify = if is_insecure(server, address) { Verify::Nothing } else { Verify::Full };
     let versions = rustls::DEFAULT_VERSIONS;
     tls::client(&server.ca_pem, &server.client_pem, versions, verify).ok_or(Error::Tls)
 }
@@ -160,16 +148,11 @@ async fn connect(server: &Server) -> Result<Conn, Error> {
     let mut failed = Error::Connect("no password".to_owned());
     for password in &server.passwords {
         let password = fill(address.account.1, password);
-        let options = options
-            .clone()
-            .user(Some(name.as_str()))
-            .pass(Some(password.as_str()));
+        let options = options.clone().user(Some(name.as_str())).pass(Some(password.as_str()));
         let mut opened = super::pinned::mysql(options.clone(), given.connect_timeout).await?;
         let lacks_tls = matches!(
             opened,
-            Err(mysql_async::Error::Driver(
-                DriverError::NoClientSslFlagFromServer
-            ))
+            Err(mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer))
         );
         // Certificates in the settings always require TLS.
         if lacks_tls
@@ -205,12 +188,8 @@ fn refuses_certificate(error: &mysql_async::Error) -> bool {
 
 async fn work(server: &Server, task: &Task, connection: &mut Conn) -> Result<Warning, Error> {
     let expiration = task.expiration();
-    let values = Values {
-        name: &task.name,
-        password: &task.password,
-        hash: "",
-        expiration: &expiration,
-    };
+    let values =
+        Values { name: &task.name, password: &task.password, hash: "", expiration: &expiration };
     let own = split(&task.statements, Dialect::MySql);
     let is_single = own.len() < 2 && !own.iter().any(|one| one.is_compound);
     let refused = |error: mysql_async::Error| {
@@ -238,10 +217,8 @@ async fn work(server: &Server, task: &Task, connection: &mut Conn) -> Result<War
         Action::Create | Action::Renew => &[],
         Action::SetPassword if task.name == server.username => {
             // MariaDB accepts `ALTER USER CURRENT_USER()`, but does not change the password.
-            let found: Option<String> = connection
-                .query_first("SELECT CURRENT_USER()")
-                .await
-                .map_err(refused)?;
+            let found: Option<String> =
+                connection.query_first("SELECT CURRENT_USER()").await.map_err(refused)?;
             let found = found.unwrap_or_default();
             let (_, host) = found.rsplit_once('@').unwrap_or_default();
             own_account = SET_PASSWORD.replace('%', &host.replace(['\'', '\\', '{'], ""));
@@ -253,10 +230,7 @@ async fn work(server: &Server, task: &Task, connection: &mut Conn) -> Result<War
     gate::pass().await;
     for text in if own.is_empty() { usual } else { &own } {
         let statement = render(text, Dialect::MySql, values)?;
-        connection
-            .query_drop(statement.as_str())
-            .await
-            .map_err(refused)?;
+        connection.query_drop(statement.as_str()).await.map_err(refused)?;
     }
     // The server or the address may have turned `autocommit` off.
     connection.query_drop("COMMIT").await.map_err(refused)?;
@@ -314,12 +288,7 @@ mod tests {
         assert_eq!(address.account, ("root", "p@ss:word"));
         assert!(address.socket && address.host == "/run/mysqld.sock");
         assert_eq!(Address::parse("u:p@/app").unwrap().host, "127.0.0.1");
-        for wrong in [
-            "mysql",
-            "u:p@tcp(host:x)/",
-            "u:p@udp(host)/",
-            "u:p@tcp(host/",
-        ] {
+        for wrong in ["mysql", "u:p@tcp(host:x)/", "u:p@udp(host)/", "u:p@tcp(host/"] {
             assert_eq!(Address::parse(wrong), None, "{wrong}");
         }
     }

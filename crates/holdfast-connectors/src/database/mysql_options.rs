@@ -105,12 +105,7 @@ mod tests {
             warning: None,
         };
         assert_eq!(parse(query), Ok(expected));
-        assert!(
-            parse("allowNativePasswords=false")
-                .unwrap()
-                .warning
-                .is_some()
-        );
+        assert!(parse("allowNativePasswords=false").unwrap().warning.is_some());
         for wrong in ["timeout=soon", "allowCleartextPasswords=yes", "a;b=1"] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }

@@ -37,9 +37,7 @@ const HAS_SESSIONS: &str = "the account has sessions that could not be ended. En
 /// Warns if revocation would not find open sessions.
 pub(super) async fn check_privileges(connection: &mut Conn) -> Warning {
     let probed = connection.query_drop(NEEDS_PROCESS).await;
-    probed
-        .is_err_and(|error| has_code(&error, &[NO_RIGHT]))
-        .then(|| SEES_NO_SESSIONS.to_owned())
+    probed.is_err_and(|error| has_code(&error, &[NO_RIGHT])).then(|| SEES_NO_SESSIONS.to_owned())
 }
 
 pub(super) async fn revoke(
@@ -75,9 +73,7 @@ pub(super) async fn revoke(
         }
         // The statements may have locked or unlocked it.
         is_locked = lock(connection, &accounts).await;
-        let remains = listed_hosts(connection, &name)
-            .await
-            .map(|hosts| !hosts.is_empty());
+        let remains = listed_hosts(connection, &name).await.map(|hosts| !hosts.is_empty());
         done.and_then(|forgiven| match (remains, forgiven) {
             // A statement that names the wrong host gets the same errors.
             (Some(true), Some(why)) => Err(why),
@@ -112,10 +108,8 @@ async fn lock(connection: &mut Conn, accounts: &[String]) -> bool {
             // A procedure with more privileges may have locked it.
             let show = format!("SHOW CREATE USER {account}");
             let locks = |text: &Vec<u8>| String::from_utf8_lossy(text).contains(" ACCOUNT LOCK");
-            is_locked &= connection
-                .query_first(show)
-                .await
-                .is_ok_and(|row| row.as_ref().is_some_and(locks));
+            is_locked &=
+                connection.query_first(show).await.is_ok_and(|row| row.as_ref().is_some_and(locks));
         }
     }
     is_locked
@@ -153,10 +147,7 @@ async fn run_statements(
             Err(error) => return Err(refused(&error)),
         }
     }
-    connection
-        .query_drop("COMMIT")
-        .await
-        .map_err(|error| refused(&error))?;
+    connection.query_drop("COMMIT").await.map_err(|error| refused(&error))?;
     Ok(forgiven)
 }
 
@@ -165,9 +156,8 @@ async fn end_sessions(connection: &mut Conn, name: &str) -> Result<(), String> {
         "SELECT ID FROM information_schema.PROCESSLIST \
          WHERE CAST(USER AS BINARY) = CAST({name} AS BINARY) AND ID <> CONNECTION_ID()"
     );
-    let sessions: Vec<u64> = first_rows(connection, query, |_| true)
-        .await
-        .map_err(|error| refused(&error))?;
+    let sessions: Vec<u64> =
+        first_rows(connection, query, |_| true).await.map_err(|error| refused(&error))?;
     let mut result = Ok(());
     for id in sessions {
         let killed = connection.query_drop(format!("KILL CONNECTION {id}")).await;
@@ -217,11 +207,7 @@ pub fn named_hosts(statements: &[String]) -> BTreeSet<String> {
         let host = after.trim_start_matches(QUOTES).split(ends).next()?;
         (!host.is_empty() && host != "%").then(|| host.to_owned())
     };
-    decode(statements)
-        .iter()
-        .flat_map(|text| text.split("}}").skip(1))
-        .filter_map(host)
-        .collect()
+    decode(statements).iter().flat_map(|text| text.split("}}").skip(1)).filter_map(host).collect()
 }
 
 fn literal(text: &str) -> Result<String, Error> {

@@ -48,11 +48,7 @@ async fn postgres_where(
     condition: Option<Condition>,
 ) -> Result<Result<Postgres, Failure>, Error> {
     let config = &settings.config;
-    let (hosts, given, ports) = (
-        config.get_hosts(),
-        config.get_hostaddrs(),
-        config.get_ports(),
-    );
+    let (hosts, given, ports) = (config.get_hosts(), config.get_hostaddrs(), config.get_ports());
     let count = hosts.len().max(given.len());
     let fits = |length: usize| length == 0 || length == count;
     let mut last = Err(Error::Url("host, hostaddr and port differ in number"));

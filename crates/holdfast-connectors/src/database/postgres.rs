@@ -70,11 +70,8 @@ async fn connect(server: &Server) -> Result<Postgres, Error> {
                     return Err(Error::Connect(error.to_string()));
                 };
                 let wrong_password = error.code().is_some_and(|code| {
-                    [
-                        &SqlState::INVALID_PASSWORD,
-                        &SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-                    ]
-                    .contains(&code)
+                    [&SqlState::INVALID_PASSWORD, &SqlState::INVALID_AUTHORIZATION_SPECIFICATION]
+                        .contains(&code)
                 });
                 failed = Error::Connect(reason(error, &[]));
                 if !wrong_password {
@@ -103,12 +100,8 @@ async fn work(server: &Server, task: &Task, client: &mut Client) -> Result<(), E
         scram_sha_256(task.password.as_bytes())
     };
     let expiration = task.expiration();
-    let values = Values {
-        name: &task.name,
-        password: &task.password,
-        hash: &hash,
-        expiration: &expiration,
-    };
+    let values =
+        Values { name: &task.name, password: &task.password, hash: &hash, expiration: &expiration };
     let secrets = [task.password.as_str(), &hash];
     let refused = |error: tokio_postgres::Error| {
         let why = reason(&error, &secrets);
@@ -157,7 +150,5 @@ pub(super) fn reason(error: &tokio_postgres::Error, secrets: &[&str]) -> String 
         }
         return without_secrets(refused.message(), secrets);
     }
-    error
-        .source()
-        .map_or_else(|| error.to_string(), ToString::to_string)
+    error.source().map_or_else(|| error.to_string(), ToString::to_string)
 }

@@ -116,11 +116,7 @@ pub(super) async fn revoke(
     let removed = if !task.statements.is_empty() {
         let done = run_statements(server, task, client).await;
         // The statements may have unlocked it.
-        if role
-            .step(client, CAN_LOG_IN)
-            .await
-            .is_ok_and(|rows| rows == ["t"])
-        {
+        if role.step(client, CAN_LOG_IN).await.is_ok_and(|rows| rows == ["t"]) {
             is_locked = step(client, &lock).await.is_ok();
         }
         match done {
@@ -149,10 +145,7 @@ async fn run_statements(
 ) -> Result<Option<Error>, Error> {
     let refused = |error: tokio_postgres::Error| Error::Refused(reason(&error, &[]));
     let expiration = task.expiration();
-    let values = Values {
-        expiration: &expiration,
-        ..Values::of_name(&task.name)
-    };
+    let values = Values { expiration: &expiration, ..Values::of_name(&task.name) };
     let name =
         task.name[..task.name.floor_char_boundary(IDENTIFIER_BYTES_MAX)].to_ascii_lowercase();
     let begun = client.transaction().await.map_err(refused)?;
@@ -176,10 +169,7 @@ async fn run_statements(
             return Err(refused(error));
         }
         if has_savepoint {
-            begun
-                .batch_execute("ROLLBACK TO holdfast")
-                .await
-                .map_err(refused)?;
+            begun.batch_execute("ROLLBACK TO holdfast").await.map_err(refused)?;
         }
         forgiven = Some(refused(error));
     }
@@ -228,11 +218,7 @@ impl Role {
             return Ok(sessions);
         }
         // Before PostgreSQL 16, a member with `NOINHERIT` gets the role's privileges only in this way.
-        self.step(
-            client,
-            &format!("SET LOCAL ROLE {}; {SESSIONS}", self.quoted),
-        )
-        .await
+        self.step(client, &format!("SET LOCAL ROLE {}; {SESSIONS}", self.quoted)).await
     }
 
     async fn step(&self, client: &Client, statement: &str) -> Result<Vec<String>, String> {

@@ -209,22 +209,15 @@ impl Options {
 /// The URL before its query, and the options in the query.
 fn split_url(url: &str) -> (&str, Vec<Pair<'_>>) {
     // A password can contain `?`, and an option `@`.
-    let is_account = |at: &usize| {
-        !url[..*at]
-            .split_once('?')
-            .is_some_and(|(_, rest)| rest.contains('='))
-    };
+    let is_account =
+        |at: &usize| !url[..*at].split_once('?').is_some_and(|(_, rest)| rest.contains('='));
     let host = url.find('@').filter(is_account).unwrap_or(0);
     let Some(query) = url[host..].find('?').map(|at| host + at) else {
         return (url, Vec::new());
     };
     let pairs = url[query + 1..].split('&').filter_map(|text| {
         let (name, value) = form_urlencoded::parse(text.as_bytes()).next()?;
-        Some(Pair {
-            name: name.into_owned(),
-            value: value.into_owned(),
-            text,
-        })
+        Some(Pair { name: name.into_owned(), value: value.into_owned(), text })
     });
     (&url[..query], pairs.collect())
 }

@@ -32,13 +32,7 @@ fn address(server: &Server) -> Result<(String, u16, Option<ClientConfig>), Error
     let host = url.host_str().filter(|host| !host.is_empty());
     let host = host.ok_or_else(wrong)?.trim_matches(['[', ']']).to_owned();
     let tls = (url.scheme() == "rediss").then(|| {
-        tls::client(
-            &server.ca_pem,
-            "",
-            rustls::DEFAULT_VERSIONS,
-            server.verify(),
-        )
-        .ok_or(Error::Tls)
+        tls::client(&server.ca_pem, "", rustls::DEFAULT_VERSIONS, server.verify()).ok_or(Error::Tls)
     });
     Ok((host, url.port().unwrap_or(6379), tls.transpose()?))
 }
@@ -84,10 +78,7 @@ pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> 
     let done: Result<Value, _> = acl.query_async(&mut connection).await;
     if done.map_err(refused)? == Value::Int(0) && is_cluster && !task.is_rollback {
         let why = "this node of a Redis cluster does not have the account. Run ACL DELUSER on every node, and then force the revocation";
-        return Err(Error::NotRemoved {
-            why: why.to_owned(),
-            is_locked: false,
-        });
+        return Err(Error::NotRemoved { why: why.to_owned(), is_locked: false });
     }
     if !server.saves_accounts {
         return Ok(None);
@@ -99,21 +90,14 @@ pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> 
 
 /// Unlike `INFO`, `HELLO` needs no permission.
 async fn is_cluster(connection: &mut MultiplexedConnection) -> Result<bool, Error> {
-    match cmd("HELLO")
-        .arg(2)
-        .query_async::<BTreeMap<String, Value>>(connection)
-        .await
-    {
+    match cmd("HELLO").arg(2).query_async::<BTreeMap<String, Value>>(connection).await {
         Ok(hello) => {
             Ok(matches!(hello.get("mode"), Some(Value::BulkString(mode)) if mode == b"cluster"))
         }
         // The command is disabled, or unknown to a proxy.
         Err(error) if error.code().is_some() => {
-            let info: String = cmd("INFO")
-                .arg("cluster")
-                .query_async(connection)
-                .await
-                .map_err(refused)?;
+            let info: String =
+                cmd("INFO").arg("cluster").query_async(connection).await.map_err(refused)?;
             Ok(info.contains("cluster_enabled:1"))
         }
         Err(error) => Err(refused(error)),
@@ -121,11 +105,7 @@ async fn is_cluster(connection: &mut MultiplexedConnection) -> Result<bool, Erro
 }
 
 async fn exists(connection: &mut MultiplexedConnection, name: &str) -> Result<bool, Error> {
-    let found: Result<Value, _> = cmd("ACL")
-        .arg("GETUSER")
-        .arg(name)
-        .query_async(connection)
-        .await;
+    let found: Result<Value, _> = cmd("ACL").arg("GETUSER").arg(name).query_async(connection).await;
     Ok(found.map_err(refused)? != Value::Nil)
 }
 
@@ -153,18 +133,13 @@ async fn check_saving(server: &Server, connection: &mut MultiplexedConnection) -
 }
 
 async fn has_file(connection: &mut MultiplexedConnection) -> Result<bool, RedisError> {
-    let setting: Vec<String> = cmd("CONFIG")
-        .arg("GET")
-        .arg("aclfile")
-        .query_async(connection)
-        .await?;
+    let setting: Vec<String> =
+        cmd("CONFIG").arg("GET").arg("aclfile").query_async(connection).await?;
     if setting.get(1).is_some_and(|file| !file.is_empty()) {
         return Ok(true);
     }
     let info: String = cmd("INFO").arg("server").query_async(connection).await?;
-    let mut files = info
-        .lines()
-        .filter_map(|line| line.strip_prefix("config_file:"));
+    let mut files = info.lines().filter_map(|line| line.strip_prefix("config_file:"));
     Ok(files.any(|file| !file.is_empty()))
 }
 
@@ -221,11 +196,7 @@ fn rules(statements: &[String]) -> Result<Vec<String>, Error> {
 
 fn refused(error: RedisError) -> Error {
     let why = reason(&error, &[]);
-    if error.code() == Some("NOPERM") {
-        Error::Denied(why)
-    } else {
-        Error::Refused(why)
-    }
+    if error.code() == Some("NOPERM") { Error::Denied(why) } else { Error::Refused(why) }
 }
 
 fn reason(error: &RedisError, secrets: &[&str]) -> String {

@@ -30,12 +30,7 @@ pub(super) struct Values<'a> {
 impl<'a> Values<'a> {
     /// For statements that need only a name.
     pub(super) const fn of_name(name: &'a str) -> Self {
-        Self {
-            name,
-            password: "",
-            hash: "",
-            expiration: "",
-        }
+        Self { name, password: "", hash: "", expiration: "" }
     }
 }
 
@@ -62,10 +57,7 @@ pub(super) struct Statement {
 
 /// Splits the entries of a role's list at their semicolons, and leaves out empty statements.
 pub(super) fn split(entries: &[String], dialect: Dialect) -> Vec<Statement> {
-    entries
-        .iter()
-        .flat_map(|entry| split_entry(entry, dialect))
-        .collect()
+    entries.iter().flat_map(|entry| split_entry(entry, dialect)).collect()
 }
 
 fn split_entry(entry: &str, dialect: Dialect) -> Vec<Statement> {
@@ -97,10 +89,7 @@ fn split_entry(entry: &str, dialect: Dialect) -> Vec<Statement> {
     statements.push(current);
     statements.retain(|statement| !statement.text.trim().is_empty());
     // Only the server can tell which semicolons belong to a block such as `BEGIN … END`.
-    if statements
-        .iter()
-        .any(|one| ["END", "UNTIL"].contains(&one.keyword.as_str()))
-    {
+    if statements.iter().any(|one| ["END", "UNTIL"].contains(&one.keyword.as_str())) {
         return vec![Statement {
             text: entry.to_owned(),
             is_compound: true,
@@ -211,16 +200,10 @@ impl Scan {
                 let escapes = next == '\''
                     && matches!(previous, Some('e' | 'E'))
                     && !before.next().is_some_and(word);
-                self.place = Place::Quoted {
-                    by: next,
-                    backslash: mysql || escapes,
-                };
+                self.place = Place::Quoted { by: next, backslash: mysql || escapes };
             }
             '`' if mysql => {
-                self.place = Place::Quoted {
-                    by: next,
-                    backslash: false,
-                };
+                self.place = Place::Quoted { by: next, backslash: false };
             }
             '#' if mysql => self.place = Place::LineComment,
             '-' if rest.starts_with("--") => {
@@ -239,9 +222,7 @@ impl Scan {
             }
             '$' if !mysql && self.body.is_none() && !previous.is_some_and(word) => {
                 if let Some(end) = rest[1..].find('$')
-                    && rest[1..=end]
-                        .chars()
-                        .all(|c| c.is_alphanumeric() || c == '_')
+                    && rest[1..=end].chars().all(|c| c.is_alphanumeric() || c == '_')
                 {
                     self.body = Some(rest[..end + 2].to_owned());
                     return end + 2;
@@ -311,10 +292,7 @@ impl Scan {
 
     /// Whether the place is the beginning of the text after the keyword `PASSWORD`.
     fn follows_password(&self) -> bool {
-        let plain = Place::Quoted {
-            by: '\'',
-            backslash: false,
-        };
+        let plain = Place::Quoted { by: '\'', backslash: false };
         let before = self.done.strip_suffix('\'').unwrap_or_default().trim_end();
         let keyword = before.len().checked_sub("password".len());
         let keyword = keyword.and_then(|start| before.get(start..));
@@ -339,13 +317,7 @@ mod tests {
 
     #[test]
     fn statements_can_be_json_or_base64() {
-        let written = [
-            r#"["a", "b"]"#,
-            "WyJjIiwi\nZCJd",
-            "ZTsgZg==",
-            " ",
-            "ROLLBACK",
-        ];
+        let written = [r#"["a", "b"]"#, "WyJjIiwi\nZCJd", "ZTsgZg==", " ", "ROLLBACK"];
         let expected = ["a", "b", "c", "d", "e; f", "ROLLBACK"];
         assert_eq!(decode(&written.map(str::to_owned)), expected);
     }
@@ -360,10 +332,8 @@ mod tests {
             (PostgreSql, "DO $x$ a; END $x$;é", "DO $x$ a; END $x$|é"),
             (PostgreSql, "a (b; c) /*;*/;'\\';d", "a (b; c) /*;*/|'\\'|d"),
         ] {
-            let texts: Vec<_> = split_entry(entry, dialect)
-                .into_iter()
-                .map(|one| one.text)
-                .collect();
+            let texts: Vec<_> =
+                split_entry(entry, dialect).into_iter().map(|one| one.text).collect();
             assert_eq!(texts.join("|"), expected);
         }
     }
@@ -381,51 +351,26 @@ mod tests {
         use Dialect::{MySql, PostgreSql};
         for (dialect, text, value, expected) in [
             (PostgreSql, "'{{name}}'", r"a'b\", Some(r"'a''b\'")),
-            (
-                PostgreSql,
-                "\"{{ username }}\"",
-                "a\"b'",
-                Some("\"a\"\"b'\""),
-            ),
+            (PostgreSql, "\"{{ username }}\"", "a\"b'", Some("\"a\"\"b'\"")),
             (PostgreSql, "E'{{name}}'", r"a\'", Some(r"E'a\\'''")),
             (PostgreSql, "LIKE'{{name}}'", r"a\", Some(r"LIKE'a\'")),
             (PostgreSql, "'it''s {{name}}'", "'", Some("'it''s '''")),
             (PostgreSql, "{{name}}", "a_1", Some("a_1")),
             (PostgreSql, "{{name}}", "a-1", None),
-            (
-                PostgreSql,
-                "/* ' /* */ {{name}} */",
-                "*/",
-                Some("/* ' /* */ {{name}} */"),
-            ),
+            (PostgreSql, "/* ' /* */ {{name}} */", "*/", Some("/* ' /* */ {{name}} */")),
             (PostgreSql, "$$ -- {{name}}\n$$", "a", Some("$$ -- a\n$$")),
             (PostgreSql, "$$ -- {{name}}\n$$", "a\nb", None),
             (MySql, "/*!8 '{{name}}' */", "a", Some("/*!8 'a' */")),
             (MySql, "/*!8 '{{name}}' */", "*/", None),
             (PostgreSql, "-- '\n'{{name}}'", "'", Some("-- '\n''''")),
-            (
-                PostgreSql,
-                "DO $$ '{{name}}' $$ '{{name}}'",
-                "a",
-                Some("DO $$ 'a' $$ 'a'"),
-            ),
+            (PostgreSql, "DO $$ '{{name}}' $$ '{{name}}'", "a", Some("DO $$ 'a' $$ 'a'")),
             (PostgreSql, "DO $x$ '{{name}}' $x$", "a'", None),
             (PostgreSql, "DO $x$ '{{name}}' $x$", "$x$", None),
-            (
-                PostgreSql,
-                "DO $$ ' $$ \"{{name}}\"",
-                "'\"",
-                Some("DO $$ ' $$ \"'\"\"\""),
-            ),
+            (PostgreSql, "DO $$ ' $$ \"{{name}}\"", "'\"", Some("DO $$ ' $$ \"'\"\"\"")),
             (PostgreSql, "$${{name}}$$", "a$", None),
             (MySql, "'{{name}}'@'%'", r"a\'", Some(r"'a\\'''@'%'")),
             (MySql, r"'\'{{name}}'", "'", Some(r"'\''''")),
-            (
-                MySql,
-                "`{{name}}` # {{name}}",
-                "a`",
-                Some("`a``` # {{name}}"),
-            ),
+            (MySql, "`{{name}}` # {{name}}", "a`", Some("`a``` # {{name}}")),
             (MySql, "`{{name}}`", "a`\\", Some("`a``\\`")),
             (MySql, "1--'{{name}}'", "'", Some("1--''''")),
             (PostgreSql, "'{{other}}'", "a", None),
@@ -444,10 +389,6 @@ mod tests {
             "CREATE ROLE \"x\" Password 'SCRAM-SHA-256$4096:salt$a:b' VALID UNTIL '2030-01-01 00:00:00+0000'; SELECT 'p'"
         );
         let body = "DO $$ ALTER ROLE x PASSWORD '{{password}}' $$";
-        assert!(
-            insert(body, Dialect::PostgreSql, "p")
-                .unwrap()
-                .contains("SCRAM")
-        );
+        assert!(insert(body, Dialect::PostgreSql, "p").unwrap().contains("SCRAM"));
     }
 }

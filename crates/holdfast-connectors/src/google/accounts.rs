@@ -104,10 +104,7 @@ impl Client<'_> {
     /// When Google does not answer, or refuses.
     pub async fn create_account(&self, project: &str, email: &str) -> Result<Account, Error> {
         let id = email.split('@').next().unwrap_or_default();
-        let url = self.url(
-            "iam",
-            &format!("projects/{}/serviceAccounts", escape(project)),
-        );
+        let url = self.url("iam", &format!("projects/{}/serviceAccounts", escape(project)));
         let body =
             json!({ "accountId": id, "serviceAccount": { "displayName": "Created by Holdfast" } });
         let answer = self.call(Method::POST, url, Some(&body)).await?;
@@ -287,10 +284,7 @@ impl Client<'_> {
 
 /// Google names only the permission that is missing.
 fn name_the_role(mut error: Error) -> Error {
-    if let Error::Refused {
-        status: 403, why, ..
-    } = &mut error
-    {
+    if let Error::Refused { status: 403, why, .. } = &mut error {
         *why = format!("{why} (the mount's identity needs {TOKEN_CREATOR} on the service account)");
     }
     error
@@ -299,9 +293,7 @@ fn name_the_role(mut error: Error) -> Error {
 /// Identifies the public key in a certificate: its SHA-256, hexadecimal.
 #[must_use]
 pub fn key_digest(certificate_pem: &str) -> Option<String> {
-    let pem = Pem::iter_from_buffer(certificate_pem.as_bytes())
-        .next()?
-        .ok()?;
+    let pem = Pem::iter_from_buffer(certificate_pem.as_bytes()).next()?.ok()?;
     let certificate = pem.parse_x509().ok()?;
     Some(HEXLOWER.encode(&Sha256::digest(certificate.public_key().raw)))
 }

@@ -51,11 +51,7 @@ impl ServiceAccount {
                 (Source::Process(chain), token.domain.clone())
             }
         };
-        Ok(Client {
-            account: self,
-            source,
-            domain,
-        })
+        Ok(Client { account: self, source, domain })
     }
 
     /// Waits until Google accepts a key that was just uploaded.

@@ -28,11 +28,7 @@ pub struct Instance {
 impl Client<'_> {
     fn compute_url(&self, project: &str, segments: &[&str]) -> String {
         let segments: Vec<String> = segments.iter().copied().map(escape).collect();
-        let path = format!(
-            "compute/v1/projects/{}/{}",
-            escape(project),
-            segments.join("/")
-        );
+        let path = format!("compute/v1/projects/{}/{}", escape(project), segments.join("/"));
         self.host("compute", &path)
     }
 
@@ -77,10 +73,7 @@ impl Client<'_> {
             let page: Json = answer.accepted()?.json()?;
             // The filter is a regular expression.
             let is_it = |item: &Json| item["instance"] == instance.self_link;
-            if page["items"]
-                .as_array()
-                .is_some_and(|items| items.iter().any(is_it))
-            {
+            if page["items"].as_array().is_some_and(|items| items.iter().any(is_it)) {
                 return Ok(true);
             }
             url_of_page = match page["nextPageToken"].as_str() {
@@ -88,9 +81,7 @@ impl Client<'_> {
                 Some(next) => format!("{url}?filter={filter}&pageToken={}", escape(next)),
             };
         }
-        Err(Error::Malformed {
-            host: "compute".to_owned(),
-        })
+        Err(Error::Malformed { host: "compute".to_owned() })
     }
 
     /// The type and the id of a project, of its folders and of its organization.
@@ -108,8 +99,6 @@ impl Client<'_> {
         };
         let ancestors = found["ancestor"].as_array();
         let pairs: Option<Vec<_>> = ancestors.and_then(|all| all.iter().map(pair).collect());
-        pairs.ok_or_else(|| Error::Malformed {
-            host: "cloudresourcemanager".to_owned(),
-        })
+        pairs.ok_or_else(|| Error::Malformed { host: "cloudresourcemanager".to_owned() })
     }
 }

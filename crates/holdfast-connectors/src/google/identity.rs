@@ -33,8 +33,5 @@ pub(crate) fn chain_for(endpoint: &str, ca_pem: &str) -> Result<&'static Chain, 
 }
 
 pub(crate) fn failed(why: impl Display) -> Error {
-    Error::Failed {
-        host: "Google Cloud".to_owned(),
-        why: why.to_string(),
-    }
+    Error::Failed { host: "Google Cloud".to_owned(), why: why.to_string() }
 }

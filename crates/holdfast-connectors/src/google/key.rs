@@ -63,10 +63,7 @@ impl Key {
     async fn grant(&self, ca_pem: &str) -> Result<Expiring<Token>, Error> {
         let granted = self.access_token(ALL_APIS, ca_pem).await?;
         let expires = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(granted.expires_s));
-        let token = Token {
-            secret: granted.token,
-            domain: self.domain.clone(),
-        };
+        let token = Token { secret: granted.token, domain: self.domain.clone() };
         Ok(Expiring::new(token, expires))
     }
 

@@ -63,9 +63,9 @@ impl Client<'_> {
         let request = match resource.reading {
             Reading::Post => Request::post(format!("{url}:getIamPolicy")).json(&options),
             Reading::Table => Request::post(format!("{url}:getIamPolicy")).json(&json!({})),
-            Reading::Get => Request::get(format!(
-                "{url}:getIamPolicy?options.requestedPolicyVersion=3"
-            )),
+            Reading::Get => {
+                Request::get(format!("{url}:getIamPolicy?options.requestedPolicyVersion=3"))
+            }
             Reading::Bucket => Request::get(format!("{url}?optionsRequestedPolicyVersion=3")),
             Reading::Dataset => Request::get(format!("{url}?accessPolicyVersion=3")),
         };
@@ -111,11 +111,7 @@ fn change_access(dataset: &mut Json, email: &str, roles: &[String], only: Option
     let is_own = |entry: &Json| entry["userByEmail"] == email || entry["iamMember"] == member;
     let is_deleted = |entry: &Json| {
         let mut names = ["userByEmail", "iamMember"].into_iter();
-        names.any(|name| {
-            entry[name]
-                .as_str()
-                .is_some_and(|it| it.starts_with(&deleted))
-        })
+        names.any(|name| entry[name].as_str().is_some_and(|it| it.starts_with(&deleted)))
     };
     let is_among = |entry: &Json, roles: &[String]| {
         let role = dataset_role(entry["role"].as_str().unwrap_or_default());
@@ -166,11 +162,7 @@ fn change(policy: &mut Json, email: &str, roles: &[String], only: Option<&[Strin
             bindings.push(json!({ "role": role, "members": [member] }));
         }
     }
-    bindings.retain(|binding| {
-        binding["members"]
-            .as_array()
-            .is_none_or(|all| !all.is_empty())
-    });
+    bindings.retain(|binding| binding["members"].as_array().is_none_or(|all| !all.is_empty()));
     if policy["bindings"].is_array() || !bindings.is_empty() {
         policy["bindings"] = json!(bindings);
     }
@@ -187,27 +179,14 @@ mod tests {
         let other = json!({ "role": "roles/a", "members": ["user:x"] });
         let before = json!({ "etag": "e", "version": 3, "bindings": [conditional, other] });
         let mut policy = before.clone();
-        change(
-            &mut policy,
-            "m@p",
-            &["roles/a".to_owned(), "roles/b".to_owned()],
-            None,
-        );
+        change(&mut policy, "m@p", &["roles/a".to_owned(), "roles/b".to_owned()], None);
         assert_eq!(policy["bindings"][0], conditional);
-        assert_eq!(
-            policy["bindings"][1]["members"],
-            json!(["user:x", "serviceAccount:m@p"])
-        );
+        assert_eq!(policy["bindings"][1]["members"], json!(["user:x", "serviceAccount:m@p"]));
         let new = json!({ "role": "roles/b", "members": ["serviceAccount:m@p"] });
         assert_eq!(policy["bindings"][2], new);
         policy["bindings"][1]["members"][1] = json!("deleted:serviceAccount:m@p?uid=1");
         let granted = policy.clone();
-        change(
-            &mut policy,
-            "m@p",
-            &[],
-            Some(&["roles/unrelated".to_owned()]),
-        );
+        change(&mut policy, "m@p", &[], Some(&["roles/unrelated".to_owned()]));
         assert_eq!(policy, granted);
         change(&mut policy, "m@p", &[], None);
         assert_eq!(policy, before);

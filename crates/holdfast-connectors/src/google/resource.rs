@@ -29,25 +29,10 @@ pub(super) enum Reading {
 /// The supported services: name, version, and the types that no other service of Google has. Only
 /// those can be named without their service.
 const SERVICES: [(&str, &str, Reading, &str); 11] = [
-    (
-        MANAGER,
-        "v3",
-        Reading::Post,
-        "projects folders organizations",
-    ),
+    (MANAGER, "v3", Reading::Post, "projects folders organizations"),
     ("iam", "v1", Reading::Post, "projects/serviceAccounts"),
-    (
-        "spanner",
-        "v1",
-        Reading::Post,
-        "projects/instances/databases projects/instances/backups",
-    ),
-    (
-        "pubsub",
-        "v1",
-        Reading::Get,
-        "projects/topics projects/subscriptions projects/schemas",
-    ),
+    ("spanner", "v1", Reading::Post, "projects/instances/databases projects/instances/backups"),
+    ("pubsub", "v1", Reading::Get, "projects/topics projects/subscriptions projects/schemas"),
     (
         "cloudkms",
         "v1",
@@ -57,24 +42,9 @@ const SERVICES: [(&str, &str, Reading, &str); 11] = [
     ("secretmanager", "v1", Reading::Get, "projects/secrets"),
     ("artifactregistry", "v1", Reading::Get, ""),
     ("run", "v2", Reading::Get, "projects/locations/jobs"),
-    (
-        "cloudfunctions",
-        "v2",
-        Reading::Get,
-        "projects/locations/functions",
-    ),
-    (
-        "bigquery",
-        "bigquery/v2",
-        Reading::Dataset,
-        "projects/datasets projects/datasets/tables",
-    ),
-    (
-        "storage",
-        "storage/v1",
-        Reading::Bucket,
-        "b buckets projects/buckets",
-    ),
+    ("cloudfunctions", "v2", Reading::Get, "projects/locations/functions"),
+    ("bigquery", "bigquery/v2", Reading::Dataset, "projects/datasets projects/datasets/tables"),
+    ("storage", "storage/v1", Reading::Bucket, "b buckets projects/buckets"),
 ];
 
 impl Resource {
@@ -117,19 +87,11 @@ impl Resource {
             }
             _ => (format!("{version}/{path}"), reading),
         };
-        Some(Self {
-            service,
-            path,
-            reading,
-        })
+        Some(Self { service, path, reading })
     }
 
     pub(super) fn service_account(path: &str) -> Self {
-        Self {
-            service: "iam",
-            path: format!("v1/{path}"),
-            reading: Reading::Post,
-        }
+        Self { service: "iam", path: format!("v1/{path}"), reading: Reading::Post }
     }
 }
 
@@ -167,19 +129,13 @@ mod tests {
             ("//pubsub.googleapis.com/projects/a/topics/b", topic),
             ("projects/a/topics/b", topic),
             ("projects/a/datasets/b", dataset),
-            (
-                "https://bigquery.googleapis.com/bigquery/v2/projects/a/datasets/b",
-                dataset,
-            ),
+            ("https://bigquery.googleapis.com/bigquery/v2/projects/a/datasets/b", dataset),
             (
                 "//run.googleapis.com/projects/a/locations/l/services/s",
                 "run v2/projects/a/locations/l/services/s",
             ),
             ("projects/a/locations/l/services/s", ""),
-            (
-                "//cloudresourcemanager.googleapis.com/projects/a/topics/b",
-                "",
-            ),
+            ("//cloudresourcemanager.googleapis.com/projects/a/topics/b", ""),
             ("buckets/b/objects/o", ""),
             ("projects/a/topics", ""),
             ("projects/", ""),

@@ -61,11 +61,7 @@ impl<'a> Project<'a> {
     #[must_use]
     pub fn new(client: Client<'a>, id: &str) -> Self {
         let path = format!("projects/{}/secrets", escape(id));
-        Self {
-            client,
-            path,
-            options: SecretOptions::default(),
-        }
+        Self { client, path, options: SecretOptions::default() }
     }
 
     /// Sets how secrets are written.
@@ -76,8 +72,7 @@ impl<'a> Project<'a> {
     }
 
     fn url(&self, rest: &str) -> String {
-        self.client
-            .url("secretmanager", &format!("{}{rest}", self.path))
+        self.client.url("secretmanager", &format!("{}{rest}", self.path))
     }
 
     /// The names of all secrets.
@@ -94,17 +89,12 @@ impl<'a> Project<'a> {
             let secrets = page["secrets"].as_array().into_iter().flatten();
             let full = secrets.filter_map(|secret| secret["name"].as_str());
             names.extend(full.filter_map(|name| Some(name.rsplit_once('/')?.1.to_owned())));
-            match page["nextPageToken"]
-                .as_str()
-                .filter(|token| !token.is_empty())
-            {
+            match page["nextPageToken"].as_str().filter(|token| !token.is_empty()) {
                 Some(token) => token.clone_into(&mut next),
                 None => return Ok(names),
             }
         }
-        Err(Error::Malformed {
-            host: "secretmanager".to_owned(),
-        })
+        Err(Error::Malformed { host: "secretmanager".to_owned() })
     }
 
     /// The latest version, decoded; `None` if there is none.
@@ -139,9 +129,7 @@ fn payload(answer: Response) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
     let found: Json = answer.accepted()?.json()?;
     let data = found["payload"]["data"].as_str().unwrap_or_default();
     let data = STANDARD.decode(data).map(Zeroizing::new);
-    data.map(Some).map_err(|_| Error::Malformed {
-        host: "secretmanager".to_owned(),
-    })
+    data.map(Some).map_err(|_| Error::Malformed { host: "secretmanager".to_owned() })
 }
 
 /// Whether a version was disabled or destroyed. An unusable KMS key gives the same status.
@@ -205,11 +193,7 @@ impl Secrets for Project<'_> {
         let answer = self.client.call(Method::POST, url, Some(&body)).await?;
         answer.accepted()?;
         for version in previous {
-            let url = self.url(&format!(
-                "/{}/versions/{}:disable",
-                escape(name),
-                escape(&version)
-            ));
+            let url = self.url(&format!("/{}/versions/{}:disable", escape(name), escape(&version)));
             let request = Request::post(url).json(&json!({})).idempotent();
             self.client.send(request).await?.accepted()?;
         }

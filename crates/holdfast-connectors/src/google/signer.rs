@@ -35,10 +35,7 @@ pub async fn verify_jwt(token: &str, endpoint: &str) -> Result<Option<(Signer, C
     };
     let pick = |all: &Json| all[key_id.as_str()].as_str().map(str::to_owned);
     let certificate = if signer == Signer::Google {
-        let document = Document {
-            url: format!("{base}/oauth2/v1/certs"),
-            ca_pem: String::new(),
-        };
+        let document = Document { url: format!("{base}/oauth2/v1/certs"), ca_pem: String::new() };
         document.find(pick).await?
     } else {
         // Not cached: a deleted key must stop working, and strangers could fill the cache.

@@ -155,11 +155,7 @@ impl Request {
     /// A request with any method.
     #[must_use]
     pub fn new(method: Method, url: impl Into<String>) -> Self {
-        let repeat = if method.is_idempotent() {
-            Repeat::IfTemporary
-        } else {
-            Repeat::IfNotDone
-        };
+        let repeat = if method.is_idempotent() { Repeat::IfTemporary } else { Repeat::IfNotDone };
         Self {
             method,
             url: url.into(),
@@ -326,10 +322,8 @@ impl Request {
             let Some(location) = answer.location().filter(|_| follows) else {
                 return Ok(answer);
             };
-            let failed = |why: &str| Error::Failed {
-                host: answer.host.clone(),
-                why: why.to_owned(),
-            };
+            let failed =
+                |why: &str| Error::Failed { host: answer.host.clone(), why: why.to_owned() };
             let next = url.join(location).ok().filter(is_web);
             let next = next.ok_or_else(|| failed("redirect to an invalid URL"))?;
             if url.scheme() == "https" && next.scheme() != "https" {
@@ -361,10 +355,7 @@ impl Request {
         let route = proxy.as_ref().map_or("", |_| " (through the proxy)");
         let failed = |why: reqwest::Error| match refusal(&why) {
             Some(refusal) => refusal.into(),
-            None => Error::Failed {
-                host: host.clone(),
-                why: chain(why) + route,
-            },
+            None => Error::Failed { host: host.clone(), why: chain(why) + route },
         };
         let settings = Settings {
             ca_pem: self.ca_pem.clone(),
@@ -387,10 +378,7 @@ impl Request {
         if let Some(body) = &self.body {
             request = request.body(body.to_vec());
         }
-        let silent = |_| Error::Failed {
-            host: host.clone(),
-            why: "timed out".to_owned(),
-        };
+        let silent = |_| Error::Failed { host: host.clone(), why: "timed out".to_owned() };
         // Without a limit of its own, the request's time limit comes first.
         let silence = self.silence_max.unwrap_or(Duration::MAX);
         let sent = self.body.as_ref().map_or(0, |body| body.len() as u64);
@@ -398,10 +386,8 @@ impl Request {
         let answer = timeout(limit, request.send()).await.map_err(silent)?;
         let mut answer = answer.map_err(failed)?;
         let mut body = Zeroizing::new(Vec::new());
-        while let Some(chunk) = timeout(silence, answer.chunk())
-            .await
-            .map_err(silent)?
-            .map_err(failed)?
+        while let Some(chunk) =
+            timeout(silence, answer.chunk()).await.map_err(silent)?.map_err(failed)?
         {
             if body.len() + chunk.len() > self.answer_bytes_max {
                 let limit = self.answer_bytes_max;
@@ -427,10 +413,7 @@ impl Response {
         if (200..300).contains(&self.status) {
             return Ok(self);
         }
-        Err(Error::Status {
-            host: self.host,
-            status: self.status,
-        })
+        Err(Error::Status { host: self.host, status: self.status })
     }
 
     /// Like [`Self::successful`]; the error contains the reason in the answer. Only for the APIs of clouds, which never
@@ -470,9 +453,7 @@ impl Response {
     /// # Errors
     /// [`Error::Malformed`] when it is not JSON of this type.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
-        serde_json::from_slice(&self.body).map_err(|_| Error::Malformed {
-            host: self.host.clone(),
-        })
+        serde_json::from_slice(&self.body).map_err(|_| Error::Malformed { host: self.host.clone() })
     }
 }
 
@@ -563,20 +544,14 @@ fn build(settings: &Settings, host: &str) -> Result<reqwest::Client, Error> {
         let mut tls = tls::client(&settings.ca_pem, "", rustls::DEFAULT_VERSIONS, Verify::Full)
             .filter(|_| is_ca_pem(&settings.ca_pem))
             .ok_or(Error::Authority)?;
-        tls.alpn_protocols
-            .extend((!settings.http1_only).then(|| b"h2".to_vec()));
+        tls.alpn_protocols.extend((!settings.http1_only).then(|| b"h2".to_vec()));
         tls.alpn_protocols.push(b"http/1.1".to_vec());
         builder = builder.tls_backend_preconfigured(tls);
     }
-    builder
-        .build()
-        .map_err(|why| match settings.ca_pem.as_str() {
-            "" => Error::Failed {
-                host: host.to_owned(),
-                why: chain(why),
-            },
-            _ => Error::Authority,
-        })
+    builder.build().map_err(|why| match settings.ca_pem.as_str() {
+        "" => Error::Failed { host: host.to_owned(), why: chain(why) },
+        _ => Error::Authority,
+    })
 }
 
 fn for_all_requests(proxy: &Proxy) -> Result<reqwest::Proxy, Error> {

@@ -32,11 +32,7 @@ pub(super) struct Retries {
 
 impl Retries {
     pub(super) const fn new(repeat: Repeat, timeout: Duration) -> Self {
-        Self {
-            repeat,
-            timeout,
-            count: 0,
-        }
+        Self { repeat, timeout, count: 0 }
     }
 
     /// How long to wait before the next attempt; `None` if this response is final.

@@ -20,11 +20,7 @@ async fn answering(text: &str) -> String {
     tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
         let mut buffer = [0; 4096];
-        while stream
-            .read(&mut buffer)
-            .await
-            .is_ok_and(|length| length > 0)
-        {
+        while stream.read(&mut buffer).await.is_ok_and(|length| length > 0) {
             stream.write_all(text.as_bytes()).await.unwrap();
         }
     });
@@ -39,10 +35,7 @@ async fn answers_are_limited_and_errors_show_no_path() {
     assert!(text.contains("larger than 10") && !text.contains("canary"));
     let gone = "http://127.0.0.1:1/canary?canary";
     let text = send(Request::get(gone)).await.err().unwrap().to_string();
-    assert!(
-        text.contains("127.0.0.1") && !text.contains("canary"),
-        "{text}"
-    );
+    assert!(text.contains("127.0.0.1") && !text.contains("canary"), "{text}");
 }
 
 #[tokio::test]
@@ -70,20 +63,10 @@ async fn tenant_reaches_loopback_by_no_spelling_and_no_pooled_connection() {
     let url = answering(OK).await;
     let by_name = url.replace("127.0.0.1", "localhost");
     assert!(send(Request::get(&by_name)).await.is_ok());
-    for host in [
-        "localhost",
-        "127.0.0.1",
-        "127.1",
-        "2130706433",
-        "0.0.0.0",
-        "[::ffff:7f00:1]",
-    ] {
+    for host in ["localhost", "127.0.0.1", "127.1", "2130706433", "0.0.0.0", "[::ffff:7f00:1]"] {
         let request = Request::get(url.replace("127.0.0.1", host));
         let refused = tenant(json!({})).scope(request.send()).await.err();
-        assert!(
-            matches!(refused, Some(Error::Outbound(_))),
-            "{host}: {refused:?}"
-        );
+        assert!(matches!(refused, Some(Error::Outbound(_))), "{host}: {refused:?}");
     }
 }
 
@@ -94,10 +77,7 @@ async fn target_of_a_redirect_is_judged() {
     let request = Request::get(answering(&moved).await).follow_redirects();
     let asker = tenant(json!({ "allow": ["127.0.0.1"] }));
     let expected = outbound::Error::Address("127.0.0.2".to_owned());
-    assert_eq!(
-        asker.scope(request.send()).await.err(),
-        Some(expected.into())
-    );
+    assert_eq!(asker.scope(request.send()).await.err(), Some(expected.into()));
 }
 
 #[tokio::test]
@@ -169,18 +149,8 @@ async fn temporary_failures_are_retried_within_limits() {
         (Request::get, &["429 x\r\nRetry-After: 60"], 429, 1),
         (Request::post, &["429 x", "200 x"], 200, 2),
         (Request::post, &["500 x", "200 x"], 500, 1),
-        (
-            |url| Request::post(url).idempotent(),
-            &["500 x", "200 x"],
-            200,
-            2,
-        ),
-        (
-            |url| Request::get(url).without_retries(),
-            &["429 x"],
-            429,
-            1,
-        ),
+        (|url| Request::post(url).idempotent(), &["500 x", "200 x"], 200, 2),
+        (|url| Request::get(url).without_retries(), &["429 x"], 429, 1),
     ];
     for (make, heads, status, count) in cases {
         let (url, requests) = scripted(heads).await;

@@ -79,9 +79,7 @@ impl Cluster {
         let valid_for = status["audiences"].as_array().cloned().unwrap_or_default();
         // An API server that ignores audiences answers without them.
         let is_meant = audiences.is_empty()
-            || audiences
-                .iter()
-                .any(|audience| valid_for.iter().any(|other| other == audience));
+            || audiences.iter().any(|audience| valid_for.iter().any(|other| other == audience));
         if status["authenticated"] != true || !is_meant {
             return Ok(None);
         }
@@ -121,9 +119,7 @@ impl Cluster {
         token: &str,
         account: &ServiceAccount,
     ) -> Result<BTreeMap<String, String>, Error> {
-        let ServiceAccount {
-            namespace, name, ..
-        } = account;
+        let ServiceAccount { namespace, name, .. } = account;
         let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{name}");
         let request = Request::get(self.url(&path));
         let answer = self.authorised(request, token).await.0.send().await?;

@@ -152,9 +152,7 @@ impl Cluster {
         });
         let accounts = ObjectKind::ServiceAccount.path(&grant.namespace);
         let path = format!("{accounts}/{}/token", grant.account);
-        let answer = self
-            .send(Request::post(self.url(&path)).json(&body))
-            .await?;
+        let answer = self.send(Request::post(self.url(&path)).json(&body)).await?;
         let answer = checked(answer, "create", "token")?;
         let created: TokenAnswer = answer.json()?;
         Ok(Token {

@@ -78,9 +78,7 @@ mod tests {
         let matches = |selector: Json, tier: Option<&str>| {
             let text = Selector::normalised(&selector).unwrap();
             let tier = tier.map(|tier| ("tier".to_owned(), tier.to_owned()));
-            let labels = tier
-                .into_iter()
-                .chain([("env".to_owned(), "prod".to_owned())]);
+            let labels = tier.into_iter().chain([("env".to_owned(), "prod".to_owned())]);
             Selector::selects(&text, &labels.collect())
         };
         for (operator, with_web, with_db, without) in [
@@ -91,11 +89,7 @@ mod tests {
         ] {
             let selector =
                 json!({ "matchLabels": { "env": "prod" }, "matchExpressions": [rule(operator)] });
-            assert_eq!(
-                matches(selector.clone(), Some("web")),
-                with_web,
-                "{operator}"
-            );
+            assert_eq!(matches(selector.clone(), Some("web")), with_web, "{operator}");
             assert_eq!(matches(selector.clone(), Some("db")), with_db, "{operator}");
             assert_eq!(matches(selector, None), without, "{operator}");
         }

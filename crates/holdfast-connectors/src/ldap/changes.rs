@@ -124,12 +124,7 @@ impl Connection {
                 self.ldap.modify(dn, edits.collect()).await
             }
             Change::Delete { dn } => self.ldap.delete(dn).await,
-            Change::Rename {
-                dn,
-                first,
-                forget_old,
-                parent,
-            } => {
+            Change::Rename { dn, first, forget_old, parent } => {
                 let parent = parent.as_deref();
                 self.ldap.modifydn(dn, first, *forget_old, parent).await
             }
@@ -150,11 +145,8 @@ impl Connection {
         if kind == Passwords::Standard {
             gate::pass().await;
             self.ldap.with_timeout(self.timeout);
-            let operation = PasswordModify {
-                user_id: Some(dn),
-                old_pass: None,
-                new_pass: Some(password),
-            };
+            let operation =
+                PasswordModify { user_id: Some(dn), old_pass: None, new_pass: Some(password) };
             let code = self.ldap.extended(operation).await?.1.rc;
             if !NO_PASSWORD_OPERATION.contains(&code) {
                 return accepted(code);

@@ -221,10 +221,7 @@ impl From<SearchEntry> for Entry {
             let known = attributes.entry(name.to_ascii_lowercase()).or_default();
             known.extend::<Vec<Vec<u8>>>(values);
         });
-        Self {
-            dn: entry.dn,
-            attributes,
-        }
+        Self { dn: entry.dn, attributes }
     }
 }
 
@@ -304,16 +301,9 @@ impl Connection {
             "always" => DerefAliases::Always,
             _ => DerefAliases::Never,
         };
-        let scope = if search.only_base {
-            Scope::Base
-        } else {
-            Scope::Subtree
-        };
-        let attributes: Vec<String> = search
-            .attributes
-            .iter()
-            .map(|name| (*name).to_owned())
-            .collect();
+        let scope = if search.only_base { Scope::Base } else { Scope::Subtree };
+        let attributes: Vec<String> =
+            search.attributes.iter().map(|name| (*name).to_owned()).collect();
         let mut adapters: Vec<Box<dyn Adapter<'_, String, Vec<String>>>> =
             vec![Box::new(EntriesOnly::new())];
         if let Ok(size) = i32::try_from(search.page_size)
@@ -322,8 +312,7 @@ impl Connection {
             adapters.push(Box::new(PagedResults::new(size)));
         }
         self.ldap.with_timeout(self.timeout);
-        self.ldap
-            .with_search_options(SearchOptions::new().deref(aliases));
+        self.ldap.with_search_options(SearchOptions::new().deref(aliases));
         let found = self.ldap.streaming_search_with(
             adapters,
             search.base,

@@ -70,11 +70,7 @@ async fn connect(
     let settings = LdapConnSettings::new().set_std_stream(near);
     let (connection, ldap) = LdapConnAsync::with_settings(settings, "ldapi:///").await?;
     tasks.spawn(async move { drop(connection.drive().await) });
-    Ok(Connection {
-        ldap,
-        timeout: server.timeout,
-        _tasks: tasks,
-    })
+    Ok(Connection { ldap, timeout: server.timeout, _tasks: tasks })
 }
 
 fn failed(error: io::Error) -> Error {
@@ -122,10 +118,7 @@ struct Limits {
 
 impl Limits {
     const fn new() -> Self {
-        Self {
-            bytes: BYTES_MAX,
-            elements: ELEMENTS_MAX,
-        }
+        Self { bytes: BYTES_MAX, elements: ELEMENTS_MAX }
     }
 
     /// Reads one whole message.
@@ -169,9 +162,7 @@ fn header(bytes: &[u8]) -> Option<(u8, usize, &[u8])> {
         return Some((*tag, usize::from(*first), rest));
     }
     let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-    let length = digits
-        .iter()
-        .fold(0, |sum, byte| sum << 8 | usize::from(*byte));
+    let length = digits.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte));
     Some((*tag, length, rest))
 }
 

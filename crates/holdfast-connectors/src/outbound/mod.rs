@@ -79,11 +79,7 @@ impl Asker {
     /// A mount of a namespace.
     #[must_use]
     pub fn new(namespace: String, trust: Trust, rules: Arc<Rules>) -> Self {
-        let filter = Filter {
-            rules,
-            trust,
-            proxies: Proxies::installed(),
-        };
+        let filter = Filter { rules, trust, proxies: Proxies::installed() };
         Self { namespace, filter }
     }
 

@@ -24,12 +24,8 @@ use zeroize::Zeroizing;
 const RESOLVE_TIME_MAX: Duration = Duration::from_secs(2);
 /// Names of the node itself and of Google's metadata server. Where the node cannot resolve them, a
 /// proxy would find its own.
-const LOCAL_NAMES: [&str; 4] = [
-    "localhost",
-    "metadata",
-    "metadata.goog",
-    "metadata.google.internal",
-];
+const LOCAL_NAMES: [&str; 4] =
+    ["localhost", "metadata", "metadata.goog", "metadata.google.internal"];
 const CREDENTIALS_KEY: &str = "outbound.proxy_credentials_file";
 
 /// Belongs to the process, because seals and traces need it too.
@@ -461,10 +457,7 @@ mod tests {
             (json!({ "proxy_from_environment": true }), "HTTPS_PROXY"),
             (json!({ "no_proxy": ["canary.*"] }), "outbound.no_proxy"),
             (json!({ "proxy_credentials_file": "x" }), CREDENTIALS_KEY),
-            (
-                json!({ "proxy_resolves": ["10.0.0.1"] }),
-                "outbound.proxy_resolves",
-            ),
+            (json!({ "proxy_resolves": ["10.0.0.1"] }), "outbound.proxy_resolves"),
         ] {
             let error = load(&rules, &environment).err().unwrap();
             assert_eq!(error.key, key, "{rules}");

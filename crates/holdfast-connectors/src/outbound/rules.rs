@@ -85,13 +85,10 @@ impl TryFrom<String> for Network {
 
     fn try_from(text: String) -> Result<Self, String> {
         let single = || text.parse::<IpAddr>().ok().map(IpNet::from);
-        let network = holdfast_types::normal_cidr(&text)
-            .parse::<IpNet>()
-            .ok()
-            .or_else(single)
-            .ok_or_else(|| {
-                format!("{text:?} is not an IP address or a CIDR block such as 10.0.0.0/8")
-            })?;
+        let network =
+            holdfast_types::normal_cidr(&text).parse::<IpNet>().ok().or_else(single).ok_or_else(
+                || format!("{text:?} is not an IP address or a CIDR block such as 10.0.0.0/8"),
+            )?;
         Ok(Self(unmapped(network).unwrap_or(network)))
     }
 }

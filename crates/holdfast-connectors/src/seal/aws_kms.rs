@@ -45,10 +45,7 @@ impl AwsKms {
     pub(super) async fn encrypt(&self, cluster: &str, key: &[u8; 32]) -> Result<Vec<u8>, Error> {
         let text = Zeroizing::new(STANDARD.encode(key));
         let body = json!({ "KeyId": self.kms_key_id, "Plaintext": text.as_str() });
-        bytes(
-            &self.call("Encrypt", cluster, body).await?,
-            "CiphertextBlob",
-        )
+        bytes(&self.call("Encrypt", cluster, body).await?, "CiphertextBlob")
     }
 
     pub(super) async fn decrypt(
@@ -97,12 +94,7 @@ impl AwsKms {
     }
 
     async fn call_as(&self, key: &Key, action: &'static str, body: Json) -> Result<Json, Error> {
-        let kms = Api {
-            service: KMS,
-            key,
-            region: &self.region,
-            endpoint: &self.endpoint,
-        };
+        let kms = Api { service: KMS, key, region: &self.region, endpoint: &self.endpoint };
         Ok(kms.call(action, &body).await?)
     }
 
@@ -175,10 +167,7 @@ mod tests {
     fn credentials_are_those_of_the_default_profile() {
         let file = "[other]\naws_access_key_id = A\naws_secret_access_key = B\n[default]\n# x\naws_access_key_id=C\naws_secret_access_key = D=\n[last]\naws_session_token = E";
         let key = profile(file).unwrap();
-        assert_eq!(
-            (key.id.as_str(), key.secret.as_str(), key.token.as_str()),
-            ("C", "D=", "")
-        );
+        assert_eq!((key.id.as_str(), key.secret.as_str(), key.token.as_str()), ("C", "D=", ""));
         assert!(profile("[other]\naws_access_key_id = A\naws_secret_access_key = B").is_none());
         assert!(profile("aws_access_key_id = A").is_none());
     }

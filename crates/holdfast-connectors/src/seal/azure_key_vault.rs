@@ -111,9 +111,7 @@ impl AzureKeyVault {
         wrapped: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
         if !is_name(version, "") {
-            return Err(Error::refused(
-                "the stored key was not encrypted by Key Vault",
-            ));
+            return Err(Error::refused("the stored key was not encrypted by Key Vault"));
         }
         let mut access = self.access()?;
         access.tenant.client_secret = secret.clone();

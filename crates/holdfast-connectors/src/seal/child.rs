@@ -15,11 +15,7 @@ const REASON_MAX: usize = 200;
 /// Passes `input` to a program and returns what it prints. The program is killed if the caller stops waiting. An error
 /// contains the first line that the program wrote to standard error.
 pub(super) async fn run(mut command: Command, input: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
-    let program = command
-        .as_std()
-        .get_program()
-        .to_string_lossy()
-        .into_owned();
+    let program = command.as_std().get_program().to_string_lossy().into_owned();
     let failed = |why: std::io::Error| Error::Refused(format!("{program}: {why}"));
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     command.stderr(Stdio::piped());
@@ -53,15 +49,8 @@ pub(super) async fn run(mut command: Command, input: &[u8]) -> Result<Zeroizing<
         return Ok(output);
     }
     let reason = String::from_utf8_lossy(&reason);
-    let line = reason
-        .lines()
-        .find(|line| line.starts_with("ERROR: "))
-        .unwrap_or_default();
+    let line = reason.lines().find(|line| line.starts_with("ERROR: ")).unwrap_or_default();
     let line = line.chars().filter(|c| !c.is_control()).take(REASON_MAX);
     let line: String = line.collect();
-    Err(Error::Refused(
-        format!("{program} failed ({status}) {line}")
-            .trim_end()
-            .to_owned(),
-    ))
+    Err(Error::Refused(format!("{program} failed ({status}) {line}").trim_end().to_owned()))
 }

@@ -57,11 +57,8 @@ impl Seal {
                 Self::GcpKms(seal) => seal.decrypt("", bytes).await,
                 Self::AzureKeyVault(seal) => {
                     // Most versions store the key as the API returned it.
-                    let wrapped = URL_SAFE_NO_PAD
-                        .decode(bytes)
-                        .unwrap_or_else(|_| bytes.to_vec());
-                    seal.decrypt_as(&given.secret, encrypted.key_id, &wrapped)
-                        .await
+                    let wrapped = URL_SAFE_NO_PAD.decode(bytes).unwrap_or_else(|_| bytes.to_vec());
+                    seal.decrypt_as(&given.secret, encrypted.key_id, &wrapped).await
                 }
                 Self::Pkcs11(seal) => seal.decrypt_as(given, encrypted).await,
                 Self::Tpm(_) | Self::KeyFile(_) => Err(Error::refused("Vault has no such seal")),

@@ -111,10 +111,7 @@ impl GcpKms {
         };
         let (project, key) = (&self.project, self.key_in_project());
         let mut body = json!({});
-        for (name, bytes) in [
-            (field, data),
-            ("additionalAuthenticatedData", cluster.as_bytes()),
-        ] {
+        for (name, bytes) in [(field, data), ("additionalAuthenticatedData", cluster.as_bytes())] {
             body[name] = STANDARD.encode(bytes).into();
             body[format!("{name}Crc32c")] = checksum(bytes).into();
         }

@@ -47,20 +47,11 @@ impl KeyFile {
         cluster: &str,
         encrypted: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let wrong = || {
-            Error::File(
-                self.path.clone(),
-                "it is not the key of this seal".to_owned(),
-            )
-        };
-        let (nonce, ciphertext) = encrypted
-            .split_first_chunk::<NONCE_LEN>()
-            .ok_or_else(wrong)?;
+        let wrong = || Error::File(self.path.clone(), "it is not the key of this seal".to_owned());
+        let (nonce, ciphertext) = encrypted.split_first_chunk::<NONCE_LEN>().ok_or_else(wrong)?;
         let mut text = Zeroizing::new(ciphertext.to_vec());
         let nonce = Nonce::assume_unique_for_key(*nonce);
-        let opened = self
-            .cipher()?
-            .open_in_place(nonce, Aad::from(cluster.as_bytes()), &mut text);
+        let opened = self.cipher()?.open_in_place(nonce, Aad::from(cluster.as_bytes()), &mut text);
         let length = opened.map_err(|_| wrong())?.len();
         text.truncate(length);
         Ok(text)
@@ -79,10 +70,7 @@ mod tests {
             std::fs::write(&dir, text).unwrap();
             std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(mode)).unwrap();
         };
-        let seal = KeyFile {
-            name: "disk".to_owned(),
-            path: dir.clone(),
-        };
+        let seal = KeyFile { name: "disk".to_owned(), path: dir.clone() };
         write(format!("{}\n", "aB".repeat(32)), 0o600);
         let ciphertext = seal.encrypt("one", &[7; 32]).unwrap();
         assert_eq!(*seal.decrypt("one", &ciphertext).unwrap(), [7; 32]);
@@ -97,10 +85,7 @@ mod tests {
         ] {
             write(text, mode);
             let error = seal.encrypt("one", &[7; 32]).unwrap_err().to_string();
-            assert!(
-                error.contains(expected) && !error.contains("canary"),
-                "{error}"
-            );
+            assert!(error.contains(expected) && !error.contains("canary"), "{error}");
         }
         std::fs::remove_file(&dir).unwrap();
     }

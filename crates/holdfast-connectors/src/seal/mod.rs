@@ -148,9 +148,7 @@ impl Seal {
         let name = self.name();
         let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
         if name.is_empty() || name.len() > NAME_MAX || !name.bytes().all(is_valid) {
-            return Err(format!(
-                "name must have 1 to {NAME_MAX} letters, digits, - and _"
-            ));
+            return Err(format!("name must have 1 to {NAME_MAX} letters, digits, - and _"));
         }
         match self {
             Self::Transit(seal) => seal.check(),
@@ -180,10 +178,7 @@ impl Seal {
             Self::Tpm(seal) => seal.encrypt(key).await,
             Self::KeyFile(seal) => seal.encrypt(cluster, key),
         };
-        Ok(Encrypted {
-            bytes: bytes?,
-            by_cluster: String::new(),
-        })
+        Ok(Encrypted { bytes: bytes?, by_cluster: String::new() })
     }
 
     /// Decrypts a key of a cluster.
@@ -193,16 +188,8 @@ impl Seal {
     pub async fn decrypt(&self, cluster: &str, encrypted: &[u8]) -> Result<Key, Error> {
         let bytes = match self {
             Self::Transit(seal) => seal.decrypt(encrypted).await,
-            Self::AwsKms(seal) => {
-                Asker::process()
-                    .scope(seal.decrypt(cluster, encrypted))
-                    .await
-            }
-            Self::GcpKms(seal) => {
-                Asker::process()
-                    .scope(seal.decrypt(cluster, encrypted))
-                    .await
-            }
+            Self::AwsKms(seal) => Asker::process().scope(seal.decrypt(cluster, encrypted)).await,
+            Self::GcpKms(seal) => Asker::process().scope(seal.decrypt(cluster, encrypted)).await,
             Self::AzureKeyVault(seal) => Asker::process().scope(seal.decrypt(encrypted)).await,
             Self::Pkcs11(seal) => seal.wrap(cluster, false, encrypted).await,
             Self::Tpm(seal) => seal.decrypt(encrypted).await,
@@ -245,9 +232,7 @@ impl Seal {
                     "it depends on another key than kms_key_id: keep that key, configure the same key on all nodes, and run `holdfast operator auto-unseal add {}`",
                     self.name()
                 ))),
-                Err(why) => Err(Error::Refused(format!(
-                    "cannot use the key in kms_key_id: {why}"
-                ))),
+                Err(why) => Err(Error::Refused(format!("cannot use the key in kms_key_id: {why}"))),
             },
             // These decrypt only with the configured key.
             Self::Transit(_)

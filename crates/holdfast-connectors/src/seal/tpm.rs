@@ -62,8 +62,7 @@ impl Tpm {
     async fn open(&self) -> Result<TempDir, Error> {
         let dir = tempfile::tempdir().map_err(|error| Error::Refused(error.to_string()))?;
         let args = ["-C", "o", "-G", "ecc", "-c", "primary"];
-        self.run(dir.path(), "tpm2_createprimary", &args, &[])
-            .await?;
+        self.run(dir.path(), "tpm2_createprimary", &args, &[]).await?;
         Ok(dir)
     }
 
@@ -100,9 +99,7 @@ impl Tpm {
             let written = std::fs::write(dir.join(name), part);
             written.map_err(|error| Error::Refused(error.to_string()))?;
         }
-        let load = [
-            "-C", "primary", "-u", "public", "-r", "private", "-c", "sealed",
-        ];
+        let load = ["-C", "primary", "-u", "public", "-r", "private", "-c", "sealed"];
         self.run(dir, "tpm2_load", &load, &[]).await?;
         let policy = format!("pcr:{}", self.pcrs);
         let mut unseal = vec!["-c", "sealed"];

@@ -85,10 +85,7 @@ impl Transit {
         let answer = self.use_key(&self.token()?, "encrypt", body).await?;
         let ciphertext = answer["data"]["ciphertext"].as_str();
         let ciphertext = ciphertext.ok_or_else(|| Error::refused("it returned no ciphertext"))?;
-        Ok(Encrypted {
-            bytes: ciphertext.as_bytes().to_vec(),
-            by_cluster,
-        })
+        Ok(Encrypted { bytes: ciphertext.as_bytes().to_vec(), by_cluster })
     }
 
     pub(super) async fn decrypt(&self, encrypted: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
@@ -104,8 +101,7 @@ impl Transit {
         let answer = self.use_key(token, "decrypt", body).await?;
         let text = answer["data"]["plaintext"].as_str().unwrap_or_default();
         let key = STANDARD.decode(text);
-        key.map(Zeroizing::new)
-            .map_err(|_| Error::refused("it returned something that is no key"))
+        key.map(Zeroizing::new).map_err(|_| Error::refused("it returned something that is no key"))
     }
 
     /// A ciphertext begins with its version, as in `vault:v2:`.
@@ -133,9 +129,7 @@ impl Transit {
         let status: Json = self.call("sys/seal-status", None).await?.json()?;
         let other = status["cluster_id"].as_str().unwrap_or_default();
         if other == own {
-            return Err(Error::refused(
-                "this is the same cluster, which cannot unseal itself",
-            ));
+            return Err(Error::refused("this is the same cluster, which cannot unseal itself"));
         }
         let needs = status["unseal_depends_on"].as_array();
         if needs.is_some_and(|clusters| clusters.iter().any(|cluster| cluster == own)) {
@@ -213,11 +207,7 @@ impl Transit {
             };
             request = request.timeout(TIMEOUT);
             request = request.trust(authority.as_deref().map_or("", String::as_str));
-            match Asker::process()
-                .scope(request.send())
-                .await
-                .and_then(Response::successful)
-            {
+            match Asker::process().scope(request.send()).await.and_then(Response::successful) {
                 Ok(answer) => return Ok(answer),
                 Err(http::Error::Status { host, status }) => {
                     last = refused(host, status).into();

@@ -25,8 +25,7 @@ impl ClientCas {
         let (text, mut cas) = (pem_normalized(text), Self::default());
         for der in CertificateDer::pem_slice_iter(text.as_bytes()) {
             let der = der.ok()?;
-            cas.fingerprints
-                .insert(HEXLOWER.encode(digest(&SHA256, &der).as_ref()));
+            cas.fingerprints.insert(HEXLOWER.encode(digest(&SHA256, &der).as_ref()));
             cas.pem.push_str("-----BEGIN CERTIFICATE-----\n");
             for line in der.chunks(48) {
                 BASE64.encode_append(line, &mut cas.pem);

@@ -66,13 +66,7 @@ pub(super) struct Grants {
 
 impl Grants {
     pub(super) const fn new(length: Duration) -> Self {
-        Self {
-            length,
-            round: None,
-            pauses: 0,
-            has_ended: false,
-            members: BTreeMap::new(),
-        }
+        Self { length, round: None, pauses: 0, has_ended: false, members: BTreeMap::new() }
     }
 
     /// The current round, unless this leadership is not the latest. All leases have ended when a later one begins.
@@ -134,11 +128,7 @@ impl Grants {
             member.floor = last;
         }
         member.counted_until = member.counted_until.max(until);
-        Some(Grant {
-            round,
-            duration: until - now,
-            floor: member.floor,
-        })
+        Some(Grant { round, duration: until - now, floor: member.floor })
     }
 
     /// Makes a member's next leases independent of what it has acknowledged so far.
@@ -205,10 +195,7 @@ pub(super) fn promised_by_quorum(
 mod tests {
     use super::*;
 
-    const LEADER: LeaderId = LeaderId {
-        term: 2,
-        node_id: 1,
-    };
+    const LEADER: LeaderId = LeaderId { term: 2, node_id: 1 };
     const HOLDER: (LeaderId, u64) = (LEADER, 3);
     const LATE: Duration = Duration::from_secs(100);
 

@@ -27,11 +27,7 @@ impl Holder {
     pub(super) fn accept(&mut self, grant: Grant, asked_at: Duration) {
         let until = asked_at + less_drift(grant.duration);
         if Some(grant.round) > self.recalled && self.lease.is_none_or(|old| old.until < until) {
-            self.lease = Some(Lease {
-                round: grant.round,
-                until,
-                floor: grant.floor,
-            });
+            self.lease = Some(Lease { round: grant.round, until, floor: grant.floor });
         }
     }
 
@@ -42,8 +38,7 @@ impl Holder {
 
     /// Whether the lease can be used now with a view at this index.
     pub(super) fn covers(&self, index: u64, now: Duration) -> bool {
-        self.lease
-            .is_some_and(|lease| now < lease.until && index >= lease.floor)
+        self.lease.is_some_and(|lease| now < lease.until && index >= lease.floor)
     }
 
     /// The leader that granted the lease, if it lasts. No later one has been elected.
@@ -62,15 +57,8 @@ mod tests {
     }
 
     const fn grant(number: u64) -> Grant {
-        let leader = LeaderId {
-            term: 2,
-            node_id: 1,
-        };
-        Grant {
-            round: Round { leader, number },
-            duration: ms(160),
-            floor: 7,
-        }
+        let leader = LeaderId { term: 2, node_id: 1 };
+        Grant { round: Round { leader, number }, duration: ms(160), floor: 7 }
     }
 
     #[test]

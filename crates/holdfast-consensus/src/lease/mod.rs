@@ -240,9 +240,7 @@ impl Leases {
 
     /// This node's leadership, while its own lease confirms it.
     pub(crate) fn own_leadership(&self) -> Option<LeaderId> {
-        let leader = self
-            .is_on()
-            .then(|| self.holder.read().leader(self.now()))?;
+        let leader = self.is_on().then(|| self.holder.read().leader(self.now()))?;
         leader.filter(|leader| leader.node_id == self.node)
     }
 
@@ -261,11 +259,7 @@ impl Leases {
         let is_confirmed =
             holder.covers(index, self.now()) && !holder.pending.touches(index, reads);
         drop(holder);
-        let count = if is_confirmed {
-            &self.local_reads
-        } else {
-            &self.fallbacks
-        };
+        let count = if is_confirmed { &self.local_reads } else { &self.fallbacks };
         count.fetch_add(1, Ordering::Relaxed);
         is_confirmed
     }

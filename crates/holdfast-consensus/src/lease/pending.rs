@@ -29,11 +29,7 @@ impl Pending {
 
     /// Starts again with a log that ends at `last`.
     pub(super) fn reset(&mut self, last: u64) {
-        *self = Self {
-            after: last,
-            last,
-            ..Self::default()
-        };
+        *self = Self { after: last, last, ..Self::default() };
     }
 
     /// Notes the next entry, with its encoded command if it has one.
@@ -87,8 +83,7 @@ impl Pending {
         let has_written = |prefix: &Key| {
             let range = (Bound::Included(prefix.as_slice()), Bound::Unbounded);
             let keys = self.written.range::<[u8], _>(range);
-            keys.take_while(|(key, _)| key.starts_with(prefix))
-                .any(|(_, at)| *at > index)
+            keys.take_while(|(key, _)| key.starts_with(prefix)).any(|(_, at)| *at > index)
         };
         index < self.after
             || reads.everything
@@ -110,10 +105,7 @@ mod tests {
             txn_id: TxnId::new(0, [1; 8]),
             proposed_at_ms: 500,
             asserts: Vec::new(),
-            writes: vec![Write::Delete(Delete {
-                key: key.to_vec(),
-                replaces: 1,
-            })],
+            writes: vec![Write::Delete(Delete { key: key.to_vec(), replaces: 1 })],
         });
         let mut pending = Pending::default();
         pending.reset(10);

@@ -61,9 +61,7 @@ fn decode(value: &[u8]) -> Duration {
 /// The index at which the row [`SystemKey::Promise`] was written, and its value. Both are zero if there is none.
 pub(super) fn stored(inner: &Inner) -> Result<(u64, Duration), StorageFault> {
     let row = inner.state.view().get(&SystemKey::Promise.to_bytes())?;
-    Ok(row.map_or((0, Duration::ZERO), |row| {
-        (row.written_at, decode(&row.value))
-    }))
+    Ok(row.map_or((0, Duration::ZERO), |row| (row.written_at, decode(&row.value))))
 }
 
 /// Makes the stored promise as long as the one that this leader asks for. It relies only on voters that have this row.

@@ -89,9 +89,7 @@ async fn grant(inner: &Inner, raft: &Raft, to: u64, is_first: bool) -> Option<Gr
     let since = raft.with_raft_state(move |state| {
         let leads = state.server_state == ServerState::Leader && *state.vote_ref() == vote;
         // Until then, a delayed election for an earlier leader's transfer could succeed.
-        let has_committed = state
-            .local_committed()
-            .is_some_and(|id| id.leader_id == leader);
+        let has_committed = state.local_committed().is_some_and(|id| id.leader_id == leader);
         let membership = state.membership_state.effective().membership();
         let are_members = [own, to].iter().all(|id| membership.get_node(id).is_some());
         promised_by_quorum(membership.get_joint_config(), &promises)
@@ -131,9 +129,7 @@ pub(crate) async fn committed(inner: &Inner) -> Option<u64> {
     let raft = inner.raft().ok()?;
     let committed = raft.with_raft_state(move |state| {
         let committed = state.local_committed();
-        committed
-            .filter(|id| id.leader_id == leader)
-            .map(|id| id.index)
+        committed.filter(|id| id.leader_id == leader).map(|id| id.index)
     });
     committed.await.ok().flatten()
 }
@@ -164,9 +160,7 @@ pub(crate) async fn recall(inner: &Inner) -> Pause<'_> {
 
 async fn recall_from(inner: &Inner, id: u64, ended: Round) {
     let (leases, request) = (&inner.link.leases, Ask::Recall(round(ended)));
-    let asked = inner
-        .link
-        .call(id, Channel::Heartbeat, request, leases.length);
+    let asked = inner.link.call(id, Channel::Heartbeat, request, leases.length);
     if matches!(asked.await, Ok(Answer::Done(_))) {
         leases.grants.lock().give_back(ended.leader, id);
         leases.progress.notify_waiters();
@@ -201,20 +195,11 @@ pub(crate) fn status(inner: &Inner) -> ReadLeaseStatus {
 }
 
 fn round(round: Round) -> pb::LeaseRound {
-    pb::LeaseRound {
-        leader: Some(codec::leader_id(&round.leader)),
-        number: round.number,
-    }
+    pb::LeaseRound { leader: Some(codec::leader_id(&round.leader)), number: round.number }
 }
 
 fn to_round(round: pb::LeaseRound, sender: u64) -> Option<Round> {
     let leader = round.leader.filter(|leader| leader.node == sender)?;
-    let leader = LeaderId {
-        term: leader.term,
-        node_id: leader.node,
-    };
-    Some(Round {
-        leader,
-        number: round.number,
-    })
+    let leader = LeaderId { term: leader.term, node_id: leader.node };
+    Some(Round { leader, number: round.number })
 }

@@ -66,17 +66,10 @@ async fn cluster_is_not_created_while_a_member_is_missing() {
     cluster.start(1).await;
     cluster.start(2).await;
     eventually("node 1 reports what it waits for", async || {
-        cluster
-            .node(1)
-            .status()
-            .trouble()
-            .is_some_and(|text| text.contains("[3]"))
+        cluster.node(1).status().trouble().is_some_and(|text| text.contains("[3]"))
     })
     .await;
-    assert!(matches!(
-        cluster.node(1).read_index(SOON).await,
-        Err(Unavailable::Stopped(_))
-    ));
+    assert!(matches!(cluster.node(1).read_index(SOON).await, Err(Unavailable::Stopped(_))));
     cluster.start(3).await;
     cluster.leader().await;
     cluster.put(3, "a", 1).await;
@@ -97,10 +90,7 @@ async fn writes_survive_a_restart_of_all_nodes() {
     }
     cluster.leader().await;
     for i in 0..20 {
-        assert_eq!(
-            cluster.get(1 + (i + 1) % 3, &format!("k{i}")).await,
-            Ok(Some(i))
-        );
+        assert_eq!(cluster.get(1 + (i + 1) % 3, &format!("k{i}")).await, Ok(Some(i)));
     }
     cluster.down().await;
 }
@@ -111,11 +101,7 @@ async fn wiped_node_is_quarantined() {
     let leader = cluster.leader().await;
     let victim = if leader == 3 { 2 } else { 3 };
     eventually("the victim has its record", async || {
-        let row = cluster
-            .node(leader)
-            .view()
-            .unwrap()
-            .get(&SystemKey::Node(victim).to_bytes());
+        let row = cluster.node(leader).view().unwrap().get(&SystemKey::Node(victim).to_bytes());
         row.unwrap().is_some()
     })
     .await;
@@ -164,9 +150,7 @@ async fn wiped_nodes_wait_for_replaying_node() {
         eventually("both other nodes have answered", async || {
             let status = cluster.node(id).status();
             status.role != Role::Quarantined
-                && status
-                    .trouble()
-                    .is_none_or(|text| text.contains("nodes [3]"))
+                && status.trouble().is_none_or(|text| text.contains("nodes [3]"))
         })
         .await;
         let trouble = cluster.node(id).status().trouble();
@@ -195,11 +179,7 @@ async fn messages_from_another_cluster_are_refused() {
     cluster.start(1).await;
     cluster.start(2).await;
     eventually("node 1 waits for node 2", async || {
-        cluster
-            .node(1)
-            .status()
-            .trouble()
-            .is_some_and(|text| text.contains("[2]"))
+        cluster.node(1).status().trouble().is_some_and(|text| text.contains("[2]"))
     })
     .await;
     let inner = &cluster.node(1).inner;
@@ -223,8 +203,5 @@ async fn invalid_members_are_refused() {
     );
     let mut options = cluster.options(1).await;
     options.node = NodeId(2);
-    assert_eq!(
-        Consensus::start(options).await.err(),
-        Some(StartError::Transport(NodeId(1)))
-    );
+    assert_eq!(Consensus::start(options).await.err(), Some(StartError::Transport(NodeId(1))));
 }

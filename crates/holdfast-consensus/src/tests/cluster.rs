@@ -62,10 +62,7 @@ impl Cluster {
     /// Nodes 1 to `size` with simulated disks and a network in memory, none started. The test must pause time.
     pub(super) fn memory(size: u64) -> Self {
         let host = Arc::new(SimulatedHost::new());
-        Self {
-            platform: Platform::Simulated(host, BTreeMap::new()),
-            ..Self::rocksdb(size)
-        }
+        Self { platform: Platform::Simulated(host, BTreeMap::new()), ..Self::rocksdb(size) }
     }
 
     /// Nodes 1 to `size` with RocksDB and a network in memory, none started. They need real time.
@@ -183,11 +180,7 @@ impl Cluster {
                     NodeId(id),
                     CLUSTER,
                 );
-                let member = self
-                    .members
-                    .iter()
-                    .find(|member| member.id.0 == id)
-                    .unwrap();
+                let member = self.members.iter().find(|member| member.id.0 == id).unwrap();
                 let address = member.info.peer_addr.parse().unwrap();
                 QuicTransport::bind(&identity.unwrap(), address, Settings::default()).unwrap()
             }
@@ -239,8 +232,7 @@ impl Cluster {
 
     /// The leader on which all running nodes agree, once it can write.
     pub(super) async fn leader(&self) -> u64 {
-        self.leader_among(&self.nodes.keys().copied().collect::<Vec<_>>())
-            .await
+        self.leader_among(&self.nodes.keys().copied().collect::<Vec<_>>()).await
     }
 
     pub(super) async fn leader_among(&self, ids: &[u64]) -> u64 {
@@ -251,8 +243,7 @@ impl Cluster {
             let Some(id) = leader else {
                 return false;
             };
-            all.iter()
-                .all(|status| status.leader.map(|id| id.0) == leader)
+            all.iter().all(|status| status.leader.map(|id| id.0) == leader)
                 && self.node(id).status().role == Role::Leader
                 && self.node(id).staleness_ms().is_some()
         })
@@ -298,10 +289,7 @@ impl Cluster {
         let start = Instant::now();
         let mut leader = self.leader().await;
         while leader != id {
-            assert!(
-                start.elapsed() < SOON,
-                "node {id} did not become the leader"
-            );
+            assert!(start.elapsed() < SOON, "node {id} did not become the leader");
             // If this fails, the next leader is asked.
             let transfer = self.node(leader).step_down(Some(NodeId(id)), SOON);
             if transfer.await.is_err() {
@@ -343,11 +331,7 @@ impl Cluster {
     ) -> Result<Outcome, ProposeError> {
         let node = self.node(via);
         let row = node.view().unwrap().get(&key(name)).unwrap();
-        node.propose(
-            put(name, value, row.map_or(0, |row| row.written_at)),
-            deadline,
-        )
-        .await
+        node.propose(put(name, value, row.map_or(0, |row| row.written_at)), deadline).await
     }
 
     /// A node's local value.

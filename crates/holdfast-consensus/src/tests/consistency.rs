@@ -27,16 +27,10 @@ async fn count(cluster: Arc<Cluster>, via: u64, tally: Arc<Tally>) {
         }
         let row = node.view().unwrap().get(&key("n")).unwrap();
         let (value, written_at) = row.map_or((0, 0), |row| {
-            (
-                u64::from_be_bytes(row.value.try_into().unwrap()),
-                row.written_at,
-            )
+            (u64::from_be_bytes(row.value.try_into().unwrap()), row.written_at)
         });
         tally.reads.fetch_add(1, Ordering::Relaxed);
-        assert!(
-            value >= floor,
-            "node {via} read {value} after {floor} was acknowledged"
-        );
+        assert!(value >= floor, "node {via} read {value} after {floor} was acknowledged");
         match node.propose(put("n", value + 1, written_at), WAIT).await {
             Ok(Outcome::Applied { .. }) => {
                 tally.acknowledged.fetch_add(1, Ordering::SeqCst);
@@ -60,11 +54,7 @@ async fn counter_stays_correct_under_faults() {
         .into();
     for turn in 0..6 {
         let leader = cluster.leader().await;
-        let others: Vec<u64> = cluster
-            .ids()
-            .into_iter()
-            .filter(|id| *id != leader)
-            .collect();
+        let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
         let network = cluster.memory_net();
         match turn % 3 {
             0 => {
@@ -79,16 +69,12 @@ async fn counter_stays_correct_under_faults() {
                 let _ = cluster.node(leader).step_down(to, WAIT).await;
             }
             // The leader can send but gets no answers.
-            _ => others
-                .iter()
-                .for_each(|other| network.cut(NodeId(*other), NodeId(leader))),
+            _ => others.iter().for_each(|other| network.cut(NodeId(*other), NodeId(leader))),
         }
         let seen = tally.reads.load(Ordering::Relaxed);
         if turn % 3 != 2 {
-            eventually("some more reads", async || {
-                tally.reads.load(Ordering::Relaxed) > seen + 5
-            })
-            .await;
+            eventually("some more reads", async || tally.reads.load(Ordering::Relaxed) > seen + 5)
+                .await;
         } else {
             cluster.leader_among(&others).await;
         }
@@ -103,24 +89,15 @@ async fn counter_stays_correct_under_faults() {
     let total = cluster.local(leader, "n").unwrap();
     let acknowledged = tally.acknowledged.load(Ordering::SeqCst);
     let unknown = tally.unknown.load(Ordering::SeqCst);
-    assert!(
-        total >= acknowledged,
-        "{acknowledged} acknowledged, {total} counted"
-    );
+    assert!(total >= acknowledged, "{acknowledged} acknowledged, {total} counted");
     assert!(
         total <= acknowledged + unknown,
         "{acknowledged} and {unknown} in doubt, {total} counted"
     );
     assert!(acknowledged > 10, "too few increments: {acknowledged}");
     eventually("all nodes have the same value", async || {
-        cluster
-            .ids()
-            .iter()
-            .all(|id| cluster.local(*id, "n") == Some(total))
+        cluster.ids().iter().all(|id| cluster.local(*id, "n") == Some(total))
     })
     .await;
-    Arc::into_inner(cluster)
-        .expect("the counters are done")
-        .down()
-        .await;
+    Arc::into_inner(cluster).expect("the counters are done").down().await;
 }

@@ -8,10 +8,7 @@ use std::fs;
 
 /// Node 1 leads and has the row `cold`. Node 3 is stopped.
 async fn with_absent_follower(cluster: Cluster) -> Cluster {
-    let snapshots = Snapshots {
-        every: 40,
-        keep_behind: 5,
-    };
+    let snapshots = Snapshots { every: 40, keep_behind: 5 };
     let cluster = cluster.with_options(move |options| options.snapshots = snapshots);
     let mut cluster = cluster.up().await;
     cluster.lead(1).await;
@@ -24,10 +21,8 @@ async fn purge_log(cluster: &Cluster) {
     for number in 0..45 {
         cluster.put(1, "busy", number).await;
     }
-    eventually("the log is purged", async || {
-        cluster.node(1).inner.log.bounds().purged.is_some()
-    })
-    .await;
+    eventually("the log is purged", async || cluster.node(1).inner.log.bounds().purged.is_some())
+        .await;
 }
 
 async fn restart(cluster: &mut Cluster, id: u64) {
@@ -76,10 +71,7 @@ async fn leader_replaces_a_snapshot_whose_damage_is_not_in_its_state() {
     let file = cluster.dir(1).join("snapshots/ready-1/CURRENT");
     fs::write(&file, vec![b'x'; fs::read(&file).unwrap().len()]).unwrap();
     cluster.start(3).await;
-    eventually("node 3 has caught up", async || {
-        cluster.local(3, "cold") == Some(7)
-    })
-    .await;
+    eventually("node 3 has caught up", async || cluster.local(3, "cold") == Some(7)).await;
     assert!(!is_quarantined(&cluster, 1));
     cluster.down().await;
 }
@@ -133,15 +125,7 @@ async fn only_voter_serves_the_rows_beside_a_damaged_one() {
     restart(&mut cluster, 1).await;
     let trouble = cluster.node(1).status().trouble().unwrap();
     assert!(trouble.contains("data is damaged"), "{trouble}");
-    assert!(
-        cluster
-            .node(1)
-            .inner
-            .state
-            .view()
-            .get(&key("cold"))
-            .is_err()
-    );
+    assert!(cluster.node(1).inner.state.view().get(&key("cold")).is_err());
     cluster.put(1, "after", 2).await;
     assert_eq!(cluster.get(1, "intact").await, Ok(Some(1)));
     cluster.down().await;

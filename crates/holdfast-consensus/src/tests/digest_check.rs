@@ -16,10 +16,7 @@ async fn with_one_row(size: u64) -> Cluster {
 
 /// Changes the row on the disk of node 1, and runs a check there.
 async fn forge_and_check(cluster: &Cluster) {
-    let forged = Row {
-        written_at: 1,
-        value: b"forged".to_vec(),
-    };
+    let forged = Row { written_at: 1, value: b"forged".to_vec() };
     cluster.disk(1).forge_row(&key("a"), Some(&forged.encode()));
     cluster.put(1, "b", 2).await;
     let node = cluster.node(1);
@@ -36,10 +33,7 @@ async fn healthy_nodes_pass_the_check_during_writes() {
         .with_options(|options| options.digest_check_after = Duration::from_millis(500))
         .up()
         .await;
-    let passed = DigestChecks {
-        matched: 1,
-        mismatched: 0,
-    };
+    let passed = DigestChecks { matched: 1, mismatched: 0 };
     eventually("all nodes have checked their rows", async || {
         cluster.put(1, "a", 1).await;
         (1..=3).all(|id| cluster.node(id).digest_checks() == passed)
@@ -54,12 +48,7 @@ async fn node_with_a_modified_row_is_quarantined() {
     forge_and_check(&cluster).await;
     let status = cluster.node(1).status();
     assert_eq!(status.role, Role::Quarantined);
-    assert!(
-        status
-            .trouble()
-            .unwrap()
-            .contains("do not match its digest")
-    );
+    assert!(status.trouble().unwrap().contains("do not match its digest"));
     let leader = cluster.leader_among(&[2, 3]).await;
     assert_eq!(cluster.get(leader, "a").await, Ok(Some(1)));
     cluster.down().await;

@@ -17,10 +17,7 @@ fn with_disks(cluster: Cluster) -> (Cluster, Free) {
     let free: Free = Arc::new([GIB, GIB, GIB].map(AtomicU64::new));
     let disks = Arc::clone(&free);
     let cluster = cluster.with_options(move |options| {
-        let (disks, at) = (
-            Arc::clone(&disks),
-            usize::try_from(options.node.0 - 1).unwrap(),
-        );
+        let (disks, at) = (Arc::clone(&disks), usize::try_from(options.node.0 - 1).unwrap());
         options.disk_space = Arc::new(move || {
             let free = disks[at].load(Ordering::SeqCst);
             Some(DiskSpace { free, total: GIB })
@@ -40,9 +37,7 @@ async fn full_disks_are_reported_until_there_is_room() {
     set(&free, 1, FULL);
     eventually("the others know the disk of node 1", async || {
         let disks = cluster.node(2).disks();
-        disks
-            .iter()
-            .any(|(id, disk)| id.0 == 1 && disk.free == FULL)
+        disks.iter().any(|(id, disk)| id.0 == 1 && disk.free == FULL)
     })
     .await;
     let full = cluster.node(2).full_disks();
@@ -82,10 +77,7 @@ async fn leader_with_exhausted_disk_hands_over() {
     cluster.put(leader, "a", 1).await;
     assert_eq!(cluster.local(full, "a"), None, "it stores nothing");
     set(&free, full, GIB);
-    eventually("it has caught up", async || {
-        cluster.local(full, "a") == Some(1)
-    })
-    .await;
+    eventually("it has caught up", async || cluster.local(full, "a") == Some(1)).await;
     cluster.down().await;
 }
 
@@ -112,9 +104,7 @@ async fn log_with_large_entries_is_purged() {
         };
         replaces = index;
     }
-    eventually("the log is purged", async || {
-        cluster.node(1).inner.log.bounds().purged.is_some()
-    })
-    .await;
+    eventually("the log is purged", async || cluster.node(1).inner.log.bounds().purged.is_some())
+        .await;
     cluster.down().await;
 }

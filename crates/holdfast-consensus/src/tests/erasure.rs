@@ -29,10 +29,7 @@ fn files_with(dir: &Path, values: &[[u8; 32]]) -> Vec<PathBuf> {
         let contents: Vec<_> = files.iter().map(read).collect::<Option<_>>()?;
         (files_in(dir).ok()? == files).then_some(contents)
     };
-    let contents = std::iter::repeat_with(read_all)
-        .take(10_000)
-        .flatten()
-        .next();
+    let contents = std::iter::repeat_with(read_all).take(10_000).flatten().next();
     let is_value = |part: &[u8]| values.iter().any(|value| value == part);
     contents
         .expect("the directory can be read")
@@ -65,19 +62,9 @@ async fn commit(cluster: &Cluster, via: u64, write: Write) -> u64 {
     if let Write::Put(put) = &mut transaction.writes[0] {
         // With random bytes around it, no match of the compression reaches into the value.
         let padding: [[u8; 8]; 2] = [random(), random()];
-        put.value = [
-            &header.to_bytes()[..],
-            &padding[0],
-            &put.value[..],
-            &padding[1],
-        ]
-        .concat();
+        put.value = [&header.to_bytes()[..], &padding[0], &put.value[..], &padding[1]].concat();
     }
-    match cluster
-        .node(via)
-        .propose(Command::Transaction(transaction), SOON)
-        .await
-    {
+    match cluster.node(via).propose(Command::Transaction(transaction), SOON).await {
         Ok(Outcome::Applied { index }) => index,
         failed => panic!("write failed: {failed:?}"),
     }
@@ -89,21 +76,11 @@ async fn deleted_and_replaced_keys_are_erased_from_all_files() {
         .with_options(|options| options.erase_every = Duration::from_millis(700));
     let mut cluster = cluster.up().await;
     let class = (Class::Namespace as u16).to_be_bytes();
-    let namespace = [
-        &[Space::Record as u8][..],
-        &NamespaceId::ROOT.0,
-        &class,
-        b"team",
-    ]
-    .concat();
+    let namespace = [&[Space::Record as u8][..], &NamespaceId::ROOT.0, &class, b"team"].concat();
     let keyring = key("keyring");
     let [deleted, replaced, current]: [[u8; 32]; 3] = [random(), random(), random()];
     let put = |key: &[u8], replaces, value: &[u8]| {
-        Write::Put(Put {
-            key: key.to_vec(),
-            replaces,
-            value: value.to_vec(),
-        })
+        Write::Put(Put { key: key.to_vec(), replaces, value: value.to_vec() })
     };
     let created = commit(&cluster, 1, put(&namespace, 0, &deleted)).await;
     let first = commit(&cluster, 1, put(&keyring, 0, &replaced)).await;
@@ -118,10 +95,7 @@ async fn deleted_and_replaced_keys_are_erased_from_all_files() {
     assert!(!files_with(cluster.dir(away), &[deleted]).is_empty());
 
     let leader = cluster.leader().await;
-    let delete = Write::Delete(Delete {
-        key: namespace,
-        replaces: created,
-    });
+    let delete = Write::Delete(Delete { key: namespace, replaces: created });
     commit(&cluster, leader, delete).await;
     commit(&cluster, leader, put(&keyring, first, &current)).await;
     let is_erased = |dir: &Path| files_with(dir, &[deleted, replaced]).is_empty();
@@ -140,10 +114,7 @@ async fn deleted_and_replaced_keys_are_erased_from_all_files() {
         cluster.stop(id).await;
         let left = files_with(cluster.dir(id), &[deleted, replaced]);
         assert!(left.is_empty(), "node {id}: {left:?}");
-        assert!(
-            !files_with(cluster.dir(id), &[current]).is_empty(),
-            "node {id}"
-        );
+        assert!(!files_with(cluster.dir(id), &[current]).is_empty(), "node {id}");
     }
     let cluster = cluster.up().await;
     cluster.put(away, "after", 1).await;

@@ -17,11 +17,7 @@ use tokio::time::Instant;
 async fn acknowledged_writes_survive_a_leader_crash() {
     let mut cluster = Cluster::memory(3).up().await;
     let leader = cluster.leader().await;
-    let survivors: Vec<u64> = cluster
-        .ids()
-        .into_iter()
-        .filter(|id| *id != leader)
-        .collect();
+    let survivors: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     for i in 0..50 {
         cluster.put(1 + i % 3, &format!("k{i}"), i).await;
     }
@@ -50,26 +46,16 @@ async fn disconnected_leader_refuses_linearizable_reads() {
     assert_ne!(new, old);
     cluster.put(new, "a", 2).await;
     let wait = Duration::from_secs(1);
-    assert!(
-        cluster.node(old).read_index(wait).await.is_err(),
-        "it has no quorum"
-    );
+    assert!(cluster.node(old).read_index(wait).await.is_err(), "it has no quorum");
     assert_eq!(cluster.local(old, "a"), Some(1), "the outdated value");
     let lost = cluster.try_put(old, "a", 9, wait).await;
-    assert!(matches!(
-        lost,
-        Err(ProposeError::NotProposed(_) | ProposeError::Unknown(_))
-    ));
-    let age = cluster
-        .node(old)
-        .staleness_ms()
-        .expect("it was current before");
+    assert!(matches!(lost, Err(ProposeError::NotProposed(_) | ProposeError::Unknown(_))));
+    let age = cluster.node(old).staleness_ms().expect("it was current before");
     assert!(age >= 500, "the reported age is too low: {age} ms");
     cluster.memory_net().heal();
-    eventually(
-        "the old leader follows and reads the new value",
-        async || cluster.get(old, "a").await == Ok(Some(2)),
-    )
+    eventually("the old leader follows and reads the new value", async || {
+        cluster.get(old, "a").await == Ok(Some(2))
+    })
     .await;
     assert_eq!(cluster.node(old).status().role, Role::Follower);
     cluster.down().await;
@@ -81,16 +67,10 @@ async fn step_down_transfers_leadership_to_the_named_node() {
     let leader = cluster.leader().await;
     let target = 1 + leader % 3;
     let bystander = 1 + target % 3;
-    let (stop, worst_us) = (
-        Arc::new(AtomicBool::new(false)),
-        Arc::new(AtomicU64::new(0)),
-    );
+    let (stop, worst_us) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let writer = {
-        let (cluster, stop, worst) = (
-            Arc::clone(&cluster),
-            Arc::clone(&stop),
-            Arc::clone(&worst_us),
-        );
+        let (cluster, stop, worst) =
+            (Arc::clone(&cluster), Arc::clone(&stop), Arc::clone(&worst_us));
         tokio::spawn(async move {
             let mut count = 0;
             while !stop.load(Ordering::Relaxed) {
@@ -105,27 +85,17 @@ async fn step_down_transfers_leadership_to_the_named_node() {
     };
     // There and back, through a follower.
     for to in [target, leader] {
-        cluster
-            .node(bystander)
-            .step_down(Some(NodeId(to)), SOON)
-            .await
-            .unwrap();
+        cluster.node(bystander).step_down(Some(NodeId(to)), SOON).await.unwrap();
         assert_eq!(cluster.leader().await, to);
     }
     stop.store(true, Ordering::Relaxed);
     assert!(writer.await.unwrap() > 0);
     let worst = Duration::from_micros(worst_us.load(Ordering::Relaxed));
-    assert!(
-        worst < STABLE_TIMING.election_min,
-        "a write waited for {worst:?}"
-    );
+    assert!(worst < STABLE_TIMING.election_min, "a write waited for {worst:?}");
     // Without a name, the leader chooses the target.
     cluster.node(bystander).step_down(None, SOON).await.unwrap();
     assert_ne!(cluster.leader().await, leader);
-    Arc::into_inner(cluster)
-        .expect("the writer is done")
-        .down()
-        .await;
+    Arc::into_inner(cluster).expect("the writer is done").down().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -141,9 +111,7 @@ async fn leader_that_receives_nothing_is_replaced() {
             let mut pace = tokio::time::interval(POLL);
             while !stop.load(Ordering::Relaxed) {
                 pace.tick().await;
-                let _ = cluster
-                    .try_put(old, "k", 1, Duration::from_millis(200))
-                    .await;
+                let _ = cluster.try_put(old, "k", 1, Duration::from_millis(200)).await;
             }
         })
     };
@@ -157,10 +125,7 @@ async fn leader_that_receives_nothing_is_replaced() {
     cluster.put(leader, "a", 1).await;
     stop.store(true, Ordering::Relaxed);
     writer.await.unwrap();
-    Arc::into_inner(cluster)
-        .expect("the writer is done")
-        .down()
-        .await;
+    Arc::into_inner(cluster).expect("the writer is done").down().await;
 }
 
 /// Leaves the leader alone with an entry that only it has, until it pauses. The pause is longer than [`SOON`], and the
@@ -195,10 +160,7 @@ async fn follower_returns_during_a_pause(during_transfer: bool) {
 
 #[tokio::test(start_paused = true)]
 async fn paused_leader_sends_again_when_a_quorum_answers() {
-    tokio::join!(
-        follower_returns_during_a_pause(false),
-        follower_returns_during_a_pause(true)
-    );
+    tokio::join!(follower_returns_during_a_pause(false), follower_returns_during_a_pause(true));
 }
 
 #[tokio::test(start_paused = true)]
@@ -218,10 +180,7 @@ async fn five_nodes_tolerate_two_failures() {
     assert!(cluster.try_put(left, "a", 2, wait).await.is_err());
     cluster.start(other).await;
     eventually("three of five write again", async || {
-        cluster
-            .try_put(left, "b", 3, Duration::from_secs(2))
-            .await
-            .is_ok()
+        cluster.try_put(left, "b", 3, Duration::from_secs(2)).await.is_ok()
     })
     .await;
     cluster.down().await;
@@ -245,15 +204,9 @@ async fn repeated_proposal_is_applied_once() {
     let before = cluster.node(leader).status().last_index;
     // Without deduplication, the second proposal would conflict with the first.
     let written = cluster.try_put(via, "a", 2, SOON).await;
-    assert!(
-        matches!(written, Ok(Outcome::Applied { .. })),
-        "{written:?}"
-    );
+    assert!(matches!(written, Ok(Outcome::Applied { .. })), "{written:?}");
     assert!(lost.load(Ordering::Relaxed), "the answer was lost");
-    assert!(
-        cluster.node(leader).status().last_index >= before + 2,
-        "it was proposed twice"
-    );
+    assert!(cluster.node(leader).status().last_index >= before + 2, "it was proposed twice");
     assert_eq!(cluster.get(via, "a").await, Ok(Some(2)));
     cluster.down().await;
 }
@@ -351,10 +304,7 @@ async fn voters_on_a_starved_machine_keep_a_leader_that_is_late() {
     let follower = cluster.node(1 + leader % 3);
     // A node reports no staleness before it has been current.
     follower.read_index(SOON).await.unwrap();
-    eventually("the follower is current", async || {
-        follower.staleness_ms().is_some()
-    })
-    .await;
+    eventually("the follower is current", async || follower.staleness_ms().is_some()).await;
     let term = follower.status().term;
     cluster.memory_net().isolate(NodeId(leader));
     let is_silent = async || follower.staleness_ms() > Some(900);
@@ -384,21 +334,14 @@ async fn only_a_transfer_to_a_later_term_overrides_the_lease_of_a_voter() {
     let cluster = Cluster::memory(3).stable().up().await;
     cluster.lead(1).await;
     cluster.put(2, "a", 1).await;
-    let mut last = metrics(&cluster.node(2).inner.raft().unwrap())
-        .local_committed
-        .unwrap();
+    let mut last = metrics(&cluster.node(2).inner.raft().unwrap()).local_committed.unwrap();
     last.index += 100;
     let now = last.leader_id.term;
-    for (term, leadership_transfer, granted) in [
-        (now + 1, false, false),
-        (now, true, false),
-        (now + 1, true, true),
-    ] {
+    for (term, leadership_transfer, granted) in
+        [(now + 1, false, false), (now, true, false), (now + 1, true, true)]
+    {
         let request = pb::request::Body::Vote(pb::VoteRequest {
-            vote: Some(pb::Vote {
-                leader: Some(pb::LeaderId { term, node: 3 }),
-                committed: false,
-            }),
+            vote: Some(pb::Vote { leader: Some(pb::LeaderId { term, node: 3 }), committed: false }),
             last: Some(codec::log_id(&last)),
             leadership_transfer,
             ..pb::VoteRequest::default()

@@ -10,18 +10,9 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const OLD: Formats = Formats {
-    oldest: 1,
-    newest: 1,
-};
-const NEW: Formats = Formats {
-    oldest: 1,
-    newest: 2,
-};
-const NEXT_BUT_ONE: Formats = Formats {
-    oldest: 3,
-    newest: 4,
-};
+const OLD: Formats = Formats { oldest: 1, newest: 1 };
+const NEW: Formats = Formats { oldest: 1, newest: 2 };
+const NEXT_BUT_ONE: Formats = Formats { oldest: 3, newest: 4 };
 
 /// What is installed on each machine.
 #[derive(Clone)]
@@ -98,9 +89,7 @@ async fn old_version_cannot_join_a_cluster_with_a_newer_format() {
     cluster.start(4).await;
     // Members do not answer it before it is being added, which may succeed before it stops.
     let add = async {
-        let added = cluster
-            .node(1)
-            .change_members(MemberChange::Add(last), SOON);
+        let added = cluster.node(1).change_members(MemberChange::Add(last), SOON);
         drop(added.await);
         std::future::pending::<String>().await
     };

@@ -46,11 +46,7 @@ async fn leader_with_a_wrong_clock_hands_over() {
     assert!(trouble.contains("clock"), "{trouble}");
     cluster.put(leader, "b", 2).await;
     let after = cluster.node(leader).view().unwrap().position().time_ms;
-    assert!(
-        after - before < 120_000,
-        "the replicated clock jumped by {} ms",
-        after - before
-    );
+    assert!(after - before < 120_000, "the replicated clock jumped by {} ms", after - before);
     cluster.down().await;
 }
 
@@ -62,19 +58,15 @@ async fn time_runs_on_when_non_voters_outvote_the_clocks_of_all_voters() {
         let cluster = Cluster::memory(size)
             .with_options(move |options| {
                 if options.node.0 <= voters {
-                    options.clock = Arc::new(OffsetClock(
-                        Arc::clone(&options.clock),
-                        Arc::clone(&of_voters),
-                    ));
+                    options.clock =
+                        Arc::new(OffsetClock(Arc::clone(&options.clock), Arc::clone(&of_voters)));
                 }
             })
             .up()
             .await;
         cluster.lead(1).await;
         for id in voters + 1..=size {
-            cluster
-                .change(1, crate::members::MemberChange::Demote(NodeId(id)))
-                .await;
+            cluster.change(1, crate::members::MemberChange::Demote(NodeId(id))).await;
         }
         cluster.put(1, "a", 1).await;
         let time_ms = || cluster.node(1).view().unwrap().position().time_ms;
@@ -138,11 +130,7 @@ fn altered((index, bytes): (u64, bytes::Bytes)) -> ApplyEntry {
         Payload::Blank => holdfast_store::Payload::Blank,
         Payload::Membership(_) => panic!("the members did not change"),
     };
-    ApplyEntry {
-        index,
-        log_id: codec::log_id_bytes(&entry.log_id),
-        payload,
-    }
+    ApplyEntry { index, log_id: codec::log_id_bytes(&entry.log_id), payload }
 }
 
 #[tokio::test(start_paused = true)]
@@ -163,10 +151,7 @@ async fn node_with_a_different_state_is_quarantined() {
     let from = stores.state.applied().position.index + 1;
     let to = cluster.node(leader).status().committed + 1;
     let entries = log.read(from, to, usize::MAX).unwrap();
-    stores
-        .state
-        .apply(entries.into_iter().map(altered).collect())
-        .unwrap();
+    stores.state.apply(entries.into_iter().map(altered).collect()).unwrap();
     stores.state.build_snapshot().unwrap();
     drop(stores);
     cluster.start(odd).await;
@@ -188,12 +173,8 @@ async fn long_round_trip_is_reported_if_it_lasts() {
     let cluster = Cluster::memory(3).up().await;
     let far = NodeId(3);
     for near in [NodeId(1), NodeId(2)] {
-        cluster
-            .memory_net()
-            .delay(near, far, Duration::from_millis(30));
-        cluster
-            .memory_net()
-            .delay(far, near, Duration::from_millis(30));
+        cluster.memory_net().delay(near, far, Duration::from_millis(30));
+        cluster.memory_net().delay(far, near, Duration::from_millis(30));
     }
     let inner = &cluster.node(1).inner;
     eventually("the round trip is measured", async || {
@@ -209,10 +190,8 @@ async fn long_round_trip_is_reported_if_it_lasts() {
     })
     .await;
     cluster.memory_net().heal();
-    eventually("the warning is cleared", async || {
-        cluster.node(1).status().trouble().is_none()
-    })
-    .await;
+    eventually("the warning is cleared", async || cluster.node(1).status().trouble().is_none())
+        .await;
     cluster.down().await;
 }
 
@@ -229,9 +208,7 @@ async fn clock_advances_while_something_can_expire() {
     })
     .await;
     // A tick is proposed like anything else, and answered.
-    let tick = node
-        .propose(Command::Tick { proposed_at_ms: 0 }, SOON)
-        .await;
+    let tick = node.propose(Command::Tick { proposed_at_ms: 0 }, SOON).await;
     assert!(tick.is_ok());
     cluster.down().await;
 }
@@ -245,9 +222,7 @@ async fn storage_fault_stops_the_node() {
     let write = Command::Tick { proposed_at_ms: 0 };
     let wait = Duration::from_millis(500);
     let _ = cluster.node(leader).propose(write, wait).await;
-    let why = tokio::time::timeout(SOON, cluster.node(leader).fatal())
-        .await
-        .unwrap();
+    let why = tokio::time::timeout(SOON, cluster.node(leader).fatal()).await.unwrap();
     assert!(!why.is_empty());
     assert_eq!(cluster.node(leader).status().role, Role::Stopped);
     assert!(cluster.node(leader).read_index(SOON).await.is_err());
@@ -261,17 +236,13 @@ async fn storage_fault_stops_the_node() {
 async fn node_with_a_quarantined_directory_does_not_serve() {
     let mut cluster = Cluster::memory(1);
     let mut options = cluster.options(1).await;
-    options.stores.quarantine = Some(holdfast_store::Quarantine {
-        what: "entry 7".to_owned(),
-    });
+    options.stores.quarantine = Some(holdfast_store::Quarantine { what: "entry 7".to_owned() });
     let node = crate::start::Consensus::start(options).await.unwrap();
     let status = node.status();
     assert_eq!(status.role, Role::Quarantined);
     assert!(status.trouble().unwrap().contains("entry 7"));
     assert!(node.view().is_err());
-    let refused = node
-        .propose(Command::Tick { proposed_at_ms: 0 }, SOON)
-        .await;
+    let refused = node.propose(Command::Tick { proposed_at_ms: 0 }, SOON).await;
     assert!(matches!(refused, Err(ProposeError::NotProposed(_))));
     node.shutdown().await;
     node.shutdown().await;

@@ -116,10 +116,7 @@ impl World {
         };
         for _ in 0..NODES {
             let rate = 100 + 5 * world.pick(2);
-            world.nodes.push(Node {
-                rate,
-                ..Node::default()
-            });
+            world.nodes.push(Node { rate, ..Node::default() });
         }
         world
     }
@@ -202,11 +199,7 @@ impl World {
     fn replicate(&mut self, id: usize, to: usize, is_heartbeat: bool) {
         let received = self.leader(id).received[to];
         let node = &self.nodes[id];
-        let length = if is_heartbeat {
-            received
-        } else {
-            node.log.len()
-        };
+        let length = if is_heartbeat { received } else { node.log.len() };
         let log = node.log[..length].to_vec();
         let append = Message::Append(node.term, log, node.memory.applied, self.clock(id));
         self.send(id, to, append);
@@ -390,11 +383,7 @@ impl World {
         self.nodes.iter().enumerate().filter_map(move |(id, node)| {
             let ((until, floor), applied) = (node.memory.lease, node.memory.applied);
             let is_usable = self.clock(id) < until && (applied >= floor || !self.has(Rule::Floor));
-            let unknown_from = if self.has(Rule::Pending) {
-                usize::MAX
-            } else {
-                applied
-            };
+            let unknown_from = if self.has(Rule::Pending) { usize::MAX } else { applied };
             let known = &node.log[..unknown_from.min(node.log.len())];
             is_usable.then(|| known.starts_with(&self.committed))
         })

@@ -54,10 +54,8 @@ async fn leases_go_to_the_leader_and_the_chosen_members() {
     let cluster = Cluster::memory(4).with_options(|options| {
         options.timing = TIMING;
         options.learners.insert(NodeId(4));
-        options.read_leases = Some(ReadLeases {
-            nodes: BTreeSet::from([NodeId(4)]),
-            ..ReadLeases::default()
-        });
+        options.read_leases =
+            Some(ReadLeases { nodes: BTreeSet::from([NodeId(4)]), ..ReadLeases::default() });
     });
     let cluster = cluster.up().await;
     let leader = cluster.leader().await;
@@ -231,9 +229,7 @@ async fn leases_follow_the_setting_of_running_nodes_without_a_stale_read() {
     cluster.put(leader, "a", 1).await;
     assert_eq!(local_read(&cluster, holder, "a"), None);
     for id in cluster.ids() {
-        cluster
-            .node(id)
-            .set_read_leases(Some(&ReadLeases::default()));
+        cluster.node(id).set_read_leases(Some(&ReadLeases::default()));
     }
     reads_locally(&cluster, holder, 1).await;
 
@@ -261,9 +257,7 @@ async fn acknowledgments_from_while_the_setting_was_off_are_no_promises() {
     };
     stays_without_lease(TIMING.election_max * 2).await;
     cluster.memory_net().isolate(NodeId(leader));
-    cluster
-        .node(leader)
-        .set_read_leases(Some(&ReadLeases::default()));
+    cluster.node(leader).set_read_leases(Some(&ReadLeases::default()));
     stays_without_lease(TIMING.election_min).await;
     cluster.down().await;
 }

@@ -27,9 +27,7 @@ async fn node_accepts_a_leader_added_while_it_was_down() {
     cluster.change(via, MemberChange::Promote(NodeId(4))).await;
     eventually("node 4 is a voter", async || {
         let members = cluster.node(4).status().members;
-        members
-            .iter()
-            .any(|member| member.id == NodeId(4) && member.voter)
+        members.iter().any(|member| member.id == NodeId(4) && member.voter)
     })
     .await;
     cluster.change(2, MemberChange::Remove(NodeId(1))).await;
@@ -83,21 +81,14 @@ fn unknown_peer_has_few_rights(lost: &Inner) {
     assert!(may(Ask::Ping(pb::PingRequest::default())));
     assert!(may(Ask::Append(pb::AppendRequest::default())));
     let vote = |leadership_transfer| {
-        Ask::Vote(pb::VoteRequest {
-            leadership_transfer,
-            ..pb::VoteRequest::default()
-        })
+        Ask::Vote(pb::VoteRequest { leadership_transfer, ..pb::VoteRequest::default() })
     };
     assert!(may(vote(false)) && !may(vote(true)));
     assert!(!may(Ask::Members(pb::MembersRequest::default())));
     assert!(!may(Ask::Propose(pb::ProposeRequest::default())));
     assert!(!may(Ask::Join(pb::JoinRequest::default())));
     assert!(!may(Ask::StepDown(pb::StepDownRequest::default())));
-    assert!(unknown_peers::is_allowed(
-        lost,
-        4,
-        &Ask::StepDown(pb::StepDownRequest::default())
-    ));
+    assert!(unknown_peers::is_allowed(lost, 4, &Ask::StepDown(pb::StepDownRequest::default())));
 }
 
 /// Its certificate could be stolen. The configuration still lists it, and so does the state after a crash.
@@ -125,10 +116,8 @@ async fn restarted_node_refuses_a_removed_one() {
     assert_eq!(options.members.len(), 3);
     let transport = Arc::clone(&options.transport);
     let (starting, _rounds, tasks) = start::serve_peers(options);
-    eventually("the node has its peers", async || {
-        transport.peer_state(NodeId(leader)).is_some()
-    })
-    .await;
+    eventually("the node has its peers", async || transport.peer_state(NodeId(leader)).is_some())
+        .await;
     assert_eq!(transport.peer_state(NodeId(removed)), None::<PeerState>);
     // The shares of an unsealing are sent to the members in the status.
     let members = status(&starting).members;
@@ -140,10 +129,7 @@ async fn restarted_node_refuses_a_removed_one() {
     // While it has no leader, and cannot know that the removal is committed.
     cluster.start(restarted).await;
     let inner = &cluster.node(restarted).inner;
-    eventually("Raft knows the members", async || {
-        !inner.members_committed().is_empty()
-    })
-    .await;
+    eventually("Raft knows the members", async || !inner.members_committed().is_empty()).await;
     assert!(!inner.is_known(removed));
     let append = pb::request::Body::Append(pb::AppendRequest::default());
     assert!(!unknown_peers::is_allowed(inner, removed, &append));
@@ -157,11 +143,7 @@ async fn new_node_joins_although_a_configured_one_is_down() {
     let fourth = cluster.members.pop().unwrap();
     cluster = cluster.up().await;
     let first = cluster.leader().await;
-    let others: Vec<u64> = cluster
-        .ids()
-        .into_iter()
-        .filter(|id| *id != first)
-        .collect();
+    let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != first).collect();
     for id in &others {
         cluster.stop(*id).await;
     }
@@ -181,10 +163,7 @@ async fn new_node_joins_although_a_configured_one_is_down() {
     }
     let via = cluster.leader_among(&others).await;
     cluster.change(via, MemberChange::Add(fourth)).await;
-    eventually("node 4 takes part", async || {
-        cluster.node(4).read_index(SOON).await.is_ok()
-    })
-    .await;
+    eventually("node 4 takes part", async || cluster.node(4).read_index(SOON).await.is_ok()).await;
     cluster.put(4, "a", 1).await;
     cluster.down().await;
 }
@@ -198,23 +177,15 @@ async fn leader_finishes_an_interrupted_membership_change() {
     let follower = 1 + leader % 3;
     let rest: BTreeSet<u64> = [1, 2, 3].into_iter().filter(|id| *id != follower).collect();
     let now = crate::inner::metrics(&raft).membership_config;
-    let nodes: BTreeMap<u64, _> = now
-        .membership()
-        .nodes()
-        .map(|(id, info)| (*id, info.clone()))
-        .collect();
+    let nodes: BTreeMap<u64, _> =
+        now.membership().nodes().map(|(id, info)| (*id, info.clone())).collect();
     let joint = openraft::Membership::new(vec![BTreeSet::from([1, 2, 3]), rest], nodes).unwrap();
-    let written = raft
-        .append_membership(joint, openraft::EntryPayload::Blank, [])
-        .await;
+    let written = raft.append_membership(joint, openraft::EntryPayload::Blank, []).await;
     written.expect("the first half is written");
-    eventually(
-        "the change is complete and the node is a learner",
-        async || {
-            let members = cluster.node(leader).members().unwrap();
-            members.settled && members.all.get(&follower) == Some(&false)
-        },
-    )
+    eventually("the change is complete and the node is a learner", async || {
+        let members = cluster.node(leader).members().unwrap();
+        members.settled && members.all.get(&follower) == Some(&false)
+    })
     .await;
     cluster.put(follower, "a", 1).await;
     cluster.down().await;
@@ -227,14 +198,11 @@ async fn demotion_that_would_lose_the_quorum_is_refused() {
     let (down, up) = (1 + leader % 3, 1 + (leader + 1) % 3);
     cluster.crash(down).await;
     let change = |change| cluster.node(leader).change_members(change, SOON);
-    eventually(
-        "the crashed node has not answered for a while",
-        async || {
-            let members = cluster.node(leader).status().members;
-            let silent = members.iter().find(|member| member.id == NodeId(down));
-            silent.and_then(|member| member.last_contact_ms) > Some(4_500)
-        },
-    )
+    eventually("the crashed node has not answered for a while", async || {
+        let members = cluster.node(leader).status().members;
+        let silent = members.iter().find(|member| member.id == NodeId(down));
+        silent.and_then(|member| member.last_contact_ms) > Some(4_500)
+    })
     .await;
     let refused = change(MemberChange::Demote(NodeId(up))).await;
     assert!(
@@ -343,9 +311,6 @@ async fn voter_is_removed_through_a_joint_configuration() {
         }
     }
     let (old, new) = (BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2]));
-    assert_eq!(
-        memberships[1..],
-        [(vec![old, new.clone()], 3), (vec![new], 2)]
-    );
+    assert_eq!(memberships[1..], [(vec![old, new.clone()], 3), (vec![new], 2)]);
     cluster.down().await;
 }

@@ -14,10 +14,7 @@ use openraft::storage::{RaftLogStorageExt as _, RaftStateMachine as _};
 use std::sync::Arc;
 
 const fn id(term: u64, node_id: u64, index: u64) -> LogId {
-    LogId {
-        leader_id: LeaderId { term, node_id },
-        index,
-    }
+    LogId { leader_id: LeaderId { term, node_id }, index }
 }
 
 /// Stores with these logged and applied entries.
@@ -35,10 +32,7 @@ async fn stores(logged: &[LogId], applied: &[LogId]) -> Stores {
 fn adapters(stores: &Stores) -> (LogAdapter, StateAdapter) {
     let log = LogAdapter::new(Arc::clone(&stores.log));
     let applied = Arc::new(AppliedIndex::new(0));
-    (
-        log,
-        StateAdapter::new(Arc::clone(&stores.state), applied, Formats::SUPPORTED),
-    )
+    (log, StateAdapter::new(Arc::clone(&stores.state), applied, Formats::SUPPORTED))
 }
 
 /// The last log id with which openraft would start.
@@ -46,9 +40,7 @@ async fn initial_state(stores: &Stores) -> Result<Option<LogId>, String> {
     let (mut log, mut state) = adapters(stores);
     let mut helper = StorageHelper::new(&mut log, &mut state).with_id(2);
     let initial = helper.get_initial_state().await;
-    initial
-        .map(|state| state.log_ids.last().copied())
-        .map_err(|error| error.to_string())
+    initial.map(|state| state.log_ids.last().copied()).map_err(|error| error.to_string())
 }
 
 fn common() -> Vec<LogId> {
@@ -93,8 +85,5 @@ async fn later_entry_cannot_replace_applied_one() {
     let applied: Vec<_> = common().into_iter().chain([id(4, 1, 3)]).collect();
     let stores = stores(&logged, &applied).await;
     let refused = reconcile(&stores.log, &stores.state).unwrap_err();
-    assert!(
-        refused.contains("T4-N1.3") && refused.contains("T5-N1.3"),
-        "{refused}"
-    );
+    assert!(refused.contains("T4-N1.3") && refused.contains("T5-N1.3"), "{refused}");
 }

@@ -34,17 +34,12 @@ async fn removed_node_keeps_its_id_used() {
     // A node that never answered gets a placeholder.
     let raft = inner.raft().unwrap();
     let timeout = Duration::from_millis(50);
-    records::ensure_exists(inner, &raft, 9, timeout)
-        .await
-        .unwrap();
+    records::ensure_exists(inner, &raft, 9, timeout).await.unwrap();
     // Only members get records, so it counts as removed, also before the leader has marked it.
     let append = Ask::Append(pb::AppendRequest::default());
     assert!(!unknown_peers::is_allowed(inner, 9, &append));
     // The leader may have marked it by now.
-    let not_removed = |record| NodeRecord {
-        removed: false,
-        ..record
-    };
+    let not_removed = |record| NodeRecord { removed: false, ..record };
     let record = records::get(inner, 9).unwrap();
     assert_eq!(record.map(not_removed), Some(NodeRecord::placeholder()));
 
@@ -71,9 +66,7 @@ async fn node_with_a_placeholder_record_can_join() {
     let raft = inner.raft().unwrap();
     raft.add_learner(4, fourth.info, false).await.unwrap();
     let timeout = Duration::from_millis(50);
-    records::ensure_exists(inner, &raft, 4, timeout)
-        .await
-        .unwrap();
+    records::ensure_exists(inner, &raft, 4, timeout).await.unwrap();
     eventually("all nodes have the placeholder", async || {
         [1, 2, 3].iter().all(|id| {
             let record = records::get(&cluster.node(*id).inner, 4).unwrap();
@@ -107,30 +100,18 @@ async fn record_of_a_newer_version_is_not_replaced() {
     let raft = inner.raft().unwrap();
     let follower = 1 + leader % 3;
     let recorded = |id| records::get(inner, id).unwrap().is_some();
-    eventually("all nodes have their records", async || {
-        [1, 2, 3].into_iter().all(recorded)
-    })
-    .await;
+    eventually("all nodes have their records", async || [1, 2, 3].into_iter().all(recorded)).await;
     let (written_at, _) = records::all(inner).unwrap()[&follower];
-    assert!(
-        records::stores(inner).unwrap().1,
-        "all records can be decoded"
-    );
+    assert!(records::stores(inner).unwrap().1, "all records can be decoded");
     records::put_bytes(inner, follower, written_at, vec![2, 0]).await;
-    assert!(
-        records::get(inner, follower).is_err(),
-        "the record is written"
-    );
+    assert!(records::get(inner, follower).is_err(), "the record is written");
     let before = inner.log.bounds().last;
     records::update_all(inner, &raft).await;
     records::update_all(inner, &raft).await;
     assert_eq!(inner.log.bounds().last, before, "an entry was proposed");
 
     let (known, complete) = records::stores(inner).unwrap();
-    assert!(
-        !complete && known.len() == 2,
-        "one record cannot be decoded"
-    );
+    assert!(!complete && known.len() == 2, "one record cannot be decoded");
     // It may be a placeholder, and a voter must be bound to a data directory.
     assert!(records::ensure_bound(inner, &raft, follower).await.is_err());
     cluster.down().await;
@@ -193,20 +174,14 @@ async fn disk_of_a_former_cluster_does_no_harm() {
     }
     // The leader's answers say nothing about the age of another cluster's state.
     let third = &cluster.node(3).inner;
-    eventually("the leader answers node 3", async || {
-        gossip::ping(third, leader, true).await
-    })
-    .await;
+    eventually("the leader answers node 3", async || gossip::ping(third, leader, true).await).await;
     assert_eq!(third.freshness.age(u64::MAX, Instant::now()), None);
     // A node that is starting does not know its members yet.
     cluster.stop(1).await;
     let options = cluster.options(1).await;
     let transport = Arc::clone(&options.transport);
     let (starting, _rounds, tasks) = start::serve_peers(options);
-    eventually("node 3 answers node 1", async || {
-        gossip::ping(&starting, 3, true).await
-    })
-    .await;
+    eventually("node 3 answers node 1", async || gossip::ping(&starting, 3, true).await).await;
     assert!(matches!(&*starting.phase.borrow(), Phase::Joining(_)));
     drop(tasks);
     transport.close().await;
@@ -238,13 +213,8 @@ async fn promotion_writes_the_node_record_first() {
     eventually("the node has its record", async || recorded().is_some()).await;
     let (written_at, _) = recorded().unwrap();
     records::put(&node.inner, 4, written_at, &NodeRecord::placeholder()).await;
-    cluster
-        .change(leader, MemberChange::Promote(NodeId(4)))
-        .await;
+    cluster.change(leader, MemberChange::Promote(NodeId(4))).await;
     let store = cluster.node(4).inner.link.store_id;
-    assert_eq!(
-        recorded().and_then(|(_, record)| record?.bound_store()),
-        Some(store)
-    );
+    assert_eq!(recorded().and_then(|(_, record)| record?.bound_store()), Some(store));
     cluster.down().await;
 }

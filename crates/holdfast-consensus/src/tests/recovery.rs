@@ -36,13 +36,7 @@ async fn survivors_form_a_new_cluster_and_shut_out_the_others() {
         cluster.crash(id).await;
     }
     let (id, approved) = plan(&cluster, &[4, 5]).await;
-    assert!(
-        cluster
-            .node(id)
-            .recover("another plan".to_owned())
-            .await
-            .is_err()
-    );
+    assert!(cluster.node(id).recover("another plan".to_owned()).await.is_err());
     cluster.node(id).recover(approved).await.unwrap();
     for i in 0..20 {
         for at in [4, 5] {
@@ -141,11 +135,7 @@ async fn member_with_a_forged_term_counts_as_lost() {
         term: u64::MAX,
         ..pb::PingResponse::default()
     };
-    let reply = PingReply {
-        pong,
-        store_id,
-        round_trip: Duration::ZERO,
-    };
+    let reply = PingReply { pong, store_id, round_trip: Duration::ZERO };
     cluster.node(3).inner.peers.update(1, &reply);
     cluster.node(3).recover(approved).await.unwrap();
     cluster.put(3, "a", 1).await;

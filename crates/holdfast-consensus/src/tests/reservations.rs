@@ -21,19 +21,11 @@ async fn three() -> (Cluster, u64, [u64; 2]) {
 
 async fn reserve(cluster: &Cluster, node: u64) -> Arc<dyn Reservation> {
     let keys = [KeyHash::of(&key("hot"))].into();
-    cluster
-        .node(node)
-        .reserve(&keys, Priority::Normal, SOON)
-        .await
-        .unwrap()
+    cluster.node(node).reserve(&keys, Priority::Normal, SOON).await.unwrap()
 }
 
 async fn write(cluster: &Cluster, node: u64, name: &str) -> Option<Outcome> {
-    cluster
-        .node(node)
-        .propose_in_turn(put(name, node, 0), SOON)
-        .await
-        .unwrap()
+    cluster.node(node).propose_in_turn(put(name, node, 0), SOON).await.unwrap()
 }
 
 #[tokio::test(start_paused = true)]
@@ -47,10 +39,7 @@ async fn reserved_key_is_written_only_by_its_holder_and_then_passed_on() {
     let soon = Duration::from_millis(300);
     let mut waiting = Box::pin(reserve(&cluster, next));
     assert!(timeout(soon, &mut waiting).await.is_err());
-    assert!(matches!(
-        write(&cluster, holder, "hot").await,
-        Some(Outcome::Applied { .. })
-    ));
+    assert!(matches!(write(&cluster, holder, "hot").await, Some(Outcome::Applied { .. })));
     drop(reservation);
     let _reservation = timeout(soon, waiting).await.unwrap();
     assert_eq!(cluster.local(next, "hot"), Some(holder));
@@ -76,10 +65,7 @@ async fn proposal_whose_answer_was_lost_is_not_turned_back() {
         _ => Verdict::Deliver,
     });
     let keep_reserved = async {
-        eventually("it is applied", async || {
-            cluster.local(leader, "hot").is_some()
-        })
-        .await;
+        eventually("it is applied", async || cluster.local(leader, "hot").is_some()).await;
         let mut held = vec![reserve(&cluster, leader).await];
         tokio::time::advance(Duration::from_millis(100)).await;
         cluster.memory_net().heal();

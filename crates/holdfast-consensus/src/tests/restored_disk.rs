@@ -114,14 +114,8 @@ async fn quarantine_survives_a_rolling_restart() {
 
 /// The vote request that a candidate would send.
 fn request(cluster: &Cluster, candidate: u64, receiver: u64) -> pb::VoteRequest {
-    let leader = pb::LeaderId {
-        term: 1,
-        node: candidate,
-    };
-    let vote = pb::Vote {
-        leader: Some(leader),
-        committed: false,
-    };
+    let leader = pb::LeaderId { term: 1, node: candidate };
+    let vote = pb::Vote { leader: Some(leader), committed: false };
     let vote = codec::to_vote(Some(&vote)).unwrap();
     let link = &cluster.node(candidate).inner.link;
     vote_guard::request(link, receiver, &VoteRequest::new(vote, None))
@@ -155,10 +149,7 @@ async fn follower_with_report(cluster: &Cluster) -> ((u64, u64), StoreId, u64) {
 fn report_of_lost_batch(store: StoreId, reported: u64) -> pb::Told {
     pb::Told {
         store_id: store.0.to_vec().into(),
-        promise: Some(pb::Promise {
-            life: 7,
-            batch: reported + 1000,
-        }),
+        promise: Some(pb::Promise { life: 7, batch: reported + 1000 }),
     }
 }
 
@@ -172,14 +163,7 @@ async fn vote_request_quarantines_a_voter_that_lost_data() {
     let batch = told.promise.as_ref().unwrap().batch;
     assert!(told.store_id[..] == store.0 && batch >= reported);
     // Reports of the running process and of another data directory do not count.
-    request
-        .told
-        .last_mut()
-        .unwrap()
-        .promise
-        .as_mut()
-        .unwrap()
-        .batch += 1000;
+    request.told.last_mut().unwrap().promise.as_mut().unwrap().batch += 1000;
     let elsewhere = report_of_lost_batch(StoreId([9; 16]), reported);
     request.told.push(elsewhere);
     let answer = pre_vote(&cluster, (candidate, follower), request.clone()).await;
@@ -241,14 +225,8 @@ async fn candidate_that_lost_data_gets_no_vote() {
     let answer = pre_vote(&cluster, (candidate, receiver), valid.clone()).await;
     assert!(matches!(answer, Ok(Answer::Vote(_))), "{answer:?}");
     // A new process of the same data directory that lacks the batch reported by the present one.
-    let began = pb::Promise {
-        life: valid.began_with.unwrap().life.wrapping_add(1),
-        batch: 0,
-    };
-    let restored = pb::VoteRequest {
-        began_with: Some(began),
-        ..valid
-    };
+    let began = pb::Promise { life: valid.began_with.unwrap().life.wrapping_add(1), batch: 0 };
+    let restored = pb::VoteRequest { began_with: Some(began), ..valid };
     let answer = pre_vote(&cluster, (candidate, receiver), restored).await;
     assert!(matches!(answer, Err(LinkError::Refused(_))), "{answer:?}");
     cluster.down().await;

@@ -14,12 +14,8 @@ use tokio::time::{Instant, interval, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Each timing, without and with read leases.
-const SETTINGS: [(Preset, bool); 4] = [
-    (Preset::Lan, false),
-    (Preset::Lan, true),
-    (Preset::Wan, false),
-    (Preset::Wan, true),
-];
+const SETTINGS: [(Preset, bool); 4] =
+    [(Preset::Lan, false), (Preset::Lan, true), (Preset::Wan, false), (Preset::Wan, true)];
 
 /// Node 1 leads, and is alone in the home region.
 async fn cluster(size: u64, (preset, has_leases): (Preset, bool)) -> Cluster {
@@ -27,10 +23,8 @@ async fn cluster(size: u64, (preset, has_leases): (Preset, bool)) -> Cluster {
         .with_options(move |options| {
             options.timing = preset.timing();
             options.read_leases = has_leases.then(ReadLeases::default);
-            options.home_region = Some(HomeRegion {
-                name: "region-1".to_owned(),
-                return_after: SECOND,
-            });
+            options.home_region =
+                Some(HomeRegion { name: "region-1".to_owned(), return_after: SECOND });
         })
         .up()
         .await;
@@ -48,10 +42,7 @@ fn set_sync_ms(cluster: &Cluster, id: u64, ms: u64) {
 
 fn stalled(cluster: &Cluster, seen_by: u64) -> Vec<u64> {
     let members = cluster.node(seen_by).status().members.into_iter();
-    members
-        .filter(|one| one.disk_stalled)
-        .map(|one| one.id.0)
-        .collect()
+    members.filter(|one| one.disk_stalled).map(|one| one.id.0).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -71,14 +62,7 @@ async fn home_leader_with_a_hung_disk_is_replaced_until_it_recovers() {
             sleep(SECOND).await;
         }
         assert_eq!([stalled(&cluster, 1), stalled(&cluster, 2)], [[1], [1]]);
-        assert!(
-            cluster
-                .node(1)
-                .status()
-                .trouble()
-                .unwrap()
-                .contains("stalled")
-        );
+        assert!(cluster.node(1).status().trouble().unwrap().contains("stalled"));
         set_sync_ms(&cluster, 1, 2);
         eventually("leadership to return", async || cluster.leader().await == 1).await;
         assert_eq!(cluster.node(1).status().trouble(), None);
@@ -88,12 +72,7 @@ async fn home_leader_with_a_hung_disk_is_replaced_until_it_recovers() {
 
 #[tokio::test(start_paused = true)]
 async fn leader_stays_while_all_disks_are_slow() {
-    for (sync_ms, has_leases) in [
-        (1_000, false),
-        (1_000, true),
-        (2_900, false),
-        (4_000, false),
-    ] {
+    for (sync_ms, has_leases) in [(1_000, false), (1_000, true), (2_900, false), (4_000, false)] {
         let cluster = cluster(3, (Preset::Lan, has_leases)).await;
         let term = cluster.node(1).status().term;
         for id in 1..=3 {
@@ -103,9 +82,7 @@ async fn leader_stays_while_all_disks_are_slow() {
         let arrivals = tokio::sync::Mutex::new(interval(SECOND / 3));
         let write = async |number: u32| {
             arrivals.lock().await.tick().await;
-            let written = cluster
-                .try_put(2, &format!("k{number}"), 1, SECOND * 5)
-                .await;
+            let written = cluster.try_put(2, &format!("k{number}"), 1, SECOND * 5).await;
             written.is_ok() && cluster.get(1, "before").await.is_ok()
         };
         let served = join_all((0..45).map(write)).await;
@@ -164,13 +141,8 @@ async fn lost_entries_soon_reach_a_follower_whose_disk_has_recovered() {
 
 #[tokio::test(start_paused = true)]
 async fn leader_is_elected_despite_slow_syncs() {
-    let survivors: [&[u64]; 5] = [
-        &[400, 400],
-        &[1_000, 1_000],
-        &[2, 1_000],
-        &[1_000, 2],
-        &[1_000, 700, 1_000, 900],
-    ];
+    let survivors: [&[u64]; 5] =
+        [&[400, 400], &[1_000, 1_000], &[2, 1_000], &[1_000, 2], &[1_000, 700, 1_000, 900]];
     for setting in SETTINGS {
         for syncs_ms in survivors {
             let mut cluster = cluster(syncs_ms.len() as u64 + 1, setting).await;
@@ -195,19 +167,10 @@ async fn voter_stays_if_another_has_just_crashed_or_lost_its_disk() {
             if crashes {
                 cluster.crash(3).await;
             }
-            let changed = cluster
-                .node(1)
-                .change_members(change(NodeId(2)), SOON)
-                .await;
-            assert!(
-                matches!(changed, Err(MembersError::Refused(_))),
-                "{changed:?}"
-            );
+            let changed = cluster.node(1).change_members(change(NodeId(2)), SOON).await;
+            assert!(matches!(changed, Err(MembersError::Refused(_))), "{changed:?}");
             cluster.put(2, "a", 1).await;
-            eventually("the report", async || {
-                crashes || stalled(&cluster, 1) == [3]
-            })
-            .await;
+            eventually("the report", async || crashes || stalled(&cluster, 1) == [3]).await;
             cluster.down().await;
         }
     }

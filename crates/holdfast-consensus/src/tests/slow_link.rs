@@ -47,10 +47,7 @@ async fn follower_behind_a_slow_link_catches_up() {
     };
     eventually("the follower has caught up", async || has("k199").await).await;
     let (sent, most) = (&sent, largest.load(Ordering::Relaxed));
-    assert!(
-        sent.load(Ordering::Relaxed) > APPEND_MAX,
-        "too few bytes for this test"
-    );
+    assert!(sent.load(Ordering::Relaxed) > APPEND_MAX, "too few bytes for this test");
     assert!(most < APPEND_MAX, "request of {most} bytes");
 
     let large = large("large", 100_000, 200);
@@ -66,10 +63,6 @@ fn large(name: &str, bytes: usize, number: u8) -> Command {
         txn_id: TxnId::new(0, [number; 8]),
         proposed_at_ms: 0,
         asserts: Vec::new(),
-        writes: vec![Write::Put(Put {
-            key: key(name),
-            replaces: 0,
-            value: vec![0; bytes],
-        })],
+        writes: vec![Write::Put(Put { key: key(name), replaces: 0, value: vec![0; bytes] })],
     })
 }

@@ -21,10 +21,7 @@ use std::time::Duration;
 
 fn with_frequent_snapshots(cluster: Cluster) -> Cluster {
     cluster.with_options(|options| {
-        options.snapshots = Snapshots {
-            every: 40,
-            keep_behind: 5,
-        };
+        options.snapshots = Snapshots { every: 40, keep_behind: 5 };
     })
 }
 
@@ -61,9 +58,7 @@ async fn node_behind_the_purged_log_gets_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_is_added_promoted_and_removed() {
-    let (mut cluster, fourth) = with_frequent_snapshots(Cluster::quic(4))
-        .up_without_last()
-        .await;
+    let (mut cluster, fourth) = with_frequent_snapshots(Cluster::quic(4)).up_without_last().await;
     for i in 0..120 {
         cluster.put(1 + i % 3, &format!("k{i}"), i).await;
     }
@@ -71,17 +66,11 @@ async fn node_is_added_promoted_and_removed() {
     // Through a follower, which forwards the changes to the leader.
     let follower = 1 + cluster.leader_among(&[1, 2, 3]).await % 3;
     let change = |change| cluster.node(follower).change_members(change, SOON);
-    cluster
-        .change(follower, MemberChange::Add(fourth.clone()))
+    cluster.change(follower, MemberChange::Add(fourth.clone())).await;
+    eventually("node 4 has caught up", async || cluster.get(4, "k119").await == Ok(Some(119)))
         .await;
-    eventually("node 4 has caught up", async || {
-        cluster.get(4, "k119").await == Ok(Some(119))
-    })
-    .await;
     assert_eq!(cluster.node(4).status().role, Role::Learner);
-    cluster
-        .change(follower, MemberChange::Promote(NodeId(4)))
-        .await;
+    cluster.change(follower, MemberChange::Promote(NodeId(4))).await;
     eventually("node 4 is a voter", async || {
         let status = cluster.node(4).status();
         status.role == Role::Follower && status.members.len() == 4
@@ -90,9 +79,7 @@ async fn node_is_added_promoted_and_removed() {
     cluster.put(4, "from-4", 4).await;
     let again = change(MemberChange::Add(fourth.clone())).await;
     assert!(matches!(again, Err(MembersError::Refused(_))));
-    cluster
-        .change(follower, MemberChange::Remove(NodeId(4)))
-        .await;
+    cluster.change(follower, MemberChange::Remove(NodeId(4))).await;
     eventually("the removal is recorded", async || {
         let record = crate::records::get(&cluster.node(follower).inner, 4).unwrap();
         record.is_some_and(|record| record.removed)
@@ -104,9 +91,7 @@ async fn node_is_added_promoted_and_removed() {
     assert!(matches!(nobody, Err(MembersError::Refused(_))));
     // The leader can be removed too.
     let leader = cluster.leader_among(&[1, 2, 3]).await;
-    cluster
-        .change(follower, MemberChange::Remove(NodeId(leader)))
-        .await;
+    cluster.change(follower, MemberChange::Remove(NodeId(leader))).await;
     let rest: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
     let next = cluster.leader_among(&rest).await;
     cluster.put(next, "after", 1).await;
@@ -142,10 +127,7 @@ async fn snapshot_from_unknown_peer_is_refused() {
     cluster.stop(1).await;
     cluster.stop(2).await;
     let inner = &cluster.node(3).inner;
-    eventually("node 3 has no leader", async || {
-        unknown_peers::has_no_leader(inner)
-    })
-    .await;
+    eventually("node 3 has no leader", async || unknown_peers::has_no_leader(inner)).await;
 
     let transport = cluster.memory_net().join(NodeId(STRANGER));
     let address = "127.0.0.1:1".parse().unwrap();
@@ -170,21 +152,12 @@ async fn snapshot_from_unknown_peer_is_refused() {
     })
     .await;
     let snapshot = inner.state.build_snapshot().unwrap();
-    let vote = Vote {
-        leader_id: LeaderId {
-            term: 1_000,
-            node_id: STRANGER,
-        },
-        committed: true,
-    };
+    let vote = Vote { leader_id: LeaderId { term: 1_000, node_id: STRANGER }, committed: true };
     let sent = snapshot_out::send(&stranger, 3, &vote, &snapshot).await;
     assert!(matches!(sent, Err(LinkError::Refused(_))), "{sent:?}");
 
     // A member that follows it vouches for it.
-    let pong = pb::PingResponse {
-        leader: STRANGER,
-        ..pb::PingResponse::default()
-    };
+    let pong = pb::PingResponse { leader: STRANGER, ..pb::PingResponse::default() };
     let reply = PingReply {
         pong,
         store_id: inner.link.known.get(1).expect("node 1 has its record"),

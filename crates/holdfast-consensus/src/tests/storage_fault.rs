@@ -8,12 +8,9 @@ use super::cluster::{Cluster, SOON, eventually};
 async fn fault_in_a_background_write_stops_the_node() {
     let cluster = Cluster::memory(1).up().await;
     cluster.put(1, "a", 1).await;
-    eventually(
-        "node 1 has its record, so nothing is left to write",
-        async || {
-            crate::records::get(&cluster.node(1).inner, 1).is_ok_and(|record| record.is_some())
-        },
-    )
+    eventually("node 1 has its record, so nothing is left to write", async || {
+        crate::records::get(&cluster.node(1).inner, 1).is_ok_and(|record| record.is_some())
+    })
     .await;
     cluster.disk(1).fail_write(0);
     let log = &cluster.node(1).inner.log;

@@ -28,10 +28,7 @@ type Log = Filled<LogAdapter, LogStore>;
 type State = Filled<StateAdapter, StateStore>;
 
 fn blanks(from: u64, to: u64) -> impl Iterator<Item = Entry> + Send {
-    let leader_id = LeaderId {
-        term: 0,
-        node_id: 0,
-    };
+    let leader_id = LeaderId { term: 0, node_id: 0 };
     (from..to).map(move |index| Entry::new_blank(LogId { leader_id, index }))
 }
 
@@ -103,9 +100,7 @@ impl RaftStateMachine<TypeConfig> for State {
             _ => next,
         };
         let fill = blanks(next, first).map(|entry| Ok((entry, None)));
-        self.adapter
-            .apply(futures::stream::iter(fill.chain(entries)))
-            .await
+        self.adapter.apply(futures::stream::iter(fill.chain(entries))).await
     }
 
     async fn get_snapshot_builder(&mut self) -> StateAdapter {
@@ -135,10 +130,7 @@ impl StoreBuilder<TypeConfig, Log, State, TempDir> for Builder {
         let stores = holdfast_store::open(dir.path(), &holdfast_store::Options::default());
         let stores = stores.expect("an empty directory opens");
         let applied = Arc::new(AppliedIndex::new(0));
-        let log = Filled {
-            adapter: LogAdapter::new(Arc::clone(&stores.log)),
-            store: stores.log,
-        };
+        let log = Filled { adapter: LogAdapter::new(Arc::clone(&stores.log)), store: stores.log };
         let state = Filled {
             adapter: StateAdapter::new(Arc::clone(&stores.state), applied, Formats::SUPPORTED),
             store: stores.state,

@@ -24,27 +24,14 @@ async fn request_with_a_forged_term_is_refused() {
     let before = cluster.node(leader).status().term;
     let forger = 1 + leader % 3;
     let vote = Some(pb::Vote {
-        leader: Some(pb::LeaderId {
-            term: u64::MAX,
-            node: forger,
-        }),
+        leader: Some(pb::LeaderId { term: u64::MAX, node: forger }),
         committed: true,
     });
-    let append = pb::AppendRequest {
-        vote,
-        ..pb::AppendRequest::default()
-    };
-    let election = pb::VoteRequest {
-        vote,
-        leadership_transfer: true,
-        ..pb::VoteRequest::default()
-    };
+    let append = pb::AppendRequest { vote, ..pb::AppendRequest::default() };
+    let election =
+        pb::VoteRequest { vote, leadership_transfer: true, ..pb::VoteRequest::default() };
     let link = &cluster.node(forger).inner.link;
-    for request in [
-        Ask::Append(append),
-        Ask::Vote(election.clone()),
-        Ask::PreVote(election),
-    ] {
+    for request in [Ask::Append(append), Ask::Vote(election.clone()), Ask::PreVote(election)] {
         let answer = link.call(leader, Channel::Heartbeat, request, SOON).await;
         assert!(matches!(answer, Err(LinkError::Refused(_))), "{answer:?}");
     }
@@ -56,10 +43,7 @@ async fn request_with_a_forged_term_is_refused() {
 /// Raft stores a higher term also if an answer contains it.
 #[tokio::test(start_paused = true)]
 async fn answer_with_a_forged_term_is_refused() {
-    let vote = |term, node_id| Vote {
-        leader_id: LeaderId { term, node_id },
-        committed: false,
-    };
+    let vote = |term, node_id| Vote { leader_id: LeaderId { term, node_id }, committed: false };
     let mut cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
     let forger = 1 + leader % 3;

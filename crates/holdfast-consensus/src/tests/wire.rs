@@ -29,10 +29,7 @@ fn vote() -> Option<pb::Vote> {
 }
 
 fn promise() -> Option<pb::Promise> {
-    Some(pb::Promise {
-        life: 7,
-        batch: 300,
-    })
+    Some(pb::Promise { life: 7, batch: 300 })
 }
 
 fn member() -> pb::Member {
@@ -55,10 +52,7 @@ fn entries() -> Vec<pb::Entry> {
         pb::entry::Payload::Command(Bytes::from_static(b"command")),
         pb::entry::Payload::Membership(membership),
     ];
-    let entry = |(index, payload)| pb::Entry {
-        id: log_id(index),
-        payload: Some(payload),
-    };
+    let entry = |(index, payload)| pb::Entry { id: log_id(index), payload: Some(payload) };
     (8..).zip(payloads).map(entry).collect()
 }
 
@@ -75,38 +69,23 @@ fn requests() -> Vec<(&'static str, Ask)> {
         vote: vote(),
         last: log_id(10),
         leadership_transfer: true,
-        told: vec![pb::Told {
-            store_id: Bytes::from_static(&[5; 16]),
-            promise: promise(),
-        }],
+        told: vec![pb::Told { store_id: Bytes::from_static(&[5; 16]), promise: promise() }],
         began_with: promise(),
     };
-    let transfer = pb::TransferRequest {
-        from_leader: vote(),
-        to_node: 4,
-        last: log_id(10),
-    };
-    let ping = pb::PingRequest {
-        thorough: true,
-        member: Some(member()),
-        promise: promise(),
-    };
+    let transfer = pb::TransferRequest { from_leader: vote(), to_node: 4, last: log_id(10) };
+    let ping = pb::PingRequest { thorough: true, member: Some(member()), promise: promise() };
     let propose = pb::ProposeRequest {
         takes_turns: false,
         command: Bytes::from_static(b"command"),
         deadline_ms,
         traceparent: String::new(),
     };
-    let join = pb::JoinRequest {
-        store_id: Bytes::from_static(&[5; 16]),
-    };
+    let join = pb::JoinRequest { store_id: Bytes::from_static(&[5; 16]) };
     let members = pb::MembersRequest {
         change: Some(pb::members_request::Change::Add(member())),
         deadline_ms,
     };
-    let barrier = pb::BarrierMessage {
-        message: Bytes::from_static(b"message"),
-    };
+    let barrier = pb::BarrierMessage { message: Bytes::from_static(b"message") };
     vec![
         ("append", Ask::Append(append)),
         ("vote", Ask::Vote(election.clone())),
@@ -114,35 +93,20 @@ fn requests() -> Vec<(&'static str, Ask)> {
         ("transfer", Ask::Transfer(transfer)),
         ("ping", Ask::Ping(ping)),
         ("propose", Ask::Propose(propose)),
-        (
-            "read-index",
-            Ask::ReadIndex(pb::ReadIndexRequest {
-                deadline_ms,
-                vote: None,
-            }),
-        ),
+        ("read-index", Ask::ReadIndex(pb::ReadIndexRequest { deadline_ms, vote: None })),
         ("join", Ask::Join(join)),
-        (
-            "step-down",
-            Ask::StepDown(pb::StepDownRequest { to: 4, deadline_ms }),
-        ),
+        ("step-down", Ask::StepDown(pb::StepDownRequest { to: 4, deadline_ms })),
         ("members", Ask::Members(members)),
         ("barrier", Ask::Barrier(barrier)),
     ]
 }
 
 fn lease_round() -> pb::LeaseRound {
-    pb::LeaseRound {
-        leader: Some(leader()),
-        number: 4,
-    }
+    pb::LeaseRound { leader: Some(leader()), number: 4 }
 }
 
 fn lease_requests() -> [(&'static str, Ask); 3] {
-    let append = pb::AppendRequest {
-        promise_ms: 300,
-        ..pb::AppendRequest::default()
-    };
+    let append = pb::AppendRequest { promise_ms: 300, ..pb::AppendRequest::default() };
     [
         ("append-with-promise", Ask::Append(append)),
         ("lease", Ask::Lease(pb::LeaseRequest { is_first: true })),
@@ -151,15 +115,8 @@ fn lease_requests() -> [(&'static str, Ask); 3] {
 }
 
 fn lease_responses() -> [(&'static str, Answer); 3] {
-    let granted = pb::LeaseResponse {
-        round: Some(lease_round()),
-        duration_us: 300,
-        floor: 9,
-    };
-    let holds = pb::PingResponse {
-        holds_read_lease: true,
-        ..pb::PingResponse::default()
-    };
+    let granted = pb::LeaseResponse { round: Some(lease_round()), duration_us: 300, floor: 9 };
+    let holds = pb::PingResponse { holds_read_lease: true, ..pb::PingResponse::default() };
     [
         ("granted", Answer::Lease(granted)),
         ("pong-of-holder", Answer::Ping(holds)),
@@ -190,14 +147,8 @@ fn pong() -> pb::PingResponse {
         quorum_age_ms: 20,
         last_index: 10,
         applied: 9,
-        checkpoints: vec![pb::Checkpoint {
-            index: 5,
-            summary: Bytes::from_static(b"summary"),
-        }],
-        known_stores: vec![pb::KnownStore {
-            node: 4,
-            store_id: Bytes::from_static(&[5; 16]),
-        }],
+        checkpoints: vec![pb::Checkpoint { index: 5, summary: Bytes::from_static(b"summary") }],
+        known_stores: vec![pb::KnownStore { node: 4, store_id: Bytes::from_static(&[5; 16]) }],
         software_version: "0.1.0".to_owned(),
         member: Some(member()),
         you_lost_entries: true,
@@ -222,56 +173,24 @@ fn pong() -> pb::PingResponse {
 
 fn responses() -> Vec<(&'static str, Answer)> {
     let done = pb::Done {};
-    let append = |result| {
-        Answer::Append(pb::AppendResponse {
-            result: Some(result),
-        })
-    };
-    let voted = pb::VoteResponse {
-        vote: vote(),
-        granted: true,
-        last: log_id(10),
-    };
+    let append = |result| Answer::Append(pb::AppendResponse { result: Some(result) });
+    let voted = pb::VoteResponse { vote: vote(), granted: true, last: log_id(10) };
     let transfer =
         pb::transfer_response::Result::NotFlushed(pb::LogNotFlushed { actual: log_id(9) });
-    let propose = |result| {
-        Answer::Propose(pb::ProposeResponse {
-            result: Some(result),
-        })
-    };
-    let applied = pb::Applied {
-        index: 9,
-        outcome: Bytes::from_static(b"outcome"),
-    };
+    let propose = |result| Answer::Propose(pb::ProposeResponse { result: Some(result) });
+    let applied = pb::Applied { index: 9, outcome: Bytes::from_static(b"outcome") };
     let not_leader = pb::NotLeader { leader: 2 };
-    let index = pb::ReadIndexResponse {
-        result: Some(pb::read_index_response::Result::Index(9)),
-    };
-    let join = pb::JoinResponse {
-        result: Some(pb::join_response::Result::Taken(done)),
-    };
-    let refusal = pb::Refusal {
-        reason: pb::refusal::Reason::Forbidden.into(),
-        text: "no".to_owned(),
-    };
+    let index = pb::ReadIndexResponse { result: Some(pb::read_index_response::Result::Index(9)) };
+    let join = pb::JoinResponse { result: Some(pb::join_response::Result::Taken(done)) };
+    let refusal =
+        pb::Refusal { reason: pb::refusal::Reason::Forbidden.into(), text: "no".to_owned() };
     vec![
         ("appended", append(Appended::Success(done))),
-        (
-            "appended-partly",
-            append(Appended::Partial(log_id(8).unwrap())),
-        ),
+        ("appended-partly", append(Appended::Partial(log_id(8).unwrap()))),
         ("append-conflict", append(Appended::Conflict(done))),
-        (
-            "append-higher-vote",
-            append(Appended::HigherVote(vote().unwrap())),
-        ),
+        ("append-higher-vote", append(Appended::HigherVote(vote().unwrap()))),
         ("voted", Answer::Vote(voted)),
-        (
-            "transfer-refused",
-            Answer::Transfer(pb::TransferResponse {
-                result: Some(transfer),
-            }),
-        ),
+        ("transfer-refused", Answer::Transfer(pb::TransferResponse { result: Some(transfer) })),
         ("pong", Answer::Ping(pong())),
         ("applied", propose(Proposed::Applied(applied))),
         ("not-leader", propose(Proposed::NotLeader(not_leader))),
@@ -305,9 +224,7 @@ fn messages_match_golden_bytes() {
     });
     let hex = |bytes: &[u8]| -> String { bytes.iter().map(|byte| format!("{byte:02x}")).collect() };
     let lines = requests.chain(responses);
-    let text: String = lines
-        .map(|(name, bytes)| format!("{name} {}\n", hex(&bytes)))
-        .collect();
+    let text: String = lines.map(|(name, bytes)| format!("{name} {}\n", hex(&bytes))).collect();
     let file = Path::new("src/tests/wire.txt");
     if std::env::var_os("HOLDFAST_WRITE_GOLDEN").is_some() {
         std::fs::write(file, &text).unwrap();
@@ -315,20 +232,11 @@ fn messages_match_golden_bytes() {
     assert_eq!(text, std::fs::read_to_string(file).unwrap_or_default());
 }
 
-const LEADER: LeaderId = LeaderId {
-    term: 3,
-    node_id: 2,
-};
-const VOTE: Vote = Vote {
-    leader_id: LEADER,
-    committed: true,
-};
+const LEADER: LeaderId = LeaderId { term: 3, node_id: 2 };
+const VOTE: Vote = Vote { leader_id: LEADER, committed: true };
 
 const fn raft_id(index: u64) -> LogId {
-    LogId {
-        leader_id: LEADER,
-        index,
-    }
+    LogId { leader_id: LEADER, index }
 }
 
 fn golden<T>(messages: Vec<(&str, T)>, name: &str) -> T {
@@ -342,9 +250,7 @@ fn golden_append_messages_keep_their_meaning_for_raft() {
     };
     // The golden membership lacks the addresses of one voter.
     if let Some(pb::entry::Payload::Membership(membership)) = &mut message.entries[2].payload {
-        membership
-            .members
-            .insert(0, pb::Member { id: 1, ..member() });
+        membership.members.insert(0, pb::Member { id: 1, ..member() });
     }
     let request = codec::append_request(message.clone()).unwrap();
     let (prev, last) = (Some(raft_id(7)), Some(raft_id(10)));
@@ -358,20 +264,14 @@ fn golden_append_messages_keep_their_meaning_for_raft() {
         Answer::Append(answer) => answer,
         other => panic!("{other:?}"),
     };
-    let conflict = AppendError::Conflict {
-        log_id: raft_id(7),
-        hint: None,
-    };
+    let conflict = AppendError::Conflict { log_id: raft_id(7), hint: None };
     for (name, result) in [
         ("appended", Ok(last)),
         ("append-conflict", Err(conflict)),
         ("append-higher-vote", Err(AppendError::HigherVote(VOTE))),
     ] {
         assert_eq!(codec::append_response(&result), answer(name));
-        assert_eq!(
-            codec::to_append_result(&answer(name), prev, last),
-            Ok(result)
-        );
+        assert_eq!(codec::to_append_result(&answer(name), prev, last), Ok(result));
     }
     let partly = |last| codec::to_append_result(&answer("appended-partly"), prev, last);
     assert_eq!(partly(last), Ok(Ok(Some(raft_id(8)))));
@@ -385,10 +285,7 @@ fn golden_vote_messages_keep_their_meaning_for_raft() {
         panic!("not a vote request");
     };
     let last = Some(raft_id(10));
-    assert_eq!(
-        codec::vote_request(&message),
-        Ok(VoteRequest::new(VOTE, last))
-    );
+    assert_eq!(codec::vote_request(&message), Ok(VoteRequest::new(VOTE, last)));
     let response = codec::vote_response(&VoteResponse::new(VOTE, last, true));
     assert_eq!(Answer::Vote(response), golden(responses(), "voted"));
 }

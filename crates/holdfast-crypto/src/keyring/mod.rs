@@ -67,14 +67,8 @@ impl Keyring {
         Self::of(Parts {
             terms: vec![new_term(1, now_ms, rng)],
             names: BTreeMap::from([(NamespaceId::ROOT, random_key(rng))]),
-            token: vec![Versioned {
-                version: 1,
-                key: random_key(rng),
-            }],
-            batch: vec![Versioned {
-                version: 1,
-                key: random_key(rng),
-            }],
+            token: vec![Versioned { version: 1, key: random_key(rng) }],
+            batch: vec![Versioned { version: 1, key: random_key(rng) }],
             audit: random_key(rng),
             cursor: random_key(rng),
         })
@@ -83,11 +77,7 @@ impl Keyring {
     fn of(parts: Parts) -> Self {
         let newest = parts.token.last().expect("a ring has a token key");
         let token_mac = Hmac::new_from_slice(newest.key.expose()).expect("HMAC takes any key");
-        Self {
-            token_mac: SecretBox::new(token_mac),
-            parts,
-            derived: RwLock::new(BTreeMap::new()),
-        }
+        Self { token_mac: SecretBox::new(token_mac), parts, derived: RwLock::new(BTreeMap::new()) }
     }
 
     /// Encodes the ring, to at most [`KEYRING_BYTES_MAX`] bytes. Store the result only in a wrap.
@@ -107,12 +97,7 @@ impl Keyring {
     /// The term that encrypts new records.
     #[must_use]
     pub fn active_term(&self) -> u32 {
-        self.parts
-            .terms
-            .last()
-            .expect("a ring has an active term")
-            .info
-            .term
+        self.parts.terms.last().expect("a ring has an active term").info.term
     }
 
     /// All terms, oldest first.
@@ -137,11 +122,7 @@ impl Keyring {
             return Ok(Arc::clone(key));
         }
         drop(derived);
-        let found = self
-            .parts
-            .terms
-            .iter()
-            .find(|known| known.info.term == term);
+        let found = self.parts.terms.iter().find(|known| known.info.term == term);
         let found = found.ok_or(RecordKeyError::UnknownTerm(term))?;
         let term_key = found.key.as_ref().ok_or(RecordKeyError::Retired(term))?;
         let key = Arc::new(derive_record_key(term_key, namespace, seed));
@@ -156,11 +137,8 @@ impl Keyring {
     pub fn rotate<R: CryptoRng>(&mut self, rng: &mut R, now_ms: u64) -> Result<u32, RotateError> {
         let number = self.active_term().checked_add(1).ok_or(RotateError::Full)?;
         if self.parts.terms.len() >= TERMS_MAX {
-            let retired = self
-                .parts
-                .terms
-                .iter()
-                .position(|term| term.info.state == TermState::Retired);
+            let retired =
+                self.parts.terms.iter().position(|term| term.info.state == TermState::Retired);
             self.parts.terms.remove(retired.ok_or(RotateError::Full)?);
         }
         if self.parts.encoded_len_max() + 64 > KEYRING_BYTES_MAX {
@@ -180,21 +158,14 @@ impl Keyring {
     /// # Errors
     /// If the term is unknown or active.
     pub fn retire(&mut self, term: u32) -> Result<(), RetireError> {
-        let found = self
-            .parts
-            .terms
-            .iter_mut()
-            .find(|known| known.info.term == term);
+        let found = self.parts.terms.iter_mut().find(|known| known.info.term == term);
         let found = found.ok_or(RetireError::Unknown(term))?;
         if found.info.state == TermState::Active {
             return Err(RetireError::Active(term));
         }
         found.info.state = TermState::Retired;
         found.key = None;
-        let derived = self
-            .derived
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner);
+        let derived = self.derived.get_mut().unwrap_or_else(PoisonError::into_inner);
         derived.retain(|(known, _), _| *known != term);
         Ok(())
     }
@@ -227,8 +198,7 @@ impl Keyring {
     #[must_use]
     pub fn batch_key_of(&self, version: u32) -> Option<&SecretKey> {
         let mut keys = self.parts.batch.iter();
-        keys.find(|known| known.version == version)
-            .map(|found| &found.key)
+        keys.find(|known| known.version == version).map(|found| &found.key)
     }
 
     /// Adds a term, and a key for new batch tokens whose version is the term's number. The older keys still decrypt.
@@ -264,9 +234,7 @@ impl Keyring {
     /// Erases the keys for batch tokens up to a version, but never the newest.
     pub fn erase_batch_keys(&mut self, up_to: u32) {
         let (newest, _) = self.batch_key();
-        self.parts
-            .batch
-            .retain(|key| key.version > up_to || key.version == newest);
+        self.parts.batch.retain(|key| key.version > up_to || key.version == newest);
     }
 
     /// Replaces the audit key.
@@ -298,16 +266,9 @@ fn derive_record_key(
 }
 
 fn new_term<R: CryptoRng>(term: u32, created_ms: u64, rng: &mut R) -> Term {
-    let info = TermInfo {
-        term,
-        suite: Suite::XChaCha20Poly1305,
-        state: TermState::Active,
-        created_ms,
-    };
-    Term {
-        info,
-        key: Some(random_key(rng)),
-    }
+    let info =
+        TermInfo { term, suite: Suite::XChaCha20Poly1305, state: TermState::Active, created_ms };
+    Term { info, key: Some(random_key(rng)) }
 }
 
 /// Generates the key on the stack first: the kernel, as a generator, cannot write to locked key pages.

@@ -29,17 +29,12 @@ fn record_keys_differ_by_term_and_namespace() {
     let rng = &mut TestRng::new(2);
     let seed = SecretKey::from_bytes(&mut [9; 32]);
     ring.rotate(rng, 2000).unwrap();
-    let keys: Vec<_> = [
-        (1, NamespaceId::ROOT),
-        (1, OTHER),
-        (2, NamespaceId::ROOT),
-        (2, OTHER),
-    ]
-    .map(|(term, namespace)| {
-        let seed = (namespace == OTHER).then_some(&seed);
-        ring.record_key(term, namespace, seed).unwrap()
-    })
-    .into();
+    let keys: Vec<_> = [(1, NamespaceId::ROOT), (1, OTHER), (2, NamespaceId::ROOT), (2, OTHER)]
+        .map(|(term, namespace)| {
+            let seed = (namespace == OTHER).then_some(&seed);
+            ring.record_key(term, namespace, seed).unwrap()
+        })
+        .into();
     for (at, key) in keys.iter().enumerate() {
         assert!(keys[..at].iter().all(|earlier| !same(earlier, key)));
     }
@@ -62,10 +57,7 @@ fn old_term_decrypts_until_retired() {
     assert_eq!(ring.active_term(), 2);
     let created = ring.terms().last().map(|term| term.created_ms);
     assert_eq!(created, Some(2000));
-    assert!(same(
-        &ring.record_key(1, NamespaceId::ROOT, None).unwrap(),
-        &before
-    ));
+    assert!(same(&ring.record_key(1, NamespaceId::ROOT, None).unwrap(), &before));
     assert_eq!(
         ring.token_hmac(&[], &[b"token"]),
         token,
@@ -92,10 +84,7 @@ fn retired_terms_are_removed_when_full() {
     ring.retire(5).unwrap();
     ring.rotate(rng, 0).unwrap();
     assert!(ring.terms().all(|term| term.term != 5));
-    assert_eq!(
-        Keyring::decode(&ring.encode()).unwrap().terms().count(),
-        TERMS_MAX
-    );
+    assert_eq!(Keyring::decode(&ring.encode()).unwrap().terms().count(), TERMS_MAX);
 }
 
 #[test]
@@ -135,10 +124,7 @@ fn hkdf_matches_rfc_5869() {
         hex::decode("077709362c2e32df0ddc3f0dc47bba6390b6c73bb50f9c3122ec844ad7c2b3e5").unwrap();
     let mut okm = [0; 42];
     let info = hex::decode("f0f1f2f3f4f5f6f7f8f9").unwrap();
-    Hkdf::<Sha256>::from_prk(&prk)
-        .unwrap()
-        .expand(&info, &mut okm)
-        .unwrap();
+    Hkdf::<Sha256>::from_prk(&prk).unwrap().expand(&info, &mut okm).unwrap();
     assert_eq!(
         hex::encode(okm),
         "3cb25f25faacd57a90434f64d0362f2a2d2d0a90cf1a5a4c5db02d56ecc4c5bf34007208d5b887185865"

@@ -86,13 +86,7 @@ pub fn encrypt_record<R: CryptoRng>(
     let mut nonce = [0; 24];
     rng.fill_bytes(&mut nonce);
     let suite = Suite::XChaCha20Poly1305;
-    let header = RecordHeader {
-        suite,
-        term,
-        txn,
-        nonce,
-    }
-    .to_bytes();
+    let header = RecordHeader { suite, term, txn, nonce }.to_bytes();
     let length = u32::try_from(plaintext.len()).map_err(|_| EncryptError::PlaintextTooLong)?;
 
     // Allocated at full size: the plaintext is encrypted in place, and no reallocation leaves a copy.
@@ -127,12 +121,8 @@ pub fn decrypt_record(
     record: &[u8],
 ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
     let header = RecordHeader::parse(record)?;
-    let body = record
-        .get(RECORD_HEADER_LEN..)
-        .ok_or(DecryptError::Malformed)?;
-    let (ciphertext, tag) = body
-        .split_last_chunk::<TAG_LEN>()
-        .ok_or(DecryptError::Malformed)?;
+    let body = record.get(RECORD_HEADER_LEN..).ok_or(DecryptError::Malformed)?;
+    let (ciphertext, tag) = body.split_last_chunk::<TAG_LEN>().ok_or(DecryptError::Malformed)?;
     let mut plaintext = Zeroizing::new(ciphertext.to_vec());
     let aad = associated_data(&header.to_bytes(), context);
     XChaCha20Poly1305::new(key.expose().into())
@@ -149,9 +139,7 @@ pub fn decrypt_record(
 
 /// Removes the length prefix and the padding.
 fn strip_padding(plaintext: &mut Zeroizing<Vec<u8>>) -> Result<(), DecryptError> {
-    let (length, _) = plaintext
-        .split_first_chunk::<LENGTH_LEN>()
-        .ok_or(DecryptError::Malformed)?;
+    let (length, _) = plaintext.split_first_chunk::<LENGTH_LEN>().ok_or(DecryptError::Malformed)?;
     let length =
         usize::try_from(u32::from_be_bytes(*length)).map_err(|_| DecryptError::Malformed)?;
     if length > RECORD_PLAINTEXT_BYTES_MAX || padded_len(LENGTH_LEN + length) != plaintext.len() {

@@ -19,15 +19,8 @@ fn context(key: &[u8]) -> RecordContext<'_> {
 }
 
 fn encrypted(plaintext: &[u8]) -> Vec<u8> {
-    encrypt_record(
-        &key(9),
-        &context(b"key"),
-        3,
-        TxnHash([7; 16]),
-        plaintext,
-        &mut TestRng::new(1),
-    )
-    .unwrap()
+    encrypt_record(&key(9), &context(b"key"), 3, TxnHash([7; 16]), plaintext, &mut TestRng::new(1))
+        .unwrap()
 }
 
 #[test]
@@ -35,30 +28,16 @@ fn record_round_trips() {
     let record = encrypted(b"hunter2");
     let header = RecordHeader::parse(&record).unwrap();
     assert_eq!((header.term, header.txn), (3, TxnHash([7; 16])));
-    assert_eq!(
-        decrypt_record(&key(9), &context(b"key"), &record)
-            .unwrap()
-            .as_slice(),
-        b"hunter2"
-    );
+    assert_eq!(decrypt_record(&key(9), &context(b"key"), &record).unwrap().as_slice(), b"hunter2");
 }
 
 #[test]
 fn record_is_bound_to_its_location() {
     let record = encrypted(b"hunter2");
     for other in [
-        RecordContext {
-            cluster: ClusterId([0; 16]),
-            ..context(b"key")
-        },
-        RecordContext {
-            namespace: NamespaceId([0; 16]),
-            ..context(b"key")
-        },
-        RecordContext {
-            class: Class::Token,
-            ..context(b"key")
-        },
+        RecordContext { cluster: ClusterId([0; 16]), ..context(b"key") },
+        RecordContext { namespace: NamespaceId([0; 16]), ..context(b"key") },
+        RecordContext { class: Class::Token, ..context(b"key") },
         context(b"kez"),
         context(b"key\0"),
         context(b""),
@@ -83,10 +62,7 @@ fn modified_or_truncated_record_is_detected() {
         }
         assert!(decrypt(&record[..at]).is_err(), "cut at {at}");
     }
-    assert!(
-        decrypt(&[record.as_slice(), &[0]].concat()).is_err(),
-        "with an extra byte"
-    );
+    assert!(decrypt(&[record.as_slice(), &[0]].concat()).is_err(), "with an extra byte");
 }
 
 #[test]
@@ -114,15 +90,9 @@ fn record_limits_are_enforced() {
         .err()
     };
     assert_eq!(encrypt(1, RECORD_PLAINTEXT_BYTES_MAX), None);
-    assert_eq!(
-        encrypt(1, RECORD_PLAINTEXT_BYTES_MAX + 1),
-        Some(EncryptError::PlaintextTooLong)
-    );
+    assert_eq!(encrypt(1, RECORD_PLAINTEXT_BYTES_MAX + 1), Some(EncryptError::PlaintextTooLong));
     assert_eq!(encrypt(KEY_BYTES_MAX, 0), None);
-    assert_eq!(
-        encrypt(KEY_BYTES_MAX + 1, 0),
-        Some(EncryptError::KeyTooLong)
-    );
+    assert_eq!(encrypt(KEY_BYTES_MAX + 1, 0), Some(EncryptError::KeyTooLong));
 }
 
 /// A holder of the key could encrypt a wrong length, so it is checked.
@@ -134,10 +104,7 @@ fn wrong_inner_length_is_refused() {
     for length in [61u32, 65, u32::MAX] {
         let mut inner = vec![0; 64];
         inner[..4].copy_from_slice(&length.to_be_bytes());
-        let payload = Payload {
-            msg: &inner,
-            aad: &aad,
-        };
+        let payload = Payload { msg: &inner, aad: &aad };
         let body =
             XChaCha20Poly1305::new(key(9).expose().into()).encrypt(&head.nonce.into(), payload);
         record.truncate(RECORD_HEADER_LEN);
@@ -157,10 +124,7 @@ fn cipher_matches_published_vector() {
         b"Ladies and Gentlemen of the class of '99: If I could offer you only one tip for the \
                       future, sunscreen would be it.";
     let cipher = XChaCha20Poly1305::new_from_slice(&key).unwrap();
-    let payload = Payload {
-        msg: plaintext,
-        aad: &aad,
-    };
+    let payload = Payload { msg: plaintext, aad: &aad };
     let ciphertext = cipher.encrypt(&nonce.into(), payload).unwrap();
     assert_eq!(
         hex::encode(&ciphertext),
@@ -173,13 +137,7 @@ fn cipher_matches_published_vector() {
 
 fn any_header() -> impl Strategy<Value = [u8; RECORD_HEADER_LEN]> {
     (any::<u32>(), any::<[u8; 16]>(), any::<[u8; 24]>()).prop_map(|(term, txn, nonce)| {
-        RecordHeader {
-            suite: Suite::XChaCha20Poly1305,
-            term,
-            txn: TxnHash(txn),
-            nonce,
-        }
-        .to_bytes()
+        RecordHeader { suite: Suite::XChaCha20Poly1305, term, txn: TxnHash(txn), nonce }.to_bytes()
     })
 }
 

@@ -63,10 +63,7 @@ pub fn split<R: CryptoRng>(
     let mut coefficients = Zeroizing::new(vec![0; usize::from(threshold - 1) * KEY_LEN]);
     rng.fill_bytes(&mut coefficients);
     let indexes = distinct_indexes(usize::from(count), rng);
-    Ok(indexes
-        .into_iter()
-        .map(|x| Share::new(x, point(key, &coefficients, x)))
-        .collect())
+    Ok(indexes.into_iter().map(|x| Share::new(x, point(key, &coefficients, x))).collect())
 }
 
 /// Evaluates the polynomials at `x` with Horner's method.
@@ -122,10 +119,7 @@ pub fn combine(shares: &[Share]) -> Result<SecretKey, CombineError> {
         if share.index() == 0 {
             return Err(CombineError::Mixed);
         }
-        if shares[..at]
-            .iter()
-            .any(|earlier| earlier.index() == share.index())
-        {
+        if shares[..at].iter().any(|earlier| earlier.index() == share.index()) {
             return Err(CombineError::Duplicate(share.index()));
         }
     }
@@ -144,9 +138,7 @@ pub fn combine(shares: &[Share]) -> Result<SecretKey, CombineError> {
 /// The Lagrange coefficient of the share at `x` for the value at 0.
 fn weight_at_zero(x: u8, shares: &[Share]) -> u8 {
     let others = shares.iter().map(Share::index).filter(|other| *other != x);
-    others.fold(1, |weight, other| {
-        mul(weight, mul(other, inverse(other ^ x)))
-    })
+    others.fold(1, |weight, other| mul(weight, mul(other, inverse(other ^ x))))
 }
 
 #[cfg(test)]

@@ -34,10 +34,7 @@ fn any_three_of_five_shares_rebuild_the_key() {
             }
         }
     }
-    assert!(
-        same(&combine(&shares).unwrap(), &key),
-        "more shares than needed also work"
-    );
+    assert!(same(&combine(&shares).unwrap(), &key), "more shares than needed also work");
 }
 
 #[test]
@@ -74,10 +71,7 @@ fn coefficients_are_uniform() {
     }
     // 12 800 draws give 50 each, with a standard deviation of 7. The bounds are six standard deviations away.
     for counts in [coefficients, values] {
-        assert!(
-            counts.iter().all(|count| (8..=92).contains(count)),
-            "{counts:?}"
-        );
+        assert!(counts.iter().all(|count| (8..=92).contains(count)), "{counts:?}");
     }
 }
 
@@ -110,10 +104,7 @@ fn invalid_share_combinations_are_refused() {
     assert_eq!(combine(&[]).err(), Some(CombineError::TooFew));
     assert_eq!(combine(&points[..1]).err(), Some(CombineError::TooFew));
     let twice = chosen(&points, &[1, 1]);
-    assert_eq!(
-        combine(&twice).err(),
-        Some(CombineError::Duplicate(points[1].index()))
-    );
+    assert_eq!(combine(&twice).err(), Some(CombineError::Duplicate(points[1].index())));
     let mixed = [points[0].duplicate(), whole[0].duplicate()];
     assert_eq!(combine(&mixed).err(), Some(CombineError::Mixed));
 }

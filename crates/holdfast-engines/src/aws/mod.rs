@@ -52,24 +52,16 @@ const ROTATE: &str = "rotate";
 
 static REQUEST: [Field; 5] = [
     ROLE,
-    secret(
-        "mfa_code",
-        "Code of the role's MFA device, for `session_token`.",
-    ),
-    text(
-        "role_arn",
-        "ARN of the AWS role to assume, if there are several.",
-    ),
+    secret("mfa_code", "Code of the role's MFA device, for `session_token`."),
+    text("role_arn", "ARN of the AWS role to assume, if there are several."),
     text(
         "role_session_name",
         "Name of the session in AWS's logs; by default from `username_template`, as for an IAM user.",
     ),
     duration("ttl", "TTL of STS credentials; at least 15 minutes."),
 ];
-static CREDENTIALS: [Method; 2] = [
-    Method::generate(secrets::credentials),
-    Method::write(secrets::credentials),
-];
+static CREDENTIALS: [Method; 2] =
+    [Method::generate(secrets::credentials), Method::write(secrets::credentials)];
 
 static ROUTES: &[Route] = &[
     Route::new(

@@ -17,9 +17,7 @@ const PUNCTUATION: &str = "+=,.@_-";
 
 /// The beginning of a name, with `_` for each character that AWS refuses.
 pub(super) fn normalized(name: &str, chars_max: usize) -> String {
-    template::plain_chars(name, PUNCTUATION)
-        .take(chars_max)
-        .collect()
+    template::plain_chars(name, PUNCTUATION).take(chars_max).collect()
 }
 
 /// Vault's default. Long names of callers and roles leave only four random characters, which is
@@ -28,11 +26,7 @@ const USUAL: &str = r#"{{ if (eq .Type "STS") }}{{ printf "vault-%s-%s"  (unix_t
 
 /// The template in effect.
 pub(super) fn or_usual(template: &str) -> &str {
-    if template.trim().is_empty() {
-        USUAL
-    } else {
-        template
-    }
+    if template.trim().is_empty() { USUAL } else { template }
 }
 
 /// The part of a template for this use. Vault's templates have a condition for the two, and call the role a policy.

@@ -16,50 +16,27 @@ const TAGS_MAX: usize = 50;
 
 pub(super) static FIELDS: [Field; 16] = [
     ROLE,
-    text(
-        "credential_type",
-        "`iam_user`, `assumed_role`, `federation_token` or `session_token`.",
-    )
-    .one_of(&[
-        "iam_user",
-        "assumed_role",
-        "federation_token",
-        "session_token",
-    ]),
+    text("credential_type", "`iam_user`, `assumed_role`, `federation_token` or `session_token`.")
+        .one_of(&["iam_user", "assumed_role", "federation_token", "session_token"]),
     list(
         "policy_arns",
         "ARNs of managed policies. They are attached to IAM users and limit STS credentials.",
     ),
     text("policy_document", "An inline IAM policy as JSON."),
-    list(
-        "iam_groups",
-        "Names of groups that users join. Their policies limit STS credentials.",
-    ),
+    list("iam_groups", "Names of groups that users join. Their policies limit STS credentials."),
     list("role_arns", "ARNs of the AWS roles that can be assumed."),
-    duration(
-        "default_sts_ttl",
-        "TTL of STS credentials; an hour by default.",
-    ),
+    duration("default_sts_ttl", "TTL of STS credentials; an hour by default."),
     duration("max_sts_ttl", "Maximum TTL of STS credentials."),
-    text(
-        "permissions_boundary_arn",
-        "ARN of the permissions boundary of IAM users.",
-    ),
+    text("permissions_boundary_arn", "ARN of the permissions boundary of IAM users."),
     text("user_path", "Path of users; `/` by default."),
     map("iam_tags", "Tags of users."),
-    text(
-        "external_id",
-        "External ID that the owner of an assumed role requires.",
-    ),
+    text("external_id", "External ID that the owner of an assumed role requires."),
     map("session_tags", "Tags of sessions of assumed roles."),
     text(
         "policy",
         "Deprecated: a `policy_document` for IAM users on `creds` and for federation tokens on `sts`.",
     ),
-    text(
-        "arn",
-        "Deprecated: the ARN of a policy for IAM users, or of a role to assume.",
-    ),
+    text("arn", "Deprecated: the ARN of a policy for IAM users, or of a role to assume."),
     text(
         "mfa_serial_number",
         "MFA device of the root user. As in Vault, only `session_token` uses it.",
@@ -106,14 +83,8 @@ pub(super) struct Role {
 impl Stored for Role {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::AWS_FEDERATION_ON_STS,
-            members: &["federates_on_sts"],
-        },
-        Appended {
-            format: FormatGate::AWS_MFA_SERIAL,
-            members: &["mfa_serial"],
-        },
+        Appended { format: FormatGate::AWS_FEDERATION_ON_STS, members: &["federates_on_sts"] },
+        Appended { format: FormatGate::AWS_MFA_SERIAL, members: &["mfa_serial"] },
     ];
 }
 
@@ -140,10 +111,7 @@ impl Named for Role {
         let kind = if self.federates_on_sts {
             Some("iam_user,federation_token")
         } else {
-            TYPES
-                .iter()
-                .find(|(_, kind)| *kind == self.kind)
-                .map(|(name, _)| *name)
+            TYPES.iter().find(|(_, kind)| *kind == self.kind).map(|(name, _)| *name)
         };
         let reply = Reply::json(json!({
             "credential_type": kind,
@@ -160,13 +128,7 @@ impl Named for Role {
             "session_tags": object(&self.session_tags),
             "mfa_serial_number": self.mfa_serial,
         }));
-        let optional = [
-            "policy_arns",
-            "iam_groups",
-            "role_arns",
-            "iam_tags",
-            "session_tags",
-        ];
+        let optional = ["policy_arns", "iam_groups", "role_arns", "iam_tags", "session_tags"];
         Ok(with_nulls(reply, &optional))
     }
 
@@ -180,9 +142,7 @@ impl Named for Role {
             role.federates_on_sts = false;
             let kind = TYPES.iter().find(|(name, _)| *name == kind);
             let text = "must be iam_user, assumed_role, federation_token or session_token";
-            role.kind = kind
-                .ok_or_else(|| Refusal::field("credential_type", text))?
-                .1;
+            role.kind = kind.ok_or_else(|| Refusal::field("credential_type", text))?.1;
         }
         role.update(&call.fields)?;
         let mut reply = Reply::none();
@@ -211,23 +171,13 @@ fn deprecated(fields: &Fields) -> Result<Option<(&'static str, String)>, Refusal
         fields.text(name).is_some_and(|text| !text.is_empty())
             || fields.texts(name).is_some_and(|list| !list.is_empty())
     };
-    let all = [
-        "policy",
-        "arn",
-        "credential_type",
-        "policy_document",
-        "policy_arns",
-        "role_arns",
-    ];
+    let all = ["policy", "arn", "credential_type", "policy_document", "policy_arns", "role_arns"];
     let mut given = all.into_iter().filter(is_given);
     let Some(field @ ("policy" | "arn")) = given.next() else {
         return Ok(None);
     };
     if let Some(other) = given.next() {
-        return Err(Refusal::field(
-            field,
-            &format!("cannot be combined with {other}"),
-        ));
+        return Err(Refusal::field(field, &format!("cannot be combined with {other}")));
     }
     let mut value = String::new();
     input::text(fields, field, &mut value)?;
@@ -251,10 +201,7 @@ impl Role {
             self.kind = Type::AssumedRole;
             self.aws_roles.push(value);
         } else {
-            return Err(Refusal::field(
-                field,
-                "must be the ARN of a policy or a role",
-            ));
+            return Err(Refusal::field(field, "must be the ARN of a policy or a role"));
         }
         Ok(())
     }
@@ -279,10 +226,9 @@ impl Role {
         }
         input::seconds(fields, "default_sts_ttl", &mut self.session_s);
         input::seconds(fields, "max_sts_ttl", &mut self.session_max_s);
-        for (field, target) in [
-            ("iam_tags", &mut self.user_tags),
-            ("session_tags", &mut self.session_tags),
-        ] {
+        for (field, target) in
+            [("iam_tags", &mut self.user_tags), ("session_tags", &mut self.session_tags)]
+        {
             let Some(tags) = fields.text_map(field) else {
                 continue;
             };
@@ -299,10 +245,7 @@ impl Role {
         self.check_use()?;
         self.check_form()?;
         if self.session_max_s > 0 && self.session_s > self.session_max_s {
-            return Err(Refusal::field(
-                "default_sts_ttl",
-                "must not exceed max_sts_ttl",
-            ));
+            return Err(Refusal::field("default_sts_ttl", "must not exceed max_sts_ttl"));
         }
         Ok(())
     }
@@ -329,11 +272,7 @@ impl Role {
             ("policy_arns", !self.policies.is_empty(), has_policies),
             ("policy_document", !self.own_policy.is_empty(), has_policies),
             ("iam_groups", !self.groups.is_empty(), has_policies),
-            (
-                "permissions_boundary_arn",
-                !self.boundary.is_empty(),
-                is_user,
-            ),
+            ("permissions_boundary_arn", !self.boundary.is_empty(), is_user),
             ("user_path", !self.path.is_empty(), is_user),
             ("role_arns", !self.aws_roles.is_empty(), is_role),
             ("external_id", !self.external_id.is_empty(), is_role),

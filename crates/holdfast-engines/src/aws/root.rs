@@ -38,20 +38,14 @@ const OWN_FIELDS: [Field; 11] = [
         "username_template",
         "Template for names of users and sessions. The name of a user must have at least 8 random characters.",
     ),
-    number(
-        "max_retries",
-        "Number of retries after a temporary error, up to 6; 3 by default.",
-    ),
+    number("max_retries", "Number of retries after a temporary error, up to 6; 3 by default."),
     inert("role_arn", FieldKind::Text, FOR_FEDERATION),
     Field::new(
         "sts_fallback_endpoints",
         FieldKind::TextList,
         "Endpoints of STS that are tried in order when `sts_endpoint` is unavailable.",
     ),
-    list(
-        "sts_fallback_regions",
-        "The region of each fallback endpoint.",
-    ),
+    list("sts_fallback_regions", "The region of each fallback endpoint."),
 ];
 
 /// Has no `Debug`, because it contains secrets.
@@ -89,18 +83,12 @@ enum Rotation {
 impl Stored for Root {
     const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::INERT_FIELDS,
-            members: &["inert"],
-        },
+        Appended { format: FormatGate::INERT_FIELDS, members: &["inert"] },
         Appended {
             format: FormatGate::AWS_STS_FALLBACKS,
             members: &["sts_fallback_endpoints", "sts_fallback_regions"],
         },
-        Appended {
-            format: FormatGate::CLOUD_IDENTITY,
-            members: &["uses_identity"],
-        },
+        Appended { format: FormatGate::CLOUD_IDENTITY, members: &["uses_identity"] },
     ];
 }
 
@@ -130,10 +118,7 @@ impl Root {
     }
 
     fn check_key(&self) -> Result<(), Refusal> {
-        for (field, text) in [
-            ("access_key", &self.access_key),
-            ("secret_key", &self.secret_key),
-        ] {
+        for (field, text) in [("access_key", &self.access_key), ("secret_key", &self.secret_key)] {
             if text.is_empty() {
                 let text = "is required in config/root; in the root namespace, write an empty access_key and secret_key to use the node's AWS identity";
                 return Err(Refusal::field(field, text));
@@ -154,9 +139,7 @@ impl Root {
             sts_region: self.sts_region.clone(),
             iam_endpoint: self.iam_endpoint.clone(),
             sts_endpoint: self.sts_endpoint.clone(),
-            sts_fallbacks: endpoints
-                .zip(self.sts_fallback_regions.iter().cloned())
-                .collect(),
+            sts_fallbacks: endpoints.zip(self.sts_fallback_regions.iter().cloned()).collect(),
             retries_max: self.retries_max.unwrap_or(RETRIES_USUAL).min(RETRIES_MAX),
         }
     }
@@ -204,10 +187,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         root.uses_identity = !root.has_key() && cloud::offers_identity(ctx)?;
         root.rotation = Rotation::None;
     }
-    for (field, text) in [
-        ("access_key", &root.access_key),
-        ("secret_key", &root.secret_key),
-    ] {
+    for (field, text) in [("access_key", &root.access_key), ("secret_key", &root.secret_key)] {
         if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(Refusal::field(field, "cannot contain spaces"));
         }
@@ -215,16 +195,8 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     if !root.uses_identity {
         incomplete::allow_and_log(ctx, root.check_key())?;
     }
-    input::list(
-        fields,
-        "sts_fallback_endpoints",
-        &mut root.sts_fallback_endpoints,
-    )?;
-    input::list(
-        fields,
-        "sts_fallback_regions",
-        &mut root.sts_fallback_regions,
-    )?;
+    input::list(fields, "sts_fallback_endpoints", &mut root.sts_fallback_endpoints)?;
+    input::list(fields, "sts_fallback_regions", &mut root.sts_fallback_regions)?;
     if root.sts_fallback_endpoints.len() != root.sts_fallback_regions.len() {
         let text = "fallback endpoints and fallback regions must be the same length";
         return Err(Refusal::field("sts_fallback_regions", text));
@@ -242,9 +214,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     }
     root.inert.update(FIELDS, fields);
     let mut reply = Reply::none();
-    reply
-        .warnings
-        .extend(names::check(ctx, &root.username_template)?);
+    reply.warnings.extend(names::check(ctx, &root.username_template)?);
     let checked = root.account().check();
     checked.map_err(|why| Refusal::Invalid(why.to_string()))?;
     ROOT.store(ctx, &root)?;
@@ -265,22 +235,15 @@ pub(super) fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> 
             Rotation::Started
         }
         Rotation::Started => {
-            let task = Task::ReplaceKey {
-                user: String::new(),
-                keep: vec![root.access_key.clone()],
-            };
+            let task =
+                Task::ReplaceKey { user: String::new(), keep: vec![root.access_key.clone()] };
             let key = upstream::new_key(ctx, root.account(), task)?;
-            Rotation::Created {
-                id: key.id,
-                secret: String::clone(&key.secret),
-            }
+            Rotation::Created { id: key.id, secret: String::clone(&key.secret) }
         }
         Rotation::Created { id, secret } => {
             upstream::ask(ctx, root.account_with(&id, &secret), Task::AwaitKey)?;
             root.secret_key = secret;
-            Rotation::Replaced {
-                id: std::mem::replace(&mut root.access_key, id),
-            }
+            Rotation::Replaced { id: std::mem::replace(&mut root.access_key, id) }
         }
         Rotation::Replaced { id } => {
             let user = String::new();
@@ -307,9 +270,7 @@ fn check_only_key(ctx: &mut Context<'_>, root: &Root) -> Result<(), Refusal> {
 pub(super) fn read_terms(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let terms = TERMS.load(ctx)?.ok_or(Refusal::NotFound)?;
     let show = |seconds| format_go_duration(Duration::from_secs(seconds));
-    Ok(Reply::json(
-        json!({ "lease": show(terms.ttl_s), "lease_max": show(terms.max_ttl_s) }),
-    ))
+    Ok(Reply::json(json!({ "lease": show(terms.ttl_s), "lease_max": show(terms.max_ttl_s) })))
 }
 
 pub(super) fn write_terms(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

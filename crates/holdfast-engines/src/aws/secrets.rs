@@ -88,10 +88,7 @@ fn aws_role(role: &Role, call: &Call) -> Result<String, Refusal> {
         [] if chosen.is_empty() => Ok(String::new()),
         [only] if chosen.is_empty() => Ok(only.clone()),
         known if known.iter().any(|known| known == chosen) => Ok(chosen.to_owned()),
-        _ => Err(Refusal::field(
-            "role_arn",
-            "must be one of the role's role_arns",
-        )),
+        _ => Err(Refusal::field("role_arn", "must be one of the role's role_arns")),
     }
 }
 

@@ -53,23 +53,14 @@ impl Rotating for StaticRole {
         } else {
             self.found.clone()
         };
-        let task = Task::ReplaceKey {
-            user: self.username.clone(),
-            keep,
-        };
+        let task = Task::ReplaceKey { user: self.username.clone(), keep };
         let account = root::load(ctx)?.account();
         let key = upstream::new_key(ctx, account, task)?;
-        Ok(Credential {
-            id: key.id,
-            secret: String::clone(&key.secret),
-        })
+        Ok(Credential { id: key.id, secret: String::clone(&key.secret) })
     }
 
     fn end(&self, ctx: &mut Context<'_>, _: &str, previous: &Credential) -> Result<(), Refusal> {
-        let task = Task::DeleteKey {
-            user: self.username.clone(),
-            id: previous.id.clone(),
-        };
+        let task = Task::DeleteKey { user: self.username.clone(), id: previous.id.clone() };
         let account = root::load(ctx)?.account();
         upstream::change(ctx, account, task).map(drop)
     }
@@ -77,9 +68,7 @@ impl Rotating for StaticRole {
 
 /// `static-creds/{name}`. Unlike the other engines, Vault's answers 404 for an unknown role.
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    StaticRole::RECORDS
-        .load(ctx, call.param("name"))?
-        .ok_or(Refusal::NotFound)?;
+    StaticRole::RECORDS.load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
     static_role::credentials::<StaticRole>(ctx, call)
 }
 
@@ -103,8 +92,7 @@ impl Static for StaticRole {
     }
 
     fn settings(&self, calendar: &Calendar, name: &str) -> Object {
-        self.rotation
-            .show_with(calendar, &[("name", name), ("username", &self.username)])
+        self.rotation.show_with(calendar, &[("name", name), ("username", &self.username)])
     }
 
     fn written(&self, calendar: &Calendar, name: &str) -> Reply {
@@ -117,10 +105,7 @@ impl Static for StaticRole {
         object::of([
             ("access_key", credential.id.as_str().into()),
             ("secret_key", credential.secret.as_str().into()),
-            (
-                "expiration",
-                rfc3339_sortable(ctx.txn.date(expires_ms)).into(),
-            ),
+            ("expiration", rfc3339_sortable(ctx.txn.date(expires_ms)).into()),
             ("ttl", ttl_s.into()),
         ])
     }

@@ -25,16 +25,9 @@ const ROOT_S: u64 = 4380 * 60 * 60;
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, OTHER_FIELDS];
 /// The fields that are members of [`Config`].
 const OWN_FIELDS: [Field; 8] = [
-    inert(
-        "subscription_id",
-        FieldKind::Text,
-        "The scopes of a role name their subscriptions.",
-    ),
+    inert("subscription_id", FieldKind::Text, "The scopes of a role name their subscriptions."),
     text("tenant_id", "ID of the tenant."),
-    text(
-        "client_id",
-        "Client ID of the application, or of one of the node's managed identities.",
-    ),
+    text("client_id", "Client ID of the application, or of one of the node's managed identities."),
     secret(
         "client_secret",
         "Client secret. It is never returned. Without one, a mount in the root namespace uses the node's Azure identity.",
@@ -43,35 +36,17 @@ const OWN_FIELDS: [Field; 8] = [
         "environment",
         "`AzurePublicCloud` (default), `AzureUSGovernmentCloud` or `AzureChinaCloud`.",
     )
-    .one_of(&[
-        "AzurePublicCloud",
-        "AzureUSGovernmentCloud",
-        "AzureChinaCloud",
-    ]),
+    .one_of(&["AzurePublicCloud", "AzureUSGovernmentCloud", "AzureChinaCloud"]),
     duration(
         "root_password_ttl",
         "Validity of the secret that `rotate-root` creates; 4380 hours by default.",
     ),
-    secret(
-        "endpoint",
-        "Base URL of all APIs in place of the cloud's, for a proxy.",
-    ),
-    text(
-        "ca_cert",
-        "Trusted CA certificates (PEM); by default those of the operating system.",
-    ),
+    secret("endpoint", "Base URL of all APIs in place of the cloud's, for a proxy."),
+    text("ca_cert", "Trusted CA certificates (PEM); by default those of the operating system."),
 ];
 const OBSOLETE: [Field; 2] = [
-    inert(
-        "password_policy",
-        FieldKind::Text,
-        "Microsoft generates the secrets.",
-    ),
-    inert(
-        "use_microsoft_graph_api",
-        FieldKind::Boolean,
-        "Microsoft Graph is always used.",
-    ),
+    inert("password_policy", FieldKind::Text, "Microsoft generates the secrets."),
+    inert("use_microsoft_graph_api", FieldKind::Boolean, "Microsoft Graph is always used."),
 ];
 const OTHER_FIELDS: &[Field] = joined![OBSOLETE, FEDERATION, ROOT_ROTATION];
 
@@ -98,14 +73,8 @@ pub(super) struct Config {
 impl Stored for Config {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::INERT_FIELDS,
-            members: &["inert"],
-        },
-        Appended {
-            format: FormatGate::CLOUD_IDENTITY,
-            members: &["uses_identity"],
-        },
+        Appended { format: FormatGate::INERT_FIELDS, members: &["inert"] },
+        Appended { format: FormatGate::CLOUD_IDENTITY, members: &["uses_identity"] },
     ];
 }
 
@@ -187,11 +156,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 
 impl Config {
     const fn root_ttl_s(&self) -> u64 {
-        if self.root_ttl_s == 0 {
-            ROOT_S
-        } else {
-            self.root_ttl_s
-        }
+        if self.root_ttl_s == 0 { ROOT_S } else { self.root_ttl_s }
     }
 
     fn cloud(&self) -> Result<Cloud, Refusal> {
@@ -255,11 +220,8 @@ pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refu
             }
         }
     } else {
-        let ends_s = ctx
-            .txn
-            .checked_date(ctx.stamp_ms())?
-            .unix_s()
-            .saturating_add(config.root_ttl_s());
+        let ends_s =
+            ctx.txn.checked_date(ctx.stamp_ms())?.unix_s().saturating_add(config.root_ttl_s());
         config.next = Some((format!("vault-root-{}", pki::new_id(ctx)), ends_s));
         reply.again = true;
     }

@@ -34,11 +34,7 @@ static ROUTES: &[Route] = &[
         "config",
         "The root credentials for Azure.",
         config::FIELDS,
-        &[
-            Method::read(config::read),
-            Method::write(config::write),
-            Method::delete(config::delete),
-        ],
+        &[Method::read(config::read), Method::write(config::write), Method::delete(config::delete)],
     )
     .exists(|ctx, _| config::CONFIG.exists(ctx)),
     Route::new(

@@ -29,10 +29,7 @@ const AUDIENCES: [&str; 4] = [
 
 pub(super) static FIELDS: [Field; 11] = [
     ROLE,
-    text(
-        "application_object_id",
-        "Object ID of an existing application that gets the secrets.",
-    ),
+    text("application_object_id", "Object ID of an existing application that gets the secrets."),
     public(
         "azure_roles",
         FieldKind::Any,
@@ -53,10 +50,7 @@ pub(super) static FIELDS: [Field; 11] = [
         "explicit_max_ttl",
         "Upper limit of `max_ttl`, and so of the validity of secrets in Azure.",
     ),
-    text(
-        "sign_in_audience",
-        "Who can sign in to new applications; `AzureADMyOrg` by default.",
-    ),
+    text("sign_in_audience", "Who can sign in to new applications; `AzureADMyOrg` by default."),
     refused(
         "persist_app",
         FieldKind::Boolean,
@@ -89,10 +83,7 @@ impl Stored for Role {
             format: FormatGate::AZURE_ROLE_OPTIONS,
             members: &["explicit_max_ttl_s", "sign_in_audience"],
         },
-        Appended {
-            format: FormatGate::AZURE_APPLICATION_OPTIONS,
-            members: &["tags"],
-        },
+        Appended { format: FormatGate::AZURE_APPLICATION_OPTIONS, members: &["tags"] },
     ];
 }
 
@@ -174,10 +165,7 @@ impl Role {
         input::flag(fields, "permanently_delete", &mut self.for_good);
         if self.object_id.is_empty() && self.roles.is_empty() && self.groups.is_empty() {
             let text = "one of these is required";
-            return Err(Refusal::field(
-                "application_object_id, azure_roles, azure_groups",
-                text,
-            ));
+            return Err(Refusal::field("application_object_id, azure_roles, azure_groups", text));
         }
         for azure in &self.roles {
             if !is_resource(&azure.scope)
@@ -257,14 +245,9 @@ impl Task<Tenant> for Find {
         for group in &self.groups {
             let mut found = graph.groups(&group.object_id, &group.group_name).await?;
             let Some((object_id, group_name)) = found.pop().filter(|_| found.is_empty()) else {
-                return Ok(Err(
-                    "a group of azure_groups was not found exactly once".to_owned()
-                ));
+                return Ok(Err("a group of azure_groups was not found exactly once".to_owned()));
             };
-            groups.push(Group {
-                group_name,
-                object_id,
-            });
+            groups.push(Group { group_name, object_id });
         }
         let mut roles = Vec::new();
         if !self.roles.is_empty() {
@@ -273,21 +256,11 @@ impl Task<Tenant> for Find {
                 let found = management.roles(&role.scope, &role.role_id, &role.role_name);
                 let mut found = found.await?;
                 let Some((role_id, role_name)) = found.pop().filter(|_| found.is_empty()) else {
-                    return Ok(Err(
-                        "a role of azure_roles was not found exactly once".to_owned()
-                    ));
+                    return Ok(Err("a role of azure_roles was not found exactly once".to_owned()));
                 };
-                roles.push(AzureRole {
-                    role_name,
-                    role_id,
-                    scope: role.scope.clone(),
-                });
+                roles.push(AzureRole { role_name, role_id, scope: role.scope.clone() });
             }
         }
-        Ok(Ok(Found {
-            client_id,
-            roles,
-            groups,
-        }))
+        Ok(Ok(Found { client_id, roles, groups }))
     }
 }

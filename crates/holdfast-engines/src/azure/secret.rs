@@ -55,11 +55,8 @@ struct Secret {
 /// Chooses all names and ids. The pipeline commits them, then calls [`create`].
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let role = Role::ALL.require(
-        ctx,
-        name,
-        &format!("unknown role: role '{name}' does not exist"),
-    )?;
+    let role =
+        Role::ALL.require(ctx, name, &format!("unknown role: role '{name}' does not exist"))?;
     let tenant = config::tenant(ctx)?;
     if tenant.client_secret.is_empty() {
         // Without a token, the pending lease could not be revoked.
@@ -75,11 +72,7 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     let name = name.map_err(|_| Refusal::Internal("the template for names is wrong"))?;
     let mut lease = NewLease::new(&Secret::new(ctx, name, &role));
     lease.ttl_s = role.ttl_s;
-    lease.max_ttl_s = if role.max_ttl_s == 0 {
-        role.explicit_max_ttl_s
-    } else {
-        role.max_ttl_s
-    };
+    lease.max_ttl_s = if role.max_ttl_s == 0 { role.explicit_max_ttl_s } else { role.max_ttl_s };
     Ok(Reply::leased(Object::new(), lease))
 }
 
@@ -131,17 +124,10 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let add = Add {
         application,
         name: secret.name,
-        ends_s: ctx
-            .txn
-            .checked_date(lease.last_ms)?
-            .unix_s()
-            .saturating_add(CLOCK_S),
+        ends_s: ctx.txn.checked_date(lease.last_ms)?.unix_s().saturating_add(CLOCK_S),
     };
     let added = ask(ctx, &tenant, add)?;
-    Ok(object::of([
-        ("client_id", json!(client_id)),
-        ("client_secret", json!(*added.text)),
-    ]))
+    Ok(object::of([("client_id", json!(client_id)), ("client_secret", json!(*added.text))]))
 }
 
 /// Replication can take longer than one lookup may.
@@ -174,17 +160,11 @@ fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
         return ask(ctx, &tenant, remove).map(drop);
     }
     let found = if secret.application.is_empty() {
-        let delete = DeletePrincipal {
-            name: secret.name,
-            for_good: secret.for_good,
-            roles: secret.roles,
-        };
+        let delete =
+            DeletePrincipal { name: secret.name, for_good: secret.for_good, roles: secret.roles };
         ask(ctx, &tenant, delete)?
     } else {
-        let remove = Remove {
-            application: secret.application,
-            name: secret.name,
-        };
+        let remove = Remove { application: secret.application, name: secret.name };
         ask(ctx, &tenant, remove)?
     };
     cloud::check_removed(ctx, lease, *found)

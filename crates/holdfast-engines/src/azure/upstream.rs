@@ -111,9 +111,7 @@ impl Task<Tenant> for CreateApplication {
 
     async fn run(&self, tenant: &Tenant) -> Result<Self::Answer, Error> {
         let client = tenant.client(Api::Graph).await?;
-        client
-            .create_application(&self.name, &self.audience, &self.tags)
-            .await
+        client.create_application(&self.name, &self.audience, &self.tags).await
     }
 }
 

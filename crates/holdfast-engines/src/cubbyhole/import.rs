@@ -12,12 +12,7 @@ use serde_json::Value as Json;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 
-pub(super) static IMPORTS: &[Import] = &[Import {
-    name: "secret",
-    state,
-    put,
-    remove,
-}];
+pub(super) static IMPORTS: &[Import] = &[Import { name: "secret", state, put, remove }];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

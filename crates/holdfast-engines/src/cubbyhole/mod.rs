@@ -26,12 +26,7 @@ static ROUTES: &[Route] = &[Route::new(
     "{path*}",
     "Reads, writes, deletes and lists private secrets of the calling token.",
     &[in_path("path", "Path of the secret."), AFTER, LIMIT],
-    &[
-        Method::read(read),
-        Method::write(write),
-        Method::delete(delete),
-        Method::list(list),
-    ],
+    &[Method::read(read), Method::write(write), Method::delete(delete), Method::list(list)],
 )
 .payload()
 .exists(exists)];
@@ -53,9 +48,7 @@ fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(ctx, readable(call)?)?;
-    object::read(&mut ctx.txn, &name)?
-        .map(Reply::data)
-        .ok_or(Refusal::NotFound)
+    object::read(&mut ctx.txn, &name)?.map(Reply::data).ok_or(Refusal::NotFound)
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

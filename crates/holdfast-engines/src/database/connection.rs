@@ -74,9 +74,7 @@ pub(super) fn reload(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         }
     }
     names.sort_unstable();
-    Ok(Reply::json(
-        json!({ "connections": names, "count": names.len() }),
-    ))
+    Ok(Reply::json(json!({ "connections": names, "count": names.len() })))
 }
 
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -150,9 +148,7 @@ pub(super) fn update(
         connection.plugin_version = version;
         reply.warnings.extend(not_unique);
     }
-    let verifies = fields
-        .boolean("verify_connection")
-        .unwrap_or(!connection.unverified);
+    let verifies = fields.boolean("verify_connection").unwrap_or(!connection.unverified);
     // It is only read back, which is no reason to refuse a write during an upgrade.
     connection.unverified =
         !verifies && ctx.txn.supports(FormatGate::DATABASE_CONNECTION_OPTIONS)?;
@@ -165,9 +161,7 @@ pub(super) fn update(
         });
         reply.warnings.extend(verified?);
     }
-    reply
-        .warnings
-        .extend(connection.unused_statements(&[&connection.root_statements]));
+    reply.warnings.extend(connection.unused_statements(&[&connection.root_statements]));
     if connection.has_password_in_url() {
         reply = reply.warn("Password found in connection_url, use a templated url to enable root rotation and prevent read access to password information.");
     }
@@ -195,11 +189,7 @@ fn plugin_version(
     if let Some(found) = ctx.host().plugin_version(name, version)? {
         return Ok(found);
     }
-    let why = if name.is_empty() {
-        "empty plugin name"
-    } else {
-        "plugin not found in the catalog"
-    };
+    let why = if name.is_empty() { "empty plugin name" } else { "plugin not found in the catalog" };
     let external = if ctx.namespace == NamespaceId::ROOT {
         ", or a plugin that is registered with this plugin_version"
     } else {

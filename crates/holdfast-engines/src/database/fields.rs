@@ -8,16 +8,8 @@ use holdfast_contract::{Field, FieldKind};
 
 /// The inert fields that a read shows in `connection_details`.
 pub(super) const INERT_DETAILS: [Field; 3] = [
-    inert(
-        "max_idle_connections",
-        FieldKind::Integer,
-        "Connections are closed after each use.",
-    ),
-    inert(
-        "max_connection_lifetime",
-        FieldKind::Text,
-        "Connections are closed after each use.",
-    ),
+    inert("max_idle_connections", FieldKind::Integer, "Connections are closed after each use."),
+    inert("max_connection_lifetime", FieldKind::Text, "Connections are closed after each use."),
     inert(
         "disable_escaping",
         FieldKind::Boolean,

@@ -162,9 +162,7 @@ fn shown_members(members: &Object, secrets: &mut Vec<String>) -> Object {
 
 /// What a read shows of a value. Adds what it hides to `secrets`.
 fn shown_value(name: &str, value: &Json, secrets: &mut Vec<String>) -> Option<Json> {
-    let is_key = value
-        .as_str()
-        .is_some_and(|text| text.contains("PRIVATE KEY"));
+    let is_key = value.as_str().is_some_and(|text| text.contains("PRIVATE KEY"));
     if is_key || (is_secret_name(name) && !value.is_boolean()) {
         add_texts(value, secrets);
         return None;
@@ -277,20 +275,11 @@ mod tests {
             ("mongodb://u:can;ary@h/d", "mongodb://u:xxxxx@h/d"),
             ("server=tcp:h;PWD=can ary;a=b", "server=tcp:h;PWD=xxxxx;a=b"),
             ("server=h;Password={can;ary}", "server=h;Password=xxxxx"),
-            (
-                "a=u@h;password={{password}};b",
-                "a=u@h;password={{password}};b",
-            ),
+            ("a=u@h;password={{password}};b", "a=u@h;password={{password}};b"),
             ("db://h;Password=canary", "db://h;Password=xxxxx"),
-            (
-                "db://h?keyPassword=canary&a=b",
-                "db://h?keyPassword=xxxxx&a=b",
-            ),
+            ("db://h?keyPassword=canary&a=b", "db://h?keyPassword=xxxxx&a=b"),
             ("u/canary@h:1521/d", "u/xxxxx@h:1521/d"),
-            (
-                "{{username}}/{{password}}@h/d",
-                "{{username}}/{{password}}@h/d",
-            ),
+            ("{{username}}/{{password}}@h/d", "{{username}}/{{password}}@h/d"),
         ] {
             assert_eq!(masked(address), expected);
         }

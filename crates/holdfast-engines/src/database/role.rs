@@ -17,11 +17,7 @@ use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-pub(super) static LEASES: LeaseHandlers = LeaseHandlers {
-    create: Some(create),
-    renew,
-    revoke,
-};
+pub(super) static LEASES: LeaseHandlers = LeaseHandlers { create: Some(create), renew, revoke };
 
 /// The statements are secret, because they may contain a fixed password.
 pub(super) static FIELDS: [Field; 10] = [
@@ -93,10 +89,7 @@ pub(super) struct Account {
 impl Account {
     /// The data of the lease if an external plugin has given the account another name.
     pub(super) fn renamed(&self, name: &str) -> Option<String> {
-        let account = Self {
-            name: name.to_owned(),
-            ..self.clone()
-        };
+        let account = Self { name: name.to_owned(), ..self.clone() };
         (account != *self).then(|| NewLease::new(&account).into_data())
     }
 }
@@ -123,10 +116,7 @@ impl Named for Role {
         let mut role = Self::ALL.draft(ctx, call.param("name"))?;
         input::text(fields, "db_name", &mut role.connection)?;
         if role.connection.is_empty() {
-            return Err(Refusal::field(
-                "db_name",
-                "is required (database name is required)",
-            ));
+            return Err(Refusal::field("db_name", "is required (database name is required)"));
         }
         for (field, target) in [
             ("creation_statements", &mut role.creation),
@@ -150,10 +140,7 @@ impl Named for Role {
 }
 
 fn is_sql(connection: &Connection) -> bool {
-    matches!(
-        connection.system(),
-        Some(System::PostgreSql | System::MySql)
-    )
+    matches!(connection.system(), Some(System::PostgreSql | System::MySql))
 }
 
 /// Chooses name and password of a new account. The pipeline commits them, then calls [`create`].
@@ -201,9 +188,7 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let connection = connection::of_role(ctx, &account.connection, &account.role)?;
     let mut task = Task::new(Action::Create, &account.name);
     task.password = Zeroizing::new(lease.secret.clone());
-    task.valid_s = lease
-        .ttl_s
-        .min(lease.last_ms.saturating_sub(lease.issued_ms) / 1000);
+    task.valid_s = lease.ttl_s.min(lease.last_ms.saturating_sub(lease.issued_ms) / 1000);
     task.statements.clone_from(&role.creation);
     task.may_be_taken = account.may_be_taken;
     let new = NewAccount {
@@ -212,10 +197,7 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
         rollback: role.rollback.clone(),
     };
     let name = upstream::create(ctx, &connection, task, new, account)?;
-    Ok(object::of([
-        ("username", name.into()),
-        ("password", lease.secret.as_str().into()),
-    ]))
+    Ok(object::of([("username", name.into()), ("password", lease.secret.as_str().into())]))
 }
 
 /// The connection of a lease, and its role if that still exists.

@@ -42,10 +42,7 @@ impl Rotating for RootRotation {
     }
 
     fn choose(&self, _: &mut Context<'_>, name: &str) -> Result<Credential, Refusal> {
-        Ok(Credential {
-            id: name.to_owned(),
-            secret: String::new(),
-        })
+        Ok(Credential { id: name.to_owned(), secret: String::new() })
     }
 
     fn set(
@@ -80,9 +77,7 @@ fn choose_password(ctx: &mut Context<'_>, name: &str) -> Result<bool, Refusal> {
 fn set_password(ctx: &mut Context<'_>, name: &str) -> Result<Warning, Refusal> {
     let mut found = load(ctx, name)?;
     if found.next_password.is_empty() {
-        return Err(Refusal::Unavailable(
-            "no new password was chosen".to_owned(),
-        ));
+        return Err(Refusal::Unavailable("no new password was chosen".to_owned()));
     }
     let mut task = Task::new(Action::SetPassword, &found.username);
     task.password = Zeroizing::new(found.next_password.clone());
@@ -124,9 +119,7 @@ pub(super) fn plan(
         rotation::check_number::<RootRotation>(ctx)?;
     }
     let mut record = known.as_deref().cloned().unwrap_or_default();
-    record
-        .rotation
-        .set_schedule(ctx.txn.calendar(), schedule.clone(), ctx.now_ms());
+    record.rotation.set_schedule(ctx.txn.calendar(), schedule.clone(), ctx.now_ms());
     if has_new_password {
         record.rotation.restart(ctx.txn.calendar(), ctx.now_ms());
     }

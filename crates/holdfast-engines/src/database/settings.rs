@@ -121,17 +121,9 @@ impl Stored for Connection {
         },
         Appended {
             format: FormatGate::DATABASE_PARAMETERS,
-            members: &[
-                "tls_server_name",
-                "skip_import_rotation",
-                "uses_parameters",
-                "written",
-            ],
+            members: &["tls_server_name", "skip_import_rotation", "uses_parameters", "written"],
         },
-        Appended {
-            format: FormatGate::DATABASE_PLUGINS,
-            members: &["plugin_settings"],
-        },
+        Appended { format: FormatGate::DATABASE_PLUGINS, members: &["plugin_settings"] },
     ];
 }
 
@@ -150,28 +142,15 @@ impl Connection {
             input::text(fields, field, target)?;
         }
         // If the password is the same, a rotation in progress may still set the next one.
-        if fields
-            .text("password")
-            .is_some_and(|given| given != self.password)
-        {
+        if fields.text("password").is_some_and(|given| given != self.password) {
             input::text(fields, "password", &mut self.password)?;
             self.next_password.clear();
         }
         input::list(fields, "allowed_roles", &mut self.allowed_roles)?;
-        super::statements(
-            fields,
-            "root_rotation_statements",
-            &mut self.root_statements,
-        )?;
+        super::statements(fields, "root_rotation_statements", &mut self.root_statements)?;
         for (field, target) in [
-            (
-                "skip_static_role_import_rotation",
-                &mut self.skip_import_rotation,
-            ),
-            (
-                "disable_automated_rotation",
-                &mut self.disable_automated_rotation,
-            ),
+            ("skip_static_role_import_rotation", &mut self.skip_import_rotation),
+            ("disable_automated_rotation", &mut self.disable_automated_rotation),
         ] {
             input::flag(fields, field, target);
         }
@@ -264,8 +243,7 @@ impl Connection {
             self.written.retain(|(known, _)| known != name);
             // The members have all other texts.
             if fields.text(name).is_none_or(str::is_empty) {
-                self.written
-                    .push((name.to_owned(), value.to_json().to_string()));
+                self.written.push((name.to_owned(), value.to_json().to_string()));
             }
         }
     }
@@ -288,10 +266,7 @@ impl Connection {
             return Err(Refusal::field("password_authentication", text));
         }
         if self.system() != Some(System::PostgreSql) && !self.reassign_owned_to.is_empty() {
-            return Err(Refusal::field(
-                "reassign_owned_to",
-                "is only for PostgreSQL",
-            ));
+            return Err(Refusal::field("reassign_owned_to", "is only for PostgreSQL"));
         }
         match self.active_schedule() {
             Some(_) => self.check_can_rotate(),
@@ -391,11 +366,7 @@ impl Connection {
             url,
             username: self.username.clone(),
             passwords: self.passwords(),
-            ca_pem: if self.may_use_tls() {
-                self.tls_ca.clone()
-            } else {
-                String::new()
-            },
+            ca_pem: if self.may_use_tls() { self.tls_ca.clone() } else { String::new() },
             client_pem: client_pem.trim().to_owned(),
             tls_name: self.tls_server_name.clone(),
             uses_parameters: self.uses_parameters,
@@ -445,10 +416,7 @@ impl Connection {
             ("host", self.host.clone()),
             ("username", self.username.clone()),
             ("username_template", self.username_template.clone()),
-            (
-                "password_authentication",
-                self.password_authentication.clone(),
-            ),
+            ("password_authentication", self.password_authentication.clone()),
             ("tls_ca", self.tls_ca.clone()),
             ("tls_server_name", self.tls_server_name.clone()),
             ("tls_certificate", self.tls_certificate.clone()),
@@ -459,10 +427,9 @@ impl Connection {
                 details.insert(name.to_owned(), text.into());
             }
         }
-        for (name, number) in [
-            ("port", u32::from(self.port)),
-            ("max_open_connections", self.max_open_connections),
-        ] {
+        for (name, number) in
+            [("port", u32::from(self.port)), ("max_open_connections", self.max_open_connections)]
+        {
             if number > 0 {
                 details.insert(name.to_owned(), number.into());
             }
@@ -529,11 +496,7 @@ pub(super) fn without_password(url: &str) -> String {
         let quoted = value.strip_prefix('\'').and_then(|text| text.find('\''));
         let end = quoted.map_or_else(|| value.find([' ', '&']), |end| Some(end + 2));
         let (value, after) = value.split_at(end.unwrap_or(value.len()));
-        let value = if value.trim_matches('\'') == "{{password}}" {
-            value
-        } else {
-            "xxxxx"
-        };
+        let value = if value.trim_matches('\'') == "{{password}}" { value } else { "xxxxx" };
         shown.extend([start, "password=", value]);
         rest = after;
     }
@@ -570,10 +533,7 @@ pub(super) const HELD: ListHeld = |ctx, scan| {
             // Only the password, so that a connection that shares it is recognized.
             has_password.then(|| password_in(url).unwrap_or(url)),
             Some(&*connection.private_key),
-            connection
-                .password
-                .is_empty()
-                .then_some(&*connection.plugin_settings),
+            connection.password.is_empty().then_some(&*connection.plugin_settings),
         ];
         let password = HeldSecret::connection(&path, [&connection.password]);
         let others = HeldSecret::connection(path, others.into_iter().flatten());
@@ -612,10 +572,7 @@ mod tests {
     #[test]
     fn usual_names_are_unique() {
         for plugin in database_plugins().chain(["external"]) {
-            let connection = Connection {
-                plugin_name: plugin.to_owned(),
-                ..Connection::default()
-            };
+            let connection = Connection { plugin_name: plugin.to_owned(), ..Connection::default() };
             let checked = template::check(connection.template());
             assert!(checked.is_ok(), "{plugin}");
         }
@@ -628,27 +585,15 @@ mod tests {
                 "postgresql://{{username}}:{{password}}@h/d",
                 "postgresql://{{username}}:{{password}}@h/d",
             ),
-            (
-                "postgresql://u:canary@h:5432/d",
-                "postgresql://u:xxxxx@h:5432/d",
-            ),
+            ("postgresql://u:canary@h:5432/d", "postgresql://u:xxxxx@h:5432/d"),
             (
                 "postgres://u:canary@h/d?sslpassword=canary&password=canary",
                 "postgres://u:xxxxx@h/d?sslpassword=xxxxx&password=xxxxx",
             ),
             ("u:can@ary:x@tcp(h:3306)/", "u:xxxxx@tcp(h:3306)/"),
-            (
-                "host=h password=canary dbname=d",
-                "host=h password=xxxxx dbname=d",
-            ),
-            (
-                "host=h password='can ary' dbname=d",
-                "host=h password=xxxxx dbname=d",
-            ),
-            (
-                "postgresql://h/d?user=u&password=canary",
-                "postgresql://h/d?user=u&password=xxxxx",
-            ),
+            ("host=h password=canary dbname=d", "host=h password=xxxxx dbname=d"),
+            ("host=h password='can ary' dbname=d", "host=h password=xxxxx dbname=d"),
+            ("postgresql://h/d?user=u&password=canary", "postgresql://h/d?user=u&password=xxxxx"),
         ] {
             assert_eq!(without_password(url), expected);
         }

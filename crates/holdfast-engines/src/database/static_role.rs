@@ -60,10 +60,7 @@ pub(super) struct StaticRole {
 impl Stored for StaticRole {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::DATABASE_PASSWORD_POLICIES,
-            members: &["password_policy"],
-        },
+        Appended { format: FormatGate::DATABASE_PASSWORD_POLICIES, members: &["password_policy"] },
         Appended {
             format: FormatGate::DATABASE_SKIP_IMPORT_ROTATION,
             members: &["skipped_import"],
@@ -117,10 +114,7 @@ impl Rotating for StaticRole {
 
 impl StaticRole {
     fn accounts(&self) -> Accounts<'_> {
-        Accounts {
-            username: &self.username,
-            alternate: &self.alternate_username,
-        }
+        Accounts { username: &self.username, alternate: &self.alternate_username }
     }
 
     fn shares_account(&self, other: &Self) -> bool {
@@ -140,9 +134,7 @@ impl Static for StaticRole {
         if stored.is_some_and(|old| {
             old.connection != self.connection || old.accounts() != self.accounts()
         }) {
-            return Err(static_role::immutable(
-                "db_name, username, alternate_username",
-            ));
+            return Err(static_role::immutable("db_name, username, alternate_username"));
         }
         Ok(credential::update(fields, &mut self.password_policy))
     }
@@ -153,9 +145,7 @@ impl Static for StaticRole {
     }
 
     fn onboard(&mut self, ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
-        static_role::check_unused(ctx, self.accounts(), |other: &Self| {
-            self.shares_account(other)
-        })?;
+        static_role::check_unused(ctx, self.accounts(), |other: &Self| self.shares_account(other))?;
         let connection = connection::of_role(ctx, &self.connection, call.param("name"))?;
         let skips = call.fields.boolean("skip_import_rotation");
         self.skipped_import = skips.unwrap_or(connection.skip_import_rotation);
@@ -201,10 +191,7 @@ impl Static for StaticRole {
         );
         let statements = self.statements.clone();
         data.insert("rotation_statements".to_owned(), statements.into());
-        data.insert(
-            "skip_import_rotation".to_owned(),
-            self.skipped_import.into(),
-        );
+        data.insert("skip_import_rotation".to_owned(), self.skipped_import.into());
         credential::show(&self.password_policy, &mut data);
         data
     }

@@ -203,12 +203,7 @@ fn perform(
     task.now = *ctx.once("date of database tasks", |txn| txn.date(now_ms));
     let target = Target::of(ctx, connection)?;
     ctx.allow_changes();
-    let change = Change {
-        target,
-        task,
-        new,
-        account,
-    };
+    let change = Change { target, task, new, account };
     let answer = ctx.lookup(&change)?;
     Ok((*answer).clone())
 }

@@ -28,34 +28,21 @@ const EMAIL: Field = text(
     "service_account_email",
     "Email address of the service account. For tokens, it must grant the role Service Account Token Creator to the configured account.",
 );
-const SCOPES: Field = public(
-    "token_scopes",
-    FieldKind::TextList,
-    "OAuth scopes of access tokens.",
-);
+const SCOPES: Field = public("token_scopes", FieldKind::TextList, "OAuth scopes of access tokens.");
 
 pub(super) static STATIC_FIELDS: [Field; 5] = [
     NAME,
     EMAIL,
-    text(
-        "secret_type",
-        "`access_token` (default) or `service_account_key`.",
-    )
-    .one_of(&["access_token", "service_account_key"]),
+    text("secret_type", "`access_token` (default) or `service_account_key`.")
+        .one_of(&["access_token", "service_account_key"]),
     SCOPES,
-    text(
-        "bindings",
-        "Roles that the account has while it is configured here, as for a roleset.",
-    ),
+    text("bindings", "Roles that the account has while it is configured here, as for a roleset."),
 ];
 pub(super) static IMPERSONATED_FIELDS: [Field; 4] = [
     NAME,
     EMAIL,
     SCOPES,
-    duration(
-        "ttl",
-        "TTL of access tokens, at most 12 hours; an hour by default.",
-    ),
+    duration("ttl", "TTL of access tokens, at most 12 hours; an hour by default."),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -92,22 +79,14 @@ pub(super) const STATIC: Collection<Account> = Collection::new("static-account")
 pub(super) const IMPERSONATED: Collection<Account> = Collection::new("impersonated-account");
 
 fn all(call: &Call) -> Collection<Account> {
-    if is_impersonated(call) {
-        IMPERSONATED
-    } else {
-        STATIC
-    }
+    if is_impersonated(call) { IMPERSONATED } else { STATIC }
 }
 
 /// The account of a request for a secret.
 pub(super) fn of_call(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Account>, Refusal> {
     let (all, name) = (all(call), call.param("name"));
     let kind = all.folder.replace('-', " ");
-    all.require(
-        ctx,
-        name,
-        &format!("unknown account: {kind} {name:?} does not exists"),
-    )
+    all.require(ctx, name, &format!("unknown account: {kind} {name:?} does not exists"))
 }
 
 pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
@@ -153,11 +132,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 }
 
 pub(super) const fn secret_type(has_keys: bool) -> &'static str {
-    if has_keys {
-        "service_account_key"
-    } else {
-        "access_token"
-    }
+    if has_keys { "service_account_key" } else { "access_token" }
 }
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -188,10 +163,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         (account.granted, account.bindings) = (wanted.clone(), wanted);
     }
     all(call).store(ctx, call.param("name"), &account)?;
-    Ok(Reply {
-        again,
-        ..Reply::none()
-    })
+    Ok(Reply { again, ..Reply::none() })
 }
 
 /// Changes the type of secrets and the scopes.
@@ -217,10 +189,7 @@ pub(super) fn update_secrets(
         return Err(Refusal::field("token_scopes", &text));
     }
     if !*has_keys && scopes.is_empty() {
-        return Err(Refusal::field(
-            "token_scopes",
-            "is required for access tokens",
-        ));
+        return Err(Refusal::field("token_scopes", "is required for access tokens"));
     }
     Ok(())
 }

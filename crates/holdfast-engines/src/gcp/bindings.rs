@@ -52,14 +52,9 @@ pub(super) fn parse(ctx: &Context<'_>, text: &str) -> Result<Bindings, Refusal> 
 /// Whether nodes of earlier versions do not understand a resource's name, so that they would not withdraw its roles.
 fn is_unknown_to_older_nodes(resource: &str) -> bool {
     match resource.strip_prefix("//") {
-        Some(full) => [
-            "bigquery.",
-            "cloudfunctions.",
-            "run.",
-            "storage.googleapis.com/b/",
-        ]
-        .iter()
-        .any(|start| full.starts_with(start)),
+        Some(full) => ["bigquery.", "cloudfunctions.", "run.", "storage.googleapis.com/b/"]
+            .iter()
+            .any(|start| full.starts_with(start)),
         None => resource.starts_with('b') || resource.matches('/').count() > 1,
     }
 }

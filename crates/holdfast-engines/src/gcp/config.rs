@@ -32,10 +32,7 @@ const OWN_FIELDS: [Field; 6] = [
         "endpoint",
         "Base URL of all Google APIs in place of `https://SERVICE.googleapis.com`, for a proxy.",
     ),
-    text(
-        "ca_cert",
-        "Trusted CA certificates (PEM); by default those of the operating system.",
-    ),
+    text("ca_cert", "Trusted CA certificates (PEM); by default those of the operating system."),
     inert("service_account_email", FieldKind::Text, FOR_FEDERATION),
 ];
 
@@ -64,14 +61,8 @@ pub(super) struct Config {
 impl Stored for Config {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::INERT_FIELDS,
-            members: &["inert"],
-        },
-        Appended {
-            format: FormatGate::CLOUD_IDENTITY,
-            members: &["uses_identity"],
-        },
+        Appended { format: FormatGate::INERT_FIELDS, members: &["inert"] },
+        Appended { format: FormatGate::CLOUD_IDENTITY, members: &["uses_identity"] },
     ];
 }
 
@@ -141,11 +132,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     }
     let endpoint = config.endpoint.clone();
     input::address(fields, "endpoint", &mut config.endpoint)?;
-    fields.check_moved(
-        "credentials",
-        config.key.is_some(),
-        endpoint != config.endpoint,
-    )?;
+    fields.check_moved("credentials", config.key.is_some(), endpoint != config.endpoint)?;
     input::ca_pem(fields, "ca_cert", &mut config.ca_pem)?;
     input::seconds(fields, "ttl", &mut config.ttl_s);
     input::seconds(fields, "max_ttl", &mut config.max_ttl_s);
@@ -187,9 +174,7 @@ impl Config {
 
     fn key(&self) -> Result<&PrivateKey, Refusal> {
         let text = "must be a service account key in config; in the root namespace, write empty credentials to use the node's Google identity";
-        self.key
-            .as_ref()
-            .ok_or_else(|| Refusal::field("credentials", text))
+        self.key.as_ref().ok_or_else(|| Refusal::field("credentials", text))
     }
 
     /// Where the keys that the mount issues get their tokens, and the domain of their APIs.
@@ -202,11 +187,7 @@ impl Config {
 
     /// The client for Google's APIs.
     pub(super) fn service_account(&self) -> Result<Arc<ServiceAccount>, Refusal> {
-        let der = self
-            .key
-            .as_ref()
-            .map(PrivateKey::traditional_der)
-            .transpose();
+        let der = self.key.as_ref().map(PrivateKey::traditional_der).transpose();
         let der = der.map_err(|_| Refusal::Internal("the key has no PKCS#1 form"))?;
         Ok(Arc::new(ServiceAccount {
             key: der.map(|der| Key {
@@ -242,10 +223,7 @@ pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refu
     }
     if let Some(next) = config.next_key.take() {
         let certificate = pki::envelope(ctx, &next, 0, pki::LAST_S)?;
-        let upload = Upload {
-            email: config.email.clone(),
-            certificate,
-        };
+        let upload = Upload { email: config.email.clone(), certificate };
         let id = ask(ctx, &account, upload)?;
         config.old_key_id = std::mem::replace(&mut config.key_id, String::clone(&id));
         config.key = Some(next);

@@ -62,17 +62,9 @@ fn read(
     let given: Description = described(data)?;
     let call = import::call(&GCP, &format!("{folder}/"), name, given.settings)?;
     roleset::check_project(&given.project)?;
-    let mut account = Account {
-        email: given.email,
-        project: given.project,
-        ..Account::default()
-    };
+    let mut account = Account { email: given.email, project: given.project, ..Account::default() };
     account.update(&call.fields)?;
-    if let Some(text) = call
-        .fields
-        .text("bindings")
-        .filter(|text| !text.trim().is_empty())
-    {
+    if let Some(text) = call.fields.text("bindings").filter(|text| !text.trim().is_empty()) {
         account.bindings = bindings::parse(ctx, text)?;
     }
     account.granted.clone_from(&account.bindings);
@@ -80,9 +72,7 @@ fn read(
         let text = "is only for rolesets and static accounts that issue access tokens";
         return Err(Refusal::field("token_key", text));
     }
-    let key = given
-        .token_key
-        .map(|file| TokenKey::new(file, &account.email));
+    let key = given.token_key.map(|file| TokenKey::new(file, &account.email));
     Ok((account, key.transpose()?))
 }
 

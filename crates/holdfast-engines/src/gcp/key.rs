@@ -102,21 +102,10 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let config = config::load(ctx)?;
     let private = PrivateKey::from_pem(&lease.secret);
     let private = private.map_err(|_| Refusal::Internal("the lease has no key"))?;
-    let from_s = ctx
-        .txn
-        .checked_date(lease.issued_ms)?
-        .unix_s()
-        .saturating_sub(CLOCK_S);
-    let to_s = ctx
-        .txn
-        .checked_date(lease.last_ms)?
-        .unix_s()
-        .saturating_add(CLOCK_S);
+    let from_s = ctx.txn.checked_date(lease.issued_ms)?.unix_s().saturating_sub(CLOCK_S);
+    let to_s = ctx.txn.checked_date(lease.last_ms)?.unix_s().saturating_add(CLOCK_S);
     let certificate = pki::envelope(ctx, &private, from_s, to_s)?;
-    let upload = Upload {
-        email: key.email.clone(),
-        certificate,
-    };
+    let upload = Upload { email: key.email.clone(), certificate };
     let id = ask(ctx, &config.service_account()?, upload)?;
     let (token_uri, domain) = config.token_uri_and_domain();
     let file = json!({
@@ -142,18 +131,10 @@ fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let key: Key = lease.data()?;
     let account = config::load(ctx)?.service_account()?;
     if !key.id.is_empty() {
-        let remove = RemoveById {
-            project: key.project,
-            email: key.email,
-            id: key.id,
-        };
+        let remove = RemoveById { project: key.project, email: key.email, id: key.id };
         return ask(ctx, &account, remove).map(drop);
     }
-    let remove = Remove {
-        project: key.project,
-        email: key.email.clone(),
-        digest: key.digest,
-    };
+    let remove = Remove { project: key.project, email: key.email.clone(), digest: key.digest };
     let found = ask(ctx, &account, remove)?;
     // The key went with its account, so it cannot just be missing from a list that is out of date.
     if !key.roleset.is_empty() && roleset::has_deleted(ctx, &key.roleset, &key.email)? {

@@ -21,12 +21,8 @@ pub(super) fn labelled_lists(
         };
         for block in blocks {
             let strings = strings(block.value, list).filter(|_| key == kind);
-            let wrong = || {
-                format!(
-                    "line {}: expected {kind} \"NAME\" {{ {list} = [ … ] }}",
-                    block.line
-                )
-            };
+            let wrong =
+                || format!("line {}: expected {kind} \"NAME\" {{ {list} = [ … ] }}", block.line);
             found.push((block.key, strings.ok_or_else(wrong)?));
         }
     }
@@ -38,9 +34,7 @@ fn strings(block: Node, list: &str) -> Option<Vec<String>> {
     let Node::Object(mut members) = block else {
         return None;
     };
-    let only = members
-        .pop()
-        .filter(|only| members.is_empty() && only.key == list)?;
+    let only = members.pop().filter(|only| members.is_empty() && only.key == list)?;
     let Node::List(items) = only.value else {
         return None;
     };
@@ -64,10 +58,7 @@ mod tests {
             ("c".to_owned(), Vec::new()),
         ];
         for text in [hcl, json] {
-            assert_eq!(
-                labelled_lists(text, "resource", "roles"),
-                Ok(expected.clone())
-            );
+            assert_eq!(labelled_lists(text, "resource", "roles"), Ok(expected.clone()));
         }
     }
 
@@ -82,10 +73,7 @@ mod tests {
             "resource \"a\" { roles = [1] }",
         ] {
             let why = labelled_lists(text, "resource", "roles").unwrap_err();
-            assert!(
-                why.starts_with("line 1") && !why.contains("canary"),
-                "{why}"
-            );
+            assert!(why.starts_with("line 1") && !why.contains("canary"), "{why}");
         }
     }
 }

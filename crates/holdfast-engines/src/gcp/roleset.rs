@@ -37,21 +37,14 @@ pub(super) const NAME: Field = in_path("name", "Name of the roleset.");
 
 pub(super) static FIELDS: [Field; 5] = [
     NAME,
-    text(
-        "secret_type",
-        "`access_token` (default) or `service_account_key`.",
-    )
-    .one_of(&["access_token", "service_account_key"]),
+    text("secret_type", "`access_token` (default) or `service_account_key`.")
+        .one_of(&["access_token", "service_account_key"]),
     text("project", "Project of the new service account."),
     text(
         "bindings",
         "Roles of the account, as HCL or JSON: `resource \"//cloudresourcemanager.googleapis.com/projects/P\" { roles = [\"roles/viewer\"] }`.",
     ),
-    public(
-        "token_scopes",
-        FieldKind::TextList,
-        "OAuth scopes of access tokens.",
-    ),
+    public("token_scopes", FieldKind::TextList, "OAuth scopes of access tokens."),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -137,10 +130,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     check_number(ctx, known.is_none())?;
     let mut roleset = known.map_or_else(Roleset::default, |known| (*known).clone());
     if std::mem::take(&mut roleset.deleted) {
-        roleset = Roleset {
-            left: roleset.left,
-            ..Roleset::default()
-        };
+        roleset = Roleset { left: roleset.left, ..Roleset::default() };
     }
     let before = (roleset.project.clone(), roleset.has_keys);
     input::text(fields, "project", &mut roleset.project)?;
@@ -263,10 +253,7 @@ fn replace(
         old.until_ms = until_ms;
     }
     store(ctx, name, &roleset)?;
-    Ok(Reply {
-        again: roleset.old.is_some(),
-        ..Reply::none()
-    })
+    Ok(Reply { again: roleset.old.is_some(), ..Reply::none() })
 }
 
 /// Deletes the old account, if there is one.
@@ -306,20 +293,13 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     if !roleset.deleted {
         roleset.deleted = true;
         token_key::store(ctx, ALL.folder, name, None)?;
-        let accounts = [
-            roleset.current.take(),
-            roleset.next.take(),
-            roleset.old.take(),
-        ];
+        let accounts = [roleset.current.take(), roleset.next.take(), roleset.old.take()];
         roleset.left.extend(accounts.into_iter().flatten());
     } else if let Some(account) = roleset.left.pop() {
         remove(ctx, &account)?;
     }
     store(ctx, name, &roleset)?;
-    Ok(Reply {
-        again: !roleset.left.is_empty(),
-        ..Reply::none()
-    })
+    Ok(Reply { again: !roleset.left.is_empty(), ..Reply::none() })
 }
 
 impl Created {
@@ -382,11 +362,8 @@ pub(super) fn clean(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> 
 
 fn of_call(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Roleset>, Refusal> {
     let name = call.param("name");
-    let unknown = || {
-        Refusal::Invalid(format!(
-            "unknown roleset: role set {name:?} does not exists"
-        ))
-    };
+    let unknown =
+        || Refusal::Invalid(format!("unknown roleset: role set {name:?} does not exists"));
     load(ctx, name)?.ok_or_else(unknown)
 }
 
@@ -424,11 +401,7 @@ pub(super) fn has_deleted(ctx: &mut Context<'_>, name: &str, email: &str) -> Res
     let Some(roleset) = ALL.load(ctx, name)? else {
         return Ok(true);
     };
-    let mut accounts = roleset
-        .left
-        .iter()
-        .chain(&roleset.current)
-        .chain(&roleset.old);
+    let mut accounts = roleset.left.iter().chain(&roleset.current).chain(&roleset.old);
     let is_kept = accounts.any(|account| account.email == email);
     Ok(!is_kept)
 }

@@ -58,11 +58,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, folder: &str, name: &str) -> Result<
     };
     let file = key.parse()?;
     let by = config::load(ctx)?.service_account()?;
-    let remove = RemoveById {
-        project: file.project,
-        email: file.email,
-        id: file.key_id,
-    };
+    let remove = RemoveById { project: file.project, email: file.email, id: file.key_id };
     ask(ctx, &by, remove)?;
     store(ctx, folder, name, None)
 }

@@ -101,9 +101,7 @@ impl Task<ServiceAccount> for Remove {
 
     async fn run(&self, by: &ServiceAccount) -> Result<bool, Error> {
         let client = by.client().await?;
-        client
-            .remove_key(&self.project, &self.email, &self.digest)
-            .await
+        client.remove_key(&self.project, &self.email, &self.digest).await
     }
 }
 
@@ -121,9 +119,7 @@ impl Task<ServiceAccount> for RemoveById {
 
     async fn run(&self, by: &ServiceAccount) -> Result<(), Error> {
         let client = by.client().await?;
-        client
-            .delete_key(&self.project, &self.email, &self.id)
-            .await
+        client.delete_key(&self.project, &self.email, &self.id).await
     }
 }
 
@@ -197,10 +193,7 @@ impl Task<ServiceAccount> for Bind {
                 continue;
             };
             let wanted = self.wanted.get(name).map_or(&[][..], Vec::as_slice);
-            match client
-                .set_roles(&resource, &self.email, wanted, Some(granted))
-                .await
-            {
+            match client.set_roles(&resource, &self.email, wanted, Some(granted)).await {
                 Err(Error::Refused { status: 404, .. } | Error::Status { status: 404, .. })
                     if wanted.is_empty() => {}
                 done => done?,

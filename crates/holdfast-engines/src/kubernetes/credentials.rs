@@ -44,11 +44,7 @@ pub(super) static ROUTES: &[Route] = &[Route::new(
 
 pub(super) static LEASES: LeaseHandlers = LeaseHandlers {
     create: Some(create),
-    renew: |_, _, _| {
-        Err(Refusal::Invalid(
-            "tokens of Kubernetes cannot be renewed".to_owned(),
-        ))
-    },
+    renew: |_, _, _| Err(Refusal::Invalid("tokens of Kubernetes cannot be renewed".to_owned())),
     revoke,
 };
 
@@ -103,12 +99,7 @@ impl Lookup for Remove {
     const WORK: Work = Work::Change;
 
     fn run(&self) -> BoxFuture<'_, Result<(), LookupError>> {
-        Box::pin(async {
-            self.cluster
-                .withdraw(&self.grant)
-                .await
-                .map_err(LookupError::failed)
-        })
+        Box::pin(async { self.cluster.withdraw(&self.grant).await.map_err(LookupError::failed) })
     }
 }
 
@@ -128,10 +119,7 @@ fn namespace(ctx: &mut Context<'_>, call: &Call, role: &Role) -> Result<String, 
     }
     let listed = allowed.iter().any(|one| one == "*" || one == namespace);
     if !listed {
-        let labels = Labels {
-            cluster: cluster(ctx)?,
-            namespace: namespace.to_owned(),
-        };
+        let labels = Labels { cluster: cluster(ctx)?, namespace: namespace.to_owned() };
         if selector.is_empty() || !Selector::selects(selector, &*ctx.lookup(&labels)?) {
             return refuse("is not allowed by the role");
         }
@@ -194,11 +182,7 @@ fn objects(role: &Role, namespace: &str, name: &str, in_cluster: bool) -> Vec<Ob
             serde_json::from_str(&role.generated_role_rules).unwrap_or_default();
         objects.push(object(kind, json!({ "rules": rules })));
     }
-    let kind = if in_cluster {
-        ObjectKind::ClusterRoleBinding
-    } else {
-        ObjectKind::RoleBinding
-    };
+    let kind = if in_cluster { ObjectKind::ClusterRoleBinding } else { ObjectKind::RoleBinding };
     objects.push(object(
         kind,
         json!({
@@ -214,10 +198,7 @@ fn objects(role: &Role, namespace: &str, name: &str, in_cluster: bool) -> Vec<Ob
 /// Chooses the names of all objects. The pipeline commits them, then calls [`create`].
 fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
-    let unknown = format!(
-        "the role does not exist: role '{}' does not exist",
-        call.param("name")
-    );
+    let unknown = format!("the role does not exist: role '{}' does not exist", call.param("name"));
     let role = Role::ALL.require(ctx, call.param("name"), &unknown)?;
     let namespace = namespace(ctx, call, &role)?;
     let in_cluster = fields.boolean("cluster_role_binding").unwrap_or(false);
@@ -235,9 +216,7 @@ fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let audiences = texts(fields, "audiences")?;
     let mut labels = role.extra_labels.clone();
     let managed = "app.kubernetes.io/managed-by".to_owned();
-    labels
-        .entry(managed)
-        .or_insert_with(|| "holdfast".to_owned());
+    labels.entry(managed).or_insert_with(|| "holdfast".to_owned());
     let metadata = json!({ "labels": labels, "annotations": role.extra_annotations });
     let mut lease = NewLease::new(&Grant {
         objects: objects(&role, &namespace, &name, in_cluster),
@@ -254,11 +233,7 @@ fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     });
     lease.renewable = false;
     lease.max_ttl_s = role.token_max_ttl;
-    lease.ttl_s = if ttl_s == 0 {
-        role.token_default_ttl
-    } else {
-        ttl_s
-    };
+    lease.ttl_s = if ttl_s == 0 { role.token_default_ttl } else { ttl_s };
     Ok(Reply::leased(Data::new(), lease))
 }
 
@@ -272,26 +247,14 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Data, Refusal> {
         return Err(Refusal::Invalid(text.to_owned()));
     }
     let cluster = cluster(ctx)?;
-    let token = ctx.lookup(&Create {
-        cluster,
-        grant: grant.clone(),
-        valid_s: valid_s.max(SECONDS_MIN),
-    })?;
+    let token =
+        ctx.lookup(&Create { cluster, grant: grant.clone(), valid_s: valid_s.max(SECONDS_MIN) })?;
     Ok(Data::from_iter([
         ("service_account_name".to_owned(), grant.account.into()),
-        (
-            "service_account_namespace".to_owned(),
-            grant.namespace.into(),
-        ),
-        (
-            "service_account_token".to_owned(),
-            token.token.as_str().into(),
-        ),
+        ("service_account_namespace".to_owned(), grant.namespace.into()),
+        ("service_account_token".to_owned(), token.token.as_str().into()),
         // Kubernetes may shorten the requested time.
-        (
-            "service_account_token_expiration".to_owned(),
-            token.expires.as_str().into(),
-        ),
+        ("service_account_token_expiration".to_owned(), token.expires.as_str().into()),
     ]))
 }
 

@@ -63,11 +63,7 @@ static ROUTES: &[Route] = &[
                 "Do not use the CA certificate and token of this server's pod.",
             ),
         ],
-        &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
-        ],
+        &[Method::read(read), Method::write(write), Method::delete(delete)],
     ),
     Route::new(
         "check",
@@ -95,10 +91,7 @@ impl Config {
         if self.kubernetes_ca_cert.is_empty() || is_ca_pem(&self.kubernetes_ca_cert) {
             return Ok(());
         }
-        Err(Refusal::field(
-            "kubernetes_ca_cert",
-            "must contain certificates in PEM",
-        ))
+        Err(Refusal::field("kubernetes_ca_cert", "must contain certificates in PEM"))
     }
 
     fn check_token(&self) -> Result<(), Refusal> {
@@ -142,32 +135,19 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let known = CONFIG.load(ctx)?.unwrap_or_default();
     let mut config = Config::clone(&known);
     input::text(&call.fields, "kubernetes_host", &mut config.kubernetes_host)?;
-    input::text(
-        &call.fields,
-        "service_account_jwt",
-        &mut config.service_account_jwt,
-    )?;
-    input::flag(
-        &call.fields,
-        "disable_local_ca_jwt",
-        &mut config.disable_local_ca_jwt,
-    );
+    input::text(&call.fields, "service_account_jwt", &mut config.service_account_jwt)?;
+    input::flag(&call.fields, "disable_local_ca_jwt", &mut config.disable_local_ca_jwt);
     let token = config.service_account_jwt.trim().to_owned();
     config.service_account_jwt = token;
     let is_stored = !known.service_account_jwt.is_empty();
     let is_moved = known.kubernetes_host != config.kubernetes_host;
-    call.fields
-        .check_moved("service_account_jwt", is_stored, is_moved)?;
+    call.fields.check_moved("service_account_jwt", is_stored, is_moved)?;
     let url = Url::parse(&config.kubernetes_host).ok();
     if !config.kubernetes_host.is_empty() && url.is_none_or(|url| url.scheme() != "https") {
         let text = "must be a URL of the form https://HOST:PORT; unlike Vault, Holdfast refuses plain HTTP";
         return Err(Refusal::field("kubernetes_host", text));
     }
-    let ca = input::ca_pem(
-        &call.fields,
-        "kubernetes_ca_cert",
-        &mut config.kubernetes_ca_cert,
-    );
+    let ca = input::ca_pem(&call.fields, "kubernetes_ca_cert", &mut config.kubernetes_ca_cert);
     let mut reply = Reply::none();
     // A damaged PEM file is refused, so that no part of it is ignored.
     match call.fields.text("kubernetes_ca_cert") {
@@ -191,10 +171,7 @@ fn check(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     if missing.is_empty() {
         return Ok(Reply::none());
     }
-    Err(Refusal::Invalid(format!(
-        "Missing environment variables: {}",
-        missing.join(", ")
-    )))
+    Err(Refusal::Invalid(format!("Missing environment variables: {}", missing.join(", "))))
 }
 
 /// Refused while there are leases: without the settings, their accounts could not be deleted.

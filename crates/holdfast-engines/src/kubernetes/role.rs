@@ -41,10 +41,7 @@ static FIELDS: &[Field] = &[
     ),
     duration("token_max_ttl", "Maximum TTL; the mount's by default."),
     duration("token_default_ttl", "Default TTL; the mount's by default."),
-    list(
-        "token_default_audiences",
-        "Audiences of tokens whose request names none.",
-    ),
+    list("token_default_audiences", "Audiences of tokens whose request names none."),
     text(
         "service_account_name",
         "An existing service account. Its tokens stay valid until they expire, unless revocable_tokens is true.",
@@ -119,10 +116,7 @@ impl Role {
         for namespace in &mut self.allowed_kubernetes_namespaces {
             namespace.make_ascii_lowercase();
         }
-        for list in [
-            &mut self.allowed_kubernetes_namespaces,
-            &mut self.token_default_audiences,
-        ] {
+        for list in [&mut self.allowed_kubernetes_namespaces, &mut self.token_default_audiences] {
             list.sort_unstable();
             list.dedup();
         }
@@ -134,11 +128,8 @@ impl Role {
     }
 
     fn check(&self) -> Result<(), Refusal> {
-        let sources = [
-            &self.service_account_name,
-            &self.kubernetes_role_name,
-            &self.generated_role_rules,
-        ];
+        let sources =
+            [&self.service_account_name, &self.kubernetes_role_name, &self.generated_role_rules];
         if sources.iter().filter(|source| !source.is_empty()).count() != 1 {
             let text = "exactly one of service_account_name, kubernetes_role_name and generated_role_rules is required (one (and only one) of service_account_name, kubernetes_role_name or generated_role_rules must be set)";
             return Err(Refusal::Invalid(text.to_owned()));
@@ -176,11 +167,7 @@ fn rules(given: &Json) -> Option<String> {
         resources: Vec<String>,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         resource_names: Vec<String>,
-        #[serde(
-            default,
-            rename = "nonResourceURLs",
-            skip_serializing_if = "Vec::is_empty"
-        )]
+        #[serde(default, rename = "nonResourceURLs", skip_serializing_if = "Vec::is_empty")]
         non_resource_urls: Vec<String>,
         verbs: Vec<String>,
     }
@@ -241,10 +228,7 @@ impl Named for Role {
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let name = call.param("name");
         input::check_length("name", name, NAME_BYTES_MAX)?;
-        let initial = Self {
-            kubernetes_role_type: "Role".to_owned(),
-            ..Self::default()
-        };
+        let initial = Self { kubernetes_role_type: "Role".to_owned(), ..Self::default() };
         let known = Self::ALL.load(ctx, name)?;
         let mut role = updated(known.as_deref().unwrap_or(&initial), &call.fields)?;
         normalise(
@@ -252,10 +236,7 @@ impl Named for Role {
             "allowed_kubernetes_namespace_selector",
             Selector::normalised,
             "must be a label selector with matchLabels or matchExpressions",
-            [
-                &mut role.allowed_kubernetes_namespace_selector,
-                &mut role.written_selector,
-            ],
+            [&mut role.allowed_kubernetes_namespace_selector, &mut role.written_selector],
         )?;
         normalise(
             &call.fields,
@@ -293,12 +274,7 @@ mod tests {
         ] {
             assert_eq!(rules(&given).as_deref(), Some(expected), "{given}");
         }
-        for wrong in [
-            json!("rules: 1"),
-            json!([{ "verb": ["list"] }]),
-            json!([]),
-            json!("{"),
-        ] {
+        for wrong in [json!("rules: 1"), json!([{ "verb": ["list"] }]), json!([]), json!("{")] {
             assert_eq!(rules(&wrong), None, "{wrong}");
         }
     }
@@ -306,9 +282,7 @@ mod tests {
     #[test]
     fn names_are_safe_in_urls() {
         assert!(is_name("kube-system", 63) && is_name("a.b-1", 253));
-        for wrong in [
-            "", ".", "..", "a/b", "A", "a_b", "-a", "a-", "a..b", "a%2fb", "a?",
-        ] {
+        for wrong in ["", ".", "..", "a/b", "A", "a_b", "-a", "a-", "a..b", "a%2fb", "a?"] {
             assert!(!is_name(wrong, 253), "{wrong}");
         }
     }

@@ -70,11 +70,7 @@ impl Author {
 
     /// The author of secrets that were written before the mount had versions.
     pub(super) fn upgrade() -> Self {
-        Self {
-            actor: "kv_upgrade".to_owned(),
-            action: Action::Upgrade,
-            client: ClientId::None,
-        }
+        Self { actor: "kv_upgrade".to_owned(), action: Action::Upgrade, client: ClientId::None }
     }
 
     pub fn shown(&self) -> Json {
@@ -127,11 +123,7 @@ impl DescribedAuthor {
             // Vault's name for all other writes.
             _ => Action::Update,
         };
-        Author {
-            actor: limited(&self.actor),
-            action,
-            client,
-        }
+        Author { actor: limited(&self.actor), action, client }
     }
 }
 

@@ -24,11 +24,8 @@ const RECORDS_AT_ONCE: usize = 1_000;
 /// The route on which clients read secrets.
 pub(super) const READ: &str = "data/";
 
-pub(super) static STORED: StoredSecrets = StoredSecrets {
-    list: stored,
-    replacement: leaked::replacement,
-    inventory: Some(inventory),
-};
+pub(super) static STORED: StoredSecrets =
+    StoredSecrets { list: stored, replacement: leaked::replacement, inventory: Some(inventory) };
 
 fn walk(ctx: &mut Context<'_>, name: &MountName) -> Result<Vec<String>, Refusal> {
     Ok(ctx.txn.walk(name, LIST_KEYS_MAX, ScanGuard::PointInTime)?)
@@ -37,9 +34,7 @@ fn walk(ctx: &mut Context<'_>, name: &MountName) -> Result<Vec<String>, Refusal>
 fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
     let paths = inherited::keys(ctx, "", walk)?;
     let reads = ctx.root().with(names::LAST_READ);
-    let reads = ctx
-        .txn
-        .read_all_below::<LastRead>(&reads, ScanGuard::PointInTime)?;
+    let reads = ctx.txn.read_all_below::<LastRead>(&reads, ScanGuard::PointInTime)?;
     let reads: BTreeMap<String, LastRead> = reads.into_iter().collect();
     let secret = |path: String| StoredSecret {
         read_ms: Some(reads.get(&path).map_or(0, |read| read.at_ms)),
@@ -60,9 +55,7 @@ fn next_secrets(
 ) -> Result<Vec<(Vec<String>, SecretRecord)>, Refusal> {
     if cursor.pop() != Some(1) {
         let all = names::record(ctx, "");
-        let found = ctx
-            .txn
-            .read_paths_below(&all, cursor, limit, ScanGuard::PointInTime)?;
+        let found = ctx.txn.read_paths_below(&all, cursor, limit, ScanGuard::PointInTime)?;
         if !found.is_empty() {
             cursor.push(0);
             return Ok(found);
@@ -70,9 +63,7 @@ fn next_secrets(
         cursor.clear();
     }
     let found = match inherited::name(ctx, "") {
-        Some(all) => ctx
-            .txn
-            .next_below(&all, cursor, limit, ScanGuard::PointInTime)?,
+        Some(all) => ctx.txn.next_below(&all, cursor, limit, ScanGuard::PointInTime)?,
         None => Vec::new(),
     };
     cursor.push(1);
@@ -132,9 +123,7 @@ fn children(ctx: &mut Context<'_>, call: &Call) -> Result<Vec<String>, Refusal> 
 }
 
 fn descendants(ctx: &mut Context<'_>, call: &Call) -> Result<Vec<String>, Refusal> {
-    inherited::page(ctx, call, |ctx, name| {
-        listing::descendants(ctx, call, name, "metadata/")
-    })
+    inherited::page(ctx, call, |ctx, name| listing::descendants(ctx, call, name, "metadata/"))
 }
 
 fn excludes_deleted(call: &Call) -> bool {
@@ -166,10 +155,7 @@ fn deleted_below(ctx: &mut Context<'_>, name: &MountName) -> Result<BTreeSet<Str
             ScanGuard::PointInTime,
         )?;
         for (segments, secret) in &page {
-            if secret
-                .version(secret.current)
-                .is_some_and(|current| current.is_deleted(now_ms))
-            {
+            if secret.version(secret.current).is_some_and(|current| current.is_deleted(now_ms)) {
                 deleted.insert(segments.join("/"));
             }
         }

@@ -17,10 +17,7 @@ pub(super) fn check(
     config: &MountConfig,
     secret: &SecretRecord,
 ) -> Result<(), Refusal> {
-    let requested = call
-        .fields
-        .json("options")
-        .and_then(|options| options.get("cas"));
+    let requested = call.fields.json("options").and_then(|options| options.get("cas"));
     match requested {
         Some(requested) => {
             // Null is an error and does not count as missing: it is probably a client's mistake that must not overwrite
@@ -30,9 +27,7 @@ pub(super) fn check(
             if u64::try_from(requested) == Ok(secret.current) {
                 return Ok(());
             }
-            Err(refuse(
-                "check-and-set parameter did not match the current version",
-            ))
+            Err(refuse("check-and-set parameter did not match the current version"))
         }
         None if config.cas_required() || secret.cas_required => {
             Err(refuse("check-and-set parameter required for this call"))
@@ -50,18 +45,16 @@ pub(super) fn check_metadata(
     let required =
         config.metadata_cas_required() || secret.is_some_and(|secret| secret.metadata_cas_required);
     match (call.fields.integer("metadata_cas"), secret) {
-        (None, _) if required => Err(refuse(
-            "metadata check-and-set parameter required for this call",
-        )),
+        (None, _) if required => {
+            Err(refuse("metadata check-and-set parameter required for this call"))
+        }
         (Some(requested), None) if requested != 0 => {
             Err(refuse("metadata_cas must be 0 when creating new metadata"))
         }
         (Some(requested), Some(secret))
             if u64::try_from(requested) != Ok(secret.metadata_version) =>
         {
-            Err(refuse(
-                "metadata check-and-set parameter does not match the current version",
-            ))
+            Err(refuse("metadata check-and-set parameter does not match the current version"))
         }
         _ => Ok(()),
     }

@@ -158,10 +158,7 @@ fn requested_delete_after(call: &Call) -> Result<Option<DeleteAfter>, Refusal> {
     let Some(text) = given.map(|text| if text.is_empty() { "0" } else { text }) else {
         return Ok(None);
     };
-    let (negative, size) = text
-        .trim()
-        .strip_prefix('-')
-        .map_or((false, text), |rest| (true, rest));
+    let (negative, size) = text.trim().strip_prefix('-').map_or((false, text), |rest| (true, rest));
     let duration = parse_duration(size)
         .map_err(|why| Refusal::field("delete_version_after", &why.to_string()))?;
     Ok(Some(match nanos(duration) {

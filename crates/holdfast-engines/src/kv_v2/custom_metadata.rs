@@ -18,9 +18,7 @@ pub(super) fn replace(secret: &mut SecretRecord, call: &Call) -> Result<(), Refu
     let Some(Json::Object(requested)) = call.fields.json("custom_metadata") else {
         return Ok(());
     };
-    let pairs = requested
-        .iter()
-        .map(|(key, value)| Ok((key.clone(), text(value)?)));
+    let pairs = requested.iter().map(|(key, value)| Ok((key.clone(), text(value)?)));
     secret.custom_metadata = pairs.collect::<Result<_, Refusal>>()?;
     check(&secret.custom_metadata)
 }
@@ -31,10 +29,7 @@ pub(super) fn merge(secret: &mut SecretRecord, call: &Call) -> Result<(), Refusa
         return Ok(());
     };
     for (key, value) in requested {
-        let known = secret
-            .custom_metadata
-            .iter()
-            .position(|(known, _)| known == key);
+        let known = secret.custom_metadata.iter().position(|(known, _)| known == key);
         match (value, known) {
             (Json::Null, Some(at)) => drop(secret.custom_metadata.remove(at)),
             (Json::Null, None) => {}
@@ -67,14 +62,10 @@ pub(super) fn check(pairs: &[(String, String)]) -> Result<(), Refusal> {
     }
     for (key, value) in pairs {
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
-            return Err(refuse(&format!(
-                "length of a key must be 1 to {KEY_BYTES_MAX} bytes"
-            )));
+            return Err(refuse(&format!("length of a key must be 1 to {KEY_BYTES_MAX} bytes")));
         }
         if value.is_empty() || value.len() > VALUE_BYTES_MAX {
-            return Err(refuse(&format!(
-                "length of a value must be 1 to {VALUE_BYTES_MAX} bytes"
-            )));
+            return Err(refuse(&format!("length of a value must be 1 to {VALUE_BYTES_MAX} bytes")));
         }
         if key.chars().chain(value.chars()).any(char::is_control) {
             return Err(refuse("keys and values must be printable"));

@@ -24,11 +24,7 @@ impl RequestedVersion {
     pub(super) fn find(ctx: &mut Context<'_>, call: &Call) -> Result<Self, Refusal> {
         let secret = names::load(ctx, readable(call)?)?.ok_or(Refusal::NotFound)?;
         let requested = u64::try_from(call.fields.integer("version").unwrap_or(0)).unwrap_or(0);
-        let number = if requested == 0 {
-            secret.current
-        } else {
-            requested
-        };
+        let number = if requested == 0 { secret.current } else { requested };
         if secret.version(number).is_none() {
             return Err(Refusal::NotFound);
         }
@@ -36,9 +32,7 @@ impl RequestedVersion {
     }
 
     pub(super) fn version(&self) -> &VersionRecord {
-        self.secret
-            .version(self.number)
-            .expect("find returns only existing versions")
+        self.secret.version(self.number).expect("find returns only existing versions")
     }
 
     /// The response, with the value in `member`.
@@ -56,11 +50,7 @@ impl RequestedVersion {
         let mut data = Object::new();
         data.insert(member.to_owned(), shown.map_or(Json::Null, Json::Object));
         data.insert("metadata".to_owned(), Json::Object(metadata));
-        if gone {
-            Err(Refusal::Gone(data))
-        } else {
-            Ok(Reply::data(data))
-        }
+        if gone { Err(Refusal::Gone(data)) } else { Ok(Reply::data(data)) }
     }
 
     /// The value; `None` if the version is deleted or destroyed.
@@ -162,9 +152,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     };
     let (now_ms, stamp_ms) = (ctx.now_ms(), ctx.stamp_ms());
     let mut secret = (*secret).clone();
-    let latest = secret
-        .version_mut(secret.current)
-        .filter(|latest| latest.is_readable(now_ms));
+    let latest = secret.version_mut(secret.current).filter(|latest| latest.is_readable(now_ms));
     let Some(latest) = latest else {
         return Ok(Reply::none());
     };
@@ -178,10 +166,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
 /// The response after the current value of a secret was deleted: says which copies in other systems stay.
 pub(super) fn deleted(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refusal> {
     let with_copies = call.fields.boolean("delete_copies") == Some(true);
-    Ok(Reply {
-        warnings: ctx.host().secret_deleted(path, with_copies)?,
-        ..Reply::none()
-    })
+    Ok(Reply { warnings: ctx.host().secret_deleted(path, with_copies)?, ..Reply::none() })
 }
 
 /// The value of the latest version; `None` if there is none that can be read.
@@ -225,13 +210,6 @@ fn add_version(
         ctx.txn.delete_unread(&names::value(ctx, path, number))?;
     }
     names::store(ctx, path, &secret)?;
-    let added = secret
-        .version(secret.current)
-        .expect("the version was just added");
-    Ok(Reply::data(response::version(
-        ctx.txn.calendar(),
-        &secret,
-        secret.current,
-        added,
-    )))
+    let added = secret.version(secret.current).expect("the version was just added");
+    Ok(Reply::data(response::version(ctx.txn.calendar(), &secret, secret.current, added)))
 }

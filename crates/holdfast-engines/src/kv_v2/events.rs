@@ -27,10 +27,7 @@ pub(super) static EVENTS: Events = Events {
 fn response_to(calendar: &Calendar, changed: &[MountChange<'_>]) -> Option<Object> {
     let record = changed.iter().find(|record| is_secret(record))?;
     let secret = record.value::<SecretRecord>()?;
-    let adds_version = matches!(
-        secret.written_by,
-        WrittenBy::DataWrite | WrittenBy::DataPatch
-    );
+    let adds_version = matches!(secret.written_by, WrittenBy::DataWrite | WrittenBy::DataPatch);
     let added = secret.version(secret.current).filter(|_| adds_version)?;
     Some(response::version(calendar, &secret, secret.current, added))
 }

@@ -5,11 +5,9 @@ use holdfast_contract::{Field, FieldKind};
 
 pub(super) const PATH: Field = in_path("path", "Path of the secret.");
 
-pub(super) const VERSION: Field = number(
-    "version",
-    "The version to read; the latest if missing, empty, zero or negative.",
-)
-.zero_is("");
+pub(super) const VERSION: Field =
+    number("version", "The version to read; the latest if missing, empty, zero or negative.")
+        .zero_is("");
 
 pub(super) const OPTIONS: Field = public(
     "options",
@@ -58,23 +56,14 @@ pub(super) const METADATA_CAS: Field = number(
     "Change the metadata only if this is its current version; 0 before the first change.",
 );
 
-pub(super) const METADATA_CAS_REQUIRED: Field = flag(
-    "metadata_cas_required",
-    "Whether metadata changes require \"metadata_cas\".",
-);
+pub(super) const METADATA_CAS_REQUIRED: Field =
+    flag("metadata_cas_required", "Whether metadata changes require \"metadata_cas\".");
 
-pub(super) const DELETE_COPIES: Field = flag(
-    "delete_copies",
-    "For DELETE: also delete the synced copies. See `sys/sync`.",
-)
-.in_query();
+pub(super) const DELETE_COPIES: Field =
+    flag("delete_copies", "For DELETE: also delete the synced copies. See `sys/sync`.").in_query();
 
-pub(super) const EXCLUDE_DELETED: Field = flag(
-    "exclude_deleted",
-    "For lists: leave out secrets whose current version is deleted.",
-);
+pub(super) const EXCLUDE_DELETED: Field =
+    flag("exclude_deleted", "For lists: leave out secrets whose current version is deleted.");
 
-pub(super) const DEPTH: Field = number(
-    "depth",
-    "Maximum depth to show; unlimited if missing, zero or negative.",
-);
+pub(super) const DEPTH: Field =
+    number("depth", "Maximum depth to show; unlimited if missing, zero or negative.");

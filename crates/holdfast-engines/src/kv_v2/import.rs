@@ -23,12 +23,7 @@ const CHECKED_MAX: usize = 512;
 
 pub(super) static IMPORTS: &[Import] = &[
     config::IMPORT,
-    Import {
-        name: "secret",
-        state,
-        put,
-        remove,
-    },
+    Import { name: "secret", state, put, remove },
     Import {
         name: "values",
         state: |ctx, key| Ok(state(ctx, range(key)?.0)?.filter(|state| *state != IMPORTED)),
@@ -77,10 +72,7 @@ impl Secret {
     fn record(&self, now_ms: u64) -> Result<SecretRecord, Refusal> {
         let count = self.versions_created_ms.len();
         if count > VERSIONS_MAX
-            || [
-                self.versions_deletion_ms.len(),
-                self.versions_destroyed.len(),
-            ] != [count; 2]
+            || [self.versions_deletion_ms.len(), self.versions_destroyed.len()] != [count; 2]
         {
             let what = format!(
                 "must have at most {VERSIONS_MAX} entries, and as many as the other lists of versions"
@@ -174,10 +166,7 @@ fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
         ctx.txn.delete(&name)?;
     }
     let old = own(ctx, path)?.unwrap_or_else(|| Arc::new(SecretRecord::new(0)));
-    for number in old
-        .with_value()
-        .filter(|number| !has_value(&secret, *number))
-    {
+    for number in old.with_value().filter(|number| !has_value(&secret, *number)) {
         let name = names::value(ctx, path, number);
         ctx.txn.delete(&name)?;
     }
@@ -189,9 +178,7 @@ fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
         let name = names::value(ctx, path, *number);
         put_text(&mut ctx.txn, &name, text)?;
     }
-    let added = secret
-        .with_value()
-        .filter(|number| !has_value(&old, *number));
+    let added = secret.with_value().filter(|number| !has_value(&old, *number));
     let added: Vec<u64> = added.collect();
     for number in added.iter().rev().step_by(added.len() / CHECKED_MAX + 1) {
         if !ctx.txn.contains(&names::value(ctx, path, *number))? {

@@ -14,9 +14,8 @@ use std::collections::BTreeSet;
 const COMPARED_VERSIONS_MAX: usize = 100;
 
 /// The last words of keys that say where a credential is used, and stay the same when it is rotated.
-const ADDRESS_WORDS: [&str; 8] = [
-    "database", "dbname", "host", "hostname", "port", "region", "user", "username",
-];
+const ADDRESS_WORDS: [&str; 8] =
+    ["database", "dbname", "host", "hostname", "port", "region", "user", "username"];
 
 pub(super) fn replacement(
     ctx: &mut Context<'_>,
@@ -51,10 +50,7 @@ pub(super) fn replacement(
     }
     let now = value(ctx, path, secret.current)?;
     let present: BTreeSet<String> = scalars(&now, &|_| true).into_iter().collect();
-    let mut readable = leaked
-        .iter()
-        .rev()
-        .filter(|(_, version)| !version.destroyed);
+    let mut readable = leaked.iter().rev().filter(|(_, version)| !version.destroyed);
     for &(number, _) in readable.by_ref().take(COMPARED_VERSIONS_MAX) {
         let old = value(ctx, path, number)?;
         let mut secrets = scalars(&old, &|key| !is_address(key));
@@ -67,9 +63,7 @@ pub(super) fn replacement(
             return Ok(Replacement::Pending);
         }
     }
-    Ok(readable
-        .next()
-        .map_or(Replacement::Complete, |_| Replacement::Unknown))
+    Ok(readable.next().map_or(Replacement::Complete, |_| Replacement::Unknown))
 }
 
 /// The secrets from before the cut-off. One counts as new only if its history shows that it has no value of that time.
@@ -100,9 +94,7 @@ pub(crate) fn held_unversioned(
 ) -> Result<Vec<HeldSecret>, Refusal> {
     const PAGE: usize = 4;
     let all = kv_v1::name(ctx.root(), "");
-    let page = ctx
-        .txn
-        .next_below(&all, &mut scan.cursor, PAGE, ScanGuard::PointInTime)?;
+    let page = ctx.txn.next_below(&all, &mut scan.cursor, PAGE, ScanGuard::PointInTime)?;
     if page.len() < PAGE {
         scan.cursor.clear();
     }
@@ -138,9 +130,7 @@ fn parsed(text: Option<&Vec<u8>>) -> Result<Json, Refusal> {
 
 fn is_address(key: &str) -> bool {
     let last = key.rsplit(['_', '-', '.']).next().unwrap_or(key);
-    ADDRESS_WORDS
-        .iter()
-        .any(|word| word.eq_ignore_ascii_case(last))
+    ADDRESS_WORDS.iter().any(|word| word.eq_ignore_ascii_case(last))
 }
 
 /// The strings and numbers at any depth, except those directly under a key that does not count.
@@ -151,10 +141,7 @@ fn scalars(value: &Json, counts: &dyn Fn(&str) -> bool) -> Vec<String> {
             .filter(|(key, member)| member.is_object() || member.is_array() || counts(key))
             .flat_map(|(_, member)| scalars(member, counts))
             .collect(),
-        Json::Array(items) => items
-            .iter()
-            .flat_map(|item| scalars(item, counts))
-            .collect(),
+        Json::Array(items) => items.iter().flat_map(|item| scalars(item, counts)).collect(),
         Json::String(text) if !text.trim().is_empty() => vec![text.trim().to_owned()],
         Json::Number(number) => vec![number.to_string()],
         _ => Vec::new(),

@@ -46,14 +46,9 @@ pub(super) fn show(ctx: &mut Context<'_>, path: &str) -> Result<Option<Json>, Re
 
 /// When the value reaches its maximum age, which people set as custom metadata.
 pub(super) fn change_by_ms(secret: &SecretRecord) -> Option<u64> {
-    let (_, max_age) = secret
-        .custom_metadata
-        .iter()
-        .find(|(key, _)| key == MAX_AGE)?;
+    let (_, max_age) = secret.custom_metadata.iter().find(|(key, _)| key == MAX_AGE)?;
     let max_age = parse_duration(max_age).ok().filter(|max| !max.is_zero())?;
-    let (_, current) = secret
-        .versions()
-        .find(|(number, _)| *number == secret.current)?;
+    let (_, current) = secret.versions().find(|(number, _)| *number == secret.current)?;
     let max_ms = u64::try_from(max_age.as_millis()).ok()?;
     (!current.destroyed).then(|| current.created_ms.saturating_add(max_ms))
 }
@@ -66,10 +61,8 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let config = MountConfig::load(ctx)?;
     let known = names::load(ctx, path)?;
     check_and_set::check_metadata(call, &config, known.as_deref())?;
-    let mut secret = known.map_or_else(
-        || SecretRecord::new(ctx.stamp_ms()),
-        |known| (*known).clone(),
-    );
+    let mut secret =
+        known.map_or_else(|| SecretRecord::new(ctx.stamp_ms()), |known| (*known).clone());
     custom_metadata::replace(&mut secret, call)?;
     finish(ctx, call, path, &config, secret)
 }

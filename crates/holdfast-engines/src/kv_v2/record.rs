@@ -46,10 +46,8 @@ pub struct SecretRecord {
 
 impl Stored for SecretRecord {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::KV_AUTHORS,
-        members: &["authors"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::KV_AUTHORS, members: &["authors"] }];
 
     /// A record of version 1 may end before [`SecretRecord::written_by`], which was appended
     /// without a new version. The added zero decodes as [`WrittenBy::Unknown`].
@@ -245,11 +243,7 @@ impl SecretRecord {
     pub fn add(&mut self, created_ms: u64, deletion: Deletion, keep: u32) -> Vec<u64> {
         self.current += 1;
         self.updated_ms = created_ms;
-        self.versions.push(VersionRecord {
-            created_ms,
-            deletion,
-            destroyed: false,
-        });
+        self.versions.push(VersionRecord { created_ms, deletion, destroyed: false });
         let keep = u64::from(keep.max(1));
         if self.current - self.oldest < keep {
             return Vec::new();
@@ -328,11 +322,7 @@ mod tests {
 
     #[test]
     fn deletion_by_client_ignores_the_clock() {
-        let version = |deletion| VersionRecord {
-            created_ms: 5,
-            deletion,
-            destroyed: false,
-        };
+        let version = |deletion| VersionRecord { created_ms: 5, deletion, destroyed: false };
         assert!(version(Deletion::Never).is_readable(u64::MAX));
         assert!(version(Deletion::At(10)).is_readable(9));
         assert!(!version(Deletion::At(10)).is_readable(10));

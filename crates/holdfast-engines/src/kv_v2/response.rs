@@ -16,15 +16,9 @@ pub(super) fn version(
     version: &VersionRecord,
 ) -> Object {
     object::of([
-        (
-            "created_time",
-            rfc3339_sortable(calendar.date(version.created_ms)).into(),
-        ),
+        ("created_time", rfc3339_sortable(calendar.date(version.created_ms)).into()),
         ("custom_metadata", custom_metadata(secret)),
-        (
-            "deletion_time",
-            deletion_time(calendar, version.deletion).into(),
-        ),
+        ("deletion_time", deletion_time(calendar, version.deletion).into()),
         ("destroyed", version.destroyed.into()),
         ("version", number.into()),
     ])
@@ -68,10 +62,7 @@ pub fn duration(nanos: u64) -> String {
 }
 
 fn deletion_time(calendar: &Calendar, deletion: Deletion) -> String {
-    deletion
-        .shown_ms()
-        .map(|ms| rfc3339_sortable(calendar.date(ms)))
-        .unwrap_or_default()
+    deletion.shown_ms().map(|ms| rfc3339_sortable(calendar.date(ms))).unwrap_or_default()
 }
 
 pub fn custom_metadata(secret: &SecretRecord) -> Json {
@@ -79,9 +70,5 @@ pub fn custom_metadata(secret: &SecretRecord) -> Json {
         return Json::Null;
     }
     let pairs = secret.custom_metadata.iter();
-    Json::Object(
-        pairs
-            .map(|(key, value)| (key.clone(), Json::from(value.as_str())))
-            .collect(),
-    )
+    Json::Object(pairs.map(|(key, value)| (key.clone(), Json::from(value.as_str()))).collect())
 }

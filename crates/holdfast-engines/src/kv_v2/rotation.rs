@@ -66,19 +66,14 @@ impl Rotating for KvRotation {
     }
 
     fn begin(&mut self, ctx: &mut Context<'_>, path: &str) -> Result<(), Refusal> {
-        self.rotation.current = Credential {
-            id: path.to_owned(),
-            secret: value(ctx, path, &self.key)?,
-        };
+        self.rotation.current =
+            Credential { id: path.to_owned(), secret: value(ctx, path, &self.key)? };
         Ok(())
     }
 
     fn choose(&self, ctx: &mut Context<'_>, path: &str) -> Result<Credential, Refusal> {
         let secret = password::generate(ctx, &self.password_policy)?;
-        Ok(Credential {
-            id: path.to_owned(),
-            secret: String::clone(&secret),
-        })
+        Ok(Credential { id: path.to_owned(), secret: String::clone(&secret) })
     }
 
     fn set(
@@ -115,9 +110,7 @@ impl Rotating for KvRotation {
 }
 
 fn missing(key: &str) -> Refusal {
-    Refusal::Invalid(format!(
-        "the latest version of the secret has no text with the key \"{key}\""
-    ))
+    Refusal::Invalid(format!("the latest version of the secret has no text with the key \"{key}\""))
 }
 
 /// The current value. Its key must exist, so that a failed change can be undone.
@@ -193,10 +186,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     let found = load(ctx, call)?.ok_or(Refusal::NotFound)?;
     let mut data = Object::new();
     found.rotation.show(ctx.txn.calendar(), &mut data);
-    for (field, text) in [
-        ("key", &found.key),
-        ("password_policy", &found.password_policy),
-    ] {
+    for (field, text) in [("key", &found.key), ("password_policy", &found.password_policy)] {
         data.insert(field.to_owned(), text.as_str().into());
     }
     let origin = Url::parse(&found.webhook_url).ok();
@@ -234,18 +224,11 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         let text = "is required, and must be an HTTPS address, because it receives secrets";
         return Err(Refusal::field("webhook_url", text));
     }
-    record
-        .rotation
-        .update(ctx.txn.calendar(), fields, ctx.now_ms())?;
+    record.rotation.update(ctx.txn.calendar(), fields, ctx.now_ms())?;
     let example = record.choose(ctx, path)?;
     let mut rotated = data::latest(ctx, path)?.unwrap_or_default();
     rotated.insert(record.key.clone(), example.secret.into());
-    check_right(
-        ctx,
-        path,
-        Operation::Write,
-        object::of([("data", rotated.into())]),
-    )?;
+    check_right(ctx, path, Operation::Write, object::of([("data", rotated.into())]))?;
     value(ctx, path, &record.key)?;
     if is_new {
         rotation::check_number::<KvRotation>(ctx)?;

@@ -10,11 +10,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     let depth = depth.unwrap_or(usize::MAX);
     let requested = RequestedVersion::find(ctx, call)?;
     let value = requested.value(ctx, call)?;
-    requested.answer(
-        ctx.txn.calendar(),
-        "subkeys",
-        value.map(|value| keys(value, depth)),
-    )
+    requested.answer(ctx.txn.calendar(), "subkeys", value.map(|value| keys(value, depth)))
 }
 
 /// Replaces all values by null. Nested objects keep their keys down to `depth`; empty objects are replaced too.
@@ -25,10 +21,7 @@ fn keys(object: Object, depth: usize) -> Object {
         }
         _ => Json::Null,
     };
-    object
-        .into_iter()
-        .map(|(key, value)| (key, shown(value)))
-        .collect()
+    object.into_iter().map(|(key, value)| (key, shown(value))).collect()
 }
 
 #[cfg(test)]
@@ -37,9 +30,7 @@ mod tests {
     use serde_json::json;
 
     fn shown(value: Json, depth: usize) -> Json {
-        let Json::Object(object) = value else {
-            panic!("an object")
-        };
+        let Json::Object(object) = value else { panic!("an object") };
         Json::Object(keys(object, depth))
     }
 
@@ -48,10 +39,7 @@ mod tests {
         let secret = json!({"a": 1, "b": {"c": "x", "d": {"e": [1]}, "f": {}}, "g": [{"h": 1}]});
         let all = json!({"a": null, "b": {"c": null, "d": {"e": null}, "f": null}, "g": null});
         assert_eq!(shown(secret.clone(), usize::MAX), all);
-        assert_eq!(
-            shown(secret.clone(), 1),
-            json!({"a": null, "b": null, "g": null})
-        );
+        assert_eq!(shown(secret.clone(), 1), json!({"a": null, "b": null, "g": null}));
         let two = json!({"a": null, "b": {"c": null, "d": null, "f": null}, "g": null});
         assert_eq!(shown(secret, 2), two);
     }

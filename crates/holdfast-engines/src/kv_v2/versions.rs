@@ -11,9 +11,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let (now_ms, stamp_ms) = (ctx.now_ms(), ctx.stamp_ms());
     let author = Author::of(ctx, Action::Update)?;
     change(ctx, call, WrittenBy::Delete, |secret, number| {
-        let version = secret
-            .version_mut(number)
-            .filter(|version| version.is_readable(now_ms));
+        let version = secret.version_mut(number).filter(|version| version.is_readable(now_ms));
         let Some(version) = version else { return false };
         version.deletion = Deletion::Done(stamp_ms);
         secret.note_deleter(number, author.clone());
@@ -38,9 +36,7 @@ pub(super) fn undelete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
 
 pub(super) fn destroy(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let destroyed = change(ctx, call, WrittenBy::Destroy, |secret, number| {
-        let version = secret
-            .version_mut(number)
-            .filter(|version| !version.destroyed);
+        let version = secret.version_mut(number).filter(|version| !version.destroyed);
         let Some(version) = version else { return false };
         version.destroyed = true;
         true
@@ -74,10 +70,8 @@ fn change(
         return Ok(Vec::new());
     };
     let mut secret = (*secret).clone();
-    let changed: Vec<u64> = numbers
-        .into_iter()
-        .filter(|number| change(&mut secret, *number))
-        .collect();
+    let changed: Vec<u64> =
+        numbers.into_iter().filter(|number| change(&mut secret, *number)).collect();
     if !changed.is_empty() {
         secret.written_by = by;
         names::store(ctx, path, &secret)?;

@@ -108,10 +108,7 @@ pub(super) fn revoke(ctx: &mut Context<'_>, out: &CheckOut) -> Result<(), Refusa
     };
     let config = config::load(ctx)?;
     let errors = library::take_back(ctx, &config, vec![(&out.account, account)])?;
-    errors
-        .into_iter()
-        .next()
-        .map_or(Ok(()), |why| Err(Refusal::Upstream(why)))
+    errors.into_iter().next().map_or(Ok(()), |why| Err(Refusal::Upstream(why)))
 }
 
 /// `library/{name}/check-in`.
@@ -191,10 +188,7 @@ fn chosen(
         if let Some(borrower) = &mut account.borrower {
             find_imported(ctx, call.param("name"), borrower)?;
         }
-        let is_own = account
-            .borrower
-            .as_ref()
-            .is_some_and(|borrower| is_by(borrower, ctx.caller));
+        let is_own = account.borrower.as_ref().is_some_and(|borrower| is_by(borrower, ctx.caller));
         if from_anyone || set.anyone_checks_in || is_own {
             chosen.push((name.clone(), account));
         } else if !named.is_empty() {

@@ -29,31 +29,19 @@ const LENGTH_MAX: u16 = 1024;
 
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, LOGIN_FIELDS, ROOT_ROTATION];
 const OWN_FIELDS: [Field; 22] = [
-    secret(
-        "url",
-        "URLs of the directory's servers, with commas. They are tried in order.",
-    ),
+    secret("url", "URLs of the directory's servers, with commas. They are tried in order."),
     text("binddn", "DN of the account that manages the others."),
     secret("bindpass", "Root password. It is never returned."),
-    text(
-        "schema",
-        "How the directory stores passwords: `openldap` (default), `ad` or `racf`.",
-    )
-    .one_of(&["openldap", "ad", "racf"]),
-    text(
-        "credential_type",
-        "For `racf`: `password` (default) or `phrase`.",
-    )
-    .one_of(&["password", "phrase"]),
+    text("schema", "How the directory stores passwords: `openldap` (default), `ad` or `racf`.")
+        .one_of(&["openldap", "ad", "racf"]),
+    text("credential_type", "For `racf`: `password` (default) or `phrase`.")
+        .one_of(&["password", "phrase"]),
     text("userdn", "Base DN of the search for accounts."),
     text(
         "userattr",
         "Attribute with an account's name; by default `cn`, `userPrincipalName` or `racfid`, depending on the schema.",
     ),
-    text(
-        "upndomain",
-        "The engine authenticates as BINDDN@UPNDOMAIN, for Active Directory.",
-    ),
+    text("upndomain", "The engine authenticates as BINDDN@UPNDOMAIN, for Active Directory."),
     text("password_policy", "Policy for generated passwords."),
     number(
         "length",
@@ -68,23 +56,11 @@ const OWN_FIELDS: [Field; 22] = [
     text("tls_min_version", "`tls12` (default) or `tls13`.").one_of(&["tls12", "tls13"]),
     text("tls_max_version", "`tls12` or `tls13` (default).").one_of(&["tls12", "tls13"]),
     flag("starttls", "Use StartTLS with `ldap://` URLs."),
-    flag(
-        "insecure_tls",
-        "Do not verify the servers' certificates. Do not use this.",
-    ),
+    flag("insecure_tls", "Do not verify the servers' certificates. Do not use this."),
     duration("request_timeout", "Timeout of each request."),
-    duration(
-        "connection_timeout",
-        "Connection timeout; at most 5 seconds are used.",
-    ),
-    duration(
-        "ttl",
-        "TTL of dynamic accounts and check-outs whose role or set has none.",
-    ),
-    duration(
-        "max_ttl",
-        "Maximum TTL of all dynamic accounts and check-outs.",
-    ),
+    duration("connection_timeout", "Connection timeout; at most 5 seconds are used."),
+    duration("ttl", "TTL of dynamic accounts and check-outs whose role or set has none."),
+    duration("max_ttl", "Maximum TTL of all dynamic accounts and check-outs."),
     flag(
         "skip_static_role_import_rotation",
         "Default of `skip_import_rotation` for new static roles.",
@@ -98,18 +74,9 @@ const LOGIN_FIELDS: [Field; 14] = [
     inert("anonymous_group_search", FieldKind::Boolean, FOR_LOGINS),
     inert("case_sensitive_names", FieldKind::Boolean, FOR_LOGINS),
     Field::inert("deny_null_bind", FieldKind::Boolean, "true", FOR_LOGINS),
-    Field::inert(
-        "dereference_aliases",
-        FieldKind::Text,
-        "\"never\"",
-        FOR_LOGINS,
-    ),
+    Field::inert("dereference_aliases", FieldKind::Text, "\"never\"", FOR_LOGINS),
     inert("discoverdn", FieldKind::Boolean, FOR_LOGINS),
-    inert(
-        "enable_samaccountname_login",
-        FieldKind::Boolean,
-        FOR_LOGINS,
-    ),
+    inert("enable_samaccountname_login", FieldKind::Boolean, FOR_LOGINS),
     Field::inert("groupattr", FieldKind::Text, "\"cn\"", FOR_LOGINS),
     inert("groupdn", FieldKind::Text, FOR_LOGINS),
     Field::inert(
@@ -119,18 +86,9 @@ const LOGIN_FIELDS: [Field; 14] = [
         FOR_LOGINS,
     ),
     inert("max_page_size", FieldKind::Integer, FOR_LOGINS),
-    inert(
-        "use_pre111_group_cn_behavior",
-        FieldKind::Boolean,
-        FOR_LOGINS,
-    ),
+    inert("use_pre111_group_cn_behavior", FieldKind::Boolean, FOR_LOGINS),
     inert("use_token_groups", FieldKind::Boolean, FOR_LOGINS),
-    Field::inert(
-        "userfilter",
-        FieldKind::Text,
-        "\"({{.UserAttr}}={{.Username}})\"",
-        FOR_LOGINS,
-    ),
+    Field::inert("userfilter", FieldKind::Text, "\"({{.UserAttr}}={{.Username}})\"", FOR_LOGINS),
     inert("username_as_alias", FieldKind::Boolean, FOR_LOGINS),
 ];
 
@@ -172,10 +130,7 @@ impl Stored for Config {
             format: FormatGate::LDAP_ENGINE_OPTIONS,
             members: &["ttl_s", "max_ttl_s", "skip_import_rotation", "inert"],
         },
-        Appended {
-            format: FormatGate::LDAP_PASSWORD_LENGTH,
-            members: &["length"],
-        },
+        Appended { format: FormatGate::LDAP_PASSWORD_LENGTH, members: &["length"] },
     ];
 }
 
@@ -204,10 +159,7 @@ impl Config {
         [
             ("starttls", &mut self.starttls),
             ("insecure_tls", &mut self.insecure_tls),
-            (
-                "skip_static_role_import_rotation",
-                &mut self.skip_import_rotation,
-            ),
+            ("skip_static_role_import_rotation", &mut self.skip_import_rotation),
         ]
     }
 
@@ -290,10 +242,9 @@ impl Config {
         if !self.userattr.chars().all(plain) {
             return wrong("userattr", "must be the name of an attribute");
         }
-        for (name, version) in [
-            ("tls_min_version", &self.tls_min_version),
-            ("tls_max_version", &self.tls_max_version),
-        ] {
+        for (name, version) in
+            [("tls_min_version", &self.tls_min_version), ("tls_max_version", &self.tls_max_version)]
+        {
             // Older versions are accepted, but not used.
             if !["tls10", "tls11", "tls12", "tls13"].contains(&version.as_str()) {
                 return wrong(name, "must be tls12 or tls13");

@@ -72,11 +72,7 @@ impl Lookup for SetPasswords {
                 let dn = match find(&mut directory, config, account).await {
                     Ok(dn) => dn,
                     Err(why) => {
-                        failures.push(Some(Failure {
-                            why,
-                            is_refused: false,
-                            is_denied: false,
-                        }));
+                        failures.push(Some(Failure { why, is_refused: false, is_denied: false }));
                         continue;
                     }
                 };
@@ -209,10 +205,6 @@ pub(super) fn apply(
     removes: bool,
 ) -> Result<(), Refusal> {
     ctx.allow_changes();
-    let change = Apply {
-        config: Arc::clone(config),
-        changes,
-        removes,
-    };
+    let change = Apply { config: Arc::clone(config), changes, removes };
     ctx.lookup(&change).map(drop)
 }

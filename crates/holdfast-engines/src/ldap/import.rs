@@ -16,13 +16,7 @@ use std::collections::BTreeMap;
 const TEXT_BYTES_MAX: usize = 1024;
 
 pub(super) static IMPORTS: &[Import] = &[
-    import::settings!(
-        "config",
-        LDAP,
-        "config",
-        config::CONFIG,
-        cloud::check_no_leases
-    ),
+    import::settings!("config", LDAP, "config", config::CONFIG, cloud::check_no_leases),
     Import {
         name: "static-role",
         state: rotation::import::state::<StaticRole>,
@@ -31,12 +25,7 @@ pub(super) static IMPORTS: &[Import] = &[
         },
         remove: rotation::delete::<StaticRole>,
     },
-    Import {
-        name: "library",
-        state,
-        put,
-        remove,
-    },
+    Import { name: "library", state, put, remove },
 ];
 
 #[derive(Deserialize)]
@@ -78,9 +67,7 @@ fn put(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
     let call = import::call(&LDAP, "library/", name, given.settings)?;
     let known = library::writable(ctx, &call)?;
     let set = library::updated(None, &call)?;
-    let before = known
-        .as_ref()
-        .map_or(&[][..], |set| set.accounts.as_slice());
+    let before = known.as_ref().map_or(&[][..], |set| set.accounts.as_slice());
     let mut new = set.accounts.clone();
     new.retain(|new| !before.iter().any(|old| is_same(old, new)));
     library::check_unused(ctx, &new)?;
@@ -89,10 +76,7 @@ fn put(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
     let mut accounts = Vec::new();
     for account_name in &set.accounts {
         let mut account = Account::new(ctx, &config, name)?;
-        apply(
-            given.accounts.remove(account_name).ok_or_else(wrong)?,
-            &mut account,
-        )?;
+        apply(given.accounts.remove(account_name).ok_or_else(wrong)?, &mut account)?;
         accounts.push(account);
     }
     if !given.accounts.is_empty() {
@@ -114,12 +98,8 @@ fn apply(status: Status, account: &mut Account) -> Result<(), Refusal> {
         Status::CheckedOut { id, entity_id } if id.starts_with(IMPORTED) => {
             input::check_length("id", &id, TEXT_BYTES_MAX)?;
             input::check_length("entity_id", &entity_id, TEXT_BYTES_MAX)?;
-            account.borrower = Some(Borrower {
-                id,
-                entity_id,
-                token_key: String::new(),
-                lease: String::new(),
-            });
+            account.borrower =
+                Some(Borrower { id, entity_id, token_key: String::new(), lease: String::new() });
         }
         Status::Available { .. } | Status::CheckedOut { .. } => {
             let text = format!("need a password, or an id that starts with {IMPORTED}");

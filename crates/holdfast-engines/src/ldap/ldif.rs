@@ -51,10 +51,7 @@ pub(crate) fn changes(text: &str, evaluate: &Evaluate<'_>) -> Result<Vec<Change>
             lines.push(line);
             continue;
         }
-        if lines
-            .first()
-            .is_some_and(|line| line.starts_with("version:"))
-        {
+        if lines.first().is_some_and(|line| line.starts_with("version:")) {
             lines.remove(0);
         }
         if lines.is_empty() {
@@ -81,11 +78,7 @@ impl<'a> Line<'a> {
         if name.is_empty() || name.contains(|c: char| c.is_whitespace() || c == '{') {
             return Err("a line does not start with the name of an attribute");
         }
-        Ok(Self {
-            name,
-            value: value.strip_prefix(':').unwrap_or(value).trim(),
-            is_base64,
-        })
+        Ok(Self { name, value: value.strip_prefix(':').unwrap_or(value).trim(), is_base64 })
     }
 
     fn is(&self, name: &str) -> bool {
@@ -95,9 +88,7 @@ impl<'a> Line<'a> {
     fn bytes(&self, expand: &Expand<'_>) -> Result<Vec<u8>, &'static str> {
         let escape = |value: &str| escape_dn(value).into_owned();
         let as_it_is: &dyn Fn(&str) -> String = &str::to_owned;
-        let is_name = ["dn", "newrdn", "newsuperior"]
-            .iter()
-            .any(|name| self.is(name));
+        let is_name = ["dn", "newrdn", "newsuperior"].iter().any(|name| self.is(name));
         let in_name = !self.is_base64 && (is_name || starts_like_name(self.value));
         let value = expand(self.value, if in_name { &escape } else { as_it_is })?;
         if self.is_base64 {
@@ -120,14 +111,10 @@ pub(crate) fn is_control(line: &str) -> bool {
 /// Whether a value is the name of another entry, as in `member: cn=...`.
 fn starts_like_name(value: &str) -> bool {
     let word = |text: &str| {
-        let letters = text
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        let letters = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         letters && !text.is_empty()
     };
-    value
-        .split_once('=')
-        .is_some_and(|(start, _)| word(start.trim()))
+    value.split_once('=').is_some_and(|(start, _)| word(start.trim()))
 }
 
 fn change(lines: &[&str], expand: &Expand<'_>) -> Result<Change, &'static str> {
@@ -159,10 +146,7 @@ fn change(lines: &[&str], expand: &Expand<'_>) -> Result<Change, &'static str> {
         }
         "delete" if rest.is_empty() => Ok(Change::Delete { dn }),
         "delete" => Err("there must be no lines after changetype: delete"),
-        "modify" => Ok(Change::Modify {
-            dn,
-            edits: edits(rest, expand)?,
-        }),
+        "modify" => Ok(Change::Modify { dn, edits: edits(rest, expand)? }),
         "modrdn" | "moddn" => rename(dn, rest, expand),
         _ => Err("changetype must be add, modify, modrdn or delete"),
     }
@@ -182,10 +166,7 @@ fn add(
     if attributes.len() == ATTRIBUTES_MAX {
         return Err("the entry has more than 1024 different attributes");
     }
-    attributes.push(Attribute {
-        name: line.name.to_owned(),
-        values: vec![value],
-    });
+    attributes.push(Attribute { name: line.name.to_owned(), values: vec![value] });
     Ok(())
 }
 
@@ -203,10 +184,7 @@ fn edits(lines: &[&str], expand: &Expand<'_>) -> Result<Vec<(Edit, Attribute)>, 
             "replace" => Edit::Replace,
             _ => return Err("each part must start with add:, delete: or replace:"),
         };
-        let mut attribute = Attribute {
-            name: first.value.to_owned(),
-            values: Vec::new(),
-        };
+        let mut attribute = Attribute { name: first.value.to_owned(), values: Vec::new() };
         for value in values {
             let value = Line::parse(value)?;
             if !value.is(&attribute.name) {
@@ -238,12 +216,7 @@ fn rename(dn: String, lines: &[&str], expand: &Expand<'_>) -> Result<Change, &'s
             _ => return Err("modrdn has only newrdn:, deleteoldrdn: and newsuperior:"),
         }
     }
-    Ok(Change::Rename {
-        dn,
-        first: first.ok_or("newrdn: is missing")?,
-        forget_old,
-        parent,
-    })
+    Ok(Change::Rename { dn, first: first.ok_or("newrdn: is missing")?, forget_old, parent })
 }
 
 #[cfg(test)]
@@ -294,14 +267,8 @@ mod tests {
             dn: CN={{.Username}},DC=x\r\nchangetype: delete\r\n";
         let dn = "CN=v_1,DC=x".to_owned();
         let password = attribute("unicodePwd", &[b"\"\0a\0b\0\"\0"]);
-        let edits = vec![
-            (Edit::Replace, password),
-            (Edit::Delete, attribute("mail", &[])),
-        ];
-        let modify = Change::Modify {
-            dn: dn.clone(),
-            edits,
-        };
+        let edits = vec![(Edit::Replace, password), (Edit::Delete, attribute("mail", &[]))];
+        let modify = Change::Modify { dn: dn.clone(), edits };
         assert!(parse(text) == Ok(vec![modify, Change::Delete { dn }]));
     }
 
@@ -311,19 +278,13 @@ mod tests {
             ("cn: a", "the first line"),
             ("dn: cn=a", "needs attributes"),
             ("dn: cn=a\nfile:< file:///etc/passwd", "other places"),
-            (
-                "dn: cn=a\nchangetype: modify\nadd: a\nb: c",
-                "is a line - missing",
-            ),
+            ("dn: cn=a\nchangetype: modify\nadd: a\nb: c", "is a line - missing"),
             ("dn: cn=a\nchangetype: delete\ncn: a", "no lines after"),
             ("dn: cn=a\ncn:: x", "base 64"),
             ("dn: cn={{.Secret}}\ncn: a", "unknown field"),
         ] {
             let error = parse(text).err().unwrap();
-            assert!(
-                error.starts_with("change 1: ") && error.contains(expected),
-                "{error}"
-            );
+            assert!(error.starts_with("change 1: ") && error.contains(expected), "{error}");
         }
         let base64 = BASE64.encode(b"dn: cn=a\nchangetype: delete");
         assert_eq!(decode(&base64), "dn: cn=a\nchangetype: delete");
@@ -337,9 +298,7 @@ mod tests {
         assert!(parse(&format!("dn: cn=a\n{line}")).is_ok());
         let error = parse(&format!("dn: cn=a\n{}", line.repeat(3)));
         assert!(error.err().unwrap().contains("256 KiB"));
-        let many: String = (0..=ATTRIBUTES_MAX)
-            .map(|at| format!("a{at}: b\n"))
-            .collect();
+        let many: String = (0..=ATTRIBUTES_MAX).map(|at| format!("a{at}: b\n")).collect();
         let error = parse(&format!("dn: cn=a\n{many}"));
         assert!(error.err().unwrap().contains("1024 different attributes"));
     }

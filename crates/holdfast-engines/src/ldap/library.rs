@@ -35,14 +35,8 @@ pub(super) const FIELDS: [Field; 5] = [
         "service_account_names",
         "Names of the accounts. They must exist, and belong to no other set.",
     ),
-    duration(
-        "ttl",
-        "TTL of a check-out; 24 hours by default, 0 for the mount's.",
-    ),
-    duration(
-        "max_ttl",
-        "Maximum TTL of a check-out; 24 hours by default, 0 for the mount's.",
-    ),
+    duration("ttl", "TTL of a check-out; 24 hours by default, 0 for the mount's."),
+    duration("max_ttl", "Maximum TTL of a check-out; 24 hours by default, 0 for the mount's."),
     flag(
         "disable_check_in_enforcement",
         "Allow clients to check in accounts that others have checked out.",
@@ -137,11 +131,7 @@ impl Account {
 }
 
 pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Arc<Set>, Refusal> {
-    Set::ALL.require(
-        ctx,
-        name,
-        &format!("unknown library set: {name:?} doesn't exist"),
-    )
+    Set::ALL.require(ctx, name, &format!("unknown library set: {name:?} doesn't exist"))
 }
 
 /// A name as directories compare it: without regard to case and to repeated spaces.
@@ -202,9 +192,7 @@ impl Named for Set {
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let name = call.param("name");
         let known = writable(ctx, call)?;
-        let before = known
-            .as_ref()
-            .map_or_else(Vec::new, |set| set.accounts.clone());
+        let before = known.as_ref().map_or_else(Vec::new, |set| set.accounts.clone());
         let set = updated(known.as_deref(), call)?;
         let config = config::load(ctx)?;
         let has = |names: &[String], name: &str| names.iter().any(|other| is_same(other, name));
@@ -223,9 +211,7 @@ impl Named for Set {
         }
         let errors = set_first_passwords(ctx, &config, &set.accounts)?;
         let warn = |reply: Reply, why| {
-            reply.warn(format!(
-                "an account is not available yet, will be retried: {why}"
-            ))
+            reply.warn(format!("an account is not available yet, will be retried: {why}"))
         };
         Ok(errors.into_iter().fold(Reply::none(), warn))
     }
@@ -327,10 +313,7 @@ fn add(
     }
     check_unused(ctx, names)?;
     let entries = names.iter().cloned().map(Entry::Name).collect();
-    ctx.lookup(&Find {
-        config: Arc::clone(config),
-        accounts: entries,
-    })?;
+    ctx.lookup(&Find { config: Arc::clone(config), accounts: entries })?;
     for name in names {
         let account = Account::new(ctx, config, set)?;
         store_account(ctx, name, &account)?;
@@ -369,10 +352,7 @@ pub(super) fn take_back(
     let results = set_passwords(ctx, config, passwords.collect())?;
     let mut errors = Vec::new();
     for ((name, mut account), failure) in returned.into_iter().zip(&*results) {
-        if let Some(Failure {
-            why, is_refused, ..
-        }) = failure
-        {
+        if let Some(Failure { why, is_refused, .. }) = failure {
             errors.push(why.clone());
             if *is_refused {
                 account.choose_again(ctx, config)?;

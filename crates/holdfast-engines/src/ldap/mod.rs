@@ -36,12 +36,7 @@ pub(crate) static LDAP: Kind = Kind::new(
     "Dynamic credentials, static roles and service account check-out for LDAP.",
     &[routes::ROUTES],
 )
-.held(&[
-    config::HELD,
-    config::HELD_KEY,
-    library::HELD,
-    rotation::held::<static_role::StaticRole>,
-])
+.held(&[config::HELD, config::HELD_KEY, library::HELD, rotation::held::<static_role::StaticRole>])
 .topics(&[
     ("config", RecordTopic::Connections),
     ("library-account", RecordTopic::StaticRoles),
@@ -50,11 +45,7 @@ pub(crate) static LDAP: Kind = Kind::new(
     ("static-role-read", RecordTopic::Bookkeeping),
 ])
 .leases(&LEASES)
-.jobs(&[Job {
-    name: JOB,
-    every: Duration::from_secs(24 * 60 * 60),
-    run: JobFn::Confined(run_job),
-}])
+.jobs(&[Job { name: JOB, every: Duration::from_secs(24 * 60 * 60), run: JobFn::Confined(run_job) }])
 .rotations(rotation::list::<static_role::StaticRole>)
 .imports(&[import::IMPORTS]);
 
@@ -63,11 +54,7 @@ const JOB: &str = "rotate";
 /// Delay until the job continues what a request has started.
 const RETRY_MS: u64 = 60 * 1000;
 
-static LEASES: LeaseHandlers = LeaseHandlers {
-    create: Some(create),
-    renew,
-    revoke,
-};
+static LEASES: LeaseHandlers = LeaseHandlers { create: Some(create), renew, revoke };
 
 /// The data of a lease.
 #[derive(Serialize, Deserialize)]
@@ -98,10 +85,7 @@ fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
 /// The job: changes passwords that are due, and continues what was interrupted. Returns the time until the next run.
 fn run_job(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     let retry_ms = ctx.now_ms().saturating_add(RETRY_MS);
-    let unfinished = [
-        config::finish_rotation(ctx).map(|_refused| None),
-        library::finish_sets(ctx),
-    ];
+    let unfinished = [config::finish_rotation(ctx).map(|_refused| None), library::finish_sets(ctx)];
     let mut next_ms = rotation::run_due::<static_role::StaticRole>(ctx)?;
     for result in unfinished {
         let at_ms = match result {

@@ -17,10 +17,7 @@ pub(super) fn writable(call: &Call) -> Result<&str, Refusal> {
 /// The response to LIST: the names directly below the call's path.
 pub(super) fn list<R: Named>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let directory = call.param("name").trim_matches('/');
-    let mut keys = below(
-        directory,
-        R::ALL.names(ctx, ScanGuard::PointInTime)?.into_iter(),
-    );
+    let mut keys = below(directory, R::ALL.names(ctx, ScanGuard::PointInTime)?.into_iter());
     keys.sort_unstable();
     keys.dedup();
     Reply::keys(listing::page(call, keys))
@@ -46,10 +43,7 @@ mod tests {
     #[test]
     fn names_are_listed_like_directories() {
         let all = ["a", "team/b", "team/x/c", "teams"].map(str::to_owned);
-        assert_eq!(
-            below("", all.clone().into_iter()),
-            ["a", "team/", "team/", "teams"]
-        );
+        assert_eq!(below("", all.clone().into_iter()), ["a", "team/", "team/", "teams"]);
         assert_eq!(below("team", all.into_iter()), ["b", "x/"]);
     }
 }

@@ -100,9 +100,7 @@ impl Named for Role {
         input::seconds(fields, "default_ttl", &mut role.ttl_s);
         input::seconds(fields, "max_ttl", &mut role.max_ttl_s);
         let mut reply = Reply::none();
-        reply
-            .warnings
-            .extend(incomplete::check_template(ctx, role.template())?);
+        reply.warnings.extend(incomplete::check_template(ctx, role.template())?);
         role.check()?;
         if [&role.creation, &role.deletion, &role.rollback]
             .iter()
@@ -129,11 +127,7 @@ impl Role {
             }
             // Random values follow from the password, so another one shows where they are used.
             let again = example("v_first", field, ldif, password.map(|_| "another"))?;
-            if changes
-                .iter()
-                .zip(&again)
-                .any(|(first, second)| first.dn() != second.dn())
-            {
+            if changes.iter().zip(&again).any(|(first, second)| first.dn() != second.dn()) {
                 let text = "must not have random, uuid or the password in a dn, which deletion_ldif could not repeat; unlike Vault, Holdfast refuses this: use {{.Username}} there";
                 return Err(Refusal::field(field, text));
             }
@@ -173,12 +167,7 @@ fn example(
         deletion: String::new(),
         rollback: String::new(),
     };
-    let values = Values {
-        account: &account,
-        lease_path: "",
-        issued_ms: 0,
-        expires_ms: 0,
-    };
+    let values = Values { account: &account, lease_path: "", issued_ms: 0, expires_ms: 0 };
     values.changes(field, ldif, password)
 }
 
@@ -192,18 +181,14 @@ struct Values<'a> {
 
 impl<'a> Values<'a> {
     fn new(account: &'a Account, lease: &'a Lease, issued: Date) -> Self {
-        let expires_ms = lease
-            .issued_ms
-            .saturating_add(lease.ttl_s.saturating_mul(1000));
+        let expires_ms = lease.issued_ms.saturating_add(lease.ttl_s.saturating_mul(1000));
         Self {
             account,
             lease_path: &lease.path,
             issued_ms: issued.unix_ms(),
-            expires_ms: issued.unix_ms().saturating_add(
-                expires_ms
-                    .min(lease.last_ms)
-                    .saturating_sub(lease.issued_ms),
-            ),
+            expires_ms: issued
+                .unix_ms()
+                .saturating_add(expires_ms.min(lease.last_ms).saturating_sub(lease.issued_ms)),
         }
     }
 
@@ -287,10 +272,7 @@ pub(super) fn create(
     let role = Role::ALL.load(ctx, &account.role)?.ok_or(Refusal::Denied)?;
     let values = Values::new(account, lease, ctx.txn.checked_date(lease.issued_ms)?);
     let changes = values.changes("creation_ldif", &role.creation, Some(&lease.secret))?;
-    let mut names: Vec<String> = changes
-        .iter()
-        .map(|change| change.dn().to_owned())
-        .collect();
+    let mut names: Vec<String> = changes.iter().map(|change| change.dn().to_owned()).collect();
     names.dedup();
     let config = config::load(ctx)?;
     directory::apply(ctx, &config, changes, false)?;
@@ -310,9 +292,7 @@ pub(super) fn revoke(
     let role = Role::ALL.load(ctx, &account.role)?;
     let texts = role
         .as_ref()
-        .map_or((&account.deletion, &account.rollback), |role| {
-            (&role.deletion, &role.rollback)
-        });
+        .map_or((&account.deletion, &account.rollback), |role| (&role.deletion, &role.rollback));
     let values = Values::new(account, lease, ctx.txn.date(lease.issued_ms));
     let mut changes = Vec::new();
     if matches!(lease.state, LeaseState::Pending | LeaseState::Repeating) {

@@ -9,11 +9,8 @@ use crate::support::named::{self, Named};
 use holdfast_contract::{Field, FieldKind, Method, Route};
 
 const OF_ROLE: &str = "The role names the account.";
-static ROTATE_FIELDS: [Field; 3] = [
-    ROLE,
-    inert("dn", FieldKind::Text, OF_ROLE),
-    inert("username", FieldKind::Text, OF_ROLE),
-];
+static ROTATE_FIELDS: [Field; 3] =
+    [ROLE, inert("dn", FieldKind::Text, OF_ROLE), inert("username", FieldKind::Text, OF_ROLE)];
 static SET: [Field; 1] = [in_path("name", "Name of the set.")];
 const PAGE: [Field; 2] = [AFTER, LIMIT];
 
@@ -39,11 +36,7 @@ pub(super) static ROUTES: &[Route] = &[
         "config",
         "The LDAP connection and its bind account.",
         config::FIELDS,
-        &[
-            Method::read(config::read),
-            Method::write(config::write),
-            Method::delete(config::delete),
-        ],
+        &[Method::read(config::read), Method::write(config::write), Method::delete(config::delete)],
     )
     .merges()
     .exists(|ctx, _| config::CONFIG.exists(ctx)),

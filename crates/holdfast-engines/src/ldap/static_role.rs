@@ -44,10 +44,7 @@ pub(super) struct StaticRole {
 impl Stored for StaticRole {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::LDAP_ENGINE_OPTIONS,
-            members: &["skipped_import"],
-        },
+        Appended { format: FormatGate::LDAP_ENGINE_OPTIONS, members: &["skipped_import"] },
         Appended {
             format: FormatGate::LDAP_LAST_PASSWORD,
             members: &["last_password", "replaced"],
@@ -117,16 +114,11 @@ impl StaticRole {
 
     /// Whether the role rotates the password of an account with this name.
     pub(super) fn uses(&self, name: &str) -> bool {
-        self.accounts()
-            .names()
-            .any(|own| library::is_same(own, name))
+        self.accounts().names().any(|own| library::is_same(own, name))
     }
 
     fn accounts(&self) -> Accounts<'_> {
-        Accounts {
-            username: &self.username,
-            alternate: &self.alternate_username,
-        }
+        Accounts { username: &self.username, alternate: &self.alternate_username }
     }
 
     /// Refuses an account whose password the engine changes in another way.
@@ -220,11 +212,7 @@ impl Static for StaticRole {
             data.remove("dn");
         }
         let is_current = *credential == self.rotation.current;
-        let last = if is_current {
-            &self.last_password
-        } else {
-            &self.replaced
-        };
+        let last = if is_current { &self.last_password } else { &self.replaced };
         data.insert("last_password".to_owned(), last.as_str().into());
         self.rotation.show_password(ctx, credential, &mut data);
         data

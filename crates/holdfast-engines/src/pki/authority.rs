@@ -58,10 +58,7 @@ pub(super) struct Authority {
 impl Stored for Authority {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::PKI_NAME_CONSTRAINT_CHECKS,
-            members: &["unconstrained"],
-        },
+        Appended { format: FormatGate::PKI_NAME_CONSTRAINT_CHECKS, members: &["unconstrained"] },
         Appended {
             format: FormatGate::PKI_ISSUER_RECORDS,
             members: &["issuer_records", "key_records"],
@@ -100,20 +97,12 @@ fn undone_among(then: &[Issuer], now: &[Issuer]) -> Option<Undone> {
     let mut undone = Vec::new();
     for old in then {
         let new = now.iter().find(|new| new.id == old.id);
-        let named = if old.name.is_empty() {
-            &old.id
-        } else {
-            &old.name
-        };
+        let named = if old.name.is_empty() { &old.id } else { &old.name };
         if old.revoked_ms == 0 && new.is_some_and(|new| new.revoked_ms > 0) {
             let name = format!("{} (the CA {named})", serial_of(&old.parsed().ok()?));
             undone.push((RecordTopic::Revocations, RestoreEffect::Discarded, name));
         } else if !old.key.is_empty() && old.may(ISSUE) && !new.is_some_and(|new| new.may(ISSUE)) {
-            undone.push((
-                RecordTopic::Keys,
-                RestoreEffect::Revived,
-                format!("the CA {named}"),
-            ));
+            undone.push((RecordTopic::Keys, RestoreEffect::Revived, format!("the CA {named}")));
         }
     }
     Some(undone)
@@ -190,9 +179,7 @@ impl Default for IssuerSettings {
         Self {
             leaf_not_after_behavior: "err".to_owned(),
             manual_chain: Vec::new(),
-            usage: [READ, ISSUE, SIGN_CRL, SIGN_OCSP]
-                .map(str::to_owned)
-                .to_vec(),
+            usage: [READ, ISSUE, SIGN_CRL, SIGN_OCSP].map(str::to_owned).to_vec(),
             revocation_signature_algorithm: String::new(),
             issuing_certificates: Vec::new(),
             crl_distribution_points: Vec::new(),
@@ -222,11 +209,7 @@ impl IssuerSettings {
             return Err(Refusal::field("leaf_not_after_behavior", text));
         }
         let known = [READ, ISSUE, SIGN_CRL, SIGN_OCSP];
-        if !self
-            .usage
-            .iter()
-            .all(|usage| known.contains(&usage.as_str()))
-        {
+        if !self.usage.iter().all(|usage| known.contains(&usage.as_str())) {
             let text =
                 "must contain only read-only, issuing-certificates, crl-signing and ocsp-signing";
             return Err(Refusal::field("usage", text));
@@ -393,10 +376,7 @@ fn check_name(field: &str, name: &str, taken: bool) -> Result<(), Refusal> {
         let text = "must have at most 128 letters, digits, `_`, `-` and `.`, and not be `default`";
         Err(Refusal::field(field, text))
     } else if taken {
-        let what = format!(
-            "is already used ({} already in use)",
-            field.replace('_', " ")
-        );
+        let what = format!("is already used ({} already in use)", field.replace('_', " "));
         Err(Refusal::field(field, &what))
     } else {
         Ok(())
@@ -407,10 +387,7 @@ fn check_name(field: &str, name: &str, taken: bool) -> Result<(), Refusal> {
 pub(super) fn is_issued_by(child: &Certificate, signed: &Signed, issuer: &Certificate) -> bool {
     let key = issuer.tbs_certificate();
     let given = child.tbs_certificate();
-    let id = given
-        .get_extension::<AuthorityKeyIdentifier>()
-        .ok()
-        .flatten();
+    let id = given.get_extension::<AuthorityKeyIdentifier>().ok().flatten();
     let id = id.and_then(|(_, id)| id.key_identifier);
     given.issuer() == key.subject()
         && id.is_none_or(|id| id.as_bytes() == own_key_id(issuer))
@@ -462,14 +439,8 @@ impl Ca {
         let authority = catalog::load(ctx)?;
         let unknown = || {
             let is_default = matches!(reference, "" | "default");
-            let cause = if is_default {
-                NO_DEFAULT_ISSUER
-            } else {
-                UNKNOWN_ISSUER
-            };
-            Refusal::Invalid(format!(
-                "the issuer does not exist; create or import one ({cause})"
-            ))
+            let cause = if is_default { NO_DEFAULT_ISSUER } else { UNKNOWN_ISSUER };
+            Refusal::Invalid(format!("the issuer does not exist; create or import one ({cause})"))
         };
         let issuer = authority.issuer(ctx, reference)?.ok_or_else(unknown)?;
         if !issuer.may(usage) {

@@ -26,10 +26,7 @@ pub(super) fn ca_extensions(
     csr: Option<&Csr>,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<Extension>, Refusal> {
-    let basic = BasicConstraints {
-        ca: true,
-        path_len_constraint: path_length(fields, above)?,
-    };
+    let basic = BasicConstraints { ca: true, path_len_constraint: path_length(fields, above)? };
     let mut usages = key_usages(fields, warnings)?;
     let mut constraints = Vec::from_iter(name_constraints(fields, warnings)?);
     if let Some(csr) = csr {
@@ -39,20 +36,14 @@ pub(super) fn ca_extensions(
                 continue;
             }
             // A certificate has each extension once, and neither restriction may be dropped.
-            if constraints
-                .iter()
-                .any(|other| other.extn_id == requested.extn_id)
-            {
+            if constraints.iter().any(|other| other.extn_id == requested.extn_id) {
                 let what = "has constraints of its own; leave out the permitted_ and excluded_ fields, or use_csr_values";
                 return Err(Refusal::field("csr", what));
             }
             constraints.push(requested.clone());
         }
     }
-    let mut extensions = vec![
-        extension(true, &basic)?,
-        extension(true, &KeyUsage(usages))?,
-    ];
+    let mut extensions = vec![extension(true, &basic)?, extension(true, &KeyUsage(usages))?];
     extensions.extend(constraints);
     extensions.extend(subject_key_id(fields)?);
     Ok(extensions)
@@ -65,17 +56,13 @@ fn path_length(fields: &Fields, above: Option<u8>) -> Result<Option<u8>, Refusal
             "must be -1 or 0 to 255, and less than that of the issuer",
         )
     };
-    let given = fields
-        .integer("max_path_length")
-        .filter(|length| *length != -1);
+    let given = fields.integer("max_path_length").filter(|length| *length != -1);
     let given = given.map(u8::try_from).transpose().map_err(|_| wrong())?;
     let last = || {
         let what = "the signing certificate has a max path length of zero, and cannot issue further CA certificates";
         Refusal::field("max_path_length", what)
     };
-    let limit = above
-        .map(|above| above.checked_sub(1).ok_or_else(last))
-        .transpose()?;
+    let limit = above.map(|above| above.checked_sub(1).ok_or_else(last)).transpose()?;
     match (given, limit) {
         (Some(given), Some(limit)) if given > limit => Err(wrong()),
         (given, limit) => Ok(given.or(limit)),
@@ -103,10 +90,7 @@ fn subject_key_id(fields: &Fields) -> Result<Option<Extension>, Refusal> {
         .ok()
         .filter(|id| id.len() <= SKID_BYTES_MAX)
         .ok_or_else(|| {
-            Refusal::field(
-                "skid",
-                "must be at most 64 bytes in hexadecimal, such as 1f:02",
-            )
+            Refusal::field("skid", "must be at most 64 bytes in hexadecimal, such as 1f:02")
         })?;
     extension(false, &SubjectKeyIdentifier(encoded(OctetString::new(id))?)).map(Some)
 }

@@ -276,10 +276,10 @@ impl Authority {
             return Ok(None);
         }
         Ok(ISSUERS.load(ctx, id)?.and_then(|stored| {
-            stored.issuer.clone().map(|issuer| Issuer {
-                is_unconstrained: stored.is_unconstrained,
-                ..issuer
-            })
+            stored
+                .issuer
+                .clone()
+                .map(|issuer| Issuer { is_unconstrained: stored.is_unconstrained, ..issuer })
         }))
     }
 
@@ -391,9 +391,7 @@ impl Authority {
         let inline = self.issuers.iter().filter(|_| cursor.is_empty());
         let mut ids: Vec<String> = inline.map(|issuer| issuer.id.clone()).collect();
         let (below, guard) = (folder(ctx, CERTIFICATE), ctx.root().with("authority"));
-        let page = ctx
-            .txn
-            .read_below::<Posting>(&below, cursor, limit, ScanGuard::Row(&guard))?;
+        let page = ctx.txn.read_below::<Posting>(&below, cursor, limit, ScanGuard::Row(&guard))?;
         if page.len() < limit {
             cursor.clear();
         }
@@ -418,9 +416,7 @@ impl Authority {
             return Ok(Vec::new());
         }
         let below = folder(ctx, SIGNER);
-        let paths = ctx
-            .txn
-            .next_below(&below, cursor, limit, ScanGuard::PointInTime)?;
+        let paths = ctx.txn.next_below(&below, cursor, limit, ScanGuard::PointInTime)?;
         Ok(paths.into_iter().flatten().collect())
     }
 
@@ -439,12 +435,7 @@ impl Authority {
         } else {
             self.issuer_records += usize::from(old.is_none());
             let terms = old.as_ref().map(Issuer::terms).transpose()?;
-            reindex(
-                ctx,
-                &issuer.id,
-                &terms.unwrap_or_default(),
-                &issuer.terms()?,
-            )?;
+            reindex(ctx, &issuer.id, &terms.unwrap_or_default(), &issuer.terms()?)?;
             let stored = StoredIssuer {
                 issuer: Some(issuer.clone()),
                 is_unconstrained: issuer.is_unconstrained,
@@ -452,8 +443,7 @@ impl Authority {
             return ISSUERS.store(ctx, &issuer.id, &stored);
         }
         self.unconstrained.retain(|id| *id != issuer.id);
-        self.unconstrained
-            .extend(issuer.is_unconstrained.then(|| issuer.id.clone()));
+        self.unconstrained.extend(issuer.is_unconstrained.then(|| issuer.id.clone()));
         Ok(())
     }
 

@@ -64,9 +64,7 @@ pub(super) fn moment(field: &str, text: &str) -> Result<u64, Refusal> {
     let parsed = OffsetDateTime::parse(text, &Rfc3339).ok();
     let seconds = parsed.and_then(|moment| u64::try_from(moment.unix_timestamp()).ok());
     let what = "must be a time such as 2030-01-01T00:00:00Z";
-    seconds
-        .filter(|seconds| *seconds <= LAST_S)
-        .ok_or_else(|| Refusal::field(field, what))
+    seconds.filter(|seconds| *seconds <= LAST_S).ok_or_else(|| Refusal::field(field, what))
 }
 
 /// The validity of a new certificate.
@@ -83,25 +81,15 @@ impl Validity {
         fields: &Fields,
         role: &Role,
     ) -> Result<Self, Refusal> {
-        let has_end = fields
-            .text("not_after")
-            .is_some_and(|text| !text.is_empty());
+        let has_end = fields.text("not_after").is_some_and(|text| !text.is_empty());
         if fields.seconds("ttl").unwrap_or(0) > 0 && (has_end || !role.not_after.is_empty()) {
             let text = "Either ttl or not_after should be provided. Both should not be provided in the same request; the role's not_after counts too";
             return Err(Refusal::Invalid(text.to_owned()));
         }
         let now_s = request_ms(ctx)? / 1000;
         let mount_max_s = ctx.mount.max_ttl_s();
-        let max_s = if role.max_ttl == 0 {
-            mount_max_s
-        } else {
-            role.max_ttl.min(mount_max_s)
-        };
-        let default_s = if role.ttl == 0 {
-            ctx.mount.default_ttl_s().min(max_s)
-        } else {
-            role.ttl
-        };
+        let max_s = if role.max_ttl == 0 { mount_max_s } else { role.max_ttl.min(mount_max_s) };
+        let default_s = if role.ttl == 0 { ctx.mount.default_ttl_s().min(max_s) } else { role.ttl };
         let wanted_s = fields.duration("ttl").map_or(0, |ttl| ttl.as_secs());
         let fixed = fields.text("not_after").filter(|text| !text.is_empty());
         let mut warning = None;
@@ -166,9 +154,7 @@ impl Validity {
             return self.within(ca);
         }
         if ca.not_after_s() <= self.not_before_s {
-            return Err(Refusal::Invalid(
-                "the issuer has expired; use another one".to_owned(),
-            ));
+            return Err(Refusal::Invalid("the issuer has expired; use another one".to_owned()));
         }
         self.not_after_s = ca.not_after_s();
         let text = "the certificate's notAfter was truncated to that of the issuer; to outlive it, set \
@@ -206,16 +192,10 @@ pub(super) fn certify(
 ) -> Result<Issued, Refusal> {
     let mut extensions = content.extensions;
     if role.basic_constraints_valid_for_non_ca {
-        let constraints = BasicConstraints {
-            ca: false,
-            path_len_constraint: None,
-        };
+        let constraints = BasicConstraints { ca: false, path_len_constraint: None };
         extensions.push(extension(true, &constraints)?);
     }
-    let rsa = RsaOptions {
-        bits: role.signature_bits,
-        pss: role.use_pss,
-    };
+    let rsa = RsaOptions { bits: role.signature_bits, pss: role.use_pss };
     let template = Template {
         serial: new_serial(ctx)?,
         subject: raw_name(&content.subject)?,
@@ -246,9 +226,7 @@ pub(super) fn sign_template(
     if !template.extensions.iter().any(known) {
         template.extensions.push(extension(false, &subject_id)?);
     }
-    template
-        .extensions
-        .push(authority_key_id(own_key_id(&ca.certificate))?);
+    template.extensions.push(authority_key_id(own_key_id(&ca.certificate))?);
     constraints::check(ctx, ca, &template)?;
     if template.subject.value().is_empty() {
         // RFC 5280, section 4.2.1.6: the names are then critical.
@@ -257,18 +235,12 @@ pub(super) fn sign_template(
             extension.critical |= extension.extn_id == names;
         }
     }
-    template
-        .extensions
-        .extend(address_extensions(&config, Some(&ca.issuer))?);
+    template.extensions.extend(address_extensions(&config, Some(&ca.issuer))?);
     let serial = serial_text(template.serial.as_bytes());
     let not_after_s = template.not_after_s;
     let issuer = raw_subject(&ca.issuer.certificate)?;
     let der = Signer::new(&ca.key, rsa)?.certify(ctx, template, &issuer)?;
-    Ok(Issued {
-        der,
-        serial,
-        not_after_s,
-    })
+    Ok(Issued { der, serial, not_after_s })
 }
 
 /// A random serial number of 158 bits. A request issues at most one certificate.
@@ -284,10 +256,7 @@ pub(super) fn new_serial(ctx: &mut Context<'_>) -> Result<SerialNumber, Refusal>
 }
 
 pub(super) fn store(ctx: &mut Context<'_>, issued: &Issued) -> Result<(), Refusal> {
-    let record = StoredCertificate {
-        der: issued.der.clone(),
-        not_after_s: issued.not_after_s,
-    };
+    let record = StoredCertificate { der: issued.der.clone(), not_after_s: issued.not_after_s };
     CERTIFICATES.store(ctx, &issued.serial, &record)
 }
 
@@ -319,15 +288,9 @@ pub(super) fn shown(
     let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
     put("certificate", certificate.into());
     put("issuing_ca", text(&ca.issuer.certificate).into());
-    put(
-        "ca_chain",
-        chain.iter().map(|der| text(der)).collect::<Vec<_>>().into(),
-    );
+    put("ca_chain", chain.iter().map(|der| text(der)).collect::<Vec<_>>().into());
     put("serial_number", issued.serial.as_str().into());
-    put(
-        "authority_key_id",
-        hex_text(&own_key_id(&ca.certificate)).into(),
-    );
+    put("authority_key_id", hex_text(&own_key_id(&ca.certificate)).into());
     put("expiration", issued.not_after_s.into());
     if let (Some(private), Some(key)) = (private, key) {
         put("private_key", private.as_str().into());

@@ -28,10 +28,7 @@ const CA_ISSUERS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7
 
 /// The addresses that certificates contain.
 pub(super) const URL_FIELDS: [Field; 4] = [
-    list(
-        "issuing_certificates",
-        "AIA URLs of the issuer's certificate.",
-    ),
+    list("issuing_certificates", "AIA URLs of the issuer's certificate."),
     list("crl_distribution_points", "URLs of the CRL."),
     list("delta_crl_distribution_points", "URLs of the delta CRL."),
     list("ocsp_servers", "URLs of OCSP responders."),
@@ -43,22 +40,13 @@ const CRL_FIELDS: &[Field] = &[
     text("expiry", "How long a CRL is valid; `72h` by default."),
     flag("disable", "Publish only empty CRLs."),
     flag("ocsp_disable", "Refuse OCSP requests."),
-    text(
-        "ocsp_expiry",
-        "How long clients may keep an OCSP response; `12h` by default.",
-    ),
-    flag(
-        "auto_rebuild",
-        "Rebuild CRLs periodically instead of at each revocation.",
-    ),
+    text("ocsp_expiry", "How long clients may keep an OCSP response; `12h` by default."),
+    flag("auto_rebuild", "Rebuild CRLs periodically instead of at each revocation."),
     text(
         "auto_rebuild_grace_period",
         "How long before it expires a CRL is rebuilt; `12h` by default.",
     ),
-    flag(
-        "enable_delta",
-        "Also build delta CRLs. Requires `auto_rebuild`.",
-    ),
+    flag("enable_delta", "Also build delta CRLs. Requires `auto_rebuild`."),
     text(
         "delta_rebuild_interval",
         "Time between delta CRLs; `15m` by default. Shorter times than a minute count as a minute.",
@@ -69,11 +57,7 @@ const CRL_FIELDS: &[Field] = &[
     ),
     refused("cross_cluster_revocation", FieldKind::Boolean, ONE_CLUSTER),
     refused("unified_crl", FieldKind::Boolean, ONE_CLUSTER),
-    refused(
-        "unified_crl_on_existing_paths",
-        FieldKind::Boolean,
-        ONE_CLUSTER,
-    ),
+    refused("unified_crl_on_existing_paths", FieldKind::Boolean, ONE_CLUSTER),
 ];
 
 pub(super) static ROUTES: &[Route] = &[
@@ -127,10 +111,8 @@ pub(super) struct Config {
 
 impl Stored for Config {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::PKI_CRL_ENTRY_LIMIT,
-        members: &["max_crl_entries"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::PKI_CRL_ENTRY_LIMIT, members: &["max_crl_entries"] }];
 }
 
 const CONFIG: Singleton<Config> = Singleton::new("config");
@@ -204,16 +186,8 @@ impl CrlConfig {
         let durations = [
             ("expiry", &self.expiry, 10),
             ("ocsp_expiry", &self.ocsp_expiry, 0),
-            (
-                "auto_rebuild_grace_period",
-                &self.auto_rebuild_grace_period,
-                0,
-            ),
-            (
-                "delta_rebuild_interval",
-                &self.delta_rebuild_interval,
-                delta_s,
-            ),
+            ("auto_rebuild_grace_period", &self.auto_rebuild_grace_period, 0),
+            ("delta_rebuild_interval", &self.delta_rebuild_interval, delta_s),
         ];
         for (name, text, least_s) in durations {
             let duration = parse_duration(text).ok();
@@ -274,10 +248,9 @@ fn read_cluster(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn write_cluster(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = (*load(ctx)?).clone();
     config.cluster = updated(&config.cluster, &call.fields)?;
-    for (name, address) in [
-        ("path", &mut config.cluster.path),
-        ("aia_path", &mut config.cluster.aia_path),
-    ] {
+    for (name, address) in
+        [("path", &mut config.cluster.path), ("aia_path", &mut config.cluster.aia_path)]
+    {
         if !address.is_empty() && !is_url(address) {
             return Err(Refusal::field(name, "must be a URL"));
         }
@@ -312,9 +285,8 @@ fn write_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut reply = config.shown_crl()?;
     reply.warnings = warnings;
     if config.max_crl_entries.is_some() && config.crl_entries_max() == REVOKED_MAX {
-        reply = reply.warn(format!(
-            "max_crl_entries: a CRL never has more than {REVOKED_MAX} entries"
-        ));
+        reply =
+            reply.warn(format!("max_crl_entries: a CRL never has more than {REVOKED_MAX} entries"));
     }
     Ok(reply)
 }
@@ -331,10 +303,7 @@ impl Urls {
         [
             ("issuing_certificates", &self.issuing_certificates),
             ("crl_distribution_points", &self.crl_distribution_points),
-            (
-                "delta_crl_distribution_points",
-                &self.delta_crl_distribution_points,
-            ),
+            ("delta_crl_distribution_points", &self.delta_crl_distribution_points),
             ("ocsp_servers", &self.ocsp_servers),
         ]
     }
@@ -363,10 +332,7 @@ impl Urls {
         let values = [
             ("{{issuer_id}}", issuer),
             ("{{cluster_path}}", cluster.path.trim_end_matches('/')),
-            (
-                "{{cluster_aia_path}}",
-                cluster.aia_path.trim_end_matches('/'),
-            ),
+            ("{{cluster_aia_path}}", cluster.aia_path.trim_end_matches('/')),
         ];
         let mut left = FILLED_BYTES_MAX;
         for list in [
@@ -413,8 +379,7 @@ fn points(addresses: &[String]) -> Result<Vec<DistributionPoint>, Refusal> {
 /// An issuer's own addresses replace those of the mount.
 fn urls_of(config: &Config, issuer: Option<&Issuer>) -> Urls {
     let own = issuer.map(|issuer| issuer.settings.urls());
-    own.filter(|urls| !urls.is_empty())
-        .unwrap_or_else(|| config.urls.clone())
+    own.filter(|urls| !urls.is_empty()).unwrap_or_else(|| config.urls.clone())
 }
 
 /// The extension with which a complete CRL points to its delta CRLs, if they have addresses (RFC 5280, section 5.2.6).
@@ -450,15 +415,10 @@ pub(super) fn address_extensions(
     urls.fill(&config.cluster, issuer.map_or("", |issuer| &issuer.id))?;
     let mut extensions = Vec::new();
     let mut access = Vec::new();
-    for (method, list) in [
-        (OCSP, &urls.ocsp_servers),
-        (CA_ISSUERS, &urls.issuing_certificates),
-    ] {
+    for (method, list) in [(OCSP, &urls.ocsp_servers), (CA_ISSUERS, &urls.issuing_certificates)] {
         for address in list {
-            access.push(AccessDescription {
-                access_method: method,
-                access_location: name(address)?,
-            });
+            access
+                .push(AccessDescription { access_method: method, access_location: name(address)? });
         }
     }
     if !access.is_empty() {

@@ -23,41 +23,23 @@ use x509_cert::name::Name;
 
 /// In the order of [`FORMS`].
 pub(super) const PERMITTED: [Field; 4] = [
-    list(
-        "permitted_dns_domains",
-        "DNS domains for which the CA may issue certificates.",
-    ),
-    list(
-        "permitted_ip_ranges",
-        "CIDR ranges for which the CA may issue certificates.",
-    ),
+    list("permitted_dns_domains", "DNS domains for which the CA may issue certificates."),
+    list("permitted_ip_ranges", "CIDR ranges for which the CA may issue certificates."),
     list(
         "permitted_email_addresses",
         "Email addresses or domains for which the CA may issue certificates.",
     ),
-    list(
-        "permitted_uri_domains",
-        "Hosts of the URIs for which the CA may issue certificates.",
-    ),
+    list("permitted_uri_domains", "Hosts of the URIs for which the CA may issue certificates."),
 ];
 /// In the order of [`FORMS`].
 pub(super) const EXCLUDED: [Field; 4] = [
-    list(
-        "excluded_dns_domains",
-        "DNS domains for which the CA must not issue certificates.",
-    ),
-    list(
-        "excluded_ip_ranges",
-        "CIDR ranges for which the CA must not issue certificates.",
-    ),
+    list("excluded_dns_domains", "DNS domains for which the CA must not issue certificates."),
+    list("excluded_ip_ranges", "CIDR ranges for which the CA must not issue certificates."),
     list(
         "excluded_email_addresses",
         "Email addresses or domains for which the CA must not issue certificates.",
     ),
-    list(
-        "excluded_uri_domains",
-        "Hosts of the URIs for which the CA must not issue certificates.",
-    ),
+    list("excluded_uri_domains", "Hosts of the URIs for which the CA must not issue certificates."),
 ];
 
 pub(super) const DISABLE_CHECKS: Field = flag(
@@ -71,16 +53,10 @@ type Parse = fn(&str) -> Option<GeneralName>;
 
 /// The parser of each type of name, and what it expects.
 const FORMS: [(Parse, &str); 4] = [
-    (
-        dns_name,
-        "a domain such as example.com, or .example.com for subdomains only",
-    ),
+    (dns_name, "a domain such as example.com, or .example.com for subdomains only"),
     (ip_range, "a CIDR range such as 10.0.0.0/8"),
     (mailbox, "an email address, or a domain such as example.com"),
-    (
-        uri_host,
-        "a host such as example.com, or .example.com for subdomains, without a scheme",
-    ),
+    (uri_host, "a host such as example.com, or .example.com for subdomains, without a scheme"),
 ];
 
 /// The extension that the fields describe; `None` if they are all empty.
@@ -90,19 +66,13 @@ pub(super) fn name_constraints(
 ) -> Result<Option<Extension>, Refusal> {
     // Verifiers take `*` literally, so such an entry would exclude nothing.
     for field in EXCLUDED {
-        if texts(fields, field.name)?
-            .iter()
-            .any(|text| text.contains('*'))
-        {
+        if texts(fields, field.name)?.iter().any(|text| text.contains('*')) {
             let what = "must not contain wildcards; write .example.com for all subdomains";
             return Err(Refusal::field(field.name, what));
         }
     }
     for field in [PERMITTED[3], EXCLUDED[3]] {
-        if texts(fields, field.name)?
-            .iter()
-            .any(|text| text.contains("://"))
-        {
+        if texts(fields, field.name)?.iter().any(|text| text.contains("://")) {
             warnings.push(format!("{}: an entry with a scheme matches no URI; write only the host, such as example.com", field.name));
         }
     }
@@ -134,19 +104,13 @@ fn subtrees(fields: &Fields, lists: &[Field; 4]) -> Result<Option<Vec<GeneralSub
 
 /// A domain in its ASCII form. A leading dot stands for its subdomains.
 fn domain(text: &str) -> Option<Ia5String> {
-    let (dot, name) = text
-        .strip_prefix('.')
-        .map_or(("", text), |name| (".", name));
+    let (dot, name) = text.strip_prefix('.').map_or(("", text), |name| (".", name));
     Ia5String::new(&format!("{dot}{}", as_written(name, host(name, false)?))).ok()
 }
 
 /// The empty name matches every domain.
 fn dns_name(text: &str) -> Option<GeneralName> {
-    let name = if text.is_empty() {
-        Ia5String::new("").ok()
-    } else {
-        domain(text)
-    };
+    let name = if text.is_empty() { Ia5String::new("").ok() } else { domain(text) };
     name.map(GeneralName::DnsName)
 }
 
@@ -155,9 +119,7 @@ fn ip_range(text: &str) -> Option<GeneralName> {
         IpNet::V4(range) => [range.network().octets(), range.netmask().octets()].concat(),
         IpNet::V6(range) => [range.network().octets(), range.netmask().octets()].concat(),
     };
-    OctetString::new(address_and_mask)
-        .ok()
-        .map(GeneralName::IpAddress)
+    OctetString::new(address_and_mask).ok().map(GeneralName::IpAddress)
 }
 
 fn mailbox(text: &str) -> Option<GeneralName> {
@@ -171,11 +133,7 @@ fn mailbox(text: &str) -> Option<GeneralName> {
 
 /// Whole URLs are accepted as in Vault, although they match no host.
 fn uri_host(text: &str) -> Option<GeneralName> {
-    let name = if text.contains("://") {
-        Ia5String::new(text).ok()
-    } else {
-        domain(text)
-    };
+    let name = if text.contains("://") { Ia5String::new(text).ok() } else { domain(text) };
     name.map(GeneralName::UniformResourceIdentifier)
 }
 
@@ -187,9 +145,7 @@ pub(super) fn check(ctx: &Context<'_>, ca: &Ca, template: &Template) -> Result<(
     }
     let chain: Vec<&Certificate> = std::iter::once(&ca.certificate).chain(&above).collect();
     // Before format 4, an operator could not switch the check off.
-    if chain
-        .iter()
-        .all(|issuer| matches!(constraints_of(issuer), Ok(None)))
+    if chain.iter().all(|issuer| matches!(constraints_of(issuer), Ok(None)))
         || ca.issuer.is_unconstrained
         || !ctx.txn.supports(FormatGate::PKI_NAME_CONSTRAINT_CHECKS)?
     {
@@ -209,26 +165,16 @@ pub(super) fn check(ctx: &Context<'_>, ca: &Ca, template: &Template) -> Result<(
 
 /// The SANs, and the names in the subject that verifiers use like them.
 fn constrained_names(template: &Template) -> Result<Vec<GeneralName>, Refusal> {
-    let mut names = alternative_names(&template.extensions)?
-        .map(|names| names.0)
-        .unwrap_or_default();
-    let own = encoded(
-        template
-            .subject
-            .to_der()
-            .and_then(|der| Name::from_der(&der)),
-    )?;
+    let mut names =
+        alternative_names(&template.extensions)?.map(|names| names.0).unwrap_or_default();
+    let own = encoded(template.subject.to_der().and_then(|der| Name::from_der(&der)))?;
     let is_ca = template.extensions.iter().any(|extension| {
         extension.extn_id == BasicConstraints::OID
             && BasicConstraints::from_der(extension.extn_value.as_bytes())
                 .is_ok_and(|basic| basic.ca)
     });
     // Without a DNS SAN, clients fall back to the common name (RFC 6125, section 6.4.4).
-    if !is_ca
-        && !names
-            .iter()
-            .any(|name| matches!(name, GeneralName::DnsName(_)))
-    {
+    if !is_ca && !names.iter().any(|name| matches!(name, GeneralName::DnsName(_))) {
         for text in subject::values(&own, subject::COMMON_NAME)? {
             // Beside other SANs, a single word is the name of a user or a service.
             if text.contains('.') || names.is_empty() {
@@ -248,9 +194,7 @@ fn constrained_names(template: &Template) -> Result<Vec<GeneralName>, Refusal> {
 }
 
 fn constraints_of(issuer: &Certificate) -> der::Result<Option<NameConstraints>> {
-    let found = issuer
-        .tbs_certificate()
-        .get_extension::<NameConstraints>()?;
+    let found = issuer.tbs_certificate().get_extension::<NameConstraints>()?;
     Ok(found.map(|(_, constraints)| constraints))
 }
 
@@ -281,16 +225,11 @@ fn allows(constraints: &NameConstraints, name: &GeneralName) -> bool {
     };
     let results = |subtrees: &Option<Vec<GeneralSubtree>>| -> Vec<Option<bool>> {
         let bases = subtrees.iter().flatten().map(|subtree| &subtree.base);
-        bases
-            .filter(has_type)
-            .map(|base| is_within(name, base))
-            .collect()
+        bases.filter(has_type).map(|base| is_within(name, base)).collect()
     };
     let permitted = results(&constraints.permitted_subtrees);
     (permitted.is_empty() || permitted.contains(&Some(true)))
-        && results(&constraints.excluded_subtrees)
-            .iter()
-            .all(|is_within| *is_within == Some(false))
+        && results(&constraints.excluded_subtrees).iter().all(|is_within| *is_within == Some(false))
 }
 
 /// `None` if the name cannot be compared with a subtree of its type, or is only partly within it.
@@ -314,9 +253,7 @@ fn is_within(name: &GeneralName, base: &GeneralName) -> Option<bool> {
         (IpAddress(name), IpAddress(base)) => is_in_range(name.as_bytes(), base.as_bytes()),
         (DirectoryName(name), DirectoryName(base)) => {
             let parts = |name: &Name| -> Vec<String> {
-                name.iter()
-                    .map(|part| part.to_string().to_lowercase())
-                    .collect()
+                name.iter().map(|part| part.to_string().to_lowercase()).collect()
             };
             Some(parts(name).starts_with(&parts(base)))
         }
@@ -367,56 +304,27 @@ mod tests {
         let directory = |text: &str| DirectoryName(text.parse().unwrap());
         for (name, base, is_within) in [
             (DnsName(text("*.A.test")), dns_name("a.test"), Some(true)),
-            (
-                DnsName(text("*.a.test")),
-                dns_name("c.b.a.test"),
-                Some(false),
-            ),
+            (DnsName(text("*.a.test")), dns_name("c.b.a.test"), Some(false)),
             (DnsName(text("*.a.test")), dns_name("b.a.test"), None),
             (DnsName(text("a.test.")), dns_name("a.test"), None),
             (Rfc822Name(text("a.test")), mailbox("a.test"), None),
-            (
-                Uri(text("spiffe://a.test/x")),
-                uri_host("a.test"),
-                Some(true),
-            ),
+            (Uri(text("spiffe://a.test/x")), uri_host("a.test"), Some(true)),
             (Uri(text("urn:a:b")), uri_host("a.test"), None),
             (Uri(text("spiffe://%61.test/")), uri_host("a.test"), None),
             (Uri(text("spiffe://10.0.0.1/")), uri_host("a.test"), None),
             (ip("::1"), ip_range("10.0.0.0/8"), Some(false)),
             (ip("::ffff:10.0.0.1"), ip_range("10.0.0.0/8"), None),
-            (
-                directory("CN=a,O=One"),
-                Some(directory("O=one")),
-                Some(true),
-            ),
-            (
-                directory("CN=a,O=Two"),
-                Some(directory("O=one")),
-                Some(false),
-            ),
+            (directory("CN=a,O=One"), Some(directory("O=one")), Some(true)),
+            (directory("CN=a,O=Two"), Some(directory("O=one")), Some(false)),
         ] {
-            let subtrees = base.map(|base| {
-                vec![GeneralSubtree {
-                    base,
-                    minimum: 0,
-                    maximum: None,
-                }]
-            });
-            let permits = NameConstraints {
-                permitted_subtrees: subtrees.clone(),
-                excluded_subtrees: None,
-            };
-            let excludes = NameConstraints {
-                permitted_subtrees: None,
-                excluded_subtrees: subtrees,
-            };
+            let subtrees =
+                base.map(|base| vec![GeneralSubtree { base, minimum: 0, maximum: None }]);
+            let permits =
+                NameConstraints { permitted_subtrees: subtrees.clone(), excluded_subtrees: None };
+            let excludes =
+                NameConstraints { permitted_subtrees: None, excluded_subtrees: subtrees };
             assert_eq!(allows(&permits, &name), is_within == Some(true), "{name:?}");
-            assert_eq!(
-                allows(&excludes, &name),
-                is_within == Some(false),
-                "{name:?}"
-            );
+            assert_eq!(allows(&excludes, &name), is_within == Some(false), "{name:?}");
         }
     }
 }

@@ -318,13 +318,7 @@ fn is_outdated(ctx: &mut Context<'_>, signer: &str) -> Result<Option<bool>, Refu
 pub(super) fn mark_outdated(ctx: &mut Context<'_>, signer: &str) -> Result<(), Refusal> {
     let name = Kind::Complete.name(ctx, signer);
     if let Some(head) = ctx.txn.load::<Head>(&name)?.filter(|head| head.next_ms > 0) {
-        ctx.txn.store(
-            &name,
-            &Head {
-                next_ms: 0,
-                ..*head
-            },
-        )?;
+        ctx.txn.store(&name, &Head { next_ms: 0, ..*head })?;
     }
     Ok(())
 }
@@ -379,15 +373,9 @@ pub(super) fn try_build(
     };
     let (mut entries, entries_max) = (BTreeMap::new(), config.crl_entries_max());
     // After a jump of time, the list drops nothing unless it would be too long otherwise.
-    let before_jump = ctx
-        .txn
-        .unconfirmed_jump()
-        .map(|jump| ctx.txn.date(jump.from_ms).unix_ms().min(now_ms));
-    for date_ms in before_jump
-        .into_iter()
-        .chain([now_ms])
-        .filter(|_| !config.crl.disable)
-    {
+    let before_jump =
+        ctx.txn.unconfirmed_jump().map(|jump| ctx.txn.date(jump.from_ms).unix_ms().min(now_ms));
+    for date_ms in before_jump.into_iter().chain([now_ms]).filter(|_| !config.crl.disable) {
         if !std::mem::take(&mut entries).is_empty() {
             tracing::warn!(mount = %ctx.mount.id, "crl is full; dropping expired entries although a jump of time is unconfirmed");
         }
@@ -413,8 +401,7 @@ pub(super) fn try_build(
         return Ok(warning);
     }
     let marks = unpublished(ctx, &publisher.signer);
-    ctx.txn
-        .delete_below(&marks, PUBLISHED_AT_ONCE, ScanGuard::Repeated)?;
+    ctx.txn.delete_below(&marks, PUBLISHED_AT_ONCE, ScanGuard::Repeated)?;
     // A verifier that follows a certificate's delta URL must find a list, also without `enable_delta`.
     write(ctx, Kind::Delta, publisher, &BTreeMap::new())
 }
@@ -422,8 +409,7 @@ pub(super) fn try_build(
 /// Lost history can contain lists with higher numbers than the stored one. From then on, numbers follow the cluster's
 /// milliseconds, which pass faster than lists are built.
 fn lowest_number(ctx: &Context<'_>) -> Option<u64> {
-    ctx.history_lost_ms()
-        .filter(|at_ms| at_ms + STAMP_AHEAD_MS_MAX >= ctx.mount.created_ms)
+    ctx.history_lost_ms().filter(|at_ms| at_ms + STAMP_AHEAD_MS_MAX >= ctx.mount.created_ms)
 }
 
 /// Signs and stores a list. Returns a warning if the issuer's hardware security module cannot sign.
@@ -567,9 +553,5 @@ pub(super) fn due(
     let built_ms = ctx.txn.load::<Head>(&name)?.map_or(0, |head| head.built_ms);
     let complete = end_ms <= now_ms + crl.grace_s() * 1000;
     let delta = crl.enable_delta && built_ms + crl.delta_interval_s() * 1000 <= now_ms;
-    Ok((complete || delta).then_some(Due {
-        complete,
-        delta,
-        has_failed,
-    }))
+    Ok((complete || delta).then_some(Due { complete, delta, has_failed }))
 }

@@ -27,15 +27,9 @@ const FIELDS: [Field; 5] = [
         "delta_crl_base_number",
         "Makes it a delta CRL for the complete CRL with this number; -1 (default) for a complete CRL.",
     ),
-    duration(
-        "next_update",
-        "How long the CRL is valid; 72 hours by default.",
-    ),
-    text(
-        "format",
-        "Form of the CRL: `pem` (default), or `der` for base64.",
-    )
-    .one_of(&["pem", "der"]),
+    duration("next_update", "How long the CRL is valid; 72 hours by default."),
+    text("format", "Form of the CRL: `pem` (default), or `der` for base64.")
+        .one_of(&["pem", "der"]),
 ];
 const CRLS: Field = list("crls", "CRLs in PEM that the issuer has signed.");
 const REVOKED: Field = public(
@@ -71,13 +65,7 @@ fn resign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let ca = Ca::load(ctx, call.param("issuer_ref"), SIGN_CRL)?;
     let key = ca.certificate.tbs_certificate().subject_public_key_info();
     let mut entries = Entries::new();
-    for (index, text) in call
-        .fields
-        .texts(CRLS.name)
-        .unwrap_or_default()
-        .iter()
-        .enumerate()
-    {
+    for (index, text) in call.fields.texts(CRLS.name).unwrap_or_default().iter().enumerate() {
         let wrong = |what: &str| Refusal::field(CRLS.name, &format!("CRL index: {index} {what}"));
         let block = pem_block(text, &[PemKind::Crl]).map_err(pem_error(CRLS.name))?;
         let list: CertificateList =
@@ -88,10 +76,7 @@ fn resign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         for entry in list.tbs_cert_list.revoked_certificates.unwrap_or_default() {
             let serial = serial_text(entry.serial_number.as_bytes());
             let at = |entry: &RevokedCert| entry.revocation_date.to_unix_duration();
-            if entries
-                .get(&serial)
-                .is_none_or(|known| at(&entry) < at(known))
-            {
+            if entries.get(&serial).is_none_or(|known| at(&entry) < at(known)) {
                 entries.insert(serial, entry);
             }
         }
@@ -128,18 +113,14 @@ fn entry(item: &Json) -> Result<(String, RevokedCert), &'static str> {
     let no_serial = "serial_number must be an integer, or at most 20 bytes in hexadecimal";
     let serial = match &item["serial_number"] {
         Json::String(text) => serial_from(text),
-        other => other
-            .as_u64()
-            .map(|number| serial_text(&number.to_be_bytes())),
+        other => other.as_u64().map(|number| serial_text(&number.to_be_bytes())),
     };
     let serial = serial.ok_or(no_serial)?;
     let at_s = match &item["revocation_time"] {
         Json::String(text) => text.parse().ok().or_else(|| moment("", text).ok()),
         other => other.as_u64(),
     };
-    let at = at_s
-        .filter(|at_s| *at_s <= LAST_S)
-        .and_then(|at_s| time(at_s).ok());
+    let at = at_s.filter(|at_s| *at_s <= LAST_S).and_then(|at_s| time(at_s).ok());
     let extensions = extensions(item.get("extensions"))?;
     let entry = RevokedCert {
         serial_number: serial_number(&serial).map_err(|_| no_serial)?,
@@ -185,29 +166,20 @@ fn signed(
     entries: Entries,
     extensions: Extensions,
 ) -> Result<Reply, Refusal> {
-    let is_der = match fields
-        .text("format")
-        .unwrap_or_default()
-        .to_ascii_lowercase()
-        .as_str()
-    {
+    let is_der = match fields.text("format").unwrap_or_default().to_ascii_lowercase().as_str() {
         "" | "pem" => false,
         "der" => true,
         _ => return Err(Refusal::field("format", "must be pem or der")),
     };
     if entries.len() > REVOKED_MAX {
-        return Err(Refusal::Invalid(format!(
-            "a CRL has at most {REVOKED_MAX} entries"
-        )));
+        return Err(Refusal::Invalid(format!("a CRL has at most {REVOKED_MAX} entries")));
     }
     let valid_s = fields.seconds("next_update").unwrap_or(72 * 3600);
     if valid_s == 0 {
         return Err(Refusal::field("next_update", "must be greater than 0"));
     }
     let number = u64::try_from(fields.integer("crl_number").unwrap_or(0));
-    let base = fields
-        .integer("delta_crl_base_number")
-        .filter(|base| *base != -1);
+    let base = fields.integer("delta_crl_base_number").filter(|base| *base != -1);
     let now_s = request_ms(ctx)? / 1000;
     let content = Content {
         number: number.map_err(|_| Refusal::field("crl_number", "must be 0 or greater"))?,
@@ -221,10 +193,6 @@ fn signed(
         extensions,
     };
     let der = crl::sign(ctx, &ca.issuer, content)?;
-    let text = if is_der {
-        BASE64.encode(&der)
-    } else {
-        pem("X509 CRL", &der) + "\n"
-    };
+    let text = if is_der { BASE64.encode(&der) } else { pem("X509 CRL", &der) + "\n" };
     Ok(Reply::json(json!({ "crl": text })))
 }

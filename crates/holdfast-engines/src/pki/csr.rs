@@ -59,9 +59,7 @@ impl Csr {
         let parts = signed.content.decode_as::<Vec<Any>>().ok();
         let raw_subject = parts.and_then(|parts| parts.into_iter().nth(1));
         if !signed.proves_possession_of(&csr.info.public_key) {
-            return Err(refuse(
-                "its signature is not valid, or uses an old algorithm",
-            ));
+            return Err(refuse("its signature is not valid, or uses an old algorithm"));
         }
         let mut extensions = Vec::new();
         for attribute in csr.info.attributes.iter() {
@@ -89,9 +87,7 @@ impl Csr {
         let mut copied: Vec<Extension> = Vec::new();
         for extension in &self.extensions {
             let of_issuer = OF_ISSUER.contains(&extension.extn_id.to_string().as_str());
-            let known = copied
-                .iter()
-                .any(|other| other.extn_id == extension.extn_id);
+            let known = copied.iter().any(|other| other.extn_id == extension.extn_id);
             if !of_issuer && !known {
                 copied.push(extension.clone());
             }
@@ -116,14 +112,9 @@ impl Csr {
         oid: &str,
     ) -> Result<Option<T>, Refusal> {
         let oid = ObjectIdentifier::new_unwrap(oid);
-        let found = self
-            .extensions
-            .iter()
-            .find(|extension| extension.extn_id == oid);
+        let found = self.extensions.iter().find(|extension| extension.extn_id == oid);
         let value = found.map(|extension| T::from_der(extension.extn_value.as_bytes()));
-        value
-            .transpose()
-            .map_err(|_| refuse("its extensions are not valid"))
+        value.transpose().map_err(|_| refuse("its extensions are not valid"))
     }
 }
 
@@ -132,10 +123,7 @@ fn only_block(field: &str, text: &str, kind: PemKind) -> Result<PemBlock, Refusa
     let mut blocks = pem_blocks(text, &[kind, PemKind::PrivateKey]).map_err(pem_error(field))?;
     blocks.retain(|block| block.kind == kind);
     let only = <[PemBlock; 1]>::try_from(blocks).map_err(|blocks| {
-        let what = format!(
-            "must contain one PEM block of its type, not {}",
-            blocks.len()
-        );
+        let what = format!("must contain one PEM block of its type, not {}", blocks.len());
         Refusal::field(field, &what)
     });
     let [block] = only?;

@@ -38,108 +38,33 @@ const fn read(handler: Handler) -> [Method; 1] {
 }
 
 pub(super) static ROUTES: &[Route] = &[
-    open(
-        "ca",
-        "The default CA certificate in DER.",
-        &[],
-        &read(ca_der),
-    ),
-    open(
-        "ca/pem",
-        "The default CA certificate in PEM.",
-        &[],
-        &read(ca_pem),
-    ),
-    open(
-        "ca_chain",
-        "The default CA chain in PEM.",
-        &[],
-        &read(ca_chain),
-    ),
-    open(
-        "crl",
-        "The default issuer's CRL in DER.",
-        &[],
-        &read(crl_der),
-    ),
-    open(
-        "crl/pem",
-        "The default issuer's CRL in PEM.",
-        &[],
-        &read(crl_pem),
-    ),
-    open(
-        "crl/delta",
-        "The default issuer's delta CRL in DER.",
-        &[],
-        &read(delta_der),
-    ),
-    open(
-        "crl/delta/pem",
-        "The default issuer's delta CRL in PEM.",
-        &[],
-        &read(delta_pem),
-    ),
-    open(
-        "cert/{serial}",
-        "A certificate, and when it was revoked.",
-        &[SERIAL],
-        &read(certificate),
-    ),
-    open(
-        "cert/{serial}/raw",
-        "A certificate in DER.",
-        &[SERIAL],
-        &read(certificate_der),
-    ),
-    open(
-        "cert/{serial}/raw/pem",
-        "A certificate in PEM.",
-        &[SERIAL],
-        &read(certificate_pem),
-    ),
+    open("ca", "The default CA certificate in DER.", &[], &read(ca_der)),
+    open("ca/pem", "The default CA certificate in PEM.", &[], &read(ca_pem)),
+    open("ca_chain", "The default CA chain in PEM.", &[], &read(ca_chain)),
+    open("crl", "The default issuer's CRL in DER.", &[], &read(crl_der)),
+    open("crl/pem", "The default issuer's CRL in PEM.", &[], &read(crl_pem)),
+    open("crl/delta", "The default issuer's delta CRL in DER.", &[], &read(delta_der)),
+    open("crl/delta/pem", "The default issuer's delta CRL in PEM.", &[], &read(delta_pem)),
+    open("cert/{serial}", "A certificate, and when it was revoked.", &[SERIAL], &read(certificate)),
+    open("cert/{serial}/raw", "A certificate in DER.", &[SERIAL], &read(certificate_der)),
+    open("cert/{serial}/raw/pem", "A certificate in PEM.", &[SERIAL], &read(certificate_pem)),
     open(
         "issuer/{issuer_ref}/json",
         "An issuer's certificate and chain.",
         &[ISSUER],
         &read(issuer_json),
     ),
-    open(
-        "issuer/{issuer_ref}/der",
-        "An issuer's certificate in DER.",
-        &[ISSUER],
-        &read(ca_der),
-    ),
+    open("issuer/{issuer_ref}/der", "An issuer's certificate in DER.", &[ISSUER], &read(ca_der)),
     open(
         "issuer/{issuer_ref}/pem",
         "An issuer's certificate in PEM.",
         &[ISSUER],
         &read(issuer_pem),
     ),
-    open(
-        "issuer/{issuer_ref}/crl",
-        "An issuer's CRL.",
-        &[ISSUER],
-        &read(crl_json),
-    ),
-    open(
-        "issuer/{issuer_ref}/crl/der",
-        "An issuer's CRL in DER.",
-        &[ISSUER],
-        &read(crl_der),
-    ),
-    open(
-        "issuer/{issuer_ref}/crl/pem",
-        "An issuer's CRL in PEM.",
-        &[ISSUER],
-        &read(crl_pem),
-    ),
-    open(
-        "issuer/{issuer_ref}/crl/delta",
-        "An issuer's delta CRL.",
-        &[ISSUER],
-        &read(delta_json),
-    ),
+    open("issuer/{issuer_ref}/crl", "An issuer's CRL.", &[ISSUER], &read(crl_json)),
+    open("issuer/{issuer_ref}/crl/der", "An issuer's CRL in DER.", &[ISSUER], &read(crl_der)),
+    open("issuer/{issuer_ref}/crl/pem", "An issuer's CRL in PEM.", &[ISSUER], &read(crl_pem)),
+    open("issuer/{issuer_ref}/crl/delta", "An issuer's delta CRL.", &[ISSUER], &read(delta_json)),
     open(
         "issuer/{issuer_ref}/crl/delta/der",
         "An issuer's delta CRL in DER.",
@@ -152,12 +77,7 @@ pub(super) static ROUTES: &[Route] = &[
         &[ISSUER],
         &read(delta_pem),
     ),
-    open(
-        "issuers",
-        "Lists the issuers.",
-        &[AFTER, LIMIT],
-        &[Method::list(list_issuers)],
-    ),
+    open("issuers", "Lists the issuers.", &[AFTER, LIMIT], &[Method::list(list_issuers)]),
     Route::new(
         "certs",
         "Lists the serial numbers of the stored certificates.",
@@ -200,19 +120,14 @@ pub(super) fn unknown_issuer(call: &Call) -> Reply {
         "default" => NO_DEFAULT_ISSUER,
         _ => UNKNOWN_ISSUER,
     };
-    Reply {
-        status: Some(500),
-        ..Reply::bare(json!({ "errors": [error] }))
-    }
+    Reply { status: Some(500), ..Reply::bare(json!({ "errors": [error] })) }
 }
 
 fn issuer_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    Ok(
-        match catalog::load(ctx)?.issuer(ctx, call.param("issuer_ref"))? {
-            Some(issuer) => Reply::text(PEM, issuer.pem()),
-            None => unknown_issuer(call),
-        },
-    )
+    Ok(match catalog::load(ctx)?.issuer(ctx, call.param("issuer_ref"))? {
+        Some(issuer) => Reply::text(PEM, issuer.pem()),
+        None => unknown_issuer(call),
+    })
 }
 
 /// The certificates from an issuer to its root, in PEM.
@@ -259,11 +174,7 @@ fn der_list(list: Option<Vec<u8>>) -> Reply {
 
 /// As in Vault, only the routes below `issuer/` end with a line break.
 fn pem_list(list: Option<Vec<u8>>, call: &Call) -> Reply {
-    let end = if call.param("issuer_ref").is_empty() {
-        ""
-    } else {
-        "\n"
-    };
+    let end = if call.param("issuer_ref").is_empty() { "" } else { "\n" };
     list.map_or_else(Reply::none, |list| {
         Reply::text("application/x-pem-file", pem("X509 CRL", &list) + end)
     })
@@ -301,9 +212,7 @@ fn delta_json(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 /// The stored certificate with the serial number in the path.
 fn stored(ctx: &mut Context<'_>, call: &Call) -> Result<Option<Vec<u8>>, Refusal> {
     let serial = serial_from(call.param("serial")).ok_or(Refusal::NotFound)?;
-    Ok(CERTIFICATES
-        .load(ctx, &serial)?
-        .map(|stored| stored.der.clone()))
+    Ok(CERTIFICATES.load(ctx, &serial)?.map(|stored| stored.der.clone()))
 }
 
 fn certificate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -331,9 +240,7 @@ fn certificate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn add_authority_key_id(data: &mut Json, certificate: &Certificate) {
-    let found = certificate
-        .tbs_certificate()
-        .get_extension::<AuthorityKeyIdentifier>();
+    let found = certificate.tbs_certificate().get_extension::<AuthorityKeyIdentifier>();
     if let Some(id) = found.ok().flatten().and_then(|(_, id)| id.key_identifier) {
         data["authority_key_id"] = hex_text(id.as_bytes()).into();
     }
@@ -372,9 +279,8 @@ fn certificate_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
         "ca" => ca_pem(ctx, call),
         "ca_chain" => ca_chain(ctx, call),
         "crl" => crl_pem(ctx, call),
-        _ => Ok(stored(ctx, call)?.map_or_else(Reply::none, |der| {
-            Reply::text(PEM, pem("CERTIFICATE", &der))
-        })),
+        _ => Ok(stored(ctx, call)?
+            .map_or_else(Reply::none, |der| Reply::text(PEM, pem("CERTIFICATE", &der)))),
     }
 }
 

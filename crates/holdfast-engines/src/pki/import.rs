@@ -35,18 +35,8 @@ pub(super) const IMPORTED_SIGNERS: Collection<ImportedSigner> =
     Collection::new("imported-revocation");
 
 pub(super) static IMPORTS: &[Import] = &[
-    Import {
-        name: "key",
-        state: key_state,
-        put: put_key,
-        remove: remove_key,
-    },
-    Import {
-        name: "issuer",
-        state: issuer_state,
-        put: put_issuer,
-        remove: remove_issuer,
-    },
+    Import { name: "key", state: key_state, put: put_key, remove: remove_key },
+    Import { name: "issuer", state: issuer_state, put: put_issuer, remove: remove_issuer },
     Import {
         name: "defaults",
         state: defaults_state,
@@ -65,12 +55,7 @@ pub(super) static IMPORTS: &[Import] = &[
         put: put_revocation,
         remove: remove_revocation,
     },
-    Import {
-        name: "crl",
-        state: crl_state,
-        put: put_crl,
-        remove: remove_crl,
-    },
+    Import { name: "crl", state: crl_state, put: put_crl, remove: remove_crl },
 ];
 
 /// IDs become parts of URLs.
@@ -127,10 +112,7 @@ fn put_key(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> 
     change(ctx, |ctx, authority| {
         let known = authority.key_for(ctx, &info.public)?;
         if known.is_some_and(|known| known.id != id) {
-            return Err(Refusal::field(
-                "private_key",
-                "is in the mount under another ID",
-            ));
+            return Err(Refusal::field("private_key", "is in the mount under another ID"));
         }
         authority.check_key_name(ctx, &name, id)?;
         authority.put_key(ctx, &info)?;
@@ -158,15 +140,7 @@ struct Issuer {
 fn issuer_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
     let authority = catalog::load(ctx)?;
     let issuer = authority.issuer_by_id(ctx, id)?;
-    Ok(issuer.map(|it| {
-        json!([
-            it.name,
-            it.pem(),
-            it.revoked_ms,
-            it.settings,
-            it.is_unconstrained
-        ])
-    }))
+    Ok(issuer.map(|it| json!([it.name, it.pem(), it.revoked_ms, it.settings, it.is_unconstrained])))
 }
 
 fn put_issuer(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
@@ -174,25 +148,14 @@ fn put_issuer(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusa
     let given: Issuer = described(data)?;
     check_time("revoked_ms", given.revoked_ms)?;
     given.settings.check()?;
-    if given
-        .settings
-        .manual_chain
-        .first()
-        .is_some_and(|first| first != id)
-    {
-        return Err(Refusal::field(
-            "manual_chain",
-            "must begin with this issuer",
-        ));
+    if given.settings.manual_chain.first().is_some_and(|first| first != id) {
+        return Err(Refusal::field("manual_chain", "must begin with this issuer"));
     }
     let (certificate, _) = only_certificate("certificate", &given.certificate)?;
     change(ctx, |ctx, authority| {
         let known = authority.first(ctx, &Term::certificate(&certificate))?;
         if known.is_some_and(|known| known.id != id) {
-            return Err(Refusal::field(
-                "certificate",
-                "is in the mount under another ID",
-            ));
+            return Err(Refusal::field("certificate", "is in the mount under another ID"));
         }
         let mut issuer = authority.new_issuer(ctx, id, &certificate, &given.name)?;
         let algorithm = algorithm_for(&issuer, &given.settings.revocation_signature_algorithm)?;
@@ -220,11 +183,7 @@ struct Defaults {
 
 fn defaults_state(ctx: &mut Context<'_>, _: &str) -> Result<Option<Json>, Refusal> {
     let authority = catalog::load(ctx)?;
-    let state = json!([
-        authority.default_issuer,
-        authority.default_key,
-        authority.follow_latest
-    ]);
+    let state = json!([authority.default_issuer, authority.default_key, authority.follow_latest]);
     Ok((state != json!(["", "", false])).then_some(state))
 }
 
@@ -250,10 +209,7 @@ fn decoded(serial: &str, text: &str) -> Result<(Vec<u8>, Certificate), Refusal> 
     let what = "is not a valid certificate with this serial number";
     let parsed = Certificate::from_der(&der).ok();
     let parsed = parsed.filter(|parsed| serial_of(parsed) == serial);
-    Ok((
-        der,
-        parsed.ok_or_else(|| Refusal::field("certificate", what))?,
-    ))
+    Ok((der, parsed.ok_or_else(|| Refusal::field("certificate", what))?))
 }
 
 #[derive(Deserialize)]
@@ -298,10 +254,7 @@ fn places(ctx: &mut Context<'_>, key: &str) -> Result<Vec<MountName>, Refusal> {
         // A client may have revoked it here.
         signers.push(issuer.signer()?.to_owned());
     }
-    Ok(signers
-        .iter()
-        .map(|signer| crl::revoked(ctx, signer).with(&serial))
-        .collect())
+    Ok(signers.iter().map(|signer| crl::revoked(ctx, signer).with(&serial)).collect())
 }
 
 fn revocation_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
@@ -333,11 +286,7 @@ fn put_revocation(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), R
         IMPORTED_SIGNERS.store(ctx, &serial, &ImportedSigner { signer })?;
     }
     let name = crl::revoked(ctx, &signer).with(serial);
-    let revoked = Revoked {
-        signer,
-        at_ms: given.revoked_ms,
-        not_after_s: not_after_s(&parsed),
-    };
+    let revoked = Revoked { signer, at_ms: given.revoked_ms, not_after_s: not_after_s(&parsed) };
     Ok(ctx.txn.store(&name, &revoked)?)
 }
 

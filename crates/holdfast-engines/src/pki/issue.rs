@@ -34,10 +34,8 @@ const UNKNOWN_ROLE: &str = "unknown role: the role does not exist";
 pub(super) const ISSUER: Field = in_path("issuer_ref", "ID or name of the issuer, or `default`.");
 pub(super) const CSR: Field = text("csr", "A PKCS #10 CSR in PEM.").required();
 /// For routes without a role and without an issuer in the path.
-pub(super) const ISSUER_CHOICE: Field = text(
-    "issuer_ref",
-    "ID or name of the issuer; the default one if missing.",
-);
+pub(super) const ISSUER_CHOICE: Field =
+    text("issuer_ref", "ID or name of the issuer; the default one if missing.");
 /// As in Vault, the body cannot override a role: policies grant other issuers by path.
 const ISSUER_OF_ROLE: Field = Field::inert(
     "issuer_ref",
@@ -53,10 +51,7 @@ pub(super) const NAME_FIELDS: [Field; 6] = [
     list("ip_sans", "IP SANs."),
     list("uri_sans", "URIs."),
     list("other_sans", "Other SANs, as `OID;UTF8:VALUE`."),
-    flag(
-        "exclude_cn_from_sans",
-        "Do not add the common name to the SANs.",
-    ),
+    flag("exclude_cn_from_sans", "Do not add the common name to the SANs."),
 ];
 pub(super) const VALIDITY_FIELDS: [Field; 2] = [
     duration("ttl", "TTL of the certificate."),
@@ -75,42 +70,24 @@ const LEAF_FIELDS: [Field; 5] = [
     ROLE,
     VALIDITY_FIELDS[0],
     VALIDITY_FIELDS[1],
-    flag(
-        "remove_roots_from_chain",
-        "Leave root certificates out of `ca_chain`.",
-    ),
+    flag("remove_roots_from_chain", "Leave root certificates out of `ca_chain`."),
     refused(
         "cert_metadata",
         FieldKind::Text,
         "Metadata of certificates is not stored; keep it in a key-value mount.",
     ),
 ];
-const ISSUE_FIELDS: &[Field] = joined![
-    LEAF_FIELDS,
-    NAME_FIELDS,
-    SUBJECT_IDS,
-    FORMAT_FIELDS,
-    KEY_FIELDS
-];
-const SIGN_FIELDS: &[Field] = joined![
-    LEAF_FIELDS,
-    NAME_FIELDS,
-    SUBJECT_IDS,
-    PUBLIC_FORMAT_FIELDS,
-    [CSR]
-];
+const ISSUE_FIELDS: &[Field] =
+    joined![LEAF_FIELDS, NAME_FIELDS, SUBJECT_IDS, FORMAT_FIELDS, KEY_FIELDS];
+const SIGN_FIELDS: &[Field] =
+    joined![LEAF_FIELDS, NAME_FIELDS, SUBJECT_IDS, PUBLIC_FORMAT_FIELDS, [CSR]];
 const VERBATIM: &str = "Subject and names come from the CSR.";
-const VERBATIM_NAMES: &[Field] = joined![
-    all_inert(NAME_FIELDS, VERBATIM),
-    all_inert(SUBJECT_IDS, VERBATIM)
-];
+const VERBATIM_NAMES: &[Field] =
+    joined![all_inert(NAME_FIELDS, VERBATIM), all_inert(SUBJECT_IDS, VERBATIM)];
 const VERBATIM_USAGES: [Field; 3] = [
     list("key_usage", "Key usages, if the CSR has none."),
     list("ext_key_usage", "Extended key usages, if the CSR has none."),
-    list(
-        "ext_key_usage_oids",
-        "Extended key usage OIDs, if the CSR has none.",
-    ),
+    list("ext_key_usage_oids", "Extended key usage OIDs, if the CSR has none."),
 ];
 const VERBATIM_FIELDS: &[Field] = joined![
     LEAF_FIELDS,
@@ -276,11 +253,7 @@ fn allowed_names(
         common_name = csr.common_name()?;
     }
     if common_name.is_empty() {
-        common_name = fields
-            .text("common_name")
-            .unwrap_or_default()
-            .trim()
-            .to_owned();
+        common_name = fields.text("common_name").unwrap_or_default().trim().to_owned();
     }
     if !common_name.is_empty() {
         let add_it = !fields.boolean("exclude_cn_from_sans").unwrap_or(false);
@@ -314,10 +287,7 @@ fn allowed_ids(
     if let Some(csr) = csr.filter(|_| user_ids.is_empty() && !role.has_legacy_subject()) {
         user_ids = requested(&csr.subject)?.2;
     }
-    if !user_ids
-        .iter()
-        .all(|id| allowed(&role.allowed_user_ids, id))
-    {
+    if !user_ids.iter().all(|id| allowed(&role.allowed_user_ids, id)) {
         return Err(Refusal::field(
             "user_ids",
             "contains one that the role does not allow: a user_id of the request or CSR is not allowed by this role",
@@ -358,13 +328,7 @@ fn verbatim_role(ctx: &mut Context<'_>, call: &Call) -> Result<Role, Refusal> {
         role.subject_order.clone_from(&named.subject_order);
         role.basic_constraints_valid_for_non_ca = named.basic_constraints_valid_for_non_ca;
     }
-    let given = [
-        "key_usage",
-        "ext_key_usage",
-        "ext_key_usage_oids",
-        "signature_bits",
-        "use_pss",
-    ];
+    let given = ["key_usage", "ext_key_usage", "ext_key_usage_oids", "signature_bits", "use_pss"];
     updated(&role, &only(&call.fields, &given))
 }
 
@@ -398,11 +362,7 @@ fn sign_verbatim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         extensions.push(usage);
     }
     let content = Content {
-        subject: if role.has_legacy_subject() {
-            csr.subject
-        } else {
-            reencoded(&csr.subject)?
-        },
+        subject: if role.has_legacy_subject() { csr.subject } else { reencoded(&csr.subject)? },
         public_key: csr.public_key,
         extensions,
     };
@@ -422,10 +382,7 @@ fn sign_verbatim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 /// Only some of the fields.
 pub(super) fn only(fields: &Fields, names: &[&str]) -> Fields {
     let chosen = fields.iter().filter(|(name, _)| names.contains(name));
-    Fields::new(
-        chosen.map(|(name, value)| (name, value.clone())).collect(),
-        Object::new(),
-    )
+    Fields::new(chosen.map(|(name, value)| (name, value.clone())).collect(), Object::new())
 }
 
 /// Issues, stores and returns a certificate.
@@ -441,15 +398,10 @@ fn finish(
     let mut validity = Validity::choose(ctx, &call.fields, role)?;
     validity.within(ca)?;
     let issued = certify(ctx, role, ca, content, &validity)?;
-    let without_roots = call
-        .fields
-        .boolean("remove_roots_from_chain")
-        .unwrap_or(false);
+    let without_roots = call.fields.boolean("remove_roots_from_chain").unwrap_or(false);
     let data = shown(ca, &issued, output, key, without_roots)?;
     let mut reply = if role.generate_lease && !role.no_store {
-        let mut lease = NewLease::new(&LeaseData {
-            serial: issued.serial.clone(),
-        });
+        let mut lease = NewLease::new(&LeaseData { serial: issued.serial.clone() });
         lease.renewable = false;
         lease.ttl_s = issued
             .not_after_s
@@ -462,10 +414,7 @@ fn finish(
     reply.warnings.extend(validity.warning);
     let wanted = call.fields.text("issuer_ref").unwrap_or_default();
     if !matches!(wanted, "" | "default")
-        && ca
-            .authority
-            .issuer(ctx, wanted)?
-            .is_none_or(|issuer| issuer.id != ca.issuer.id)
+        && ca.authority.issuer(ctx, wanted)?.is_none_or(|issuer| issuer.id != ca.issuer.id)
     {
         reply = reply.warn(format!("issuer_ref was ignored. {}", ISSUER_OF_ROLE.help));
     }

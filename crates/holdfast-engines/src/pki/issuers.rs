@@ -18,11 +18,8 @@ use holdfast_types::{Date, rfc3339};
 use serde_json::json;
 
 pub(super) const DEFAULT: Field = text("default", "ID or name.");
-pub(super) const BUNDLE: Field = secret(
-    "pem_bundle",
-    "CA certificates and unencrypted private keys in PEM.",
-)
-.required();
+pub(super) const BUNDLE: Field =
+    secret("pem_bundle", "CA certificates and unencrypted private keys in PEM.").required();
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
@@ -136,12 +133,8 @@ fn shown(ctx: &mut Context<'_>, authority: &Authority, issuer: &Issuer) -> Resul
     let chain = authority.chain(ctx, issuer)?;
     let settings = serde_json::to_value(&issuer.settings);
     let mut data = settings.map_err(|_| Refusal::Internal("settings have no JSON form"))?;
-    let allowed = issuer
-        .settings
-        .usage
-        .iter()
-        .map(String::as_str)
-        .filter(|usage| issuer.may(usage));
+    let allowed =
+        issuer.settings.usage.iter().map(String::as_str).filter(|usage| issuer.may(usage));
     let mut usage: Vec<&str> = allowed.chain([READ]).collect();
     usage.sort_unstable();
     usage.dedup();
@@ -196,14 +189,9 @@ pub(super) fn algorithm_for(issuer: &Issuer, given: &str) -> Result<String, Refu
         .filter(|(_, kind)| key.is_none_or(|(own, _)| own == *kind))
         .map(|(name, _)| name)
         .collect();
-    let found = suitable
-        .iter()
-        .find(|name| name.eq_ignore_ascii_case(&given));
+    let found = suitable.iter().find(|name| name.eq_ignore_ascii_case(&given));
     found.map(|name| (*name).to_owned()).ok_or_else(|| {
-        let what = format!(
-            "must be one of {} for this issuer's key",
-            suitable.join(", ")
-        );
+        let what = format!("must be one of {} for this issuer's key", suitable.join(", "));
         Refusal::field("revocation_signature_algorithm", &what)
     })
 }
@@ -233,11 +221,7 @@ fn changed_settings(
         }
         settings.usage.retain(|usage| usage != SIGN_CRL);
     }
-    if let Some(first) = settings
-        .manual_chain
-        .first_mut()
-        .filter(|first| *first == "self")
-    {
+    if let Some(first) = settings.manual_chain.first_mut().filter(|first| *first == "self") {
         first.clone_from(&issuer.id);
     }
     for reference in &mut settings.manual_chain {
@@ -247,15 +231,8 @@ fn changed_settings(
             .ok_or_else(|| Refusal::field("manual_chain", what))?;
         *reference = found.id;
     }
-    if settings
-        .manual_chain
-        .first()
-        .is_some_and(|first| *first != issuer.id)
-    {
-        return Err(Refusal::field(
-            "manual_chain",
-            "must begin with this issuer",
-        ));
+    if settings.manual_chain.first().is_some_and(|first| *first != issuer.id) {
+        return Err(Refusal::field("manual_chain", "must begin with this issuer"));
     }
     settings.enable_aia_url_templating &= !settings.urls().is_empty();
     settings.check()?;
@@ -329,13 +306,7 @@ fn revoke_issuer(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let parent = authority.issuer_of(ctx, &issuer.certificate, &certificate)?;
     let mut reply = shown(ctx, &authority, &issuer)?;
     if let Some(parent) = parent.filter(|parent| parent.id != issuer.id) {
-        revoke::add(
-            ctx,
-            parent.signer()?,
-            &issuer.certificate,
-            &certificate,
-            Some(&mut reply),
-        )?;
+        revoke::add(ctx, parent.signer()?, &issuer.certificate, &certificate, Some(&mut reply))?;
     }
     Ok(reply)
 }
@@ -413,11 +384,7 @@ fn import_certificates(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
 }
 
 fn add(ctx: &mut Context<'_>, call: &Call, accepted: &[PemKind]) -> Result<Reply, Refusal> {
-    let field = if call.fields.has("certificate") {
-        "certificate"
-    } else {
-        BUNDLE.name
-    };
+    let field = if call.fields.has("certificate") { "certificate" } else { BUNDLE.name };
     let text = call.fields.text(field).unwrap_or_default();
     let blocks = pem_blocks(text, accepted).map_err(pem_error(field))?;
     let of_kind = |kind| blocks.iter().filter(move |block| block.kind == kind);
@@ -432,14 +399,12 @@ fn add(ctx: &mut Context<'_>, call: &Call, accepted: &[PemKind]) -> Result<Reply
     }
     let (mut added, mut known) = (Vec::new(), Vec::new());
     for block in of_kind(PemKind::Certificate) {
-        let (issuer, new) = authority
-            .add_issuer(ctx, &block.der, "")
-            .map_err(|why| match why {
-                Refusal::Invalid(text) => {
-                    Refusal::field(field, &format!("PEM block {}: {text}", block.number))
-                }
-                other => other,
-            })?;
+        let (issuer, new) = authority.add_issuer(ctx, &block.der, "").map_err(|why| match why {
+            Refusal::Invalid(text) => {
+                Refusal::field(field, &format!("PEM block {}: {text}", block.number))
+            }
+            other => other,
+        })?;
         if new { &mut added } else { &mut known }.push(issuer);
     }
     authority.choose_default(&added);

@@ -58,21 +58,12 @@ const KEY: Field = in_path("key_ref", "ID or name of the key, or `default`.");
 const KEY_NAME: Field = text("key_name", "Name of the key.");
 
 pub(super) static ROUTES: &[Route] = &[
-    Route::new(
-        "keys",
-        "Lists the keys.",
-        &[AFTER, LIMIT],
-        &[Method::list(list_keys)],
-    ),
+    Route::new("keys", "Lists the keys.", &[AFTER, LIMIT], &[Method::list(list_keys)]),
     Route::new(
         "key/{key_ref}",
         "A private key. It cannot be read.",
         &[KEY, KEY_NAME],
-        &[
-            Method::read(read_key),
-            Method::write(write_key),
-            Method::delete(delete_key),
-        ],
+        &[Method::read(read_key), Method::write(write_key), Method::delete(delete_key)],
     ),
     Route::new(
         "keys/generate/{type}",
@@ -100,10 +91,7 @@ pub(super) static ROUTES: &[Route] = &[
         "config/keys",
         "The default key.",
         &[DEFAULT],
-        &[
-            Method::read(read_default_key),
-            Method::write(write_default_key),
-        ],
+        &[Method::read(read_default_key), Method::write(write_default_key)],
     ),
 ];
 
@@ -122,10 +110,7 @@ pub(super) const fn kind_of(key: KeyType) -> (&'static str, u64) {
 
 /// Generates a key as the fields say.
 fn new_key(ctx: &mut Context<'_>, fields: &Fields) -> Result<PrivateKey, Refusal> {
-    let kind = fields
-        .text("key_type")
-        .filter(|kind| !kind.is_empty())
-        .unwrap_or("rsa");
+    let kind = fields.text("key_type").filter(|kind| !kind.is_empty()).unwrap_or("rsa");
     let bits = u64::try_from(fields.integer("key_bits").unwrap_or_default()).unwrap_or(1);
     generate(ctx, key_type(kind, bits)?)
 }
@@ -180,11 +165,7 @@ impl Output {
 
     /// A certificate, request or revocation list.
     pub(super) fn public(self, label: &str, der: &[u8]) -> String {
-        if self.format == Format::Der {
-            BASE64.encode(der)
-        } else {
-            pem(label, der)
-        }
+        if self.format == Format::Der { BASE64.encode(der) } else { pem(label, der) }
     }
 
     /// A private key.
@@ -222,10 +203,8 @@ pub(super) fn parse(text: &str) -> Option<(PrivateKey, SubjectPublicKeyInfo)> {
 /// The private key in a block of `pem_bundle`.
 pub(super) fn from_block(block: &PemBlock) -> Result<PrivateKey, Refusal> {
     PrivateKey::from_der(&block.der).map_err(|_| {
-        let what = format!(
-            "PEM block {} is not a private key of a supported type and size",
-            block.number
-        );
+        let what =
+            format!("PEM block {} is not a private key of a supported type and size", block.number);
         Refusal::field(BUNDLE.name, &what)
     })
 }

@@ -90,17 +90,10 @@ pub(crate) static PKI: Kind = Kind::new(
     ("imported-revocation", RecordTopic::Bookkeeping),
     ("tidy", RecordTopic::Bookkeeping),
 ])
-.meanings(&[
-    ("authority", authority::undone),
-    ("issuer", authority::issuer_undone),
-])
+.meanings(&[("authority", authority::undone), ("issuer", authority::issuer_undone)])
 .leases(&revoke::LEASES)
 .imports(&[import::IMPORTS, acme::IMPORTS])
-.jobs(&[Job {
-    name: JOB,
-    every: INTERVAL,
-    run: JobFn::Confined(maintain),
-}]);
+.jobs(&[Job { name: JOB, every: INTERVAL, run: JobFn::Confined(maintain) }]);
 
 const JOB: &str = "maintain";
 /// Time between looks at what is due. Revocation lists are valid for much longer.

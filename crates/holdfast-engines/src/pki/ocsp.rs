@@ -64,15 +64,9 @@ fn respond(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Ok(failed(Failure::Unauthorized));
     }
     let in_path = Some(call.param("request")).filter(|text| !text.is_empty());
-    let text = in_path
-        .or_else(|| call.fields.text(BINARY_BODY))
-        .unwrap_or_default();
-    let decoded = BASE64
-        .decode(text.as_bytes())
-        .or_else(|_| BASE64URL.decode(text.as_bytes()));
-    let request = decoded
-        .ok()
-        .and_then(|der| OcspRequest::from_der(&der).ok());
+    let text = in_path.or_else(|| call.fields.text(BINARY_BODY)).unwrap_or_default();
+    let decoded = BASE64.decode(text.as_bytes()).or_else(|_| BASE64URL.decode(text.as_bytes()));
+    let request = decoded.ok().and_then(|der| OcspRequest::from_der(&der).ok());
     let Some(request) = request.map(|request| request.tbs) else {
         return Ok(failed(Failure::Malformed));
     };
@@ -125,10 +119,8 @@ fn signed(ctx: &mut Context<'_>, issuer: &Issuer, data: &ResponseData) -> Result
         Ok(response) => response,
         Err(why) => return module_failure(why).map(|_| failed(Failure::TryLater)),
     };
-    let bytes = der(&ResponseBytes {
-        kind: BASIC,
-        response: encoded(OctetString::new(response))?,
-    })?;
+    let bytes =
+        der(&ResponseBytes { kind: BASIC, response: encoded(OctetString::new(response))? })?;
     // The status `successful`, then the response in an explicit tag 0.
     let successful = [0x0a, 1, 0].as_slice();
     let tagged = encoded(Any::new(context(0, true), bytes))?;
@@ -138,16 +130,11 @@ fn signed(ctx: &mut Context<'_>, issuer: &Issuer, data: &ResponseData) -> Result
 }
 
 const fn context(number: u32, constructed: bool) -> Tag {
-    Tag::ContextSpecific {
-        constructed,
-        number: TagNumber(number),
-    }
+    Tag::ContextSpecific { constructed, number: TagNumber(number) }
 }
 
 fn moment(seconds: u64) -> Result<GeneralizedTime, Refusal> {
-    encoded(GeneralizedTime::from_unix_duration(Duration::from_secs(
-        seconds,
-    )))
+    encoded(GeneralizedTime::from_unix_duration(Duration::from_secs(seconds)))
 }
 
 /// The issuer with these hashes of its name and key, if it may sign responses.
@@ -166,10 +153,7 @@ fn status(ctx: &mut Context<'_>, issuer: &Issuer, serial: &SerialNumber) -> Resu
     let revoked = revocation(ctx, Some(issuer), &serial_text(serial.as_bytes()))?;
     let (tag, content) = match revoked {
         None => (context(0, false), Vec::new()),
-        Some(revoked) => (
-            context(1, true),
-            der(&moment(revoked.date_s(request_ms(ctx)?))?)?,
-        ),
+        Some(revoked) => (context(1, true), der(&moment(revoked.date_s(request_ms(ctx)?))?)?),
     };
     encoded(Any::new(tag, content))
 }

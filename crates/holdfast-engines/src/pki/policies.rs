@@ -53,10 +53,7 @@ fn information(entry: &str) -> Result<PolicyInformation, Refusal> {
     let policy = if is_json(entry) {
         serde_json::from_str(entry).map_err(|_| wrong())?
     } else {
-        Policy {
-            oid: entry.to_owned(),
-            ..Policy::default()
-        }
+        Policy { oid: entry.to_owned(), ..Policy::default() }
     };
     let mut qualifiers = Vec::new();
     if !policy.cps.is_empty() {

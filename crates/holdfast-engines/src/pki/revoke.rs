@@ -24,10 +24,7 @@ use x509_cert::Certificate;
 const ALREADY_REVOKED: &str = "the certificate was already revoked";
 
 const SERIAL: Field = text("serial_number", "Serial number of the certificate.");
-const CERTIFICATE: Field = text(
-    "certificate",
-    "The certificate in PEM, if it is not stored here.",
-);
+const CERTIFICATE: Field = text("certificate", "The certificate in PEM, if it is not stored here.");
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
@@ -40,11 +37,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "revoke-with-key",
         "Revokes a certificate for a caller that has its private key.",
-        &[
-            SERIAL,
-            CERTIFICATE,
-            secret("private_key", "The private key in PEM.").required(),
-        ],
+        &[SERIAL, CERTIFICATE, secret("private_key", "The private key in PEM.").required()],
         &[Method::write(revoke_with_key)],
     )
     .repeatable(),
@@ -64,21 +57,14 @@ pub(super) static ROUTES: &[Route] = &[
         "crl/rotate-delta",
         "Rebuilds the delta CRLs.",
         &[],
-        &[
-            Method::generate(rotate_deltas),
-            Method::write(rotate_deltas),
-        ],
+        &[Method::generate(rotate_deltas), Method::write(rotate_deltas)],
     ),
 ];
 
 /// A certificate ends with its lease, if it has one.
 pub(super) static LEASES: LeaseHandlers = LeaseHandlers {
     create: None,
-    renew: |_, _, _| {
-        Err(Refusal::Invalid(
-            "certificates cannot be renewed".to_owned(),
-        ))
-    },
+    renew: |_, _, _| Err(Refusal::Invalid("certificates cannot be renewed".to_owned())),
     revoke: revoke_lease,
 };
 
@@ -213,11 +199,8 @@ pub(super) fn add(
     }
     ctx.txn.store(&name, &revoked)?;
     if !CERTIFICATES.contains(ctx, &serial)? {
-        let issued = Issued {
-            der: der.to_vec(),
-            serial: serial.clone(),
-            not_after_s: revoked.not_after_s,
-        };
+        let issued =
+            Issued { der: der.to_vec(), serial: serial.clone(), not_after_s: revoked.not_after_s };
         store(ctx, &issued)?;
     }
     crl::include(ctx, signer, &serial, true, reply)?;
@@ -229,11 +212,8 @@ fn revoke_lease(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let Some(stored) = CERTIFICATES.load(ctx, &serial)? else {
         return Ok(());
     };
-    let has_run_out = ctx.txn.has_passed(
-        lease
-            .issued_ms
-            .saturating_add(lease.ttl_s.saturating_mul(1000)),
-    );
+    let has_run_out =
+        ctx.txn.has_passed(lease.issued_ms.saturating_add(lease.ttl_s.saturating_mul(1000)));
     if stored.not_after_s <= ctx.txn.date(ctx.now_ms()).unix_s()
         && (has_run_out || is_date_certain(ctx))
     {
@@ -260,9 +240,7 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (mut serials, mut cursor, mut read) = (BTreeSet::new(), Vec::new(), PAGE);
     let mut is_partial = false;
     while read == PAGE {
-        let paths = ctx
-            .txn
-            .next_below(&below, &mut cursor, PAGE, ScanGuard::PointInTime)?;
+        let paths = ctx.txn.next_below(&below, &mut cursor, PAGE, ScanGuard::PointInTime)?;
         read = paths.len();
         let found = paths.into_iter().filter_map(|mut path| path.pop());
         serials.extend(found.filter(|serial| serial.as_str() > after));

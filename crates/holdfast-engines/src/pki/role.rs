@@ -228,10 +228,7 @@ impl Stored for Role {
             format: FormatGate::PKI_SERIAL_NUMBER_SOURCE,
             members: &["serial_number_source"],
         },
-        Appended {
-            format: FormatGate::PKI_SUBJECT_ORDER,
-            members: &["subject_order"],
-        },
+        Appended { format: FormatGate::PKI_SUBJECT_ORDER, members: &["subject_order"] },
     ];
 }
 
@@ -330,10 +327,7 @@ impl Role {
             VAULT => VAULT.clone_into(&mut self.subject_order),
             LEGACY => self.subject_order.clear(),
             _ => {
-                return Err(Refusal::field(
-                    SUBJECT_ORDER.name,
-                    "must be vault or legacy",
-                ));
+                return Err(Refusal::field(SUBJECT_ORDER.name, "must be vault or legacy"));
             }
         }
         Ok(())
@@ -344,10 +338,7 @@ impl Role {
         if self.issuer_ref.is_empty() {
             "default".clone_into(&mut self.issuer_ref);
         }
-        if fields
-            .texts("cn_validations")
-            .is_some_and(<[String]>::is_empty)
-        {
+        if fields.texts("cn_validations").is_some_and(<[String]>::is_empty) {
             self.cn_validations = Self::default().cn_validations;
         }
         for validation in &mut self.cn_validations {
@@ -355,9 +346,7 @@ impl Role {
         }
         if self.signature_bits == 0 {
             let authority = catalog::load(ctx)?;
-            let issuer = authority
-                .issuer(ctx, &self.issuer_ref)?
-                .map(|issuer| issuer.parsed());
+            let issuer = authority.issuer(ctx, &self.issuer_ref)?.map(|issuer| issuer.parsed());
             let kind = issuer
                 .transpose()?
                 .and_then(|issuer| public_kind(issuer.tbs_certificate().subject_public_key_info()));
@@ -373,10 +362,7 @@ impl Role {
             "json" => self.serial_number_source.clear(),
             "" | JSON_CSR => {}
             _ => {
-                return Err(Refusal::field(
-                    "serial_number_source",
-                    "must be json-csr or json",
-                ));
+                return Err(Refusal::field("serial_number_source", "must be json-csr or json"));
             }
         }
         // Terraform sends 2048 for Ed25519 too and expects it back. Nodes before format 4 would
@@ -407,10 +393,7 @@ impl Role {
         oids("ext_key_usage_oids", &self.ext_key_usage_oids)?;
         policies::policies_extension(&self.policy_identifiers)?;
         if !ctx.txn.supports(FormatGate::PKI_POLICY_QUALIFIERS)?
-            && self
-                .policy_identifiers
-                .iter()
-                .any(|entry| policies::is_json(entry))
+            && self.policy_identifiers.iter().any(|entry| policies::is_json(entry))
         {
             return Err(TxnError::NeedsUpgrade(policies::FIELD).into());
         }
@@ -422,16 +405,8 @@ impl Named for Role {
     const ALL: Collection<Self> = Collection::new("role");
 
     fn show(&self, _: &Context<'_>, _: &str) -> Result<Reply, Refusal> {
-        let source = if self.uses_csr_serial_number() {
-            JSON_CSR
-        } else {
-            "json"
-        };
-        let order = if self.has_legacy_subject() {
-            LEGACY
-        } else {
-            VAULT
-        };
+        let source = if self.uses_csr_serial_number() { JSON_CSR } else { "json" };
+        let order = if self.has_legacy_subject() { LEGACY } else { VAULT };
         Ok(shown(self)?
             .with("serial_number_source", source)
             .with(SUBJECT_ORDER.name, order)
@@ -484,10 +459,7 @@ fn replace(ctx: &mut Context<'_>, call: &Call, base: &Role) -> Result<Reply, Ref
     role.fill_defaults(ctx, &call.fields)?;
     role.check(ctx)?;
     let others = call.fields.texts("allowed_other_sans").unwrap_or_default();
-    if !others
-        .iter()
-        .all(|rule| rule == "*" || names::other(rule).is_some())
-    {
+    if !others.iter().all(|rule| rule == "*" || names::other(rule).is_some()) {
         let what = "must contain entries of the form OID;UTF8:VALUE, or *";
         return Err(Refusal::field("allowed_other_sans", what));
     }

@@ -41,16 +41,10 @@ const CA_FIELDS: &[Field] = joined![NAME_FIELDS, SUBJECT_FIELDS, SIGNATURE_FIELD
 const CA_VALIDITY: [Field; 3] = [
     VALIDITY_FIELDS[0],
     VALIDITY_FIELDS[1],
-    duration(
-        "not_before_duration",
-        "How far certificates are backdated; 30 seconds by default.",
-    ),
+    duration("not_before_duration", "How far certificates are backdated; 30 seconds by default."),
 ];
 const CA_USAGE: [Field; 2] = [
-    number(
-        "max_path_length",
-        "Maximum number of CAs below this one; unlimited by default.",
-    ),
+    number("max_path_length", "Maximum number of CAs below this one; unlimited by default."),
     list(
         "key_usage",
         "Key usages. `CertSign` and `CRLSign` are always set; `DigitalSignature` if it is listed.",
@@ -72,36 +66,18 @@ const KEY_CHOICE: [Field; 7] = [
     MANAGED_KEY_ID,
 ];
 const ISSUER_NAME: Field = text("issuer_name", "Name of the new issuer.");
-const ROOT_FIELDS: &[Field] = joined![
-    [ISSUER_NAME],
-    KEY_CHOICE,
-    CA_FIELDS,
-    CA_LIMITS,
-    FORMAT_FIELDS
-];
+const ROOT_FIELDS: &[Field] =
+    joined![[ISSUER_NAME], KEY_CHOICE, CA_FIELDS, CA_LIMITS, FORMAT_FIELDS];
 const CSR_EXTENSIONS: [Field; 2] = [
-    flag(
-        "add_basic_constraints",
-        "Add basic constraints with `CA:TRUE` to the CSR.",
-    ),
+    flag("add_basic_constraints", "Add basic constraints with `CA:TRUE` to the CSR."),
     list("key_usage", "Key usages to ask for; none by default."),
 ];
-const CSR_VALIDITY: [Field; 3] = all_inert(
-    CA_VALIDITY,
-    "A CSR has no validity; the CA that signs it chooses one.",
-);
-const INTERMEDIATE_FIELDS: &[Field] = joined![
-    KEY_CHOICE,
-    CA_FIELDS,
-    CSR_EXTENSIONS,
-    CSR_VALIDITY,
-    FORMAT_FIELDS
-];
-const EXPORTED: Field = inert(
-    "exported",
-    FieldKind::Text,
-    "Cross-signing always uses an existing key.",
-);
+const CSR_VALIDITY: [Field; 3] =
+    all_inert(CA_VALIDITY, "A CSR has no validity; the CA that signs it chooses one.");
+const INTERMEDIATE_FIELDS: &[Field] =
+    joined![KEY_CHOICE, CA_FIELDS, CSR_EXTENSIONS, CSR_VALIDITY, FORMAT_FIELDS];
+const EXPORTED: Field =
+    inert("exported", FieldKind::Text, "Cross-signing always uses an existing key.");
 const SIGN_OPTIONS: [Field; 5] = [
     CSR,
     flag(
@@ -116,11 +92,7 @@ const SIGN_OPTIONS: [Field; 5] = [
         "enforce_leaf_not_after_behavior",
         "Apply the issuer's `leaf_not_after_behavior`. By default the validity is truncated to the issuer's.",
     ),
-    inert(
-        "issuer_name",
-        FieldKind::Text,
-        "Signing adds no issuer to this mount.",
-    ),
+    inert("issuer_name", FieldKind::Text, "Signing adds no issuer to this mount."),
 ];
 const SIGN_FIELDS: &[Field] = joined![SIGN_OPTIONS, CA_FIELDS, CA_LIMITS, PUBLIC_FORMAT_FIELDS];
 
@@ -215,20 +187,14 @@ fn ca_role(fields: &Fields) -> Result<Role, Refusal> {
     let mut role = updated(&Role::unrestricted(), &issue::only(fields, &known))?;
     role.choose_subject_order(fields)?;
     // As in Vault, zero stands for the default.
-    if let Some(backdated) = fields
-        .duration("not_before_duration")
-        .filter(|time| !time.is_zero())
-    {
+    if let Some(backdated) = fields.duration("not_before_duration").filter(|time| !time.is_zero()) {
         role.not_before_duration = backdated.as_secs();
     }
     Ok(role)
 }
 
 fn rsa_options(role: &Role) -> RsaOptions {
-    RsaOptions {
-        bits: role.signature_bits,
-        pss: role.use_pss,
-    }
+    RsaOptions { bits: role.signature_bits, pss: role.use_pss }
 }
 
 /// The subject of a CA. A CA that is reissued or cross-signed must keep its name, so the legacy
@@ -245,17 +211,10 @@ fn ca_subject(
         serial = requested(&csr.subject)?.1;
     }
     let chosen = subject(role, common_name, &serial, &[])?;
-    if !fields
-        .text(SUBJECT_ORDER.name)
-        .unwrap_or_default()
-        .is_empty()
-    {
+    if !fields.text(SUBJECT_ORDER.name).unwrap_or_default().is_empty() {
         return Ok(chosen);
     }
-    let legacy = Role {
-        subject_order: String::new(),
-        ..role.clone()
-    };
+    let legacy = Role { subject_order: String::new(), ..role.clone() };
     let legacy = subject(&legacy, common_name, &serial, &[])?;
     if let Some(csr) = csr.filter(|csr| csr.subject == chosen || csr.subject == legacy) {
         return Ok(csr.subject.clone());
@@ -271,11 +230,7 @@ fn ca_names(
     role: &Role,
     csr: Option<&Csr>,
 ) -> Result<(Name, Vec<Extension>), Refusal> {
-    let mut common_name = fields
-        .text("common_name")
-        .unwrap_or_default()
-        .trim()
-        .to_owned();
+    let mut common_name = fields.text("common_name").unwrap_or_default().trim().to_owned();
     if let Some(csr) = csr.filter(|_| common_name.is_empty()) {
         common_name = csr.common_name()?;
     }
@@ -330,10 +285,7 @@ fn choose_key(
             (key, info)
         }
         _ => {
-            return Err(Refusal::field(
-                "type",
-                "must be internal, exported, existing or kms",
-            ));
+            return Err(Refusal::field("type", "must be internal, exported, existing or kms"));
         }
     };
     data.insert("key_id".to_owned(), info.id.into());
@@ -423,11 +375,8 @@ fn generate_root(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 /// Stores the certificate of a CA like any other.
 fn stored(ctx: &mut Context<'_>, der: Vec<u8>) -> Result<Issued, Refusal> {
     let certificate = encoded(<x509_cert::Certificate as der::Decode>::from_der(&der))?;
-    let issued = Issued {
-        der,
-        serial: serial_of(&certificate),
-        not_after_s: not_after_s(&certificate),
-    };
+    let issued =
+        Issued { der, serial: serial_of(&certificate), not_after_s: not_after_s(&certificate) };
     certify::store(ctx, &issued)?;
     Ok(issued)
 }
@@ -438,10 +387,7 @@ fn generate_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Re
     let output = Output::of(fields)?;
     let (subject, mut extensions) = ca_names(ctx, fields, &role, None)?;
     if fields.boolean("add_basic_constraints").unwrap_or(false) {
-        let constraints = BasicConstraints {
-            ca: true,
-            path_len_constraint: None,
-        };
+        let constraints = BasicConstraints { ca: true, path_len_constraint: None };
         extensions.push(extension(true, &constraints)?);
     }
     let usages = any_key_usages(texts(fields, "key_usage")?)?;
@@ -456,12 +402,8 @@ fn generate_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Re
         let wanted = encoded(Attribute::try_from(ExtensionReq(extensions)))?;
         encoded(attributes.insert(wanted))?;
     }
-    let request = CertReqInfo {
-        version: Version::V1,
-        subject,
-        public_key: key.public()?,
-        attributes,
-    };
+    let request =
+        CertReqInfo { version: Version::V1, subject, public_key: key.public()?, attributes };
     let der = Signer::new(&key, rsa_options(&role))?.sign(ctx, &request)?;
     catalog::store(ctx, &mut authority)?;
     let mut text = output.public("CERTIFICATE REQUEST", &der);
@@ -478,11 +420,7 @@ fn sign_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let fields = &call.fields;
     let role = ca_role(fields)?;
     let output = Output::of(fields)?;
-    let ca = Ca::load(
-        ctx,
-        call.fields.text("issuer_ref").unwrap_or_default(),
-        ISSUE,
-    )?;
+    let ca = Ca::load(ctx, call.fields.text("issuer_ref").unwrap_or_default(), ISSUE)?;
     let csr = Csr::from_pem(fields.text("csr").unwrap_or_default())?;
     issue::check_key(&role, &csr.public_key)?;
     let use_csr = fields.boolean("use_csr_values").unwrap_or(false);
@@ -492,10 +430,7 @@ fn sign_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         let (subject, names) = ca_names(ctx, fields, &role, Some(&csr))?;
         (raw_name(&subject)?, names)
     };
-    let own = ca
-        .certificate
-        .tbs_certificate()
-        .get_extension::<BasicConstraints>();
+    let own = ca.certificate.tbs_certificate().get_extension::<BasicConstraints>();
     let above = encoded(own)?.and_then(|(_, constraints)| constraints.path_len_constraint);
     let mut warnings = Vec::new();
     let mut extensions = ca_extensions(fields, above, use_csr.then_some(&csr), &mut warnings)?;
@@ -517,25 +452,16 @@ fn sign_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let issued = sign_template(ctx, &ca, template, rsa_options(&role))?;
     certify::store(ctx, &issued)?;
     let mut data = shown(&ca, &issued, output, None, false)?;
-    if let Some(chain) = data
-        .get_mut("ca_chain")
-        .and_then(|chain| chain.as_array_mut())
-    {
+    if let Some(chain) = data.get_mut("ca_chain").and_then(|chain| chain.as_array_mut()) {
         chain.insert(0, output.public("CERTIFICATE", &issued.der).into());
     }
     let mut reply = Reply::data(data);
-    reply
-        .warnings
-        .extend(warnings.into_iter().chain(validity.warning));
+    reply.warnings.extend(warnings.into_iter().chain(validity.warning));
     Ok(reply)
 }
 
 fn sign_self_issued(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let ca = Ca::load(
-        ctx,
-        call.fields.text("issuer_ref").unwrap_or_default(),
-        ISSUE,
-    )?;
+    let ca = Ca::load(ctx, call.fields.text("issuer_ref").unwrap_or_default(), ISSUE)?;
     let text = call.fields.text("certificate").unwrap_or_default();
     let (der, certificate) = only_certificate("certificate", text)?;
     let tbs = certificate.tbs_certificate();
@@ -544,10 +470,7 @@ fn sign_self_issued(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         return Err(Refusal::field("certificate", what));
     }
     let own_key = ca.certificate.tbs_certificate().subject_public_key_info();
-    if call
-        .fields
-        .boolean("require_matching_certificate_algorithms")
-        == Some(true)
+    if call.fields.boolean("require_matching_certificate_algorithms") == Some(true)
         && own_key.algorithm.oid != tbs.subject_public_key_info().algorithm.oid
     {
         let what = "has another key algorithm than the issuer, and require_matching_certificate_algorithms is true";

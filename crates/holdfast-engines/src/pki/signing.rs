@@ -131,11 +131,7 @@ impl SigningKey {
         ctx.mount.check_resumed()?;
         match (self, self.key_type()) {
             (Self::Here(key), KeyType::Rsa2048 | KeyType::Rsa3072 | KeyType::Rsa4096) => {
-                let question = Signing {
-                    key: Arc::clone(key),
-                    scheme,
-                    message: message.to_vec(),
-                };
+                let question = Signing { key: Arc::clone(key), scheme, message: message.to_vec() };
                 Ok(ctx.lookup(&question)?.to_vec())
             }
             _ => self.sign(ctx, scheme, message),
@@ -207,10 +203,6 @@ pub(super) fn module_failure(why: Refusal) -> Result<String, Refusal> {
 /// Managed keys were not copied.
 pub(super) const HELD: ListHeld = |ctx, scan| {
     scan.describe(ctx, "key", |id, stored: &StoredKey| {
-        HeldSecret::of(
-            StolenKind::CaKeys,
-            format!("key/{id}"),
-            [stored.key.pkcs8_der()],
-        )
+        HeldSecret::of(StolenKind::CaKeys, format!("key/{id}"), [stored.key.pkcs8_der()])
     })
 };

@@ -30,10 +30,7 @@ pub(super) const SUBJECT_FIELDS: [Field; 9] = [
     list("province", "Provinces in the subject."),
     list("street_address", "Street addresses in the subject."),
     list("postal_code", "Postal codes in the subject."),
-    text(
-        "serial_number",
-        "Serial number in the subject. The certificate's own one is random.",
-    ),
+    text("serial_number", "Serial number in the subject. The certificate's own one is random."),
 ];
 
 pub(super) const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
@@ -45,18 +42,13 @@ const fn oid(text: &str) -> ObjectIdentifier {
 }
 
 /// `domainComponent` and `emailAddress`, which RFC 5280 requires to be IA5Strings.
-const IA5_ATTRIBUTES: [ObjectIdentifier; 2] = [
-    oid("0.9.2342.19200300.100.1.25"),
-    oid("1.2.840.113549.1.9.1"),
-];
+const IA5_ATTRIBUTES: [ObjectIdentifier; 2] =
+    [oid("0.9.2342.19200300.100.1.25"), oid("1.2.840.113549.1.9.1")];
 
 /// An attribute with the string type that Vault chooses.
 fn attribute(oid: ObjectIdentifier, text: &str) -> Result<AttributeTypeAndValue, Refusal> {
-    let tag = if PrintableStringRef::new(text).is_ok() {
-        Tag::PrintableString
-    } else {
-        Tag::Utf8String
-    };
+    let tag =
+        if PrintableStringRef::new(text).is_ok() { Tag::PrintableString } else { Tag::Utf8String };
     let value = encoded(Any::new(tag, text.as_bytes()))?;
     Ok(AttributeTypeAndValue { oid, value })
 }
@@ -85,30 +77,12 @@ pub(super) fn subject(
     let organization = (oid("2.5.4.10"), role.organization.as_slice());
     let unit = (oid("2.5.4.11"), role.ou.as_slice());
     let mut parts = if is_legacy {
-        vec![
-            country,
-            organization,
-            unit,
-            locality,
-            province,
-            street,
-            code,
-        ]
+        vec![country, organization, unit, locality, province, street, code]
     } else {
-        vec![
-            country,
-            province,
-            locality,
-            street,
-            code,
-            organization,
-            unit,
-        ]
+        vec![country, province, locality, street, code, organization, unit]
     };
-    let single = [
-        (COMMON_NAME, [common_name.to_owned()]),
-        (SERIAL_NUMBER, [serial_number.to_owned()]),
-    ];
+    let single =
+        [(COMMON_NAME, [common_name.to_owned()]), (SERIAL_NUMBER, [serial_number.to_owned()])];
     let given = single.iter().filter(|(_, [text])| !text.is_empty());
     parts.extend(given.map(|(oid, text)| (*oid, text.as_slice())));
     if is_legacy {
@@ -174,21 +148,14 @@ pub(super) fn values(name: &Name, oid: ObjectIdentifier) -> Result<Vec<String>, 
             .filter(|text| !text.chars().any(char::is_control))
             .ok_or_else(|| Refusal::field("csr", what))
     };
-    name.iter()
-        .filter(|attribute| attribute.oid == oid)
-        .map(text)
-        .collect()
+    name.iter().filter(|attribute| attribute.oid == oid).map(text).collect()
 }
 
 /// The common name, serial number and user ids in the subject of a client's request. Of several
 /// common names or serial numbers, the last counts, as in Vault.
 pub(super) fn requested(name: &Name) -> Result<(String, String, Vec<String>), Refusal> {
     let last = |oid| values(name, oid).map(|mut found| found.pop().unwrap_or_default());
-    Ok((
-        last(COMMON_NAME)?,
-        last(SERIAL_NUMBER)?,
-        values(name, USER_ID)?,
-    ))
+    Ok((last(COMMON_NAME)?, last(SERIAL_NUMBER)?, values(name, USER_ID)?))
 }
 
 /// The usages of a leaf certificate with these names.
@@ -275,12 +242,7 @@ pub(super) fn role_usages(role: &Role) -> Result<Vec<ObjectIdentifier>, Refusal>
         (role.email_protection_flag, "EmailProtection"),
     ];
     let mut names: Vec<String> = Vec::new();
-    names.extend(
-        flags
-            .iter()
-            .filter(|(set, _)| *set)
-            .map(|(_, name)| (*name).to_owned()),
-    );
+    names.extend(flags.iter().filter(|(set, _)| *set).map(|(_, name)| (*name).to_owned()));
     names.extend_from_slice(&role.ext_key_usage);
     let mut usages = extended_usages(&names)?;
     usages.extend(oids("ext_key_usage_oids", &role.ext_key_usage_oids)?);

@@ -28,24 +28,12 @@ const PATIENCE_MS: u64 = 20_000;
 
 const SETTINGS: [Field; 7] = [
     flag("tidy_cert_store", "Delete expired certificates."),
-    flag(
-        "tidy_revoked_certs",
-        "Delete the revocations of expired certificates.",
-    )
-    .formerly(&["tidy_revocation_list"]),
-    flag(
-        "tidy_expired_issuers",
-        "Delete expired issuers, except the default one.",
-    ),
+    flag("tidy_revoked_certs", "Delete the revocations of expired certificates.")
+        .formerly(&["tidy_revocation_list"]),
+    flag("tidy_expired_issuers", "Delete expired issuers, except the default one."),
     flag("tidy_acme", "Delete unused ACME accounts."),
-    duration(
-        "safety_buffer",
-        "How long to keep expired certificates; 72 hours by default.",
-    ),
-    duration(
-        "issuer_safety_buffer",
-        "How long to keep expired issuers; a year by default.",
-    ),
+    duration("safety_buffer", "How long to keep expired certificates; 72 hours by default."),
+    duration("issuer_safety_buffer", "How long to keep expired issuers; a year by default."),
     duration(
         "acme_account_safety_buffer",
         "How long to keep unused ACME accounts; 30 days by default.",
@@ -56,19 +44,10 @@ const NO_RECORDS: &str = "The mount has no such records.";
 const INERT: [Field; 8] = [
     inert("tidy_cert_metadata", FieldKind::Boolean, NO_RECORDS),
     inert("tidy_cmpv2_nonce_store", FieldKind::Boolean, NO_RECORDS),
-    inert(
-        "tidy_cross_cluster_revoked_certs",
-        FieldKind::Boolean,
-        NO_RECORDS,
-    ),
+    inert("tidy_cross_cluster_revoked_certs", FieldKind::Boolean, NO_RECORDS),
     inert("tidy_move_legacy_ca_bundle", FieldKind::Boolean, NO_RECORDS),
     inert("tidy_revocation_queue", FieldKind::Boolean, NO_RECORDS),
-    Field::inert(
-        "revocation_queue_safety_buffer",
-        FieldKind::Duration,
-        "172800",
-        NO_RECORDS,
-    ),
+    Field::inert("revocation_queue_safety_buffer", FieldKind::Duration, "172800", NO_RECORDS),
     inert(
         "tidy_revoked_cert_issuer_associations",
         FieldKind::Boolean,
@@ -90,28 +69,10 @@ const AUTOMATIC: [Field; 6] = [
         "interval_duration",
         "Time between runs; 12 hours by default. Whether one is due is checked every 10 minutes.",
     ),
-    inert(
-        "maintain_stored_certificate_counts",
-        FieldKind::Boolean,
-        NO_COUNTS,
-    ),
-    inert(
-        "publish_stored_certificate_count_metrics",
-        FieldKind::Boolean,
-        NO_COUNTS,
-    ),
-    Field::inert(
-        "min_startup_backoff_duration",
-        FieldKind::Duration,
-        "300",
-        NO_STARTUP,
-    ),
-    Field::inert(
-        "max_startup_backoff_duration",
-        FieldKind::Duration,
-        "900",
-        NO_STARTUP,
-    ),
+    inert("maintain_stored_certificate_counts", FieldKind::Boolean, NO_COUNTS),
+    inert("publish_stored_certificate_count_metrics", FieldKind::Boolean, NO_COUNTS),
+    Field::inert("min_startup_backoff_duration", FieldKind::Duration, "300", NO_STARTUP),
+    Field::inert("max_startup_backoff_duration", FieldKind::Duration, "900", NO_STARTUP),
 ];
 const CONFIG_FIELDS: &[Field] = joined![AUTOMATIC, SETTINGS, INERT];
 
@@ -128,12 +89,7 @@ pub(super) static ROUTES: &[Route] = &[
         &[],
         &[Method::read(status)],
     ),
-    Route::new(
-        "tidy-cancel",
-        "Cancels the current tidy operation.",
-        &[],
-        &[Method::write(cancel)],
-    ),
+    Route::new("tidy-cancel", "Cancels the current tidy operation.", &[], &[Method::write(cancel)]),
     Route::new(
         "config/auto-tidy",
         "Settings of auto-tidy.",
@@ -165,10 +121,8 @@ struct AutoTidy {
 
 impl Stored for AutoTidy {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::INERT_FIELDS,
-        members: &["inert"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::INERT_FIELDS, members: &["inert"] }];
 }
 
 const AUTO_TIDY: Singleton<AutoTidy> = Singleton::new("auto-tidy");
@@ -276,8 +230,7 @@ impl Progress {
                     ScanGuard::Repeated,
                 )?;
                 for (serial, found) in page.iter().filter(|(_, found)| is_old(found.not_after_s)) {
-                    ctx.txn
-                        .delete(&crl::revoked(ctx, &found.signer).with(serial))?;
+                    ctx.txn.delete(&crl::revoked(ctx, &found.signer).with(serial))?;
                     IMPORTED_SIGNERS.delete(ctx, serial)?;
                     self.revocations += 1;
                 }
@@ -285,10 +238,7 @@ impl Progress {
             }
             Phase::Issuers if settings.tidy_expired_issuers => {
                 remove_issuers(ctx, settings.issuer_safety_buffer, &mut self.cursor)?;
-                (
-                    if self.cursor.is_empty() { 0 } else { STEP },
-                    Phase::Accounts,
-                )
+                (if self.cursor.is_empty() { 0 } else { STEP }, Phase::Accounts)
             }
             Phase::Accounts if settings.tidy_acme => {
                 let keep_s = settings.acme_account_safety_buffer;
@@ -325,11 +275,7 @@ impl Progress {
         self.inert.show(&INERT, &mut data);
         data["pause_duration"] = pause(&data["pause_duration"]);
         let time = |ms: u64| {
-            if ms == 0 {
-                Json::Null
-            } else {
-                rfc3339_sortable(calendar.date(ms)).into()
-            }
+            if ms == 0 { Json::Null } else { rfc3339_sortable(calendar.date(ms)).into() }
         };
         data["state"] = match self.phase {
             Phase::Finished => "Finished",
@@ -382,14 +328,9 @@ impl AutoTidy {
                 return Err(Refusal::field(name, "must be greater than zero"));
             }
         }
-        let pause = fields
-            .text("pause_duration")
-            .filter(|text| !text.is_empty());
+        let pause = fields.text("pause_duration").filter(|text| !text.is_empty());
         if pause.is_some_and(|text| parse_duration(text).is_err()) {
-            return Err(Refusal::field(
-                "pause_duration",
-                "must be a duration such as 1s",
-            ));
+            return Err(Refusal::field("pause_duration", "must be a duration such as 1s"));
         }
         self.settings = updated(&self.settings, fields)?;
         self.inert.update(CONFIG_FIELDS, fields);
@@ -398,11 +339,7 @@ impl AutoTidy {
 
     fn shown(&self) -> Result<Reply, Refusal> {
         let reply = shown_with(&self.settings, &self.inert, CONFIG_FIELDS)?;
-        let pause = reply
-            .data
-            .as_ref()
-            .and_then(|data| data.get("pause_duration"))
-            .map(pause);
+        let pause = reply.data.as_ref().and_then(|data| data.get("pause_duration")).map(pause);
         Ok(reply.with("pause_duration", pause))
     }
 }
@@ -431,10 +368,7 @@ fn start(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut wanted = AutoTidy::default();
     wanted.update(&call.fields)?;
     let now_ms = ctx.stamp_ms();
-    let running = PROGRESS
-        .load(ctx)?
-        .map(Arc::unwrap_or_clone)
-        .filter(Progress::is_running);
+    let running = PROGRESS.load(ctx)?.map(Arc::unwrap_or_clone).filter(Progress::is_running);
     let mut progress = running.unwrap_or_else(|| Progress::new(wanted, now_ms));
     let must_wait = ctx.txn.unconfirmed_jump().is_some();
     if !must_wait {
@@ -461,10 +395,7 @@ fn shown_status(ctx: &Context<'_>, progress: Option<&Progress>) -> Result<Reply,
     } else {
         // The same fields, without values.
         let fields = Progress::new(AutoTidy::default(), 0).shown(ctx.txn.calendar())?;
-        let names = fields
-            .as_object()
-            .into_iter()
-            .flat_map(|fields| fields.keys());
+        let names = fields.as_object().into_iter().flat_map(|fields| fields.keys());
         let mut data: Json = names.map(|name| (name.clone(), Json::Null)).collect();
         data["state"] = "Inactive".into();
         data
@@ -474,11 +405,7 @@ fn shown_status(ctx: &Context<'_>, progress: Option<&Progress>) -> Result<Reply,
     data["last_auto_tidy_finished"] =
         rfc3339_sortable(ctx.txn.date(last_ms.max(ctx.mount.created_ms))).into();
     data["internal_backend_uuid"] = ctx.mount.id.to_string().into();
-    for name in [
-        "message",
-        "current_cert_store_count",
-        "current_revoked_cert_count",
-    ] {
+    for name in ["message", "current_cert_store_count", "current_revoked_cert_count"] {
         data[name] = Json::Null;
     }
     if ctx.txn.unconfirmed_jump().is_some() {
@@ -522,10 +449,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     let publish = "publish_stored_certificate_count_metrics";
     if is_set(publish) && !is_set("maintain_stored_certificate_counts") {
-        return Err(Refusal::field(
-            publish,
-            "requires maintain_stored_certificate_counts",
-        ));
+        return Err(Refusal::field(publish, "requires maintain_stored_certificate_counts"));
     }
     let seconds = |name: &str| reply.data.as_ref()?.get(name)?.as_u64();
     if seconds("max_startup_backoff_duration") < seconds("min_startup_backoff_duration") {

@@ -138,11 +138,7 @@ impl<'a> Signer<'a> {
             KeyType::Ed25519 => (plain(Hash::Sha512), identifier(ED25519, None)),
             KeyType::Rsa2048 | KeyType::Rsa3072 | KeyType::Rsa4096 => rsa_scheme(rsa)?,
         };
-        Ok(Self {
-            key,
-            scheme,
-            algorithm,
-        })
+        Ok(Self { key, scheme, algorithm })
     }
 
     /// Signs with one of [`ALGORITHMS`], or with the key's default if the name is empty. Names that
@@ -157,11 +153,7 @@ impl<'a> Signer<'a> {
             (256, Hash::Sha256, ECDSA_SHA256)
         };
         if name.starts_with("ecdsa") && key.key_type().curve_bytes().is_some() {
-            return Ok(Self {
-                key,
-                scheme: plain(hash),
-                algorithm: identifier(ecdsa, None),
-            });
+            return Ok(Self { key, scheme: plain(hash), algorithm: identifier(ecdsa, None) });
         }
         let pss = name.contains("pss");
         Self::new(key, RsaOptions { bits, pss })
@@ -223,9 +215,7 @@ impl<'a> Signer<'a> {
         issuer: &RawName,
     ) -> Result<Vec<u8>, Refusal> {
         template.extensions.sort_by_key(|extension| {
-            let place = EXTENSION_ORDER
-                .iter()
-                .position(|oid| *oid == extension.extn_id);
+            let place = EXTENSION_ORDER.iter().position(|oid| *oid == extension.extn_id);
             place.unwrap_or(EXTENSION_ORDER.len())
         });
         let certificate = TbsCertificate {
@@ -274,11 +264,7 @@ impl Signed {
 }
 
 const fn plain(hash: Hash) -> Scheme {
-    Scheme {
-        hash,
-        prehashed: false,
-        padding: RsaPadding::Pkcs1v15,
-    }
+    Scheme { hash, prehashed: false, padding: RsaPadding::Pkcs1v15 }
 }
 
 const fn identifier(oid: ObjectIdentifier, parameters: Option<Any>) -> AlgorithmIdentifier {
@@ -302,9 +288,7 @@ fn rsa_scheme(rsa: RsaOptions) -> Result<(Scheme, AlgorithmIdentifier), Refusal>
         salt_length,
     };
     let scheme = Scheme {
-        padding: RsaPadding::Pss {
-            salt_length: Some(salt_length.into()),
-        },
+        padding: RsaPadding::Pss { salt_length: Some(salt_length.into()) },
         ..plain(hash)
     };
     let parameters = encoded(Any::encode_from(&parameters))?;
@@ -326,9 +310,7 @@ fn scheme(algorithm: &AlgorithmIdentifier) -> Option<Scheme> {
                 _ => return None,
             };
             Scheme {
-                padding: RsaPadding::Pss {
-                    salt_length: Some(parameters.salt_length.into()),
-                },
+                padding: RsaPadding::Pss { salt_length: Some(parameters.salt_length.into()) },
                 ..plain(hash)
             }
         }
@@ -354,10 +336,7 @@ pub(super) fn raw_subject(certificate: &[u8]) -> Result<RawName, Refusal> {
     let content = encoded(Signed::from_der(certificate))?.content;
     let parts = encoded(content.decode_as::<Vec<Any>>())?;
     // The signature algorithm, the issuer and the validity come first.
-    let subject = parts
-        .into_iter()
-        .filter(|part| part.tag() == Tag::Sequence)
-        .nth(3);
+    let subject = parts.into_iter().filter(|part| part.tag() == Tag::Sequence).nth(3);
     subject.ok_or(Refusal::Internal("a certificate has no subject"))
 }
 
@@ -372,11 +351,7 @@ pub(super) fn extension<T: AssociatedOid + Encode>(
     critical: bool,
     value: &T,
 ) -> Result<Extension, Refusal> {
-    Ok(Extension {
-        extn_id: T::OID,
-        critical,
-        extn_value: encoded(OctetString::new(der(value)?))?,
-    })
+    Ok(Extension { extn_id: T::OID, critical, extn_value: encoded(OctetString::new(der(value)?))? })
 }
 
 /// The text form of PEM, without a line break at its end, as Vault returns it.
@@ -466,10 +441,7 @@ pub(crate) fn envelope(
     let mut serial = id.clone();
     serial[0] = serial[0] & 0x3f | 0x40;
     let own_id = SubjectKeyIdentifier(encoded(OctetString::new(id))?);
-    let constraints = BasicConstraints {
-        ca: true,
-        path_len_constraint: None,
-    };
+    let constraints = BasicConstraints { ca: true, path_len_constraint: None };
     let subject = raw_name(&encoded(Name::from_str("CN=unused"))?)?;
     let template = Template {
         serial: encoded(SerialNumber::new(&serial))?,

@@ -121,9 +121,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let is_moved = before.0 != connection.uri;
     call.fields.check_moved("password", before.1, is_moved)?;
     let mut reply = Reply::none();
-    reply
-        .warnings
-        .extend(incomplete::check_template(ctx, connection.template())?);
+    reply.warnings.extend(incomplete::check_template(ctx, connection.template())?);
     let server = connection.server();
     let is_encrypted = server.is_encrypted();
     let is_encrypted = is_encrypted.map_err(|why| Refusal::Invalid(why.to_string()))?;
@@ -140,9 +138,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 
 pub(super) fn read_terms(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let terms = TERMS.load(ctx)?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(
-        json!({ "ttl": terms.ttl_s, "max_ttl": terms.max_ttl_s }),
-    ))
+    Ok(Reply::json(json!({ "ttl": terms.ttl_s, "max_ttl": terms.max_ttl_s })))
 }
 
 pub(super) fn write_terms(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

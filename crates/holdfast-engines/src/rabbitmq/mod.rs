@@ -15,16 +15,12 @@ use crate::support::named;
 use holdfast_contract::{Class, FieldKind, Kind, Method, RecordTopic, Route};
 
 /// The engine.
-pub(crate) static RABBITMQ: Kind = Kind::new(
-    "rabbitmq",
-    Class::Secret,
-    "Dynamic credentials for RabbitMQ.",
-    &[ROUTES],
-)
-.held(&[connection::HELD])
-.topics(&[("connection", RecordTopic::Connections)])
-.leases(&role::LEASES)
-.imports(&[import::IMPORTS]);
+pub(crate) static RABBITMQ: Kind =
+    Kind::new("rabbitmq", Class::Secret, "Dynamic credentials for RabbitMQ.", &[ROUTES])
+        .held(&[connection::HELD])
+        .topics(&[("connection", RecordTopic::Connections)])
+        .leases(&role::LEASES)
+        .imports(&[import::IMPORTS]);
 
 static ROUTES: &[Route] = &[
     Route::new(

@@ -165,10 +165,8 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     let role = call.param("name");
     Role::ALL.require(ctx, role, &format!("unknown role: {role}"))?;
     let connection = connection::load(ctx)?;
-    let mut lease = NewLease::new(&Leased {
-        name: connection.new_name(ctx, role)?,
-        role: role.to_owned(),
-    });
+    let mut lease =
+        NewLease::new(&Leased { name: connection.new_name(ctx, role)?, role: role.to_owned() });
     lease.secret = connection.new_password(ctx)?;
     let terms = connection::TERMS.draft(ctx)?;
     (lease.ttl_s, lease.max_ttl_s) = (terms.ttl_s, terms.max_ttl_s);
@@ -187,10 +185,7 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     };
     let server = connection::load(ctx)?.server();
     ctx.lookup(&Change::Create(server, account))?;
-    Ok(object::of([
-        ("username", leased.name.into()),
-        ("password", lease.secret.as_str().into()),
-    ]))
+    Ok(object::of([("username", leased.name.into()), ("password", lease.secret.as_str().into())]))
 }
 
 fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {

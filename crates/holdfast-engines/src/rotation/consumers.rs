@@ -32,9 +32,7 @@ pub(super) fn behind<R: Rotating>(
     rotation: &Rotation,
 ) -> Result<Vec<String>, Refusal> {
     let reads = reads::<R>(ctx, name);
-    let read = ctx
-        .txn
-        .read_all_below::<LastRead>(&reads, ScanGuard::PointInTime)?;
+    let read = ctx.txn.read_all_below::<LastRead>(&reads, ScanGuard::PointInTime)?;
     let is_behind = |(name, read): &(String, LastRead)| {
         read.at_ms < rotation.changed_ms && !rotation.safeguards.is_canary_name(name)
     };
@@ -51,9 +49,7 @@ pub(super) fn forget_old<R: Rotating>(
     since_ms: u64,
 ) -> Result<(), Refusal> {
     let reads = reads::<R>(ctx, name);
-    let all = ctx
-        .txn
-        .read_all_below::<LastRead>(&reads, ScanGuard::Repeated)?;
+    let all = ctx.txn.read_all_below::<LastRead>(&reads, ScanGuard::Repeated)?;
     let old = all.into_iter().filter(|(_, read)| read.at_ms < since_ms);
     for (consumer, _) in old.take(FORGOTTEN_AT_ONCE) {
         ctx.txn.delete(&reads.clone().with(consumer))?;

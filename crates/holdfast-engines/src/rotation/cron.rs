@@ -10,9 +10,8 @@ use std::str::FromStr as _;
 const SEARCHED_DAYS: usize = 9 * 366;
 /// In this time, each day of the month falls on each day of the week.
 const COMPARED_DAYS: usize = 3 * 366;
-const MONTHS: [&str; 12] = [
-    "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
-];
+const MONTHS: [&str; 12] =
+    ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 const FORM: &str = "must have the form of cron with five fields, such as \"0 3 * * SAT\"";
 const VALUES: &str = "has a value, range or step that cron does not allow: the fields are minute (0-59), hour (0-23), day (1-31), month (1-12) and weekday (0-7), and a range must ascend";
@@ -61,17 +60,12 @@ impl Cron {
         let Self::Vault(own) = self else {
             return false;
         };
-        let (Ok(earlier), 5) = (
-            croner::Cron::from_str(text),
-            text.split_whitespace().count(),
-        ) else {
+        let (Ok(earlier), 5) = (croner::Cron::from_str(text), text.split_whitespace().count())
+        else {
             return true;
         };
         let (pattern, time) = (&earlier.pattern, own.times().next().unwrap_or_default());
-        let mut days = DateTime::UNIX_EPOCH
-            .date_naive()
-            .iter_days()
-            .take(COMPARED_DAYS);
+        let mut days = DateTime::UNIX_EPOCH.date_naive().iter_days().take(COMPARED_DAYS);
         let had_day = |day: NaiveDate| earlier.is_time_matching(&day.and_time(time).and_utc()).ok();
         (0..60).any(|minute| pattern.minute_match(minute).ok() != Some(own.minutes.has(minute)))
             || (0..24).any(|hour| pattern.hour_match(hour).ok() != Some(own.hours.has(hour)))
@@ -105,11 +99,7 @@ impl VaultCron {
         let by_name = self.weekdays.has(date.weekday().num_days_from_sunday());
         let needs_both = self.days.is_wildcard || self.weekdays.is_wildcard;
         self.months.has(date.month())
-            && if needs_both {
-                by_number && by_name
-            } else {
-                by_number || by_name
-            }
+            && if needs_both { by_number && by_name } else { by_number || by_name }
     }
 
     /// The times of a day, in order.
@@ -139,9 +129,7 @@ impl CronValues {
     /// `names` stand for the values from `min` on.
     fn parse(field: &str, min: usize, max: usize, names: &[&str]) -> Option<Self> {
         let value = |text: &str| {
-            let named = names
-                .iter()
-                .position(|name| name.eq_ignore_ascii_case(text));
+            let named = names.iter().position(|name| name.eq_ignore_ascii_case(text));
             named.map(|at| min + at).or_else(|| text.parse().ok())
         };
         let mut values = Self::default();

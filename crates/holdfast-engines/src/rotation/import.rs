@@ -58,14 +58,9 @@ pub(crate) fn put<R: Static>(
     if given.due_ms > 0 {
         rotation.due_ms = given.due_ms;
     } else if given.changed_ms > 0 {
-        rotation.due_ms = rotation
-            .schedule
-            .next_ms(ctx.txn.calendar(), given.changed_ms, now_ms);
+        rotation.due_ms = rotation.schedule.next_ms(ctx.txn.calendar(), given.changed_ms, now_ms);
     }
-    let credential = |secret| Credential {
-        id: id.clone(),
-        secret,
-    };
+    let credential = |secret| Credential { id: id.clone(), secret };
     if !given.secret.is_empty() {
         rotation.current = credential(given.secret);
     }

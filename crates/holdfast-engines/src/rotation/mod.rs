@@ -156,11 +156,7 @@ impl Rotation {
             self.changed_before_ms = now_ms;
         }
         if schedule != self.schedule && self.stage == Stage::Idle && !self.is_replaced() {
-            let last_ms = if self.changed_ms > 0 {
-                self.changed_ms
-            } else {
-                now_ms
-            };
+            let last_ms = if self.changed_ms > 0 { self.changed_ms } else { now_ms };
             self.due_ms = schedule.next_ms(calendar, last_ms, now_ms);
         }
         self.schedule = schedule;
@@ -287,9 +283,7 @@ impl Rotation {
     fn wake_ms(&self, ctx: &Context<'_>) -> u64 {
         let ends = (self.ends_ms > 0).then_some(self.ends_ms);
         let notice = self.notice.as_ref().map(|notice| notice.due_ms);
-        ends.into_iter()
-            .chain(notice)
-            .fold(self.next_ms(ctx), u64::min)
+        ends.into_iter().chain(notice).fold(self.next_ms(ctx), u64::min)
     }
 }
 

@@ -39,10 +39,7 @@ pub(crate) const GRACE: [Field; 3] = [
         "grace_period",
         "How long the previous credential stays valid after a rotation, if it is not replaced; an hour by default.",
     ),
-    text(
-        "canary",
-        "Name of the entity that gets a new credential before all others.",
-    ),
+    text("canary", "Name of the entity that gets a new credential before all others."),
     duration(
         "canary_period",
         "How long only the canary gets the new credential; ten minutes by default.",
@@ -86,16 +83,12 @@ impl Safeguards {
         }
         input::text(fields, "canary", &mut self.canary)?;
         input::ca_pem(fields, "webhook_ca", &mut self.webhook_ca)?;
-        for (field, target) in [
-            ("check_url", &mut self.check_url),
-            ("notify_url", &mut self.notify_url),
-        ] {
+        for (field, target) in
+            [("check_url", &mut self.check_url), ("notify_url", &mut self.notify_url)]
+        {
             input::text(fields, field, target)?;
             if !target.is_empty() && origin(target).is_none() {
-                return Err(Refusal::field(
-                    field,
-                    "must be a URL such as https://HOST/PATH",
-                ));
+                return Err(Refusal::field(field, "must be a URL such as https://HOST/PATH"));
             }
         }
         Ok(())
@@ -135,20 +128,12 @@ impl Safeguards {
         if self.check_url.is_empty() {
             return Ok(());
         }
-        let check = Check {
-            url: self.check_url.clone(),
-            ca_pem: self.webhook_ca.clone(),
-        };
+        let check = Check { url: self.check_url.clone(), ca_pem: self.webhook_ca.clone() };
         ctx.lookup(&check).map(drop)
     }
 
     pub(super) fn notice(&self, event: Event, at_ms: u64) -> Option<Notice> {
-        (!self.notify_url.is_empty()).then_some(Notice {
-            event,
-            at_ms,
-            due_ms: at_ms,
-            attempts: 0,
-        })
+        (!self.notify_url.is_empty()).then_some(Notice { event, at_ms, due_ms: at_ms, attempts: 0 })
     }
 
     /// Sends a notice. Returns what to send later.
@@ -182,10 +167,7 @@ impl Safeguards {
 
     /// Shows only the hosts of addresses, because paths and queries often contain a token.
     pub(super) fn show(&self, data: &mut Object) {
-        for (field, url) in [
-            ("check_url", &self.check_url),
-            ("notify_url", &self.notify_url),
-        ] {
+        for (field, url) in [("check_url", &self.check_url), ("notify_url", &self.notify_url)] {
             if let Some(origin) = origin(url) {
                 data.insert(field.to_owned(), origin.into());
             }
@@ -235,9 +217,7 @@ impl Lookup for Message {
             Event::Failed => "secret.rotation_failed",
         };
         let body = json!({ "event": event, "path": self.path, "time": self.time });
-        Box::pin(answered(
-            Request::post(&self.url).trust(&self.ca_pem).json(&body),
-        ))
+        Box::pin(answered(Request::post(&self.url).trust(&self.ca_pem).json(&body)))
     }
 }
 

@@ -19,14 +19,8 @@ const AS_VAULT: &str = "vault:";
 const YEAR_MS: u64 = 365 * 24 * 60 * 60 * 1000;
 
 pub(crate) const SCHEDULE: [Field; 3] = [
-    duration(
-        "rotation_period",
-        "Time between rotations; at least 5 seconds.",
-    ),
-    text(
-        "rotation_schedule",
-        "Cron schedule of rotations in UTC, instead of a period.",
-    ),
+    duration("rotation_period", "Time between rotations; at least 5 seconds."),
+    text("rotation_schedule", "Cron schedule of rotations in UTC, instead of a period."),
     duration(
         "rotation_window",
         "How long after a scheduled time a rotation may begin; at least an hour.",
@@ -46,9 +40,7 @@ impl Schedule {
     /// Changes what the fields contain.
     pub(super) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
         let period = fields.seconds("rotation_period");
-        let cron = fields
-            .text("rotation_schedule")
-            .filter(|text| !text.is_empty());
+        let cron = fields.text("rotation_schedule").filter(|text| !text.is_empty());
         let window = fields.seconds("rotation_window");
         if period.is_some_and(|period| period > 0) && cron.is_some() {
             let text = "cannot be combined with rotation_period (mutually exclusive fields rotation_period and rotation_schedule were both specified)";
@@ -164,10 +156,7 @@ impl Schedule {
         let changed_ms = calendar.changed_ms();
         if self.cron.is_empty()
             || !(1..due_ms).contains(&changed_ms)
-            || self
-                .next_ms(calendar, 0, due_ms.saturating_sub(1000))
-                .abs_diff(due_ms)
-                < 1000
+            || self.next_ms(calendar, 0, due_ms.saturating_sub(1000)).abs_diff(due_ms) < 1000
         {
             return due_ms;
         }
@@ -203,11 +192,7 @@ fn stored_form(text: &str) -> Result<String, &'static str> {
             "names no date that exists; unlike Vault, Holdfast refuses a schedule that would never rotate: correct the day or the month",
         );
     }
-    let mark = if cron.differs_from_earlier(text) {
-        AS_VAULT
-    } else {
-        ""
-    };
+    let mark = if cron.differs_from_earlier(text) { AS_VAULT } else { "" };
     Ok(format!("{mark}{text}"))
 }
 
@@ -217,23 +202,10 @@ mod tests {
 
     #[test]
     fn only_schedules_of_earlier_releases_get_a_warning() {
-        let stored = |cron: String| Schedule {
-            cron,
-            ..Schedule::default()
-        };
+        let stored = |cron: String| Schedule { cron, ..Schedule::default() };
         let weekly = "0 3 */1 * SAT";
-        assert!(
-            stored(weekly.to_owned())
-                .warning()
-                .unwrap()
-                .contains("Vault")
-        );
-        assert!(
-            stored("0 0 30 2 *".to_owned())
-                .warning()
-                .unwrap()
-                .contains("no date")
-        );
+        assert!(stored(weekly.to_owned()).warning().unwrap().contains("Vault"));
+        assert!(stored("0 0 30 2 *".to_owned()).warning().unwrap().contains("no date"));
         assert_eq!(stored("0 3 * * SAT".to_owned()).warning(), None);
         let rewritten = stored(stored_form(weekly).unwrap());
         assert_eq!((rewritten.warning(), rewritten.text()), (None, weekly));
@@ -244,32 +216,20 @@ mod tests {
     #[test]
     fn next_time_follows_period_or_cron() {
         let mut calendar = Calendar::default();
-        let every = Schedule {
-            period_s: 60,
-            ..Schedule::default()
-        };
+        let every = Schedule { period_s: 60, ..Schedule::default() };
         assert_eq!(every.next_ms(&calendar, 1_000, 2_000), 61_000);
         assert_eq!(every.next_ms(&calendar, 1_000, 90_000), 90_000);
-        let saturday = Schedule {
-            cron: "30 3 * * SAT".to_owned(),
-            window_s: 3600,
-            ..Schedule::default()
-        };
+        let saturday =
+            Schedule { cron: "30 3 * * SAT".to_owned(), window_s: 3600, ..Schedule::default() };
         // 1970-01-03 was a Saturday.
         let first_ms = (2 * 24 * 60 + 3 * 60 + 30) * 60_000;
         assert_eq!(saturday.next_ms(&calendar, 0, 0), first_ms);
-        assert_eq!(
-            saturday.next_ms(&calendar, 0, first_ms),
-            first_ms + 7 * 24 * 60 * 60_000
-        );
+        assert_eq!(saturday.next_ms(&calendar, 0, first_ms), first_ms + 7 * 24 * 60 * 60_000);
         assert!(!saturday.is_missed(first_ms, first_ms + 3_600_000));
         assert!(saturday.is_missed(first_ms, first_ms + 3_600_001));
         calendar.correct(9_000_000, Date::from_unix_ms(0));
         for planned_ms in [first_ms, first_ms + 9_000_000] {
-            assert_eq!(
-                saturday.corrected_ms(&calendar, planned_ms),
-                first_ms + 9_000_000
-            );
+            assert_eq!(saturday.corrected_ms(&calendar, planned_ms), first_ms + 9_000_000);
         }
     }
 }

@@ -78,8 +78,7 @@ impl<R: Static> Named for R {
         let stored = R::RECORDS.load(ctx, name)?;
         let mut role = stored.as_deref().cloned().unwrap_or_default();
         let warning = role.update(call, stored.as_deref())?;
-        role.rotation_mut()
-            .update(ctx.txn.calendar(), &call.fields, ctx.now_ms())?;
+        role.rotation_mut().update(ctx.txn.calendar(), &call.fields, ctx.now_ms())?;
         role.check(ctx, name)?;
         if stored.is_none() {
             super::check_number::<R>(ctx)?;
@@ -113,16 +112,11 @@ pub(crate) fn credentials<R: Static>(ctx: &mut Context<'_>, call: &Call) -> Resu
     let role = R::RECORDS.require(ctx, name, &format!("unknown role: {name}"))?;
     if let Some(username) = role.skipped_import().filter(|_| !role.rotation().is_set()) {
         // As in Vault, the password is empty until the first rotation.
-        let unknown = Credential {
-            id: username.to_owned(),
-            secret: String::new(),
-        };
+        let unknown = Credential { id: username.to_owned(), secret: String::new() };
         let text =
             "the password is not known before the first rotation; rotate-role changes it now";
         let reply = Reply::data(role.credential(ctx, &unknown));
-        return Ok(reply
-            .with("last_vault_rotation", "0001-01-01T00:00:00Z")
-            .warn(text));
+        return Ok(reply.with("last_vault_rotation", "0001-01-01T00:00:00Z").warn(text));
     }
     let credential = role.rotation().for_caller(ctx)?;
     Ok(Reply {
@@ -180,15 +174,8 @@ impl<'a> Accounts<'a> {
     pub(crate) fn next(self, rotation: &Rotation, password: &str) -> Credential {
         let alternates =
             !self.alternate.is_empty() && rotation.is_set() && rotation.current.id == self.username;
-        let id = if alternates {
-            self.alternate
-        } else {
-            self.username
-        };
-        Credential {
-            id: id.to_owned(),
-            secret: password.to_owned(),
-        }
+        let id = if alternates { self.alternate } else { self.username };
+        Credential { id: id.to_owned(), secret: password.to_owned() }
     }
 
     pub(crate) fn check_names(self) -> Result<(), Refusal> {

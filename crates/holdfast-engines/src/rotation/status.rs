@@ -41,12 +41,8 @@ pub(crate) fn held<R: Rotating>(
 ) -> Result<Vec<HeldSecret>, Refusal> {
     scan.describe(ctx, R::RECORDS.folder, |name, record: &R| {
         let since_ms = valid_since_ms(record.rotation());
-        HeldSecret::since(
-            StolenKind::StaticRoles,
-            format!("{}{name}", R::READ),
-            since_ms,
-        )
-        .rotated_by(format!("{}{name}", R::ROTATE))
+        HeldSecret::since(StolenKind::StaticRoles, format!("{}{name}", R::READ), since_ms)
+            .rotated_by(format!("{}{name}", R::ROTATE))
     })
 }
 

@@ -128,11 +128,7 @@ fn finish<R: Rotating>(ctx: &mut Context<'_>, name: &str, mut record: R) -> Resu
     let rotation = record.rotation();
     let old = rotation.current.id.clone();
     let remains_valid = rotation.is_set() && old != rotation.next.id;
-    let unknown = if remains_valid {
-        record.choose(ctx, name)?.secret
-    } else {
-        String::new()
-    };
+    let unknown = if remains_valid { record.choose(ctx, name)?.secret } else { String::new() };
     consumers::forget_old::<R>(ctx, name, rotation.changed_before_ms)?;
     let rotation = record.rotation_mut();
     rotation.current = std::mem::take(&mut rotation.next);
@@ -142,15 +138,10 @@ fn finish<R: Rotating>(ctx: &mut Context<'_>, name: &str, mut record: R) -> Resu
     rotation.failures = 0;
     rotation.error.clear();
     if remains_valid {
-        rotation.previous = Credential {
-            id: old,
-            secret: unknown,
-        };
+        rotation.previous = Credential { id: old, secret: unknown };
         rotation.ends_ms = now_ms.saturating_add(rotation.safeguards.grace_ms());
     }
-    rotation.due_ms = rotation
-        .schedule
-        .next_ms(ctx.txn.calendar(), now_ms, now_ms);
+    rotation.due_ms = rotation.schedule.next_ms(ctx.txn.calendar(), now_ms, now_ms);
     rotation.notice = rotation.safeguards.notice(Event::Changed, now_ms);
     record.settle(ctx, name, true)?;
     ctx.txn.tally(Tally::Rotated);
@@ -206,11 +197,7 @@ fn run_one<R: Rotating>(ctx: &mut Context<'_>, name: &str, record: R) -> Result<
 fn step_due<R: Rotating>(ctx: &mut Context<'_>, name: &str, mut record: R) -> Result<(), Refusal> {
     let now_ms = ctx.now_ms();
     let rotation = record.rotation();
-    if let Some(notice) = rotation
-        .notice
-        .clone()
-        .filter(|notice| notice.due_ms <= now_ms)
-    {
+    if let Some(notice) = rotation.notice.clone().filter(|notice| notice.due_ms <= now_ms) {
         let path = format!("{}{}{name}", ctx.mount.path, R::READ);
         let left = rotation.safeguards.send(ctx, notice, path)?;
         record.rotation_mut().notice = left;
@@ -224,9 +211,7 @@ fn step_due<R: Rotating>(ctx: &mut Context<'_>, name: &str, mut record: R) -> Re
         && rotation.schedule.is_missed(rotation.next_ms(ctx), now_ms)
     {
         let rotation = record.rotation_mut();
-        rotation.due_ms = rotation
-            .schedule
-            .next_ms(ctx.txn.calendar(), now_ms, now_ms);
+        rotation.due_ms = rotation.schedule.next_ms(ctx.txn.calendar(), now_ms, now_ms);
     } else {
         return advance(ctx, name, record).map(drop);
     }

@@ -85,11 +85,7 @@ impl Authority {
             "rsa-sha2-512" => HashAlg::Sha512,
             _ => HashAlg::Sha256,
         };
-        Ok(Signer {
-            key: &self.key,
-            public,
-            rsa_hash,
-        })
+        Ok(Signer { key: &self.key, public, rsa_hash })
     }
 }
 

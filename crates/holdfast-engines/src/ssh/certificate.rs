@@ -25,27 +25,17 @@ const KEY_ID_BYTES_MAX: usize = 1024;
 
 static COMMON: [Field; 7] = [
     ROLE,
-    list(
-        "valid_principals",
-        "Principals (users or hosts) of the certificate.",
-    ),
+    list("valid_principals", "Principals (users or hosts) of the certificate."),
     text("cert_type", "`user` (default) or `host`.").one_of(&["user", "host"]),
     duration("ttl", "TTL; the role's by default."),
     text("key_id", "The certificate's ID in the logs of sshd."),
-    map(
-        "critical_options",
-        "Critical options, such as `force-command`.",
-    ),
+    map("critical_options", "Critical options, such as `force-command`."),
     map("extensions", "Extensions, such as `permit-pty`."),
 ];
 
 static SIGN: [Field; 8] = join(
     // Not public, because people paste private keys by mistake.
-    [secret(
-        "public_key",
-        "The public key to sign, as in `authorized_keys`.",
-    )
-    .required()],
+    [secret("public_key", "The public key to sign, as in `authorized_keys`.").required()],
     COMMON,
 );
 
@@ -65,13 +55,8 @@ static ISSUE: [Field; 9] = join(
 );
 
 pub(super) static ROUTES: &[Route] = &[
-    Route::new(
-        "sign/{name}",
-        "Signs an SSH public key.",
-        &SIGN,
-        &[Method::write(sign)],
-    )
-    .repeatable(),
+    Route::new("sign/{name}", "Signs an SSH public key.", &SIGN, &[Method::write(sign)])
+        .repeatable(),
     Route::new(
         "issue/{name}",
         "Generates an SSH key pair and signs it.",
@@ -284,15 +269,13 @@ fn extensions(
     }
     let mut filled = role.default_extensions.clone();
     if role.default_extensions_template {
-        filled.retain(
-            |_, value| match identity_template::fill(value, identity, &[]) {
-                Some(text) => {
-                    *value = text;
-                    true
-                }
-                None => false,
-            },
-        );
+        filled.retain(|_, value| match identity_template::fill(value, identity, &[]) {
+            Some(text) => {
+                *value = text;
+                true
+            }
+            None => false,
+        });
     }
     let complete = filled.len() == role.default_extensions.len();
     Ok((filled, complete))

@@ -23,18 +23,8 @@ pub(super) static IMPORTS: &[Import] = &[
         remove: |ctx, _| CA.delete(ctx),
     },
     // One item per role, because deleting a role changes the list.
-    Import {
-        name: "zero-address",
-        state: zero_state,
-        put: put_zero,
-        remove: forget_role,
-    },
-    Import {
-        name: "otp",
-        state: otp_state,
-        put: put_otp,
-        remove: remove_otp,
-    },
+    Import { name: "zero-address", state: zero_state, put: put_zero, remove: forget_role },
+    Import { name: "otp", state: otp_state, put: put_otp, remove: remove_otp },
 ];
 
 #[derive(Deserialize)]
@@ -45,10 +35,7 @@ struct KeyPair {
 }
 
 fn put_ca(ctx: &mut Context<'_>, _: &str, data: &Json) -> Result<(), Refusal> {
-    let KeyPair {
-        private_key,
-        public_key,
-    } = described(data)?;
+    let KeyPair { private_key, public_key } = described(data)?;
     if public_key.trim().is_empty() {
         return Err(Refusal::field("public_key", "is required"));
     }
@@ -57,11 +44,7 @@ fn put_ca(ctx: &mut Context<'_>, _: &str, data: &Json) -> Result<(), Refusal> {
 }
 
 fn zero_state(ctx: &mut Context<'_>, role: &str) -> Result<Option<Json>, Refusal> {
-    let is_listed = ZERO_ADDRESS
-        .draft(ctx)?
-        .roles
-        .iter()
-        .any(|name| name == role);
+    let is_listed = ZERO_ADDRESS.draft(ctx)?.roles.iter().any(|name| name == role);
     Ok(is_listed.then_some(Json::Bool(true)))
 }
 
@@ -90,14 +73,8 @@ fn otp_state(ctx: &mut Context<'_>, hash: &str) -> Result<Option<Json>, Refusal>
 }
 
 fn put_otp(ctx: &mut Context<'_>, hash: &str, data: &Json) -> Result<(), Refusal> {
-    if !HEXLOWER
-        .decode(hash.as_bytes())
-        .is_ok_and(|bytes| bytes.len() == 32)
-    {
-        return Err(Refusal::field(
-            "key",
-            "must be a SHA-256 hash in hexadecimal",
-        ));
+    if !HEXLOWER.decode(hash.as_bytes()).is_ok_and(|bytes| bytes.len() == 32) {
+        return Err(Refusal::field("key", "must be a SHA-256 hash in hexadecimal"));
     }
     let given: Password = described_with_dates(ctx.txn.calendar(), data)?;
     check_length("user", &given.user, TEXT_BYTES_MAX)?;

@@ -166,11 +166,7 @@ impl signature::Signer<Signature> for Signer<'_> {
             }
             other => (other, Hash::Sha512),
         };
-        let scheme = Scheme {
-            hash,
-            prehashed: false,
-            padding: RsaPadding::Pkcs1v15,
-        };
+        let scheme = Scheme { hash, prehashed: false, padding: RsaPadding::Pkcs1v15 };
         let failed = |_| signature::Error::new();
         let mut signed = self.key.sign(scheme, message).map_err(failed)?;
         if self.key.key_type().curve_bytes().is_some() {
@@ -196,12 +192,8 @@ mod tests {
 
     #[test]
     fn numbers_are_reduced_modulo_prime_minus_one() {
-        for (number, prime) in [
-            (1_u64, 3_u64),
-            (123_456_789, 65_537),
-            (u64::MAX, 251),
-            (250, 251),
-        ] {
+        for (number, prime) in [(1_u64, 3_u64), (123_456_789, 65_537), (u64::MAX, 251), (250, 251)]
+        {
             let reduced = reduced(&number.to_be_bytes(), &prime.to_be_bytes());
             let bytes = reduced[reduced.len() - 8..].try_into().unwrap();
             assert_eq!(u64::from_be_bytes(bytes), number % (prime - 1), "{number}");

@@ -24,12 +24,7 @@ pub(crate) static SSH: Kind = Kind::new(
     "ssh",
     Class::Secret,
     "Certificates and one-time passwords for SSH.",
-    &[
-        authority::ROUTES,
-        role::ROUTES,
-        certificate::ROUTES,
-        otp::ROUTES,
-    ],
+    &[authority::ROUTES, role::ROUTES, certificate::ROUTES, otp::ROUTES],
 )
 .held(&[authority::HELD])
 .topics(&[("ca", RecordTopic::Keys), ("otp", RecordTopic::Bookkeeping)])

@@ -28,14 +28,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "creds/{name}",
         "Creates a one-time password for a user on a host.",
-        &[
-            ROLE,
-            IP,
-            text(
-                "username",
-                "User on the host; the role's default_user if missing.",
-            ),
-        ],
+        &[ROLE, IP, text("username", "User on the host; the role's default_user if missing.")],
         &[Method::write(create)],
     )
     .repeatable(),
@@ -55,24 +48,15 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "config/zeroaddress",
         "The roles whose one-time passwords may be requested for any address.",
-        &[list(
-            "roles",
-            "Names of the roles. Their cidr_list is ignored.",
-        )],
-        &[
-            Method::read(read_zero),
-            Method::write(write_zero),
-            Method::delete(delete_zero),
-        ],
+        &[list("roles", "Names of the roles. Their cidr_list is ignored.")],
+        &[Method::read(read_zero), Method::write(write_zero), Method::delete(delete_zero)],
     ),
     Route::new(
         "tidy/dynamic-keys",
         "Does nothing: there are no host keys of Vault's former key type `dynamic` to delete.",
         &[],
         &[Method::delete(|_, _| {
-            Ok(Reply::json(
-                json!({ "message": "Removed 0 of 0 host keys." }),
-            ))
+            Ok(Reply::json(json!({ "message": "Removed 0 of 0 host keys." })))
         })],
     ),
 ];
@@ -100,10 +84,8 @@ pub(super) struct Unused {
 
 impl Stored for Unused {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::RESTORE_IDS,
-        members: &["after_restore"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::RESTORE_IDS, members: &["after_restore"] }];
 }
 
 #[derive(Serialize, Deserialize)]
@@ -168,9 +150,7 @@ fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.txn.fill_random(&mut random);
     let password = HEXLOWER.encode(&random);
     let or = |own: u64, default: u64| if own == 0 { default } else { own };
-    let mut lease = NewLease::new(&LeaseData {
-        hash: hash(&password),
-    });
+    let mut lease = NewLease::new(&LeaseData { hash: hash(&password) });
     lease.renewable = false;
     lease.max_ttl_s = or(role.max_ttl, ctx.mount.max_ttl_s());
     lease.ttl_s = or(role.ttl, ctx.mount.default_ttl_s()).min(lease.max_ttl_s);
@@ -204,10 +184,8 @@ fn verify(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = ctx.txn.load::<Unused>(&name)?;
     let found = found.filter(|found| ctx.now_ms() < found.expires_ms);
     // After a restore it is not known whether it was used.
-    let found = found.filter(|found| {
-        !ctx.txn
-            .may_have_lost_uses(found.after_restore, found.created_ms)
-    });
+    let found =
+        found.filter(|found| !ctx.txn.may_have_lost_uses(found.after_restore, found.created_ms));
     let found = found.ok_or_else(|| Refusal::Invalid("OTP not found".to_owned()))?;
     ctx.txn.delete(&name)?;
     Ok(Reply::json(json!({
@@ -253,10 +231,7 @@ fn write_zero(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     for name in &roles {
         if !Role::ALL.contains(ctx, name)? {
-            return Err(Refusal::field(
-                "roles",
-                "contains a role that does not exist",
-            ));
+            return Err(Refusal::field("roles", "contains a role that does not exist"));
         }
     }
     ZERO_ADDRESS.store(ctx, &ZeroAddress { roles })?;

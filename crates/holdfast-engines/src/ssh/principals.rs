@@ -103,10 +103,7 @@ mod tests {
 
     fn allowed(role: &Role, is_host: bool, names: &[&str]) -> bool {
         let names = names.iter().map(|name| (*name).to_owned()).collect();
-        let fields = Fields::new(
-            vec![("valid_principals", Value::TextList(names))],
-            Map::new(),
-        );
+        let fields = Fields::new(vec![("valid_principals", Value::TextList(names))], Map::new());
         let ann = Identity {
             name: "ann".to_owned(),
             metadata: vec![("team".to_owned(), "*".to_owned())],
@@ -160,10 +157,7 @@ mod tests {
 
     #[test]
     fn hosts_must_be_in_allowed_domains() {
-        let domains = Role {
-            allowed_domains: list("example.com"),
-            ..Role::default()
-        };
+        let domains = Role { allowed_domains: list("example.com"), ..Role::default() };
         for (bare, sub, host, expected) in [
             (true, false, "example.com", true),
             (false, true, "example.com", false),
@@ -173,11 +167,7 @@ mod tests {
             (true, true, ".example.com", false),
             (true, true, "example.com.evil", false),
         ] {
-            let role = Role {
-                allow_bare_domains: bare,
-                allow_subdomains: sub,
-                ..domains.clone()
-            };
+            let role = Role { allow_bare_domains: bare, allow_subdomains: sub, ..domains.clone() };
             assert_eq!(allowed(&role, true, &[host]), expected, "{host}");
         }
     }

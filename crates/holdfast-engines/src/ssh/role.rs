@@ -25,12 +25,7 @@ const KEY_LENGTHS_MAX: usize = 32;
 const WRITTEN_BYTES_MAX: usize = 256 * 1024;
 
 pub(super) static ROUTES: &[Route] = &[
-    Route::new(
-        "roles",
-        "Lists the roles.",
-        &[AFTER, LIMIT],
-        &[Method::list(list_roles)],
-    ),
+    Route::new("roles", "Lists the roles.", &[AFTER, LIMIT], &[Method::list(list_roles)]),
     named::route::<Role>(
         "roles/{name}",
         "A role: which certificates or one-time passwords may be requested.",
@@ -44,41 +39,19 @@ const DYNAMIC: &str = "Only the former key type `dynamic` used it.";
 /// The members of [`Role`] have the same names, except `allowed_user_key_lengths`.
 static FIELDS: &[Field] = &[
     ROLE,
-    text(
-        "key_type",
-        "`ca` for certificates, `otp` for one-time passwords.",
-    )
-    .one_of(&["ca", "otp"]),
+    text("key_type", "`ca` for certificates, `otp` for one-time passwords.").one_of(&["ca", "otp"]),
     text(
         "default_user",
         "User of a request that names none. Certificates need it in `allowed_users`, too.",
     ),
-    flag(
-        "default_user_template",
-        "`default_user` contains identity templates.",
-    ),
-    list(
-        "allowed_users",
-        "Users that may be requested; `*` for any user.",
-    ),
-    flag(
-        "allowed_users_template",
-        "`allowed_users` contains identity templates.",
-    ),
-    list(
-        "allowed_domains",
-        "Domains of hosts that may be requested; `*` for any host.",
-    ),
-    flag(
-        "allowed_domains_template",
-        "`allowed_domains` contains identity templates.",
-    ),
+    flag("default_user_template", "`default_user` contains identity templates."),
+    list("allowed_users", "Users that may be requested; `*` for any user."),
+    flag("allowed_users_template", "`allowed_users` contains identity templates."),
+    list("allowed_domains", "Domains of hosts that may be requested; `*` for any host."),
+    flag("allowed_domains_template", "`allowed_domains` contains identity templates."),
     flag("allow_bare_domains", "Allow the domains themselves."),
     flag("allow_subdomains", "Allow hosts in the domains."),
-    list(
-        "allowed_extensions",
-        "Extensions that may be requested; `*` for any, none if empty.",
-    ),
+    list("allowed_extensions", "Extensions that may be requested; `*` for any, none if empty."),
     map(
         "default_extensions",
         "Extensions of certificates whose request names none, such as `permit-pty`.",
@@ -87,10 +60,7 @@ static FIELDS: &[Field] = &[
         "default_extensions_template",
         "Values in `default_extensions` contain identity templates.",
     ),
-    list(
-        "allowed_critical_options",
-        "Critical options that may be requested; any if empty.",
-    ),
+    list("allowed_critical_options", "Critical options that may be requested; any if empty."),
     map(
         "default_critical_options",
         "Critical options of all certificates of users, unless a request replaces an allowed one.",
@@ -102,10 +72,7 @@ static FIELDS: &[Field] = &[
     ),
     flag("allow_user_certificates", "Allow certificates of users."),
     flag("allow_host_certificates", "Allow certificates of hosts."),
-    flag(
-        "allow_user_key_ids",
-        "Allow requests to choose the key ID, which sshd logs.",
-    ),
+    flag("allow_user_key_ids", "Allow requests to choose the key ID, which sshd logs."),
     flag(
         "allow_empty_principals",
         "Allow certificates without principals. They are valid for every user or host.",
@@ -114,25 +81,13 @@ static FIELDS: &[Field] = &[
         "key_id_format",
         "Template for key IDs, with `{{token_display_name}}`, `{{role_name}}` and `{{public_key_hash}}`.",
     ),
-    text(
-        "algorithm_signer",
-        "How an RSA key signs: `rsa-sha2-256` (default) or `rsa-sha2-512`.",
-    )
-    .one_of(&["rsa-sha2-256", "rsa-sha2-512"]),
-    duration(
-        "not_before_duration",
-        "How far certificates are backdated; 30 seconds by default.",
-    ),
+    text("algorithm_signer", "How an RSA key signs: `rsa-sha2-256` (default) or `rsa-sha2-512`.")
+        .one_of(&["rsa-sha2-256", "rsa-sha2-512"]),
+    duration("not_before_duration", "How far certificates are backdated; 30 seconds by default."),
     duration("ttl", "Default TTL; the mount's by default."),
     duration("max_ttl", "Maximum TTL; the mount's by default."),
-    number(
-        "port",
-        "Port of the hosts, as information for clients; 22 by default.",
-    ),
-    list(
-        "cidr_list",
-        "CIDR blocks of the hosts for which one-time passwords may be requested.",
-    ),
+    number("port", "Port of the hosts, as information for clients; 22 by default."),
+    list("cidr_list", "CIDR blocks of the hosts for which one-time passwords may be requested."),
     list("exclude_cidr_list", "CIDR blocks to exclude."),
     // hvac sends these with every role.
     inert("key", FieldKind::Text, DYNAMIC),
@@ -179,10 +134,8 @@ pub(super) struct Role {
 
 impl Stored for Role {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::WRITTEN_FORMS,
-        members: &["written"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::WRITTEN_FORMS, members: &["written"] }];
 }
 
 impl Role {
@@ -209,10 +162,9 @@ impl Role {
         if self.max_ttl > 0 && self.ttl > self.max_ttl {
             return Err(Refusal::field("ttl", "must not be longer than max_ttl"));
         }
-        for (field, networks) in [
-            ("cidr_list", &self.cidr_list),
-            ("exclude_cidr_list", &self.exclude_cidr_list),
-        ] {
+        for (field, networks) in
+            [("cidr_list", &self.cidr_list), ("exclude_cidr_list", &self.exclude_cidr_list)]
+        {
             let invalid = |why| Refusal::Invalid(format!("{why} (invalid CIDR address)"));
             check_networks(field, networks).map_err(invalid)?;
         }
@@ -246,26 +198,14 @@ fn key_lengths(fields: &Fields) -> Result<BTreeMap<String, Vec<u64>>, Refusal> {
     };
     let sizes = |value: &Json| match value {
         Json::Array(list) => list.iter().map(size).collect(),
-        Json::String(text) => text
-            .split(',')
-            .map(|part| part.trim().parse().ok())
-            .collect(),
+        Json::String(text) => text.split(',').map(|part| part.trim().parse().ok()).collect(),
         other => size(other).map(|one| vec![one]),
     };
     let known = |name: &str| {
         let curves = ["nistp256", "nistp384", "nistp521"];
         let curve = name.strip_prefix("ecdsa-sha2-");
-        [
-            "rsa",
-            "ssh-rsa",
-            "dsa",
-            "ssh-dss",
-            "ec",
-            "ecdsa",
-            "ed25519",
-            "ssh-ed25519",
-        ]
-        .contains(&name)
+        ["rsa", "ssh-rsa", "dsa", "ssh-dss", "ec", "ecdsa", "ed25519", "ssh-ed25519"]
+            .contains(&name)
             || curve.is_some_and(|curve| curves.contains(&curve))
     };
     let entry = |(name, value): (&String, &Json)| {
@@ -285,11 +225,8 @@ pub(super) fn require(
     call: &Call,
     kind: &str,
 ) -> Result<Arc<Role>, Refusal> {
-    let role = Role::ALL.require(
-        ctx,
-        call.param("name"),
-        "Unknown role: the role does not exist",
-    )?;
+    let role =
+        Role::ALL.require(ctx, call.param("name"), "Unknown role: the role does not exist")?;
     if role.key_type != kind {
         let text = format!("the role does not have the key_type {kind}");
         return Err(Refusal::Invalid(text));
@@ -345,10 +282,7 @@ impl Named for Role {
     /// Replaces the whole role, as in Vault.
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         input::check_length("name", call.param("name"), NAME_BYTES_MAX)?;
-        let initial = Self {
-            not_before_duration: 30,
-            ..Self::default()
-        };
+        let initial = Self { not_before_duration: 30, ..Self::default() };
         let others = call.fields.iter().filter(|(name, _)| *name != "port");
         let others = others.map(|(name, value)| (name, value.clone())).collect();
         let mut role = updated(&initial, &Fields::new(others, Object::new()))?;

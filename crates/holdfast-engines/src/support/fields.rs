@@ -109,11 +109,8 @@ pub(crate) const FEDERATION: [Field; 2] = [
 
 /// Vault Enterprise's access to a loaded snapshot. The pipeline handles `read_snapshot_id`.
 pub(crate) const SNAPSHOT: [Field; 2] = [
-    text(
-        "read_snapshot_id",
-        "Read from this loaded snapshot; only for key-value secrets.",
-    )
-    .in_query(),
+    text("read_snapshot_id", "Read from this loaded snapshot; only for key-value secrets.")
+        .in_query(),
     refused(
         "recover_snapshot_id",
         FieldKind::Text,

@@ -30,12 +30,8 @@ fn routed(
     let path = CanonPath::parse(&format!("{prefix}{name}")).map_err(|_| wrong())?;
     let matched = route_call(kind.routes, Operation::Write, &path).map_err(|_| wrong())?;
     let (fields, unknown) = decode(matched.route, &matched.params, &[], settings)?;
-    let call = Call {
-        operation: Operation::Write,
-        path: matched.path,
-        params: matched.params,
-        fields,
-    };
+    let call =
+        Call { operation: Operation::Write, path: matched.path, params: matched.params, fields };
     // A name with a slash can match another route.
     if call.param("name") != name {
         return Err(wrong());
@@ -63,8 +59,7 @@ pub(crate) fn write(
 /// A whole record as the state of an import. A read would not show that a secret was rotated.
 pub(crate) fn state<T: Serialize>(record: Option<Arc<T>>) -> Result<Option<Json>, Refusal> {
     let json = record.map(|record| serde_json::to_value(&*record));
-    json.transpose()
-        .map_err(|_| Refusal::Internal("the record has no JSON form"))
+    json.transpose().map_err(|_| Refusal::Internal("the record has no JSON form"))
 }
 
 /// The import of a `Singleton` whose description is the body of a write to `$path`. `$may_remove`

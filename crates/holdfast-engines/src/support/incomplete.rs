@@ -64,22 +64,14 @@ pub(crate) fn check_unique(ctx: &Context<'_>, text: &str, role: &str) -> Result<
 /// conditions can give a fixed name to some of them only.
 pub(crate) fn is_unique(ctx: &Context<'_>, text: &str, role: &str) -> Result<bool, Refusal> {
     let caller = ctx.caller.map_or("", |caller| &caller.display_name);
-    let (one, other) = (
-        example(text, caller, role, 0)?,
-        example(text, caller, role, 0x11)?,
-    );
+    let (one, other) = (example(text, caller, role, 0)?, example(text, caller, role, 0x11)?);
     let differing = one.bytes().zip(other.bytes()).filter(|(a, b)| a != b);
     Ok(differing.count() >= RANDOM_MIN)
 }
 
 /// The name for which all random bytes have one value.
 fn example(text: &str, display_name: &str, role_name: &str, random: u8) -> Result<String, Refusal> {
-    let facts = Facts {
-        display_name,
-        role_name,
-        now_ms: 0,
-        fill: &|bytes| bytes.fill(random),
-    };
+    let facts = Facts { display_name, role_name, now_ms: 0, fill: &|bytes| bytes.fill(random) };
     template::render(text, &facts)
         .map_err(|why| Refusal::Invalid(format!("field \"username_template\": {why}")))
 }

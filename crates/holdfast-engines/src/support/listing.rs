@@ -36,9 +36,7 @@ pub(crate) fn all_children(
     ctx: &mut Context<'_>,
     name: &MountName,
 ) -> Result<Vec<String>, Refusal> {
-    Ok(ctx
-        .txn
-        .names(name, Depth::Children, ScanGuard::PointInTime)?)
+    Ok(ctx.txn.names(name, Depth::Children, ScanGuard::PointInTime)?)
 }
 
 /// A page of all keys below a name, at any depth, except those that the caller's policies deny. Policies are checked
@@ -61,9 +59,7 @@ pub(crate) fn descendants(
             ScanGuard::PointInTime,
         )?);
     }
-    let mut keys = ctx
-        .txn
-        .names(name, Depth::Descendants, ScanGuard::PointInTime)?;
+    let mut keys = ctx.txn.names(name, Depth::Descendants, ScanGuard::PointInTime)?;
     retain_visible(ctx, call, route, &mut keys);
     Ok(page(call, keys))
 }

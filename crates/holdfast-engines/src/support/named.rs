@@ -27,10 +27,7 @@ pub(crate) trait Named: Stored {
 
 pub(crate) fn read<R: Named>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    R::ALL
-        .load(ctx, name)?
-        .ok_or(Refusal::NotFound)?
-        .show(ctx, name)
+    R::ALL.load(ctx, name)?.ok_or(Refusal::NotFound)?.show(ctx, name)
 }
 
 /// The route that lists the records.
@@ -45,12 +42,7 @@ pub(crate) const fn route<R: Named>(
     summary: &'static str,
     fields: &'static [Field],
 ) -> Route {
-    let methods = const {
-        &[
-            Method::read(read::<R>),
-            Method::write(R::write),
-            Method::delete(R::delete),
-        ]
-    };
+    let methods =
+        const { &[Method::read(read::<R>), Method::write(R::write), Method::delete(R::delete)] };
     Route::new(pattern, summary, fields, methods).exists(R::exists)
 }

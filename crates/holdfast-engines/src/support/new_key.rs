@@ -57,9 +57,8 @@ pub(crate) fn generate(ctx: &mut Context<'_>, kind: KeyType) -> Result<PrivateKe
     if matches!(kind, KeyType::Rsa2048 | KeyType::Rsa3072 | KeyType::Rsa4096) {
         return rsa(ctx, kind, String::new());
     }
-    let key = ctx.once(kind.name(), |txn| {
-        PrivateKey::generate(kind, &mut |buffer| txn.fill_random(buffer))
-    });
+    let key = ctx
+        .once(kind.name(), |txn| PrivateKey::generate(kind, &mut |buffer| txn.fill_random(buffer)));
     let key = (*key).clone();
     key.map_err(|_| Refusal::Internal("the key could not be generated"))
 }

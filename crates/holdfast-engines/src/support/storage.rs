@@ -13,10 +13,7 @@ pub(crate) struct Collection<T> {
 
 impl<T: Stored> Collection<T> {
     pub(crate) const fn new(folder: &'static str) -> Self {
-        Self {
-            folder,
-            record: PhantomData,
-        }
+        Self { folder, record: PhantomData }
     }
 
     /// The parent name of all records.
@@ -52,10 +49,7 @@ impl<T: Stored> Collection<T> {
     where
         T: Clone + Default,
     {
-        Ok(self
-            .load(ctx, name)?
-            .map(Arc::unwrap_or_clone)
-            .unwrap_or_default())
+        Ok(self.load(ctx, name)?.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
     pub(crate) fn store(
@@ -86,9 +80,7 @@ impl<T: Stored> Collection<T> {
         ctx: &mut Context<'_>,
         count: usize,
     ) -> Result<bool, Refusal> {
-        Ok(ctx
-            .txn
-            .has_at_least(&self.parent(ctx), count, ScanGuard::SoftLimit)?)
+        Ok(ctx.txn.has_at_least(&self.parent(ctx), count, ScanGuard::SoftLimit)?)
     }
 
     /// Claims accounts for a new record. Returns whether a stored one `matches` them.
@@ -139,10 +131,7 @@ pub(crate) struct Singleton<T> {
 
 impl<T: Stored> Singleton<T> {
     pub(crate) const fn new(name: &'static str) -> Self {
-        Self {
-            name,
-            record: PhantomData,
-        }
+        Self { name, record: PhantomData }
     }
 
     pub(crate) fn exists(&self, ctx: &mut Context<'_>) -> Result<bool, Refusal> {
@@ -164,10 +153,7 @@ impl<T: Stored> Singleton<T> {
     where
         T: Clone + Default,
     {
-        Ok(self
-            .load(ctx)?
-            .map(Arc::unwrap_or_clone)
-            .unwrap_or_default())
+        Ok(self.load(ctx)?.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
     pub(crate) fn store(&self, ctx: &mut Context<'_>, record: &T) -> Result<(), Refusal> {

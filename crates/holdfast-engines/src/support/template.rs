@@ -127,15 +127,9 @@ fn evaluate(
     if template.len() > TEMPLATE_BYTES_MAX {
         return Err(Wrong::Whole("the template is longer than 64 KiB"));
     }
-    let syntax = Syntax {
-        is_lenient: true,
-        ..Syntax::default()
-    };
+    let syntax = Syntax { is_lenient: true, ..Syntax::default() };
     let template = Template::parse(template, syntax, facts).map_err(Wrong::AtLine)?;
-    let usual = [
-        ("DisplayName", facts.display_name),
-        ("RoleName", facts.role_name),
-    ];
+    let usual = [("DisplayName", facts.display_name), ("RoleName", facts.role_name)];
     let fields = fields.iter().chain(&usual);
     let dot = Value::structure("fields", fields.map(|&(name, text)| (name, text.into())));
     let settings = Settings {
@@ -270,14 +264,12 @@ impl Functions for Facts<'_> {
             }
             ("truncate_sha256", [length, text]) => {
                 let length = number(length)?;
-                compute(text.len().min(length.saturating_mul(4)), &|| {
-                    truncate_sha256(length, text)
-                })
+                compute(text.len().min(length.saturating_mul(4)), &|| truncate_sha256(length, text))
             }
             ("sha256", [text]) => compute(64, &|| Ok(HEXLOWER.encode(&Sha256::digest(text)))),
-            ("base64", [text]) => compute(BASE64.encode_len(text.len()), &|| {
-                Ok(BASE64.encode(text.as_bytes()))
-            }),
+            ("base64", [text]) => {
+                compute(BASE64.encode_len(text.len()), &|| Ok(BASE64.encode(text.as_bytes())))
+            }
             ("utf16le", [text]) => compute(2 * text.len(), &|| utf16le(text)),
             ("random", [length]) => {
                 let length = number(length)?;
@@ -407,10 +399,7 @@ mod tests {
         let usual = "{{printf \"v_%s_%s_%s_%s\" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) | truncate 45}}";
         let hashed = "{{ \"abcdefghijklmnopqrstuvwxyz\" | truncate_sha256 20 }}";
         for (template, expected) in [
-            (
-                "{{.DisplayName}}_{{.RoleName}}",
-                "token-with-display-name_my_custom_database_role",
-            ),
+            ("{{.DisplayName}}_{{.RoleName}}", "token-with-display-name_my_custom_database_role"),
             (usual, "v_token-wi_my_custo_abcdefghijklmnopqrst_1234"),
             (hashed, "abcdefghijkl872808ff"),
             (
@@ -427,26 +416,11 @@ mod tests {
     #[test]
     fn go_syntax_gives_gos_result() {
         for (template, expected) in [
-            (
-                r#"{{ if eq .RoleName "app" }}a{{ else }}b{{ end }}_{{ random 3 }}"#,
-                "b_abc",
-            ),
-            (
-                "{{ $r := .RoleName | truncate 2 }}{{ $r }}{{ $r | len }}",
-                "my2",
-            ),
-            (
-                "{{- slice .RoleName 3 9 -}}\n_{{- /* note */ -}} x",
-                "custom_x",
-            ),
-            (
-                r#"{{ printf "%.5s-%03d\x41" .DisplayName 7 }}"#,
-                "token-007A",
-            ),
-            (
-                r#"{{ with or "" .RoleName }}{{ truncate 300 . | len }}{{ end }}"#,
-                "23",
-            ),
+            (r#"{{ if eq .RoleName "app" }}a{{ else }}b{{ end }}_{{ random 3 }}"#, "b_abc"),
+            ("{{ $r := .RoleName | truncate 2 }}{{ $r }}{{ $r | len }}", "my2"),
+            ("{{- slice .RoleName 3 9 -}}\n_{{- /* note */ -}} x", "custom_x"),
+            (r#"{{ printf "%.5s-%03d\x41" .DisplayName 7 }}"#, "token-007A"),
+            (r#"{{ with or "" .RoleName }}{{ truncate 300 . | len }}{{ end }}"#, "23"),
             (r#"{{ timestamp "Jan06.000" }}"#, "Feb09.123"),
         ] {
             assert_eq!(name(template).as_deref(), Ok(expected), "{template}");
@@ -471,26 +445,11 @@ mod tests {
         let long = r#"{{$a := printf "%9999s" ""}}"#;
         for (template, expected) in [
             ("{{range 9000000000}}{{end}}".to_owned(), "too many steps"),
-            (
-                "{{range 9000}}0123456789012345678901234567890{{end}}".to_owned(),
-                "256 KiB",
-            ),
-            (
-                format!("{long}{{{{range 999}}}}{{{{$a}}}}{{{{end}}}}"),
-                "256 KiB",
-            ),
-            (
-                format!("{long}{{{{range 999}}}}{{{{eq $a $a}}}}{{{{end}}}}"),
-                "too many steps",
-            ),
-            (
-                r#"{{$a := "a"}}{{range 99}}{{$a = print $a $a}}{{end}}"#.to_owned(),
-                "256 KiB",
-            ),
-            (
-                r#"{{define "a"}}{{template "a"}}{{end}}{{template "a"}}"#.to_owned(),
-                "too deeply",
-            ),
+            ("{{range 9000}}0123456789012345678901234567890{{end}}".to_owned(), "256 KiB"),
+            (format!("{long}{{{{range 999}}}}{{{{$a}}}}{{{{end}}}}"), "256 KiB"),
+            (format!("{long}{{{{range 999}}}}{{{{eq $a $a}}}}{{{{end}}}}"), "too many steps"),
+            (r#"{{$a := "a"}}{{range 99}}{{$a = print $a $a}}{{end}}"#.to_owned(), "256 KiB"),
+            (r#"{{define "a"}}{{template "a"}}{{end}}{{template "a"}}"#.to_owned(), "too deeply"),
             ("{{if 1}}".repeat(8000), "64 levels"),
             ("{{$a := 1}}".repeat(2000), "1,024 variables"),
             ("{{random 9000000000}}".to_owned(), "256 KiB"),
@@ -507,10 +466,7 @@ mod tests {
             ("{{uuid}}", true),
             ("{{.RoleName}}", false),
             ("{{.RoleName}}-{{unix_time}}-{{random 7}}", false),
-            (
-                "{{printf \"%s-%s\" .RoleName (random 20) | truncate 64}}",
-                false,
-            ),
+            ("{{printf \"%s-%s\" .RoleName (random 20) | truncate 64}}", false),
         ] {
             assert_eq!(check(template).is_ok(), expected, "{template}");
         }

@@ -59,10 +59,7 @@ fn algorithm(number: u64, key_size: u32) -> Option<Algorithm> {
 
 /// Vault refuses these requests with 500, and callers of hvac catch the exception of that status.
 fn server_error(text: &str) -> Reply {
-    Reply {
-        status: Some(500),
-        ..Reply::bare(json!({ "errors": [text] }))
-    }
+    Reply { status: Some(500), ..Reply::bare(json!({ "errors": [text] })) }
 }
 
 pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -70,11 +67,7 @@ pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let mut key = (*key::usable(ctx, name)?).clone();
     let invalid = |text: &str| Err(Refusal::Invalid(text.to_owned()));
     if !key.exportable || !key.allow_backup {
-        let missing = if key.exportable {
-            "plaintext backup"
-        } else {
-            "exporting"
-        };
+        let missing = if key.exportable { "plaintext backup" } else { "exporting" };
         return Ok(server_error(&format!(
             "the key's config does not allow exportable and allow_plaintext_backup: {missing} is disallowed on the policy"
         )));
@@ -124,9 +117,7 @@ pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         })
         .to_string(),
     );
-    Ok(Reply::json(
-        json!({ "backup": BASE64.encode(text.as_bytes()) }),
-    ))
+    Ok(Reply::json(json!({ "backup": BASE64.encode(text.as_bytes()) })))
 }
 
 /// The versions that the policy lists, and those of the archive.
@@ -231,10 +222,7 @@ fn entry(version: Option<&Version>) -> Result<Json, Refusal> {
 }
 
 fn invalid() -> Refusal {
-    Refusal::field(
-        "backup",
-        "must be the output of the backup path of Holdfast, Vault or OpenBao",
-    )
+    Refusal::field("backup", "must be the output of the backup path of Holdfast, Vault or OpenBao")
 }
 
 pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -297,9 +285,7 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
         let place = key::versions(ctx, name).with(number.to_string());
         ctx.txn.store(&place, version)?;
     }
-    last_gap
-        .map(|number| lost::note(ctx, name, number))
-        .transpose()?;
+    last_gap.map(|number| lost::note(ctx, name, number)).transpose()?;
     key.restore = Some(rotation::event(ctx, &key));
     rotation::schedule(ctx, name, &mut key, created_ms)?;
     KEYS.store(ctx, name, &key)?;
@@ -323,11 +309,7 @@ pub(super) fn settings(policy: &Json) -> Result<Key, Refusal> {
     key.imported = flag("Imported");
     key.allow_rotation = flag("AllowImportedKeyRotation");
     key.soft_deleted = flag("soft_deleted");
-    key.key_size = if algorithm == Algorithm::Hmac {
-        key_size.max(32)
-    } else {
-        0
-    };
+    key.key_size = if algorithm == Algorithm::Hmac { key_size.max(32) } else { 0 };
     key.latest = version("latest_version")?;
     key.min_available = version("min_available_version")?;
     key.min_decryption = version("min_decryption_version")?.max(1);
@@ -414,9 +396,7 @@ fn read_pair(key_type: KeyType, entry: &Json, key: Option<Zeroizing<Vec<u8>>>) -
         let parts = &rsa["Precomputed"];
         let primes = &rsa["Primes"];
         let values = [&rsa["N"], &rsa["E"], &rsa["D"], &primes[0], &primes[1]];
-        let values = values
-            .into_iter()
-            .chain([&parts["Dp"], &parts["Dq"], &parts["Qinv"]]);
+        let values = values.into_iter().chain([&parts["Dp"], &parts["Dq"], &parts["Qinv"]]);
         let numbers: Vec<_> = values.map(number).collect::<Option<_>>()?;
         let mut sequence: Vec<&[u8]> = vec![&[]];
         sequence.extend(numbers.iter().map(|number| number.as_slice()));
@@ -425,19 +405,16 @@ fn read_pair(key_type: KeyType, entry: &Json, key: Option<Zeroizing<Vec<u8>>>) -
         None
     };
     if has_private {
-        return Material::pair(private?).ok().filter(|pair| {
-            pair.public()
-                .is_some_and(|public| public.key_type() == key_type)
-        });
+        return Material::pair(private?)
+            .ok()
+            .filter(|pair| pair.public().is_some_and(|public| public.key_type() == key_type));
     }
     let public = if key_type.rsa_bits().is_some() {
         let rsa = &entry["rsa_public_key"];
         let (n, e) = (number(&rsa["N"])?, number(&rsa["E"])?);
         PublicKey::from_spki_der(&write_integers(&[&n, &e])).ok()
     } else if key_type == KeyType::Ed25519 {
-        let bytes = BASE64
-            .decode(entry["public_key"].as_str()?.as_bytes())
-            .ok()?;
+        let bytes = BASE64.decode(entry["public_key"].as_str()?.as_bytes()).ok()?;
         PublicKey::from_spki_der(&[ED25519_SPKI, bytes.as_slice()].concat()).ok()
     } else {
         PublicKey::from_spki_pem(entry["public_key"].as_str()?).ok()

@@ -145,11 +145,7 @@ impl<'a> Batch<'a> {
         let wrong = || Refusal::field("batch_input", "must be a list of objects");
         let list = list.as_array().ok_or_else(wrong)?;
         if list.is_empty() || list.len() > ITEMS_MAX {
-            let empty = if list.is_empty() {
-                " (missing batch input to process)"
-            } else {
-                ""
-            };
+            let empty = if list.is_empty() { " (missing batch input to process)" } else { "" };
             let what = format!("must contain 1 to {ITEMS_MAX} items{empty}");
             return Err(Refusal::field("batch_input", &what));
         }
@@ -216,9 +212,8 @@ impl<'a> Batch<'a> {
             let is_set = call.fields.text(name).is_some_and(|text| !text.is_empty())
                 || call.fields.integer(name).is_some_and(|number| number != 0);
             if self.is_list && is_set {
-                reply = reply.warn(format!(
-                    "{name} is ignored beside batch_input; set it in each item"
-                ));
+                reply = reply
+                    .warn(format!("{name} is ignored beside batch_input; set it in each item"));
             }
         }
         reply
@@ -256,15 +251,10 @@ pub(super) fn split<'a>(kind: &str, text: &'a str) -> Result<(u32, &'a str), Ref
             "invalid {kind}: {why}; it must begin with `vault:v` and a version"
         ))
     };
-    let rest = text
-        .strip_prefix("vault:v")
-        .ok_or_else(|| invalid("no prefix"))?;
-    let (version, content) = rest
-        .split_once(':')
-        .ok_or_else(|| invalid("wrong number of fields"))?;
-    let version = version
-        .parse()
-        .map_err(|_| invalid("version number could not be decoded"))?;
+    let rest = text.strip_prefix("vault:v").ok_or_else(|| invalid("no prefix"))?;
+    let (version, content) =
+        rest.split_once(':').ok_or_else(|| invalid("wrong number of fields"))?;
+    let version = version.parse().map_err(|_| invalid("version number could not be decoded"))?;
     Ok((version, content))
 }
 
@@ -283,14 +273,7 @@ mod tests {
     #[test]
     fn version_and_content_are_split() {
         assert_eq!(split("HMAC", "vault:v12:a:b").ok(), Some((12, "a:b")));
-        for text in [
-            "",
-            "vault:1:a",
-            "vault:v:a",
-            "vault:v-1:a",
-            "vault:v1",
-            "v1:a",
-        ] {
+        for text in ["", "vault:1:a", "vault:v:a", "vault:v-1:a", "vault:v1", "v1:a"] {
             assert!(split("HMAC", text).is_err(), "{text}");
         }
     }

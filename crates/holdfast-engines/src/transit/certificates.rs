@@ -23,9 +23,7 @@ const PEM_BYTES_MAX: usize = 256 * 1024;
 /// The certificate chain of a version in PEM; empty if it has none.
 pub(super) fn chain(version: &Version) -> String {
     let chain = version.certificate_chain.iter();
-    chain
-        .map(|der| pem("CERTIFICATE", der).to_string())
-        .collect()
+    chain.map(|der| pem("CERTIFICATE", der).to_string()).collect()
 }
 
 /// The version that a request names.
@@ -53,12 +51,7 @@ fn select(ctx: &mut Context<'_>, call: &Call) -> Result<Selected, Refusal> {
         let text = format!("key type '{kind}' does not support signing certificate requests");
         return Err(Refusal::Invalid(text));
     };
-    Ok(Selected {
-        key,
-        number,
-        version,
-        public,
-    })
+    Ok(Selected { key, number, version, public })
 }
 
 /// The signature algorithm that goes with a type of key.
@@ -72,11 +65,7 @@ fn algorithm(key_type: KeyType) -> (Scheme, AlgorithmIdentifier) {
         KeyType::EcdsaP521 => (Hash::Sha512, "1.2.840.10045.4.3.4"),
         KeyType::Ed25519 => (Hash::Sha512, "1.3.101.112"),
     };
-    let scheme = Scheme {
-        hash,
-        prehashed: false,
-        padding: RsaPadding::Pkcs1v15,
-    };
+    let scheme = Scheme { hash, prehashed: false, padding: RsaPadding::Pkcs1v15 };
     let identifier = AlgorithmIdentifier {
         oid: ObjectIdentifier::new_unwrap(oid),
         parameters: key_type.rsa_bits().map(|_| Any::null()),
@@ -130,11 +119,8 @@ pub(super) fn csr(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
     let (scheme, algorithm) = algorithm(selected.public.key_type());
     let message = info.to_der().map_err(broken)?;
     let signature = sign(ctx, &selected.version.material, scheme, &message)?;
-    let request = CertReq {
-        info,
-        algorithm,
-        signature: BitString::from_bytes(&signature).map_err(broken)?,
-    };
+    let request =
+        CertReq { info, algorithm, signature: BitString::from_bytes(&signature).map_err(broken)? };
     Ok(Reply::json(json!({
         "name": call.param("name"),
         "type": selected.key.algorithm.name(),

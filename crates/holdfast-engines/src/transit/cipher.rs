@@ -116,20 +116,11 @@ mod tests {
         let ciphertext = Cipher::Aes256Gcm.encrypt(&key, &nonce, &associated, &text);
         let ciphertext = ciphertext.unwrap();
         assert_eq!(ciphertext[..12], nonce);
-        assert_eq!(
-            ciphertext[ciphertext.len() - 16..],
-            hex("76fc6ece0f4e1768cddf8853bb2d551b")
-        );
-        let decrypted = Cipher::Aes256Gcm
-            .decrypt(&key, &associated, &ciphertext)
-            .unwrap();
+        assert_eq!(ciphertext[ciphertext.len() - 16..], hex("76fc6ece0f4e1768cddf8853bb2d551b"));
+        let decrypted = Cipher::Aes256Gcm.decrypt(&key, &associated, &ciphertext).unwrap();
         assert_eq!(*decrypted, text);
         assert!(Cipher::Aes256Gcm.decrypt(&key, &[], &ciphertext).is_none());
-        assert!(
-            Cipher::Aes128Gcm
-                .decrypt(&key, &associated, &ciphertext)
-                .is_none()
-        );
+        assert!(Cipher::Aes128Gcm.decrypt(&key, &associated, &ciphertext).is_none());
     }
 
     #[test]
@@ -141,10 +132,7 @@ mod tests {
         let ciphertext = Cipher::XChaCha20Poly1305.encrypt(&key, &nonce, &associated, TEXT);
         let ciphertext = ciphertext.unwrap();
         assert_eq!(ciphertext[24..32], hex("bd6d179d3e83d43b"));
-        assert_eq!(
-            ciphertext[ciphertext.len() - 16..],
-            hex("c0875924c1c7987947deafd8780acf49")
-        );
+        assert_eq!(ciphertext[ciphertext.len() - 16..], hex("c0875924c1c7987947deafd8780acf49"));
         let decrypted = Cipher::XChaCha20Poly1305.decrypt(&key, &associated, &ciphertext);
         assert_eq!(**decrypted.unwrap(), *TEXT);
     }

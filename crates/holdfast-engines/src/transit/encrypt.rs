@@ -136,16 +136,11 @@ impl Task for Encrypt {
 
     fn run(&self) -> Result<Self::Output, String> {
         let encrypted = match &self.with {
-            With::Symmetric {
-                cipher,
-                key,
-                nonce,
-                associated,
-            } => cipher.encrypt(key, nonce, associated, &self.text),
+            With::Symmetric { cipher, key, nonce, associated } => {
+                cipher.encrypt(key, nonce, associated, &self.text)
+            }
             With::Rsa(material, padding) => {
-                let public = material
-                    .public()
-                    .ok_or("the key version is not an RSA key")?;
+                let public = material.public().ok_or("the key version is not an RSA key")?;
                 let hash = material.oaep();
                 let hash =
                     hash.ok_or("the hardware security module does not decrypt with this key")?;
@@ -185,12 +180,7 @@ impl Task for Decrypt {
 
     fn run(&self) -> Result<Self::Output, String> {
         match &self.with {
-            With::Symmetric {
-                cipher,
-                key,
-                associated,
-                ..
-            } => {
+            With::Symmetric { cipher, key, associated, .. } => {
                 let decrypted = cipher.decrypt(key, associated, &self.ciphertext);
                 decrypted.ok_or_else(|| CANNOT_DECRYPT.to_owned())
             }
@@ -284,12 +274,7 @@ fn prepare_encrypt(
                     Zeroizing::new(secret.0.clone())
                 }
             };
-            With::Symmetric {
-                cipher,
-                key: secret,
-                nonce,
-                associated: input.associated,
-            }
+            With::Symmetric { cipher, key: secret, nonce, associated: input.associated }
         }
         _ => {
             if let Material::Managed { .. } = &*stored.material {
@@ -299,11 +284,7 @@ fn prepare_encrypt(
             With::Rsa(Arc::clone(&stored.material), input.padding)
         }
     };
-    Ok(Encrypt {
-        with,
-        text: input.text,
-        version,
-    })
+    Ok(Encrypt { with, text: input.text, version })
 }
 
 /// Decrypts with a key.
@@ -356,10 +337,7 @@ fn prepare_decrypt(
         },
         _ => With::Rsa(Arc::clone(&stored.material), input.padding),
     };
-    Ok(Decrypt {
-        with,
-        ciphertext: input.bytes.clone(),
-    })
+    Ok(Decrypt { with, ciphertext: input.bytes.clone() })
 }
 
 fn objects(encrypted: &Results<(String, u32)>) -> Results<Object> {
@@ -413,12 +391,8 @@ pub(super) fn rewrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         item.check_refused(&DECRYPT_PADDING)?;
         Ciphertext::read(item, Padding::Oaep)
     })?;
-    let targets = batch.each(|item| {
-        Ok((
-            item.key_version()?,
-            Padding::read(item, "encrypt_padding_scheme")?,
-        ))
-    })?;
+    let targets = batch
+        .each(|item| Ok((item.key_version()?, Padding::read(item, "encrypt_padding_scheme")?)))?;
     let decrypted = decrypt_all(ctx, name, &key, &inputs)?;
     let again = inputs.into_iter().zip(targets).zip(decrypted.iter());
     let again = again.map(|((input, target), text)| {
@@ -440,10 +414,7 @@ pub(super) fn data_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
         "plaintext" => true,
         "wrapped" => false,
         _ => {
-            return Err(Refusal::field(
-                "plaintext",
-                "must be 'plaintext' or 'wrapped'",
-            ));
+            return Err(Refusal::field("plaintext", "must be 'plaintext' or 'wrapped'"));
         }
     };
     let length = match call.fields.integer("bits").unwrap_or(256) {
@@ -465,9 +436,7 @@ pub(super) fn data_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
         padding: Padding::read(&item, "padding_scheme")?,
     };
     let encrypted = encrypt_all(ctx, name, &key, vec![Ok(plain)])?;
-    let mut only = objects(&encrypted)
-        .pop()
-        .ok_or(Refusal::Internal("no result"))?;
+    let mut only = objects(&encrypted).pop().ok_or(Refusal::Internal("no result"))?;
     if let (Ok(object), true) = (&mut only, shown) {
         object.insert("plaintext".to_owned(), BASE64.encode(&text).into());
     }

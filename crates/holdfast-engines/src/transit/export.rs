@@ -53,9 +53,7 @@ pub(super) fn export(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let key = KEYS.load(ctx, name)?.ok_or(Refusal::NotFound)?;
     key::check_deleted(&key)?;
     if !key.exportable && !matches!(part, Part::Public | Part::Chain) {
-        return Err(Refusal::Invalid(
-            "private key material is not exportable".to_owned(),
-        ));
+        return Err(Refusal::Invalid("private key material is not exportable".to_owned()));
     }
     let (fits, purpose) = match part {
         Part::Encryption => (key.algorithm.encrypts(), "encryption"),

@@ -51,10 +51,7 @@ fn hash_of(call: &Call, field: &str) -> Result<Hash, Refusal> {
         "SHA1" => Ok(Hash::Sha1),
         "SHA384" => Ok(Hash::Sha384),
         "SHA512" => Ok(Hash::Sha512),
-        _ => Err(Refusal::field(
-            field,
-            "must be SHA1, SHA256, SHA384 or SHA512",
-        )),
+        _ => Err(Refusal::field(field, "must be SHA1, SHA256, SHA384 or SHA512")),
     }
 }
 
@@ -68,11 +65,7 @@ fn imported(
         let what = format!("does not contain a key of type {}", algorithm.name());
         Refusal::field(field, &what)
     };
-    let Some(text) = call
-        .fields
-        .text("ciphertext")
-        .filter(|text| !text.is_empty())
-    else {
+    let Some(text) = call.fields.text("ciphertext").filter(|text| !text.is_empty()) else {
         let text = call.fields.text("public_key").unwrap_or_default();
         let block = pem_block(text, &[PemKind::PublicKey]).map_err(pem_error("public_key"))?;
         let public = PublicKey::from_spki_der(&block.der).ok();
@@ -104,24 +97,14 @@ fn unwrap(
     wrapped: &[u8],
 ) -> Result<Zeroizing<Vec<u8>>, Refusal> {
     let own = ctx.txn.load::<Version>(&wrapping_name(ctx))?;
-    let wrong = || {
-        Refusal::field(
-            "ciphertext",
-            "was not encrypted with this mount's wrapping key",
-        )
-    };
+    let wrong = || Refusal::field("ciphertext", "was not encrypted with this mount's wrapping key");
     let own = own.ok_or_else(wrong)?;
     let private = own.material.private().ok_or_else(wrong)?;
-    let (aes_key, secret) = wrapped
-        .split_at_checked(WRAPPED_AES_BYTES)
-        .ok_or_else(wrong)?;
+    let (aes_key, secret) = wrapped.split_at_checked(WRAPPED_AES_BYTES).ok_or_else(wrong)?;
     let aes_key = private.decrypt_oaep(hash, aes_key).map_err(|_| wrong())?;
     let aes_key = AesKek::new(&AES_256, &aes_key).map_err(|_| wrong())?;
     let mut buffer = Zeroizing::new(vec![0; secret.len()]);
-    let length = aes_key
-        .unwrap_with_padding(secret, &mut buffer)
-        .map_err(|_| wrong())?
-        .len();
+    let length = aes_key.unwrap_with_padding(secret, &mut buffer).map_err(|_| wrong())?.len();
     buffer.truncate(length);
     Ok(buffer)
 }
@@ -142,10 +125,7 @@ pub(super) fn import(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     key.imported = true;
     key.allow_rotation = call.fields.boolean("allow_rotation").unwrap_or(false);
     if key.auto_rotate_s > 0 && !key.allow_rotation {
-        return Err(Refusal::field(
-            "auto_rotate_period",
-            "requires allow_rotation=true",
-        ));
+        return Err(Refusal::field("auto_rotate_period", "requires allow_rotation=true"));
     }
     let (material, length) = imported(ctx, call, key.algorithm)?;
     if key.derived && matches!(material, Material::Public(_)) {
@@ -165,10 +145,7 @@ pub(super) fn import_version(ctx: &mut Context<'_>, call: &Call) -> Result<Reply
         return Err(Refusal::Invalid("the key was not imported".to_owned()));
     }
     let (material, length) = imported(ctx, call, key.algorithm)?;
-    let requested = call
-        .fields
-        .integer("version")
-        .filter(|version| *version != 0);
+    let requested = call.fields.integer("version").filter(|version| *version != 0);
     let number = requested.map_or(Some(key.latest), |version| u32::try_from(version).ok());
     let number = number.filter(|number| (key.oldest..=key.latest).contains(number));
     let number = number.ok_or_else(|| Refusal::field("version", "does not exist"))?;
@@ -189,10 +166,7 @@ pub(super) fn import_version(ctx: &mut Context<'_>, call: &Call) -> Result<Reply
         return Err(Refusal::field("version", what));
     }
     if key.derived && matches!(material, Material::Public(_)) {
-        return Err(Refusal::field(
-            "public_key",
-            "is not possible for derived keys",
-        ));
+        return Err(Refusal::field("public_key", "is not possible for derived keys"));
     }
     if key.algorithm == Algorithm::Hmac {
         key.key_size = u32::try_from(length).unwrap_or_default();
@@ -207,17 +181,12 @@ pub(super) fn export_wrapped(ctx: &mut Context<'_>, call: &Call) -> Result<Reply
     let destination = call.param("destination");
     let target = key::usable(ctx, destination)?;
     let target = key::version(ctx, destination, target.latest)?;
-    let public = target
-        .material
-        .public()
-        .filter(|public| public.key_type().rsa_bits().is_some());
+    let public = target.material.public().filter(|public| public.key_type().rsa_bits().is_some());
     let public = public.ok_or_else(|| Refusal::field("destination", "must be an RSA key"))?;
     let name = call.param("source");
     let source = key::usable(ctx, name)?;
     if !source.exportable {
-        return Err(Refusal::Invalid(
-            "the source key is not exportable".to_owned(),
-        ));
+        return Err(Refusal::Invalid("the source key is not exportable".to_owned()));
     }
     let mut keys = Object::new();
     for number in super::lost::without_gaps(ctx, name, selected(&source, call.param("version"))?)? {
@@ -235,9 +204,7 @@ pub(super) fn export_wrapped(ctx: &mut Context<'_>, call: &Call) -> Result<Reply
         let library = || Refusal::Internal("key cannot be wrapped");
         let aes_key = AesKek::new(&AES_256, &*aes_key).map_err(|_| library())?;
         let mut buffer = vec![0; secret.len() + 16];
-        let done = aes_key
-            .wrap_with_padding(secret, &mut buffer)
-            .map_err(|_| library())?;
+        let done = aes_key.wrap_with_padding(secret, &mut buffer).map_err(|_| library())?;
         wrapped.extend_from_slice(done);
         keys.insert(number.to_string(), BASE64.encode(&wrapped).into());
     }

@@ -80,17 +80,11 @@ impl Algorithm {
     }
 
     pub(super) const fn signs(self) -> bool {
-        matches!(
-            self,
-            Self::Asymmetric(_) | Self::MlDsa(_) | Self::Managed(_)
-        )
+        matches!(self, Self::Asymmetric(_) | Self::MlDsa(_) | Self::Managed(_))
     }
 
     pub(super) const fn derives(self) -> bool {
-        matches!(
-            self,
-            Self::Symmetric(_) | Self::Asymmetric(KeyType::Ed25519)
-        )
+        matches!(self, Self::Symmetric(_) | Self::Asymmetric(KeyType::Ed25519))
     }
 }
 
@@ -187,10 +181,7 @@ impl Key {
     /// Refuses settings that the algorithm does not support.
     pub(super) fn check(&self) -> Result<(), Refusal> {
         if self.derived && !self.algorithm.derives() {
-            return Err(Refusal::field(
-                "derived",
-                "is not supported for this type of key",
-            ));
+            return Err(Refusal::field("derived", "is not supported for this type of key"));
         }
         let symmetric = matches!(self.algorithm, Algorithm::Symmetric(_));
         if self.convergent && !(self.derived && symmetric) {
@@ -202,11 +193,7 @@ impl Key {
 
     /// The version to encrypt or sign with. 0 selects the latest.
     pub(super) fn version_to_use(&self, requested: u32) -> Result<u32, Refusal> {
-        let version = if requested == 0 {
-            self.latest
-        } else {
-            requested
-        };
+        let version = if requested == 0 { self.latest } else { requested };
         if version > self.latest {
             return Err(Refusal::field(
                 "key_version",

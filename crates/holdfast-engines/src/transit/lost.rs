@@ -21,11 +21,7 @@ pub(super) fn highest(ctx: &mut Context<'_>, name: &str) -> Result<u32, Refusal>
         let guard = ScanGuard::Tolerated("a restored backup with gaps writes the key too");
         numbers.extend(ctx.txn.list(&folder, guard)?);
     }
-    Ok(numbers
-        .into_iter()
-        .filter_map(|child| child.segment.parse().ok())
-        .max()
-        .unwrap_or(0))
+    Ok(numbers.into_iter().filter_map(|child| child.segment.parse().ok()).max().unwrap_or(0))
 }
 
 pub(super) fn note(ctx: &mut Context<'_>, name: &str, number: u32) -> Result<(), Refusal> {
@@ -60,11 +56,7 @@ pub(super) fn without_gaps(
             present.push(number);
         }
     }
-    Ok(if present.is_empty() {
-        numbers.collect()
-    } else {
-        present
-    })
+    Ok(if present.is_empty() { numbers.collect() } else { present })
 }
 
 pub(super) fn is_gap(ctx: &mut Context<'_>, name: &str, number: u32) -> Result<bool, Refusal> {
@@ -74,11 +66,7 @@ pub(super) fn is_gap(ctx: &mut Context<'_>, name: &str, number: u32) -> Result<b
 
 /// Names the versions that were disabled. See [`holdfast_contract::RecordMeaning`].
 pub(super) fn disabled(path: &[String], then: &[u8], now: &[u8]) -> Undone {
-    let (name, then, now) = (
-        path.first()?,
-        Key::from_record(then)?,
-        Key::from_record(now)?,
-    );
+    let (name, then, now) = (path.first()?, Key::from_record(then)?, Key::from_record(now)?);
     let last = match now.soft_deleted {
         true => then.latest,
         false => then.latest.min(now.min_decryption.saturating_sub(1)),
@@ -86,13 +74,8 @@ pub(super) fn disabled(path: &[String], then: &[u8], now: &[u8]) -> Undone {
     // Those that were trimmed since are reported as records.
     let numbers = then.min_decryption.max(now.oldest)..=last;
     let numbers = numbers.filter(|_| !then.soft_deleted);
-    let named = |number| {
-        (
-            RecordTopic::KeyVersions,
-            RestoreEffect::Revived,
-            format!("{name} v{number}"),
-        )
-    };
+    let named =
+        |number| (RecordTopic::KeyVersions, RestoreEffect::Revived, format!("{name} v{number}"));
     Some(numbers.map(named).collect())
 }
 
@@ -102,10 +85,6 @@ pub(super) fn replaced(path: &[String], then: &[u8], now: &[u8]) -> Undone {
     let is_same = then.hmac_key() == now.hmac_key()
         && then.material.public() == now.material.public()
         && then.material.private().is_some() == now.material.private().is_some();
-    let undone = (
-        RecordTopic::KeyVersions,
-        RestoreEffect::Reverted,
-        path.join(" v"),
-    );
+    let undone = (RecordTopic::KeyVersions, RestoreEffect::Reverted, path.join(" v"));
     Some(Vec::from_iter((!is_same).then_some(undone)))
 }

@@ -41,10 +41,8 @@ pub(super) const IMPORT: Import = Import {
     state: |ctx, _| Ok(SETTINGS.load(ctx)?.map(|settings| json!(*settings))),
     put: |ctx, _, data| {
         let given: Described = described(data)?;
-        let settings = Settings {
-            disable_upsert: given.disable_upsert,
-            cache_size: given.cache_size,
-        };
+        let settings =
+            Settings { disable_upsert: given.disable_upsert, cache_size: given.cache_size };
         SETTINGS.store(ctx, &settings)
     },
     remove: |ctx, _| SETTINGS.delete(ctx),
@@ -59,9 +57,7 @@ struct Described {
 
 pub(super) fn read_keys_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let settings = SETTINGS.draft(ctx)?;
-    Ok(Reply::json(
-        json!({ "disable_upsert": settings.disable_upsert }),
-    ))
+    Ok(Reply::json(json!({ "disable_upsert": settings.disable_upsert })))
 }
 
 pub(super) fn write_keys_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -157,16 +153,10 @@ pub(super) fn create_to_encrypt(
     check_name(name)?;
     let mut key = Key::new(algorithm(&call.fields)?);
     if !key.algorithm.encrypts() {
-        return Err(Refusal::field(
-            "type",
-            "must be symmetric or RSA, because the key is new",
-        ));
+        return Err(Refusal::field("type", "must be symmetric or RSA, because the key is new"));
     }
     key.derived = derived;
-    key.convergent = call
-        .fields
-        .boolean("convergent_encryption")
-        .unwrap_or(false);
+    key.convergent = call.fields.boolean("convergent_encryption").unwrap_or(false);
     key.check()?;
     rotation::rotate_key(ctx, name, &mut key)
 }
@@ -249,10 +239,7 @@ pub(super) fn describe(
         }
         add("convergent_encryption", key.convergent.into());
         if key.convergent {
-            add(
-                "convergent_encryption_version",
-                key.convergent_version().into(),
-            );
+            add("convergent_encryption_version", key.convergent_version().into());
         }
     }
     let mut versions = Object::new();

@@ -14,22 +14,14 @@ pub(super) const TYPE: &str = "managed_key";
 
 /// Refuses what such a key cannot do, because nobody can copy it.
 pub(super) fn check_settings(fields: &Fields) -> Result<(), Refusal> {
-    let flags = [
-        "derived",
-        "convergent_encryption",
-        "exportable",
-        "allow_plaintext_backup",
-    ];
+    let flags = ["derived", "convergent_encryption", "exportable", "allow_plaintext_backup"];
     for name in flags {
         if fields.boolean(name) == Some(true) {
             let what = "is not possible, because the key stays in a hardware security module";
             return Err(Refusal::field(name, what));
         }
     }
-    if fields
-        .duration("auto_rotate_period")
-        .is_some_and(|period| !period.is_zero())
-    {
+    if fields.duration("auto_rotate_period").is_some_and(|period| !period.is_zero()) {
         let what = "is not possible, because each version needs another managed key";
         return Err(Refusal::field("auto_rotate_period", what));
     }
@@ -47,9 +39,7 @@ pub(super) fn requested(
     }
     check_settings(fields)?;
     let material = version(ctx, fields)?;
-    let public = material
-        .public()
-        .ok_or(Refusal::Internal("no public key"))?;
+    let public = material.public().ok_or(Refusal::Internal("no public key"))?;
     let key = Key::new(Algorithm::Managed(public.key_type()));
     Ok(Some((key, material)))
 }
@@ -60,11 +50,7 @@ pub(super) fn version(ctx: &mut Context<'_>, fields: &Fields) -> Result<Material
     let name = fields.text(field).filter(|name| !name.is_empty());
     let name = name.ok_or_else(|| Refusal::field(field, "is required"))?;
     let found = managed::find(ctx, name)?;
-    Ok(Material::Managed {
-        name: name.to_owned(),
-        public: found.public,
-        oaep: found.oaep,
-    })
+    Ok(Material::Managed { name: name.to_owned(), public: found.public, oaep: found.oaep })
 }
 
 /// The managed key of a version, if the mount may use it.

@@ -16,12 +16,7 @@ const CHECKED_MAX: usize = 100;
 
 pub(super) static IMPORTS: &[Import] = &[
     manage::IMPORT,
-    Import {
-        name: "key",
-        state: key_state,
-        put: put_key,
-        remove: remove_key,
-    },
+    Import { name: "key", state: key_state, put: put_key, remove: remove_key },
     Import {
         name: "version",
         state: |ctx, key| {
@@ -69,24 +64,9 @@ fn key_state(ctx: &mut Context<'_>, name: &str) -> Result<Option<Json>, Refusal>
     Ok(KEYS.load(ctx, name)?.map(|key| {
         json!([
             key.algorithm.name(),
-            [
-                key.derived,
-                key.convergent,
-                key.exportable,
-                key.allow_backup
-            ],
-            [
-                key.deletion_allowed,
-                key.soft_deleted,
-                key.imported,
-                key.allow_rotation
-            ],
-            [
-                key.latest,
-                key.min_available,
-                key.min_decryption,
-                key.min_encryption
-            ],
+            [key.derived, key.convergent, key.exportable, key.allow_backup],
+            [key.deletion_allowed, key.soft_deleted, key.imported, key.allow_rotation],
+            [key.latest, key.min_available, key.min_decryption, key.min_encryption],
             key.auto_rotate_s,
             key.rotate_at_ms,
             key.restore.map(|event| event.at_ms),
@@ -134,9 +114,7 @@ fn remove_key(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
     };
     let mut key = (*key).clone();
     let end = key.latest.saturating_add(1);
-    key.oldest = key
-        .oldest
-        .max(end.saturating_sub(manage::DELETED_AT_ONCE_MAX));
+    key.oldest = key.oldest.max(end.saturating_sub(manage::DELETED_AT_ONCE_MAX));
     manage::delete_versions(ctx, name, &mut key, end)?;
     rotation::unschedule(ctx, name, &mut key)?;
     KEYS.delete(ctx, name)

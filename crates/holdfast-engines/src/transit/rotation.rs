@@ -21,11 +21,8 @@ const EVERY: Duration = Duration::from_secs(60 * 60);
 const ROTATED_AT_ONCE_MAX: usize = 50;
 
 /// Rotates keys that are due.
-pub(super) static JOBS: &[Job] = &[Job {
-    name: "rotate",
-    every: EVERY,
-    run: JobFn::Confined(rotate_due),
-}];
+pub(super) static JOBS: &[Job] =
+    &[Job { name: "rotate", every: EVERY, run: JobFn::Confined(rotate_due) }];
 
 /// An entry in the directory `rotation`.
 #[derive(Serialize, Deserialize)]
@@ -36,9 +33,7 @@ impl Stored for Due {
 }
 
 fn due_name(ctx: &Context<'_>, at_ms: u64, name: &str) -> MountName {
-    ctx.root()
-        .with("rotation")
-        .with(format!("{at_ms:016x}-{name}"))
+    ctx.root().with("rotation").with(format!("{at_ms:016x}-{name}"))
 }
 
 fn generate(ctx: &mut Context<'_>, name: &str, key: &Key) -> Result<Material, Refusal> {
@@ -105,11 +100,8 @@ pub(super) fn schedule(
 ) -> Result<(), Refusal> {
     unschedule(ctx, name, key)?;
     if key.auto_rotate_s > 0 {
-        let from_ms = ctx
-            .txn
-            .calendar()
-            .time_ms(Date::from_unix_ms(created_ms))
-            .min(ctx.stamp_ms());
+        let from_ms =
+            ctx.txn.calendar().time_ms(Date::from_unix_ms(created_ms)).min(ctx.stamp_ms());
         key.rotate_at_ms = from_ms.saturating_add(key.auto_rotate_s.saturating_mul(1000));
         let entry = due_name(ctx, key.rotate_at_ms, name);
         ctx.txn.store(&entry, &Due)?;
@@ -153,12 +145,7 @@ fn rotate_due(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     let directory = ctx.root().with("rotation");
     let now_ms = ctx.now_ms();
     // Sorted by time.
-    for (count, entry) in ctx
-        .txn
-        .list(&directory, ScanGuard::Repeated)?
-        .into_iter()
-        .enumerate()
-    {
+    for (count, entry) in ctx.txn.list(&directory, ScanGuard::Repeated)?.into_iter().enumerate() {
         let parts = entry.segment.split_once('-');
         let parts = parts.and_then(|(at, name)| Some((u64::from_str_radix(at, 16).ok()?, name)));
         let (at_ms, name) = parts.ok_or(Refusal::Internal("invalid entry for a rotation"))?;
@@ -168,9 +155,7 @@ fn rotate_due(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
         if count == ROTATED_AT_ONCE_MAX {
             return Ok(Some(Duration::from_secs(1)));
         }
-        let found = KEYS
-            .load(ctx, name)?
-            .filter(|key| key.rotate_at_ms == at_ms);
+        let found = KEYS.load(ctx, name)?.filter(|key| key.rotate_at_ms == at_ms);
         let Some(found) = found else {
             ctx.txn.delete(&directory.clone().with(&entry.segment))?;
             continue;
@@ -225,8 +210,5 @@ pub(super) fn list(ctx: &mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal
 
 /// What happened now to the latest version of a key.
 pub(super) fn event(ctx: &Context<'_>, key: &Key) -> Event {
-    Event {
-        at_ms: ctx.txn.date(ctx.stamp_ms()).unix_ms(),
-        version: key.latest,
-    }
+    Event { at_ms: ctx.txn.date(ctx.stamp_ms()).unix_ms(), version: key.latest }
 }

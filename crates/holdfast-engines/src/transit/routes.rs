@@ -12,10 +12,7 @@ use holdfast_contract::{Field, FieldKind, Method, Route, Sensitivity};
 
 /// An inert field whose value must not appear in audit records.
 const fn inert_secret(name: &'static str, why: &'static str) -> Field {
-    Field {
-        sensitivity: Sensitivity::Sensitive,
-        ..inert(name, FieldKind::Text, why)
-    }
+    Field { sensitivity: Sensitivity::Sensitive, ..inert(name, FieldKind::Text, why) }
 }
 
 const NAME: Field = in_path("name", "Name of the key.");
@@ -23,27 +20,18 @@ const TYPE: Field = text(
     "type",
     "`aes256-gcm96` (default), `aes128-gcm96`, `chacha20-poly1305`, `xchacha20-poly1305`, `ed25519`, `ecdsa-p256`, `ecdsa-p384`, `ecdsa-p521`, `rsa-2048`, `rsa-3072`, `rsa-4096`, `hmac`, `ml-dsa`, or `managed_key` for one in a hardware security module.",
 ).one_of(&["aes256-gcm96", "aes128-gcm96", "chacha20-poly1305", "xchacha20-poly1305", "ed25519", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096", "hmac", "ml-dsa", "managed_key"]);
-const PARAMETER_SET: Field = text(
-    "parameter_set",
-    "Parameter set for the type `ml-dsa`: `44`, `65` (default) or `87`.",
-)
-.one_of(&["44", "65", "87"]);
-const KEY_SIZE: Field = number(
-    "key_size",
-    "Size in bytes for the type `hmac`: 32 (default) to 512.",
-);
-const DERIVED: Field = flag(
-    "derived",
-    "Derive a separate key for each `context`, which requests must then contain.",
-);
+const PARAMETER_SET: Field =
+    text("parameter_set", "Parameter set for the type `ml-dsa`: `44`, `65` (default) or `87`.")
+        .one_of(&["44", "65", "87"]);
+const KEY_SIZE: Field =
+    number("key_size", "Size in bytes for the type `hmac`: 32 (default) to 512.");
+const DERIVED: Field =
+    flag("derived", "Derive a separate key for each `context`, which requests must then contain.");
 const CONVERGENT: Field = flag(
     "convergent_encryption",
     "Convergent encryption: equal plaintexts and contexts give equal ciphertexts, which reveals equal values. Requires `derived`.",
 );
-const EXPORTABLE: Field = flag(
-    "exportable",
-    "Allow export of the key. Cannot be disabled again.",
-);
+const EXPORTABLE: Field = flag("exportable", "Allow export of the key. Cannot be disabled again.");
 const ALLOW_BACKUP: Field = flag(
     "allow_plaintext_backup",
     "Allow backups that contain the key as plaintext. Cannot be disabled again.",
@@ -67,15 +55,10 @@ const HASH: Field = text(
     "Hash function, such as `sha2-256` (default), `sha2-512` or `sha3-256`. Ed25519 and ML-DSA ignore it. With `none`, `prehashed` and `pkcs1v15`, the input is signed as it is.",
 );
 const HASH_OLD: Field = text("algorithm", "Older name of `hash_algorithm`.");
-const PREHASHED: Field = flag(
-    "prehashed",
-    "The input is already hashed; only for RSA and ECDSA.",
-);
-const PADDING: Field = text(
-    "signature_algorithm",
-    "Padding for RSA: `pss` (default) or `pkcs1v15`.",
-)
-.one_of(&["pss", "pkcs1v15"]);
+const PREHASHED: Field = flag("prehashed", "The input is already hashed; only for RSA and ECDSA.");
+const PADDING: Field =
+    text("signature_algorithm", "Padding for RSA: `pss` (default) or `pkcs1v15`.")
+        .one_of(&["pss", "pkcs1v15"]);
 const ENCODING: Field = text(
     "marshaling_algorithm",
     "Encoding of the signature: `asn1` (default), or `jws` for JSON Web Tokens.",
@@ -91,10 +74,7 @@ const WRAPPED: Field = secret(
     "ciphertext",
     "The key in base64: an AES-256 key that is encrypted with the wrapping key and RSA-OAEP, then the key itself, wrapped with AES-KWP.",
 );
-const PUBLIC_KEY: Field = secret(
-    "public_key",
-    "A public key in PEM, in place of `ciphertext`.",
-);
+const PUBLIC_KEY: Field = secret("public_key", "A public key in PEM, in place of `ciphertext`.");
 const HASH_FUNCTION: Field = text(
     "hash_function",
     "Hash function of RSA-OAEP: `SHA256` (default), `SHA1`, `SHA384` or `SHA512`.",
@@ -105,10 +85,7 @@ const EXPORT_TYPE: Field = in_path(
     "`encryption-key`, `signing-key`, `hmac-key`, `public-key` or `certificate-chain`.",
 );
 const VERSION: Field = in_path("version", "A version of the key, or `latest`.");
-const FORMAT: Field = text(
-    "format",
-    "`raw`, `der` or `pem`; depends on the type by default.",
-);
+const FORMAT: Field = text("format", "`raw`, `der` or `pem`; depends on the type by default.");
 const BACKUP: Field = secret("backup", "The output of the backup path.");
 const FORCE: Field = flag("force", "Replace an existing key.");
 const SOURCE: Field = in_path("source", "Name of the key to export.");
@@ -116,17 +93,13 @@ const DESTINATION: Field = in_path(
     "destination",
     "Name of the RSA key that encrypts it, usually the imported wrapping key of another server.",
 );
-const EXPORT_HASH: Field = text(
-    "hash",
-    "Hash function of RSA-OAEP: `SHA256` (default), `SHA1`, `SHA384` or `SHA512`.",
-)
-.one_of(&["SHA256", "SHA1", "SHA384", "SHA512"]);
+const EXPORT_HASH: Field =
+    text("hash", "Hash function of RSA-OAEP: `SHA256` (default), `SHA1`, `SHA384` or `SHA512`.")
+        .one_of(&["SHA256", "SHA1", "SHA384", "SHA512"]);
 
-const PADDING_SCHEME: Field = text(
-    "padding_scheme",
-    "Padding for RSA: `oaep` (default) or `pkcs1v15`.",
-)
-.one_of(&["oaep", "pkcs1v15"]);
+const PADDING_SCHEME: Field =
+    text("padding_scheme", "Padding for RSA: `oaep` (default) or `pkcs1v15`.")
+        .one_of(&["oaep", "pkcs1v15"]);
 const NO_HYBRID: &str =
     "Hybrid keys are not available; use an `ml-dsa` key beside a classical one.";
 const NO_CMAC: &str = "CMAC is not available; use `hmac`.";
@@ -229,13 +202,8 @@ pub(super) static ROUTES: &[Route] = &[
         ],
         &[Method::query(encrypt::data_key)],
     ),
-    Route::new(
-        "sign/{name}",
-        "Signs data.",
-        joined![SIGNATURE_FIELDS, [KEY_VERSION]],
-        SIGN,
-    )
-    .repeatable(),
+    Route::new("sign/{name}", "Signs data.", joined![SIGNATURE_FIELDS, [KEY_VERSION]], SIGN)
+        .repeatable(),
     Route::new(
         "sign/{name}/{urlalgorithm}",
         "Signs data with a hash function.",
@@ -264,15 +232,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "hmac/{name}/{urlalgorithm}",
         "Calculates an HMAC with a hash function.",
-        &[
-            NAME,
-            HASH_IN_PATH,
-            INPUT,
-            HASH,
-            HASH_OLD,
-            KEY_VERSION,
-            BATCH_INPUT,
-        ],
+        &[NAME, HASH_IN_PATH, INPUT, HASH, HASH_OLD, KEY_VERSION, BATCH_INPUT],
         MAC,
     ),
     Route::new(
@@ -312,10 +272,7 @@ pub(super) static ROUTES: &[Route] = &[
         "Changes the settings of a key.",
         &[
             NAME,
-            number(
-                "min_decryption_version",
-                "Lowest version that may decrypt or verify.",
-            ),
+            number("min_decryption_version", "Lowest version that may decrypt or verify."),
             number(
                 "min_encryption_version",
                 "Lowest version that may encrypt or sign; 0 for any that exists.",
@@ -336,10 +293,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "keys/{name}/trim",
         "Deletes old versions of a key permanently.",
-        &[
-            NAME,
-            number("min_available_version", "The lowest version to keep."),
-        ],
+        &[NAME, number("min_available_version", "The lowest version to keep.")],
         &[Method::write(manage::trim)],
     ),
     Route::new(
@@ -348,10 +302,7 @@ pub(super) static ROUTES: &[Route] = &[
         &[
             NAME,
             number("version", "Version of the key; the latest by default."),
-            secret(
-                "csr",
-                "A CSR in PEM whose subject and extensions are copied; none by default.",
-            ),
+            secret("csr", "A CSR in PEM whose subject and extensions are copied; none by default."),
         ],
         &[Method::query(certificates::csr)],
     ),
@@ -361,11 +312,8 @@ pub(super) static ROUTES: &[Route] = &[
         &[
             NAME,
             number("version", "Version of the key; the latest by default."),
-            secret(
-                "certificate_chain",
-                "The key's certificate and then its issuers, in PEM.",
-            )
-            .required(),
+            secret("certificate_chain", "The key's certificate and then its issuers, in PEM.")
+                .required(),
         ],
         &[Method::write(certificates::set_chain)],
     ),
@@ -463,26 +411,13 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "config/keys",
         "Reads and changes whether encryption creates keys.",
-        &[flag(
-            "disable_upsert",
-            "Refuse to encrypt with keys that do not exist.",
-        )],
-        &[
-            Method::read(manage::read_keys_config),
-            Method::write(manage::write_keys_config),
-        ],
+        &[flag("disable_upsert", "Refuse to encrypt with keys that do not exist.")],
+        &[Method::read(manage::read_keys_config), Method::write(manage::write_keys_config)],
     ),
     Route::new(
         "cache-config",
         "Stores a cache size for clients that set one. It has no effect.",
-        &[inert(
-            "size",
-            FieldKind::Integer,
-            "The cache needs no size. Must be 0 or at least 10.",
-        )],
-        &[
-            Method::read(manage::read_cache_config),
-            Method::write(manage::write_cache_config),
-        ],
+        &[inert("size", FieldKind::Integer, "The cache needs no size. Must be 0 or at least 10.")],
+        &[Method::read(manage::read_cache_config), Method::write(manage::write_cache_config)],
     ),
 ];

@@ -57,10 +57,7 @@ fn hash_name(call: &Call) -> &str {
     let mut names = vec![call.param("urlalgorithm")];
     names.extend(call.fields.text("hash_algorithm"));
     names.extend(call.fields.text("algorithm"));
-    names
-        .into_iter()
-        .find(|name| !name.is_empty())
-        .unwrap_or("sha2-256")
+    names.into_iter().find(|name| !name.is_empty()).unwrap_or("sha2-256")
 }
 
 /// The hash function of a request.
@@ -95,20 +92,14 @@ impl Options {
                 // Only RSA has a padding. Spring Vault sends the name of the hash function for ECDSA.
                 _ if !may_be_rsa => false,
                 _ => {
-                    return Err(Refusal::field(
-                        "signature_algorithm",
-                        "must be pss or pkcs1v15",
-                    ));
+                    return Err(Refusal::field("signature_algorithm", "must be pss or pkcs1v15"));
                 }
             },
             jws: match text("marshaling_algorithm") {
                 "" | "asn1" => false,
                 "jws" => true,
                 _ => {
-                    return Err(Refusal::field(
-                        "marshaling_algorithm",
-                        "must be asn1 or jws",
-                    ));
+                    return Err(Refusal::field("marshaling_algorithm", "must be asn1 or jws"));
                 }
             },
             salt: match text("salt_length").to_ascii_lowercase().as_str() {
@@ -155,15 +146,8 @@ impl Options {
         match (self.salt, longest) {
             (Salt::Auto, Some(longest)) if !self.pkcs1 => {
                 let mut lengths = vec![longest, hash.length()];
-                lengths.extend(
-                    [0, 20, 32, 48, 64]
-                        .iter()
-                        .filter(|length| **length < longest),
-                );
-                lengths
-                    .into_iter()
-                    .map(|length| self.scheme(hash, Some(length)))
-                    .collect()
+                lengths.extend([0, 20, 32, 48, 64].iter().filter(|length| **length < longest));
+                lengths.into_iter().map(|length| self.scheme(hash, Some(length))).collect()
             }
             (Salt::Bytes(length), _) => vec![self.scheme(hash, Some(length))],
             _ => vec![self.scheme(hash, None)],
@@ -194,22 +178,16 @@ impl Options {
             }
             return Ok(Some(signature.to_vec()));
         }
-        let signature = BASE64URL_NOPAD
-            .decode(text.as_bytes())
-            .map_err(|_| wrong())?;
-        Ok(
-            match material.public().map(holdfast_keys::PublicKey::key_type) {
-                Some(curve) if curve.curve_bytes().is_some() => ecdsa_to_asn1(curve, &signature),
-                _ => Some(signature),
-            },
-        )
+        let signature = BASE64URL_NOPAD.decode(text.as_bytes()).map_err(|_| wrong())?;
+        Ok(match material.public().map(holdfast_keys::PublicKey::key_type) {
+            Some(curve) if curve.curve_bytes().is_some() => ecdsa_to_asn1(curve, &signature),
+            _ => Some(signature),
+        })
     }
 }
 
 fn is_ecdsa(material: &Material) -> bool {
-    material
-        .public()
-        .is_some_and(|public| public.key_type().curve_bytes().is_some())
+    material.public().is_some_and(|public| public.key_type().curve_bytes().is_some())
 }
 
 /// The key of a version, or the one that is derived for a context.
@@ -231,9 +209,7 @@ pub(super) fn derived_public(
     context: &[u8],
 ) -> Result<String, Refusal> {
     let material = material(key, version, context)?;
-    let public = material
-        .public()
-        .and_then(holdfast_keys::PublicKey::ed25519_bytes);
+    let public = material.public().and_then(holdfast_keys::PublicKey::ed25519_bytes);
     Ok(BASE64.encode(public.unwrap_or_default()))
 }
 
@@ -343,10 +319,7 @@ fn explained(why: KeyError) -> String {
 fn check_type(key: &Key, options: Options) -> Result<(), Refusal> {
     // These would sign the digest as a message, which no verifier of Ed25519ph or HashML-DSA accepts.
     if options.prehashed
-        && matches!(
-            key.algorithm,
-            Algorithm::Asymmetric(KeyType::Ed25519) | Algorithm::MlDsa(_)
-        )
+        && matches!(key.algorithm, Algorithm::Asymmetric(KeyType::Ed25519) | Algorithm::MlDsa(_))
     {
         let what = "is only for RSA and ECDSA keys; leave it out to use the input as the message";
         return Err(Refusal::field("prehashed", what));
@@ -382,46 +355,32 @@ pub(super) fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
             }
             _ => options.schemes(&material).first().copied(),
         };
-        Ok(Sign {
-            scheme,
-            material,
-            message,
-            version,
-        })
+        Ok(Sign { scheme, material, message, version })
     })?;
     let tasks = Arc::new(tasks);
     let signatures = match key.algorithm {
         Algorithm::Managed(_) => managed::run(ctx, &tasks, |ctx, task| {
             let what = "must not be none for a key in a hardware security module";
-            let scheme = task
-                .scheme
-                .ok_or_else(|| Refusal::field("hash_algorithm", what))?;
+            let scheme = task.scheme.ok_or_else(|| Refusal::field("hash_algorithm", what))?;
             managed::of(ctx, &task.material)?.to_sign(scheme, &task.message)
         }),
         _ => work::run(ctx, &tasks),
     }?;
-    let objects = tasks
-        .iter()
-        .zip(signatures.iter())
-        .map(|(task, signature)| {
-            let task = task.as_ref().map_err(Clone::clone)?;
-            let signature = signature.as_ref().map_err(Clone::clone)?;
-            let signature = options.encode(signature, &task.material)?;
-            let mut object = Object::new();
-            let text = format!("vault:v{}:{signature}", task.version);
-            object.insert("signature".to_owned(), text.into());
-            object.insert("key_version".to_owned(), task.version.into());
-            let public = task.material.public().filter(|_| key.derived);
-            if let Some(public) = public.and_then(holdfast_keys::PublicKey::ed25519_bytes) {
-                let name = if batch.is_list {
-                    "publickey"
-                } else {
-                    "public_key"
-                };
-                object.insert(name.to_owned(), BASE64.encode(public).into());
-            }
-            Ok(object)
-        });
+    let objects = tasks.iter().zip(signatures.iter()).map(|(task, signature)| {
+        let task = task.as_ref().map_err(Clone::clone)?;
+        let signature = signature.as_ref().map_err(Clone::clone)?;
+        let signature = options.encode(signature, &task.material)?;
+        let mut object = Object::new();
+        let text = format!("vault:v{}:{signature}", task.version);
+        object.insert("signature".to_owned(), text.into());
+        object.insert("key_version".to_owned(), task.version.into());
+        let public = task.material.public().filter(|_| key.derived);
+        if let Some(public) = public.and_then(holdfast_keys::PublicKey::ed25519_bytes) {
+            let name = if batch.is_list { "publickey" } else { "public_key" };
+            object.insert(name.to_owned(), BASE64.encode(public).into());
+        }
+        Ok(object)
+    });
     batch.reply(objects.collect())
 }
 

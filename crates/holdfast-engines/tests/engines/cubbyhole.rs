@@ -6,22 +6,10 @@ use serde_json::{Value as Json, json};
 #[test]
 fn tokens_cannot_read_secrets_of_other_tokens() {
     let hole = Mounted::new("cubbyhole", "");
-    assert_eq!(
-        hole.call_as("a", Write, "x/y", json!({"v": "a"})).status,
-        204
-    );
-    assert_eq!(
-        hole.call_as("b", Write, "x/y", json!({"v": "b"})).status,
-        204
-    );
-    assert_eq!(
-        hole.call_as("a", Read, "x/y", Json::Null).data,
-        json!({"v": "a"})
-    );
-    assert_eq!(
-        hole.call_as("b", Read, "x/y", Json::Null).data,
-        json!({"v": "b"})
-    );
+    assert_eq!(hole.call_as("a", Write, "x/y", json!({"v": "a"})).status, 204);
+    assert_eq!(hole.call_as("b", Write, "x/y", json!({"v": "b"})).status, 204);
+    assert_eq!(hole.call_as("a", Read, "x/y", Json::Null).data, json!({"v": "a"}));
+    assert_eq!(hole.call_as("b", Read, "x/y", Json::Null).data, json!({"v": "b"}));
     assert!(hole.call_as("a", Read, "x/y", Json::Null).lease.is_none());
     assert_eq!(hole.call_as("c", Read, "x/y", Json::Null).status, 404);
     assert_eq!(hole.call_as("c", Read, "a/x/y", Json::Null).status, 404);

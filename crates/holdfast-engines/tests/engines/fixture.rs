@@ -102,9 +102,7 @@ impl Answer {
     /// The keys of a list.
     pub(crate) fn keys(&self) -> Vec<&str> {
         let keys = self.data["keys"].as_array().expect("a list has keys");
-        keys.iter()
-            .map(|key| key.as_str().expect("keys are texts"))
-            .collect()
+        keys.iter().map(|key| key.as_str().expect("keys are texts")).collect()
     }
 }
 
@@ -112,18 +110,12 @@ impl Mounted {
     pub(crate) fn new(kind: &str, version: &str) -> Self {
         let replica = Arc::new(MemoryReplica::new());
         replica.set_time_ms(START_MS);
-        let environment = Arc::new(TestEnvironment {
-            wall_ms: AtomicU64::new(START_MS),
-        });
+        let environment = Arc::new(TestEnvironment { wall_ms: AtomicU64::new(START_MS) });
         let barrier = Barrier::new(
             Arc::clone(&replica) as Arc<dyn Replica>,
             Arc::clone(&environment) as Arc<dyn Environment>,
         );
-        let options = InitOptions {
-            cluster_name: "test".to_owned(),
-            shares: 1,
-            threshold: 1,
-        };
+        let options = InitOptions { cluster_name: "test".to_owned(), shares: 1, threshold: 1 };
         let made = block_on(barrier.initialize(&options, DEADLINE, |_| Ok(())));
         let made = made.unwrap_or_else(|why| panic!("initialize: {why}"));
         for share in &made.shares {
@@ -156,8 +148,7 @@ impl Mounted {
     pub(crate) fn set_time_ms(&self, now_ms: u64) {
         self.set_wall_ms(now_ms);
         self.replica.set_time_ms(now_ms);
-        self.replica
-            .commit_elsewhere(Command::Tick { proposed_at_ms: 0 });
+        self.replica.commit_elsewhere(Command::Tick { proposed_at_ms: 0 });
     }
 
     /// Sets only the node's clock.
@@ -192,8 +183,7 @@ impl Mounted {
         body: Json,
         meanwhile: impl FnOnce(),
     ) -> Result<(), Refusal> {
-        self.evaluate("token-a", operation, path, body, meanwhile)
-            .map(|_| ())
+        self.evaluate("token-a", operation, path, body, meanwhile).map(|_| ())
     }
 
     fn evaluate(
@@ -230,17 +220,12 @@ impl Mounted {
         let Ok(routed) = route(self.engine, Write, path, Json::Null) else {
             panic!("the path does not support writes")
         };
-        let exists = routed
-            .route
-            .exists
-            .expect("the route tells creation from update");
+        let exists = routed.route.exists.expect("the route tells creation from update");
         let mut txn = self.barrier.begin_local().expect("the node is open");
         let caller = caller("token-a");
         let mut lookups = Lookups::default();
         let mut ctx = self.context(&mut txn, &caller, &mut lookups, &|_| false);
-        exists
-            .exists(&mut ctx, &routed.call)
-            .unwrap_or_else(|why| panic!("existence: {why}"))
+        exists.exists(&mut ctx, &routed.call).unwrap_or_else(|why| panic!("existence: {why}"))
     }
 
     /// The number of records below a segment of the mount.
@@ -250,8 +235,7 @@ impl Mounted {
         let mut lookups = Lookups::default();
         let ctx = self.context(&mut txn, &caller, &mut lookups, &|_| false);
         let name = ctx.root().with(segment);
-        txn.count_below(&name, ScanGuard::PointInTime)
-            .expect("the table in memory is sound")
+        txn.count_below(&name, ScanGuard::PointInTime).expect("the table in memory is sound")
     }
 
     fn context<'a>(
@@ -293,9 +277,8 @@ fn route(
 ) -> Result<Routed, Refusal> {
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-    let query: Vec<(String, String)> = pairs
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect();
+    let query: Vec<(String, String)> =
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let path = CanonPath::parse(path).expect("the test's path is canonical");
     let path = match operation {
         List | Scan => path.into_directory(),
@@ -307,18 +290,8 @@ fn route(
     };
     let matched = route_call(engine.routes, operation, &path)?;
     let (fields, warnings) = decode(matched.route, &matched.params, &query, body)?;
-    let call = Call {
-        operation,
-        path,
-        params: matched.params,
-        fields,
-    };
-    Ok(Routed {
-        route: matched.route,
-        method: matched.method,
-        call,
-        warnings,
-    })
+    let call = Call { operation, path, params: matched.params, fields };
+    Ok(Routed { route: matched.route, method: matched.method, call, warnings })
 }
 
 fn caller(token_key: &str) -> Caller {

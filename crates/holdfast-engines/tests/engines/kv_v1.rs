@@ -11,10 +11,7 @@ fn mounted() -> Mounted {
 fn read_returns_exactly_the_written_secret() {
     let kv = mounted();
     let absent = kv.read("a/b");
-    assert_eq!(
-        (absent.status, absent.data, absent.error),
-        (404, Json::Null, String::new())
-    );
+    assert_eq!((absent.status, absent.data, absent.error), (404, Json::Null, String::new()));
     let secret =
         r#"{"n": 12345678901234567890123.5e-3, "z": null, "a": {"x": ["ü"]}, "path": "p"}"#;
     let secret: Json = serde_json::from_str(secret).unwrap();
@@ -22,10 +19,7 @@ fn read_returns_exactly_the_written_secret() {
     assert_eq!(kv.call(Write, "a/b", secret.clone()).status, 204);
     assert!(kv.exists("a/b"));
     let answer = kv.read("a/b");
-    assert_eq!(
-        (answer.status, answer.data.to_string()),
-        (200, secret.to_string())
-    );
+    assert_eq!((answer.status, answer.data.to_string()), (200, secret.to_string()));
     let lease = answer.lease.unwrap();
     assert_eq!(
         (lease.lease_id.as_str(), lease.duration_s, lease.renewable),
@@ -68,17 +62,11 @@ fn ttl_in_secret_sets_lease_duration() {
 fn empty_bodies_and_directory_paths_are_rejected() {
     let kv = mounted();
     let empty = kv.call(Write, "a", json!({}));
-    assert_eq!(
-        (empty.status, empty.error.as_str()),
-        (400, "missing data fields")
-    );
+    assert_eq!((empty.status, empty.error.as_str()), (400, "missing data fields"));
     let root = kv.call(Write, "", json!({"a": 1}));
     assert_eq!((root.status, root.error.as_str()), (400, "missing path"));
     let directory = kv.call(Write, "a/", json!({"a": 1}));
-    assert_eq!(
-        (directory.status, directory.error.contains("path")),
-        (400, true)
-    );
+    assert_eq!((directory.status, directory.error.contains("path")), (400, true));
     assert_eq!(kv.call(Delete, "a/", Json::Null).status, 400);
     kv.call(Write, "a", json!({"a": 1}));
     assert_eq!(kv.call(Read, "a/", Json::Null).status, 404);
@@ -92,17 +80,11 @@ fn list_returns_one_level_and_scan_all() {
     for path in ["a", "a/b/c", "a-b", "a/d", "é"] {
         assert_eq!(kv.call(Write, path, json!({"a": 1})).status, 204);
     }
-    assert_eq!(
-        kv.call(List, "", Json::Null).keys(),
-        ["a", "a-b", "a/", "é"]
-    );
+    assert_eq!(kv.call(List, "", Json::Null).keys(), ["a", "a-b", "a/", "é"]);
     assert_eq!(kv.call(List, "a", Json::Null).keys(), ["b/", "d"]);
     assert_eq!(kv.call(List, "a/b", Json::Null).keys(), ["c"]);
     assert_eq!(kv.call(List, "a/d", Json::Null).status, 404);
-    assert_eq!(
-        kv.call(Scan, "", Json::Null).keys(),
-        ["a", "a-b", "a/b/c", "a/d", "é"]
-    );
+    assert_eq!(kv.call(Scan, "", Json::Null).keys(), ["a", "a-b", "a/b/c", "a/d", "é"]);
     assert_eq!(kv.call(Scan, "a/", Json::Null).keys(), ["b/c", "d"]);
     assert_eq!(kv.call(Scan, "x", Json::Null).status, 404);
 }
@@ -126,13 +108,7 @@ fn paging_returns_each_key_once() {
     }
     assert_eq!(seen, ["a", "a-b", "a/", "c/", "e"]);
     assert_eq!(kv.call(List, "?limit=0", Json::Null).keys().len(), 5);
-    assert_eq!(
-        kv.call(List, "?limit=-1&after=c/", Json::Null).keys(),
-        ["e"]
-    );
-    assert_eq!(
-        kv.call(Scan, "?limit=1&after=a-b", Json::Null).keys(),
-        ["a/b"]
-    );
+    assert_eq!(kv.call(List, "?limit=-1&after=c/", Json::Null).keys(), ["e"]);
+    assert_eq!(kv.call(Scan, "?limit=1&after=a-b", Json::Null).keys(), ["a/b"]);
     assert_eq!(kv.call(List, "?limit=x", Json::Null).status, 400);
 }

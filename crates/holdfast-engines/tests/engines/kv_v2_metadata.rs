@@ -10,11 +10,7 @@ fn mounted() -> Mounted {
 }
 
 fn put(kv: &Mounted, path: &str) {
-    assert_eq!(
-        kv.call(Write, &format!("data/{path}"), json!({"data": {"v": 1}}))
-            .status,
-        200
-    );
+    assert_eq!(kv.call(Write, &format!("data/{path}"), json!({"data": {"v": 1}})).status, 200);
 }
 
 #[test]
@@ -29,11 +25,7 @@ fn mount_settings_can_be_read_and_written() {
     assert_eq!(kv.read("config").data, initial);
     let settings = json!({"max_versions": "5", "delete_version_after": "3h25m19s"});
     assert_eq!(kv.call(Write, "config", settings).status, 204);
-    assert_eq!(
-        kv.call(Write, "config", json!({"cas_required": true}))
-            .status,
-        204
-    );
+    assert_eq!(kv.call(Write, "config", json!({"cas_required": true})).status, 204);
     let written = json!({
         "cas_required": true,
         "delete_version_after": "3h25m19s",
@@ -46,10 +38,7 @@ fn mount_settings_can_be_read_and_written() {
     for (body, field) in [
         (json!({"max_versions": -1}), "max_versions"),
         (json!({"max_versions": 1_u64 << 32}), "max_versions"),
-        (
-            json!({"delete_version_after": "canary"}),
-            "delete_version_after",
-        ),
+        (json!({"delete_version_after": "canary"}), "delete_version_after"),
         (json!({"cas_required": "canary"}), "cas_required"),
     ] {
         let answer = kv.call(Write, "config", body);
@@ -61,10 +50,7 @@ fn mount_settings_can_be_read_and_written() {
 #[test]
 fn metadata_shows_versions_and_settings() {
     let kv = mounted();
-    assert_eq!(
-        (kv.read("metadata/a").status, kv.read("metadata/a").data),
-        (404, Json::Null)
-    );
+    assert_eq!((kv.read("metadata/a").status, kv.read("metadata/a").data), (404, Json::Null));
     put(&kv, "a");
     kv.set_time_ms(START_MS + 1_000);
     put(&kv, "a");
@@ -103,35 +89,14 @@ fn metadata_can_exist_without_versions() {
     let settings = json!({"max_versions": 3, "cas_required": true, "delete_version_after": 90});
     assert_eq!(kv.call(Write, "metadata/a", settings).status, 204);
     let shown = kv.read("metadata/a").data;
-    assert_eq!(
-        (&shown["max_versions"], &shown["cas_required"]),
-        (&json!(3), &json!(true))
-    );
-    assert_eq!(
-        (&shown["delete_version_after"], &shown["versions"]),
-        (&json!("1m30s"), &json!({}))
-    );
-    assert_eq!(
-        (&shown["current_version"], &shown["created_time"]),
-        (&json!(0), &json!(START))
-    );
+    assert_eq!((&shown["max_versions"], &shown["cas_required"]), (&json!(3), &json!(true)));
+    assert_eq!((&shown["delete_version_after"], &shown["versions"]), (&json!("1m30s"), &json!({})));
+    assert_eq!((&shown["current_version"], &shown["created_time"]), (&json!(0), &json!(START)));
     assert_eq!(kv.read("data/a").status, 404);
     assert!(kv.exists("data/a"));
-    assert_eq!(
-        kv.call(Write, "metadata/a/", json!({"max_versions": 3}))
-            .status,
-        400
-    );
-    assert_eq!(
-        kv.call(Write, "metadata", json!({"max_versions": 3}))
-            .status,
-        400
-    );
-    assert_eq!(
-        kv.call(Write, "metadata/a", json!({"delete_version_after": "-1s"}))
-            .status,
-        400
-    );
+    assert_eq!(kv.call(Write, "metadata/a/", json!({"max_versions": 3})).status, 400);
+    assert_eq!(kv.call(Write, "metadata", json!({"max_versions": 3})).status, 400);
+    assert_eq!(kv.call(Write, "metadata/a", json!({"delete_version_after": "-1s"})).status, 400);
 }
 
 #[test]
@@ -146,23 +111,12 @@ fn settings_overridden_by_mount_cause_a_warning() {
 #[test]
 fn custom_metadata_is_replaced_by_post_and_merged_by_patch() {
     let kv = mounted();
-    assert_eq!(
-        kv.call(Patch, "metadata/a", json!({"custom_metadata": {}}))
-            .status,
-        404
-    );
+    assert_eq!(kv.call(Patch, "metadata/a", json!({"custom_metadata": {}})).status, 404);
     put(&kv, "a");
-    kv.call(
-        Write,
-        "metadata/a",
-        json!({"custom_metadata": {"owner": "x", "tier": "1"}}),
-    );
+    kv.call(Write, "metadata/a", json!({"custom_metadata": {"owner": "x", "tier": "1"}}));
     let shown = |path: &str| kv.read(path).data["custom_metadata"].clone();
     assert_eq!(shown("metadata/a"), json!({"owner": "x", "tier": "1"}));
-    assert_eq!(
-        kv.read("data/a").data["metadata"]["custom_metadata"]["owner"],
-        "x"
-    );
+    assert_eq!(kv.read("data/a").data["metadata"]["custom_metadata"]["owner"], "x");
     let patch =
         json!({"custom_metadata": {"owner": null, "tier": "2", "new": "y", "absent": null}});
     assert_eq!(kv.call(Patch, "metadata/a", patch).status, 204);
@@ -170,11 +124,7 @@ fn custom_metadata_is_replaced_by_post_and_merged_by_patch() {
     kv.call(Patch, "metadata/a", json!({"max_versions": 7}));
     assert_eq!(shown("metadata/a"), json!({"tier": "2", "new": "y"}));
     assert_eq!(kv.read("metadata/a").data["max_versions"], 7);
-    kv.call(
-        Write,
-        "metadata/a",
-        json!({"custom_metadata": {"only": "z"}}),
-    );
+    kv.call(Write, "metadata/a", json!({"custom_metadata": {"only": "z"}}));
     assert_eq!(shown("metadata/a"), json!({"only": "z"}));
     kv.call(Write, "metadata/a", json!({"custom_metadata": {}}));
     assert_eq!(shown("metadata/a"), Json::Null);
@@ -208,17 +158,10 @@ fn invalid_custom_metadata_is_rejected_without_echoing_it() {
         assert_eq!(kv.call(operation, "metadata/a", pairs(64)).status, 204);
     }
     kv.call(Write, "metadata/a", pairs(64));
-    assert_eq!(
-        kv.call(Patch, "metadata/a", one("one-more", json!("v")))
-            .status,
-        400
-    );
+    assert_eq!(kv.call(Patch, "metadata/a", one("one-more", json!("v"))).status, 400);
     let limits = json!({"custom_metadata": {"k".repeat(128): "v".repeat(512)}});
     assert_eq!(kv.call(Write, "metadata/a", limits).status, 204);
-    assert_eq!(
-        kv.call(Write, "metadata/b", one("k", json!(null))).status,
-        400
-    );
+    assert_eq!(kv.call(Write, "metadata/b", one("k", json!(null))).status, 400);
 }
 
 #[test]
@@ -227,18 +170,12 @@ fn metadata_has_its_own_check_and_set() {
     let write = |path: &str, cas: u64| {
         kv.call(Write, path, json!({"max_versions": 3, "metadata_cas": cas}))
     };
-    assert_eq!(
-        write("metadata/a", 1).error,
-        "metadata_cas must be 0 when creating new metadata"
-    );
+    assert_eq!(write("metadata/a", 1).error, "metadata_cas must be 0 when creating new metadata");
     assert_eq!(write("metadata/a", 0).status, 204);
     assert_eq!(kv.read("metadata/a").data["current_metadata_version"], 1);
     let stale = write("metadata/a", 0);
     assert_eq!(stale.status, 400);
-    assert_eq!(
-        stale.error,
-        "metadata check-and-set parameter does not match the current version"
-    );
+    assert_eq!(stale.error, "metadata check-and-set parameter does not match the current version");
     assert_eq!(write("metadata/a", 1).status, 204);
     put(&kv, "a");
     assert_eq!(kv.read("metadata/a").data["current_metadata_version"], 2);
@@ -246,18 +183,11 @@ fn metadata_has_its_own_check_and_set() {
     kv.call(Write, "config", json!({"metadata_cas_required": true}));
     for operation in [Write, Patch] {
         let bare = kv.call(operation, "metadata/a", json!({"max_versions": 3}));
-        assert_eq!(
-            bare.error,
-            "metadata check-and-set parameter required for this call"
-        );
+        assert_eq!(bare.error, "metadata check-and-set parameter required for this call");
     }
     kv.call(Write, "config", json!({"metadata_cas_required": false}));
     kv.call(Write, "metadata/a", json!({"metadata_cas_required": true}));
-    assert_eq!(
-        kv.call(Write, "metadata/a", json!({"max_versions": 3}))
-            .status,
-        400
-    );
+    assert_eq!(kv.call(Write, "metadata/a", json!({"max_versions": 3})).status, 400);
     assert_eq!(write("metadata/a", 3).status, 204);
 }
 
@@ -283,20 +213,10 @@ fn secrets_can_be_listed_and_scanned() {
         put(&kv, path);
     }
     kv.call(Delete, "data/a", Json::Null);
-    assert_eq!(
-        kv.call(List, "metadata/", Json::Null).keys(),
-        ["a", "a-b", "a/", "z/"]
-    );
+    assert_eq!(kv.call(List, "metadata/", Json::Null).keys(), ["a", "a-b", "a/", "z/"]);
     assert_eq!(kv.call(List, "metadata/a", Json::Null).keys(), ["b/"]);
-    assert_eq!(
-        kv.call(List, "metadata/?limit=1&after=a", Json::Null)
-            .keys(),
-        ["a-b"]
-    );
-    assert_eq!(
-        kv.call(Scan, "metadata", Json::Null).keys(),
-        ["a", "a-b", "a/b/c", "z/1"]
-    );
+    assert_eq!(kv.call(List, "metadata/?limit=1&after=a", Json::Null).keys(), ["a-b"]);
+    assert_eq!(kv.call(Scan, "metadata", Json::Null).keys(), ["a", "a-b", "a/b/c", "z/1"]);
     assert_eq!(kv.call(List, "metadata/a-b", Json::Null).status, 404);
 }
 
@@ -307,24 +227,14 @@ fn detailed_lists_include_metadata_of_each_secret() {
     for path in ["d/a", "d/b/c"] {
         put(&kv, path);
     }
-    kv.call(
-        Write,
-        "metadata/d/a",
-        json!({"custom_metadata": {"k": "v"}}),
-    );
+    kv.call(Write, "metadata/d/a", json!({"custom_metadata": {"k": "v"}}));
     let list = kv.call(List, "detailed-metadata/d", Json::Null);
     assert_eq!(list.keys(), ["a", "b/"]);
     let details = list.data["key_info"].as_object().unwrap();
-    assert_eq!(
-        (details.len(), &details["a"]),
-        (1, &kv.read("metadata/d/a").data)
-    );
+    assert_eq!((details.len(), &details["a"]), (1, &kv.read("metadata/d/a").data));
     let scan = kv.call(Scan, "detailed-metadata", Json::Null);
     assert_eq!(scan.keys(), ["d/a", "d/b/c"]);
-    assert_eq!(
-        scan.data["key_info"]["d/b/c"],
-        kv.read("metadata/d/b/c").data
-    );
+    assert_eq!(scan.data["key_info"]["d/b/c"], kv.read("metadata/d/b/c").data);
 }
 
 #[test]

@@ -89,15 +89,11 @@ impl Model {
             Op::Patch(path, patch, cas) => self.patch(path, patch, cas),
             Op::DeleteLatest(path) => {
                 let latest = self.secrets.get(path).map_or(0, |secret| secret.current);
-                self.each(path, &[latest], |version| {
-                    version.deleted |= version.readable(now_ms)
-                });
+                self.each(path, &[latest], |version| version.deleted |= version.readable(now_ms));
                 204
             }
             Op::Delete(path, numbers) => {
-                self.each(path, numbers, |version| {
-                    version.deleted |= version.readable(now_ms)
-                });
+                self.each(path, numbers, |version| version.deleted |= version.readable(now_ms));
                 204
             }
             Op::Undelete(path, numbers) => {
@@ -214,17 +210,10 @@ fn run(kv: &Mounted, model: &Model, op: &Op) -> Answer {
                 json!({"cas": model.secrets.get(path).map_or(0, |secret| secret.current)})
             }
         };
-        (
-            format!("data/{path}"),
-            json!({"data": data, "options": options}),
-        )
+        (format!("data/{path}"), json!({"data": data, "options": options}))
     };
     let versions = |route: &str, path: &str, numbers: &[u64]| {
-        kv.call(
-            Write,
-            &format!("{route}/{path}"),
-            json!({"versions": numbers}),
-        )
+        kv.call(Write, &format!("{route}/{path}"), json!({"versions": numbers}))
     };
     match op {
         Op::Put(path, value, cas) => {
@@ -265,11 +254,7 @@ fn invariant_versions_agree(kv: &Mounted, model: &Model) {
             let number = if asked == 0 { current } else { asked };
             let version = secret.and_then(|secret| secret.versions.get(&number));
             let Some(version) = version else {
-                assert_eq!(
-                    (answer.status, answer.data),
-                    (404, Json::Null),
-                    "{path} {asked}"
-                );
+                assert_eq!((answer.status, answer.data), (404, Json::Null), "{path} {asked}");
                 continue;
             };
             let metadata = &answer.data["metadata"];
@@ -282,11 +267,7 @@ fn invariant_versions_agree(kv: &Mounted, model: &Model) {
             } else {
                 (404, Json::Null)
             };
-            assert_eq!(
-                (answer.status, &answer.data["data"]),
-                (status, &value),
-                "{path} {asked}"
-            );
+            assert_eq!((answer.status, &answer.data["data"]), (status, &value), "{path} {asked}");
         }
     }
 }
@@ -299,13 +280,8 @@ fn invariant_metadata_agrees(kv: &Mounted, model: &Model) {
             continue;
         };
         assert_eq!(answer.data["current_version"], secret.current, "{path}");
-        assert_eq!(
-            answer.data["max_versions"], secret.settings.max_versions,
-            "{path}"
-        );
-        let versions = answer.data["versions"]
-            .as_object()
-            .expect("versions are an object");
+        assert_eq!(answer.data["max_versions"], secret.settings.max_versions, "{path}");
+        let versions = answer.data["versions"].as_object().expect("versions are an object");
         let shown: Vec<String> = versions.keys().cloned().collect();
         let expected: Vec<String> = secret.versions.keys().map(u64::to_string).collect();
         assert_eq!(shown, expected, "{path}");
@@ -315,10 +291,8 @@ fn invariant_metadata_agrees(kv: &Mounted, model: &Model) {
 fn invariant_lists_agree(kv: &Mounted, model: &Model) {
     let mut expected: Vec<String> = Vec::new();
     for path in model.secrets.keys() {
-        expected.push(
-            path.split_once('/')
-                .map_or((*path).to_owned(), |(top, _)| format!("{top}/")),
-        );
+        expected
+            .push(path.split_once('/').map_or((*path).to_owned(), |(top, _)| format!("{top}/")));
     }
     expected.sort();
     let answer = kv.call(List, "metadata", Json::Null);
@@ -331,22 +305,12 @@ fn invariant_lists_agree(kv: &Mounted, model: &Model) {
 
 /// A value exists if and only if its version is listed and not destroyed.
 fn invariant_no_orphaned_values(kv: &Mounted, model: &Model) {
-    let versions = model
-        .secrets
-        .values()
-        .flat_map(|secret| secret.versions.values());
+    let versions = model.secrets.values().flat_map(|secret| secret.versions.values());
     let standing = versions.filter(|version| !version.destroyed).count();
     assert_eq!(kv.records_below("data"), standing);
     assert_eq!(kv.records_below("meta"), model.secrets.len());
-    let oldest = model
-        .secrets
-        .values()
-        .flat_map(|secret| secret.versions.values());
-    assert!(
-        oldest
-            .map(|version| version.created_ms)
-            .all(|created| created <= model.now_ms)
-    );
+    let oldest = model.secrets.values().flat_map(|secret| secret.versions.values());
+    assert!(oldest.map(|version| version.created_ms).all(|created| created <= model.now_ms));
 }
 
 fn path() -> impl Strategy<Value = &'static str> {
@@ -370,26 +334,18 @@ fn object(nulls: bool) -> impl Strategy<Value = Map<String, Json>> {
         (0u64..9).prop_map(Json::from),
         Just(if nulls { Json::Null } else { json!("text") }),
     ];
-    prop::collection::btree_map(prop::sample::select(&["x", "y", "z"][..]), value, 0..3).prop_map(
-        |map| {
-            map.into_iter()
-                .map(|(key, value)| (key.to_owned(), value))
-                .collect()
-        },
-    )
+    prop::collection::btree_map(prop::sample::select(&["x", "y", "z"][..]), value, 0..3)
+        .prop_map(|map| map.into_iter().map(|(key, value)| (key.to_owned(), value)).collect())
 }
 
 fn settings() -> impl Strategy<Value = Settings> {
-    (
-        0u64..5,
-        prop::bool::weighted(0.3),
-        prop_oneof![2 => Just(0u64), 1 => 1u64..5],
-    )
-        .prop_map(|(max_versions, cas_required, delete_after_s)| Settings {
+    (0u64..5, prop::bool::weighted(0.3), prop_oneof![2 => Just(0u64), 1 => 1u64..5]).prop_map(
+        |(max_versions, cas_required, delete_after_s)| Settings {
             max_versions,
             cas_required,
             delete_after_s,
-        })
+        },
+    )
 }
 
 fn op() -> impl Strategy<Value = Op> {

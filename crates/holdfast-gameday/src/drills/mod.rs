@@ -65,12 +65,7 @@ pub(crate) async fn run(
     match (done, next_step(evidence)) {
         (Err(why), Some(step)) if !is_denied(&why) => {
             step.error = Some(format!("did not happen: {why:#}"));
-            for later in evidence
-                .steps
-                .iter_mut()
-                .filter(|step| step.after_ms.is_none())
-                .skip(1)
-            {
+            for later in evidence.steps.iter_mut().filter(|step| step.after_ms.is_none()).skip(1) {
                 later.error = Some("not checked, because an earlier step failed".to_owned());
             }
             Ok(())
@@ -85,10 +80,7 @@ fn is_denied(why: &anyhow::Error) -> bool {
 }
 
 fn next_step(evidence: &mut Evidence) -> Option<&mut Reached> {
-    evidence
-        .steps
-        .iter_mut()
-        .find(|step| step.after_ms.is_none())
+    evidence.steps.iter_mut().find(|step| step.after_ms.is_none())
 }
 
 fn reach_next(evidence: &mut Evidence, timeline: &LiveTimeline) {

@@ -9,11 +9,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
 const SECRETS: u64 = 20;
-const STEPS: [&str; 3] = [
-    "The quorum is lost",
-    "A key holder has approved",
-    "Nodes 4 and 5 vote and serve",
-];
+const STEPS: [&str; 3] =
+    ["The quorum is lost", "A key holder has approved", "Nodes 4 and 5 vote and serve"];
 const NOT_TESTED: &str = "Your own cluster and key shares, adding new nodes, and repeating writes that reached only the lost nodes.";
 
 pub(super) async fn run(
@@ -94,11 +91,7 @@ async fn prepare(
     // If the survivors remembered a lost node as sealed, they would offer an unseal ceremony too.
     for node in &nodes[3..] {
         let client = node.client()?.with_token(keys.root_token.clone());
-        while !crate::cluster::Members::find(&client)
-            .await?
-            .sealed()
-            .is_empty()
-        {
+        while !crate::cluster::Members::find(&client).await?.sealed().is_empty() {
             cluster.pause().await?;
         }
     }

@@ -18,11 +18,8 @@ const SNAPSHOT: &str = "sys/storage/raft/snapshot";
 const LINGER: Duration = Duration::from_millis(1500);
 /// How far the cluster's clock may be ahead of this machine's.
 const CLOCK_SKEW: Duration = Duration::from_mins(1);
-const STEPS: [&str; 3] = [
-    "The backup is restored",
-    "Key holders have unsealed it",
-    "The copy is deleted",
-];
+const STEPS: [&str; 3] =
+    ["The backup is restored", "Key holders have unsealed it", "The copy is deleted"];
 const NOT_TESTED: &str = "Access to the backup without the cluster, logins, auto-unseal, keys in HSMs, joining further nodes, and moving clients.";
 
 pub(super) struct Backup {
@@ -72,31 +69,16 @@ impl Backup {
                 let rank = time_of(&status["last_snapshot_time"]).map(|time| (is_running, time));
                 saved.extend(rank.zip(url.map(|url| (Some(name), url))));
             }
-            let named = chosen
-                .map(|name| format!(" named {name:?}"))
-                .unwrap_or_default();
+            let named = chosen.map(|name| format!(" named {name:?}")).unwrap_or_default();
             let none = format!(
                 "no schedule{named} has saved a snapshot: see `holdfast operator snapshot schedule`, or pass --set file=PATH"
             );
             let (rank, (name, url)) = saved.into_iter().max().context(none)?;
             is_continuous = rank.0;
             other_schedules.retain(|other| Some(other) != name.as_ref());
-            (
-                name,
-                if is_continuous {
-                    format!("{url} with its segments")
-                } else {
-                    url
-                },
-            )
+            (name, if is_continuous { format!("{url} with its segments") } else { url })
         };
-        Ok(Self {
-            location,
-            schedule,
-            is_continuous,
-            other_schedules,
-            cluster,
-        })
+        Ok(Self { location, schedule, is_continuous, other_schedules, cluster })
     }
 
     /// For a continuous backup: an index that it has, and the age of the oldest change after that.
@@ -105,19 +87,12 @@ impl Backup {
             return Ok(None);
         };
         let path = format!("{SNAPSHOT}-auto/probe/{name}");
-        let mut body = self
-            .cluster
-            .call(Request::get(&path))
-            .await
-            .context(path)?
-            .body
-            .unwrap_or_default();
-        Ok(
-            match serde_json::from_value::<SnapshotProbe>(body["data"].take())?.archive {
-                Some(ArchiveProbe::Found { index, lag_ms, .. }) => Some((index, lag_ms)),
-                _ => None,
-            },
-        )
+        let mut body =
+            self.cluster.call(Request::get(&path)).await.context(path)?.body.unwrap_or_default();
+        Ok(match serde_json::from_value::<SnapshotProbe>(body["data"].take())?.archive {
+            Some(ArchiveProbe::Found { index, lag_ms, .. }) => Some((index, lag_ms)),
+            _ => None,
+        })
     }
 
     /// Returns the time and the index of the backup's state.
@@ -143,10 +118,7 @@ impl Backup {
         let found = copy.sys().seal_status().await?.cluster_id;
         ensure!(found == expected, "it is of another cluster, {found}");
         let data = &restored.body.unwrap_or_default()["data"];
-        Ok((
-            time_of(&data["time"]).context("it has no time")?,
-            data["index"].as_u64(),
-        ))
+        Ok((time_of(&data["time"]).context("it has no time")?, data["index"].as_u64()))
     }
 }
 
@@ -198,11 +170,7 @@ pub(super) async fn run(
     }
     reach_next(evidence, timeline);
     let input = ShareInput::open()?;
-    let command = format!(
-        "{} operator unseal --addr {}",
-        program.display(),
-        node.api_addr
-    );
+    let command = format!("{} operator unseal --addr {}", program.display(), node.api_addr);
     instruct(&format!(
         "Key holders: enter your shares here, one per line (hidden). Or, in another terminal on this machine:\n  {command}\n  {command} --key FILE"
     ));

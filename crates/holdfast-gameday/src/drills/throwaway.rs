@@ -73,11 +73,7 @@ impl Throwaway {
             .stderr(output)
             .process_group(0)
             .spawn()?;
-        let mut cluster = Self {
-            dev,
-            dir,
-            _lock: lock,
-        };
+        let mut cluster = Self { dev, dir, _lock: lock };
         let mut state: serde_json::Value = cluster.await_file(&state_file).await?;
         let nodes: [ThrowawayNode; N] = serde_json::from_value(state["nodes"].take())?;
         let first = nodes[0].client()?;

@@ -99,9 +99,7 @@ impl<'a> StepWatch<'a> {
             if let Err(why) = checked {
                 let known = self.states[at].waiting.as_ref();
                 if !why.stderr.is_empty() && known.is_none_or(|known| known.reason != why.reason) {
-                    timeline
-                        .progress
-                        .keep(&format!("{:14}Not yet: {}", "", why.stderr));
+                    timeline.progress.keep(&format!("{:14}Not yet: {}", "", why.stderr));
                 }
                 self.states[at].waiting = Some(why);
                 break;
@@ -164,12 +162,7 @@ impl<'a> StepWatch<'a> {
         }
         let (first, members) = (&self.first.members, &now.members);
         let id = |id: Option<u64>| id.map(|id| id.to_string()).unwrap_or_default();
-        let is_ready = |id| {
-            members
-                .only(&[id])
-                .iter()
-                .any(|one| one.healthy && !one.sealed)
-        };
+        let is_ready = |id| members.only(&[id]).iter().any(|one| one.healthy && !one.sealed);
         let unready = first.all.iter().filter(|one| !is_ready(one.id)).count();
         let variables = [
             ("nodes", members.all.len().to_string()),

@@ -43,11 +43,7 @@ async fn check(watch: &mut StepWatch<'_>) -> bool {
 async fn assert_step_fails(plan: &str, number: usize, mut watch: StepWatch<'_>, says: &str) {
     check(&mut watch).await;
     let what = &Plan::find(plan).unwrap().steps[number - 1].what;
-    let step = watch
-        .finish()
-        .into_iter()
-        .find(|step| step.what == *what)
-        .unwrap();
+    let step = watch.finish().into_iter().find(|step| step.what == *what).unwrap();
     assert!(step.after_ms.is_none() && !step.is_unknown, "{step:?}");
     assert!(step.error.iter().any(|why| why.contains(says)), "{step:?}");
 }
@@ -96,11 +92,7 @@ async fn every_built_in_step_fails_in_its_bad_state() {
     let lost = cluster.node(follower).api.clone();
     for address in connection.addresses.iter().filter(|it| **it != lost) {
         let token = Token::new(cluster.keys.root_token.clone());
-        let client = Client::builder()
-            .addr(address)
-            .token(token)
-            .build()
-            .unwrap();
+        let client = Client::builder().addr(address).token(token).build().unwrap();
         eventually("the loss to be noticed", async || {
             let members = Members::find(&client).await.unwrap();
             !members.only(&[follower as u64])[0].healthy
@@ -112,41 +104,28 @@ async fn every_built_in_step_fails_in_its_bad_state() {
 
 async fn failed_rotation(stage: &Stage) {
     let plan = "failed-rotation";
-    stage
-        .sh(&stage
-            .plan(plan)
-            .prepare
-            .replace("holdfast rotation run", ":"))
-        .await;
+    stage.sh(&stage.plan(plan).prepare.replace("holdfast rotation run", ":")).await;
     assert_step_fails("failed-rotation", 1, stage.watch(plan, 1).await, REFUSED).await;
     assert_step_fails("failed-rotation", 2, stage.watch(plan, 2).await, REFUSED).await;
     let mut watch = stage.watch(plan, 2).await;
     stage.sh("holdfast kv put canary/db password=other").await;
     check(&mut watch).await;
-    stage
-        .sh("holdfast kv put canary/db password=first; holdfast delete canary/rotation/db")
-        .await;
+    stage.sh("holdfast kv put canary/db password=first; holdfast delete canary/rotation/db").await;
     assert_step_fails("failed-rotation", 3, watch, LAPSED).await;
 }
 
 async fn leaked_credential(stage: &Stage) {
     let plan = "leaked-credential";
     let put = async |password: &str| {
-        stage
-            .sh(&format!("holdfast kv put canary/app password={password}"))
-            .await
+        stage.sh(&format!("holdfast kv put canary/app password={password}")).await
     };
     stage.sh(&stage.plan(plan).prepare).await;
     let mut watch = stage.watch(plan, 1).await;
     put("early").await;
     check(&mut watch).await;
-    stage
-        .sh("holdfast write identity/entity/name/ci-runner disabled=true")
-        .await;
+    stage.sh("holdfast write identity/entity/name/ci-runner disabled=true").await;
     assert_step_fails("leaked-credential", 1, watch, REFUSED).await;
-    stage
-        .sh("holdfast incident revoke --yes --entity ci-runner")
-        .await;
+    stage.sh("holdfast incident revoke --yes --entity ci-runner").await;
     for leaked in ["early", "rehearsal"] {
         put(leaked).await;
         assert_step_fails("leaked-credential", 2, stage.watch(plan, 2).await, REFUSED).await;
@@ -171,28 +150,11 @@ async fn unreachable_kms(stage: &Stage, key: &str) {
 
 async fn leaders(stage: &Stage) {
     let plan = "holder-region-loss";
-    assert_step_fails(
-        "leader-loss",
-        1,
-        stage.watch("leader-loss", 1).await,
-        "leads",
-    )
-    .await;
-    let (mut same, mut region) = (
-        stage.watch(plan, 1).await,
-        stage.watch("region-loss", 1).await,
-    );
+    assert_step_fails("leader-loss", 1, stage.watch("leader-loss", 1).await, "leads").await;
+    let (mut same, mut region) = (stage.watch(plan, 1).await, stage.watch("region-loss", 1).await);
     assert!(check(&mut same).await);
-    stage
-        .sh("holdfast write canary/config cas_required=true")
-        .await;
-    assert_step_fails(
-        "holder-region-loss",
-        1,
-        stage.watch(plan, 1).await,
-        "exit status",
-    )
-    .await;
+    stage.sh("holdfast write canary/config cas_required=true").await;
+    assert_step_fails("holder-region-loss", 1, stage.watch(plan, 1).await, "exit status").await;
     stage.sh("holdfast --namespace '' operator step-down").await;
     let leader = async || Members::find(&stage.client).await.unwrap().leader;
     let former = [None, same.first.members.leader];

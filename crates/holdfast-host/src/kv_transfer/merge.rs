@@ -20,10 +20,7 @@ pub(super) struct Merged<'a> {
 
 impl History {
     pub(super) fn by_number(&self) -> BTreeMap<u64, &[u8]> {
-        self.record
-            .with_value()
-            .zip(self.values.iter().map(|value| value.as_slice()))
-            .collect()
+        self.record.with_value().zip(self.values.iter().map(|value| value.as_slice())).collect()
     }
 }
 
@@ -33,14 +30,12 @@ fn first_number(old: &History, live: &History) -> Option<u64> {
     let (first, oldest) = old.record.versions().next()?;
     let (old_values, live_values) = (old.by_number(), live.by_number());
     let fits = |start: &u64| {
-        (*start..)
-            .zip(old.record.versions())
-            .all(|(number, (then, version))| {
-                let values = live_values.get(&number).zip(old_values.get(&then));
-                live.record.version(number).is_none_or(|now| {
-                    now.created_ms == version.created_ms || now.created_ms == UNKNOWN.created_ms
-                }) && values.is_none_or(|(now, then)| now == then)
-            })
+        (*start..).zip(old.record.versions()).all(|(number, (then, version))| {
+            let values = live_values.get(&number).zip(old_values.get(&then));
+            live.record.version(number).is_none_or(|now| {
+                now.created_ms == version.created_ms || now.created_ms == UNKNOWN.created_ms
+            }) && values.is_none_or(|(now, then)| now == then)
+        })
     };
     let keeps_numbers = old.record.created_ms == live.record.created_ms || live.record.current == 0;
     let copies = live
@@ -48,29 +43,17 @@ fn first_number(old: &History, live: &History) -> Option<u64> {
         .versions()
         .filter(|(_, now)| now.created_ms == oldest.created_ms)
         .map(|(number, _)| number);
-    let found = keeps_numbers
-        .then_some(first)
-        .into_iter()
-        .chain(copies)
-        .find(fits);
+    let found = keeps_numbers.then_some(first).into_iter().chain(copies).find(fits);
     Some(found.unwrap_or(live.record.current + 1))
 }
 
 /// Stands for a version that was written after the snapshot, and removed by `max_versions` since.
-const UNKNOWN: VersionRecord = VersionRecord {
-    created_ms: 0,
-    deletion: Deletion::Never,
-    destroyed: true,
-};
+const UNKNOWN: VersionRecord =
+    VersionRecord { created_ms: 0, deletion: Deletion::Never, destroyed: true };
 
 impl<'a> Merged<'a> {
     pub(super) const fn unchanged(record: SecretRecord) -> Self {
-        Self {
-            record,
-            values: BTreeMap::new(),
-            revived: Vec::new(),
-            warnings: Vec::new(),
-        }
+        Self { record, values: BTreeMap::new(), revived: Vec::new(), warnings: Vec::new() }
     }
 
     /// The live secret with the snapshot's settings, and with the versions that it has lost.
@@ -86,9 +69,7 @@ impl<'a> Merged<'a> {
         record.cas_required = old.record.cas_required;
         record.metadata_cas_required = old.record.metadata_cas_required;
         record.delete_after_ns = old.record.delete_after_ns;
-        record
-            .custom_metadata
-            .clone_from(&old.record.custom_metadata);
+        record.custom_metadata.clone_from(&old.record.custom_metadata);
         let Some(start) = first_number(old, live) else {
             return Ok(merged);
         };
@@ -108,9 +89,7 @@ impl<'a> Merged<'a> {
                 ));
             }
             versions.insert(number, version);
-            merged
-                .values
-                .extend(old_values.get(&then).map(|value| (number, *value)));
+            merged.values.extend(old_values.get(&then).map(|value| (number, *value)));
         }
         let first = versions.keys().next().copied().unwrap_or(start);
         let last = versions.keys().next_back().copied().unwrap_or(start);
@@ -124,11 +103,8 @@ impl<'a> Merged<'a> {
             record.add(now_ms, Deletion::Never, u32::MAX);
             record.note_creator(author);
         }
-        let all = (first..=last).map(|number| {
-            versions
-                .get(&number)
-                .map_or(UNKNOWN, |known| (*known).clone())
-        });
+        let all = (first..=last)
+            .map(|number| versions.get(&number).map_or(UNKNOWN, |known| (*known).clone()));
         record.set_versions(last, all.collect());
         if first > 1 || record.oldest > 0 {
             record.oldest = first;

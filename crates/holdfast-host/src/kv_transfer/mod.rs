@@ -78,11 +78,7 @@ impl Place {
             let text = "is a folder; send one request for each of its secrets";
             return Err(Refusal::field(field, text));
         }
-        let place = Self {
-            mount,
-            kind,
-            path: rest.as_str().to_owned(),
-        };
+        let place = Self { mount, kind, path: rest.as_str().to_owned() };
         // The longest path of a request for this secret.
         CanonPath::parse(&format!("{}{}", place.mount.path, place.route("metadata")))
             .map_err(|why| Refusal::field(field, &why.to_string()))?;
@@ -95,11 +91,7 @@ impl Place {
 
     /// The path of a request within the mount. Only version 2 has a `part` such as `data`.
     fn route(&self, part: &str) -> String {
-        if self.is_versioned() {
-            format!("{part}/{}", self.path)
-        } else {
-            self.path.clone()
-        }
+        if self.is_versioned() { format!("{part}/{}", self.path) } else { self.path.clone() }
     }
 
     fn shown(&self) -> String {

@@ -63,16 +63,8 @@ impl KvRestore<'_> {
         let mount = Arc::clone(&place.mount);
         let ctx = &mut ctx.on_mount(&mount);
         let (namespace, saved) = (self.find_mount)(ctx, self.snapshot)?;
-        let source = Place {
-            mount: saved,
-            kind: place.kind,
-            path: place.path.clone(),
-        };
-        let then = &mut SysContext {
-            txn: self.snapshot,
-            namespace,
-            ..ctx.on_mount(&source.mount)
-        };
+        let source = Place { mount: saved, kind: place.kind, path: place.path.clone() };
+        let then = &mut SysContext { txn: self.snapshot, namespace, ..ctx.on_mount(&source.mount) };
         let Some(record) = history::record(then, &source)? else {
             return Ok((Reply::json(json!({ "status": "absent" })), mount));
         };
@@ -98,13 +90,9 @@ impl KvRestore<'_> {
         };
         let merged = match whole {
             Err(why @ (Refusal::DeniedWith(_) | Refusal::Invalid(_))) => Merged {
-                warnings: vec![format!(
-                    "earlier versions and metadata are not restored: {why}"
-                )],
+                warnings: vec![format!("earlier versions and metadata are not restored: {why}")],
                 ..Merged::unchanged(
-                    live.record
-                        .clone()
-                        .unwrap_or_else(|| SecretRecord::new(ctx.stamp_ms())),
+                    live.record.clone().unwrap_or_else(|| SecretRecord::new(ctx.stamp_ms())),
                 )
             },
             merged => merged?,
@@ -119,9 +107,7 @@ fn current_value(
     place: &Place,
     record: Option<&SecretRecord>,
 ) -> Result<Option<Zeroizing<Vec<u8>>>, Refusal> {
-    let Some(mut record) = record
-        .filter(|record| is_readable(record, ctx.now_ms()))
-        .cloned()
+    let Some(mut record) = record.filter(|record| is_readable(record, ctx.now_ms())).cloned()
     else {
         return Ok(None);
     };
@@ -130,9 +116,7 @@ fn current_value(
 }
 
 fn is_readable(record: &SecretRecord, now_ms: u64) -> bool {
-    record
-        .version(record.current)
-        .is_some_and(|current| current.is_readable(now_ms))
+    record.version(record.current).is_some_and(|current| current.is_readable(now_ms))
 }
 
 /// The settings of `record` that `other` does not have, as the body of a write.
@@ -142,14 +126,8 @@ fn differing_settings(record: &SecretRecord, other: &SecretRecord) -> Object {
             ("max_versions", record.max_versions.into()),
             ("cas_required", record.cas_required.into()),
             ("metadata_cas_required", record.metadata_cas_required.into()),
-            (
-                "delete_version_after",
-                response::duration(record.delete_after_ns).into(),
-            ),
-            (
-                "custom_metadata",
-                record.custom_metadata.iter().cloned().collect(),
-            ),
+            ("delete_version_after", response::duration(record.delete_after_ns).into()),
+            ("custom_metadata", record.custom_metadata.iter().cloned().collect()),
         ])
     };
     let (mut own, other) = (settings(record), settings(other));
@@ -164,10 +142,7 @@ fn parse(value: &[u8]) -> Result<Object, Refusal> {
 
 fn outcome(is_changed: bool, warnings: Vec<String>) -> Reply {
     let status = if is_changed { "restored" } else { "unchanged" };
-    Reply {
-        warnings,
-        ..Reply::json(json!({ "status": status }))
-    }
+    Reply { warnings, ..Reply::json(json!({ "status": status })) }
 }
 
 impl LiveSecret {
@@ -180,8 +155,7 @@ impl LiveSecret {
             Some(_) => Capability::Update,
             None => Capability::Create,
         };
-        self.rights
-            .check((&self.place, "data"), capability, body, WRITE)
+        self.rights.check((&self.place, "data"), capability, body, WRITE)
     }
 
     fn has_value(&self, ctx: &mut SysContext<'_>, value: &[u8]) -> Result<bool, Refusal> {
@@ -202,10 +176,7 @@ impl LiveSecret {
             ctx.txn.put(&name, Zeroizing::new(value.to_vec()))?;
         }
         let lost = "KV version 1 keeps no versions, so the live value is overwritten";
-        Ok(outcome(
-            true,
-            self.record.iter().map(|_| lost.to_owned()).collect(),
-        ))
+        Ok(outcome(true, self.record.iter().map(|_| lost.to_owned()).collect()))
     }
 
     /// The secret with the snapshot's history and settings, if the caller may restore them.
@@ -214,18 +185,11 @@ impl LiveSecret {
         rights.check_versions(place, &old.record, ctx.now_ms())?;
         let Some(record) = &self.record else {
             rights.check_create(place, old)?;
-            return Ok(Merged {
-                values: old.by_number(),
-                ..Merged::unchanged(old.record.clone())
-            });
+            return Ok(Merged { values: old.by_number(), ..Merged::unchanged(old.record.clone()) });
         };
         let live = History::load(ctx, place, record.clone(), 0)?;
-        let mut merged = Merged::of(
-            old,
-            &live,
-            Author::of(&ctx.confined(), Action::Update)?,
-            ctx.now_ms(),
-        )?;
+        let mut merged =
+            Merged::of(old, &live, Author::of(&ctx.confined(), Action::Update)?, ctx.now_ms())?;
         if merged.values.is_empty() && merged.record.count() != record.count() {
             self.check_write(b"{}")?;
         }
@@ -297,12 +261,7 @@ impl LiveSecret {
             }
             None => {}
         }
-        let Merged {
-            mut record,
-            values,
-            mut warnings,
-            ..
-        } = merged;
+        let Merged { mut record, values, mut warnings, .. } = merged;
         let empty = SecretRecord::new(0);
         let before = self.record.as_ref().unwrap_or(&empty);
         let replaced = differing_settings(before, &record);

@@ -64,12 +64,7 @@ impl Rights {
     }
 
     pub(super) fn check_erase(&self, place: &Place) -> Result<(), Refusal> {
-        self.check(
-            (place, "metadata"),
-            Capability::Delete,
-            Object::new(),
-            ERASE,
-        )
+        self.check((place, "metadata"), Capability::Delete, Object::new(), ERASE)
     }
 
     /// Every version can be read at the destination, and a deleted one restored, so the caller must be
@@ -80,10 +75,7 @@ impl Rights {
         record: &SecretRecord,
         now_ms: u64,
     ) -> Result<(), Refusal> {
-        for number in record
-            .with_value()
-            .filter(|number| *number != record.current)
-        {
+        for number in record.with_value().filter(|number| *number != record.current) {
             let query = object::of([("version", number.into())]);
             self.check((place, "data"), Capability::Read, query, READ)?;
         }
@@ -101,11 +93,8 @@ impl Rights {
 
     pub(super) fn check_create(&self, place: &Place, history: &History) -> Result<(), Refusal> {
         let create = |value: Object| {
-            let body = if place.is_versioned() {
-                object::of([("data", value.into())])
-            } else {
-                value
-            };
+            let body =
+                if place.is_versioned() { object::of([("data", value.into())]) } else { value };
             self.check((place, "data"), Capability::Create, body, CREATE)
         };
         if history.values.is_empty() {
@@ -152,11 +141,7 @@ impl Rights {
             |text: &str| CanonPath::parse(text).map_err(|why| Refusal::Invalid(why.to_string()));
         let matched = route_call(kind.routes, operation, &parse(route)?)?;
         let (fields, _) = decode(matched.route, &matched.params, &[], body)?;
-        let inputs = Inputs {
-            route: matched.route,
-            fields: &fields,
-            wrap_ttl: None,
-        };
+        let inputs = Inputs { route: matched.route, fields: &fields, wrap_ttl: None };
         let path = parse(&format!("{}{route}", mount.path))?;
         let (mfa_methods, approvals) = self.0.demands(&path, false, &[capability]);
         let text = match self.0.explain(&path, capability, &inputs).missing {

@@ -26,24 +26,15 @@ static SET_FIELDS: &[Field] = &[
     TYPE,
     MOUNT,
     SECRET_NAME,
-    flag(
-        "force",
-        "Overwrite a value that was created or changed outside of sync.",
-    ),
+    flag("force", "Overwrite a value that was created or changed outside of sync."),
     NAME,
 ];
 static REMOVE_FIELDS: &[Field] = &[
     TYPE,
     MOUNT,
     SECRET_NAME,
-    flag(
-        "delete_copy",
-        "Delete the synced copy. Otherwise it stays and is no longer updated.",
-    ),
-    flag(
-        "force",
-        "Delete the copy even if somebody else has changed it.",
-    ),
+    flag("delete_copy", "Delete the synced copy. Otherwise it stays and is no longer updated."),
+    flag("force", "Delete the copy even if somebody else has changed it."),
     NAME,
 ];
 
@@ -67,12 +58,7 @@ pub static ROUTES: &[Route] = &[
         REMOVE_FIELDS,
         &[SysMethod::write(remove)],
     ),
-    Route::new(
-        "sync/associations",
-        "Lists all synced secrets.",
-        &[],
-        &[SysMethod::list(list)],
-    ),
+    Route::new("sync/associations", "Lists all synced secrets.", &[], &[SysMethod::list(list)]),
     Route::new(
         "sync/associations/destinations",
         "Shows the sync destinations of a secret.",
@@ -163,11 +149,7 @@ impl Association {
     pub(super) fn remaining(&self) -> Vec<String> {
         let copies = self.copies.iter().filter(|copy| copy.may_exist());
         let text = |copy: &Copy| {
-            let stays = if copy.was_written() {
-                "stays"
-            } else {
-                "may be"
-            };
+            let stays = if copy.was_written() { "stays" } else { "may be" };
             format!(
                 "a copy of {}{} {stays} in {}/{} with the name {}",
                 self.mount_path, self.path, self.kind, self.destination, copy.name
@@ -312,11 +294,7 @@ pub(super) fn of_destination(
     id: &(String, String),
 ) -> Result<Vec<Association>, Refusal> {
     let destination = destination::name(ctx.namespace, id);
-    let mut found = below(
-        ctx.txn,
-        &records(ctx.namespace),
-        ScanGuard::Row(&destination),
-    )?;
+    let mut found = below(ctx.txn, &records(ctx.namespace), ScanGuard::Row(&destination))?;
     found.retain(|one| one.kind == id.0 && one.destination == id.1);
     Ok(found)
 }
@@ -334,17 +312,13 @@ pub(super) fn add(ctx: &mut SysContext<'_>, new: &[Association]) -> Result<(), R
     }
     let namespace = used().with(ctx.namespace.to_string());
     if !ctx.txn.contains(&namespace)? {
-        if ctx
-            .txn
-            .has_at_least(&used(), NAMESPACES_MAX, ScanGuard::SoftLimit)?
-        {
+        if ctx.txn.has_at_least(&used(), NAMESPACES_MAX, ScanGuard::SoftLimit)? {
             let text = format!("at most {NAMESPACES_MAX} namespaces can have secrets with copies");
             return Err(Refusal::Invalid(text));
         }
         ctx.txn.put(&namespace, Zeroizing::default())?;
     }
-    new.iter()
-        .try_for_each(|association| store(ctx, association))
+    new.iter().try_for_each(|association| store(ctx, association))
 }
 
 pub(super) fn store(ctx: &mut SysContext<'_>, association: &Association) -> Result<(), Refusal> {
@@ -423,10 +397,7 @@ fn set(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let force = call.fields.boolean("force") == Some(true);
     let again = copy::update(ctx, &mut association, force)?;
     if is_new && association.version == 0 {
-        return Err(Refusal::field(
-            "secret_name",
-            "is not a secret with a current version",
-        ));
+        return Err(Refusal::field("secret_name", "is not a secret with a current version"));
     }
     if !again {
         association.schedule(ctx.now_ms());
@@ -474,10 +445,7 @@ fn remove(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let key = format!("{}/{path}", association.accessor);
     let mut shown = association.show(ctx.txn, &wanted);
     shown["sync_status"] = "UNSYNCED".into();
-    Ok(Reply {
-        warnings,
-        ..answer(&id, Object::from_iter([(key, shown)]))
-    })
+    Ok(Reply { warnings, ..answer(&id, Object::from_iter([(key, shown)])) })
 }
 
 fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -501,12 +469,7 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn destinations(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let text = |field: &str| {
-        call.fields
-            .text(field)
-            .unwrap_or_default()
-            .trim_matches('/')
-    };
+    let text = |field: &str| call.fields.text(field).unwrap_or_default().trim_matches('/');
     let wanted = format!("{}/{}", text("mount"), text("secret_name"));
     let mut found = Object::new();
     for association in all(ctx.txn, ctx.namespace)? {

@@ -64,10 +64,7 @@ impl Settings<'_> {
     fn part(&self, name: &str) -> String {
         // Names contain dots, hyphens and underscores, which need no encoding.
         let encoded = utf8_percent_encode(self.get(name), NON_ALPHANUMERIC).to_string();
-        encoded
-            .replace("%2D", "-")
-            .replace("%2E", ".")
-            .replace("%5F", "_")
+        encoded.replace("%2D", "-").replace("%2E", ".").replace("%5F", "_")
     }
 }
 
@@ -120,11 +117,7 @@ pub(super) fn gcp_sm(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
     let is_of_node =
         settings.get("credentials").is_empty() && settings.namespace == NamespaceId::ROOT;
     let (account, own_project) = if is_of_node {
-        let account = ServiceAccount {
-            key: None,
-            endpoint: endpoint.to_owned(),
-            ca_pem,
-        };
+        let account = ServiceAccount { key: None, endpoint: endpoint.to_owned(), ca_pem };
         (account, settings.required("project_id")?.to_owned())
     } else {
         let invalid = |what| Refusal::field("credentials", what);
@@ -166,10 +159,7 @@ pub(super) fn github(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
                 return Err(Refusal::field("organization_visibility", text));
             }
         };
-        (
-            format!("{base}/orgs/{organization}/actions/secrets"),
-            visibility,
-        )
+        (format!("{base}/orgs/{organization}/actions/secrets"), visibility)
     };
     settings.required("access_token")?;
     Ok(SecretStore::GitHub(Repository {
@@ -233,8 +223,5 @@ pub(super) fn k8s(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
         token,
         local,
     };
-    Ok(SecretStore::Kubernetes(Namespace {
-        cluster,
-        name: namespace.to_owned(),
-    }))
+    Ok(SecretStore::Kubernetes(Namespace { cluster, name: namespace.to_owned() }))
 }

@@ -144,9 +144,7 @@ struct Wanted {
 }
 
 fn hash(name: &str, value: &str) -> String {
-    let hash = Sha256::new_with_prefix(name)
-        .chain_update([0])
-        .chain_update(value);
+    let hash = Sha256::new_with_prefix(name).chain_update([0]).chain_update(value);
     HEXLOWER.encode(&hash.finalize())
 }
 
@@ -229,10 +227,7 @@ pub(super) fn update(
     let wanted = plan(ctx, association, &destination, &data)?;
     let taken = taken(ctx, association)?;
     let store = Arc::new(destination.connect(ctx.namespace)?);
-    let copies: Vec<&Copy> = wanted
-        .iter()
-        .map(|one| &association.copies[one.at])
-        .collect();
+    let copies: Vec<&Copy> = wanted.iter().map(|one| &association.copies[one.at]).collect();
     let found = ask(ctx, &store, read(&copies))?;
     let now_ms = ctx.stamp_ms();
     let (mut ready, mut is_announced) = (Vec::new(), false);
@@ -257,8 +252,7 @@ pub(super) fn update(
         } else {
             if !copy.may_exist() {
                 // Another secret may take this name before the commit.
-                ctx.txn
-                    .claim(&super::root(ctx.namespace).with("name claim"), &copy.name)?;
+                ctx.txn.claim(&super::root(ctx.namespace).with("name claim"), &copy.name)?;
             }
             copy.announce(mark, &one.hash, now_ms);
             is_announced = true;
@@ -321,11 +315,7 @@ fn plan(
             }
             None => {
                 let name = names::of_copy(ctx, association, destination, &key)?;
-                association.copies.push(Copy {
-                    key,
-                    name,
-                    ..Copy::default()
-                });
+                association.copies.push(Copy { key, name, ..Copy::default() });
                 association.copies.len() - 1
             }
         };
@@ -354,10 +344,7 @@ fn whole(kind: &str, data: &Object) -> Zeroizing<String> {
     }
     let texts = data.iter().map(|(key, value)| (key, text(value)));
     let texts: BTreeMap<_, _> = texts.collect();
-    let texts: BTreeMap<_, &str> = texts
-        .iter()
-        .map(|(key, text)| (key, text.as_str()))
-        .collect();
+    let texts: BTreeMap<_, &str> = texts.iter().map(|(key, text)| (key, text.as_str())).collect();
     Zeroizing::new(serde_json::json!(texts).to_string())
 }
 
@@ -368,22 +355,14 @@ pub(super) fn delete_all(
     force: bool,
 ) -> Result<(), Refusal> {
     let now_ms = ctx.stamp_ms();
-    if association
-        .copies
-        .iter()
-        .any(|copy| copy.is_in_progress(now_ms))
-    {
+    if association.copies.iter().any(|copy| copy.is_in_progress(now_ms)) {
         // It would arrive after the deletion.
         let text = "a copy is being written now; it will be deleted within some minutes";
         return Err(Refusal::Invalid(text.to_owned()));
     }
     let destination = destination::of(ctx, association)?;
     let store = Arc::new(destination.connect(ctx.namespace)?);
-    let copies: Vec<&Copy> = association
-        .copies
-        .iter()
-        .filter(|copy| copy.may_exist())
-        .collect();
+    let copies: Vec<&Copy> = association.copies.iter().filter(|copy| copy.may_exist()).collect();
     let found = ask(ctx, &store, read(&copies))?;
     let mut deleted = Vec::new();
     for (copy, found) in copies.iter().zip(&*found) {

@@ -40,18 +40,13 @@ const NEWER_SETTINGS: [&str; 6] = [
 /// Copies that are deleted before the next transaction.
 const DELETED_AT_ONCE: usize = 8;
 
-const TYPE: Field = in_path(
-    "type",
-    "Type: `aws-sm`, `azure-kv`, `gcp-sm`, `gh`, `gitlab` or `k8s`.",
-);
+const TYPE: Field =
+    in_path("type", "Type: `aws-sm`, `azure-kv`, `gcp-sm`, `gh`, `gitlab` or `k8s`.");
 
 static DELETE_FIELDS: &[Field] = &[
     TYPE,
     flag("purge", "Delete the copies too."),
-    flag(
-        "force_delete",
-        "Remove the associations too. The synced copies stay.",
-    ),
+    flag("force_delete", "Remove the associations too. The synced copies stay."),
     NAME,
 ];
 
@@ -63,38 +58,21 @@ const fn of_kind(pattern: &'static str, summary: &'static str, fields: &'static 
 
 /// The routes for destinations, below `sys/`.
 pub static ROUTES: &[Route] = &[
-    Route::new(
-        "sync/destinations",
-        "Lists the sync destinations.",
-        &[],
-        &[SysMethod::list(list)],
-    ),
+    Route::new("sync/destinations", "Lists the sync destinations.", &[], &[SysMethod::list(list)]),
     Route::new(
         "sync/destinations/{type}",
         "Lists the destinations of one type.",
         &[TYPE],
         &[SysMethod::list(list_kind)],
     ),
-    of_kind(
-        "sync/destinations/aws-sm/{name}",
-        "Syncs secrets to AWS Secrets Manager.",
-        AWS_FIELDS,
-    ),
-    of_kind(
-        "sync/destinations/azure-kv/{name}",
-        "Syncs secrets to Azure Key Vault.",
-        AZURE_FIELDS,
-    ),
+    of_kind("sync/destinations/aws-sm/{name}", "Syncs secrets to AWS Secrets Manager.", AWS_FIELDS),
+    of_kind("sync/destinations/azure-kv/{name}", "Syncs secrets to Azure Key Vault.", AZURE_FIELDS),
     of_kind(
         "sync/destinations/gcp-sm/{name}",
         "Syncs secrets to Google Secret Manager.",
         GOOGLE_FIELDS,
     ),
-    of_kind(
-        "sync/destinations/gh/{name}",
-        "Syncs secrets to GitHub Actions.",
-        GITHUB_FIELDS,
-    ),
+    of_kind("sync/destinations/gh/{name}", "Syncs secrets to GitHub Actions.", GITHUB_FIELDS),
     of_kind(
         "sync/destinations/gitlab/{name}",
         "Syncs secrets to variables of GitLab CI/CD.",
@@ -130,10 +108,7 @@ impl Stored for Destination {
 
 impl Destination {
     pub(super) fn connect(&self, namespace: NamespaceId) -> Result<SecretStore, Refusal> {
-        (kinds::find(&self.kind)?.connect)(&Settings {
-            values: &self.settings,
-            namespace,
-        })
+        (kinds::find(&self.kind)?.connect)(&Settings { values: &self.settings, namespace })
     }
 
     pub(super) fn template(&self) -> Result<&str, Refusal> {
@@ -237,10 +212,8 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut kinds = Object::new();
     let mut total = 0;
     for kind in ctx.txn.list(&all(ctx.namespace), ScanGuard::PointInTime)? {
-        let names = ctx.txn.list(
-            &all(ctx.namespace).with(&*kind.segment),
-            ScanGuard::PointInTime,
-        )?;
+        let names =
+            ctx.txn.list(&all(ctx.namespace).with(&*kind.segment), ScanGuard::PointInTime)?;
         let names: Vec<String> = names.into_iter().map(|name| name.segment).collect();
         total += names.len();
         kinds.insert(format!("{}/", kind.segment), names.into());
@@ -251,10 +224,8 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn list_kind(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let names = ctx.txn.list(
-        &all(ctx.namespace).with(call.param("type")),
-        ScanGuard::PointInTime,
-    )?;
+    let names =
+        ctx.txn.list(&all(ctx.namespace).with(call.param("type")), ScanGuard::PointInTime)?;
     let names: Vec<String> = names.into_iter().map(|name| name.segment).collect();
     let total = names.len();
     Ok(Reply::keys(names)?.with("total_destinations", total))
@@ -288,11 +259,7 @@ fn show(
         };
         (name.clone(), value)
     });
-    let granularity = if destination.by_key()? {
-        "secret-key"
-    } else {
-        "secret-path"
-    };
+    let granularity = if destination.by_key()? { "secret-key" } else { "secret-path" };
     let template = destination.template()?;
     Ok(Reply::json(json!({
         "name": id.1,
@@ -330,9 +297,7 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let kind = kinds::find(&id.0)?;
     let known = load(ctx, &id)?;
     if known.is_none()
-        && ctx
-            .txn
-            .has_at_least(&all(ctx.namespace), DESTINATIONS_MAX, ScanGuard::SoftLimit)?
+        && ctx.txn.has_at_least(&all(ctx.namespace), DESTINATIONS_MAX, ScanGuard::SoftLimit)?
     {
         let text = format!("a namespace can have at most {DESTINATIONS_MAX} destinations");
         return Err(Refusal::Invalid(text));
@@ -369,10 +334,7 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
             kept.insert(secret);
         }
         association::add(ctx, &new)?;
-        for gone in present
-            .iter()
-            .filter(|known| !kept.contains(&known.secret()))
-        {
+        for gone in present.iter().filter(|known| !kept.contains(&known.secret())) {
             // The caller's list cannot contain what the caller may not know.
             if gone.known_path(ctx)?.is_some() {
                 stay.extend(gone.remaining());
@@ -411,8 +373,7 @@ fn check_change(
     }
     let is_moved = moved.is_some() || is_changed(&&"ca_cert");
     let is_stored = !value(known, kind.credential).is_empty();
-    call.fields
-        .check_moved(kind.credential, is_stored, is_moved)?;
+    call.fields.check_moved(kind.credential, is_stored, is_moved)?;
     for association in present {
         let mount = mounts::by_id(ctx.txn, ctx.namespace, association.mount)?;
         let Some((mount, false)) = mount else {
@@ -481,9 +442,7 @@ pub fn held(ctx: &mut SysContext<'_>, scan: &mut HeldScan) -> Result<Vec<HeldSec
         scan.cursor.clear();
     }
     let describe = |(name, destination): &(String, Destination)| {
-        let credential = destination
-            .settings
-            .get(kinds::find(&destination.kind)?.credential);
+        let credential = destination.settings.get(kinds::find(&destination.kind)?.credential);
         Ok(HeldSecret::connection(
             format!("sync/destinations/{}/{name}", destination.kind),
             credential,

@@ -10,14 +10,10 @@ pub(super) const LOCATIONS: Field = list(
     "replication_locations",
     "Locations of new copies; by default Google replicates them automatically.",
 );
-pub(super) const GLOBAL_KEY: Field = text(
-    "global_kms_key",
-    "Cloud KMS key of new copies with automatic replication.",
-);
-pub(super) const LOCATIONAL_KEYS: Field = map(
-    "locational_kms_keys",
-    "Locations of new copies, each with its Cloud KMS key.",
-);
+pub(super) const GLOBAL_KEY: Field =
+    text("global_kms_key", "Cloud KMS key of new copies with automatic replication.");
+pub(super) const LOCATIONAL_KEYS: Field =
+    map("locational_kms_keys", "Locations of new copies, each with its Cloud KMS key.");
 pub(super) const DISABLE_PREVIOUS: Field = flag(
     "disable_previous_versions",
     "Disable the previous versions of a copy after each write; false by default.",
@@ -51,9 +47,5 @@ pub(super) fn options(values: &Values) -> Result<SecretOptions, Refusal> {
         let text = "is only for automatic replication; with locations, set locational_kms_keys";
         return Err(Refusal::field(GLOBAL_KEY.name, text));
     }
-    Ok(SecretOptions {
-        locations,
-        kms_key,
-        disables_previous: parsed(values, DISABLE_PREVIOUS)?,
-    })
+    Ok(SecretOptions { locations, kms_key, disables_previous: parsed(values, DISABLE_PREVIOUS)? })
 }

@@ -26,10 +26,8 @@ pub(super) struct Kind {
     pub(super) connect: fn(&Settings<'_>) -> Result<SecretStore, Refusal>,
 }
 
-const CA_CERT: Field = text(
-    "ca_cert",
-    "Trusted CA certificates (PEM); by default those of the operating system.",
-);
+const CA_CERT: Field =
+    text("ca_cert", "Trusted CA certificates (PEM); by default those of the operating system.");
 
 /// The fields of all types.
 const OPTIONS: [Field; 3] = [
@@ -57,32 +55,16 @@ const AWS: [Field; 4] = [
     text("endpoint", "Custom endpoint of AWS Secrets Manager."),
 ];
 const AZURE: [Field; 7] = [
-    text(
-        "key_vault_uri",
-        "Address of the vault, such as `https://NAME.vault.azure.net`.",
-    ),
+    text("key_vault_uri", "Address of the vault, such as `https://NAME.vault.azure.net`."),
     text("tenant_id", "ID of the tenant."),
-    text(
-        "client_id",
-        "Client ID of the application, or of one of the node's managed identities.",
-    ),
+    text("client_id", "Client ID of the application, or of one of the node's managed identities."),
     secret(
         "client_secret",
         "Secret of the application. Without one, a destination in the root namespace uses the node's Azure identity.",
     ),
-    text(
-        "cloud",
-        "`AzurePublicCloud` (default), `AzureUSGovernmentCloud` or `AzureChinaCloud`.",
-    )
-    .one_of(&[
-        "AzurePublicCloud",
-        "AzureUSGovernmentCloud",
-        "AzureChinaCloud",
-    ]),
-    text(
-        "endpoint",
-        "Address that issues tokens in place of the cloud's, for a proxy.",
-    ),
+    text("cloud", "`AzurePublicCloud` (default), `AzureUSGovernmentCloud` or `AzureChinaCloud`.")
+        .one_of(&["AzurePublicCloud", "AzureUSGovernmentCloud", "AzureChinaCloud"]),
+    text("endpoint", "Address that issues tokens in place of the cloud's, for a proxy."),
     CA_CERT,
 ];
 const GOOGLE: [Field; 8] = [
@@ -94,10 +76,7 @@ const GOOGLE: [Field; 8] = [
         "credentials",
         "The JSON file with a key of the service account. Without it, a destination in the root namespace uses the node's Google identity.",
     ),
-    text(
-        "project_id",
-        "ID of the project; by default that of the key in `credentials`.",
-    ),
+    text("project_id", "ID of the project; by default that of the key in `credentials`."),
     text(
         "endpoint",
         "Base URL of all Google APIs in place of `https://SERVICE.googleapis.com`, for a proxy.",
@@ -107,23 +86,14 @@ const GOOGLE: [Field; 8] = [
 const GITHUB: [Field; 8] = [
     text("repository_owner", "Owner of the repository."),
     text("repository_name", "Name of the repository."),
-    text(
-        "environment_name",
-        "Environment of the repository; none by default.",
-    ),
-    text(
-        "organization_name",
-        "Organization that gets the secrets in place of a repository.",
-    ),
+    text("environment_name", "Environment of the repository; none by default."),
+    text("organization_name", "Organization that gets the secrets in place of a repository."),
     text(
         "organization_visibility",
         "Repositories of the organization that see the secrets: `private` (default) or `all`.",
     )
     .one_of(&["private", "all"]),
-    secret(
-        "access_token",
-        "Token with read and write access to secrets.",
-    ),
+    secret("access_token", "Token with read and write access to secrets."),
     text("enterprise_url", "Address of GitHub Enterprise Server."),
     CA_CERT,
 ];
@@ -131,10 +101,7 @@ const GITLAB: [Field; 9] = [
     text("url", "Address of GitLab; `https://gitlab.com` by default."),
     text("project", "Path or ID of the project."),
     text("group", "Path or ID of a group in place of a project."),
-    text(
-        "environment_scope",
-        "Environments that see the variables; all by default.",
-    ),
+    text("environment_scope", "Environments that see the variables; all by default."),
     flag(
         "protected",
         "Only pipelines of protected branches and tags see the variables; true by default.",
@@ -178,12 +145,7 @@ static KINDS: [Kind; 6] = [
         place: &["region", "endpoint"],
         template: "vault/{{ .MountAccessor }}/{{ .SecretPath }}",
         by_key: false,
-        names: Names {
-            also: "/_+=.@-",
-            other: '_',
-            case: Case::Any,
-            max: 512,
-        },
+        names: Names { also: "/_+=.@-", other: '_', case: Case::Any, max: 512 },
         connect: connect::aws_sm,
     },
     Kind {
@@ -209,12 +171,7 @@ static KINDS: [Kind; 6] = [
         place: &["project_id", "endpoint"],
         template: "vault-{{ .MountAccessor }}-{{ .SecretPath }}",
         by_key: false,
-        names: Names {
-            also: "_-",
-            other: '-',
-            case: Case::Any,
-            max: 255,
-        },
+        names: Names { also: "_-", other: '-', case: Case::Any, max: 255 },
         connect: connect::gcp_sm,
     },
     Kind {
@@ -230,33 +187,17 @@ static KINDS: [Kind; 6] = [
         ],
         template: "VAULT_{{ .MountAccessor }}_{{ .SecretPath }}_{{ .SecretKey }}",
         by_key: true,
-        names: Names {
-            also: "_",
-            other: '_',
-            case: Case::Upper,
-            max: 255,
-        },
+        names: Names { also: "_", other: '_', case: Case::Upper, max: 255 },
         connect: connect::github,
     },
     Kind {
         name: "gitlab",
         settings: &GITLAB,
         credential: "access_token",
-        place: &[
-            "url",
-            "project",
-            "group",
-            "environment_scope",
-            "variable_type",
-        ],
+        place: &["url", "project", "group", "environment_scope", "variable_type"],
         template: "{{ .SecretPath }}_{{ .SecretKey }}",
         by_key: true,
-        names: Names {
-            also: "_",
-            other: '_',
-            case: Case::Upper,
-            max: 255,
-        },
+        names: Names { also: "_", other: '_', case: Case::Upper, max: 255 },
         connect: connect::gitlab,
     },
     Kind {
@@ -266,12 +207,7 @@ static KINDS: [Kind; 6] = [
         place: &["kubernetes_host", "kubernetes_namespace"],
         template: "{{ .SecretPath }}",
         by_key: false,
-        names: Names {
-            also: "-.",
-            other: '-',
-            case: Case::Dns,
-            max: 253,
-        },
+        names: Names { also: "-.", other: '-', case: Case::Dns, max: 253 },
         connect: connect::k8s,
     },
 ];

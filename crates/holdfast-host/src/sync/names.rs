@@ -30,11 +30,7 @@ pub(super) struct Names {
 impl Names {
     fn adapt(&self, name: &str) -> Result<String, &'static str> {
         let letter = |c: char| {
-            if c.is_ascii_alphanumeric() || self.also.contains(c) {
-                c
-            } else {
-                self.other
-            }
+            if c.is_ascii_alphanumeric() || self.also.contains(c) { c } else { self.other }
         };
         let name: String = name.trim().chars().map(letter).collect();
         let name = match self.case {
@@ -120,9 +116,7 @@ pub(super) fn check(kind: &Kind, template: &str, by_key: bool) -> Result<(), Ref
     example(varied, true).expand(template).map_err(invalid)?;
     let shortest = example("x", true).expand(template).map_err(invalid)?;
     if example("x", by_key).expand(template).is_err() {
-        return Err(invalid(
-            "can use .SecretKey only with granularity \"secret-key\"",
-        ));
+        return Err(invalid("can use .SecretKey only with granularity \"secret-key\""));
     }
     kind.names.adapt(&shortest).map(drop).map_err(invalid)
 }

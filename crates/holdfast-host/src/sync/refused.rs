@@ -22,14 +22,10 @@ pub(super) const CLOUD: [Field; 4] = [
     refused("identity_token_ttl", Duration, IDENTITY_WHY),
 ];
 
-pub(super) const AWS: [Field; 2] = [
-    refused("role_arn", Text, IDENTITY_WHY),
-    refused("external_id", Text, IDENTITY_WHY),
-];
+pub(super) const AWS: [Field; 2] =
+    [refused("role_arn", Text, IDENTITY_WHY), refused("external_id", Text, IDENTITY_WHY)];
 
 pub(super) const GOOGLE: [Field; 1] = [refused("service_account_email", Text, IDENTITY_WHY)];
 
-pub(super) const GITHUB: [Field; 2] = [
-    refused("app_name", Text, APP_WHY),
-    refused("installation_id", Integer, APP_WHY),
-];
+pub(super) const GITHUB: [Field; 2] =
+    [refused("app_name", Text, APP_WHY), refused("installation_id", Integer, APP_WHY)];

@@ -15,9 +15,8 @@ const ENFORCEMENTS_MAX: usize = 100;
 /// Maximum number of entries per list in an MFA login enforcement.
 const LIST_MAX: usize = 5000;
 
-const NAME: Field = Field::new("name", FieldKind::Text, "Name of the enforcement.")
-    .public()
-    .in_path();
+const NAME: Field =
+    Field::new("name", FieldKind::Text, "Name of the enforcement.").public().in_path();
 
 const fn texts(name: &'static str, help: &'static str) -> Field {
     public(name, FieldKind::TextList, help)
@@ -39,22 +38,12 @@ pub(crate) static ROUTES: &[Route] = &[
                 "mfa_method_ids",
                 "IDs of the MFA methods. A passcode of any of them is sufficient.",
             ),
-            texts(
-                "auth_method_accessors",
-                "Logins to these auth methods, by accessor.",
-            ),
-            texts(
-                "auth_method_types",
-                "Logins to auth methods of these types.",
-            ),
+            texts("auth_method_accessors", "Logins to these auth methods, by accessor."),
+            texts("auth_method_types", "Logins to auth methods of these types."),
             texts("identity_group_ids", "Logins of entities in these groups."),
             texts("identity_entity_ids", "Logins of these entities."),
         ],
-        &[
-            SysMethod::read(read),
-            SysMethod::write(write),
-            SysMethod::delete(delete),
-        ],
+        &[SysMethod::read(read), SysMethod::write(write), SysMethod::delete(delete)],
     ),
 ];
 
@@ -121,10 +110,7 @@ impl Enforcement {
             || self.kinds.contains(&mount.kind)
             || identity.is_some_and(|identity| {
                 self.entities.contains(&identity.id)
-                    || identity
-                        .groups
-                        .iter()
-                        .any(|group| self.groups.contains(&group.id))
+                    || identity.groups.iter().any(|group| self.groups.contains(&group.id))
             })
     }
 }
@@ -140,11 +126,7 @@ pub(super) fn rename_entity(settings: &mut Settings, from: &str, to: &str) {
 
 fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
-    let mut names: Vec<_> = settings
-        .enforcements
-        .iter()
-        .map(|one| one.name.clone())
-        .collect();
+    let mut names: Vec<_> = settings.enforcements.iter().map(|one| one.name.clone()).collect();
     names.sort_unstable();
     keys_with_info(names, |name| {
         let found = settings.enforcements.iter().find(|one| one.name == name);
@@ -154,28 +136,17 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
-    let found = settings
-        .enforcements
-        .iter()
-        .find(|one| one.name == call.param("name"));
+    let found = settings.enforcements.iter().find(|one| one.name == call.param("name"));
     Ok(Reply::json(found.ok_or(Refusal::NotFound)?.show(ctx)))
 }
 
 /// Refuses conditions that no login can meet: a typing mistake would leave logins without MFA.
 fn check_conditions(ctx: &mut SysContext<'_>, call: &Call) -> Result<(), Refusal> {
     let given = |field| call.fields.texts(field).unwrap_or_default();
-    let refuse = |field, what| {
-        Err(Refusal::field(
-            field,
-            &format!("contains an unknown {what}"),
-        ))
-    };
+    let refuse = |field, what| Err(Refusal::field(field, &format!("contains an unknown {what}")));
     let mounts = mounts::all(ctx.txn, ctx.namespace)?;
     for accessor in given("auth_method_accessors") {
-        if !mounts
-            .iter()
-            .any(|mount| mount.is_auth() && mount.accessor == *accessor)
-        {
+        if !mounts.iter().any(|mount| mount.is_auth() && mount.accessor == *accessor) {
             return refuse("auth_method_accessors", "accessor");
         }
     }
@@ -201,16 +172,9 @@ fn check_conditions(ctx: &mut SysContext<'_>, call: &Call) -> Result<(), Refusal
 fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut settings = (*Settings::load(ctx.txn, ctx.namespace)?).clone();
     let name = call.param("name");
-    let at = settings
-        .enforcements
-        .iter()
-        .position(|one| one.name == name);
+    let at = settings.enforcements.iter().position(|one| one.name == name);
     let mut changed = at.map_or_else(
-        || Enforcement {
-            name: name.to_owned(),
-            id: new_id(ctx.txn),
-            ..Enforcement::default()
-        },
+        || Enforcement { name: name.to_owned(), id: new_id(ctx.txn), ..Enforcement::default() },
         |at| settings.enforcements.swap_remove(at),
     );
     changed.change(call)?;
@@ -223,12 +187,7 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if changed.methods.is_empty() {
         return Err(Refusal::field("mfa_method_ids", "is required"));
     }
-    let conditions = [
-        &changed.accessors,
-        &changed.kinds,
-        &changed.groups,
-        &changed.entities,
-    ];
+    let conditions = [&changed.accessors, &changed.kinds, &changed.groups, &changed.entities];
     if conditions.iter().all(|list| list.is_empty()) {
         let text = "one of auth_method_accessors, auth_method_types, identity_group_ids and identity_entity_ids is required";
         return Err(Refusal::Invalid(text.to_owned()));

@@ -15,24 +15,14 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 pub(crate) static IMPORTS: &[SysImport] = &[
-    SysImport {
-        name: "mfa-method",
-        state: method_state,
-        put: put_method,
-        remove: remove_method,
-    },
+    SysImport { name: "mfa-method", state: method_state, put: put_method, remove: remove_method },
     SysImport {
         name: "mfa-enforcement",
         state: enforcement_state,
         put: put_enforcement,
         remove: enforcements::remove,
     },
-    SysImport {
-        name: "mfa-key",
-        state: key_state,
-        put: put_key,
-        remove: remove_key,
-    },
+    SysImport { name: "mfa-key", state: key_state, put: put_key, remove: remove_key },
 ];
 
 fn method_state(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Json>, Refusal> {
@@ -43,12 +33,7 @@ fn method_state(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Json>, Refu
 
 fn put_method(ctx: &mut SysContext<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
     check_id("key", id)?;
-    let call = as_write(
-        methods::ROUTES,
-        "mfa/method/totp/{method_id}",
-        id,
-        described(data)?,
-    )?;
+    let call = as_write(methods::ROUTES, "mfa/method/totp/{method_id}", id, described(data)?)?;
     methods::store(ctx, &call, methods::MfaMethod::new(id.to_owned()))
 }
 
@@ -82,12 +67,7 @@ fn enforcement_state(ctx: &mut SysContext<'_>, name: &str) -> Result<Option<Json
 fn put_enforcement(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
     let given: EnforcementDescription = described(data)?;
     check_id("id", &given.id)?;
-    let call = as_write(
-        enforcements::ROUTES,
-        "mfa/login-enforcement/{name}",
-        name,
-        given.fields,
-    )?;
+    let call = as_write(enforcements::ROUTES, "mfa/login-enforcement/{name}", name, given.fields)?;
     let mut enforcement = Enforcement::default();
     name.clone_into(&mut enforcement.name);
     enforcement.id = given.id;
@@ -142,22 +122,10 @@ fn put_key(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Refus
         next_step: 0,
     };
     for (field, is_valid, what) in [
-        (
-            "secret",
-            KEY_BYTES.contains(&new.secret.len()),
-            "must be 10 to 128 bytes in base64",
-        ),
+        ("secret", KEY_BYTES.contains(&new.secret.len()), "must be 10 to 128 bytes in base64"),
         ("issuer", check_name(&new.issuer).is_ok(), "must be a name"),
-        (
-            "account",
-            check_name(&new.account).is_ok(),
-            "must be a name",
-        ),
-        (
-            "period_s",
-            (1..=PERIOD_S_MAX).contains(&new.period_s),
-            "must be one second to one day",
-        ),
+        ("account", check_name(&new.account).is_ok(), "must be a name"),
+        ("period_s", (1..=PERIOD_S_MAX).contains(&new.period_s), "must be one second to one day"),
         ("digits", [6, 8].contains(&new.digits), "must be 6 or 8"),
         ("skew", new.skew <= 1, "must be 0 or 1"),
     ] {

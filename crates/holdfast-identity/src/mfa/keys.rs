@@ -15,9 +15,8 @@ use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-const ENTITY_ID: Field = Field::new("entity_id", FieldKind::Text, "ID of the entity.")
-    .public()
-    .required();
+const ENTITY_ID: Field =
+    Field::new("entity_id", FieldKind::Text, "ID of the entity.").public().required();
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -134,14 +133,8 @@ pub(super) fn redeem(
         )));
     };
     let mut key = (*known).clone();
-    if key
-        .0
-        .redeem(code, txn.checked_date(txn.stamp_ms())?.unix_ms())
-        != Redeemed::Accepted
-    {
-        return Err(Refusal::WrongCode {
-            entity: Some((namespace, entity.to_owned())),
-        });
+    if key.0.redeem(code, txn.checked_date(txn.stamp_ms())?.unix_ms()) != Redeemed::Accepted {
+        return Err(Refusal::WrongCode { entity: Some((namespace, entity.to_owned())) });
     }
     Ok(txn.store(&name, &key)?)
 }
@@ -213,11 +206,7 @@ fn admin_destroy(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal
 pub(crate) const HELD: ListHeld = |ctx, scan| {
     scan.describe(ctx, "mfa/key", |path, key: &EnrolledKey| {
         let (method, entity) = path.split_once('/').unwrap_or_default();
-        HeldSecret::of(
-            StolenKind::MfaKeys,
-            format!("entity/id/{entity}"),
-            [&key.0.secret],
-        )
-        .note(format!("method {method}"))
+        HeldSecret::of(StolenKind::MfaKeys, format!("entity/id/{entity}"), [&key.0.secret])
+            .note(format!("method {method}"))
     })
 };

@@ -26,10 +26,8 @@ pub struct PendingLogin {
 
 impl Stored for PendingLogin {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::RESTORE_IDS,
-        members: &["after_restore"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::RESTORE_IDS, members: &["after_restore"] }];
 }
 
 /// A pending login with the codes that should complete it.
@@ -46,9 +44,7 @@ fn name(namespace: NamespaceId, id: &str) -> Name {
 
 /// The entry in the expiry index, which makes the leader delete a login that was not completed in time.
 fn entry(id: &str) -> Expiring {
-    Expiring::Records {
-        id: format!("{}/mfa/login/{id}", mounts::IDENTITY),
-    }
+    Expiring::Records { id: format!("{}/mfa/login/{id}", mounts::IDENTITY) }
 }
 
 /// Stores a login and returns its id.
@@ -85,10 +81,7 @@ pub fn resume(ctx: &mut SysContext<'_>, call: &Call) -> Result<Resumed, Refusal>
     let pending = pending.filter(|pending| pending.due_ms > ctx.now_ms());
     let pending = pending.ok_or_else(unknown)?;
     // After a restore it is not known whether it was completed.
-    if ctx
-        .txn
-        .may_have_lost_uses(pending.after_restore, pending.due_ms - PATIENCE_MS)
-    {
+    if ctx.txn.may_have_lost_uses(pending.after_restore, pending.due_ms - PATIENCE_MS) {
         return Err(unknown());
     }
     ctx.txn.delete(&name)?;

@@ -16,46 +16,22 @@ const METHODS_MAX: usize = 20;
 /// Maximum size of the name or issuer of an MFA method in bytes.
 const TEXT_BYTES_MAX: usize = 128;
 
-pub(super) const METHOD_ID: Field = Field::new(
-    "method_id",
-    FieldKind::Text,
-    "ID or name of the MFA method.",
-)
-.public();
+pub(super) const METHOD_ID: Field =
+    Field::new("method_id", FieldKind::Text, "ID or name of the MFA method.").public();
 
 const SETTINGS: [Field; 10] = [
     public("method_name", FieldKind::Text, "A unique name."),
-    public(
-        "issuer",
-        FieldKind::Text,
-        "Name of the service in authenticator apps.",
-    ),
-    public(
-        "period",
-        FieldKind::Duration,
-        "How long a code is valid; 30 seconds by default.",
-    ),
-    public(
-        "key_size",
-        FieldKind::Integer,
-        "Size of new keys in bytes; 20 by default.",
-    ),
+    public("issuer", FieldKind::Text, "Name of the service in authenticator apps."),
+    public("period", FieldKind::Duration, "How long a code is valid; 30 seconds by default."),
+    public("key_size", FieldKind::Integer, "Size of new keys in bytes; 20 by default."),
     public(
         "qr_size",
         FieldKind::Integer,
         "Width of QR codes in pixels; 200 by default, 0 for none.",
     ),
-    public(
-        "algorithm",
-        FieldKind::Text,
-        "`SHA1` (default), `SHA256` or `SHA512`.",
-    )
-    .one_of(&["SHA1", "SHA256", "SHA512"]),
-    public(
-        "digits",
-        FieldKind::Integer,
-        "Number of digits of a code: 6 (default) or 8.",
-    ),
+    public("algorithm", FieldKind::Text, "`SHA1` (default), `SHA256` or `SHA512`.")
+        .one_of(&["SHA1", "SHA256", "SHA512"]),
+    public("digits", FieldKind::Integer, "Number of digits of a code: 6 (default) or 8."),
     public(
         "skew",
         FieldKind::Integer,
@@ -77,12 +53,7 @@ const SETTINGS: [Field; 10] = [
 static SETTINGS_BY_ID: [Field; 1 + SETTINGS.len()] = join([METHOD_ID.in_path()], SETTINGS);
 
 pub(crate) static ROUTES: &[Route] = &[
-    Route::new(
-        "mfa/method",
-        "Lists the MFA methods.",
-        &[],
-        &[SysMethod::list(list)],
-    ),
+    Route::new("mfa/method", "Lists the MFA methods.", &[], &[SysMethod::list(list)]),
     Route::new(
         "mfa/method/totp",
         "Lists the TOTP methods, creates one, or replaces the one with this name. Changes apply to new keys.",
@@ -93,11 +64,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "mfa/method/totp/{method_id}",
         "A TOTP method. A write replaces all settings except the name. Changes apply to new keys.",
         &SETTINGS_BY_ID,
-        &[
-            SysMethod::read(read),
-            SysMethod::write(update),
-            SysMethod::delete(delete),
-        ],
+        &[SysMethod::read(read), SysMethod::write(update), SysMethod::delete(delete)],
     ),
     Route::new(
         "mfa/method/{method_id}",
@@ -137,11 +104,7 @@ impl MfaMethod {
 
     /// Its name, or its id if it has no name.
     pub(super) fn label(&self) -> &str {
-        if self.name.is_empty() {
-            &self.id
-        } else {
-            &self.name
-        }
+        if self.name.is_empty() { &self.id } else { &self.name }
     }
 
     pub(super) fn new_key(&self, txn: &Txn, account: &str) -> Key {
@@ -160,10 +123,7 @@ impl MfaMethod {
     }
 
     fn change(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        for (name, target) in [
-            ("method_name", &mut self.name),
-            ("issuer", &mut self.issuer),
-        ] {
+        for (name, target) in [("method_name", &mut self.name), ("issuer", &mut self.issuer)] {
             let Some(text) = fields.text(name) else {
                 continue;
             };
@@ -175,10 +135,7 @@ impl MfaMethod {
         }
         // They separate the parts of the header `X-Vault-MFA`.
         if self.name.contains([':', ',']) {
-            return Err(Refusal::field(
-                "method_name",
-                "must not contain \":\" or \",\"",
-            ));
+            return Err(Refusal::field("method_name", "must not contain \":\" or \",\""));
         }
         if self.issuer.is_empty() {
             return Err(Refusal::field("issuer", "is required (issuer must be set)"));
@@ -209,19 +166,10 @@ impl MfaMethod {
             "10 to 128; unlike Vault, Holdfast refuses shorter keys",
         )?;
         self.qr_size = number("qr_size", self.qr_size, |n| *n <= QR_SIZE_MAX, "0 to 1024")?;
-        self.digits = small(number(
-            "digits",
-            self.digits as usize,
-            |n| [6, 8].contains(n),
-            "6 or 8",
-        )?);
-        self.skew = small(number(
-            "skew",
-            usize::from(self.skew > 0),
-            |n| *n <= 1,
-            "0 or 1",
-        )?)
-        .into();
+        self.digits =
+            small(number("digits", self.digits as usize, |n| [6, 8].contains(n), "6 or 8")?);
+        self.skew =
+            small(number("skew", usize::from(self.skew > 0), |n| *n <= 1, "0 or 1")?).into();
         Ok(())
     }
 
@@ -246,9 +194,8 @@ impl MfaMethod {
 fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let methods = settings.methods.iter();
-    let info: Object = methods
-        .map(|method| (method.id.clone(), method.show(ctx, &settings)))
-        .collect();
+    let info: Object =
+        methods.map(|method| (method.id.clone(), method.show(ctx, &settings))).collect();
     let mut reply = Reply::keys(info.keys().cloned().collect())?;
     if let Some(data) = &mut reply.data {
         data.insert("key_info".to_owned(), info.into());
@@ -259,9 +206,7 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let method = settings.method(call.param("method_id"));
-    Ok(Reply::json(
-        method.ok_or(Refusal::NotFound)?.show(ctx, &settings),
-    ))
+    Ok(Reply::json(method.ok_or(Refusal::NotFound)?.show(ctx, &settings)))
 }
 
 fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -278,10 +223,7 @@ fn update(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let known = settings.method(call.param("method_id"));
     let text = "not found: no MFA method has this ID; unlike Vault, Holdfast reports no success then: leave the ID out to create one";
     let known = known.ok_or_else(|| Refusal::NoRoute(text.to_owned()))?;
-    let method = MfaMethod {
-        name: known.name.clone(),
-        ..MfaMethod::new(known.id.clone())
-    };
+    let method = MfaMethod { name: known.name.clone(), ..MfaMethod::new(known.id.clone()) };
     store(ctx, call, method)?;
     Ok(Reply::none())
 }
@@ -304,11 +246,7 @@ pub(super) fn store(
         return Err(Refusal::Invalid(text));
     }
     settings.methods.push(method);
-    match call
-        .fields
-        .integer("max_validation_attempts")
-        .map(u32::try_from)
-    {
+    match call.fields.integer("max_validation_attempts").map(u32::try_from) {
         None | Some(Ok(0 | ATTEMPTS)) => {
             settings.max_validation_attempts.remove(&id);
         }
@@ -326,15 +264,8 @@ fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Ok(Reply::none());
     };
     let id = method.id.clone();
-    if let Some(user) = settings
-        .enforcements
-        .iter()
-        .find(|one| one.methods.contains(&id))
-    {
-        let text = format!(
-            "the method is in use by the login enforcement {}",
-            user.name
-        );
+    if let Some(user) = settings.enforcements.iter().find(|one| one.methods.contains(&id)) {
+        let text = format!("the method is in use by the login enforcement {}", user.name);
         return Err(Refusal::Invalid(text));
     }
     remove(ctx, &id)?;

@@ -76,10 +76,7 @@ impl Settings {
 
     /// A method's `max_validation_attempts`.
     fn attempts(&self, id: &str) -> u32 {
-        self.max_validation_attempts
-            .get(id)
-            .copied()
-            .unwrap_or(ATTEMPTS)
+        self.max_validation_attempts.get(id).copied().unwrap_or(ATTEMPTS)
     }
 
     /// The method with this id or name.
@@ -135,10 +132,7 @@ impl Codes {
         let texts = headers.filter_map(|value| value.to_str().ok());
         let pairs = texts.filter_map(|text| text.split_once(':'));
         Self {
-            given: pairs
-                .take(CODES_MAX)
-                .map(|pair| code(pair.0, pair.1))
-                .collect(),
+            given: pairs.take(CODES_MAX).map(|pair| code(pair.0, pair.1)).collect(),
             resumes: false,
         }
     }
@@ -153,10 +147,7 @@ impl Codes {
         let pairs =
             members.filter_map(|(method, value)| Some((method, Zeroizing::new(first(value)?))));
         Self {
-            given: pairs
-                .take(CODES_MAX)
-                .map(|pair| code(pair.0, &pair.1))
-                .collect(),
+            given: pairs.take(CODES_MAX).map(|pair| code(pair.0, &pair.1)).collect(),
             resumes: true,
         }
     }
@@ -164,9 +155,7 @@ impl Codes {
     fn of(&self, method: &MfaMethod) -> Option<&str> {
         let is_it = |name: &String| *name == method.id || !name.is_empty() && *name == method.name;
         let mut given = self.given.iter();
-        given
-            .find(|(name, _)| is_it(name))
-            .map(|(_, code)| code.as_str())
+        given.find(|(name, _)| is_it(name)).map(|(_, code)| code.as_str())
     }
 }
 
@@ -190,9 +179,7 @@ pub fn check(
 ) -> Result<Option<MfaRequirement>, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let enforced = settings.enforcements.iter();
-    let enforced: Vec<_> = enforced
-        .filter(|one| one.applies(ctx.mount, identity))
-        .collect();
+    let enforced: Vec<_> = enforced.filter(|one| one.applies(ctx.mount, identity)).collect();
     if enforced.is_empty() {
         return Ok(None);
     }
@@ -208,11 +195,7 @@ pub fn check(
             one.name
         )));
     }
-    let chosen = |one| {
-        factors(one)
-            .into_iter()
-            .find(|method| codes.of(method).is_some())
-    };
+    let chosen = |one| factors(one).into_iter().find(|method| codes.of(method).is_some());
     if let Some(chosen) = enforced.iter().map(chosen).collect::<Option<Vec<_>>>() {
         redeem_all(ctx.txn, (ctx.namespace, &entity.id), &chosen, codes)?;
         return Ok(None);

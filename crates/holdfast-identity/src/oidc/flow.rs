@@ -33,32 +33,21 @@ const DELETED_AT_ONCE: usize = 1000;
 /// The `typ` of access tokens (RFC 9068).
 const ACCESS_TOKEN: &str = "at+jwt";
 
-const AUTHORIZATION: Field = Field::new(
-    "authorization",
-    FieldKind::Text,
-    "The credentials of the client.",
-)
-.in_authorization();
+const AUTHORIZATION: Field =
+    Field::new("authorization", FieldKind::Text, "The credentials of the client.")
+        .in_authorization();
 
 const REQUEST: &[Field] = &[
     NAME,
     public("response_type", FieldKind::Text, "Must be `code`."),
     public("client_id", FieldKind::Text, "The client's ID."),
-    public(
-        "redirect_uri",
-        FieldKind::Text,
-        "The client's redirect URI.",
-    ),
+    public("redirect_uri", FieldKind::Text, "The client's redirect URI."),
     public(
         "scope",
         FieldKind::Text,
         "Requested scopes, separated by spaces; must contain `openid`.",
     ),
-    public(
-        "state",
-        FieldKind::Text,
-        "Opaque value that is returned unchanged.",
-    ),
+    public("state", FieldKind::Text, "Opaque value that is returned unchanged."),
     public("nonce", FieldKind::Text, "Becomes a claim of the ID token."),
     public(
         "max_age",
@@ -67,11 +56,7 @@ const REQUEST: &[Field] = &[
     ),
     // With the method `plain` it is the verifier itself.
     Field::new("code_challenge", FieldKind::Text, "The PKCE challenge."),
-    public(
-        "code_challenge_method",
-        FieldKind::Text,
-        "`S256`, or `plain` (default).",
-    ),
+    public("code_challenge_method", FieldKind::Text, "`S256`, or `plain` (default)."),
 ];
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -172,11 +157,7 @@ struct Failure {
 }
 
 const fn failure(error: &'static str, description: &'static str) -> Failure {
-    Failure {
-        status: 400,
-        error,
-        description,
-    }
+    Failure { status: 400, error, description }
 }
 
 impl Failure {
@@ -232,11 +213,7 @@ fn new_code(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let id = text(call, "client_id").unwrap_or_default();
     let client = client(ctx, id)?.filter(|client| provider.allows(&client.id));
     let Some(client) = client else {
-        return Ok(failure(
-            "invalid_client_id",
-            "the client is unknown to this provider",
-        )
-        .reply());
+        return Ok(failure("invalid_client_id", "the client is unknown to this provider").reply());
     };
     let mut code = match requested(call, &client, &provider) {
         Ok(code) => code,
@@ -260,9 +237,7 @@ fn new_code(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         // The code's hash authenticates this third part, which becomes `auth_time`.
         given = format!("{given}.{}", ctx.txn.date(record.created_ms).unix_s());
     }
-    code.hash = ctx
-        .txn
-        .hmac(HmacPurpose::OIDC_PROVIDER_CODE, &[given.as_bytes()]);
+    code.hash = ctx.txn.hmac(HmacPurpose::OIDC_PROVIDER_CODE, &[given.as_bytes()]);
     code.expires_ms = ctx.now_ms().saturating_add(CODE_MS);
     let name = codes_name(ctx, &client.id).with(identity.id.clone());
     let known = ctx.txn.load::<Codes>(&name)?;
@@ -292,9 +267,7 @@ fn check_client(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
         return Err(Refusal::field("redirect_uri", text));
     }
     let name = client_name(ctx, id)?;
-    Ok(Reply::json(
-        json!({ "name": name, "authenticated": ctx.caller.is_some() }),
-    ))
+    Ok(Reply::json(json!({ "name": name, "authenticated": ctx.caller.is_some() })))
 }
 
 /// Checks an authorization request. The result has no hash and expiry yet.
@@ -302,18 +275,12 @@ fn requested(call: &Call, client: &Client, provider: &Provider) -> Result<Code, 
     let invalid = |description| failure("invalid_request", description);
     let given = |name| text(call, name).unwrap_or_default();
     let names = ["redirect_uri", "scope", "state", "nonce", "code_challenge"];
-    if names
-        .iter()
-        .any(|name| given(name).len() > PARAMETER_BYTES_MAX)
-    {
+    if names.iter().any(|name| given(name).len() > PARAMETER_BYTES_MAX) {
         return Err(invalid("a parameter is too long"));
     }
     let redirect_uri = given("redirect_uri");
     if !client.redirects_to(redirect_uri) {
-        return Err(failure(
-            "invalid_redirect_uri",
-            "redirect_uri is not allowed for the client",
-        ));
+        return Err(failure("invalid_redirect_uri", "redirect_uri is not allowed for the client"));
     }
     if given("response_type") != "code" {
         let text = "response_type must be code";
@@ -329,9 +296,7 @@ fn requested(call: &Call, client: &Client, provider: &Provider) -> Result<Code, 
         }
         ("", _) => None,
         (challenge, _) if !(43..=128).contains(&challenge.len()) => {
-            return Err(invalid(
-                "invalid code_challenge: it must have 43 to 128 characters",
-            ));
+            return Err(invalid("invalid code_challenge: it must have 43 to 128 characters"));
         }
         (challenge, "S256") => Some((challenge.to_owned(), true)),
         (challenge, "" | "plain") => Some((challenge.to_owned(), false)),
@@ -399,13 +364,7 @@ fn exchange(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "grant_type must be authorization_code";
         return Ok(failure("unsupported_grant_type", text).reply());
     }
-    let refused = || {
-        failure(
-            "invalid_grant",
-            "the code is wrong, expired or already used",
-        )
-        .reply()
-    };
+    let refused = || failure("invalid_grant", "the code is wrong, expired or already used").reply();
     let given = text(call, "code").unwrap_or_default();
     let Some(code) = take_code(ctx, &client, given)? else {
         return Ok(refused());
@@ -442,9 +401,7 @@ fn take_code(
     let Some(known) = ctx.txn.load::<Codes>(&name)? else {
         return Ok(None);
     };
-    let hash = ctx
-        .txn
-        .hmac(HmacPurpose::OIDC_PROVIDER_CODE, &[given.as_bytes()]);
+    let hash = ctx.txn.hmac(HmacPurpose::OIDC_PROVIDER_CODE, &[given.as_bytes()]);
     let same = |code: &Code| bool::from(code.hash.ct_eq(&hash));
     let Some(at) = known.0.iter().position(same) else {
         return Ok(None);
@@ -531,12 +488,7 @@ fn of_scopes(
     let mut left = template::CLAIMS_BYTES_MAX;
     for name in scopes {
         if let Some(scope) = settings::load::<Scope>(ctx, name)? {
-            claims.extend(template::render(
-                &scope.template,
-                identity,
-                now_s,
-                &mut left,
-            )?);
+            claims.extend(template::render(&scope.template, identity, now_s, &mut left)?);
         }
     }
     Ok(claims)

@@ -17,24 +17,9 @@ use serde_json::Value as Json;
 use zeroize::Zeroizing;
 
 pub(crate) static IMPORTS: &[SysImport] = &[
-    SysImport {
-        name: "oidc-issuer",
-        state: issuer_state,
-        put: put_issuer,
-        remove: remove_issuer,
-    },
-    SysImport {
-        name: "oidc-key",
-        state: state::<NamedKey>,
-        put: put_key,
-        remove: remove_key,
-    },
-    SysImport {
-        name: "oidc-role",
-        state: state::<Role>,
-        put: put_role,
-        remove: remove::<Role>,
-    },
+    SysImport { name: "oidc-issuer", state: issuer_state, put: put_issuer, remove: remove_issuer },
+    SysImport { name: "oidc-key", state: state::<NamedKey>, put: put_key, remove: remove_key },
+    SysImport { name: "oidc-role", state: state::<Role>, put: put_role, remove: remove::<Role> },
     SysImport {
         name: "oidc-scope",
         state: state::<Scope>,
@@ -117,10 +102,7 @@ struct KeyDescription {
 fn label(field: &str, jwk: &Json) -> Result<(String, Algorithm), Refusal> {
     let id = jwk["kid"].as_str().unwrap_or_default();
     check_id(field, id)?;
-    Ok((
-        id.to_owned(),
-        keys::algorithm(jwk["alg"].as_str().unwrap_or_default())?,
-    ))
+    Ok((id.to_owned(), keys::algorithm(jwk["alg"].as_str().unwrap_or_default())?))
 }
 
 fn key_pair(
@@ -137,14 +119,7 @@ fn key_pair(
     };
     let Pair { private, public } =
         pair.ok_or_else(|| Refusal::field(field, "is no private key for its algorithm"))?;
-    Ok((
-        Key {
-            id,
-            algorithm,
-            public,
-        },
-        private,
-    ))
+    Ok((Key { id, algorithm, public }, private))
 }
 
 fn put_key(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
@@ -162,11 +137,7 @@ fn put_key(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refu
         let public = public
             .ok_or_else(|| Refusal::field("retired", "has no public key for its algorithm"))?;
         retired.push((
-            Key {
-                id,
-                algorithm,
-                public,
-            },
+            Key { id, algorithm, public },
             ctx.txn.calendar().time_ms(Date::from_unix_ms(*until_ms)),
         ));
     }
@@ -184,10 +155,7 @@ fn put_key(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refu
     };
     keys::check_periods(&key)?;
     remove_key(ctx, name)?;
-    for (id, private) in [
-        (&key.current.id, current_private),
-        (&key.next.id, next_private),
-    ] {
+    for (id, private) in [(&key.current.id, current_private), (&key.next.id, next_private)] {
         let at = keys::private_name(ctx, id);
         if ctx.txn.contains(&at)? {
             return Err(Refusal::field("kid", "belongs to another key"));
@@ -211,32 +179,17 @@ fn put_role(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Ref
 }
 
 fn put_scope(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
-    let call = as_write(
-        provider::ROUTES,
-        "oidc/scope/{name}",
-        name,
-        described(data)?,
-    )?;
+    let call = as_write(provider::ROUTES, "oidc/scope/{name}", name, described(data)?)?;
     provider::write_scope(ctx, &call).map(drop)
 }
 
 fn put_assignment(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
-    let call = as_write(
-        provider::ROUTES,
-        "oidc/assignment/{name}",
-        name,
-        described(data)?,
-    )?;
+    let call = as_write(provider::ROUTES, "oidc/assignment/{name}", name, described(data)?)?;
     provider::write_assignment(ctx, &call).map(drop)
 }
 
 fn put_provider(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
-    let call = as_write(
-        provider::ROUTES,
-        "oidc/provider/{name}",
-        name,
-        described(data)?,
-    )?;
+    let call = as_write(provider::ROUTES, "oidc/provider/{name}", name, described(data)?)?;
     provider::write_provider(ctx, &call).map(drop)
 }
 
@@ -257,10 +210,7 @@ fn put_client(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), R
     if call.fields.text("client_type") != Some("public") {
         check_id("secret", &given.secret)?;
     } else if !given.secret.is_empty() {
-        return Err(Refusal::field(
-            "secret",
-            "must be empty for a public client",
-        ));
+        return Err(Refusal::field("secret", "must be empty for a public client"));
     }
     provider::adopt_client(ctx, &call, &given.id, &given.secret)
 }

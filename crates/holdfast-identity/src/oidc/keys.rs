@@ -49,9 +49,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 FieldKind::Text,
                 "RS256 (default), RS384, RS512, ES256, ES384, ES512 or EdDSA.",
             )
-            .one_of(&[
-                "RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA",
-            ]),
+            .one_of(&["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA"]),
             public(
                 "rotation_period",
                 FieldKind::Duration,
@@ -68,11 +66,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 "The client IDs whose tokens the key may sign; `*` for all.",
             ),
         ],
-        &[
-            SysMethod::read(read),
-            SysMethod::write(write),
-            SysMethod::delete(delete),
-        ],
+        &[SysMethod::read(read), SysMethod::write(write), SysMethod::delete(delete)],
     )
     .sys_requires_create(settings::exists::<NamedKey>)
     .merges(),
@@ -166,11 +160,7 @@ fn generate(ctx: &mut SysContext<'_>, algorithm: Algorithm, number: u8) -> Resul
     let id = new_id(ctx.txn);
     let name = private_name(ctx, &id);
     ctx.txn.put(&name, pair.private.clone())?;
-    Ok(Key {
-        id,
-        algorithm,
-        public: pair.public.clone(),
-    })
+    Ok(Key { id, algorithm, public: pair.public.clone() })
 }
 
 fn new_key(
@@ -272,9 +262,7 @@ pub(super) fn check_periods(key: &NamedKey) -> Result<(), Refusal> {
         );
         return Err(Refusal::field("rotation_period", &text));
     }
-    let most = key
-        .rotation_period_s
-        .saturating_mul(VERIFICATION_PERIODS_MAX);
+    let most = key.rotation_period_s.saturating_mul(VERIFICATION_PERIODS_MAX);
     if key.verification_ttl_s <= most {
         return Ok(());
     }
@@ -398,9 +386,7 @@ pub(crate) fn verify_token(
         // The algorithm comes from the key, never from the token.
         let mut keys = named.verifying(now_ms);
         if let Some(key) = keys.find(|key| is("kid", &key.id)) {
-            let valid = key
-                .public
-                .verifies(key.algorithm, message.as_bytes(), &signature);
+            let valid = key.public.verifies(key.algorithm, message.as_bytes(), &signature);
             return Ok(valid.then_some(claims));
         }
     }

@@ -24,9 +24,8 @@ fn users_of_key(
     ttl_s: Option<u64>,
 ) -> Result<Option<String>, Refusal> {
     let outlives = |own_s: u64| ttl_s.is_none_or(|ttl_s| own_s > ttl_s);
-    let roles = settings::users(ctx, |role: &tokens::Role| {
-        role.key == key && outlives(role.ttl_s)
-    })?;
+    let roles =
+        settings::users(ctx, |role: &tokens::Role| role.key == key && outlives(role.ttl_s))?;
     if roles.is_some() {
         return Ok(roles);
     }

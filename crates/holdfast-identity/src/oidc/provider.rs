@@ -233,10 +233,7 @@ impl Setting for Assignment {
 
     fn builtin() -> Option<Self> {
         let all = || vec!["*".to_owned()];
-        Some(Self {
-            entity_ids: all(),
-            group_ids: all(),
-        })
+        Some(Self { entity_ids: all(), group_ids: all() })
     }
 }
 
@@ -270,15 +267,7 @@ impl Setting for Client {
         let mut data = Object::new();
         let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
         put("client_id", self.id.as_str().into());
-        put(
-            "client_type",
-            if self.is_public() {
-                "public"
-            } else {
-                "confidential"
-            }
-            .into(),
-        );
+        put("client_type", if self.is_public() { "public" } else { "confidential" }.into());
         if !list && !self.is_public() {
             put("client_secret", self.secret.as_str().into());
         }
@@ -361,10 +350,7 @@ impl Setting for Provider {
     }
 
     fn builtin() -> Option<Self> {
-        Some(Self {
-            allowed_client_ids: vec!["*".to_owned()],
-            ..Self::default()
-        })
+        Some(Self { allowed_client_ids: vec!["*".to_owned()], ..Self::default() })
     }
 }
 
@@ -375,11 +361,8 @@ impl Provider {
         ctx: &mut SysContext<'_>,
         name: &str,
     ) -> Result<String, Refusal> {
-        let base = if self.issuer.is_empty() {
-            base_url(ctx)?
-        } else {
-            url_below(ctx, &self.issuer)
-        };
+        let base =
+            if self.issuer.is_empty() { base_url(ctx)? } else { url_below(ctx, &self.issuer) };
         Ok(format!("{base}/provider/{name}"))
     }
 
@@ -477,25 +460,16 @@ fn new_client(ctx: &mut SysContext<'_>, call: &Call) -> Result<Client, Refusal> 
         None | Some("confidential") => false,
         Some("public") => true,
         Some(_) => {
-            return Err(Refusal::field(
-                "client_type",
-                "must be confidential or public",
-            ));
+            return Err(Refusal::field("client_type", "must be confidential or public"));
         }
     };
     let key = text(call, "key").unwrap_or(DEFAULT);
     if load_or_default(ctx, key)?.is_none() {
-        return Err(Refusal::field(
-            "key",
-            &format!("key {} does not exist", quoted(key)),
-        ));
+        return Err(Refusal::field("key", &format!("key {} does not exist", quoted(key))));
     }
     let id = random_text(ctx, 32);
-    let secret = if is_public {
-        String::new()
-    } else {
-        format!("hfo_secret_{}", random_text(ctx, 64))
-    };
+    let secret =
+        if is_public { String::new() } else { format!("hfo_secret_{}", random_text(ctx, 64)) };
     let client = Client::new(id, secret, key.to_owned());
     let at = ids(ctx).with(client.id.clone());
     let name = ClientName(call.param("name").to_owned());
@@ -508,11 +482,7 @@ fn write_client(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
     let known = settings::load::<Client>(ctx, name)?;
     let client = match known {
         Some(known) => {
-            let kind = if known.is_public() {
-                "public"
-            } else {
-                "confidential"
-            };
+            let kind = if known.is_public() { "public" } else { "confidential" };
             for (field, own) in [("key", known.key.as_str()), ("client_type", kind)] {
                 if text(call, field).is_some_and(|given| given != own) {
                     return Err(Refusal::Invalid(format!(
@@ -543,11 +513,7 @@ pub(super) fn adopt_client(
         settings::check_known::<NamedKey>(ctx, "key", std::slice::from_ref(&key))?;
     }
     let known = settings::load::<Client>(ctx, name)?;
-    change_client(
-        ctx,
-        call,
-        Client::new(id.to_owned(), secret.to_owned(), key),
-    )?;
+    change_client(ctx, call, Client::new(id.to_owned(), secret.to_owned(), key))?;
     if let Some(known) = known.filter(|known| known.id != id) {
         forget_id(ctx, &known.id)?;
     }
@@ -626,9 +592,7 @@ fn list_providers(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusa
     }
     keys_with_info(page_of(keys, call), |name| {
         let found = settings::load::<Provider>(ctx, name)?;
-        found
-            .map(|found| Ok(found.show_with_url(ctx, name)?.into()))
-            .transpose()
+        found.map(|found| Ok(found.show_with_url(ctx, name)?.into())).transpose()
     })
 }
 
@@ -680,11 +644,7 @@ fn conflict(ctx: &mut SysContext<'_>, scopes: &[String]) -> Result<Option<String
 
 pub(crate) const HELD: ListHeld = |ctx, scan| {
     scan.describe(ctx, "oidc/client", |name, client: &Client| {
-        HeldSecret::of(
-            StolenKind::OidcClients,
-            format!("oidc/client/{name}"),
-            [&client.secret],
-        )
+        HeldSecret::of(StolenKind::OidcClients, format!("oidc/client/{name}"), [&client.secret])
     })
 };
 
@@ -694,10 +654,7 @@ mod tests {
 
     #[test]
     fn only_the_port_of_a_loopback_address_is_ignored() {
-        assert_eq!(
-            split("http://127.0.0.1:77/cb"),
-            Some(("http", "127.0.0.1", "/cb"))
-        );
+        assert_eq!(split("http://127.0.0.1:77/cb"), Some(("http", "127.0.0.1", "/cb")));
         assert_eq!(split("http://[::1]?a"), Some(("http", "[::1]", "?a")));
         for uri in [
             "http://localhost.example/cb",

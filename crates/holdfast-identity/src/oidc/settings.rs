@@ -53,9 +53,7 @@ pub(crate) fn save<T: Setting>(
     let at = all.clone().with(name);
     if T::BUILTIN != Some(name)
         && !ctx.txn.contains(&at)?
-        && ctx
-            .txn
-            .has_at_least(&all, T::COUNT_MAX, ScanGuard::SoftLimit)?
+        && ctx.txn.has_at_least(&all, T::COUNT_MAX, ScanGuard::SoftLimit)?
     {
         let text = format!("there can be at most {} of these", T::COUNT_MAX);
         return Err(Refusal::Invalid(text));
@@ -85,11 +83,7 @@ pub(crate) fn users<T: Setting>(
             found.push(name);
         }
     }
-    let text = format!(
-        "currently referenced by these {}s: {}",
-        T::KIND,
-        found.join(", ")
-    );
+    let text = format!("currently referenced by these {}s: {}", T::KIND, found.join(", "));
     Ok((!found.is_empty()).then_some(text))
 }
 
@@ -101,11 +95,8 @@ pub(crate) fn check_known<T: Setting>(
 ) -> Result<(), Refusal> {
     for name in names {
         if load::<T>(ctx, name)?.is_none() {
-            let text = format!(
-                "names an unknown {0}: {0} {1} does not exist",
-                T::KIND,
-                quoted(name)
-            );
+            let text =
+                format!("names an unknown {0}: {0} {1} does not exist", T::KIND, quoted(name));
             return Err(Refusal::field(field, &text));
         }
     }
@@ -135,9 +126,7 @@ pub(crate) fn delete_unused<T: Setting>(
     let name = call.param("name");
     let (kind, shown) = (T::KIND, quoted(name));
     if T::BUILTIN == Some(name) {
-        return Err(Refusal::Invalid(format!(
-            "deletion of {kind} {shown} not allowed"
-        )));
+        return Err(Refusal::Invalid(format!("deletion of {kind} {shown} not allowed")));
     }
     let at = names(ctx, kind).with(name);
     if let Some(users) = users
@@ -153,9 +142,7 @@ pub(crate) fn delete_unused<T: Setting>(
 
 pub(crate) fn list<T: Setting>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let keys = page_of(all::<T>(ctx)?, call);
-    keys_with_info(keys, |name| {
-        Ok(load::<T>(ctx, name)?.map(|found| Json::from(found.show(true))))
-    })
+    keys_with_info(keys, |name| Ok(load::<T>(ctx, name)?.map(|found| Json::from(found.show(true)))))
 }
 
 /// A list of texts with a limited length.

@@ -66,21 +66,15 @@ impl Algorithm {
             Self::Rs256 => Scheme::Rsa(&RSA_PKCS1_SHA256, &RSA_PKCS1_2048_8192_SHA256),
             Self::Rs384 => Scheme::Rsa(&RSA_PKCS1_SHA384, &RSA_PKCS1_2048_8192_SHA384),
             Self::Rs512 => Scheme::Rsa(&RSA_PKCS1_SHA512, &RSA_PKCS1_2048_8192_SHA512),
-            Self::Es256 => Scheme::Ec(
-                "P-256",
-                &ECDSA_P256_SHA256_FIXED_SIGNING,
-                &ECDSA_P256_SHA256_FIXED,
-            ),
-            Self::Es384 => Scheme::Ec(
-                "P-384",
-                &ECDSA_P384_SHA384_FIXED_SIGNING,
-                &ECDSA_P384_SHA384_FIXED,
-            ),
-            Self::Es512 => Scheme::Ec(
-                "P-521",
-                &ECDSA_P521_SHA512_FIXED_SIGNING,
-                &ECDSA_P521_SHA512_FIXED,
-            ),
+            Self::Es256 => {
+                Scheme::Ec("P-256", &ECDSA_P256_SHA256_FIXED_SIGNING, &ECDSA_P256_SHA256_FIXED)
+            }
+            Self::Es384 => {
+                Scheme::Ec("P-384", &ECDSA_P384_SHA384_FIXED_SIGNING, &ECDSA_P384_SHA384_FIXED)
+            }
+            Self::Es512 => {
+                Scheme::Ec("P-521", &ECDSA_P521_SHA512_FIXED_SIGNING, &ECDSA_P521_SHA512_FIXED)
+            }
             Self::EdDsa => Scheme::Ed25519,
         }
     }
@@ -88,11 +82,7 @@ impl Algorithm {
 
 enum Scheme {
     Rsa(&'static dyn RsaEncoding, &'static RsaParameters),
-    Ec(
-        &'static str,
-        &'static EcdsaSigningAlgorithm,
-        &'static dyn VerificationAlgorithm,
-    ),
+    Ec(&'static str, &'static EcdsaSigningAlgorithm, &'static dyn VerificationAlgorithm),
     Ed25519,
 }
 
@@ -146,10 +136,7 @@ pub(super) fn generate(algorithm: Algorithm) -> Option<Pair> {
             let public = RsaPublicKeyComponents::<Vec<u8>>::from(pair.public_key());
             Pair {
                 private: private(pair.as_der().ok()?),
-                public: PublicKey::Rsa {
-                    modulus: public.n,
-                    exponent: public.e,
-                },
+                public: PublicKey::Rsa { modulus: public.n, exponent: public.e },
             }
         }
         Scheme::Ec(_, signing, _) => {
@@ -209,10 +196,7 @@ impl Pair {
             }
             _ => return None,
         };
-        Some(Self {
-            private: Zeroizing::new(private),
-            public,
-        })
+        Some(Self { private: Zeroizing::new(private), public })
     }
 }
 
@@ -242,10 +226,7 @@ impl PublicKey {
     pub(super) fn from_jwk(algorithm: Algorithm, jwk: &Json) -> Option<Self> {
         let number = |name: &str| member(jwk, name).map(|bytes| bytes.to_vec());
         match algorithm.scheme() {
-            Scheme::Rsa(..) => Some(Self::Rsa {
-                modulus: number("n")?,
-                exponent: number("e")?,
-            }),
+            Scheme::Rsa(..) => Some(Self::Rsa { modulus: number("n")?, exponent: number("e")? }),
             Scheme::Ec(curve, ..) if jwk["crv"] == curve => {
                 Some(Self::Ec([vec![4], number("x")?, number("y")?].concat()))
             }
@@ -257,10 +238,7 @@ impl PublicKey {
     pub(crate) fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         match (algorithm.scheme(), self) {
             (Scheme::Rsa(_, parameters), Self::Rsa { modulus, exponent }) => {
-                let key = RsaPublicKeyComponents {
-                    n: modulus,
-                    e: exponent,
-                };
+                let key = RsaPublicKeyComponents { n: modulus, e: exponent };
                 key.verify(parameters, message, signature).is_ok()
             }
             (Scheme::Ec(_, _, verifying), Self::Ec(point)) => {
@@ -309,18 +287,9 @@ mod tests {
         for (algorithm, name) in Algorithm::ALL {
             let (one, two) = (generate(algorithm).unwrap(), generate(algorithm).unwrap());
             let signature = sign(algorithm, &one.private, b"message").unwrap();
-            assert!(
-                one.public.verifies(algorithm, b"message", &signature),
-                "{name}"
-            );
-            assert!(
-                !one.public.verifies(algorithm, b"massage", &signature),
-                "{name}"
-            );
-            assert!(
-                !two.public.verifies(algorithm, b"message", &signature),
-                "{name}"
-            );
+            assert!(one.public.verifies(algorithm, b"message", &signature), "{name}");
+            assert!(!one.public.verifies(algorithm, b"massage", &signature), "{name}");
+            assert!(!two.public.verifies(algorithm, b"message", &signature), "{name}");
             assert_eq!(one.public.jwk("a", algorithm)["alg"], json!(name));
         }
     }

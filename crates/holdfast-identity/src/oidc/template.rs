@@ -14,26 +14,14 @@ const TEMPLATE_BYTES_MAX: usize = 16 * 1024;
 /// Maximum size of the claims that templates produce per OIDC token, in bytes.
 pub(crate) const CLAIMS_BYTES_MAX: usize = 1024 * 1024;
 /// Claims that templates cannot set.
-const RESERVED: [&str; 10] = [
-    "iss",
-    "sub",
-    "aud",
-    "exp",
-    "iat",
-    "nonce",
-    "auth_time",
-    "at_hash",
-    "c_hash",
-    "namespace",
-];
+const RESERVED: [&str; 10] =
+    ["iss", "sub", "aud", "exp", "iat", "nonce", "auth_time", "at_hash", "c_hash", "namespace"];
 
 /// Checks a template and returns its text, which may be given in base 64.
 pub(crate) fn check(given: &str) -> Result<String, Refusal> {
     let invalid = |what: &str| Refusal::field("template", what);
     if given.len() > TEMPLATE_BYTES_MAX {
-        return Err(invalid(&format!(
-            "is longer than {TEMPLATE_BYTES_MAX} bytes"
-        )));
+        return Err(invalid(&format!("is longer than {TEMPLATE_BYTES_MAX} bytes")));
     }
     let decoded = STANDARD.decode(given.trim().replace(['\r', '\n'], "")).ok();
     let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
@@ -95,10 +83,7 @@ pub(crate) fn render(
 fn value(parameter: &str, identity: &Identity, now_s: u64) -> Option<Json> {
     if let Some(moment) = parameter.strip_prefix("time.now") {
         let seconds = |text: &str| parse_duration(text).ok().map(|duration| duration.as_secs());
-        return match moment
-            .strip_prefix('.')
-            .and_then(|rest| rest.split_once('.'))
-        {
+        return match moment.strip_prefix('.').and_then(|rest| rest.split_once('.')) {
             None => moment.is_empty().then(|| now_s.into()),
             Some(("plus", text)) => Some(now_s.saturating_add(seconds(text)?).into()),
             Some(("minus", text)) => Some(now_s.saturating_sub(seconds(text)?).into()),
@@ -117,13 +102,7 @@ fn value(parameter: &str, identity: &Identity, now_s: u64) -> Option<Json> {
         "name" => identity.name.as_str().into(),
         "groups.ids" | "groups.names" if identity.groups.is_empty() => Json::Null,
         "groups.ids" => json!(identity.groups.iter().map(|of| &of.id).collect::<Vec<_>>()),
-        "groups.names" => json!(
-            identity
-                .groups
-                .iter()
-                .map(|of| &of.name)
-                .collect::<Vec<_>>()
-        ),
+        "groups.names" => json!(identity.groups.iter().map(|of| &of.name).collect::<Vec<_>>()),
         _ => return of_metadata(&identity.metadata, parameter.strip_prefix("metadata")?),
     })
 }
@@ -191,10 +170,8 @@ mod tests {
 
     #[test]
     fn templates_of_a_token_share_one_limit() {
-        let identity = Identity {
-            metadata: vec![("k".to_owned(), "v".repeat(2000))],
-            ..Identity::default()
-        };
+        let identity =
+            Identity { metadata: vec![("k".to_owned(), "v".repeat(2000))], ..Identity::default() };
         let repeated = "{{identity.entity.metadata}},".repeat(400);
         let template = check(&format!("{{\"a\": [{repeated} 1]}}")).unwrap();
         let mut left = CLAIMS_BYTES_MAX;

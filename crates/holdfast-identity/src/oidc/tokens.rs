@@ -44,16 +44,8 @@ pub(crate) static ROUTES: &[Route] = &[
             NAME,
             public("key", FieldKind::Text, "Name of the signing key."),
             TEMPLATE,
-            public(
-                "client_id",
-                FieldKind::Text,
-                "The tokens' audience; random by default.",
-            ),
-            public(
-                "ttl",
-                FieldKind::Duration,
-                "TTL of the tokens; 24 hours by default.",
-            ),
+            public("client_id", FieldKind::Text, "The tokens' audience; random by default."),
+            public("ttl", FieldKind::Duration, "TTL of the tokens; 24 hours by default."),
         ],
         &[
             SysMethod::read(settings::read::<Role>),
@@ -166,11 +158,7 @@ fn write_config(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
     let Some(issuer) = issuer_field(call)? else {
         return Ok(Reply::none());
     };
-    let reply = if issuer.is_empty() {
-        Reply::none()
-    } else {
-        Reply::none().warn(NEW_ISSUER)
-    };
+    let reply = if issuer.is_empty() { Reply::none() } else { Reply::none().warn(NEW_ISSUER) };
     let address = address(ctx);
     set_issuer(ctx, issuer, address)?;
     Ok(reply)
@@ -203,9 +191,7 @@ pub(crate) fn issuer_field(call: &Call) -> Result<Option<String>, Refusal> {
 
 /// Whether a text is a URL without a path.
 pub(crate) fn is_origin(text: &str) -> bool {
-    let host = text
-        .strip_prefix("https://")
-        .or_else(|| text.strip_prefix("http://"));
+    let host = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
     let valid = host.is_some_and(|host| !host.is_empty() && host.bytes().all(plain));
     valid && text.len() <= TEXT_BYTES_MAX
@@ -229,11 +215,7 @@ fn address(ctx: &SysContext<'_>) -> String {
     let scheme = header("x-forwarded-proto").filter(|scheme| *scheme == "https");
     let host = header("host").unwrap_or("127.0.0.1:8200");
     let address = format!("{}://{host}", scheme.unwrap_or("http"));
-    if is_origin(&address) {
-        address
-    } else {
-        "http://127.0.0.1:8200".to_owned()
-    }
+    if is_origin(&address) { address } else { "http://127.0.0.1:8200".to_owned() }
 }
 
 /// Makes the address of an operator's request the default issuer, if there is none. So all nodes have the same one, and
@@ -289,10 +271,7 @@ pub(super) fn write_role(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply,
         key.clone_into(&mut role.key);
     }
     if role.key.is_empty() {
-        return Err(Refusal::field(
-            "key",
-            "is required (the key parameter is required)",
-        ));
+        return Err(Refusal::field("key", "is required (the key parameter is required)"));
     }
     if let Some(given) = call.fields.text("template") {
         role.template = template::check(given)?;
@@ -318,9 +297,7 @@ pub(super) fn write_role(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply,
 
 /// The caller's identity, if it belongs to this namespace.
 pub(crate) fn caller<'a>(ctx: &SysContext<'a>) -> Option<&'a Identity> {
-    let caller = ctx
-        .caller
-        .filter(|caller| caller.home.id == ctx.namespace)?;
+    let caller = ctx.caller.filter(|caller| caller.home.id == ctx.namespace)?;
     caller.identity.as_deref()
 }
 
@@ -343,16 +320,9 @@ fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut claims = claims(ctx, identity, &issuer, audience)?;
     let now_s = ctx.txn.checked_date(ctx.stamp_ms())?.unix_s();
     let mut left = template::CLAIMS_BYTES_MAX;
-    claims.extend(template::render(
-        &role.template,
-        identity,
-        now_s,
-        &mut left,
-    )?);
+    claims.extend(template::render(&role.template, identity, now_s, &mut left)?);
     let token = sign_token(ctx, &role.key, ID_TOKEN, &claims)?;
-    Ok(Reply::json(
-        json!({ "token": token, "client_id": role.client_id, "ttl": ttl_s }),
-    ))
+    Ok(Reply::json(json!({ "token": token, "client_id": role.client_id, "ttl": ttl_s })))
 }
 
 /// The claims that all tokens have, for an audience and a time to live in seconds.

@@ -123,10 +123,7 @@ struct Schedule {
 
 impl Schedule {
     const fn new(sender: mpsc::Sender<Event>) -> Self {
-        Self {
-            entries: BTreeMap::new(),
-            sender,
-        }
+        Self { entries: BTreeMap::new(), sender }
     }
 
     async fn run(mut self, mut events: mpsc::Receiver<Event>, syncer: Arc<Syncer>) {
@@ -200,13 +197,8 @@ impl Schedule {
                 entry.resource = resource;
             }
             None => {
-                let entry = Entry {
-                    resource,
-                    due: now,
-                    is_running: false,
-                    failures: 0,
-                    follower: None,
-                };
+                let entry =
+                    Entry { resource, due: now, is_running: false, failures: 0, follower: None };
                 self.entries.insert(key, entry);
             }
         }
@@ -228,10 +220,7 @@ impl Schedule {
 
     /// Follows the changes of a secret, with the token that has read it last.
     fn follow(&mut self, key: Key, syncer: &Syncer) {
-        let followed = self
-            .entries
-            .values()
-            .filter(|entry| entry.follower.is_some());
+        let followed = self.entries.values().filter(|entry| entry.follower.is_some());
         let is_full = followed.count() >= FOLLOWED_MAX;
         let Some(entry) = self.entries.get_mut(&key) else {
             return;

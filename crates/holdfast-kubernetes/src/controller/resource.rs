@@ -117,11 +117,7 @@ impl Resource {
     }
 
     pub(super) fn refresh(&self) -> Duration {
-        let wanted = self
-            .spec
-            .as_ref()
-            .ok()
-            .and_then(|spec| spec.refresh_seconds);
+        let wanted = self.spec.as_ref().ok().and_then(|spec| spec.refresh_seconds);
         let seconds = wanted.unwrap_or(REFRESH_SECONDS);
         Duration::from_secs(seconds.clamp(REFRESH_SECONDS_MIN, REFRESH_SECONDS_MAX))
     }
@@ -139,10 +135,8 @@ impl Spec {
         if names.into_iter().chain(workloads).all(|name| is_name(name)) {
             Ok(self)
         } else {
-            Err(
-                "target, serviceAccount and restart must have names of Kubernetes objects"
-                    .to_owned(),
-            )
+            Err("target, serviceAccount and restart must have names of Kubernetes objects"
+                .to_owned())
         }
     }
 }

@@ -59,12 +59,7 @@ pub(super) struct Syncer {
 
 impl Syncer {
     pub(super) fn new(api: ApiServer, options: Options, client: Client) -> Self {
-        Self {
-            api,
-            options,
-            client,
-            logins: Mutex::default(),
-        }
+        Self { api, options, client, logins: Mutex::default() }
     }
 
     /// Syncs a resource and reports the result in its status. Returns whether it succeeded.
@@ -119,8 +114,7 @@ impl Syncer {
                     secret["metadata"]["annotations"][CHANGED] = json!(now.unwrap_or_default());
                 }
                 if !has_type {
-                    self.retype(&collection, &path, secret.clone(), &spec.kind)
-                        .await?;
+                    self.retype(&collection, &path, secret.clone(), &spec.kind).await?;
                 } else if !has_data {
                     self.api.replace(&path, &secret).await?;
                 }
@@ -221,12 +215,10 @@ impl Syncer {
         let (namespace, account, role) = identity;
         let (mount, audience) = (&self.options.auth_mount, &self.options.audience);
         let token = self.api.token(namespace, account, audience, None).await?;
-        let (client, valid) = log_in(&self.client, mount, role, &token)
-            .await
-            .map_err(|error| {
-                let text = format!("service account {account}, role {role}: {}", chain(&error));
-                Problem("LoginFailed", text)
-            })?;
+        let (client, valid) = log_in(&self.client, mount, role, &token).await.map_err(|error| {
+            let text = format!("service account {account}, role {role}: {}", chain(&error));
+            Problem("LoginFailed", text)
+        })?;
         let until = Instant::now() + valid.map_or(LOGIN_TIME, refresh_after).min(LOGIN_TIME);
         if let Ok(mut logins) = self.logins.lock() {
             if logins.len() >= LOGINS_MAX {
@@ -271,10 +263,7 @@ impl Syncer {
             "/apis/{API_VERSION}/namespaces/{}/holdfastsecrets/{}/status",
             resource.namespace, resource.name
         );
-        self.api
-            .merge(&path, &json!({ "status": status }))
-            .await
-            .map(drop)
+        self.api.merge(&path, &json!({ "status": status })).await.map(drop)
     }
 }
 
@@ -310,14 +299,12 @@ impl Fields {
             });
         }
         let joined = value.as_str().map(|text| text.replace(['\r', '\n'], ""));
-        joined
-            .filter(|text| STANDARD.decode(text).is_ok())
-            .ok_or_else(|| {
-                let text = format!(
-                    "the field {field} is not base64, but the custom metadata {BASE64_KEYS} lists it"
-                );
-                Problem("Invalid", text)
-            })
+        joined.filter(|text| STANDARD.decode(text).is_ok()).ok_or_else(|| {
+            let text = format!(
+                "the field {field} is not base64, but the custom metadata {BASE64_KEYS} lists it"
+            );
+            Problem("Invalid", text)
+        })
     }
 }
 
@@ -326,10 +313,7 @@ async fn fields(client: &Client, path: &str) -> Result<Option<Fields>, CallError
     let path = path.trim_matches('/');
     let mount = client.sys().mount_of(path).await?;
     let root = mount.path.trim_matches('/');
-    let inner = path
-        .strip_prefix(root)
-        .unwrap_or_default()
-        .trim_matches('/');
+    let inner = path.strip_prefix(root).unwrap_or_default().trim_matches('/');
     if mount.kind != "kv" {
         return Err(CallError::InvalidRequest(
             "only KV secrets can be synced; for credentials with a lease, use the CSI provider or the agent",
@@ -347,10 +331,9 @@ async fn fields(client: &Client, path: &str) -> Result<Option<Fields>, CallError
         }));
     }
     let secret = client.read(path).await?;
-    Ok(secret.and_then(|secret| secret.data).map(|values| Fields {
-        values,
-        base64_keys: String::new(),
-    }))
+    Ok(secret
+        .and_then(|secret| secret.data)
+        .map(|values| Fields { values, base64_keys: String::new() }))
 }
 
 fn is_owned(secret: &Json, resource: &Resource) -> bool {

@@ -21,10 +21,7 @@ pub(super) async fn restart(
         WorkloadKind::StatefulSet => "statefulsets",
         WorkloadKind::DaemonSet => "daemonsets",
     };
-    let path = format!(
-        "/apis/apps/v1/namespaces/{namespace}/{collection}/{}",
-        workload.name
-    );
+    let path = format!("/apis/apps/v1/namespaces/{namespace}/{collection}/{}", workload.name);
     let Some(found) = api.get(&path).await? else {
         // It will start with the new secret.
         return Ok(());

@@ -148,11 +148,7 @@ impl Attributes {
 }
 
 fn connection(text: &dyn Fn(&str) -> String, default: &Connection) -> Result<Connection, Invalid> {
-    for name in [
-        "vaultTLSClientCertPath",
-        "vaultTLSServerName",
-        "vaultCADirectory",
-    ] {
+    for name in ["vaultTLSClientCertPath", "vaultTLSServerName", "vaultCADirectory"] {
         if !text(name).is_empty() {
             return Err(invalid(name, "is not supported"));
         }
@@ -210,10 +206,8 @@ fn objects(yaml: &str, mode: i32) -> Result<Vec<Object>, Invalid> {
         return Err(invalid("objects", "must have 1 to 500 entries"));
     }
     let mut names = BTreeSet::new();
-    let objects: Vec<Object> = texts
-        .into_iter()
-        .map(|text| object(text, mode))
-        .collect::<Result<_, _>>()?;
+    let objects: Vec<Object> =
+        texts.into_iter().map(|text| object(text, mode)).collect::<Result<_, _>>()?;
     if !objects.iter().all(|object| names.insert(&object.name)) {
         return Err(invalid("objectName", "is there twice"));
     }
@@ -224,10 +218,7 @@ fn object(text: ObjectText, mode: i32) -> Result<Object, Invalid> {
     let is_plain = |component| matches!(component, Component::Normal(_));
     let name = Path::new(&text.object_name);
     if text.object_name.is_empty() || !name.components().all(is_plain) {
-        return Err(invalid(
-            "objectName",
-            "must be a relative path without `..`",
-        ));
+        return Err(invalid("objectName", "must be a relative path without `..`"));
     }
     let path = text.secret_path.trim_start_matches('/');
     let path = path.strip_prefix("v1/").unwrap_or(path);
@@ -362,10 +353,7 @@ mod tests {
         for (attributes, name) in [
             (json!({ "objects": "canary" }), "roleName"),
             (json!({ "roleName": "r", "objects": "canary" }), "objects"),
-            (
-                json!({ "roleName": "r", "objects": object("method: canary") }),
-                "method",
-            ),
+            (json!({ "roleName": "r", "objects": object("method: canary") }), "method"),
             (
                 json!({ "roleName": "r", "objects": object("filePermission: 7777") }),
                 "filePermission",
@@ -374,20 +362,11 @@ mod tests {
                 json!({ "roleName": "r", "objects": "[{objectName: ../canary, secretPath: b}]" }),
                 "objectName",
             ),
-            (
-                json!({ "roleName": "r", "vaultSkipTLSVerify": "canary" }),
-                "vaultSkipTLSVerify",
-            ),
-            (
-                json!({ "roleName": "r", "vaultCACertPath": "/dev/zero" }),
-                "vaultCACertPath",
-            ),
+            (json!({ "roleName": "r", "vaultSkipTLSVerify": "canary" }), "vaultSkipTLSVerify"),
+            (json!({ "roleName": "r", "vaultCACertPath": "/dev/zero" }), "vaultCACertPath"),
         ] {
             let error = parse(attributes).err().unwrap().to_string();
-            assert!(
-                error.starts_with(name) && !error.contains("canary"),
-                "{error}"
-            );
+            assert!(error.starts_with(name) && !error.contains("canary"), "{error}");
         }
     }
 }

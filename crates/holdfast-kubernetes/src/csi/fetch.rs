@@ -62,11 +62,7 @@ impl Fetcher {
     pub(super) fn new(api: Option<ApiServer>) -> io::Result<Self> {
         let mut key = Zeroizing::new([0; 32]);
         getrandom::fill(&mut *key).map_err(io::Error::other)?;
-        Ok(Self {
-            api,
-            logins: Mutex::default(),
-            key,
-        })
+        Ok(Self { api, logins: Mutex::default(), key })
     }
 
     /// The content of all files. The error contains no secret.
@@ -117,10 +113,7 @@ impl Fetcher {
         let token = match (&given.token, &self.api) {
             (Some(token), _) => token.clone(),
             (None, Some(api)) => {
-                let pod = TokenPod {
-                    name: &given.pod.name,
-                    uid: &given.pod.uid,
-                };
+                let pod = TokenPod { name: &given.pod.name, uid: &given.pod.uid };
                 let (namespace, account) = (&given.pod.namespace, &given.pod.account);
                 let made = api.token(namespace, account, &given.audience, Some(pod));
                 let made = made.await;
@@ -132,22 +125,12 @@ impl Fetcher {
             (None, None) => return Err(no_token(&given.audience)),
         };
         let role = &given.role;
-        let (client, valid) = log_in(&client, &given.auth_mount, role, &token)
-            .await
-            .map_err(|error| {
-                format!(
-                    "login to auth/{} with role {role}: {}",
-                    given.auth_mount,
-                    chain(&error)
-                )
+        let (client, valid) =
+            log_in(&client, &given.auth_mount, role, &token).await.map_err(|error| {
+                format!("login to auth/{} with role {role}: {}", given.auth_mount, chain(&error))
             })?;
         let valid = valid.map_or(LOGIN_TIME, refresh_after).min(LOGIN_TIME);
-        Ok(Login {
-            identity,
-            client,
-            until: Instant::now() + valid,
-            leased: BTreeMap::new(),
-        })
+        Ok(Login { identity, client, until: Instant::now() + valid, leased: BTreeMap::new() })
     }
 
     async fn read_all(
@@ -202,10 +185,7 @@ fn no_token(audience: &str) -> String {
 /// Identifies the request for an object.
 fn source(object: &Object) -> String {
     let arguments = Json::Object(object.arguments.clone());
-    format!(
-        "{} {} {:?} {arguments}",
-        object.writes, object.path, object.query
-    )
+    format!("{} {} {:?} {arguments}", object.writes, object.path, object.query)
 }
 
 impl Login {
@@ -225,20 +205,13 @@ impl Login {
             request = request.query(name, value);
         }
         let response = self.client.call(request).await?;
-        let response = response
-            .body
-            .ok_or(CallError::Malformed("an answer without a body"))?;
+        let response = response.body.ok_or(CallError::Malformed("an answer without a body"))?;
         let seconds = response["lease_duration"].as_u64().unwrap_or(0);
-        if seconds > 0
-            && response["lease_id"]
-                .as_str()
-                .is_some_and(|id| !id.is_empty())
-        {
+        if seconds > 0 && response["lease_id"].as_str().is_some_and(|id| !id.is_empty()) {
             let valid = refresh_after(Duration::from_secs(seconds)).min(LOGIN_TIME);
             // The lease ends with the token.
             let until = (now + valid).min(self.until);
-            self.leased
-                .insert(source.to_owned(), (response.clone(), until));
+            self.leased.insert(source.to_owned(), (response.clone(), until));
         }
         Ok(response)
     }
@@ -256,11 +229,7 @@ fn content(response: &Json, object: &Object) -> Result<Vec<u8>, &'static str> {
     }
     let data = &response["data"];
     // KV version 2 has the secret one level deeper.
-    let data = if data["data"].is_object() {
-        &data["data"]
-    } else {
-        data
-    };
+    let data = if data["data"].is_object() { &data["data"] } else { data };
     let text = match data.get(&object.key) {
         None => return Err("the secret has no field with the name in secretKey"),
         Some(Json::String(text)) => text.clone(),
@@ -268,9 +237,9 @@ fn content(response: &Json, object: &Object) -> Result<Vec<u8>, &'static str> {
     };
     match object.encoding {
         Encoding::Plain => Ok(text.into_bytes()),
-        Encoding::Base64 => STANDARD
-            .decode(text.trim())
-            .map_err(|_| "the value is not valid base64"),
+        Encoding::Base64 => {
+            STANDARD.decode(text.trim()).map_err(|_| "the value is not valid base64")
+        }
         Encoding::Hex => hex::decode(text.trim()).map_err(|_| "the value is not valid hexadecimal"),
     }
 }

@@ -42,10 +42,7 @@ pub async fn serve(
     api: Option<ApiServer>,
     stop: impl Future<Output = ()> + Send,
 ) -> io::Result<()> {
-    let provider = Provider {
-        fetcher: Fetcher::new(api)?,
-        connection,
-    };
+    let provider = Provider { fetcher: Fetcher::new(api)?, connection };
     let services = Routes::new(CsiDriverProviderServer::new(provider)).prepare();
     let services = services.into_axum_router();
     let (stopper, stopped) = watch::channel(());
@@ -132,15 +129,8 @@ impl CsiDriverProvider for Provider {
 fn answer(found: Vec<Found>) -> MountResponse {
     let mut response = MountResponse::default();
     for one in found {
-        response.object_version.push(ObjectVersion {
-            id: one.name.clone(),
-            version: one.version,
-        });
-        response.files.push(File {
-            path: one.name,
-            mode: one.mode,
-            contents: one.content,
-        });
+        response.object_version.push(ObjectVersion { id: one.name.clone(), version: one.version });
+        response.files.push(File { path: one.name, mode: one.mode, contents: one.content });
     }
     response
 }
@@ -154,10 +144,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("vault.sock");
         let other = listen(&socket).await.unwrap();
-        assert_eq!(
-            listen(&socket).await.unwrap_err().kind(),
-            ErrorKind::AddrInUse
-        );
+        assert_eq!(listen(&socket).await.unwrap_err().kind(), ErrorKind::AddrInUse);
         drop(other);
         assert!(socket.exists() && listen(&socket).await.is_ok());
     }

@@ -40,9 +40,8 @@ impl Agent {
         defaults: &Defaults,
     ) -> Result<Self, String> {
         let mut variables = variables(all, defaults)?;
-        let has_ca = variables
-            .iter()
-            .any(|(name, _)| matches!(*name, "VAULT_CACERT" | "VAULT_CAPATH"));
+        let has_ca =
+            variables.iter().any(|(name, _)| matches!(*name, "VAULT_CACERT" | "VAULT_CAPATH"));
         let ca_pem = defaults.connection.current_ca_pem().filter(|_| !has_ca);
         if ca_pem.is_some() {
             variables.push(("VAULT_CACERT", format!("{CONFIGURATION}/{CA_FILE}")));
@@ -161,9 +160,7 @@ fn generated(all: &mut Annotations, method: &Json, files: &Files) -> Result<Conf
     let interval = all.duration("template-static-secret-render-interval")?;
     let fraction = "above 0 and at most 1";
     let threshold = all.checked("template-lease-renewal-threshold", fraction, |text| {
-        let is_valid = text
-            .parse::<f64>()
-            .is_ok_and(|part| part > 0.0 && part <= 1.0);
+        let is_valid = text.parse::<f64>().is_ok_and(|part| part > 0.0 && part <= 1.0);
         is_valid.then(|| text.to_owned())
     })?;
     let mut init = json!({

@@ -19,14 +19,8 @@ const INERT: [&str; 6] = [
 ];
 /// The beginnings of Vault's annotations that Holdfast does not implement.
 const UNSUPPORTED: [(&str, &str); 2] = [
-    (
-        "agent-telemetry-",
-        "is not supported, because Holdfast's agent has no metrics",
-    ),
-    (
-        "proxy-address",
-        "is not supported, because Holdfast's agent does not use an HTTP proxy",
-    ),
+    ("agent-telemetry-", "is not supported, because Holdfast's agent has no metrics"),
+    ("proxy-address", "is not supported, because Holdfast's agent does not use an HTTP proxy"),
 ];
 const UNKNOWN: &str = "is unknown, names a secret that the pod does not ask for, or has no effect with agent-configmap";
 
@@ -45,9 +39,7 @@ impl Annotations {
         for prefix in PREFIXES {
             for (name, value) in all.into_iter().flatten() {
                 if let (Some(name), Some(value)) = (name.strip_prefix(prefix), value.as_str()) {
-                    found
-                        .entry(name.to_owned())
-                        .or_insert_with(|| value.to_owned());
+                    found.entry(name.to_owned()).or_insert_with(|| value.to_owned());
                 }
             }
         }

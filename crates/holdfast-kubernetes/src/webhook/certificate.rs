@@ -71,9 +71,7 @@ impl Pair {
     fn tls(&self, from: &str) -> Result<Arc<ServerConfig>, CertificateError> {
         let invalid = || CertificateError::Invalid(from.to_owned());
         let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes());
-        let chain = chain
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|_| invalid())?;
+        let chain = chain.collect::<Result<Vec<_>, _>>().map_err(|_| invalid())?;
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|_| invalid())?;
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let builder =
@@ -123,8 +121,7 @@ impl Keeper {
     async fn check(&mut self) -> Result<(), CertificateError> {
         let known = origin(&self.source).await?;
         if known != self.known || self.made.elapsed() > RENEWAL_INTERVAL {
-            self.current
-                .send_replace(certificate(&self.source, &known)?);
+            self.current.send_replace(certificate(&self.source, &known)?);
             self.known = known;
             self.made = Instant::now();
             tracing::info!("using a new certificate");
@@ -177,15 +174,10 @@ fn namespace(api: &ApiServer) -> Result<String, CertificateError> {
 
 fn read(certificate: &Path, key: &Path) -> Result<Pair, CertificateError> {
     let read = |path: &Path| {
-        holdfast_text::read(path).map_err(|source| CertificateError::File {
-            path: path.to_owned(),
-            source,
-        })
+        holdfast_text::read(path)
+            .map_err(|source| CertificateError::File { path: path.to_owned(), source })
     };
-    Ok(Pair {
-        certificate: read(certificate)?.to_string(),
-        key: read(key)?,
-    })
+    Ok(Pair { certificate: read(certificate)?.to_string(), key: read(key)? })
 }
 
 fn parameters(
@@ -213,10 +205,7 @@ async fn authority(api: &ApiServer, namespace: &str, name: &str) -> Result<Pair,
         // The manifests create it empty, so that the webhook needs rights for only this one.
         let found = api.get(&path).await.map_err(failed)?;
         let mut secret = found.ok_or_else(|| {
-            failed(ApiError::Refused {
-                status: 404,
-                message: "it does not exist".to_owned(),
-            })
+            failed(ApiError::Refused { status: 404, message: "it does not exist".to_owned() })
         })?;
         if let Some(pair) = stored(&secret) {
             return Ok(pair);
@@ -239,9 +228,7 @@ async fn authority(api: &ApiServer, namespace: &str, name: &str) -> Result<Pair,
             Ok(_) => tracing::info!("created the webhook CA"),
         }
     }
-    Err(CertificateError::Invalid(format!(
-        "the Secret {namespace}/{name}"
-    )))
+    Err(CertificateError::Invalid(format!("the Secret {namespace}/{name}")))
 }
 
 fn stored(secret: &Json) -> Option<Pair> {
@@ -249,10 +236,7 @@ fn stored(secret: &Json) -> Option<Pair> {
         let encoded = secret["data"][name].as_str()?;
         String::from_utf8(STANDARD.decode(encoded).ok()?).ok()
     };
-    Some(Pair {
-        certificate: text("ca.pem")?,
-        key: Zeroizing::new(text("ca.key")?),
-    })
+    Some(Pair { certificate: text("ca.pem")?, key: Zeroizing::new(text("ca.key")?) })
 }
 
 /// Makes the API server trust the authority.
@@ -265,10 +249,8 @@ async fn trust(api: &ApiServer, name: &str, ca_pem: &str) -> Result<(), ApiError
     })?;
     let bundle = json!(STANDARD.encode(ca_pem));
     let hooks = found["webhooks"].as_array().cloned().unwrap_or_default();
-    let missing = hooks
-        .iter()
-        .enumerate()
-        .filter(|(_, hook)| hook["clientConfig"]["caBundle"] != bundle);
+    let missing =
+        hooks.iter().enumerate().filter(|(_, hook)| hook["clientConfig"]["caBundle"] != bundle);
     let operations: Vec<Json> = missing
         .map(|(at, _)| {
             json!({ "op": "add", "path": format!("/webhooks/{at}/clientConfig/caBundle"), "value": bundle })

@@ -95,11 +95,7 @@ impl Volumes {
         const COPY: &str = "agent-copy-volume-mounts";
         for (annotation, volume, path) in [
             ("tls-secret", "holdfast-agent-tls", "/vault/tls"),
-            (
-                "agent-extra-secret",
-                "holdfast-agent-extra",
-                "/vault/custom",
-            ),
+            ("agent-extra-secret", "holdfast-agent-extra", "/vault/custom"),
         ] {
             if let Some(name) = all.take(annotation) {
                 self.add(volume, path, json!({ "secret": { "secretName": name } }));

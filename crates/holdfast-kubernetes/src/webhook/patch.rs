@@ -32,10 +32,8 @@ pub(super) fn operations(
 ) -> Result<Vec<Json>, String> {
     let spec = &pod["spec"];
     let only_init = all.flag("agent-pre-populate-only", false)?;
-    let wanted = Wanted {
-        init: all.flag("agent-pre-populate", true)? || only_init,
-        sidecar: !only_init,
-    };
+    let wanted =
+        Wanted { init: all.flag("agent-pre-populate", true)? || only_init, sidecar: !only_init };
     let (mut patch, mut volumes) = (Patch::default(), Volumes::default());
     let token_file = volumes.add_token(all, spec, defaults)?;
     let agent = Agent::of(all, &token_file, defaults)?;

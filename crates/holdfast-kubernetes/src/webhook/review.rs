@@ -29,10 +29,7 @@ pub(super) fn injection(pod: &Json, defaults: &Defaults) -> Result<Option<Inject
             warnings.join("; ")
         ));
     }
-    Ok(Some(Injection {
-        operations,
-        warnings,
-    }))
+    Ok(Some(Injection { operations, warnings }))
 }
 
 /// The answer to an `AdmissionReview`; `None` if the body is none.
@@ -72,6 +69,5 @@ pub(super) fn answer(body: &[u8], defaults: &Defaults) -> Option<Json> {
 fn shown(pod: &Json) -> &str {
     let metadata = &pod["metadata"];
     let name = metadata["name"].as_str();
-    name.or(metadata["generateName"].as_str())
-        .unwrap_or_default()
+    name.or(metadata["generateName"].as_str()).unwrap_or_default()
 }

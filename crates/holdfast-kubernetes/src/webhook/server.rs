@@ -130,9 +130,7 @@ async fn connection(stream: TcpStream, acceptor: TlsAcceptor, router: Router) {
     let mut builder = Builder::new(TokioExecutor::new()).http1_only();
     builder.http1().timer(TokioTimer::new()).keep_alive(false);
     let service = TowerToHyperService::new(router);
-    let _ended = builder
-        .serve_connection(TokioIo::new(stream), service)
-        .await;
+    let _ended = builder.serve_connection(TokioIo::new(stream), service).await;
 }
 
 async fn with_valid_host(request: Request, next: Next) -> Response {

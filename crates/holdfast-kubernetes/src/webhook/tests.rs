@@ -50,9 +50,7 @@ fn injected(pod: &Json) -> Injection {
 /// The patch, or what happens instead.
 fn outcome(changes: &str) -> String {
     match injection(&pod(changes), &defaults()) {
-        Ok(Some(found)) => Json::Array(found.operations)
-            .to_string()
-            .replace(['"', '\\'], ""),
+        Ok(Some(found)) => Json::Array(found.operations).to_string().replace(['"', '\\'], ""),
         Ok(None) => "no agent".to_owned(),
         Err(why) => format!("refused: {why}"),
     }
@@ -161,10 +159,7 @@ fn pod_is_refused_if_its_agent_would_not_work() {
 
 #[test]
 fn unsupported_annotations_can_be_ignored_with_a_warning() {
-    let lenient = Defaults {
-        ignores_unsupported: true,
-        ..defaults()
-    };
+    let lenient = Defaults { ignores_unsupported: true, ..defaults() };
     let found = injection(&pod("proxy-address http://proxy"), &lenient);
     let warnings = found.unwrap().unwrap().warnings;
     assert!(warnings.len() == 1 && warnings[0].contains("proxy-address"));
@@ -192,9 +187,8 @@ async fn request_in_flight_is_answered_after_the_stop() {
         .unwrap()
         .with_root_certificates(roots);
     let client = tokio_rustls::TlsConnector::from(Arc::new(client.with_no_client_auth()));
-    let address = std::net::TcpListener::bind("127.0.0.1:0")
-        .and_then(|free| free.local_addr())
-        .unwrap();
+    let address =
+        std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).unwrap();
     let stop = Arc::new(tokio::sync::Notify::new());
     let stopped = Arc::clone(&stop).notified_owned();
     let serving = tokio::spawn(serve(address, tls, defaults().into(), stopped));
@@ -202,10 +196,7 @@ async fn request_in_flight_is_answered_after_the_stop() {
         assert!(!serving.is_finished());
     }
     let stream = TcpStream::connect(address).await.unwrap();
-    let mut stream = client
-        .connect("a".try_into().unwrap(), stream)
-        .await
-        .unwrap();
+    let mut stream = client.connect("a".try_into().unwrap(), stream).await.unwrap();
     stop.notify_one();
     while TcpStream::connect(address).await.is_ok() {}
     assert!(!serving.is_finished());

@@ -120,10 +120,7 @@ pub struct AppliedIndexes<'a> {
 impl<'a> AppliedIndexes<'a> {
     #[must_use]
     pub fn new(view: &'a dyn View) -> Self {
-        Self {
-            view,
-            row: Vec::new(),
-        }
+        Self { view, row: Vec::new() }
     }
 
     /// Whether the transaction in the entry at `index` was applied there. `None` if that is not remembered.

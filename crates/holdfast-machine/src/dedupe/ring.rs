@@ -67,10 +67,7 @@ impl OutcomeIndex {
         get: impl Fn(&[u8]) -> Result<Option<Row>, StorageFault>,
         id: TxnId,
     ) -> Result<Option<Remembered>, StorageFault> {
-        Ok(self
-            .row_of(get, id)?
-            .into_iter()
-            .find(|found| found.id == id))
+        Ok(self.row_of(get, id)?.into_iter().find(|found| found.id == id))
     }
 
     /// The outcomes in the row that has this one; none if it is forgotten.

@@ -29,10 +29,7 @@ impl View for MemoryView {
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Row>, StorageFault> {
-        self.table
-            .get(key)?
-            .map(|row| Row::decode(&row))
-            .transpose()
+        self.table.get(key)?.map(|row| Row::decode(&row)).transpose()
     }
 
     fn outcomes(&self) -> Option<&OutcomeIndex> {
@@ -114,21 +111,15 @@ impl Cluster {
         let index = self.head.position.index + 1;
         let mut batch = Batch::new();
         // As in a new cluster.
-        self.machine
-            .begin_revisions(&*self.head.table, &mut batch, index)?;
+        self.machine.begin_revisions(&*self.head.table, &mut batch, index)?;
         self.head.outcomes = self.machine.outcomes().clone();
-        let outcome = self
-            .machine
-            .apply(&*self.head.table, &mut batch, index, &command)?;
+        let outcome = self.machine.apply(&*self.head.table, &mut batch, index, &command)?;
         if let Command::Transaction(transaction) = command {
             self.log.push((index, transaction));
         }
         self.machine.save(&mut batch);
         Arc::make_mut(&mut self.head.table).write(&batch);
-        self.head.position = Position {
-            index,
-            time_ms: self.machine.time_ms(),
-        };
+        self.head.position = Position { index, time_ms: self.machine.time_ms() };
         self.wake_watchers();
         Ok(outcome)
     }

@@ -95,22 +95,14 @@ impl MemoryReplica {
     /// Node 1 of an empty cluster with clock 1. It is available and does not lag.
     #[must_use]
     pub fn new() -> Self {
-        Self {
-            id: NodeId(1),
-            cluster: Arc::new(Mutex::new(Cluster::new())),
-            own: Mutex::default(),
-        }
+        Self { id: NodeId(1), cluster: Arc::new(Mutex::new(Cluster::new())), own: Mutex::default() }
     }
 
     /// A replica of the same log with its own lag, faults and counters. A new `id` adds a member.
     #[must_use]
     pub fn node(&self, id: u64) -> Arc<Self> {
         self.cluster().members.insert(NodeId(id));
-        Arc::new(Self {
-            id: NodeId(id),
-            cluster: Arc::clone(&self.cluster),
-            own: Mutex::default(),
-        })
+        Arc::new(Self { id: NodeId(id), cluster: Arc::clone(&self.cluster), own: Mutex::default() })
     }
 
     fn cluster(&self) -> MutexGuard<'_, Cluster> {
@@ -135,21 +127,14 @@ impl MemoryReplica {
     pub fn correct_offset(&self) {
         let (view, key) = (self.view().expect("a view"), SystemKey::Calendar.to_bytes());
         let mut calendar = Calendar::of(&*view).expect("a calendar");
-        calendar.correct(
-            view.position().time_ms,
-            self.wall_clock().expect("a step").latest,
-        );
+        calendar.correct(view.position().time_ms, self.wall_clock().expect("a step").latest);
         self.own().clock_gap_ms = None;
         let replaces = view.written_at(&key).expect("a readable row");
         self.commit_elsewhere(Command::Transaction(Transaction {
             txn_id: TxnId::new(view.position().index, [0; 8]),
             proposed_at_ms: 0,
             asserts: Vec::new(),
-            writes: vec![Write::Put(Put {
-                key,
-                replaces,
-                value: calendar.encode(),
-            })],
+            writes: vec![Write::Put(Put { key, replaces, value: calendar.encode() })],
         }));
     }
 
@@ -410,11 +395,7 @@ impl Replica for MemoryReplica {
         };
         let mut status = ReplicaStatus {
             node: self.id,
-            role: if available {
-                Role::Leader
-            } else {
-                Role::Follower
-            },
+            role: if available { Role::Leader } else { Role::Follower },
             leader: available.then_some(NodeId(1)),
             term: 1,
             last_index: committed,
@@ -435,10 +416,7 @@ impl Replica for MemoryReplica {
         let view = self.view().ok()?;
         let date = Calendar::of(&*view).ok()?.date(view.position().time_ms);
         let latest = Date::from_unix_ms(date.unix_ms().saturating_add_signed(gap_ms));
-        Some(WallReading {
-            latest,
-            trusted: latest,
-        })
+        Some(WallReading { latest, trusted: latest })
     }
 
     fn staleness_ms(&self) -> Option<u64> {

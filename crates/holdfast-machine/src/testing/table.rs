@@ -30,16 +30,12 @@ impl MemoryTable {
 
     /// All stored rows in key order.
     pub fn rows(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        self.rows
-            .iter()
-            .map(|(key, row)| (key.as_slice(), row.as_slice()))
+        self.rows.iter().map(|(key, row)| (key.as_slice(), row.as_slice()))
     }
 
     /// All stored rows, as input for [`crate::recompute`].
     pub fn scan_all(&self) -> impl Iterator<Item = Result<(Key, Vec<u8>), StorageFault>> {
-        self.rows
-            .iter()
-            .map(|(key, row)| Ok((key.clone(), row.clone())))
+        self.rows.iter().map(|(key, row)| Ok((key.clone(), row.clone())))
     }
 
     /// Stored rows starting at `from`, in key order.

@@ -39,10 +39,7 @@ fn transaction() -> Command {
                 replaces: 0,
                 value: b"a node".to_vec(),
             }),
-            Write::Delete(Delete {
-                key: SystemKey::Node(2).to_bytes(),
-                replaces: 7,
-            }),
+            Write::Delete(Delete { key: SystemKey::Node(2).to_bytes(), replaces: 7 }),
         ],
     })
 }
@@ -51,18 +48,8 @@ fn transaction() -> Command {
 fn golden_commands() {
     for (name, command) in [
         ("transaction.hex", transaction()),
-        (
-            "tick.hex",
-            Command::Tick {
-                proposed_at_ms: 1_700_000_000_000,
-            },
-        ),
-        (
-            "checkpoint.hex",
-            Command::Checkpoint {
-                proposed_at_ms: 1_700_000_000_000,
-            },
-        ),
+        ("tick.hex", Command::Tick { proposed_at_ms: 1_700_000_000_000 }),
+        ("checkpoint.hex", Command::Checkpoint { proposed_at_ms: 1_700_000_000_000 }),
     ] {
         if let Command::Transaction(txn) = &command {
             golden("transaction-hash.hex", &txn.hash().0);
@@ -75,10 +62,7 @@ fn golden_commands() {
 
 #[test]
 fn golden_rows_and_keys() {
-    let row = Row {
-        written_at: 0x0102,
-        value: b"value".to_vec(),
-    };
+    let row = Row { written_at: 0x0102, value: b"value".to_vec() };
     golden("row.hex", &row.encode());
     assert_eq!(Row::decode(&row.encode()), Ok(row));
     assert!(Row::decode(&[0; 7]).is_err());
@@ -109,11 +93,7 @@ fn golden_state() {
             txn_id: TxnId::new(9, [id; 8]),
             proposed_at_ms: 1_700_000_000_000,
             asserts: Vec::new(),
-            writes: vec![Write::Put(Put {
-                key,
-                replaces: 0,
-                value: b"v".to_vec(),
-            })],
+            writes: vec![Write::Put(Put { key, replaces: 0, value: b"v".to_vec() })],
         })
     };
     let node = SystemKey::Node(1).to_bytes();
@@ -121,9 +101,7 @@ fn golden_state() {
         put(1, node.clone()),
         put(2, node.clone()),
         put(3, vec![9]),
-        Command::Checkpoint {
-            proposed_at_ms: 1_700_000_000_001,
-        },
+        Command::Checkpoint { proposed_at_ms: 1_700_000_000_001 },
     ];
     let outcomes: Vec<Outcome> = (10..)
         .zip(&log)

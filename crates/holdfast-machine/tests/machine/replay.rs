@@ -19,20 +19,14 @@ struct Node {
 impl Node {
     fn new() -> Self {
         let table = MemoryTable::default();
-        Self {
-            machine: Machine::load(&table).unwrap(),
-            table,
-            index: 0,
-        }
+        Self { machine: Machine::load(&table).unwrap(), table, index: 0 }
     }
 
     fn apply(&mut self, txn: &Transaction) -> Outcome {
         self.index += 1;
         let mut batch = Batch::new();
         let command = Command::Transaction(txn.clone());
-        let outcome = self
-            .machine
-            .apply(&self.table, &mut batch, self.index, &command);
+        let outcome = self.machine.apply(&self.table, &mut batch, self.index, &command);
         self.table.write(&batch);
         outcome.unwrap()
     }
@@ -63,10 +57,7 @@ impl Node {
     }
 
     fn delete(&mut self, replaces: u64) {
-        let delete = Delete {
-            key: key(),
-            replaces,
-        };
+        let delete = Delete { key: key(), replaces };
         let txn = Transaction {
             txn_id: TxnId::new(self.index, [2; 8]),
             ..self.txn(vec![Write::Delete(delete)])
@@ -84,11 +75,7 @@ fn key() -> Key {
 }
 
 fn put(replaces: u64, value: Vec<u8>) -> Write {
-    Write::Put(Put {
-        key: key(),
-        replaces,
-        value,
-    })
+    Write::Put(Put { key: key(), replaces, value })
 }
 
 /// The record in a transaction, moved into another one.
@@ -157,10 +144,7 @@ fn withheld_transaction_cannot_be_changed_to_fit() {
 fn transaction_from_a_later_view_is_refused() {
     let mut node = Node::new();
     for view_index in [1, 2, u64::MAX] {
-        let txn = Transaction {
-            txn_id: TxnId::new(view_index, [3; 8]),
-            ..node.txn(Vec::new())
-        };
+        let txn = Transaction { txn_id: TxnId::new(view_index, [3; 8]), ..node.txn(Vec::new()) };
         assert_eq!(node.apply(&txn), Outcome::OutsideWindow, "{view_index}");
     }
 }
@@ -170,11 +154,7 @@ fn transaction_from_a_later_view_is_refused() {
 fn restore_cannot_hide_its_seal() {
     let mut node = Node::new();
     let system = |key: SystemKey, replaces, value: &[u8]| {
-        Write::Put(Put {
-            key: key.to_bytes(),
-            replaces,
-            value: value.to_vec(),
-        })
+        Write::Put(Put { key: key.to_bytes(), replaces, value: value.to_vec() })
     };
     let refused = Outcome::Malformed(Malformed::Rows);
     let restore = system(SystemKey::Restore, 0, b"");
@@ -187,10 +167,7 @@ fn restore_cannot_hide_its_seal() {
 
     let hidden = node.txn(vec![system(SystemKey::SealEpoch, 2, &[0; 16])]);
     assert_eq!(node.apply(&hidden), refused);
-    let delete = Delete {
-        key: SystemKey::SealEpoch.to_bytes(),
-        replaces: 2,
-    };
+    let delete = Delete { key: SystemKey::SealEpoch.to_bytes(), replaces: 2 };
     let deleted = node.txn(vec![Write::Delete(delete)]);
     assert_eq!(node.apply(&deleted), refused);
     let value = [[0; 8], 2_u64.to_be_bytes()].concat();
@@ -204,11 +181,7 @@ fn blind_writes_need_their_formats_and_are_applied_once() {
     let any = holdfast_machine::ANY_INDEX;
     let set_format = |node: &mut Node, replaces, format: u32| {
         let (key, value) = (SystemKey::Format.to_bytes(), format.to_be_bytes().to_vec());
-        node.apply(&node.txn(vec![Write::Put(Put {
-            key,
-            replaces,
-            value,
-        })]))
+        node.apply(&node.txn(vec![Write::Put(Put { key, replaces, value })]))
     };
     set_format(&mut node, 0, 8);
     assert_eq!(node.apply(&node.put(any)), Outcome::Conflict { key: key() });
@@ -223,14 +196,8 @@ fn blind_writes_need_their_formats_and_are_applied_once() {
     assert!(matches!(system, Outcome::Conflict { .. }));
 
     assert_eq!(set_format(&mut node, 3, 11), Outcome::Applied { index: 9 });
-    let delete = Write::Delete(Delete {
-        key: key(),
-        replaces: any,
-    });
-    assert_eq!(
-        node.apply(&node.txn(vec![delete])),
-        Outcome::Conflict { key: key() }
-    );
+    let delete = Write::Delete(Delete { key: key(), replaces: any });
+    assert_eq!(node.apply(&node.txn(vec![delete])), Outcome::Conflict { key: key() });
     set_format(&mut node, 9, 12);
     let without_record = node.machine.digest().clone();
     node.apply(&node.put(0));

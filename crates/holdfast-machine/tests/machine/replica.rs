@@ -47,37 +47,17 @@ fn lagging_view_is_updated_by_read_index() {
     let replica = MemoryReplica::new();
     replica.set_time_ms(500);
     replica.set_lagging(true);
-    assert_eq!(
-        replica.commit_elsewhere(put(1)),
-        Outcome::Applied { index: 1 }
-    );
+    assert_eq!(replica.commit_elsewhere(put(1)), Outcome::Applied { index: 1 });
     let stale = replica.view().unwrap();
     assert_eq!(stale.position().index, 0);
     assert_eq!(now(replica.read_index(SOON)), Ok(1));
     let fresh = replica.view().unwrap();
     assert_eq!((fresh.position().index, fresh.position().time_ms), (1, 500));
-    assert_eq!(
-        fresh
-            .scan(&SystemKey::nodes_prefix(), &[], 9)
-            .unwrap()
-            .len(),
-        1
-    );
-    assert_eq!(
-        stale.get(&SystemKey::Node(1).to_bytes()).unwrap(),
-        None,
-        "a view does not change"
-    );
+    assert_eq!(fresh.scan(&SystemKey::nodes_prefix(), &[], 9).unwrap().len(), 1);
+    assert_eq!(stale.get(&SystemKey::Node(1).to_bytes()).unwrap(), None, "a view does not change");
     assert_eq!(now(replica.wait_applied(2, SOON)), Err(Unavailable::Behind));
-    assert_eq!(
-        now(replica.propose(put(2), SOON)),
-        Ok(Outcome::Applied { index: 2 })
-    );
-    assert_eq!(
-        replica.view().unwrap().position().index,
-        2,
-        "its own proposals update the view"
-    );
+    assert_eq!(now(replica.propose(put(2), SOON)), Ok(Outcome::Applied { index: 2 }));
+    assert_eq!(replica.view().unwrap().position().index, 2, "its own proposals update the view");
     assert_eq!((replica.proposals(), replica.read_rounds()), (1, 1));
 }
 
@@ -87,28 +67,15 @@ fn injected_faults_are_returned_once() {
     replica.set_available(false);
     assert_eq!(now(replica.read_index(SOON)), Err(Unavailable::NoLeader));
     let refused = now(replica.propose(put(1), SOON));
-    assert_eq!(
-        refused,
-        Err(ProposeError::NotProposed(Unavailable::NoLeader))
-    );
+    assert_eq!(refused, Err(ProposeError::NotProposed(Unavailable::NoLeader)));
     assert_eq!(replica.status().leader, None);
     replica.set_available(true);
     replica.refuse_next_proposal();
-    assert!(matches!(
-        now(replica.propose(put(1), SOON)),
-        Err(ProposeError::NotProposed(_))
-    ));
+    assert!(matches!(now(replica.propose(put(1), SOON)), Err(ProposeError::NotProposed(_))));
     replica.lose_next_answer();
-    assert!(matches!(
-        now(replica.propose(put(1), SOON)),
-        Err(ProposeError::Unknown(_))
-    ));
+    assert!(matches!(now(replica.propose(put(1), SOON)), Err(ProposeError::Unknown(_))));
     let again = now(replica.propose(put(1), SOON));
-    assert_eq!(
-        again,
-        Ok(Outcome::Applied { index: 1 }),
-        "the first proposal was applied"
-    );
+    assert_eq!(again, Ok(Outcome::Applied { index: 1 }), "the first proposal was applied");
 }
 
 #[test]

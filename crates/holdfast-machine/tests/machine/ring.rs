@@ -1,8 +1,5 @@
 //! What format 5 changes: the ring of outcomes, the migration to it, and the revision.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail the test that calls them")]
 
 use holdfast_machine::testing::MemoryTable;
 use holdfast_machine::{
@@ -79,20 +76,12 @@ fn writing(index: u64, key: Key, value: Vec<u8>) -> Transaction {
         txn_id: TxnId::new(index, [1; 8]),
         proposed_at_ms: 0,
         asserts: Vec::new(),
-        writes: vec![Write::Put(Put {
-            key,
-            replaces,
-            value,
-        })],
+        writes: vec![Write::Put(Put { key, replaces, value })],
     }
 }
 
 fn raising(index: u64) -> Transaction {
-    writing(
-        index,
-        SystemKey::Format.to_bytes(),
-        5_u32.to_be_bytes().into(),
-    )
+    writing(index, SystemKey::Format.to_bytes(), 5_u32.to_be_bytes().into())
 }
 
 /// A new cluster of format 5.
@@ -162,10 +151,7 @@ fn outcome_is_kept_as_long_as_its_transaction_could_be_applied() {
     }
     assert_eq!(node.apply(&numbered(1)), Outcome::OutsideWindow, "evicted");
     let rows = node.table.rows();
-    assert_eq!(
-        rows.filter(|row| row.0[0] == Space::Outcomes as u8).count(),
-        1025
-    );
+    assert_eq!(rows.filter(|row| row.0[0] == Space::Outcomes as u8).count(), 1025);
 }
 
 #[test]
@@ -174,11 +160,7 @@ fn view_does_not_show_later_outcomes() {
     let before = node.view();
     node.fill(1);
     assert_eq!(outcome_of(&before, numbered(1).txn_id), Ok(None));
-    assert!(
-        outcome_of(&node.view(), numbered(1).txn_id)
-            .unwrap()
-            .is_some()
-    );
+    assert!(outcome_of(&node.view(), numbered(1).txn_id).unwrap().is_some());
 }
 
 #[test]
@@ -186,23 +168,18 @@ fn rows_do_not_depend_on_batches_or_restarts() {
     let log = (0..70).map(numbered).chain([raising(70)]);
     let log: Vec<_> = log.chain((60..300).map(numbered)).collect();
     let tables = [1, 7, 64, log.len()].map(|size| {
-        log.chunks(size)
-            .fold(MemoryTable::default(), |table, part| {
-                let mut node = Node::load(table);
-                node.apply_all(part);
-                node.table
-            })
+        log.chunks(size).fold(MemoryTable::default(), |table, part| {
+            let mut node = Node::load(table);
+            node.apply_all(part);
+            node.table
+        })
     });
     assert!(tables.iter().all(|table| *table == tables[0]));
 }
 
 #[test]
 fn batch_changes_few_rows_for_its_outcomes() {
-    assert_eq!(
-        raised().fill(64),
-        3,
-        "two rows of the ring, and the scalars"
-    );
+    assert_eq!(raised().fill(64), 3, "two rows of the ring, and the scalars");
 }
 
 #[test]
@@ -221,10 +198,7 @@ fn long_key_of_a_conflict_is_cut_the_same_each_time() {
     txn.asserts = vec![(vec![Space::Record as u8; 9000], 1)];
     let key = vec![Space::Record as u8; 32];
     let expected = Outcome::Conflict { key };
-    assert_eq!(
-        node.apply_all(&[txn.clone(), txn]).0,
-        [expected.clone(), expected]
-    );
+    assert_eq!(node.apply_all(&[txn.clone(), txn]).0, [expected.clone(), expected]);
 }
 
 #[test]
@@ -232,12 +206,7 @@ fn revision_changes_with_mounts_policies_and_namespaces_only() {
     let mut node = raised();
     for class in (1..).map_while(Class::from_number) {
         let revision = node.view().written_at(REVISION).unwrap();
-        let key = [
-            &[Space::Record as u8; 17][..],
-            &(class as u16).to_be_bytes(),
-            b"name",
-        ]
-        .concat();
+        let key = [&[Space::Record as u8; 17][..], &(class as u16).to_be_bytes(), b"name"].concat();
         let header = RecordHeader {
             suite: Suite::XChaCha20Poly1305,
             term: 1,
@@ -260,14 +229,8 @@ fn revision_changes_with_mounts_policies_and_namespaces_only() {
 #[test]
 fn revision_cannot_be_written_nor_asserted_before_format_5() {
     let refused = Outcome::Malformed(Malformed::Key);
-    assert_eq!(
-        raised().apply(&writing(1, REVISION.to_vec(), Vec::new())),
-        refused
-    );
+    assert_eq!(raised().apply(&writing(1, REVISION.to_vec(), Vec::new())), refused);
     let mut asserting = numbered(0);
     asserting.asserts = vec![(REVISION.to_vec(), 0)];
-    assert_eq!(
-        Node::load(MemoryTable::default()).apply(&asserting),
-        refused
-    );
+    assert_eq!(Node::load(MemoryTable::default()).apply(&asserting), refused);
 }

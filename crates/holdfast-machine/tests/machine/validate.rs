@@ -23,11 +23,7 @@ mod helpers {
     }
 
     pub(crate) fn put(key: &[u8], value: &[u8]) -> Write {
-        Write::Put(Put {
-            key: key.to_vec(),
-            replaces: 0,
-            value: value.to_vec(),
-        })
+        Write::Put(Put { key: key.to_vec(), replaces: 0, value: value.to_vec() })
     }
 
     pub(crate) fn system(name: &[u8]) -> Vec<u8> {
@@ -52,19 +48,9 @@ fn invalid_transactions_are_refused() {
         assert_eq!(answer(txn(writes)), Outcome::Malformed(rule), "{rule}");
     };
     let record = [Space::Record as u8, 1];
-    assert_eq!(
-        answer(txn(vec![put(&system(b"a"), b"")])),
-        Outcome::Applied { index: 1 }
-    );
+    assert_eq!(answer(txn(vec![put(&system(b"a"), b"")])), Outcome::Applied { index: 1 });
     assert_eq!(answer(txn(Vec::new())), Outcome::Applied { index: 1 });
-    for space in [
-        0,
-        Space::Dedupe as u8,
-        Space::DedupeRing as u8,
-        Space::Machine as u8,
-        6,
-        255,
-    ] {
+    for space in [0, Space::Dedupe as u8, Space::DedupeRing as u8, Space::Machine as u8, 6, 255] {
         malformed(vec![put(&[space, 1], b"x")], Malformed::Key);
     }
     malformed(vec![put(b"", b"x")], Malformed::Key);
@@ -72,10 +58,7 @@ fn invalid_transactions_are_refused() {
     malformed(vec![put(&vec![2; KEY_BYTES_MAX + 1], b"x")], Malformed::Key);
     let twice = put(&system(b"a"), b"x");
     malformed(vec![twice.clone(), twice.clone()], Malformed::Rows);
-    let gone = Delete {
-        key: system(b"a"),
-        replaces: 0,
-    };
+    let gone = Delete { key: system(b"a"), replaces: 0 };
     malformed(vec![Write::Delete(gone)], Malformed::Rows);
     malformed(vec![put(&record, b"no header")], Malformed::Record);
     let large = vec![0; VALUE_BYTES_MAX + 1];
@@ -85,18 +68,10 @@ fn invalid_transactions_are_refused() {
 
     let mut asserting = txn(vec![twice]);
     asserting.asserts = vec![(system(b"a"), 0)];
-    assert_eq!(
-        answer(asserting.clone()),
-        Outcome::Malformed(Malformed::Rows),
-        "duplicate row"
-    );
+    assert_eq!(answer(asserting.clone()), Outcome::Malformed(Malformed::Rows), "duplicate row");
     let names = 0..=u32::try_from(TXN_ASSERTS_MAX).unwrap();
     asserting.asserts = names.map(|n| (system(&n.to_be_bytes()), 0)).collect();
-    assert_eq!(
-        answer(asserting),
-        Outcome::Malformed(Malformed::Rows),
-        "too many asserts"
-    );
+    assert_eq!(answer(asserting), Outcome::Malformed(Malformed::Rows), "too many asserts");
 }
 
 #[test]
@@ -109,10 +84,7 @@ fn out_of_order_entries_are_refused() {
         let result = machine.apply(&table, &mut batch, wrong, &tick);
         assert_eq!(result.is_ok(), wrong == 5, "{wrong}");
     }
-    assert!(
-        machine.apply(&table, &mut batch, 5, &tick).is_err(),
-        "the same entry again"
-    );
+    assert!(machine.apply(&table, &mut batch, 5, &tick).is_err(), "the same entry again");
 }
 
 #[test]
@@ -121,32 +93,23 @@ fn deduplication_table_is_bounded() {
     let mut machine = Machine::load(&table).unwrap();
     let empty = |number: u64| {
         let txn_id = TxnId::new(number, [0; 8]);
-        Command::Transaction(Transaction {
-            txn_id,
-            ..txn(Vec::new())
-        })
+        Command::Transaction(Transaction { txn_id, ..txn(Vec::new()) })
     };
     let mut batch = Batch::new();
     for number in 0..DEDUPE_ENTRIES {
-        machine
-            .apply(&table, &mut batch, number + 1, &empty(number))
-            .unwrap();
+        machine.apply(&table, &mut batch, number + 1, &empty(number)).unwrap();
     }
     table.write(&batch);
     let remembered = |table: &MemoryTable| {
         let rows = table.rows();
-        rows.filter(|(key, _)| key[0] == Space::Dedupe as u8)
-            .count() as u64
+        rows.filter(|(key, _)| key[0] == Space::Dedupe as u8).count() as u64
     };
     assert_eq!(remembered(&table), DEDUPE_ENTRIES);
     let mut at = DEDUPE_ENTRIES;
     let mut batch = Batch::new();
     let mut answer = |number: u64, batch: &mut Batch| {
         at += 1;
-        (
-            at,
-            machine.apply(&table, batch, at, &empty(number)).unwrap(),
-        )
+        (at, machine.apply(&table, batch, at, &empty(number)).unwrap())
     };
     let (_, outcome) = answer(0, &mut batch);
     assert_eq!(outcome, Outcome::Applied { index: 1 }, "still remembered");
@@ -154,11 +117,7 @@ fn deduplication_table_is_bounded() {
     let (_, outcome) = answer(0, &mut batch);
     assert_eq!(outcome, Outcome::OutsideWindow, "evicted");
     let (_, outcome) = answer(2, &mut batch);
-    assert_eq!(
-        outcome,
-        Outcome::Applied { index: 3 },
-        "the third transaction is still remembered"
-    );
+    assert_eq!(outcome, Outcome::Applied { index: 3 }, "the third transaction is still remembered");
     machine.save(&mut batch);
     table.write(&batch);
     assert_eq!(remembered(&table), DEDUPE_ENTRIES);
@@ -186,11 +145,7 @@ fn corrupt_row_causes_storage_fault() {
     assert!(table.get(&system(b"a")).unwrap().is_some());
     let mut machine = Machine::load(&table).unwrap();
     let command = Command::Transaction(txn(vec![put(&system(b"a"), b"x")]));
-    assert!(
-        machine
-            .apply(&table, &mut Batch::new(), 1, &command)
-            .is_err()
-    );
+    assert!(machine.apply(&table, &mut Batch::new(), 1, &command).is_err());
     table.tamper(
         &[&[Space::Machine as u8], &b"scalars"[..]].concat(),
         vec![0, 0, 0, 0, 0, 0, 0, 1, 9],

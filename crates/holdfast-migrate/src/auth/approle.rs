@@ -12,12 +12,7 @@ use serde_json::{Value as Json, json};
 use sha2::Sha256;
 use std::collections::BTreeMap;
 
-const FIELDS: &[&str] = &[
-    "role_id",
-    "bind_secret_id",
-    "secret_id_num_uses",
-    "secret_id_ttl/ns",
-];
+const FIELDS: &[&str] = &["role_id", "bind_secret_id", "secret_id_num_uses", "secret_id_ttl/ns"];
 
 pub(super) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     let spellings = spellings(mount, out)?;
@@ -45,13 +40,7 @@ pub(super) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
         })?;
     }
     // The remaining secret IDs belong to deleted roles, or to those that the report names.
-    for prefix in [
-        "secret_id/",
-        "secret_id_local/",
-        "accessor/",
-        "accessor_local/",
-        "salt",
-    ] {
+    for prefix in ["secret_id/", "secret_id_local/", "accessor/", "accessor_local/", "salt"] {
         mount.view.ignore(prefix);
     }
     Ok(())
@@ -97,10 +86,7 @@ fn role(mut record: Record, is_local: bool) -> Result<Json, Error> {
 
 fn secret_id(mut record: Record) -> Result<Json, Error> {
     // 0 is unlimited. The second name is from before Vault 0.6.2.
-    let counts: [u64; 2] = [
-        record.get("secret_id_num_uses")?,
-        record.get("SecretIDNumUses")?,
-    ];
+    let counts: [u64; 2] = [record.get("secret_id_num_uses")?, record.get("SecretIDNumUses")?];
     let uses = counts.into_iter().filter(|uses| *uses > 0).min();
     let metadata: BTreeMap<String, String> = record.get("metadata")?;
     let cidrs: Vec<String> = record.get("cidr_list")?;

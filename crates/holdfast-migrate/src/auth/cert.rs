@@ -11,12 +11,8 @@ use serde_json::{Map, Value as Json, json};
 /// Maximum number of serial numbers per imported CRL, so that it fits into one item. A longer one is split.
 const SERIALS_MAX: usize = 16_000;
 
-const CONFIG: &[&str] = &[
-    "disable_binding",
-    "enable_identity_alias_metadata",
-    "ocsp_cache_size",
-    "role_cache_size",
-];
+const CONFIG: &[&str] =
+    &["disable_binding", "enable_identity_alias_metadata", "ocsp_cache_size", "role_cache_size"];
 
 const ROLE: &[&str] = &[
     "Certificate:certificate",
@@ -47,10 +43,7 @@ pub(super) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
         let why = "failed logins do not return details of the certificate";
         leave_out(&mut record, out, &["enable_metadata_on_failures"], why);
         let defaults = json!({ "enable_identity_alias_metadata": false });
-        import_config(
-            out,
-            json!({ "fields": finished(record, defaults, CONFIG)? }),
-        )
+        import_config(out, json!({ "fields": finished(record, defaults, CONFIG)? }))
     })?;
     for name in mount.view.names("crls/") {
         let key = format!("crls/{name}");
@@ -58,17 +51,11 @@ pub(super) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
             crl(&key, mount.view.record(&key)?.unwrap_or_default(), out)
         })?;
     }
-    each(
-        mount,
-        out,
-        ROLES,
-        ("cert/", "certs/"),
-        |_, mut record, _| {
-            record.ignore(&["Name"]);
-            let fields = token_fields(&mut record)?;
-            needs.role(&finished(record, fields, ROLE)?)
-        },
-    )
+    each(mount, out, ROLES, ("cert/", "certs/"), |_, mut record, _| {
+        record.ignore(&["Name"]);
+        let fields = token_fields(&mut record)?;
+        needs.role(&finished(record, fields, ROLE)?)
+    })
 }
 
 /// Vault keeps only the serial numbers of a CRL. Returns the keys of the parts.
@@ -87,12 +74,7 @@ fn crl(key: &str, mut record: Record, out: &mut Out<'_>) -> Result<Vec<String>, 
     let mut keys = vec![key.to_owned()];
     for part in parts {
         let key_of_part = format!("{key}.part{}", keys.len() + 1);
-        out.import(
-            "auth CRLs",
-            RECORD,
-            &key_of_part,
-            json!({ "serials": part }),
-        )?;
+        out.import("auth CRLs", RECORD, &key_of_part, json!({ "serials": part }))?;
         let why = format!("it continues {key}; delete it when you replace that CRL");
         out.note(&key_of_part, &why);
         keys.push(key_of_part);

@@ -87,9 +87,7 @@ pub(super) fn aws(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
         let names = ["sts_role", "external_id"];
         Ok(json!({ "fields": finished(record, json!({}), &names)? }))
     })?;
-    each(mount, out, ROLES, ("role/", "role/"), |_, record, _| {
-        aws_role(record, &needs)
-    })
+    each(mount, out, ROLES, ("role/", "role/"), |_, record, _| aws_role(record, &needs))
 }
 
 /// Holdfast stores `config/client` and `config/identity` in one record.
@@ -145,20 +143,13 @@ fn aws_role(mut record: Record, needs: &Needs) -> Result<Json, Error> {
 
 pub(super) fn gcp(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     let needs = config(mount, out, gcp_config)?;
-    each(mount, out, ROLES, ("role/", "role/"), |_, record, _| {
-        gcp_role(record, &needs)
-    })
+    each(mount, out, ROLES, ("role/", "role/"), |_, record, _| gcp_role(record, &needs))
 }
 
 fn gcp_config(mut record: Record, out: &mut Out<'_>) -> Result<Json, Error> {
     let mut fields = metadata(&mut record, ["iam", "gce"])?;
     rotation(&mut record, &mut fields, out)?;
-    leave_out(
-        &mut record,
-        out,
-        &["identity_token_audience"],
-        NO_FEDERATION,
-    );
+    leave_out(&mut record, out, &["identity_token_audience"], NO_FEDERATION);
     let stored: Map<String, Json> = record.get("credentials")?;
     if !stored.values().all(is_zero) {
         // Vault keeps only some members of the key file.
@@ -204,10 +195,7 @@ fn gcp_role(mut record: Record, needs: &Needs) -> Result<Json, Error> {
 pub(super) fn azure(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     config(mount, out, |mut record, out| {
         // Shortly after `rotate-root`, Vault has both secrets and is about to delete the old one.
-        let (old, new) = (
-            record.text("client_secret")?,
-            record.text("new_client_secret")?,
-        );
+        let (old, new) = (record.text("client_secret")?, record.text("new_client_secret")?);
         let secret = if new.is_empty() { old } else { new };
         let mut fields = json!({ "client_secret": secret });
         record.ignore(&[
@@ -218,12 +206,7 @@ pub(super) fn azure(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
             "root_password_expiration_date",
         ]);
         rotation(&mut record, &mut fields, out)?;
-        leave_out(
-            &mut record,
-            out,
-            &["identity_token_audience"],
-            NO_FEDERATION,
-        );
+        leave_out(&mut record, out, &["identity_token_audience"], NO_FEDERATION);
         finished(record, fields, AZURE_CONFIG)
     })?;
     each(mount, out, ROLES, ("role/", "role/"), |_, mut record, _| {

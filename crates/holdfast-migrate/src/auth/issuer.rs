@@ -45,11 +45,7 @@ pub(crate) fn issuer(mount: &Mount<'_>, auth: &Json) -> Result<Json, Error> {
         "aws" => {
             let role = internal("role_name");
             let client = internal("client_arn");
-            let arn = if client.contains(":user/") {
-                client
-            } else {
-                internal("canonical_arn")
-            };
+            let arn = if client.contains(":user/") { client } else { internal("canonical_arn") };
             (role, aws_principal(mount, role, arn)?)
         }
         "gcp" => (meta("role"), gcp_proof(&auth["metadata"]).to_string()),
@@ -92,9 +88,7 @@ fn aws_principal(mount: &Mount<'_>, role: &str, arn: &str) -> Result<String, Err
     let mut record = role_record(mount, role)?.unwrap_or_default();
     let bound: Vec<String> = record.get("bound_iam_principal_arn_list")?;
     let (start, end) = (format!("{account}:user/"), format!("/{user}"));
-    let found = bound
-        .into_iter()
-        .find(|one| one.starts_with(&start) && one.ends_with(&end));
+    let found = bound.into_iter().find(|one| one.starts_with(&start) && one.ends_with(&end));
     Ok(found.unwrap_or_else(|| arn.to_owned()))
 }
 

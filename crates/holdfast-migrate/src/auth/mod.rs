@@ -122,12 +122,7 @@ fn leave_out(record: &mut Record, out: &mut Out<'_>, names: &[&str], why: &str) 
 
 /// Takes the schedule on which Vault Enterprise rotates a method's own credentials.
 fn rotation(record: &mut Record, fields: &mut Json, out: &mut Out<'_>) -> Result<(), Error> {
-    let names = [
-        "rotation_period",
-        "rotation_schedule",
-        "rotation_window",
-        "rotation_policy",
-    ];
+    let names = ["rotation_period", "rotation_schedule", "rotation_window", "rotation_policy"];
     let why = "Holdfast does not rotate the credentials of auth methods on a schedule; call rotate-root regularly";
     leave_out(record, out, &names, why);
     record.copy(fields, &["disable_automated_rotation"])

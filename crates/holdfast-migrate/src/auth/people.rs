@@ -53,19 +53,13 @@ const LDAP: &[&str] = &[
 ];
 
 pub(super) fn userpass(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
-    each(
-        mount,
-        out,
-        USERS,
-        ("user/", "users/"),
-        |key, mut record, _| {
-            let mut fields = token_fields(&mut record)?;
-            let user = format!("{}/{key}", mount.accessor);
-            fields["password_hash"] = password_hash(&mut record, &user)?.into();
-            record.finish()?;
-            Ok(json!({ "fields": fields }))
-        },
-    )
+    each(mount, out, USERS, ("user/", "users/"), |key, mut record, _| {
+        let mut fields = token_fields(&mut record)?;
+        let user = format!("{}/{key}", mount.accessor);
+        fields["password_hash"] = password_hash(&mut record, &user)?.into();
+        record.finish()?;
+        Ok(json!({ "fields": fields }))
+    })
 }
 
 /// `user` is unique. It gives a plaintext password its salt, so that every run produces the same hash.
@@ -115,11 +109,7 @@ pub(super) fn ldap(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
 pub(super) fn github(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     config(mount, out, |mut record, _| {
         let fields = token_fields(&mut record)?;
-        finished(
-            record,
-            fields,
-            &["organization", "organization_id", "base_url"],
-        )
+        finished(record, fields, &["organization", "organization_id", "base_url"])
     })?;
     let map = |key: &str, mut record: Record, out: &mut Out<'_>| -> Result<Json, Error> {
         record.ignore(&["key"]);
@@ -139,10 +129,7 @@ mod tests {
     #[test]
     fn plaintext_password_gets_one_hash_per_user() {
         let hash = |user: &str, password: &str| {
-            password_hash(
-                &mut Record::of(json!({ "Password": password })).unwrap(),
-                user,
-            )
+            password_hash(&mut Record::of(json!({ "Password": password })).unwrap(), user)
         };
         let first = hash("ann", "correct").unwrap();
         assert!(bcrypt::verify("correct", &first).unwrap());

@@ -65,29 +65,15 @@ const KUBERNETES_ROLE: &[&str] = &[
 pub(super) fn jwt(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     config(mount, out, |mut record, out| {
         let why = "Holdfast rejects certificates with unknown critical extensions";
-        leave_out(
-            &mut record,
-            out,
-            &["unsupported_critical_cert_extensions"],
-            why,
-        );
+        leave_out(&mut record, out, &["unsupported_critical_cert_extensions"], why);
         finished(record, json!({ "namespace_in_state": false }), JWT_CONFIG)
     })?;
     each(mount, out, ROLES, ("role/", "role/"), |_, mut record, _| {
         let mut fields = token_fields(&mut record)?;
         // Roles without a type are older than OIDC logins.
         let kind = record.text("role_type")?;
-        fields["role_type"] = if kind.is_empty() {
-            "jwt"
-        } else {
-            kind.as_str()
-        }
-        .into();
-        for name in [
-            "clock_skew_leeway",
-            "expiration_leeway",
-            "not_before_leeway",
-        ] {
+        fields["role_type"] = if kind.is_empty() { "jwt" } else { kind.as_str() }.into();
+        for name in ["clock_skew_leeway", "expiration_leeway", "not_before_leeway"] {
             // A negative leeway means none, and 0 the default.
             let nanoseconds: i64 = record.get(name)?;
             let seconds = (nanoseconds / 1_000_000_000).abs().max(1);

@@ -75,12 +75,7 @@ impl Block {
     pub(super) fn list(&mut self, key: &str) -> Option<Vec<String>> {
         self.take(key, |node| match node {
             Node::List(items) => items.iter().map(scalar).collect(),
-            other => Some(
-                scalar(other)?
-                    .split(',')
-                    .map(|item| item.trim().to_owned())
-                    .collect(),
-            ),
+            other => Some(scalar(other)?.split(',').map(|item| item.trim().to_owned()).collect()),
         })
     }
 
@@ -98,9 +93,7 @@ impl Block {
     /// The blocks with this name, and their labels.
     pub(super) fn labeled(&mut self, key: &str) -> Vec<(String, Self)> {
         let labels = self.nested(key).0.into_iter();
-        labels
-            .map(|label| (label.key, Self(members(label.value))))
-            .collect()
+        labels.map(|label| (label.key, Self(members(label.value)))).collect()
     }
 
     /// The names of the remaining keys.

@@ -29,19 +29,10 @@ const NEEDLESS: [(&str, &str); 9] = [
     ("license_path", "there is no license file"),
     ("storage.path", "see node.data_dir"),
     ("storage.node_id", "node.id is a number"),
-    (
-        "storage.retry_join",
-        "nodes join with --join, or are listed in cluster.members",
-    ),
+    ("storage.retry_join", "nodes join with --join, or are listed in cluster.members"),
     ("storage.performance_multiplier", "see cluster.timing"),
-    (
-        "telemetry.prometheus_retention_time",
-        "sys/metrics always serves Prometheus",
-    ),
-    (
-        "telemetry.disable_hostname",
-        "the names of metrics contain no host",
-    ),
+    ("telemetry.prometheus_retention_time", "sys/metrics always serves Prometheus"),
+    ("telemetry.disable_hostname", "the names of metrics contain no host"),
 ];
 /// What to do about keys that have no equivalent. A name that ends with a dot stands for all keys of a block.
 const ADVICE: [(&str, &str); 11] = [
@@ -53,15 +44,9 @@ const ADVICE: [(&str, &str); 11] = [
         "max_lease_ttl",
         "the maximum is always 768h; tune max_lease_ttl of each mount and auth method in Vault before the snapshot",
     ),
-    (
-        "user_lockout",
-        "tune user_lockout_config of each auth method",
-    ),
+    ("user_lockout", "tune user_lockout_config of each auth method"),
     ("audit", "enable the device with `holdfast audit enable`"),
-    (
-        "service_registration",
-        "use sys/health as the health check; every node serves requests",
-    ),
+    ("service_registration", "use sys/health as the health check; every node serves requests"),
     ("telemetry.", "scrape sys/metrics with Prometheus"),
     (
         "listener.proxy_protocol_behavior",
@@ -71,10 +56,7 @@ const ADVICE: [(&str, &str); 11] = [
         "listener.tls_client_ca_file",
         "it has no effect without TLS and tls_require_and_verify_client_cert",
     ),
-    (
-        "listener.x_forwarded_for_client_cert_header",
-        "certificate logins need TCP passthrough",
-    ),
+    ("listener.x_forwarded_for_client_cert_header", "certificate logins need TCP passthrough"),
     (
         "listener.telemetry",
         "metrics always need a token; give Prometheus one that can read sys/metrics",
@@ -124,10 +106,7 @@ pub fn translate(files: &[(&str, &str)]) -> Result<Translated, Error> {
             "this is not the configuration of a Vault server: it has no listener, storage or seal";
         return Err(Error::Config(text.to_owned()));
     }
-    let mut out = Translated {
-        toml: HEADER.to_owned(),
-        omitted: Vec::new(),
-    };
+    let mut out = Translated { toml: HEADER.to_owned(), omitted: Vec::new() };
     let tcp = (0..listeners.len()).filter(|at| listeners[*at].0 == "tcp");
     let public = tcp.min_by_key(|at| {
         let mut listener = listeners[*at].1.clone();
@@ -164,18 +143,12 @@ pub fn translate(files: &[(&str, &str)]) -> Result<Translated, Error> {
         }
     }
     out.rest("telemetry.", vault.nested("telemetry"));
-    if vault
-        .parsed("ui", |text| matches!(text, "false" | "0").then_some(()))
-        .is_some()
-    {
+    if vault.parsed("ui", |text| matches!(text, "false" | "0").then_some(())).is_some() {
         out.omit("ui", "the web UI is always served");
     }
     for key in ["default_lease_ttl", "max_lease_ttl"] {
         let is_default = |text: &str| matches!(text, "768h" | "32d" | "2764800" | "2764800s");
-        if vault
-            .parsed(key, |text| is_default(text).then_some(()))
-            .is_some()
-        {
+        if vault.parsed(key, |text| is_default(text).then_some(())).is_some() {
             out.comment(&format!("{key} is not needed: it is always 768h."));
         }
     }
@@ -207,11 +180,7 @@ fn advertised((listen, host): &(SocketAddr, Option<String>)) -> String {
 /// `HOST:PORT` of a URL.
 fn host_and_port(text: &str) -> Option<String> {
     let url = Url::parse(text).ok().filter(|_| !text.contains('{'))?;
-    Some(format!(
-        "{}:{}",
-        url.host_str()?,
-        url.port_or_known_default()?
-    ))
+    Some(format!("{}:{}", url.host_str()?, url.port_or_known_default()?))
 }
 
 impl Translated {
@@ -231,10 +200,7 @@ impl Translated {
     }
 
     fn omit(&mut self, what: &str, why: &str) {
-        self.omitted.push(Remark {
-            what: what.to_owned(),
-            why: why.to_owned(),
-        });
+        self.omitted.push(Remark { what: what.to_owned(), why: why.to_owned() });
     }
 
     fn rest(&mut self, prefix: &str, block: Block) {
@@ -243,9 +209,7 @@ impl Translated {
             if let Some((_, why)) = NEEDLESS.iter().find(|(known, _)| *known == name) {
                 self.comment(&format!("{name} is not needed: {why}."));
             } else {
-                let advice = ADVICE
-                    .iter()
-                    .find(|(known, _)| *known == name || *known == prefix);
+                let advice = ADVICE.iter().find(|(known, _)| *known == name || *known == prefix);
                 self.omit(&name, advice.map_or(NONE, |(_, why)| *why));
             }
         }
@@ -255,10 +219,7 @@ impl Translated {
         let default = (SocketAddr::from(([127, 0, 0, 1], 8200)), None);
         let own = listener.parsed("address", socket).unwrap_or(default);
         let listen = own.0;
-        let next = (
-            SocketAddr::new(listen.ip(), listen.port().wrapping_add(1)),
-            own.1.clone(),
-        );
+        let next = (SocketAddr::new(listen.ip(), listen.port().wrapping_add(1)), own.1.clone());
         let own_peer = listener.parsed("cluster_address", socket).unwrap_or(next);
         for (key, (_, host)) in [("address", &own), ("cluster_address", &own_peer)] {
             if host.is_some() {
@@ -274,15 +235,9 @@ impl Translated {
                 |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
             (1..=63).contains(&name.len()) && name.bytes().all(is_valid)
         };
-        let name = vault.parsed("cluster_name", |name| {
-            is_name(name).then(|| name.to_owned())
-        });
-        let with_scheme = |url: &str| {
-            Some((
-                Url::parse(url).ok()?.scheme() == "http",
-                host_and_port(url)?,
-            ))
-        };
+        let name = vault.parsed("cluster_name", |name| is_name(name).then(|| name.to_owned()));
+        let with_scheme =
+            |url: &str| Some((Url::parse(url).ok()?.scheme() == "http", host_and_port(url)?));
         let (is_http, api) = vault.parsed("api_addr", with_scheme).unzip();
         let peer = vault.parsed("cluster_addr", host_and_port);
         self.section("[node]");
@@ -319,10 +274,7 @@ impl Translated {
     }
 
     fn tls(&mut self, mut listener: Block, wants_plain: bool, is_plain: bool) {
-        let files = (
-            listener.text("tls_cert_file"),
-            listener.text("tls_key_file"),
-        );
+        let files = (listener.text("tls_cert_file"), listener.text("tls_key_file"));
         if is_plain {
             self.set("tls", "off");
         } else {
@@ -330,19 +282,11 @@ impl Translated {
                 let why = "plain HTTP is only possible on a loopback address; the output uses TLS";
                 self.omit("listener.tls_disable", why);
             }
-            self.set(
-                "tls.cert_file",
-                files.0.unwrap_or_else(|| "node-1.pem".to_owned()),
-            );
-            self.set(
-                "tls.key_file",
-                files.1.unwrap_or_else(|| "node-1.key".to_owned()),
-            );
+            self.set("tls.cert_file", files.0.unwrap_or_else(|| "node-1.pem".to_owned()));
+            self.set("tls.key_file", files.1.unwrap_or_else(|| "node-1.key".to_owned()));
             self.client_certs(&mut listener);
         }
-        listener.parsed("tls_min_version", |version| {
-            (version == "tls12").then_some(())
-        });
+        listener.parsed("tls_min_version", |version| (version == "tls12").then_some(()));
         self.rest("listener.", listener);
     }
 
@@ -370,10 +314,9 @@ impl Translated {
             if let Some(count) = listener.parsed(key, |text| text.parse::<u32>().ok()) {
                 self.set(key, count);
             }
-            for key in [
-                "x_forwarded_for_reject_not_authorized",
-                "x_forwarded_for_reject_not_present",
-            ] {
+            for key in
+                ["x_forwarded_for_reject_not_authorized", "x_forwarded_for_reject_not_present"]
+            {
                 if let Some(flag) = listener.flag(key) {
                     self.set(key, flag);
                 }
@@ -382,9 +325,8 @@ impl Translated {
         let key = "proxy_protocol_authorized_addrs";
         if let Some(addresses) = listener.list(key) {
             let is_known = |text: &str| matches!(text, "allow_authorized" | "deny_unauthorized");
-            let behavior = listener.parsed("proxy_protocol_behavior", |text| {
-                is_known(text).then(|| text.to_owned())
-            });
+            let behavior = listener
+                .parsed("proxy_protocol_behavior", |text| is_known(text).then(|| text.to_owned()));
             self.set(key, addresses);
             if let Some(behavior) = behavior {
                 self.set("proxy_protocol_behavior", behavior);
@@ -393,22 +335,18 @@ impl Translated {
     }
 
     fn log(&mut self, vault: &mut Block) {
-        let level = vault.parsed("log_level", |text| {
-            match text.trim().to_lowercase().as_str() {
-                "trace" => Some("trace"),
-                "debug" => Some("debug"),
-                "" | "info" | "notice" => Some("info"),
-                "warn" | "warning" => Some("warn"),
-                "err" | "error" => Some("error"),
-                _ => None,
-            }
+        let level = vault.parsed("log_level", |text| match text.trim().to_lowercase().as_str() {
+            "trace" => Some("trace"),
+            "debug" => Some("debug"),
+            "" | "info" | "notice" => Some("info"),
+            "warn" | "warning" => Some("warn"),
+            "err" | "error" => Some("error"),
+            _ => None,
         });
-        let format = vault.parsed("log_format", |text| {
-            match text.trim().to_lowercase().as_str() {
-                "" | "standard" => Some("text"),
-                "json" => Some("json"),
-                _ => None,
-            }
+        let format = vault.parsed("log_format", |text| match text.trim().to_lowercase().as_str() {
+            "" | "standard" => Some("text"),
+            "json" => Some("json"),
+            _ => None,
         });
         self.section("[log]");
         self.set("level", level.unwrap_or("info"));
@@ -420,19 +358,14 @@ impl Translated {
             return;
         }
         let Some(kind) = seal::KINDS.iter().find(|kind| kind.name == label) else {
-            self.omit(
-                &format!("seal \"{label}\""),
-                "Holdfast has no seal of this type",
-            );
+            self.omit(&format!("seal \"{label}\""), "Holdfast has no seal of this type");
             return;
         };
         self.section("[[seal]]");
         self.set("type", kind.name);
         self.set("name", format!("{}-{}", kind.name, position + 1));
         for (ours, places) in kind.settings {
-            let mut keys = places
-                .split_whitespace()
-                .filter(|place| !seal::is_variable(place));
+            let mut keys = places.split_whitespace().filter(|place| !seal::is_variable(place));
             let plain = |text: &str| (!seal::has_credential(text)).then(|| text.to_owned());
             match keys.find_map(|key| block.parsed(key, plain)) {
                 Some(value) => self.set(ours, value),
@@ -442,21 +375,13 @@ impl Translated {
         if let Some(flag) = block.flag("disable_renewal").filter(|_| label == "transit") {
             self.set("disable_renewal", flag);
         }
-        let keys = kind
-            .secret
-            .1
-            .split_whitespace()
-            .chain(["access_key", "session_token"]);
+        let keys = kind.secret.1.split_whitespace().chain(["access_key", "session_token"]);
         let has_secret = keys.filter(|key| block.discard(key)).count() > 0;
         if kind.secret.0.ends_with("_env") {
             self.comment("Put the credential into this environment variable.");
             self.set(
                 kind.secret.0,
-                if label == "transit" {
-                    "VAULT_TRANSIT_SEAL_TOKEN"
-                } else {
-                    "VAULT_HSM_PIN"
-                },
+                if label == "transit" { "VAULT_TRANSIT_SEAL_TOKEN" } else { "VAULT_HSM_PIN" },
             );
         } else if has_secret && !kind.secret.0.is_empty() {
             self.comment("Put the credentials into this file, with mode 0600.");

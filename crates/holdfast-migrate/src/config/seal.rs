@@ -64,14 +64,8 @@ pub(super) static KINDS: [Kind; 5] = [
         name: "pkcs11",
         settings: &[
             ("library", "BAO_HSM_LIB VAULT_HSM_LIB lib"),
-            (
-                "token_label",
-                "BAO_HSM_TOKEN_LABEL VAULT_HSM_TOKEN_LABEL token_label",
-            ),
-            (
-                "key_label",
-                "BAO_HSM_KEY_LABEL VAULT_HSM_KEY_LABEL key_label",
-            ),
+            ("token_label", "BAO_HSM_TOKEN_LABEL VAULT_HSM_TOKEN_LABEL token_label"),
+            ("key_label", "BAO_HSM_KEY_LABEL VAULT_HSM_KEY_LABEL key_label"),
         ],
         secret: ("pin_env", "BAO_HSM_PIN VAULT_HSM_PIN pin"),
     },
@@ -84,11 +78,7 @@ pub(super) fn is_variable(place: &str) -> bool {
 /// The first value that is set in one of the places.
 fn find(block: &mut Block, places: &str) -> Option<String> {
     places.split_whitespace().find_map(|place| {
-        let value = if is_variable(place) {
-            std::env::var(place).ok()
-        } else {
-            block.text(place)
-        };
+        let value = if is_variable(place) { std::env::var(place).ok() } else { block.text(place) };
         value.filter(|value| !value.is_empty())
     })
 }
@@ -108,11 +98,7 @@ impl Client {
     /// `stored` is the type in the snapshot.
     pub(crate) fn load(file: &Path, stored: &str) -> Result<Self, Error> {
         let failed = |why: &str| Error::Seal(format!("{}: {why}", file.display()));
-        let name = if stored == "hsm-auto" {
-            "pkcs11"
-        } else {
-            stored
-        };
+        let name = if stored == "hsm-auto" { "pkcs11" } else { stored };
         let Some(kind) = KINDS.iter().find(|kind| kind.name == name) else {
             return Err(Error::Seal(format!(
                 "Holdfast has no client for the {name} seal; migrate Vault to a Shamir seal, and save another snapshot"
@@ -124,9 +110,7 @@ impl Client {
             .labeled("seal");
         blocks.retain(|(label, _)| label == name);
         // During a migration between two seals of one type, the disabled one is the old one.
-        let enabled = blocks
-            .iter_mut()
-            .position(|(_, block)| block.flag("disabled") != Some(true));
+        let enabled = blocks.iter_mut().position(|(_, block)| block.flag("disabled") != Some(true));
         let Some((_, block)) = blocks.get_mut(enabled.unwrap_or(0)) else {
             return Err(failed(&format!(
                 "it has no block seal \"{name}\", which the snapshot needs"
@@ -153,8 +137,7 @@ impl Client {
         // All values are strings, so the error can only name a missing field.
         let seal: Seal =
             serde_json::from_value(settings).map_err(|why| failed(&format!("the seal: {why}")))?;
-        seal.check()
-            .map_err(|why| failed(&format!("the seal's {why}")))?;
+        seal.check().map_err(|why| failed(&format!("the seal's {why}")))?;
         let given = given(kind, block).map_err(|why| failed(&why))?;
         Ok(Self { seal, given })
     }
@@ -164,27 +147,19 @@ fn given(kind: &Kind, block: &mut Block) -> Result<Given, String> {
     let secret = find(block, kind.secret.1);
     // An empty PIN would count as a failed login, and modules lock their token after a few.
     if secret.is_none() && kind.secret.0.ends_with("_env") {
-        return Err(format!(
-            "the seal has no credential; set one of: {}",
-            kind.secret.1
-        ));
+        return Err(format!("the seal has no credential; set one of: {}", kind.secret.1));
     }
     let slot =
         find(block, "BAO_HSM_SLOT VAULT_HSM_SLOT slot").map(|text| match text.strip_prefix("0x") {
             Some(digits) => u64::from_str_radix(digits, 16),
             None => text.parse(),
         });
-    let hash = find(
-        block,
-        "BAO_HSM_RSA_OAEP_HASH VAULT_HSM_RSA_OAEP_HASH rsa_oaep_hash",
-    );
+    let hash = find(block, "BAO_HSM_RSA_OAEP_HASH VAULT_HSM_RSA_OAEP_HASH rsa_oaep_hash");
     Ok(Given {
         secret: Zeroizing::new(secret.unwrap_or_default()),
         access_key: block.text("access_key").unwrap_or_default(),
         session_token: Zeroizing::new(block.text("session_token").unwrap_or_default()),
-        slot: slot
-            .transpose()
-            .map_err(|_| "the seal's slot must be a number".to_owned())?,
+        slot: slot.transpose().map_err(|_| "the seal's slot must be a number".to_owned())?,
         oaep_hash: hash.unwrap_or_default().to_lowercase(),
     })
 }

@@ -51,10 +51,7 @@ fn hcl_and_json_give_the_same_file_without_credentials() {
         "telemetry": {"circonus_api_token": "canary"}
     }"#;
     let translated = translate(hcl).unwrap();
-    assert_eq!(
-        format!("{translated:?}"),
-        format!("{:?}", translate(json).unwrap())
-    );
+    assert_eq!(format!("{translated:?}"), format!("{:?}", translate(json).unwrap()));
     assert!(!format!("{translated:?}").contains("canary"));
     for line in [
         r#"listen = "0.0.0.0:8200""#,
@@ -64,11 +61,7 @@ fn hcl_and_json_give_the_same_file_without_credentials() {
     ] {
         assert!(translated.toml.lines().any(|found| found == line), "{line}");
     }
-    let omitted: Vec<&str> = translated
-        .omitted
-        .iter()
-        .map(|remark| remark.what.as_str())
-        .collect();
+    let omitted: Vec<&str> = translated.omitted.iter().map(|remark| remark.what.as_str()).collect();
     assert_eq!(
         omitted,
         [
@@ -90,14 +83,8 @@ fn lease_ttls_of_768_hours_need_no_translation() {
 
 #[test]
 fn other_files_are_refused() {
-    for (text, error) in [
-        ("listener \"tcp\" {", "line 1"),
-        ("pid_file = \"a\"", "no listener"),
-    ] {
-        assert!(
-            translate(text).unwrap_err().to_string().contains(error),
-            "{text}"
-        );
+    for (text, error) in [("listener \"tcp\" {", "line 1"), ("pid_file = \"a\"", "no listener")] {
+        assert!(translate(text).unwrap_err().to_string().contains(error), "{text}");
     }
 }
 

@@ -11,18 +11,12 @@ pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
     dynamic::unfinished(mount, out, &[])?;
     dynamic::cloud_config(mount, out, "config/root", &["role/", "static-roles/"], root)?;
     one(mount, out, "config/lease", |mut record, out| {
-        let settings = body(
-            &mut record,
-            json!({}),
-            &["Lease:lease/ns", "LeaseMax:lease_max/ns"],
-        )?;
+        let settings = body(&mut record, json!({}), &["Lease:lease/ns", "LeaseMax:lease_max/ns"])?;
         record.report_rest("config/lease", out);
         out.import(CONFIGS, "lease", "config/lease", settings)
     })?;
     each(mount, out, "role/", role)?;
-    each(mount, out, "static-roles/", |name, record, out| {
-        static_role(mount, name, record, out)
-    })
+    each(mount, out, "static-roles/", |name, record, out| static_role(mount, name, record, out))
 }
 
 fn root(mut record: Record, out: &mut Out<'_>) -> Result<(), Error> {
@@ -112,10 +106,6 @@ fn static_role(
 
 pub(super) fn lease(mut internal: Record, lease: &Json) -> Result<Json, Error> {
     let is_user = !internal.get::<bool>("is_sts")?;
-    let name = if is_user {
-        required(&mut internal, "username")?
-    } else {
-        String::new()
-    };
+    let name = if is_user { required(&mut internal, "username")? } else { String::new() };
     Ok(json!({ "role": role_of(lease), "name": name, "is_user": is_user, "aws_role": "" }))
 }

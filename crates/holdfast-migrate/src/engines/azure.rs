@@ -97,10 +97,7 @@ pub(super) fn lease(mut internal: Record) -> Result<Json, Error> {
         _ => return Err(Error::Record("its secret_type is unknown".to_owned())),
     };
     let ids: Vec<String> = internal.get("role_assignment_ids")?;
-    let roles = ids
-        .iter()
-        .filter(|id| !id.is_empty())
-        .map(|id| assignment(id));
+    let roles = ids.iter().filter(|id| !id.is_empty()).map(|id| assignment(id));
     let roles = roles.collect::<Result<Vec<_>, _>>()?;
     Ok(json!({
         "name": "",
@@ -117,9 +114,7 @@ fn assignment(id: &str) -> Result<Json, Error> {
     let at = id.to_ascii_lowercase().rfind(ASSIGNMENTS);
     // The scope follows the host in a URL.
     let Some(at) = at.filter(|_| id.starts_with('/')) else {
-        return Err(Error::Record(
-            "the ID of a role assignment is malformed".to_owned(),
-        ));
+        return Err(Error::Record("the ID of a role assignment is malformed".to_owned()));
     };
     let (scope, name) = (&id[..at], &id[at + ASSIGNMENTS.len()..]);
     Ok(json!({ "id": name, "scope": scope, "role": "" }))

@@ -10,15 +10,8 @@ use serde_json::{Map, Value as Json, json};
 const ROOT_WAL: &str = "rotateRootWALKey";
 
 /// The plugins for which Holdfast has a driver, without `-database-plugin`.
-const DRIVERS: [&str; 7] = [
-    "mysql",
-    "mysql-aurora",
-    "mysql-legacy",
-    "mysql-rds",
-    "postgresql",
-    "redis",
-    "valkey",
-];
+const DRIVERS: [&str; 7] =
+    ["mysql", "mysql-aurora", "mysql-legacy", "mysql-rds", "postgresql", "redis", "valkey"];
 
 /// Their connection details. The server refuses a connection that needs one that it does not support.
 const DETAILS: &[&str] = &[
@@ -51,13 +44,9 @@ const DETAILS: &[&str] = &[
 
 pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     let wal = dynamic::unfinished(mount, out, &[ROOT_WAL, STATIC_WAL])?;
-    each(mount, out, "config/", |name, record, out| {
-        connection(name, record, &wal, out)
-    })?;
+    each(mount, out, "config/", |name, record, out| connection(name, record, &wal, out))?;
     each(mount, out, "role/", role)?;
-    each(mount, out, "static-role/", |name, record, out| {
-        static_role(name, record, &wal, out)
-    })
+    each(mount, out, "static-role/", |name, record, out| static_role(name, record, &wal, out))
 }
 
 fn connection(
@@ -105,11 +94,7 @@ fn connection(
             "disable_automated_rotation",
         ],
     )?;
-    record.ignore(&[
-        "running_plugin_version",
-        "last_vault_rotation",
-        "next_vault_rotation",
-    ]);
+    record.ignore(&["running_plugin_version", "last_vault_rotation", "next_vault_rotation"]);
     record.report_rest(&what, out);
     let next_password = next_password(name, &settings["password"], wal, out);
     let data = json!({ "settings": settings, "next_password": next_password });
@@ -123,9 +108,8 @@ fn next_password<'a>(
     wal: &'a [Unfinished],
     out: &mut Out<'_>,
 ) -> &'a str {
-    let own = wal
-        .iter()
-        .filter(|entry| entry.kind == ROOT_WAL && entry.data["ConnectionName"] == name);
+    let own =
+        wal.iter().filter(|entry| entry.kind == ROOT_WAL && entry.data["ConnectionName"] == name);
     // The others were followed by a rotation that has succeeded.
     let open: Vec<&Json> = own
         .filter(|entry| {
@@ -134,10 +118,7 @@ fn next_password<'a>(
         })
         .map(|entry| &entry.data["NewPassword"])
         .collect();
-    let next = open
-        .first()
-        .and_then(|next| next.as_str())
-        .unwrap_or_default();
+    let next = open.first().and_then(|next| next.as_str()).unwrap_or_default();
     // A rotation of a private key has no password.
     if open.len() > usize::from(!next.is_empty()) {
         out.omit(

@@ -64,11 +64,7 @@ pub(super) fn cloud_fields(record: &mut Record, body: &mut Json) -> Result<(), E
     record.ignore(&["last_vault_rotation", "next_vault_rotation"]);
     record.copy(
         body,
-        &[
-            "identity_token_audience",
-            "identity_token_ttl/ns",
-            "disable_automated_rotation",
-        ],
+        &["identity_token_audience", "identity_token_ttl/ns", "disable_automated_rotation"],
     )
 }
 

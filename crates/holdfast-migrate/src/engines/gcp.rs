@@ -21,28 +21,15 @@ pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
     })?;
     each(mount, out, "static-account/", |name, mut record, out| {
         let data = account(&mut record)?;
-        out.import(
-            ACCOUNTS,
-            "static-account",
-            name,
-            with_secrets(data, record)?,
-        )
+        out.import(ACCOUNTS, "static-account", name, with_secrets(data, record)?)
     })?;
-    each(
-        mount,
-        out,
-        "impersonated-account/",
-        |name, mut record, out| {
-            let mut data = account(&mut record)?;
-            record.copy(
-                &mut data["settings"],
-                &["TokenScopes:token_scopes", "Ttl:ttl"],
-            )?;
-            record.ignore(&["Name"]);
-            record.finish()?;
-            out.import(ACCOUNTS, "impersonated-account", name, data)
-        },
-    )
+    each(mount, out, "impersonated-account/", |name, mut record, out| {
+        let mut data = account(&mut record)?;
+        record.copy(&mut data["settings"], &["TokenScopes:token_scopes", "Ttl:ttl"])?;
+        record.ignore(&["Name"]);
+        record.finish()?;
+        out.import(ACCOUNTS, "impersonated-account", name, data)
+    })
 }
 
 fn config(mut record: Record, out: &mut Out<'_>) -> Result<(), Error> {
@@ -117,13 +104,8 @@ mod tests {
     #[test]
     fn lease_names_the_key_by_its_id() {
         let convert = |name| lease(Record::of(json!({ "key_name": name })).unwrap());
-        let data = convert("projects/p/serviceAccounts/a@b/keys/1")
-            .unwrap()
-            .unwrap();
-        assert_eq!(
-            [&data["project"], &data["email"], &data["id"]],
-            ["p", "a@b", "1"]
-        );
+        let data = convert("projects/p/serviceAccounts/a@b/keys/1").unwrap().unwrap();
+        assert_eq!([&data["project"], &data["email"], &data["id"]], ["p", "a@b", "1"]);
         assert!(convert("projects/p/serviceAccounts/a@b/keys/").is_err());
     }
 }

@@ -85,9 +85,7 @@ pub(super) fn lease(mut internal: Record) -> Result<Json, Error> {
 fn in_url(name: String) -> Result<String, Error> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-._:".contains(c);
     if name.starts_with('.') || !name.chars().all(plain) {
-        return Err(Error::Record(
-            "the name of a Kubernetes object is malformed".to_owned(),
-        ));
+        return Err(Error::Record("the name of a Kubernetes object is malformed".to_owned()));
     }
     Ok(name)
 }

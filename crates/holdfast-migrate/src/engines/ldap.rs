@@ -54,9 +54,7 @@ pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
         record.finish()?;
         out.import(STATIC_ROLES, "static-role", name, data)
     })?;
-    each(mount, out, "library/", |name, record, out| {
-        set(mount, name, record, out)
-    })
+    each(mount, out, "library/", |name, record, out| set(mount, name, record, out))
 }
 
 fn config(mut record: Record, out: &mut Out<'_>) -> Result<(), Error> {

@@ -8,17 +8,11 @@ use crate::source::Mount;
 use serde_json::{Value as Json, json};
 
 pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
-    let connection = [
-        "connection_uri",
-        "username",
-        "password",
-        "password_policy",
-        "username_template",
-    ];
-    for (import, names) in [
-        ("connection", &connection[..]),
-        ("lease", &["ttl/ns", "max_ttl/ns"][..]),
-    ] {
+    let connection =
+        ["connection_uri", "username", "password", "password_policy", "username_template"];
+    for (import, names) in
+        [("connection", &connection[..]), ("lease", &["ttl/ns", "max_ttl/ns"][..])]
+    {
         let key = format!("config/{import}");
         one(mount, out, &key, |mut record, out| {
             let settings = body(&mut record, json!({}), names)?;

@@ -63,9 +63,7 @@ pub(crate) fn passwords(
     mount: &Mount<'_>,
     out: &mut Out<'_>,
 ) -> Result<(), Error> {
-    let leases = namespace
-        .view
-        .below(&format!("sys/expire/id/{}creds/", mount.path));
+    let leases = namespace.view.below(&format!("sys/expire/id/{}creds/", mount.path));
     for name in leases.names("") {
         out.attempt(&format!("creds/{name}"), |out| {
             let mut lease = leases.record(name)?.unwrap_or_default();
@@ -96,12 +94,8 @@ fn unused(mount: &Mount<'_>, secret: &Json) -> Result<Option<(String, Record)>, 
     let password = secret["internal_data"]["otp"].as_str();
     let password = password.ok_or_else(|| Error::Record(why.to_owned()))?;
     let salt = mount.view.bytes("salt")?.unwrap_or_default();
-    let salted = Sha256::new()
-        .chain_update(salt.as_slice())
-        .chain_update(password);
-    let record = mount
-        .view
-        .record(&format!("otp/{}", HEXLOWER.encode(&salted.finalize())))?;
+    let salted = Sha256::new().chain_update(salt.as_slice()).chain_update(password);
+    let record = mount.view.record(&format!("otp/{}", HEXLOWER.encode(&salted.finalize())))?;
     Ok(record.map(|record| (HEXLOWER.encode(&Sha256::digest(password)), record)))
 }
 
@@ -139,9 +133,7 @@ fn authority(
     }
     match (private.is_empty(), public.is_empty()) {
         (true, true) => Ok(()),
-        (true, false) => Err(Error::Record(
-            "its private key is not in the snapshot".to_owned(),
-        )),
+        (true, false) => Err(Error::Record("its private key is not in the snapshot".to_owned())),
         (false, _) => out.import(
             "SSH CAs",
             "ca",

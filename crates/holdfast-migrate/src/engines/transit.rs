@@ -85,9 +85,7 @@ fn type_name(policy: &Json) -> Result<&'static str, Error> {
     }
     // HMAC is 11 in Vault and 10 in OpenBao, and only it has a size.
     let has_size = policy["key_size"].as_u64() > Some(0);
-    let number = policy["type"]
-        .as_u64()
-        .and_then(|n| usize::try_from(n).ok());
+    let number = policy["type"].as_u64().and_then(|n| usize::try_from(n).ok());
     match number {
         Some(10 | 11) if has_size => Some("hmac"),
         Some(11) => Some("xchacha20-poly1305"),
@@ -123,12 +121,7 @@ fn key(view: &View<'_>, name: &str, out: &mut Out<'_>) -> Result<(), Error> {
             convergent_2_until = number;
         }
         let data = json!({ "type": kind, "entry": entry.to_string() });
-        out.import(
-            "transit key versions",
-            "version",
-            &format!("{name}/{number}"),
-            data,
-        )?;
+        out.import("transit key versions", "version", &format!("{name}/{number}"), data)?;
     }
     let data = json!({ "policy": policy, "convergent_2_until": convergent_2_until });
     out.import("transit keys", "key", name, data)

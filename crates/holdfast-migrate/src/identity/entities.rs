@@ -70,15 +70,10 @@ pub(super) fn convert(
     methods: &BTreeSet<String>,
     out: &mut Out<'_>,
 ) -> Result<(), Error> {
-    let mounts = namespace
-        .mounts
-        .iter()
-        .filter(|mount| mount.path.starts_with("auth/"));
+    let mounts = namespace.mounts.iter().filter(|mount| mount.path.starts_with("auth/"));
     let mut all = Conversion {
         namespace,
-        mounts: mounts
-            .map(|mount| (mount.accessor.as_str(), mount))
-            .collect(),
+        mounts: mounts.map(|mount| (mount.accessor.as_str(), mount)).collect(),
         seen: Seen::default(),
         left: BTreeMap::new(),
         templates: BTreeSet::new(),
@@ -98,25 +93,18 @@ pub(super) fn convert(
             mfa::enrollments(namespace, methods, &entity, out)
         })
     })?;
-    each(
-        view,
-        "packer/local-aliases/buckets/",
-        out,
-        |local: LocalAliases, out| {
-            for alias in &local.aliases {
-                if all.seen.has(&[ENTITY.kind, &alias.canonical_id]) {
-                    all.alias(&ENTITY, &alias.canonical_id, alias, out)?;
-                }
+    each(view, "packer/local-aliases/buckets/", out, |local: LocalAliases, out| {
+        for alias in &local.aliases {
+            if all.seen.has(&[ENTITY.kind, &alias.canonical_id]) {
+                all.alias(&ENTITY, &alias.canonical_id, alias, out)?;
             }
-            Ok(())
-        },
-    )?;
+        }
+        Ok(())
+    })?;
     each(view, "packer/group/buckets/", out, |group: Group, out| {
         out.attempt(&format!("group {}", group.id), |out| all.group(&group, out))
     })?;
-    each(view, "packer/group/buckets/", out, |group: Group, out| {
-        all.members(&group, out)
-    })?;
+    each(view, "packer/group/buckets/", out, |group: Group, out| all.members(&group, out))?;
     for (accessor, count) in &all.left {
         match all.mounts.get(accessor.as_str()) {
             Some(mount) => out.omit(
@@ -166,9 +154,7 @@ impl Conversion<'_> {
     fn entity(&mut self, entity: &Entity, out: &mut Out<'_>) -> Result<(), Error> {
         self.admit(&ENTITY, &entity.id, &entity.namespace_id)?;
         let escapes = self.denies_by_name
-            && self
-                .seen
-                .has(&[ENTITY.names.1, &alias_digest(entity.name.trim())]);
+            && self.seen.has(&[ENTITY.names.1, &alias_digest(entity.name.trim())]);
         if escapes {
             let why =
                 "it is disabled, because it loses its name and a policy may deny paths by name";
@@ -204,11 +190,7 @@ impl Conversion<'_> {
 
     fn group(&mut self, group: &Group, out: &mut Out<'_>) -> Result<(), Error> {
         self.admit(&GROUP, &group.id, &group.namespace_id)?;
-        let kind = if group.kind.is_empty() {
-            "internal"
-        } else {
-            group.kind.as_str()
-        };
+        let kind = if group.kind.is_empty() { "internal" } else { group.kind.as_str() };
         let data = json!({
             "fields": { "type": kind, "metadata": group.metadata, "policies": group.policies },
             "created_ms": milliseconds(group.created),
@@ -232,12 +214,7 @@ impl Conversion<'_> {
     ) -> Result<(), Error> {
         let kind = owner.kind;
         if self.seen.add(&[owner.names.1, &alias_digest(name.trim())]) {
-            return out.import(
-                owner.names.0,
-                owner.names.1,
-                &format!("{id}/{name}"),
-                json!({}),
-            );
+            return out.import(owner.names.0, owner.names.1, &format!("{id}/{name}"), json!({}));
         }
         out.omit(
             &format!("name {name} of {kind} {id}"),
@@ -290,24 +267,14 @@ impl Conversion<'_> {
         }
         for parent in BTreeSet::from_iter(&group.parents) {
             if self.seen.has(&[GROUP.kind, parent]) {
-                out.import(
-                    "member groups",
-                    "member-group",
-                    &format!("{parent}/{id}"),
-                    json!({}),
-                )?;
+                out.import("member groups", "member-group", &format!("{parent}/{id}"), json!({}))?;
             }
         }
         let data = json!({ "alias": group.alias.as_ref().map(alias_key) });
         let mut unknown = 0_u64;
         for member in BTreeSet::from_iter(&group.members) {
             if self.seen.has(&[ENTITY.kind, member]) {
-                out.import(
-                    "group members",
-                    "member",
-                    &format!("{id}/{member}"),
-                    data.clone(),
-                )?;
+                out.import("group members", "member", &format!("{id}/{member}"), data.clone())?;
             } else {
                 unknown += 1;
             }
@@ -325,10 +292,7 @@ impl Conversion<'_> {
 /// The same for all names that Holdfast takes for one alias. `holdfast-identity` computes it too.
 #[must_use]
 pub fn alias_digest(name: &str) -> String {
-    let lower: String = name
-        .chars()
-        .flat_map(|c| c.to_lowercase().take(1))
-        .collect();
+    let lower: String = name.chars().flat_map(|c| c.to_lowercase().take(1)).collect();
     BASE64URL_NOPAD.encode(&Sha256::digest(CanonPath::normalise(&lower).as_bytes()))
 }
 
@@ -388,12 +352,8 @@ mod tests {
             version: String::new(),
             view: view.clone(),
         };
-        let namespace = Namespace {
-            id: "root".to_owned(),
-            path: String::new(),
-            view,
-            mounts: Vec::new(),
-        };
+        let namespace =
+            Namespace { id: "root".to_owned(), path: String::new(), view, mounts: Vec::new() };
         let mut all = Conversion {
             namespace: &namespace,
             mounts: BTreeMap::from([("acc", &mount)]),
@@ -411,20 +371,11 @@ mod tests {
                 mount_accessor: "acc".to_owned(),
                 ..Alias::default()
             };
-            let entity = Entity {
-                id,
-                name,
-                aliases: vec![alias],
-                ..Entity::default()
-            };
-            all.entity(&entity, &mut Out::new(&mut lines, "", ""))
-                .unwrap();
+            let entity = Entity { id, name, aliases: vec![alias], ..Entity::default() };
+            all.entity(&entity, &mut Out::new(&mut lines, "", "")).unwrap();
         }
         assert_eq!(lines.0[..3], ["entities", "entity names", "entity aliases"]);
         assert!(lines.0.last().unwrap().ends_with("acc.name of entity 3"));
-        assert_eq!(
-            lines.0[3..6],
-            ["entity 2", "entities", "name Ann of entity 2"]
-        );
+        assert_eq!(lines.0[3..6], ["entity 2", "entities", "name Ann of entity 2"]);
     }
 }

@@ -21,12 +21,8 @@ pub(super) fn convert(
     out: &mut Out<'_>,
 ) -> Result<BTreeSet<String>, Error> {
     // Some versions store the records of all namespaces in the root namespace.
-    let holders = || {
-        source
-            .namespaces
-            .iter()
-            .filter(|other| namespace.path.starts_with(&other.path))
-    };
+    let holders =
+        || source.namespaces.iter().filter(|other| namespace.path.starts_with(&other.path));
     let mut moved = BTreeSet::new();
     for holder in holders() {
         for id in holder.view.names(METHODS) {
@@ -66,18 +62,11 @@ pub(super) fn convert(
 
 /// The ID of the namespace of a record.
 fn home(holder: &Namespace<'_>, id: &str) -> String {
-    if is_of(holder, id) {
-        holder.id.clone()
-    } else {
-        id.to_owned()
-    }
+    if is_of(holder, id) { holder.id.clone() } else { id.to_owned() }
 }
 
 fn names_a_mount(found: &Enforcement, namespace: &Namespace<'_>) -> bool {
-    let mut methods = namespace
-        .mounts
-        .iter()
-        .filter(|mount| mount.path.starts_with("auth/"));
+    let mut methods = namespace.mounts.iter().filter(|mount| mount.path.starts_with("auth/"));
     methods
         .any(|mount| found.kinds.contains(&mount.kind) || found.accessors.contains(&mount.accessor))
 }
@@ -87,18 +76,13 @@ fn algorithm(number: i32) -> Result<&'static str, Error> {
         0 => Ok("SHA1"),
         1 => Ok("SHA256"),
         2 => Ok("SHA512"),
-        _ => Err(Error::Record(
-            "Holdfast does not have its hash function".to_owned(),
-        )),
+        _ => Err(Error::Record("Holdfast does not have its hash function".to_owned())),
     }
 }
 
 fn method(id: &str, found: Method, out: &mut Out<'_>) -> Result<(), Error> {
     let Some(totp) = found.totp else {
-        return Err(Error::Record(format!(
-            "Holdfast has only TOTP, not {}",
-            found.kind
-        )));
+        return Err(Error::Record(format!("Holdfast has only TOTP, not {}", found.kind)));
     };
     let data = json!({
         "method_name": found.name,
@@ -146,12 +130,7 @@ fn enforcement(
             "identity_entity_ids": found.entities,
         },
     });
-    out.import(
-        "MFA login enforcements",
-        "mfa-enforcement",
-        &found.name,
-        data,
-    )
+    out.import("MFA login enforcements", "mfa-enforcement", &found.name, data)
 }
 
 /// Entities keep their enrollments in methods that were deleted, where they mean nothing.
@@ -162,15 +141,9 @@ pub(super) fn enrollments(
     out: &mut Out<'_>,
 ) -> Result<(), Error> {
     for (method, enrollment) in &entity.mfa_secrets {
-        if let Some(totp) = enrollment
-            .totp
-            .as_ref()
-            .filter(|_| methods.contains(method))
-        {
+        if let Some(totp) = enrollment.totp.as_ref().filter(|_| methods.contains(method)) {
             let key = format!("{method}/{}", entity.id);
-            out.attempt(&format!("TOTP key {key}"), |out| {
-                totp_key(namespace, &key, totp, out)
-            })?;
+            out.attempt(&format!("TOTP key {key}"), |out| totp_key(namespace, &key, totp, out))?;
         }
     }
     Ok(())
@@ -186,9 +159,7 @@ fn totp_key(
         Some(mut record) => record.text("key")?,
         None => totp.key.clone(),
     });
-    let secret = BASE32_NOPAD
-        .decode(text.trim_end_matches('=').as_bytes())
-        .unwrap_or_default();
+    let secret = BASE32_NOPAD.decode(text.trim_end_matches('=').as_bytes()).unwrap_or_default();
     if secret.is_empty() {
         return Err(Error::Record(
             "the key is missing or malformed; enroll the user again".to_owned(),

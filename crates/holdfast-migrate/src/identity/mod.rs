@@ -18,11 +18,7 @@ pub(crate) fn convert(
 ) -> Result<(), Error> {
     // First, so that no login comes between a user and the enforcement for it.
     let methods = mfa::convert(source, namespace, out)?;
-    let Some(mount) = namespace
-        .mounts
-        .iter()
-        .find(|mount| mount.kind == "identity")
-    else {
+    let Some(mount) = namespace.mounts.iter().find(|mount| mount.kind == "identity") else {
         return Ok(());
     };
     mount.view.ignore("casesensitivity");

@@ -24,17 +24,12 @@ pub(super) fn convert(
         of_providers = issuer(source, view, out)?;
         Ok(())
     })?;
-    each(view, KEYS, "key", out, |name, record, out| {
-        key(view, name, record, out)
-    })?;
+    each(view, KEYS, "key", out, |name, record, out| key(view, name, record, out))?;
     // Those that still verify are in the key rings.
     view.ignore(PUBLIC_KEYS);
     each(view, ROLES, "role", out, |name, mut record, out| {
         let mut data = json!({});
-        record.copy(
-            &mut data,
-            &["key", "template", "client_id", "token_ttl:ttl/ns"],
-        )?;
+        record.copy(&mut data, &["key", "template", "client_id", "token_ttl:ttl/ns"])?;
         record.finish()?;
         out.import("OIDC roles", "oidc-role", name, data)
     })?;
@@ -43,54 +38,31 @@ pub(super) fn convert(
 
 /// `of_providers` is the issuer of those that have none.
 fn provider(view: &View<'_>, of_providers: &str, out: &mut Out<'_>) -> Result<(), Error> {
-    each(
-        view,
-        "oidc_provider/scope/",
-        "scope",
-        out,
-        |name, mut record, out| {
-            let data = json!({ "template": record.text("template")?, "description": record.text("description")? });
-            record.finish()?;
-            out.import("OIDC scopes", "oidc-scope", name, data)
-        },
-    )?;
-    each(
-        view,
-        "oidc_provider/assignment/",
-        "assignment",
-        out,
-        |name, mut record, out| {
-            if name == "allow_all" {
-                return Ok(());
-            }
-            let data = lists(&mut record, &["entity_ids", "group_ids"])?;
-            record.finish()?;
-            out.import("OIDC assignments", "oidc-assignment", name, data)
-        },
-    )?;
+    each(view, "oidc_provider/scope/", "scope", out, |name, mut record, out| {
+        let data = json!({ "template": record.text("template")?, "description": record.text("description")? });
+        record.finish()?;
+        out.import("OIDC scopes", "oidc-scope", name, data)
+    })?;
+    each(view, "oidc_provider/assignment/", "assignment", out, |name, mut record, out| {
+        if name == "allow_all" {
+            return Ok(());
+        }
+        let data = lists(&mut record, &["entity_ids", "group_ids"])?;
+        record.finish()?;
+        out.import("OIDC assignments", "oidc-assignment", name, data)
+    })?;
     each(view, CLIENTS, "client", out, client)?;
-    each(
-        view,
-        "oidc_provider/provider/",
-        "provider",
-        out,
-        |name, mut record, out| {
-            let mut data = lists(&mut record, &["allowed_client_ids", "scopes_supported"])?;
-            let own = record.text("issuer")?;
-            data["issuer"] = Json::from(if own.is_empty() {
-                of_providers
-            } else {
-                own.as_str()
-            });
-            record.finish()?;
-            let builtin =
-                json!({ "allowed_client_ids": ["*"], "scopes_supported": [], "issuer": "" });
-            if name == "default" && data == builtin {
-                return Ok(());
-            }
-            out.import("OIDC providers", "oidc-provider", name, data)
-        },
-    )
+    each(view, "oidc_provider/provider/", "provider", out, |name, mut record, out| {
+        let mut data = lists(&mut record, &["allowed_client_ids", "scopes_supported"])?;
+        let own = record.text("issuer")?;
+        data["issuer"] = Json::from(if own.is_empty() { of_providers } else { own.as_str() });
+        record.finish()?;
+        let builtin = json!({ "allowed_client_ids": ["*"], "scopes_supported": [], "issuer": "" });
+        if name == "default" && data == builtin {
+            return Ok(());
+        }
+        out.import("OIDC providers", "oidc-provider", name, data)
+    })
 }
 
 fn each(
@@ -102,11 +74,7 @@ fn each(
 ) -> Result<(), Error> {
     for name in view.names(prefix) {
         out.attempt(&format!("oidc/{kind}/{name}"), |out| {
-            convert(
-                name,
-                view.record(&format!("{prefix}{name}"))?.unwrap_or_default(),
-                out,
-            )
+            convert(name, view.record(&format!("{prefix}{name}"))?.unwrap_or_default(), out)
         })?;
     }
     Ok(())
@@ -153,19 +121,13 @@ fn issuer(source: &Source<'_>, view: &View<'_>, out: &mut Out<'_>) -> Result<Str
         };
         out.note("oidc/config", &why);
     }
-    Ok(if !issuer.is_empty() && has(CLIENTS) {
-        address
-    } else {
-        String::new()
-    })
+    Ok(if !issuer.is_empty() && has(CLIENTS) { address } else { String::new() })
 }
 
 fn key(view: &View<'_>, name: &str, mut record: Record, out: &mut Out<'_>) -> Result<(), Error> {
     let mut fields = lists(&mut record, &["allowed_client_ids"])?;
-    let (period_s, ttl_s) = (
-        record.seconds("rotation_period")?,
-        record.seconds("verification_ttl")?,
-    );
+    let (period_s, ttl_s) =
+        (record.seconds("rotation_period")?, record.seconds("verification_ttl")?);
     fields["algorithm"] = record.take("signing_algorithm");
     fields["rotation_period"] = period_s.into();
     fields["verification_ttl"] = ttl_s.into();
@@ -210,20 +172,16 @@ fn key(view: &View<'_>, name: &str, mut record: Record, out: &mut Out<'_>) -> Re
 /// Whether a role or a client signs with a key. One that cannot be read may.
 fn is_used(view: &View<'_>, key: &str) -> bool {
     [ROLES, CLIENTS].iter().any(|prefix| {
-        view.names(prefix)
-            .any(|name| match view.record(&format!("{prefix}{name}")) {
-                Ok(Some(mut record)) => record.take("key") == key,
-                _ => true,
-            })
+        view.names(prefix).any(|name| match view.record(&format!("{prefix}{name}")) {
+            Ok(Some(mut record)) => record.take("key") == key,
+            _ => true,
+        })
     })
 }
 
 fn client(name: &str, mut record: Record, out: &mut Out<'_>) -> Result<(), Error> {
     let mut fields = lists(&mut record, &["redirect_uris", "assignments"])?;
-    record.copy(
-        &mut fields,
-        &["key", "id_token_ttl/ns", "access_token_ttl/ns"],
-    )?;
+    record.copy(&mut fields, &["key", "id_token_ttl/ns", "access_token_ttl/ns"])?;
     fields["client_type"] = match record.get::<u8>("type")? {
         0 => "confidential".into(),
         1 => "public".into(),

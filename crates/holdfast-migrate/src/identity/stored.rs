@@ -22,21 +22,13 @@ pub(super) fn unpack<T: Message + Default>(
 ) -> Result<Vec<Result<T, Error>>, Error> {
     let bucket: Bucket = read(view, key)?.unwrap_or_default();
     // Performance secondaries cache entities among their local aliases.
-    let items = bucket
-        .items
-        .into_iter()
-        .filter(|item| !item.id.ends_with(".tmp"));
-    Ok(items
-        .map(|item| decode(&item.message.unwrap_or_default().value))
-        .collect())
+    let items = bucket.items.into_iter().filter(|item| !item.id.ends_with(".tmp"));
+    Ok(items.map(|item| decode(&item.message.unwrap_or_default().value)).collect())
 }
 
 pub(super) fn milliseconds(time: Option<Timestamp>) -> u64 {
     let time = time.unwrap_or_default();
-    let ms = time
-        .seconds
-        .saturating_mul(1000)
-        .saturating_add(i64::from(time.nanos / 1_000_000));
+    let ms = time.seconds.saturating_mul(1000).saturating_add(i64::from(time.nanos / 1_000_000));
     u64::try_from(ms).unwrap_or(0)
 }
 

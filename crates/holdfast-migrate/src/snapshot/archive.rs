@@ -57,18 +57,14 @@ pub(super) struct Unpacked {
 
 impl State {
     pub(super) fn position(&self, key: &str) -> Option<usize> {
-        self.entries
-            .binary_search_by(|entry| (*entry.key).cmp(key))
-            .ok()
+        self.entries.binary_search_by(|entry| (*entry.key).cmp(key)).ok()
     }
 
     pub(super) fn value_at(&self, position: usize) -> Result<Vec<u8>, Error> {
         let entry = &self.entries[position];
         let mut value = vec![0; entry.length];
         let (file, offset) = (&self.values, entry.offset);
-        holdfast_os::ReadAt { file, offset }
-            .read_exact(&mut value)
-            .map_err(spool_failed)?;
+        holdfast_os::ReadAt { file, offset }.read_exact(&mut value).map_err(spool_failed)?;
         Ok(value)
     }
 
@@ -113,18 +109,14 @@ fn spool_failed(why: io::Error) -> Error {
 
 fn start_of(from: impl Read, length: u64) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
-    from.take(length)
-        .read_to_end(&mut bytes)
-        .map_err(unreadable)?;
+    from.take(length).read_to_end(&mut bytes).map_err(unreadable)?;
     Ok(bytes)
 }
 
 fn small(from: impl Read) -> Result<Vec<u8>, Error> {
     let bytes = start_of(from, SMALL_BYTES_MAX + 1)?;
     if bytes.len() as u64 > SMALL_BYTES_MAX {
-        return Err(damaged(&format!(
-            "a part besides the state exceeds {SMALL_BYTES_MAX} bytes"
-        )));
+        return Err(damaged(&format!("a part besides the state exceeds {SMALL_BYTES_MAX} bytes")));
     }
     Ok(bytes)
 }
@@ -176,10 +168,7 @@ pub(super) fn unpack(mut file: impl Read) -> Result<Unpacked, Error> {
     let meta_sum = HEXLOWER.encode(&Sha256::digest(&meta));
     for (name, sum) in [("meta.json", meta_sum), ("state.bin", state_sum)] {
         let line = format!("{sum}  {name}");
-        if !sums
-            .split(|byte| *byte == b'\n')
-            .any(|found| found == line.as_bytes())
-        {
+        if !sums.split(|byte| *byte == b'\n').any(|found| found == line.as_bytes()) {
             return Err(damaged(&format!("the checksum of {name} is wrong")));
         }
     }
@@ -213,11 +202,7 @@ fn spool(member: impl Read) -> Result<(State, String), Error> {
             Pair::decode(message.as_slice()).map_err(|_| damaged("state.bin is malformed"))?;
         values.write_all(&pair.value).map_err(spool_failed)?;
         index_bytes += size_of::<Entry>() + pair.key.len();
-        entries.push(Entry {
-            key: pair.key.into(),
-            offset,
-            length: pair.value.len(),
-        });
+        entries.push(Entry { key: pair.key.into(), offset, length: pair.value.len() });
         offset += pair.value.len() as u64;
         if index_bytes > INDEX_BYTES_MAX || offset > STATE_BYTES_MAX {
             return Err(Error::Snapshot(format!(
@@ -230,9 +215,7 @@ fn spool(member: impl Read) -> Result<(State, String), Error> {
     if entries.windows(2).any(|pair| pair[0].key == pair[1].key) {
         return Err(damaged("state.bin has a key twice"));
     }
-    let values = values
-        .into_inner()
-        .map_err(|why| spool_failed(why.into_error()))?;
+    let values = values.into_inner().map_err(|why| spool_failed(why.into_error()))?;
     Ok((State { entries, values }, HEXLOWER.encode(&hash.finalize())))
 }
 
@@ -250,7 +233,5 @@ fn next_length(from: &mut impl Read) -> Result<Option<u64>, Error> {
             return Ok(Some(length));
         }
     }
-    Err(damaged(&format!(
-        "a record exceeds {ENTRY_BYTES_MAX} bytes"
-    )))
+    Err(damaged(&format!("a record exceeds {ENTRY_BYTES_MAX} bytes")))
 }

@@ -23,11 +23,7 @@ pub(super) const KEYRING: &str = "core/keyring";
 const SEAL_WRAPPED: &str = "is seal-wrapped by Vault Enterprise; migrate that Vault to a Shamir seal, and save another snapshot";
 
 pub(super) fn cipher(key: &[u8]) -> Option<LessSafeKey> {
-    let algorithm = if key.len() == 16 {
-        &AES_128_GCM
-    } else {
-        &AES_256_GCM
-    };
+    let algorithm = if key.len() == 16 { &AES_128_GCM } else { &AES_256_GCM };
     UnboundKey::new(algorithm, key).ok().map(LessSafeKey::new)
 }
 
@@ -36,10 +32,8 @@ pub(super) fn decrypt(cipher: &LessSafeKey, bytes: &[u8], associated: &[u8]) -> 
     let (nonce, ciphertext) = bytes.split_first_chunk::<12>()?;
     let mut buffer = Zeroizing::new(ciphertext.to_vec());
     let nonce = Nonce::assume_unique_for_key(*nonce);
-    let length = cipher
-        .open_in_place(nonce, Aad::from(associated), buffer.as_mut_slice())
-        .ok()?
-        .len();
+    let length =
+        cipher.open_in_place(nonce, Aad::from(associated), buffer.as_mut_slice()).ok()?.len();
     buffer.truncate(length);
     Some(buffer)
 }
@@ -70,25 +64,17 @@ fn decompress(value: Secret) -> Result<Secret, Error> {
     let mut plain = Zeroizing::new(Vec::<u8>::new());
     let limit = ENTRY_BYTES_MAX + 1;
     let read = if value.starts_with(b"G\x1f\x8b\x08") {
-        GzDecoder::new(&value[1..])
-            .take(limit)
-            .read_to_end(&mut plain)
+        GzDecoder::new(&value[1..]).take(limit).read_to_end(&mut plain)
     } else if value.starts_with(b"S\xff\x06\0\0sNaPpY") {
-        snap::read::FrameDecoder::new(&value[1..])
-            .take(limit)
-            .read_to_end(&mut plain)
+        snap::read::FrameDecoder::new(&value[1..]).take(limit).read_to_end(&mut plain)
     } else if value.starts_with(b"4\x04\x22\x4d\x18") {
-        return Err(Error::Record(
-            "it is compressed with LZ4, which is not supported".to_owned(),
-        ));
+        return Err(Error::Record("it is compressed with LZ4, which is not supported".to_owned()));
     } else {
         return Ok(value);
     };
     match read {
         Ok(length) if (length as u64) < limit => Ok(plain),
-        Ok(_) => Err(Error::Record(format!(
-            "it has more than {ENTRY_BYTES_MAX} bytes"
-        ))),
+        Ok(_) => Err(Error::Record(format!("it has more than {ENTRY_BYTES_MAX} bytes"))),
         Err(_) => Err(Error::Record("it cannot be decompressed".to_owned())),
     }
 }
@@ -111,12 +97,10 @@ impl Keyring {
             let number = u32::try_from(entry["Term"].as_u64()?).ok()?;
             cipher(&key).is_some().then_some(Term { number, key })
         };
-        let terms: Option<Vec<Term>> = keyring["Keys"]
-            .as_array()
-            .and_then(|keys| keys.iter().map(term).collect());
-        let mut terms = terms
-            .filter(|terms| !terms.is_empty())
-            .ok_or_else(|| failed("is malformed"))?;
+        let terms: Option<Vec<Term>> =
+            keyring["Keys"].as_array().and_then(|keys| keys.iter().map(term).collect());
+        let mut terms =
+            terms.filter(|terms| !terms.is_empty()).ok_or_else(|| failed("is malformed"))?;
         terms.sort_by_key(|term| term.number);
         let schedule = &keyring["RotationConfig"];
         Ok(Self {
@@ -139,18 +123,14 @@ impl<'a> Barrier<'a> {
         let terms = keyring.terms.iter();
         Self {
             state,
-            ciphers: terms
-                .filter_map(|term| Some((term.number, cipher(&term.key)?)))
-                .collect(),
+            ciphers: terms.filter_map(|term| Some((term.number, cipher(&term.key)?))).collect(),
             marks: vec![Cell::new(false); state.entries.len()],
         }
     }
 
     pub(super) fn unread(&self) -> impl Iterator<Item = &str> {
         let entries = self.state.entries.iter().zip(&self.marks);
-        entries
-            .filter(|(_, mark)| !mark.get())
-            .map(|(entry, _)| &*entry.key)
+        entries.filter(|(_, mark)| !mark.get()).map(|(entry, _)| &*entry.key)
     }
 }
 
@@ -160,9 +140,7 @@ impl Storage for Barrier<'_> {
             return Ok(None);
         };
         self.marks[position].set(true);
-        let value = open(key, &self.state.value_at(position)?, |term| {
-            self.ciphers.get(&term)
-        });
+        let value = open(key, &self.state.value_at(position)?, |term| self.ciphers.get(&term));
         decompress(value.map_err(|why| Error::Record(format!("it {why}")))?).map(Some)
     }
 

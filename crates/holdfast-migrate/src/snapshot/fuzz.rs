@@ -40,45 +40,30 @@ fn encrypt(plaintext: &[u8], associated: &[u8]) -> Vec<u8> {
     let mut buffer = plaintext.to_vec();
     let nonce = Nonce::assume_unique_for_key([0; 12]);
     let key = cipher(&KEY).expect("the length is right");
-    key.seal_in_place_append_tag(nonce, Aad::from(associated), &mut buffer)
-        .expect("a short text");
+    key.seal_in_place_append_tag(nonce, Aad::from(associated), &mut buffer).expect("a short text");
     [[0; 12].as_slice(), buffer.as_slice()].concat()
 }
 
 fn sealed(plaintext: &[u8]) -> Vec<u8> {
     let ciphertext = encrypt(plaintext, &[]);
-    Blob {
-        ciphertext,
-        ..Blob::default()
-    }
-    .encode_to_vec()
+    Blob { ciphertext, ..Blob::default() }.encode_to_vec()
 }
 
 /// A message of `state.bin`.
 pub(super) fn pair(key: &str, value: Vec<u8>) -> Vec<u8> {
-    Pair {
-        key: key.to_owned(),
-        value,
-    }
-    .encode_length_delimited_to_vec()
+    Pair { key: key.to_owned(), value }.encode_length_delimited_to_vec()
 }
 
 /// Like [`pair`], with the barrier's encryption.
 pub(super) fn record(key: &str, value: &[u8]) -> Vec<u8> {
-    pair(
-        key,
-        [vec![0, 0, 0, 1, 2], encrypt(value, key.as_bytes())].concat(),
-    )
+    pair(key, [vec![0, 0, 0, 1, 2], encrypt(value, key.as_bytes())].concat())
 }
 
 /// `state.bin` with the keys, and with records like [`RECORDS`].
 pub(super) fn state(records: &str) -> Vec<u8> {
     let key = BASE64.encode(&KEY);
     let keyring = json!({ "Keys": [{ "Term": 1, "Value": key }] });
-    let mut state = pair(
-        SEAL_CONFIG,
-        br#"{"type":"shamir","secret_threshold":1}"#.to_vec(),
-    );
+    let mut state = pair(SEAL_CONFIG, br#"{"type":"shamir","secret_threshold":1}"#.to_vec());
     state.extend(pair(ROOT_KEY, sealed(json!([key]).to_string().as_bytes())));
     state.extend(record(KEYRING, keyring.to_string().as_bytes()));
     for (key, value) in records.lines().filter_map(|line| line.split_once(' ')) {
@@ -103,14 +88,9 @@ pub(super) fn pack(state: &[u8], original: &[u8]) -> Vec<u8> {
     ] {
         let mut header = tar::Header::new_ustar();
         header.set_size(bytes.len() as u64);
-        archive
-            .append_data(&mut header, name, bytes.as_slice())
-            .expect("memory");
+        archive.append_data(&mut header, name, bytes.as_slice()).expect("memory");
     }
-    archive
-        .into_inner()
-        .and_then(GzEncoder::finish)
-        .expect("memory")
+    archive.into_inner().and_then(GzEncoder::finish).expect("memory")
 }
 
 pub(super) fn open(file: &[u8]) -> Result<Snapshot, Error> {
@@ -122,16 +102,12 @@ struct Lines(Vec<String>);
 
 impl Sink for Lines {
     fn item(&mut self, item: Item) -> Result<(), Error> {
-        self.0.push(format!(
-            "item [{}] {} {} {}",
-            item.namespace, item.mount, item.key, item.data
-        ));
+        self.0.push(format!("item [{}] {} {} {}", item.namespace, item.mount, item.key, item.data));
         Ok(())
     }
 
     fn omit(&mut self, omission: Remark) {
-        self.0
-            .push(format!("omit {}: {}", omission.what, omission.why));
+        self.0.push(format!("omit {}: {}", omission.what, omission.why));
     }
 
     fn note(&mut self, note: Remark) {

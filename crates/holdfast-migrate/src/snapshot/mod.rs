@@ -76,8 +76,7 @@ impl Blob {
         if envelope.is_none() {
             return Ok(plain);
         }
-        self.decrypt(&plain)
-            .ok_or_else(|| failed("its data key does not open the snapshot"))
+        self.decrypt(&plain).ok_or_else(|| failed("its data key does not open the snapshot"))
     }
 }
 
@@ -122,9 +121,7 @@ impl Archive {
         let is_name =
             |name: &str| name.len() <= 64 && name.bytes().all(|byte| byte.is_ascii_graphic());
         let seal = match (config["type"].as_str().unwrap_or_default(), threshold) {
-            ("" | "shamir", Some(count @ 1..)) => SealKind::Shamir {
-                threshold: count.into(),
-            },
+            ("" | "shamir", Some(count @ 1..)) => SealKind::Shamir { threshold: count.into() },
             (kind, Some(1..)) if is_name(kind) => SealKind::Automatic(kind.to_owned()),
             _ => return Err(damaged("it has no seal configuration")),
         };
@@ -183,9 +180,7 @@ impl Archive {
         let stored = self.unpacked.state.value(ROOT_KEY)?;
         let stored = stored.ok_or_else(|| damaged("it has no root key"))?;
         let root_keys = Blob::parse(&stored)?.decrypt_with(&client).await?;
-        let sums = Blob::parse(&self.unpacked.sealed_sums)?
-            .decrypt_with(&client)
-            .await?;
+        let sums = Blob::parse(&self.unpacked.sealed_sums)?.decrypt_with(&client).await?;
         self.open(&root_keys, &sums)
     }
 
@@ -197,9 +192,7 @@ impl Archive {
         }
         let texts: Zeroizing<Vec<String>> =
             Zeroizing::new(serde_json::from_slice(root_keys).unwrap_or_default());
-        let root_key = texts
-            .first()
-            .and_then(|text| BASE64.decode(text.as_bytes()).ok());
+        let root_key = texts.first().and_then(|text| BASE64.decode(text.as_bytes()).ok());
         let root_key =
             Zeroizing::new(root_key.ok_or_else(|| damaged("its root key is malformed"))?);
         let keyring = Keyring::open(&self.unpacked.state, &root_key)?;
@@ -217,13 +210,8 @@ fn combine(texts: &[Zeroizing<String>], threshold: usize) -> Result<Secret, Erro
             }
             _ => refused("is not an unseal key in base64 or hexadecimal"),
         })?;
-        if shares
-            .iter()
-            .any(|earlier| earlier.index() == share.index())
-        {
-            return Err(refused(
-                "repeats an earlier share, or belongs to another set",
-            ));
+        if shares.iter().any(|earlier| earlier.index() == share.index()) {
+            return Err(refused("repeats an earlier share, or belongs to another set"));
         }
         shares.push(share);
     }
@@ -262,12 +250,7 @@ impl Snapshot {
             Some(id) if !id.is_empty() => id.to_owned(),
             _ => HEXLOWER.encode(&hmac(&keyring.terms[0].key, b"holdfast migrate cluster")[..16]),
         };
-        Ok(Self {
-            state,
-            keyring,
-            cluster_id,
-            digest_key,
-        })
+        Ok(Self { state, keyring, cluster_id, digest_key })
     }
 
     /// Identifies the source cluster in all its snapshots.

@@ -31,18 +31,10 @@ fn namespaces_of_openbao_move_in_order_and_the_rest_is_named() {
         r#"item [] sys/ quotas/rate-limit/a {"path":"team/kv/","rate":1.5,"interval":1}"#,
     ];
     assert!(order.map(|start| position(&lines, start)).is_sorted());
-    for start in [
-        "omit team/locked/: ",
-        "omit team/nomad/: ",
-        "omit team/sys/workflows/*: ",
-    ] {
+    for start in ["omit team/locked/: ", "omit team/nomad/: ", "omit team/sys/workflows/*: "] {
         position(&lines, start);
     }
-    assert_eq!(
-        lines.iter().filter(|line| line.starts_with("omit")).count(),
-        3,
-        "{lines:#?}"
-    );
+    assert_eq!(lines.iter().filter(|line| line.starts_with("omit")).count(), 3, "{lines:#?}");
     assert!(!lines.concat().contains("canary"));
 }
 
@@ -58,10 +50,7 @@ fn compressed_values_are_read_and_wrapped_ones_are_named() {
     ];
     let lines = with(&more.concat());
     position(&lines, r#"item [] sys/ snappy {"text":"a""#);
-    position(
-        &lines,
-        "omit sys/policies/acl/cut: it cannot be decompressed",
-    );
+    position(&lines, "omit sys/policies/acl/cut: it cannot be decompressed");
     position(&lines, "omit sys/policies/acl/wrapped: it is seal-wrapped");
 }
 
@@ -71,10 +60,7 @@ fn changed_and_oversized_states_are_refused() {
     let mut oversized = Vec::new();
     prost::encoding::encode_varint(ENTRY_BYTES_MAX + 1, &mut oversized);
     for (more, text) in [
-        (
-            record("sys/policy/old", b"{}"),
-            "changed after Vault sealed",
-        ),
+        (record("sys/policy/old", b"{}"), "changed after Vault sealed"),
         (record("sys/config/cors", b"{}"), "a key twice"),
         (oversized, "exceeds"),
         (vec![5, 0], "incomplete"),

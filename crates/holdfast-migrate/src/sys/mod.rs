@@ -68,18 +68,11 @@ fn conversion(mount: &Mount<'_>) -> Option<Convert> {
         return engines::conversion(&mount.kind);
     }
     let convert: Convert = auth::convert;
-    auth::KINDS
-        .contains(&mount.kind.as_str())
-        .then_some(convert)
+    auth::KINDS.contains(&mount.kind.as_str()).then_some(convert)
 }
 
 fn convert_mount(mount: &Mount<'_>, rest: Rest, out: &mut Out<'_>) -> Result<(), Error> {
-    let Rest {
-        written_type,
-        options,
-        mut config,
-        mut entry,
-    } = rest;
+    let Rest { written_type, options, mut config, mut entry } = rest;
     let is_auth = mount.path.starts_with("auth/");
     let is_external = !entry.text("running_sha256")?.is_empty();
     if !BUILT_IN.contains(&mount.path.as_str()) && conversion(mount).is_none() {
@@ -110,11 +103,7 @@ fn convert_mount(mount: &Mount<'_>, rest: Rest, out: &mut Out<'_>) -> Result<(),
         record.report_rest("", out);
     }
     let data = json!({ "type": written_type, "accessor": mount.accessor, "options": options, "settings": settings });
-    let label = if is_auth {
-        "auth methods"
-    } else {
-        "secrets engines"
-    };
+    let label = if is_auth { "auth methods" } else { "secrets engines" };
     out.on("sys/").import(label, "mount", &mount.path, data)
 }
 
@@ -128,13 +117,7 @@ fn tuning(
     let mut settings = json!({});
     entry.copy(
         &mut settings,
-        &[
-            "description",
-            "local",
-            "seal_wrap",
-            "external_entropy_access",
-            "plugin_version",
-        ],
+        &["description", "local", "seal_wrap", "external_entropy_access", "plugin_version"],
     )?;
     config.copy(
         &mut settings,

@@ -11,25 +11,14 @@ use sha2::{Digest, Sha256};
 const FIXED: [&str; 3] = ["root", "response-wrapping", "control-group"];
 /// The [`fingerprint`]s of the texts with which Vault 2.0 and `OpenBao` begin. Holdfast keeps its own in their place.
 const INITIAL: [(&str, &str); 3] = [
-    (
-        "default",
-        "f38e1aa5884493681be69c54e58aee6c53f1ccc5ecde41519d3cece2329ae064",
-    ),
-    (
-        "default",
-        "1e087b3ce0a5a2d305511d39f68335c0ecd4d19c65f1af67871442f0ffcfa827",
-    ),
-    (
-        "default-ceiling",
-        "a7c0d30880ad0f5f4f02ab4303bb8c113f09d4c86b466e451b16a1e590a11796",
-    ),
+    ("default", "f38e1aa5884493681be69c54e58aee6c53f1ccc5ecde41519d3cece2329ae064"),
+    ("default", "1e087b3ce0a5a2d305511d39f68335c0ecd4d19c65f1af67871442f0ffcfa827"),
+    ("default-ceiling", "a7c0d30880ad0f5f4f02ab4303bb8c113f09d4c86b466e451b16a1e590a11796"),
 ];
 
 /// The SHA-256 hash of a text without its comment lines and white space.
 fn fingerprint(text: &str) -> String {
-    let lines = text
-        .lines()
-        .filter(|line| !line.trim_start().starts_with('#'));
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
     let rules: String = lines.flat_map(str::split_whitespace).collect();
     HEXLOWER.encode(&Sha256::digest(rules))
 }
@@ -74,10 +63,7 @@ pub(super) fn convert(namespace: &View<'_>, out: &mut Out<'_>) -> Result<(), Err
         };
         match convert(out) {
             Err(Error::Record(why)) => {
-                out.omit(
-                    &path,
-                    &format!("{why}; its tokens have no access until you write it"),
-                );
+                out.omit(&path, &format!("{why}; its tokens have no access until you write it"));
                 out.import("policies", "policy", name, stand_in_policy())?;
             }
             result => result?,

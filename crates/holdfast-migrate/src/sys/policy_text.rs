@@ -26,13 +26,8 @@ pub(crate) fn rewritten(text: &str) -> Option<String> {
 /// Vault drops a rule with an unknown template, also one that denies. Unlike Holdfast, it knows `time.now`.
 fn is_dropped(path: &str) -> bool {
     let parsed = parse_policy(&json!({ "path": { path: {} } }).to_string());
-    matches!(
-        parsed,
-        Err(PolicyError::Pattern {
-            why: PatternError::Template(_),
-            ..
-        })
-    ) && !path.contains("time.")
+    matches!(parsed, Err(PolicyError::Pattern { why: PatternError::Template(_), .. }))
+        && !path.contains("time.")
         && !path.contains('|')
 }
 
@@ -43,10 +38,9 @@ fn merged(node: Node, is_rule: bool) -> Option<Json> {
         Node::Number(text) => Json::Number(text.parse().ok()?),
         Node::Boolean(flag) => flag.into(),
         Node::Null => Json::Null,
-        Node::List(items) => items
-            .into_iter()
-            .map(|item| merged(item, false))
-            .collect::<Option<_>>()?,
+        Node::List(items) => {
+            items.into_iter().map(|item| merged(item, false)).collect::<Option<_>>()?
+        }
         Node::Object(members) => {
             let mut all = json!({});
             for Member { key, value, .. } in members {

@@ -116,11 +116,7 @@ fn cors(root: &View<'_>, out: &mut Out<'_>) -> Result<(), Error> {
         return Ok(());
     }
     let mut headers: Vec<String> = record.get("allowed_headers")?;
-    headers.retain(|name| {
-        ALWAYS_ALLOWED
-            .split_whitespace()
-            .all(|known| known != name.as_str())
-    });
+    headers.retain(|name| ALWAYS_ALLOWED.split_whitespace().all(|known| known != name.as_str()));
     let body =
         json!({ "allowed_origins": record.take("allowed_origins"), "allowed_headers": headers });
     record.report_rest("config/cors", out);
@@ -174,9 +170,7 @@ fn quotas(root: &View<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     for directory in ["quotas/rate-limit/", "quotas/lease-count/"] {
         for name in view.names(directory) {
             let path = format!("{directory}{name}");
-            out.attempt(&path, |out| {
-                quota(&path, view.record(&path)?.unwrap_or_default(), out)
-            })?;
+            out.attempt(&path, |out| quota(&path, view.record(&path)?.unwrap_or_default(), out))?;
         }
     }
     Ok(())
@@ -184,11 +178,7 @@ fn quotas(root: &View<'_>, out: &mut Out<'_>) -> Result<(), Error> {
 
 fn quota(path: &str, mut record: Record, out: &mut Out<'_>) -> Result<(), Error> {
     let (namespace, mount) = (record.text("namespace_path")?, record.text("mount_path")?);
-    let namespace = if namespace == "root" {
-        ""
-    } else {
-        namespace.as_str()
-    };
+    let namespace = if namespace == "root" { "" } else { namespace.as_str() };
     let mut body = json!({ "path": format!("{namespace}{mount}{}", record.text("path_suffix")?) });
     if mount.is_empty() {
         record.copy(&mut body, &["inheritable"])?;

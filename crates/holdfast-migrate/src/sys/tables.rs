@@ -82,23 +82,15 @@ pub(super) fn entries(view: &View<'_>, table: &str) -> Result<Vec<Record>, Error
 
 /// All namespaces by their paths.
 fn list(root: &View<'_>) -> Result<BTreeMap<String, Listed>, Error> {
-    let first = Listed {
-        id: ROOT.to_owned(),
-        prefix: String::new(),
-        metadata: Json::Null,
-        obstacle: None,
-    };
+    let first =
+        Listed { id: ROOT.to_owned(), prefix: String::new(), metadata: Json::Null, obstacle: None };
     let mut found = BTreeMap::from([(String::new(), first)]);
     let (mut waiting, mut seen) = (vec![String::new()], BTreeSet::new());
     while let Some(parent) = waiting.pop() {
         let children = root.below(&parent).below(CHILDREN);
         for name in children.names("") {
             let mut record = children.record(name)?.unwrap_or_default();
-            let (id, uuid, path) = (
-                record.text("id")?,
-                record.text("uuid")?,
-                record.text("path")?,
-            );
+            let (id, uuid, path) = (record.text("id")?, record.text("uuid")?, record.text("path")?);
             if id == ROOT {
                 continue;
             }
@@ -130,15 +122,7 @@ fn list(root: &View<'_>) -> Result<BTreeMap<String, Listed>, Error> {
                 }
             };
             let metadata = json!(record.get::<BTreeMap<String, String>>("custom_metadata")?);
-            found.insert(
-                path,
-                Listed {
-                    id,
-                    prefix,
-                    metadata,
-                    obstacle,
-                },
-            );
+            found.insert(path, Listed { id, prefix, metadata, obstacle });
         }
     }
     Ok(found)
@@ -173,9 +157,8 @@ pub(crate) fn load<'a>(root: &View<'a>, sink: &mut dyn Sink) -> Result<Tables<'a
     for (path, listed) in list(root).map_err(|why| fatal("the namespaces", why))? {
         let view = root.below(&listed.prefix);
         let has_parent = moving.contains(split(&path).0);
-        if let Some(why) = listed
-            .obstacle
-            .or((!has_parent).then_some("the namespace above it does not move"))
+        if let Some(why) =
+            listed.obstacle.or((!has_parent).then_some("the namespace above it does not move"))
         {
             out.omit(&path, why);
             view.ignore("");
@@ -188,25 +171,16 @@ pub(crate) fn load<'a>(root: &View<'a>, sink: &mut dyn Sink) -> Result<Tables<'a
         for (class, record) in listed_mounts.remove(&listed.id).unwrap_or_default() {
             let (mount, prefix, rest) =
                 mount(&view, class, record).map_err(|why| fatal("a mount", why))?;
-            tables.places.insert(
-                format!("{}{prefix}", listed.prefix),
-                format!("{path}{}", mount.path),
-            );
+            tables
+                .places
+                .insert(format!("{}{prefix}", listed.prefix), format!("{path}{}", mount.path));
             mounts.push((mount, rest));
         }
         mounts.sort_by(|a, b| a.0.path.cmp(&b.0.path));
         let (mounts, records): (Vec<_>, Vec<_>) = mounts.into_iter().unzip();
         moving.insert(path.clone());
-        tables.namespaces.push(Namespace {
-            id: listed.id,
-            path,
-            view,
-            mounts,
-        });
-        tables.settings.push(Settings {
-            metadata: listed.metadata,
-            mounts: records,
-        });
+        tables.namespaces.push(Namespace { id: listed.id, path, view, mounts });
+        tables.settings.push(Settings { metadata: listed.metadata, mounts: records });
     }
     for (id, mounts) in listed_mounts {
         out.omit(
@@ -214,14 +188,8 @@ pub(crate) fn load<'a>(root: &View<'a>, sink: &mut dyn Sink) -> Result<Tables<'a
             &format!("the namespace of {} mounts is unknown", mounts.len()),
         );
     }
-    if tables
-        .namespaces
-        .first()
-        .is_none_or(|first| first.mounts.is_empty())
-    {
-        return Err(Error::Snapshot(
-            "the snapshot has no table of mounts".to_owned(),
-        ));
+    if tables.namespaces.first().is_none_or(|first| first.mounts.is_empty()) {
+        return Err(Error::Snapshot("the snapshot has no table of mounts".to_owned()));
     }
     Ok(tables)
 }
@@ -260,14 +228,5 @@ fn mount<'a>(
         version: options.get("version").cloned().unwrap_or_default(),
         view: view.below(&prefix),
     };
-    Ok((
-        mount,
-        prefix,
-        Rest {
-            written_type: written,
-            options,
-            config,
-            entry: record,
-        },
-    ))
+    Ok((mount, prefix, Rest { written_type: written, options, config, entry: record }))
 }

@@ -28,9 +28,7 @@ impl Batch {
     /// `None` if it is no batch token of this Vault.
     pub(crate) fn open(terms: &[Term], token: &str) -> Option<Self> {
         let mut parts = token.split('.');
-        parts
-            .next()
-            .filter(|prefix| ["hvb", "b"].contains(prefix))?;
+        parts.next().filter(|prefix| ["hvb", "b"].contains(prefix))?;
         let bytes = BASE64URL_NOPAD.decode(parts.next()?.as_bytes()).ok()?;
         let (number, rest) = bytes.split_first_chunk::<4>()?;
         let (nonce, ciphertext) = rest.get(1..)?.split_first_chunk::<NONCE_LEN>()?;

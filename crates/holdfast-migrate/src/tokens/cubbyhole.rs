@@ -75,8 +75,7 @@ impl<'a> Cubbyhole<'a> {
         // Holdfast revokes it when it is unwrapped.
         token["num_uses"] = json!(0);
         out.import("tokens", "token", accessor, token)?;
-        out.on("sys/")
-            .import("wrapped responses", "wrapped response", accessor, response)
+        out.on("sys/").import("wrapped responses", "wrapped response", accessor, response)
     }
 }
 
@@ -91,10 +90,7 @@ fn response(mut stored: Record) -> Result<Json, Error> {
         "warnings": stored.get::<Vec<String>>("warnings")?,
         "mount_type": stored.get::<Option<String>>("mount_type")?,
     });
-    let (id, duration_s) = (
-        stored.text("lease_id")?,
-        stored.get::<u64>("lease_duration")?,
-    );
+    let (id, duration_s) = (stored.text("lease_id")?, stored.get::<u64>("lease_duration")?);
     if !id.is_empty() || duration_s > 0 {
         let renewable: bool = stored.get("renewable")?;
         response["lease"] =

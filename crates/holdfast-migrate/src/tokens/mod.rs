@@ -39,12 +39,8 @@ pub(crate) fn convert(
     }
     roles::convert(&view, out)?;
     batch::convert(source, namespace, out)?;
-    let mut conversion = Conversion {
-        source,
-        namespace,
-        store: Store::new(source),
-        notes: BTreeMap::new(),
-    };
+    let mut conversion =
+        Conversion { source, namespace, store: Store::new(source), notes: BTreeMap::new() };
     // Parents that were converted before their turn.
     let mut early = BTreeSet::<String>::new();
     for salted in view.names("id/") {

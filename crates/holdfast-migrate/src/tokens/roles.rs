@@ -7,13 +7,8 @@ use crate::view::View;
 use serde_json::{Value as Json, json};
 
 /// By Vault's numbers.
-const TYPES: [&str; 5] = [
-    "default-service",
-    "service",
-    "batch",
-    "default-service",
-    "default-batch",
-];
+const TYPES: [&str; 5] =
+    ["default-service", "service", "batch", "default-service", "default-batch"];
 const LISTS: [&str; 5] = [
     "allowed_policies",
     "allowed_policies_glob",

@@ -71,11 +71,7 @@ pub(super) fn salted_sha1(salt: &[u8], text: &str) -> String {
 
 impl<'a> Store<'a> {
     pub(crate) const fn new(source: &'a Source<'a>) -> Self {
-        Self {
-            source,
-            salts: BTreeMap::new(),
-            fates: BTreeMap::new(),
-        }
+        Self { source, salts: BTreeMap::new(), fates: BTreeMap::new() }
     }
 
     /// The namespace of a token, and the salted ID under which it would be stored there.

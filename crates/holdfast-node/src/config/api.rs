@@ -144,10 +144,8 @@ mod tests {
         "#;
         let api = parse(keys).unwrap();
         api.check_proxies().unwrap();
-        let TrustedProxies {
-            forwarded_for,
-            protocol,
-        } = TrustedProxies::of(&api.proxy_settings()).unwrap();
+        let TrustedProxies { forwarded_for, protocol } =
+            TrustedProxies::of(&api.proxy_settings()).unwrap();
         assert_eq!(forwarded_for.authorized[0].to_string(), "10.0.0.50/32");
         assert_eq!(forwarded_for.hop_skips, 2);
         assert!(forwarded_for.reject_not_present && !forwarded_for.reject_not_authorized);

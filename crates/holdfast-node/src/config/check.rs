@@ -12,32 +12,20 @@ impl Config {
     /// # Errors
     /// When a value is invalid. Names the first such key.
     pub fn check(&self) -> Result<(), ConfigError> {
-        let refuse = |key, message: &str| {
-            Err(ConfigError::Value {
-                key,
-                message: message.to_owned(),
-            })
-        };
+        let refuse =
+            |key, message: &str| Err(ConfigError::Value { key, message: message.to_owned() });
         if let Some(Err(why)) = self.holders.address.as_deref().map(holder_address) {
             return refuse("holders.address", why);
         }
         let name = &self.cluster.name;
         if name.is_empty()
             || name.len() > 63
-            || !name
-                .bytes()
-                .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
+            || !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
         {
-            return refuse(
-                "cluster.name",
-                "must have 1 to 63 characters from a-z, 0-9 and -",
-            );
+            return refuse("cluster.name", "must have 1 to 63 characters from a-z, 0-9 and -");
         }
         if self.cluster.members.is_empty() || self.cluster.members.len() > NODES_MAX {
-            return refuse(
-                "cluster.members",
-                &format!("must contain 1 to {NODES_MAX} nodes"),
-            );
+            return refuse("cluster.members", &format!("must contain 1 to {NODES_MAX} nodes"));
         }
         let members = self.cluster.members.iter();
         let ids: BTreeSet<u64> = members.clone().map(|member| member.id).collect();
@@ -113,10 +101,7 @@ impl Config {
             return Err((key, "must be a time such as 800d"));
         }
         if peer.certificate_lifetime.is_some() && peer.cert_file != peer.key_file {
-            return Err((
-                key,
-                "requires that cert_file and key_file are the same file",
-            ));
+            return Err((key, "requires that cert_file and key_file are the same file"));
         }
         Ok(())
     }
@@ -158,10 +143,7 @@ impl Config {
         let home = &self.cluster.home_region;
         let voters = || self.cluster.members.iter().filter(|member| member.voter);
         let (key, message) = if voters().next().is_none() {
-            (
-                "cluster.members.voter",
-                "must be true for at least one node",
-            )
+            ("cluster.members.voter", "must be true for at least one node")
         } else if !home.is_empty()
             // The server keeps that file up to date, and must start after the last voter there was removed.
             && self.cluster.members_file.is_none()
@@ -171,10 +153,7 @@ impl Config {
         } else {
             return Ok(());
         };
-        Err(ConfigError::Value {
-            key,
-            message: message.to_owned(),
-        })
+        Err(ConfigError::Value { key, message: message.to_owned() })
     }
 }
 
@@ -268,23 +247,11 @@ mod tests {
     fn errors_for_invalid_values_name_the_key() {
         for (from, to, key) in [
             ("name = \"c1\"", "name = \"C 1\"", "cluster.name"),
-            (
-                "[node]\n        id = 1",
-                "[node]\n        id = 2",
-                "node.id",
-            ),
+            ("[node]\n        id = 1", "[node]\n        id = 2", "node.id"),
             ("127.0.0.1:8301", "127.0.0.1", "cluster.members.peer_addr"),
             ("127.0.0.1:8301", "n1.example:8301", "peer.listen"),
-            (
-                "[api]",
-                "certificate_lifetime = \"1d\"\n        [api]",
-                "peer.certificate_lifetime",
-            ),
-            (
-                "127.0.0.1:8200\"\n        tls",
-                "0.0.0.0:8200\"\n        tls",
-                "api.tls",
-            ),
+            ("[api]", "certificate_lifetime = \"1d\"\n        [api]", "peer.certificate_lifetime"),
+            ("127.0.0.1:8200\"\n        tls", "0.0.0.0:8200\"\n        tls", "api.tls"),
             (
                 "[api]",
                 "[telemetry]\n        trace_share = 2.0\n        [api]",
@@ -295,11 +262,7 @@ mod tests {
                 "name = \"c1\"\n        home_region = \"mars\"",
                 "cluster.home_region",
             ),
-            (
-                "id = 1, peer",
-                "id = 1, voter = false, peer",
-                "cluster.members.voter",
-            ),
+            ("id = 1, peer", "id = 1, voter = false, peer", "cluster.members.voter"),
         ] {
             let config = Config::parse(&GOOD.replace(from, to)).unwrap();
             let error = config.check().unwrap_err().to_string();
@@ -315,10 +278,8 @@ mod tests {
             config.check().map_err(|error| error.to_string())
         };
         assert_eq!(check("read_lease_holders = [1]"), Ok(()));
-        for (key, value) in [
-            ("read_lease_holders", "[1, 9]"),
-            ("read_lease_regions", "[\"mars\"]"),
-        ] {
+        for (key, value) in [("read_lease_holders", "[1, 9]"), ("read_lease_regions", "[\"mars\"]")]
+        {
             let error = check(&format!("{key} = {value}")).unwrap_err();
             assert!(error.starts_with(&format!("cluster.{key}")), "{error}");
         }
@@ -334,10 +295,7 @@ mod tests {
         config.check().unwrap();
         assert!(config.to_toml().contains("/etc/seal.key"));
         let error = parse(&format!("{file}\ntoken = \"canary\"")).unwrap_err();
-        assert!(
-            error.contains("token") && !error.contains("canary"),
-            "{error}"
-        );
+        assert!(error.contains("token") && !error.contains("canary"), "{error}");
         config.seals.push(config.seals[0].clone());
         let error = config.check().unwrap_err().to_string();
         assert!(error.starts_with("seal.name"), "{error}");

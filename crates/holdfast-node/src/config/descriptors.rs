@@ -52,12 +52,7 @@ impl DescriptorBudget {
                 "limits lowered to fit the open file limit; raise RLIMIT_NOFILE (LimitNOFILE= in the systemd unit)"
             );
         }
-        Some(Self {
-            listener,
-            loopback,
-            waiting,
-            outgoing_ceiling: ceiling - INCOMING_ONLY,
-        })
+        Some(Self { listener, loopback, waiting, outgoing_ceiling: ceiling - INCOMING_ONLY })
     }
 }
 

@@ -77,10 +77,7 @@ impl LimitSection {
             ("limits.external_calls", self.external_calls),
             ("limits.external_changes", self.external_changes),
         ];
-        if let Some((key, _)) = counts
-            .iter()
-            .find(|(_, count)| !(1..=COUNT_MAX).contains(count))
-        {
+        if let Some((key, _)) = counts.iter().find(|(_, count)| !(1..=COUNT_MAX).contains(count)) {
             return Err((key, "must be 1 to 1000000"));
         }
         if self.wait_time().is_none() {
@@ -95,9 +92,7 @@ impl LimitSection {
 
     fn wait_time(&self) -> Option<Duration> {
         let allowed = Duration::from_secs(1)..=WAIT_TIME_MAX;
-        parse_duration(&self.wait_time)
-            .ok()
-            .filter(|time| allowed.contains(time))
+        parse_duration(&self.wait_time).ok().filter(|time| allowed.contains(time))
     }
 
     /// The most requests that no other can displace.
@@ -108,11 +103,8 @@ impl LimitSection {
     pub(crate) fn of_listener(&self) -> Limits {
         let usual = Limits::default();
         // One source can have half of the open requests.
-        let open_requests = 2
-            * (self
-                .busy_requests()
-                .max(self.requests + self.queued_requests)
-                + SPARE);
+        let open_requests =
+            2 * (self.busy_requests().max(self.requests + self.queued_requests) + SPARE);
         Limits {
             backlog: u32::try_from(self.listen_backlog).unwrap_or(usual.backlog),
             connections: self.connections,
@@ -143,20 +135,12 @@ mod tests {
 
     #[test]
     fn invalid_limit_is_refused_by_name() {
-        let refused = |text| {
-            toml::from_str::<LimitSection>(text)
-                .unwrap()
-                .check()
-                .err()
-                .map(|(key, _)| key)
-        };
+        let refused =
+            |text| toml::from_str::<LimitSection>(text).unwrap().check().err().map(|(key, _)| key);
         assert_eq!(refused(""), None);
         assert_eq!(refused("computations = 0"), Some("limits.computations"));
         assert_eq!(refused("wait_time = '2m'"), Some("limits.wait_time"));
-        assert_eq!(
-            refused("waiting_requests = 8000"),
-            Some("limits.connections")
-        );
+        assert_eq!(refused("waiting_requests = 8000"), Some("limits.connections"));
         assert_eq!(refused("waiting_requests = 8000\nconnections = 9536"), None);
     }
 }

@@ -362,12 +362,7 @@ pub struct TelemetrySection {
 
 impl Default for TelemetrySection {
     fn default() -> Self {
-        Self {
-            otlp_endpoint: None,
-            trace_share: 1.0,
-            probe: true,
-            vault_metrics: false,
-        }
+        Self { otlp_endpoint: None, trace_share: 1.0, probe: true, vault_metrics: false }
     }
 }
 
@@ -443,26 +438,20 @@ impl Config {
     /// # Errors
     /// When the file cannot be read, or a key or value is invalid.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let text = holdfast_text::read(path).map_err(|source| ConfigError::Read {
-            path: path.to_owned(),
-            source,
-        })?;
+        let text = holdfast_text::read(path)
+            .map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
         let environment = Environment::of_process();
         let mut config = environment.parse(&text, |message| ConfigError::Syntax {
             path: path.to_owned(),
             message: vault::advice(&text).unwrap_or(message),
         })?;
         // The parent of a plain file name is empty and stands for the current directory.
-        let folder = path
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty());
+        let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         let folder = folder.unwrap_or_else(|| Path::new("."));
         config.resolve(folder);
         if let Some(file) = &config.cluster.members_file {
-            let text = holdfast_text::read(file).map_err(|source| ConfigError::Read {
-                path: file.clone(),
-                source,
-            })?;
+            let text = holdfast_text::read(file)
+                .map_err(|source| ConfigError::Read { path: file.clone(), source })?;
             let read: MembersFile = toml::from_str(&text).map_err(|error| ConfigError::Syntax {
                 path: file.clone(),
                 message: error.to_string().trim_end().to_owned(),
@@ -471,14 +460,11 @@ impl Config {
         }
         config.file = Some(path.to_owned());
         let joining = folder.join(JOINING_FILE);
-        let is_joining = joining.try_exists().map_err(|source| ConfigError::Read {
-            path: joining.clone(),
-            source,
-        })?;
+        let is_joining = joining
+            .try_exists()
+            .map_err(|source| ConfigError::Read { path: joining.clone(), source })?;
         config.joining = is_joining.then_some(joining);
-        config
-            .check()
-            .map_err(|error| environment.attribute(error))?;
+        config.check().map_err(|error| environment.attribute(error))?;
         Ok(config)
     }
 
@@ -529,10 +515,7 @@ impl Config {
     /// This node's entry in `cluster.members`.
     #[must_use]
     pub fn member(&self) -> Option<&Member> {
-        self.cluster
-            .members
-            .iter()
-            .find(|member| member.id == self.node.id)
+        self.cluster.members.iter().find(|member| member.id == self.node.id)
     }
 
     /// Lifetime of the certificates that this node renews; `None` if it renews none.

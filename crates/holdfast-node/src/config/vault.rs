@@ -14,57 +14,30 @@ const KEYS: &[(&str, &str)] = &[
     ("cluster_addr", "peer_addr in cluster.members (UDP)"),
     ("cluster_name", "cluster.name"),
     ("default_lease_ttl", "no key; tune each mount"),
-    (
-        "disable_mlock",
-        "no key; keys are locked in memory if possible",
-    ),
+    ("disable_mlock", "no key; keys are locked in memory if possible"),
     ("ha_storage", "node.data_dir; the only storage is Raft"),
     ("listener", "[api]; a node has one listener"),
     ("listener.address", "api.listen"),
     ("listener.cluster_address", "peer.listen"),
-    (
-        "listener.proxy_protocol_authorized_addrs",
-        "api.proxy_protocol_authorized_addrs, an array",
-    ),
+    ("listener.proxy_protocol_authorized_addrs", "api.proxy_protocol_authorized_addrs, an array"),
     (
         "listener.proxy_protocol_behavior",
         "api.proxy_protocol_behavior, without use_always; list the proxies",
     ),
     ("listener.tls_cert_file", "api.tls.cert_file"),
     ("listener.tls_client_ca_file", "api.tls.client_ca_file"),
-    (
-        "listener.tls_disable",
-        "api.tls = \"off\", only on loopback",
-    ),
-    (
-        "listener.tls_disable_client_certs",
-        "api.tls.disable_client_certs",
-    ),
+    ("listener.tls_disable", "api.tls = \"off\", only on loopback"),
+    ("listener.tls_disable_client_certs", "api.tls.disable_client_certs"),
     ("listener.tls_key_file", "api.tls.key_file"),
-    (
-        "listener.tls_require_and_verify_client_cert",
-        "api.tls.require_and_verify_client_cert",
-    ),
-    (
-        "listener.x_forwarded_for_authorized_addrs",
-        "api.x_forwarded_for_authorized_addrs, an array",
-    ),
+    ("listener.tls_require_and_verify_client_cert", "api.tls.require_and_verify_client_cert"),
+    ("listener.x_forwarded_for_authorized_addrs", "api.x_forwarded_for_authorized_addrs, an array"),
     (
         "listener.x_forwarded_for_client_cert_header",
         "no key; certificate logins need TCP passthrough",
     ),
-    (
-        "listener.x_forwarded_for_hop_skips",
-        "api.x_forwarded_for_hop_skips, an integer",
-    ),
-    (
-        "listener.x_forwarded_for_reject_not_authorized",
-        "api.x_forwarded_for_reject_not_authorized",
-    ),
-    (
-        "listener.x_forwarded_for_reject_not_present",
-        "api.x_forwarded_for_reject_not_present",
-    ),
+    ("listener.x_forwarded_for_hop_skips", "api.x_forwarded_for_hop_skips, an integer"),
+    ("listener.x_forwarded_for_reject_not_authorized", "api.x_forwarded_for_reject_not_authorized"),
+    ("listener.x_forwarded_for_reject_not_present", "api.x_forwarded_for_reject_not_present"),
     ("log_format", "log.format"),
     ("log_level", "log.level"),
     ("max_lease_ttl", "no key; tune each mount"),
@@ -76,10 +49,7 @@ const KEYS: &[(&str, &str)] = &[
     ("storage.retry_join", "cluster.members, or --join"),
     ("telemetry", "no key; scrape sys/metrics"),
     ("ui", "no key; the web UI is always served"),
-    (
-        "user_lockout",
-        "no key; tune user_lockout_config of each auth method",
-    ),
+    ("user_lockout", "no key; tune user_lockout_config of each auth method"),
 ];
 
 /// What to do with a file of Vault; `None` for another file. It contains no value of the file,

@@ -9,21 +9,14 @@ fn shipped() -> BTreeMap<String, Vec<PathBuf>> {
     let mut clusters: BTreeMap<String, Vec<PathBuf>> = BTreeMap::new();
     for folder in std::fs::read_dir(root).expect("the directory cluster-config exists") {
         let folder = folder.expect("an entry").path();
-        let name = folder
-            .file_name()
-            .expect("a name")
-            .to_string_lossy()
-            .into_owned();
+        let name = folder.file_name().expect("a name").to_string_lossy().into_owned();
         if !folder.is_dir() {
             continue;
         }
         // Other folders have no configurations of nodes.
         for file in std::fs::read_dir(folder).expect("a directory per cluster") {
             let file = file.expect("a file").path();
-            if file
-                .extension()
-                .is_some_and(|extension| extension == "toml")
-            {
+            if file.extension().is_some_and(|extension| extension == "toml") {
                 clusters.entry(name.clone()).or_default().push(file);
             }
         }
@@ -34,14 +27,9 @@ fn shipped() -> BTreeMap<String, Vec<PathBuf>> {
 #[test]
 fn example_configurations_are_valid_and_consistent() {
     let clusters = shipped();
-    let sizes: Vec<(&str, usize)> = clusters
-        .iter()
-        .map(|(name, files)| (name.as_str(), files.len()))
-        .collect();
-    assert_eq!(
-        sizes,
-        [("one-node", 1), ("three-node", 3), ("three-regions", 6)]
-    );
+    let sizes: Vec<(&str, usize)> =
+        clusters.iter().map(|(name, files)| (name.as_str(), files.len())).collect();
+    assert_eq!(sizes, [("one-node", 1), ("three-node", 3), ("three-regions", 6)]);
     for (name, files) in clusters {
         let configs: Vec<Config> = files
             .iter()

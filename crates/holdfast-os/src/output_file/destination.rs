@@ -54,9 +54,7 @@ fn is_trusted(entry: &Metadata) -> bool {
 /// The components of a path, last one first.
 fn components(path: &OsStr) -> impl Iterator<Item = OsString> {
     let must_be_directory = path.as_bytes().ends_with(b"/").then(|| ".".into());
-    must_be_directory
-        .into_iter()
-        .chain(Path::new(path).iter().rev().map(OsStr::to_owned))
+    must_be_directory.into_iter().chain(Path::new(path).iter().rev().map(OsStr::to_owned))
 }
 
 impl Destination {
@@ -69,11 +67,7 @@ impl Destination {
         while let Some(name) = rest.pop() {
             let mut opened = match open_in(&directory, &name, OFlags::PATH | OFlags::NOFOLLOW, 0) {
                 Err(error) if error.kind() == ErrorKind::NotFound && rest.is_empty() => {
-                    return Ok(Self {
-                        directory,
-                        name,
-                        entry: Entry::Absent,
-                    });
+                    return Ok(Self { directory, name, entry: Entry::Absent });
                 }
                 opened => opened?,
             };
@@ -113,11 +107,7 @@ impl Destination {
             } else {
                 Entry::Foreign
             };
-            return Ok(Self {
-                directory,
-                name,
-                entry,
-            });
+            return Ok(Self { directory, name, entry });
         }
         Err(rustix::io::Errno::ISDIR.into())
     }
@@ -137,10 +127,7 @@ impl Destination {
 
     /// Opens what was found, unless it was exchanged since.
     pub(super) fn reopen(&self, found: &Metadata, mut flags: OFlags) -> io::Result<File> {
-        flags.set(
-            OFlags::NOFOLLOW,
-            !matches!(self.entry, Entry::Descriptor(_)),
-        );
+        flags.set(OFlags::NOFOLLOW, !matches!(self.entry, Entry::Descriptor(_)));
         let file = open_in(&self.directory, &self.name, flags, 0)?;
         if !is_same(&file, found) {
             return Err(io::Error::other("another program has replaced it"));
@@ -152,6 +139,5 @@ impl Destination {
 pub(super) fn is_same(file: &File, found: &Metadata) -> bool {
     // The number of a removed inode can be reused.
     let identity = |of: &Metadata| (of.dev(), of.ino(), of.uid());
-    file.metadata()
-        .is_ok_and(|own| identity(&own) == identity(found))
+    file.metadata().is_ok_and(|own| identity(&own) == identity(found))
 }

@@ -43,22 +43,13 @@ impl OutputFile {
             (_, WriteMode::Public) => open_in(directory, name, create, 0o666)?,
             (_, WriteMode::New | WriteMode::Replace | WriteMode::Unattended) => {
                 // Applications must not load the agent's, and users must see what a killed command leaves.
-                let dot = if mode == WriteMode::Unattended {
-                    "."
-                } else {
-                    ""
-                };
+                let dot = if mode == WriteMode::Unattended { "." } else { "" };
                 let random = RandomState::new().hash_one(name);
                 let name = temporary.insert(format!("{dot}holdfast-{random:x}.part"));
                 open_in(directory, name.as_ref(), create, 0o600)?
             }
         };
-        Ok(Self {
-            file,
-            destination,
-            mode,
-            temporary,
-        })
+        Ok(Self { file, destination, mode, temporary })
     }
 
     /// Whether other names of the file keep its old content.
@@ -81,13 +72,7 @@ impl OutputFile {
         };
         let (directory, name) = (&self.destination.directory, &self.destination.name);
         if self.mode == WriteMode::New {
-            match renameat_with(
-                directory,
-                temporary,
-                directory,
-                name,
-                RenameFlags::NOREPLACE,
-            ) {
+            match renameat_with(directory, temporary, directory, name, RenameFlags::NOREPLACE) {
                 // NFS and many FUSE file systems lack the flag, so an empty file claims the name.
                 Err(Errno::INVAL | Errno::NOSYS) => {
                     open_in(
@@ -114,11 +99,7 @@ impl OutputFile {
     /// # Errors
     /// When there is no file, or it cannot be removed.
     pub fn remove(path: &Path) -> io::Result<()> {
-        let Destination {
-            directory,
-            name,
-            entry,
-        } = Destination::find(path)?;
+        let Destination { directory, name, entry } = Destination::find(path)?;
         match entry {
             Entry::Special(_) | Entry::Descriptor(_) => Ok(()),
             Entry::Foreign => Err(foreign(&name)),
@@ -227,11 +208,7 @@ mod tests {
         late.finish().unwrap_err();
         OutputFile::open(&file, New).unwrap_err();
         OutputFile::save(&file, Public, "old").unwrap();
-        assert!(
-            OutputFile::open(&file, Replace)
-                .unwrap()
-                .leaves_hard_links()
-        );
+        assert!(OutputFile::open(&file, Replace).unwrap().leaves_hard_links());
         assert_eq!(contents(), ["old", "old"]);
         OutputFile::save(&file, Replace, "new").unwrap();
         assert_eq!(contents(), ["new", "old"]);
@@ -252,11 +229,7 @@ mod tests {
         symlink("victim", at("link")).unwrap();
         symlink(".", at("folder")).unwrap();
         mkfifoat(CWD, at("fifo"), Mode::RWXU).unwrap();
-        for (planted, path) in [
-            ("link", "link"),
-            ("fifo", "fifo"),
-            ("folder", "folder/victim"),
-        ] {
+        for (planted, path) in [("link", "link"), ("fifo", "fifo"), ("folder", "folder/victim")] {
             lchown(at(planted), Some(4321), None).unwrap();
             let read = Destination::find(&at(path)).and_then(|found| found.read());
             assert!(!matches!(read, Ok(Some(_))));

@@ -58,12 +58,7 @@ impl OutputFile {
                 create_private(&path.with_file_name(temporary.insert(name)))?
             }
         };
-        Ok(Self {
-            file,
-            destination,
-            mode,
-            temporary,
-        })
+        Ok(Self { file, destination, mode, temporary })
     }
 
     pub fn finish(mut self) -> io::Result<()> {

@@ -202,9 +202,7 @@ pub(super) fn outages(
         let next = || answers.range(one.invoked_ns + 1..).next().copied();
         one.returned_ns.or_else(next).unwrap_or(last_ns)
     };
-    let tried = counted
-        .iter()
-        .filter(|one| service(one) != Service::Refused);
+    let tried = counted.iter().filter(|one| service(one) != Service::Refused);
     let mut attempts: Vec<(u64, u64)> = tried.map(|one| (one.invoked_ns, until(one))).collect();
     attempts.sort_unstable();
 
@@ -217,10 +215,7 @@ pub(super) fn outages(
             let next = waiting.partition_point(|(_, until_ns)| *until_ns <= last);
             let from_ns = waiting.get(next).map_or(last, |(from, _)| last.max(*from));
             if answer.saturating_sub(from_ns) > OUTAGE_MIN_NS {
-                outages.push(Outage {
-                    from_ns,
-                    until_ns: answer,
-                });
+                outages.push(Outage { from_ns, until_ns: answer });
             }
             last = answer;
         }
@@ -366,11 +361,7 @@ pub struct Staleness {
 /// Statistics by consistency level, without unused levels.
 pub(super) fn staleness(reads: &[Read]) -> Vec<Staleness> {
     let row = |consistency| {
-        let same = || {
-            reads
-                .iter()
-                .filter(move |one| one.consistency == consistency)
-        };
+        let same = || reads.iter().filter(move |one| one.consistency == consistency);
         Staleness {
             consistency,
             reads: same().count() as u64,

@@ -83,9 +83,7 @@ pub(crate) const fn can_catch_up(fault: &Fault) -> bool {
 pub(super) fn times(history: &History) -> Vec<FaultTimes> {
     let writes = history.operations.iter().filter(|one| is_write(one));
     let done = writes.filter(|one| one.is_ok());
-    let mut acknowledged: Vec<_> = done
-        .filter_map(|one| Some((one.returned_ns?, one)))
-        .collect();
+    let mut acknowledged: Vec<_> = done.filter_map(|one| Some((one.returned_ns?, one))).collect();
     acknowledged.sort_by_key(|(returned_ns, write)| (*returned_ns, write.id));
     let committed = history.logs.iter().flat_map(|log| {
         let records = log.records.iter();
@@ -96,9 +94,7 @@ pub(super) fn times(history: &History) -> Vec<FaultTimes> {
         nodes: nodes.len(),
         samples: &history.samples,
         acknowledged,
-        terms: committed
-            .map(|record| (record.index, record.term))
-            .collect(),
+        terms: committed.map(|record| (record.index, record.term)).collect(),
     };
     let times = |(place, fault): (usize, &Fault)| {
         // Effects of a later fault on a leader are not attributed to this one.
@@ -142,13 +138,8 @@ impl View<'_> {
         let leading = self.split(from_ns).0.iter().filter(|one| leads(one));
         let leader = leading.map(|one| (one.term, one.node)).max();
         let leader = leader.filter(|_| fault.hit_leader);
-        let LeaderLoss {
-            detected,
-            elected,
-            resumed,
-        } = leader
-            .map(|leader| self.leader_loss(fault, leader, end_ns))
-            .unwrap_or_default();
+        let LeaderLoss { detected, elected, resumed } =
+            leader.map(|leader| self.leader_loss(fault, leader, end_ns)).unwrap_or_default();
         let lost_term = leader.zip(detected).map(|((term, _), _)| term);
 
         let done_before = |(at_ns, _): &(u64, &Operation)| *at_ns <= from_ns;
@@ -192,11 +183,7 @@ impl View<'_> {
             }
             let now = Some(sample.at_ns);
             if sample.term > term && (leads(sample) || sample.leader.is_some()) {
-                return LeaderLoss {
-                    detected: detected.or(now),
-                    elected: now,
-                    resumed: None,
-                };
+                return LeaderLoss { detected: detected.or(now), elected: now, resumed: None };
             }
             let healed = fault.until_ns.is_some_and(|until| sample.at_ns >= until);
             if healed && leads(sample) && detected.is_none() {
@@ -216,11 +203,7 @@ impl View<'_> {
                 knew_leader.insert(sample.node, true);
             }
         }
-        LeaderLoss {
-            detected,
-            elected: None,
-            resumed,
-        }
+        LeaderLoss { detected, elected: None, resumed }
     }
 
     fn caught_up_ns(&self, fault: &Fault) -> Option<u64> {

@@ -30,8 +30,7 @@ impl Timeline {
             let y = y(tick);
             grid += &format!("M0 {y}H{WIDTH}");
             if free - y >= 12.0 {
-                self.names
-                    .push(text_at("tick", (146.0, y + 3.5), &label(tick)));
+                self.names.push(text_at("tick", (146.0, y + 3.5), &label(tick)));
                 free = y;
             }
         }
@@ -45,11 +44,7 @@ impl Timeline {
         let rates = figures.intervals.iter().map(|one| {
             let length_ns = one.until_ns.min(figures.span_ns) - one.from_ns;
             let rate = |number: u64| number as f64 * 1e9 / length_ns as f64;
-            (
-                one,
-                rate(one.acknowledged),
-                rate(one.acknowledged + one.failed),
-            )
+            (one, rate(one.acknowledged), rate(one.acknowledged + one.failed))
         });
         let highest = rates.clone().map(|(_, _, all)| all).fold(0.0, f64::max);
         if highest <= 0.0 {
@@ -57,9 +52,7 @@ impl Timeline {
         }
         let max = nice_above(highest);
         let names = ["Throughput", "operations/s"];
-        let y = self.chart(names, &[0.0, max / 2.0, max], number, move |rate| {
-            rate / max
-        });
+        let y = self.chart(names, &[0.0, max / 2.0, max], number, move |rate| rate / max);
         let [mut acknowledged, mut failed] = [const { String::new() }; 2];
         for (interval, good, all) in rates {
             let [left, right] = [interval.from_ns, interval.until_ns].map(|ns| self.axis.x(ns));
@@ -85,9 +78,7 @@ impl Timeline {
             return;
         };
         let min = 10_f64.powf((least as f64).max(1.0).log10().floor());
-        let max = 10_f64
-            .powf((most as f64).max(1.0).log10().ceil())
-            .max(min * 10.0);
+        let max = 10_f64.powf((most as f64).max(1.0).log10().ceil()).max(min * 10.0);
         let place = move |ns: f64| (ns.max(min) / min).ln() / (max / min).ln();
         let y = self.chart(["Latency", "log scale"], &decades(min, max), time, place);
         let [mut band, mut line, mut marks] = [const { String::new() }; 3];
@@ -131,16 +122,11 @@ impl Timeline {
         if ticks.last().is_some_and(|last| max >= last * 2.5) {
             ticks.push(max);
         }
-        let y = self.chart(names, &ticks, number, move |value| {
-            value.ln_1p() / max.ln_1p()
-        });
+        let y = self.chart(names, &ticks, number, move |value| value.ln_1p() / max.ln_1p());
         let top = y(max);
         for (kind, consistency) in CONSISTENCIES.iter().enumerate() {
             let mut marks: BTreeMap<String, u64> = BTreeMap::new();
-            let reads = figures
-                .reads
-                .iter()
-                .filter(|one| one.consistency == *consistency);
+            let reads = figures.reads.iter().filter(|one| one.consistency == *consistency);
             for (read, value) in reads.filter_map(|one| Some((one, value(one)?))) {
                 let on_grid = |position: f64| (position / MARK_GRID).round() * MARK_GRID;
                 // Marks of different consistency levels are shifted so that they do not overlap.
@@ -179,9 +165,7 @@ pub(super) fn mark(kind: usize, x: f64, y: f64) -> String {
 fn nice_above(value: f64) -> f64 {
     let decade = 10_f64.powf(value.max(1e-9).log10().floor());
     let factors = [1.0, 1.2, 1.6, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0];
-    let factor = factors
-        .into_iter()
-        .find(|factor| factor * decade >= value * 0.999_999);
+    let factor = factors.into_iter().find(|factor| factor * decade >= value * 0.999_999);
     factor.unwrap_or(10.0) * decade
 }
 

@@ -30,12 +30,7 @@ pub(crate) struct TimeAxis {
 
 impl TimeAxis {
     pub(crate) fn new((from_ns, until_ns): (u64, u64), width: f64, margin: f64) -> Self {
-        Self {
-            from_ns,
-            span_ns: until_ns.saturating_sub(from_ns).max(1),
-            width,
-            margin,
-        }
+        Self { from_ns, span_ns: until_ns.saturating_sub(from_ns).max(1), width, margin }
     }
 
     /// The position of a time.
@@ -109,10 +104,7 @@ fn arranged(bars: &[Bar<'_>], labels: usize) -> Option<Vec<Place>> {
         }
         let row = row?;
         ends[row] = ends[row].max(until);
-        places.push(Place {
-            row,
-            label: label.map(|label| (at, label.clone())),
-        });
+        places.push(Place { row, label: label.map(|label| (at, label.clone())) });
     }
     Some(places)
 }

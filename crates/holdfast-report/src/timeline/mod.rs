@@ -51,18 +51,8 @@ struct Shape {
 
 enum Kind {
     Path(String),
-    Text {
-        x: f64,
-        y: f64,
-        text: String,
-    },
-    Rect {
-        x: f64,
-        y: f64,
-        width: f64,
-        height: f64,
-        title: String,
-    },
+    Text { x: f64, y: f64, text: String },
+    Rect { x: f64, y: f64, width: f64, height: f64, title: String },
 }
 
 /// The bar of a fault.
@@ -82,12 +72,7 @@ impl Timeline {
         let ms = |ns: u64| ns as f64 / 1e6;
         let rows = figures.intervals.iter().map(|one| {
             let latency = &one.latency;
-            json!([
-                one.acknowledged,
-                one.failed,
-                latency.p50.map(ms),
-                latency.p99.map(ms)
-            ])
+            json!([one.acknowledged, one.failed, latency.p50.map(ms), latency.p99.map(ms)])
         });
         let step = figures.intervals.first().map(|one| ms(one.until_ns));
         let mut drawing = Self {
@@ -160,9 +145,7 @@ impl Timeline {
     /// Whether anything was drawn with this class. The legend explains only that.
     fn has(&self, class: &str) -> bool {
         let shapes = self.plot.iter();
-        shapes
-            .flat_map(|shape| shape.class.split(' '))
-            .any(|one| one == class)
+        shapes.flat_map(|shape| shape.class.split(' ')).any(|one| one == class)
     }
 
     /// Draws the bars of all faults.
@@ -178,10 +161,7 @@ impl Timeline {
                     (true, false) => "fault on-follower",
                 },
                 title: format!("{number} {}", describe(run, fault)),
-                labels: [
-                    format!("{number} {}", fault.kind.short(22)),
-                    number.to_string(),
-                ],
+                labels: [format!("{number} {}", fault.kind.short(22)), number.to_string()],
                 span: self.axis.span((fault.from_ns, until_ns), 3.0),
                 row: 0,
             }
@@ -237,10 +217,7 @@ impl Timeline {
     fn nodes(&mut self, run: &Run, figures: &Figures, bars: &[Bar<'_>]) {
         self.y += 4.0;
         for lane in &figures.lanes {
-            for bar in bars
-                .iter()
-                .filter(|bar| bar.fault.nodes.contains(&lane.node))
-            {
+            for bar in bars.iter().filter(|bar| bar.fault.nodes.contains(&lane.node)) {
                 // Two heights, so that overlapping faults can be distinguished.
                 let top = self.y + if bar.row % 2 == 1 { 1.0 } else { 5.0 };
                 let class = format!("{} strip", bar.class);
@@ -332,10 +309,7 @@ impl Timeline {
 
 fn text_at(class: &str, (x, y): (f64, f64), text: &str) -> Shape {
     let (x, y, text) = (tenth(x), tenth(y), text.to_owned());
-    Shape {
-        class: class.to_owned(),
-        kind: Kind::Text { x, y, text },
-    }
+    Shape { class: class.to_owned(), kind: Kind::Text { x, y, text } }
 }
 
 /// Describes a fault in a tooltip.
@@ -384,20 +358,12 @@ fn merged(lane: &NodeTimeline, span_ns: u64) -> Vec<StatePeriod> {
         let inside = |one: &&StatePeriod| one.from_ns < until_ns && one.until_ns > from_ns;
         let periods = lane.periods.iter().filter(inside);
         let worst = periods.max_by_key(|one| (look(one.state).2, one.sealed))?;
-        Some(StatePeriod {
-            from_ns,
-            until_ns,
-            ..*worst
-        })
+        Some(StatePeriod { from_ns, until_ns, ..*worst })
     };
     let columns = (0..PERIODS_MAX as u64).filter_map(|n| column(n * column_ns));
     let columns: Vec<StatePeriod> = columns.collect();
     let equal = columns.chunk_by(StatePeriod::is_like);
-    let joined = equal.filter_map(|part| {
-        Some(StatePeriod {
-            until_ns: part.last()?.until_ns,
-            ..*part.first()?
-        })
-    });
+    let joined = equal
+        .filter_map(|part| Some(StatePeriod { until_ns: part.last()?.until_ns, ..*part.first()? }));
     joined.collect()
 }

@@ -9,11 +9,7 @@ use super::samples::*;
 fn junit_reports_every_verdict_with_its_type() {
     let mut inconclusive = run();
     inconclusive.verdicts[0].ruling = Ruling::Inconclusive;
-    let unchecked = Run {
-        verdicts: Vec::new(),
-        skipped: Vec::new(),
-        ..run()
-    };
+    let unchecked = Run { verdicts: Vec::new(), skipped: Vec::new(), ..run() };
     let text = "it \"exited\"";
     let runs = [run(), violated(), inconclusive, unchecked];
     let written = junit_sweep(&full_sweep(text), &runs);
@@ -27,13 +23,7 @@ fn junit_reports_every_verdict_with_its_type() {
                     proc.leader-kill.seed-7 proc.it \"exited\".seed-9 proc.it \"exited\" proc.sweep \
                     sim.seeded-bugs";
     assert_eq!(suites, expected);
-    let kinds = [
-        "violation",
-        "inconclusive",
-        "inconclusive",
-        "mutant-lived",
-        "mutant-lived",
-    ];
+    let kinds = ["violation", "inconclusive", "inconclusive", "mutant-lived", "mutant-lived"];
     assert_eq!(all("failure", "type"), kinds);
     assert_eq!(all("error", "message"), [text, text]);
     let reasons = ["no \"root\"", "no \"root\"", "no \"root\"", text];
@@ -43,9 +33,7 @@ fn junit_reports_every_verdict_with_its_type() {
     assert_eq!(numbers, ["16", "5", "2", "4"]);
     assert_eq!(all("testsuite", "failures")[..2], ["0", "1"]);
 
-    let failure = document
-        .descendants()
-        .find(|node| node.has_tag_name("failure"));
+    let failure = document.descendants().find(|node| node.has_tag_name("failure"));
     let words = failure.and_then(|node| node.text()).unwrap();
     assert!(words.contains("\n- a read returned <deleted> data (operations [2810, 30, 999999])"));
     assert!(words.ends_with("\nand 10 more\n\nreproduce: holdfast-chaos run leader-kill --seed 7"));

@@ -20,14 +20,8 @@ fn parsed(page: &str) -> Document<'_> {
 /// The text of a page, with a bar between elements.
 fn text(page: &str) -> String {
     let page = parsed(page);
-    let texts = page
-        .descendants()
-        .filter(Node::is_text)
-        .filter_map(|node| node.text());
-    let texts: Vec<&str> = texts
-        .map(str::trim)
-        .filter(|text| !text.is_empty())
-        .collect();
+    let texts = page.descendants().filter(Node::is_text).filter_map(|node| node.text());
+    let texts: Vec<&str> = texts.map(str::trim).filter(|text| !text.is_empty()).collect();
     texts.join("|").replace('\u{a0}', " ")
 }
 
@@ -35,9 +29,7 @@ fn text(page: &str) -> String {
 fn contains_in_order(page: &str, parts: &[&str]) {
     let mut rest = page;
     for part in parts {
-        let (_, after) = rest
-            .split_once(part)
-            .unwrap_or_else(|| panic!("{part} in {rest}"));
+        let (_, after) = rest.split_once(part).unwrap_or_else(|| panic!("{part} in {rest}"));
         rest = after;
     }
 }
@@ -96,9 +88,7 @@ fn page_of_a_run_shows_everything() {
         ],
     );
     assert!(!text.contains("Violations"));
-    for external in [
-        "http://", "https://", "@import", "src=", "<link", "url(h", "url(/",
-    ] {
+    for external in ["http://", "https://", "@import", "src=", "<link", "url(h", "url(/"] {
         assert!(!page.contains(external), "{external}");
     }
 }
@@ -129,12 +119,7 @@ fn run_without_data_does_not_look_passed() {
     empty.verdicts.clear();
     empty.history = History::default();
     let page = text(&html(&empty));
-    let unknown = [
-        "Inconclusive",
-        "No checker was run.",
-        "?|not checked",
-        "?|not checked",
-    ];
+    let unknown = ["Inconclusive", "No checker was run.", "?|not checked", "?|not checked"];
     contains_in_order(&page, &unknown);
     assert!(page.contains("never sampled"));
     (empty.duration_ns, empty.nodes) = (0, Vec::new());
@@ -151,9 +136,7 @@ fn bars_and_labels_do_not_overlap() {
         run.history.faults = faults.collect();
         let page = html(&run);
         let page = parsed(&page);
-        let plot = page
-            .descendants()
-            .find(|node| node.attribute("class") == Some("plot"));
+        let plot = page.descendants().find(|node| node.attribute("class") == Some("plot"));
         let mut taken: Vec<(f64, f64, f64)> = Vec::new();
         for shape in plot.unwrap().children().filter(Node::is_element) {
             let number = |name| shape.attribute(name).unwrap().parse::<f64>().unwrap();
@@ -190,10 +173,7 @@ fn all_text_is_escaped() {
     for verdict in &mut run.verdicts {
         (verdict.checker, verdict.summary) = (hostile(), hostile());
         verdict.violations.truncate(1);
-        verdict
-            .violations
-            .iter_mut()
-            .for_each(|one| one.what = hostile());
+        verdict.violations.iter_mut().for_each(|one| one.what = hostile());
     }
     (run.skipped[0].fault, run.skipped[0].reason) = (hostile(), hostile());
     run.notes.push(hostile());
@@ -202,9 +182,7 @@ fn all_text_is_escaped() {
     for page in [html(&run), html_index(&sweep)] {
         assert!(!page.contains("<script>alert"), "not escaped");
         let page = parsed(&page);
-        let scripts = page
-            .descendants()
-            .filter(|node| node.has_tag_name("script"));
+        let scripts = page.descendants().filter(|node| node.has_tag_name("script"));
         assert!(scripts.count() <= 2);
     }
 }
@@ -218,17 +196,12 @@ fn page_size_is_limited() {
         if let Outcome::Ok(seen) = &mut read.outcome {
             seen.age_ms = Some(n * 7919 % 5000);
         }
-        if n.is_multiple_of(3) {
-            put(n * 36, n * 36 + 1, n)
-        } else {
-            read
-        }
+        if n.is_multiple_of(3) { put(n * 36, n * 36 + 1, n) } else { read }
     };
     run.history.operations = (0..100_000).map(operation).collect();
     let states = [Follower, Candidate, Leader, Down].iter().cycle();
-    let states = (0..10_000)
-        .zip(states)
-        .flat_map(|(n, state)| (0..7).map(move |node| (node, n, state)));
+    let states =
+        (0..10_000).zip(states).flat_map(|(n, state)| (0..7).map(move |node| (node, n, state)));
     let samples = states.map(|(node, n, state)| sample((node, n * 360, *state, n)));
     run.history.samples = samples.collect();
     let fault = |n: u64| Fault {
@@ -241,10 +214,7 @@ fn page_size_is_limited() {
     assert!(page.len() < 1_500_000, "{} bytes", page.len());
     parsed(&page);
 
-    let page = html_index(&Sweep {
-        runs: vec![Summary::of(&run); 4000],
-        ..Sweep::default()
-    });
+    let page = html_index(&Sweep { runs: vec![Summary::of(&run); 4000], ..Sweep::default() });
     assert!(page.len() < 1_500_000, "{} bytes", page.len());
     assert!(text(&page).contains("and 2\u{202f}500 more runs"));
 }
@@ -253,10 +223,8 @@ fn page_size_is_limited() {
 fn index_lists_failed_runs_first() {
     let mut inconclusive = run();
     inconclusive.verdicts[0].ruling = Ruling::Inconclusive;
-    let sweep = Sweep {
-        runs: sweep(&[run(), inconclusive, violated()]).runs,
-        ..full_sweep("some text")
-    };
+    let sweep =
+        Sweep { runs: sweep(&[run(), inconclusive, violated()]).runs, ..full_sweep("some text") };
     let page = html_index(&sweep);
     save("index.html", &page);
     let links = ["proc-leader-kill-99.html", "proc-leader-kill-7.html"];
@@ -297,11 +265,7 @@ fn sweep_passes_only_if_everything_passed() {
         mutants: full_sweep("").mutants[..1].to_vec(),
         ..sweep(&[run()])
     };
-    assert_eq!(
-        passed.ruling(),
-        Ruling::Ok,
-        "skipped scenarios do not fail a sweep"
-    );
+    assert_eq!(passed.ruling(), Ruling::Ok, "skipped scenarios do not fail a sweep");
     assert!(text(&html_index(&passed)).contains("No violations in 1 run."));
     let mut changed = [(); 4].map(|()| passed.clone());
     changed[0].unfinished = Some("time limit reached".to_owned());

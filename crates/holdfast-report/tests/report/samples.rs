@@ -21,15 +21,8 @@ pub(crate) fn put(invoked_ms: u64, returned_ms: u64, index: u64) -> Operation {
         node: 1,
         invoked_ns: invoked_ms * MS,
         returned_ns: Some(returned_ms * MS),
-        action: Action::Put {
-            key: 1,
-            value: index,
-            cas: None,
-        },
-        outcome: Outcome::Ok(Seen {
-            index: Some(index),
-            ..Seen::default()
-        }),
+        action: Action::Put { key: 1, value: index, cas: None },
+        outcome: Outcome::Ok(Seen { index: Some(index), ..Seen::default() }),
     }
 }
 
@@ -39,27 +32,15 @@ pub(crate) fn get(
     consistency: Consistency,
     index: u64,
 ) -> Operation {
-    Operation {
-        action: Action::Get {
-            key: 1,
-            consistency,
-        },
-        ..put(invoked_ms, returned_ms, index)
-    }
+    Operation { action: Action::Get { key: 1, consistency }, ..put(invoked_ms, returned_ms, index) }
 }
 
 pub(crate) fn failed(invoked_ms: u64, returned_ms: u64, outcome: Outcome) -> Operation {
-    Operation {
-        outcome,
-        ..put(invoked_ms, returned_ms, 1)
-    }
+    Operation { outcome, ..put(invoked_ms, returned_ms, 1) }
 }
 
 pub(crate) fn unanswered(invoked_ms: u64) -> Operation {
-    Operation {
-        returned_ns: None,
-        ..failed(invoked_ms, 0, Outcome::Unknown)
-    }
+    Operation { returned_ns: None, ..failed(invoked_ms, 0, Outcome::Unknown) }
 }
 
 /// A sample of a node that knows a leader, unless its state excludes that.
@@ -160,15 +141,9 @@ pub(crate) fn run() -> Run {
             ended_ns: 3000 * MS,
             ..History::default()
         },
-        verdicts: vec![
-            verdict("durability", Ruling::Ok),
-            verdict("linearizability", Ruling::Ok),
-        ],
+        verdicts: vec![verdict("durability", Ruling::Ok), verdict("linearizability", Ruling::Ok)],
         reproduce: "holdfast-chaos run leader-kill --seed 7".to_owned(),
-        skipped: vec![Skipped {
-            fault: "hung disk".to_owned(),
-            reason: "no \"root\"".to_owned(),
-        }],
+        skipped: vec![Skipped { fault: "hung disk".to_owned(), reason: "no \"root\"".to_owned() }],
         notes: vec!["node 1 exited: signal 9; caused by kill".to_owned()],
     }
 }

@@ -118,10 +118,7 @@ pub(crate) async fn run_leader(base: &Base, leads: impl Fn() -> bool + Send + Sy
     let unsealed = || async {
         futures::join!(
             failures::supervise(base, "expiry", || run_due(base, &leads)),
-            failures::supervise(base, "keyring", || keyring::run_keyring(
-                &base.barrier,
-                &leads
-            )),
+            failures::supervise(base, "keyring", || keyring::run_keyring(&base.barrier, &leads)),
             failures::supervise(base, "sync", || sync::run_sync(base, &leads)),
             failures::supervise(base, "sweep", || stranded::run_sweeps(base, &leads)),
             failures::supervise(base, "restore", || restored::run_repairs(base, &leads)),
@@ -214,9 +211,7 @@ async fn collect_due(
     (positions.due, *tasks) = round;
     let expired = expired?;
     let mounts = base
-        .commit_step(&mut positions.mounts, |txn, turn| {
-            Ok(removal::mounts_step(txn, turn)?)
-        })
+        .commit_step(&mut positions.mounts, |txn, turn| Ok(removal::mounts_step(txn, turn)?))
         .await?;
     let namespaces = base
         .commit_step(&mut positions.namespaces, |txn, turn| {
@@ -228,14 +223,12 @@ async fn collect_due(
 
 async fn run_task(base: &Base, task: &Task) {
     let (done, what) = match task {
-        Task::Lease(namespace, id) => (
-            failures::revoke_or_park(base, *namespace, id).await,
-            "lease",
-        ),
-        Task::Job(namespace, mount, name) => (
-            failures::run_job_or_park(base, *namespace, *mount, name).await,
-            "job",
-        ),
+        Task::Lease(namespace, id) => {
+            (failures::revoke_or_park(base, *namespace, id).await, "lease")
+        }
+        Task::Job(namespace, mount, name) => {
+            (failures::run_job_or_park(base, *namespace, *mount, name).await, "job")
+        }
     };
     if let Err(error) = done {
         tracing::warn!(what, mount = %task.mount(), %error, "background task failed, will retry");
@@ -263,11 +256,7 @@ fn handle_due_entries(
         last.clear();
     }
     for item in items {
-        let DueItem {
-            at_ms,
-            namespace,
-            what,
-        } = &item;
+        let DueItem { at_ms, namespace, what } = &item;
         let namespace = *namespace;
         if !txn.has_namespace(namespace)? {
             unschedule(txn, namespace, *at_ms, what)?;
@@ -343,20 +332,12 @@ fn add_task(
 ) {
     let same_role = |other: &&Task| other.role() == task.role();
     let all = || {
-        let started = running_tasks
-            .iter()
-            .chain(tasks.iter().map(|(task, tenant)| (task, tenant)));
-        started
-            .filter(|(_, other)| **other == tenant)
-            .map(|(task, _)| task)
+        let started = running_tasks.iter().chain(tasks.iter().map(|(task, tenant)| (task, tenant)));
+        started.filter(|(_, other)| **other == tenant).map(|(task, _)| task)
     };
     let is_preferred = tenant == Tenant::ROOT || matches!(task, Task::Lease(..));
-    let has_place = fits(
-        RUNNING_MAX,
-        running_tasks.len() + tasks.len() + 1,
-        all().count() + 1,
-        is_preferred,
-    );
+    let has_place =
+        fits(RUNNING_MAX, running_tasks.len() + tasks.len() + 1, all().count() + 1, is_preferred);
     let free = RUNNING_MAX.saturating_sub(all().count());
     let same_mount = |other: &&Task| other.mount() == task.mount();
     let of_role = all().filter(same_role).count() * FREE_PER_ROLE;

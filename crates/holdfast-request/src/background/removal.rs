@@ -113,9 +113,7 @@ fn in_turn(
     step: impl Fn(&mut Txn, &[String]) -> Result<bool, TxnError>,
 ) -> Result<bool, TxnError> {
     for _ in 0..EXAMINED_AT_ONCE {
-        let Some(segments) = txn
-            .next_below(list, &mut turn.last, 1, ScanGuard::Repeated)?
-            .pop()
+        let Some(segments) = txn.next_below(list, &mut turn.last, 1, ScanGuard::Repeated)?.pop()
         else {
             return Ok(std::mem::take(turn).progress);
         };
@@ -153,9 +151,7 @@ pub(crate) fn namespaces_step(txn: &mut Txn, turn: &mut Turn) -> Result<bool, Tx
 /// Revokes the leases of a mount, then deletes its data. Returns whether anything was done.
 fn mount_step(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<bool, TxnError> {
     if let Some((_, false)) = mounts::by_id(txn, namespace, mount)? {
-        return Err(TxnError::Invariant(
-            "it deletes the data of an enabled mount",
-        ));
+        return Err(TxnError::Invariant("it deletes the data of an enabled mount"));
     }
     if !leases::exist(txn, namespace, mount, REMOVED)? {
         if retained::load(txn, namespace, mount)?.is_some() {
@@ -241,11 +237,7 @@ mod tests {
 
     fn unsealed() -> Barrier {
         let barrier = Barrier::new(Arc::new(MemoryReplica::new()), Arc::new(SystemEnvironment));
-        let options = InitOptions {
-            cluster_name: "test".to_owned(),
-            shares: 1,
-            threshold: 1,
-        };
+        let options = InitOptions { cluster_name: "test".to_owned(), shares: 1, threshold: 1 };
         let made = block_on(barrier.initialize(&options, DEADLINE, |_| Ok(()))).unwrap();
         block_on(barrier.submit_share(&made.shares[0].to_hex(), None)).unwrap();
         barrier

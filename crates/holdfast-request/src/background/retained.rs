@@ -65,13 +65,7 @@ pub(crate) fn set(
     let old_ms = load(txn, namespace, mount)?.map(|old| old.purge_ms);
     let id = mount.to_string();
     let name = names(namespace).with(&id);
-    reschedule(
-        txn,
-        namespace,
-        old_ms,
-        new.map(|new| new.purge_ms),
-        &Expiring::Purge { id },
-    )?;
+    reschedule(txn, namespace, old_ms, new.map(|new| new.purge_ms), &Expiring::Purge { id })?;
     match new {
         Some(new) => txn.store(&name, new),
         None => txn.delete(&name),
@@ -89,10 +83,7 @@ pub(crate) fn deleted(
     {
         if retained.copy.is_none() {
             let entry = Txn::unverified(txn, |txn| mounts::by_id(txn, namespace, parse(&id)?))?;
-            found.push((
-                entry.ok_or(TxnError::Corrupt("retained mount"))?.0,
-                retained,
-            ));
+            found.push((entry.ok_or(TxnError::Corrupt("retained mount"))?.0, retained));
         }
     }
     found.sort_by_key(|(_, retained)| {
@@ -114,11 +105,8 @@ pub(crate) fn disable(
         return Ok(warnings);
     };
     if txn.has_at_least(&names(namespace), RETAINED_MAX, ScanGuard::SoftLimit)? {
-        for (oldest, retained) in deleted(txn, namespace)?
-            .iter()
-            .skip(RETAINED_MAX - 1)
-            .rev()
-            .take(PURGED_AT_ONCE)
+        for (oldest, retained) in
+            deleted(txn, namespace)?.iter().skip(RETAINED_MAX - 1).rev().take(PURGED_AT_ONCE)
         {
             purge(txn, namespace, oldest.id)?;
             warnings.push(format!("Purged {}, which was deleted at {}, because a namespace retains at most {RETAINED_MAX} deleted mounts.", oldest.path, rfc3339(txn.date(retained.deleted_ms))));
@@ -144,10 +132,7 @@ pub(crate) fn purge(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Re
 
 /// Purges some of the mounts of a removed namespace.
 pub(super) fn purge_some(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
-    for id in txn
-        .some_below(&names(namespace), PURGED_AT_ONCE, ScanGuard::Repeated)?
-        .batch()
-    {
+    for id in txn.some_below(&names(namespace), PURGED_AT_ONCE, ScanGuard::Repeated)?.batch() {
         purge(txn, namespace, parse(&id)?)?;
     }
     Ok(())
@@ -162,12 +147,7 @@ pub(super) fn expire(
 ) -> Result<(), TxnError> {
     let mount = parse(id)?;
     match load(txn, namespace, mount)?.filter(|retained| retained.purge_ms == due_ms) {
-        None => unschedule(
-            txn,
-            namespace,
-            due_ms,
-            &Expiring::Purge { id: id.to_owned() },
-        ),
+        None => unschedule(txn, namespace, due_ms, &Expiring::Purge { id: id.to_owned() }),
         Some(_) if txn.unconfirmed_jump().is_some() => Ok(()),
         Some(_) => purge(txn, namespace, mount),
     }

@@ -40,12 +40,8 @@ type Destination = (Tenant, NamespaceId, (String, String));
 fn has_place(busy: &BTreeSet<Destination>, destination: &Destination) -> bool {
     let of_namespace = busy.iter().filter(|other| other.1 == destination.1);
     let own = busy.iter().filter(|other| other.0 == destination.0).count();
-    fits(
-        RUNNING_MAX,
-        busy.len() + 1,
-        own + 1,
-        destination.0 == Tenant::ROOT,
-    ) && of_namespace.count() < RUNNING_PER_NAMESPACE_MAX
+    fits(RUNNING_MAX, busy.len() + 1, own + 1, destination.0 == Tenant::ROOT)
+        && of_namespace.count() < RUNNING_PER_NAMESPACE_MAX
         && !busy.contains(destination)
 }
 

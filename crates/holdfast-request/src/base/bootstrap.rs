@@ -5,24 +5,9 @@ use holdfast_contract::{Class, Kinds, MountEntry, mounts};
 use holdfast_types::NamespaceId;
 
 const BUILTIN: [(holdfast_types::MountId, &str, &str, &str); 4] = [
-    (
-        mounts::SYSTEM,
-        "sys",
-        "system",
-        "system endpoints used for control, policy and debugging",
-    ),
-    (
-        mounts::TOKEN,
-        "auth/token",
-        "token",
-        "token based credentials",
-    ),
-    (
-        mounts::CUBBYHOLE,
-        "cubbyhole",
-        "cubbyhole",
-        "per-token private secret storage",
-    ),
+    (mounts::SYSTEM, "sys", "system", "system endpoints used for control, policy and debugging"),
+    (mounts::TOKEN, "auth/token", "token", "token based credentials"),
+    (mounts::CUBBYHOLE, "cubbyhole", "cubbyhole", "per-token private secret storage"),
     (mounts::IDENTITY, "identity", "identity", "identity store"),
 ];
 

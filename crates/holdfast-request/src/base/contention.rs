@@ -51,9 +51,7 @@ impl Base {
         attempts: &'a Attempts,
     ) -> impl Future<Output = Result<Result<Committed, Contended>, CommitError>> {
         let ticket = attempts.contention.as_ref().map(|own| &own.ticket);
-        let needed = txn
-            .written_keys()
-            .map(|(key, is_blind)| KeyHash::of_write(key, is_blind));
+        let needed = txn.written_keys().map(|(key, is_blind)| KeyHash::of_write(key, is_blind));
         if txn
             .has_writes()
             .then_some(needed)
@@ -65,18 +63,10 @@ impl Base {
         // A key that it only reads or overwrites is free as soon as its proposal is ahead of the next one. Otherwise one
         // change of a policy would make all requests in flight commit one after another. But proposals can overtake each other,
         // so a request that keeps losing keeps all its keys.
-        let frees_early = attempts
-            .contention
-            .as_ref()
-            .is_some_and(|own| own.lost_turns < 2);
+        let frees_early = attempts.contention.as_ref().is_some_and(|own| own.lost_turns < 2);
         let held = ticket.filter(|_| frees_early).map(|ticket| {
             let replaced = txn.written_keys().filter(|(_, is_blind)| !is_blind);
-            (
-                ticket,
-                replaced
-                    .flat_map(|(key, _)| KeyHash::exclusive(key))
-                    .collect(),
-            )
+            (ticket, replaced.flat_map(|(key, _)| KeyHash::exclusive(key)).collect())
         });
         let free_read_keys = futures::future::lazy(move |_| {
             if let Some((ticket, written)) = held {
@@ -84,14 +74,12 @@ impl Base {
             }
         });
         let commit = self.barrier.commit_in_turn(txn, attempts.left());
-        Either::Right(
-            futures::future::join(commit, free_read_keys).map(move |(done, ())| {
-                if let (Ok(Ok(_)), Some(ticket)) = (&done, ticket) {
-                    ticket.pass_on();
-                }
-                done
-            }),
-        )
+        Either::Right(futures::future::join(commit, free_read_keys).map(move |(done, ())| {
+            if let (Ok(Ok(_)), Some(ticket)) = (&done, ticket) {
+                ticket.pass_on();
+            }
+            done
+        }))
     }
 
     /// Waits until a transaction that has met contention may be evaluated again.
@@ -128,8 +116,7 @@ impl Base {
             // Now, so that the queue does not wait for this round trip if the request is refused in its turn.
             self.begin(Freshness::Linearizable, attempts.left()).await?;
         }
-        self.take_turn(&own, needs_reservation, attempts, client)
-            .await?;
+        self.take_turn(&own, needs_reservation, attempts, client).await?;
         own.holds_keys = true;
         attempts.contention = Some(own);
         attempts.fresh = Freshness::Linearizable;
@@ -161,12 +148,7 @@ impl Base {
             own.ticket.turn().await;
             if needs_reservation && !own.keys.is_empty() && !own.ticket.has_reservation() {
                 let left = until.saturating_duration_since(Instant::now());
-                match self
-                    .barrier
-                    .replica()
-                    .reserve(&own.keys, priority, left)
-                    .await
-                {
+                match self.barrier.replica().reserve(&own.keys, priority, left).await {
                     Some(reservation) => own.ticket.set_reservation(reservation),
                     // The leader is changing, or of an older version.
                     None => self.back_off(2).await,

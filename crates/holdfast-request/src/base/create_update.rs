@@ -40,11 +40,7 @@ fn switched_routes(kinds: &Kinds) -> Vec<SwitchedRoute> {
     let shows = |it: &Method| it.operation == Operation::Read && it.effect == Effect::Read;
     let mut found = Vec::new();
     for kind in kinds.iter() {
-        let class = if kind.class == KindClass::Auth {
-            "auth/"
-        } else {
-            ""
-        };
+        let class = if kind.class == KindClass::Auth { "auth/" } else { "" };
         let routes = kind.routes.iter().copied().flatten();
         for route in routes.filter(|route| route.methods.iter().any(shows)) {
             found.extend(route.exists_if_as_vault.map(|creates| SwitchedRoute {

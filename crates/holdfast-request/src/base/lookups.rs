@@ -35,22 +35,17 @@ impl Base {
     ) -> Result<(), Refusal> {
         attempts.release_keys();
         let waiting = attempts.lookups.take_waiting();
-        let mut waiting = waiting.ok_or(Refusal::Internal(
-            "evaluation waits, but there is no lookup",
-        ))?;
+        let mut waiting =
+            waiting.ok_or(Refusal::Internal("evaluation waits, but there is no lookup"))?;
         let mount = mount.ok_or(Refusal::Internal("lookup without a mount"))?;
         if attempts.lookups.count() >= LOOKUPS_MAX {
             return Err(Refusal::Internal("too many lookups"));
         }
         if waiting.begun.is_some() {
             run(waiting, attempts, true).await;
-        } else if let Some(lane) = waiting
-            .sole_use
-            .map(|id| WaitLane::Sole(namespace, mount.id, id))
-            && !attempts
-                .sole
-                .as_ref()
-                .is_some_and(|ticket| ticket.holds(&lane))
+        } else if let Some(lane) =
+            waiting.sole_use.map(|id| WaitLane::Sole(namespace, mount.id, id))
+            && !attempts.sole.as_ref().is_some_and(|ticket| ticket.holds(&lane))
         {
             self.become_sole(lane, attempts, client).await?;
         } else {
@@ -118,9 +113,7 @@ impl Base {
         let granted = self.wait_in_lane(lane, ticket, attempts, client).await;
         let Ok(ticket) = granted.inspect_err(|why| tracing::debug!(?why, "lookup refused")) else {
             // The handler sees the error, because it may have to record or undo something.
-            attempts
-                .lookups
-                .answer(Answered::failed(waiting.question, LookupError::Busy));
+            attempts.lookups.answer(Answered::failed(waiting.question, LookupError::Busy));
             attempts.has_read_index = true;
             return;
         };
@@ -163,9 +156,7 @@ async fn run(mut waiting: Waiting, attempts: &mut Attempts, is_confirmed: bool) 
             }
             Err(_) => {
                 let late = LookupError::failed("request to the other system timed out");
-                attempts
-                    .lookups
-                    .answer(Answered::failed(waiting.question, late));
+                attempts.lookups.answer(Answered::failed(waiting.question, late));
             }
         }
     }

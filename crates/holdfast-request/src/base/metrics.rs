@@ -13,9 +13,8 @@ use prometheus_client::registry::{Registry, Unit};
 use std::time::Duration;
 
 /// Upper bounds of the latency buckets, seconds.
-const LATENCY_S: [f64; 13] = [
-    0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0,
-];
+const LATENCY_S: [f64; 13] =
+    [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0];
 /// Upper bounds of the buckets for the time until a lease's credentials are revoked, seconds.
 const REVOCATION_S: [f64; 8] = [0.1, 0.5, 1.0, 5.0, 30.0, 300.0, 3600.0, 36_000.0];
 
@@ -226,9 +225,7 @@ impl Metrics {
 
     pub(crate) fn background_failure(&self, kind: Background) {
         let task = kind.label();
-        self.background_failures
-            .get_or_create(&TaskLabel { task })
-            .inc();
+        self.background_failures.get_or_create(&TaskLabel { task }).inc();
     }
 
     pub(crate) fn revocation(&self, revocation: Revocation) {
@@ -241,9 +238,7 @@ impl Metrics {
             Revocation::Failed => "failed",
             Revocation::GivenUp => "given_up",
         };
-        self.revocations
-            .get_or_create(&OutcomeLabel { outcome })
-            .inc();
+        self.revocations.get_or_create(&OutcomeLabel { outcome }).inc();
     }
 }
 
@@ -262,10 +257,7 @@ pub(crate) const fn operation(operation: Operation) -> &'static str {
 /// `unknown` has no mount: there is none, or the request failed before it was looked up, for
 /// example because there is no leader.
 fn class(request: &Counted<'_>) -> &'static str {
-    let reads = matches!(
-        request.operation,
-        Operation::Read | Operation::List | Operation::Scan
-    );
+    let reads = matches!(request.operation, Operation::Read | Operation::List | Operation::Scan);
     match request.kind.map(|kind| kind.class) {
         _ if request.is_login => "login",
         Some(Class::Secret) if reads => "fetch",

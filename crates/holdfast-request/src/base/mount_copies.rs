@@ -51,22 +51,12 @@ pub(crate) fn pause(
     saved_ms: u64,
 ) -> Result<(), TxnError> {
     (entry.is_paused, entry.history_lost_ms) = (true, txn.now_ms().max(1));
-    txn.store(
-        &name(entry),
-        &ListedCopy {
-            namespace,
-            mount: entry.id,
-            saved_ms,
-        },
-    )
+    txn.store(&name(entry), &ListedCopy { namespace, mount: entry.id, saved_ms })
 }
 
 /// The time that [`pause`] was given.
 pub(crate) fn saved_ms(txn: &mut Txn, entry: &MountEntry) -> Result<u64, TxnError> {
-    Ok(txn
-        .load::<ListedCopy>(&name(entry))?
-        .ok_or(TxnError::Corrupt("mount copy"))?
-        .saved_ms)
+    Ok(txn.load::<ListedCopy>(&name(entry))?.ok_or(TxnError::Corrupt("mount copy"))?.saved_ms)
 }
 
 fn find(
@@ -77,13 +67,11 @@ fn find(
     let Some(namespace) = namespaces::by_id(txn, namespace)? else {
         return Ok(None);
     };
-    Ok(
-        mounts::by_id(txn, namespace.id, mount)?.map(|(entry, is_disabled)| RelatedMount {
-            namespace,
-            entry,
-            is_disabled,
-        }),
-    )
+    Ok(mounts::by_id(txn, namespace.id, mount)?.map(|(entry, is_disabled)| RelatedMount {
+        namespace,
+        entry,
+        is_disabled,
+    }))
 }
 
 /// The original of a mount and its other copies. The commit verifies their entries.
@@ -92,11 +80,8 @@ pub(crate) fn relatives(txn: &mut Txn, entry: &MountEntry) -> Result<Vec<Related
         &family(entry),
         ScanGuard::Tolerated("a new copy is paused"),
     )?;
-    let places: BTreeSet<_> = listed
-        .iter()
-        .map(|(_, copy)| (copy.namespace, copy.mount))
-        .chain(entry.original)
-        .collect();
+    let places: BTreeSet<_> =
+        listed.iter().map(|(_, copy)| (copy.namespace, copy.mount)).chain(entry.original).collect();
     places
         .into_iter()
         .filter(|(_, id)| *id != entry.id)
@@ -110,10 +95,8 @@ pub(crate) fn outdate_relatives(txn: &mut Txn, entry: &MountEntry) -> Result<(),
         return Ok(());
     }
     for other in relatives(txn, entry)? {
-        let outdated = MountEntry {
-            history_lost_ms: txn.now_ms().max(1),
-            ..(*other.entry).clone()
-        };
+        let outdated =
+            MountEntry { history_lost_ms: txn.now_ms().max(1), ..(*other.entry).clone() };
         if other.is_disabled {
             mounts::store_removed(txn, other.namespace.id, &outdated)?;
         } else {

@@ -35,17 +35,11 @@ pub(super) struct LoadShedding {
 
 impl LoadShedding {
     pub(super) const fn new(now: Instant) -> Self {
-        Self {
-            refusals: None,
-            interval: (now, 0),
-            pace: Duration::ZERO,
-        }
+        Self { refusals: None, interval: (now, 0), pace: Duration::ZERO }
     }
 
     pub(super) fn recent_refusals(&self, now: Instant) -> Option<&Range<Instant>> {
-        self.refusals
-            .as_ref()
-            .filter(|series| now - series.end < INTERVAL)
+        self.refusals.as_ref().filter(|series| now - series.end < INTERVAL)
     }
 
     pub(super) const fn note_served(&mut self) {
@@ -68,18 +62,13 @@ impl LoadShedding {
         if now - since >= INTERVAL {
             (self.pace, self.interval) = ((now - since) / served.max(1), (now, 0));
         }
-        let has_lasted = self
-            .recent_refusals(now)
-            .is_some_and(|series| series.end - series.start >= INTERVAL);
+        let has_lasted =
+            self.recent_refusals(now).is_some_and(|series| series.end - series.start >= INTERVAL);
         let (length, delay) = match (has_lasted, is_first) {
             (false, _) => (burst.length, burst.delay),
             (true, true) => (SHORTEST, INTERVAL),
             (true, false) => (SHORTEST, SHEDDING_DELAY_MAX),
         };
-        ahead >= length
-            && self
-                .pace
-                .saturating_mul(ahead.try_into().unwrap_or(u32::MAX))
-                >= delay
+        ahead >= length && self.pace.saturating_mul(ahead.try_into().unwrap_or(u32::MAX)) >= delay
     }
 }

@@ -63,9 +63,7 @@ impl LastRun {
         };
         self.suspended.iter().any(|path| path == "*")
             || self.keys_in(home, "identity/").any(is_own)
-            || self
-                .keys_in(ctx.namespace_path, &ctx.mount.path)
-                .any(applies)
+            || self.keys_in(ctx.namespace_path, &ctx.mount.path).any(applies)
     }
 }
 
@@ -76,9 +74,7 @@ pub(crate) fn check_request(ctx: &mut SysContext<'_>, path: &CanonPath) -> Resul
     };
     let identity = caller.identity.as_deref();
     let mut is_migrated = holdfast_access::tokens::is_imported(&caller.accessor)
-        || ["hvb.", "b."]
-            .iter()
-            .any(|prefix| caller.token.expose(ctx.txn).starts_with(prefix));
+        || ["hvb.", "b."].iter().any(|prefix| caller.token.expose(ctx.txn).starts_with(prefix));
     if (is_migrated || identity.is_some())
         && let Some(run) = last_run(ctx.txn)?
         && !run.operator.contains(&caller.accessor)
@@ -88,9 +84,8 @@ pub(crate) fn check_request(ctx: &mut SysContext<'_>, path: &CanonPath) -> Resul
             is_migrated |= mounts::is_imported(ctx.txn, caller.home.id, &alias.mount_accessor)?;
         }
         let home = &caller.home.path;
-        let has_policy = run
-            .keys_in(home, "sys/")
-            .any(|name| caller.policies.contains(&normal_name(name)));
+        let has_policy =
+            run.keys_in(home, "sys/").any(|name| caller.policies.contains(&normal_name(name)));
         if is_migrated && (has_policy || run.covers(ctx, home, identity, path.as_str())) {
             return Err(SUSPENDED);
         }
@@ -103,11 +98,7 @@ pub(crate) fn check_login(
     login: &Login,
     identity: Option<&Identity>,
 ) -> Result<(), Refusal> {
-    let name = if login.role.is_empty() {
-        &login.alias
-    } else {
-        &login.role
-    };
+    let name = if login.role.is_empty() { &login.alias } else { &login.role };
     if let Some(run) = last_run(ctx.txn)?
         && identity.is_none_or(|identity| !run.operator.contains(&identity.id))
         && run.covers(ctx, ctx.namespace_path, identity, name)

@@ -22,13 +22,11 @@ impl Tenant {
     /// The tenant of the namespace with this path.
     #[must_use]
     pub fn at(path: &str) -> Self {
-        path.split('/')
-            .find(|name| !name.is_empty())
-            .map_or(Self::ROOT, |name| {
-                let mut hasher = DefaultHasher::new();
-                hasher.write(name.as_bytes());
-                Self(hasher.finish())
-            })
+        path.split('/').find(|name| !name.is_empty()).map_or(Self::ROOT, |name| {
+            let mut hasher = DefaultHasher::new();
+            hasher.write(name.as_bytes());
+            Self(hasher.finish())
+        })
     }
 
     pub(crate) fn of(txn: &mut Txn, id: NamespaceId) -> Result<Self, TxnError> {

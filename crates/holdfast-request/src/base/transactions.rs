@@ -76,11 +76,7 @@ impl Attempts {
     /// For revocations and expiry that the leader repeats if they take longer than `time`.
     fn brief(fresh: Freshness, time: Duration) -> Self {
         let deadline = Instant::now() + time;
-        Self {
-            deadline,
-            wait_until: Some(deadline),
-            ..Self::new(fresh, Priority::Revocation)
-        }
+        Self { deadline, wait_until: Some(deadline), ..Self::new(fresh, Priority::Revocation) }
     }
 
     pub(crate) fn left(&self) -> Duration {
@@ -169,9 +165,7 @@ impl Base {
     pub(crate) fn fault(&self, fault: &StorageFault) -> Refusal {
         let status = self.barrier.replica().status();
         if matches!(status.role, Role::Quarantined | Role::Stopped) {
-            let why = status
-                .trouble()
-                .unwrap_or_else(|| "this node is out of service".to_owned());
+            let why = status.trouble().unwrap_or_else(|| "this node is out of service".to_owned());
             return Refusal::Unavailable(why);
         }
         tracing::error!(error = %fault, "storage failed");
@@ -223,8 +217,7 @@ impl Base {
         mount: MountId,
         work: impl FnMut(&mut Txn, &mut Lookups) -> Result<(), Refusal>,
     ) -> Result<(), Refusal> {
-        self.until_committed_for(&self.own_client, Priority::Normal, namespace, mount, work)
-            .await
+        self.until_committed_for(&self.own_client, Priority::Normal, namespace, mount, work).await
     }
 
     /// Like [`Base::until_committed`], as a part of a client's request.
@@ -250,8 +243,7 @@ impl Base {
                 let mount = mounts::by_id(&mut txn, namespace, mount)?;
                 drop(txn);
                 let mount = mount.as_ref().map(|(mount, _)| &**mount);
-                self.look_up(&mut attempts, namespace, mount, client)
-                    .await?;
+                self.look_up(&mut attempts, namespace, mount, client).await?;
                 continue;
             }
             done?;
@@ -271,17 +263,16 @@ impl Base {
     ) -> impl Future<Output = Result<Result<Committed, Contended>, CommitError>> {
         let marked = txn.take_marked_tokens();
         // An `async fn` would hold another copy of the transaction in the future of every request.
-        self.commit_in_turn(txn, attempts)
-            .and_then(move |done| async move {
-                if done.is_ok()
-                    && !marked.is_empty()
-                    && let Err(error) = Box::pin(self.delete_tokens(&marked)).await
-                {
-                    // The tokens are invalid, and due in the expiry index.
-                    tracing::debug!(%error, "deletion of revoked tokens is left to the leader");
-                }
-                Ok(done)
-            })
+        self.commit_in_turn(txn, attempts).and_then(move |done| async move {
+            if done.is_ok()
+                && !marked.is_empty()
+                && let Err(error) = Box::pin(self.delete_tokens(&marked)).await
+            {
+                // The tokens are invalid, and due in the expiry index.
+                tracing::debug!(%error, "deletion of revoked tokens is left to the leader");
+            }
+            Ok(done)
+        })
     }
 
     async fn delete_tokens(&self, keys: &BTreeSet<String>) -> Result<(), Refusal> {
@@ -294,8 +285,7 @@ impl Base {
             let Err(contended) = self.commit_in_turn(txn, &attempts).await? else {
                 return Ok(());
             };
-            self.wait_for_keys(contended, &mut attempts, &self.own_client)
-                .await?;
+            self.wait_for_keys(contended, &mut attempts, &self.own_client).await?;
         }
     }
 

@@ -79,14 +79,10 @@ impl WaitLane {
                 per_source: limits.external_calls.div_ceil(2),
                 has_reserve: false,
             },
-            Self::ExternalChange(..) => LanePermits {
-                has_reserve: false,
-                ..LanePermits::shared(limits.external_changes)
-            },
-            Self::Sole(..) => LanePermits {
-                has_reserve: false,
-                ..LanePermits::shared(1)
-            },
+            Self::ExternalChange(..) => {
+                LanePermits { has_reserve: false, ..LanePermits::shared(limits.external_changes) }
+            }
+            Self::Sole(..) => LanePermits { has_reserve: false, ..LanePermits::shared(1) },
             Self::Key => LanePermits::shared(0),
         }
     }
@@ -123,8 +119,7 @@ impl Base {
     ) -> LaneTicket<WaitLane> {
         client.slot.release();
         let (permits, source) = (lane.permits(&self.wait_limits), client.ip().map(network));
-        self.waiting
-            .join(lane, permits, share, source, client.slot.weight())
+        self.waiting.join(lane, permits, share, source, client.slot.weight())
     }
 
     /// Lets a request whose turn has come count until it is answered. Otherwise stalled commits would collect requests
@@ -142,9 +137,7 @@ impl Base {
 
     /// When a request must stop waiting. The time begins with the first call.
     pub(super) fn wait_until(&self, attempts: &mut Attempts) -> Instant {
-        *attempts
-            .wait_until
-            .get_or_insert_with(|| Instant::now() + self.wait_limits.time)
+        *attempts.wait_until.get_or_insert_with(|| Instant::now() + self.wait_limits.time)
     }
 
     /// Waits for `turn`, as long as the request may wait and `check` passes.

@@ -35,12 +35,7 @@ fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
         "date_before_jump": jump.map(|jump| date(jump.from_ms)),
         "deletions_wait_until": jump.map(|jump| date(jump.until_ms)),
     }));
-    reply.warnings.extend(
-        ctx.txn
-            .checked_date(ctx.now_ms())
-            .err()
-            .map(|why| why.to_string()),
-    );
+    reply.warnings.extend(ctx.txn.checked_date(ctx.now_ms()).err().map(|why| why.to_string()));
     Ok(reply)
 }
 

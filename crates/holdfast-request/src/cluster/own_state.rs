@@ -119,19 +119,14 @@ impl OwnState {
         holder_webhook_error: Option<String>,
     ) -> Result<Json, Refusal> {
         let time = |seconds: Option<i64>| {
-            Some(rfc3339(Date::from_unix_ms(
-                u64::try_from(seconds?).ok()?.saturating_mul(1000),
-            )))
+            Some(rfc3339(Date::from_unix_ms(u64::try_from(seconds?).ok()?.saturating_mul(1000))))
         };
         let (certificates, report) = (self.certificates(), self.report.lock().clone());
         let read_ms = self.metrics_read_ms.load(Ordering::Relaxed);
         let (replica, clock) = (base.barrier.replica(), base.clock_status()?);
         let view = replica.view().map_err(|why| base.fault(&why))?;
         let leases = replica.read_lease_status();
-        let failing = devices
-            .states()
-            .into_iter()
-            .filter(|device| device.is_failing);
+        let failing = devices.states().into_iter().filter(|device| device.is_failing);
         let settings = self.settings.get();
         let mut displayed = json!(report.applied);
         displayed["timing"] = json!(settings.map(|settings| &settings.timing));

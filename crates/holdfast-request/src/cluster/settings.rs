@@ -114,9 +114,7 @@ impl ClusterSettings {
             x_forwarded_for_reject_not_present: self
                 .x_forwarded_for_reject_not_present
                 .or(file.x_forwarded_for_reject_not_present),
-            proxy_protocol_behavior: self
-                .proxy_protocol_behavior
-                .or(file.proxy_protocol_behavior),
+            proxy_protocol_behavior: self.proxy_protocol_behavior.or(file.proxy_protocol_behavior),
             read_leases: self.read_leases.or(file.read_leases),
             read_lease_holders: self.read_lease_holders.or(file.read_lease_holders),
             read_lease_regions: self.read_lease_regions.or(file.read_lease_regions),
@@ -137,26 +135,16 @@ impl ClusterSettings {
 
     fn changed(mut self, fields: &Fields) -> Result<Self, Refusal> {
         let defaults = json!(Self::default());
-        let given = fields
-            .iter()
-            .filter(|(name, _)| defaults.get(name).is_some());
+        let given = fields.iter().filter(|(name, _)| defaults.get(name).is_some());
         let mut changes: Vec<(&str, _)> =
             given.map(|(name, value)| (name, value.to_json())).collect();
         for name in fields.texts("unset").unwrap_or_default() {
             let text = "must name settings such as tls_names or read_leases, other than display_name, holder_address, deleted_mount_retention and vault_create_update, that this request does not set";
             let default = defaults.get(name).filter(|_| !fields.has(name));
-            changes.push((
-                name,
-                default
-                    .ok_or_else(|| Refusal::field("unset", text))?
-                    .clone(),
-            ));
+            changes.push((name, default.ok_or_else(|| Refusal::field("unset", text))?.clone()));
         }
         for (name, value) in changes {
-            if value
-                .as_array()
-                .is_some_and(|list| list.len() > ENTRIES_MAX)
-            {
+            if value.as_array().is_some_and(|list| list.len() > ENTRIES_MAX) {
                 let text = format!("must have at most {ENTRIES_MAX} entries");
                 return Err(Refusal::field(name, &text));
             }
@@ -202,13 +190,9 @@ fn normalize_proxies(field: &str, proxies: &mut [String], has_rules: bool) -> Re
     for (number, proxy) in (1..).zip(proxies) {
         let refuse = |text| Refusal::field(field, &format!("entry {number} {text}"));
         let network = Network::try_from(proxy.clone());
-        *proxy = network
-            .map_err(|_| refuse("must be an IP address or a CIDR block"))?
-            .into();
+        *proxy = network.map_err(|_| refuse("must be an IP address or a CIDR block"))?.into();
         if proxy.ends_with("/0") {
-            return Err(refuse(
-                "lets every client choose its address; list only the proxies",
-            ));
+            return Err(refuse("lets every client choose its address; list only the proxies"));
         }
     }
     Ok(())
@@ -238,10 +222,8 @@ struct SettingsRecord {
 
 impl Stored for SettingsRecord {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::HOLDER_PROPOSALS,
-        members: &["holder_address"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::HOLDER_PROPOSALS, members: &["holder_address"] }];
 }
 
 fn name() -> Name {
@@ -280,10 +262,7 @@ pub(crate) fn current(txn: &mut Txn) -> Result<SettingsRevision, Refusal> {
     let text =
         "a snapshot was just restored, and the cluster settings are not known yet; try again";
     let record = load(txn)?.ok_or_else(|| Refusal::Unavailable(text.to_owned()))?;
-    Ok(SettingsRevision {
-        holder_address: record.holder_address,
-        ..record.revision
-    })
+    Ok(SettingsRevision { holder_address: record.holder_address, ..record.revision })
 }
 
 /// The settings in the local state. After a restore, it first puts back this node's copy.
@@ -315,9 +294,7 @@ pub(crate) fn display_name(fields: &Fields) -> Result<Option<&str>, Refusal> {
         name.starts_with(char::is_alphanumeric)
             && !name.ends_with(' ')
             && name.chars().count() <= DISPLAY_NAME_CHARS_MAX
-            && name
-                .chars()
-                .all(|c| c.is_alphanumeric() || " -_.".contains(c))
+            && name.chars().all(|c| c.is_alphanumeric() || " -_.".contains(c))
     };
     let name = fields.text("display_name");
     if name.is_none_or(is_valid) {
@@ -336,14 +313,9 @@ pub(crate) fn display_name(fields: &Fields) -> Result<Option<&str>, Refusal> {
 pub fn holder_address(text: &str) -> Result<String, &'static str> {
     let text = text.trim_end_matches('/');
     let is_host = |host: &str| {
-        host.len() < 260
-            && host
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c))
+        host.len() < 260 && host.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c))
     };
-    (text
-        .split_once("://")
-        .is_some_and(|(_, host)| is_host(host))
+    (text.split_once("://").is_some_and(|(_, host)| is_host(host))
         && holdfast_connectors::http::is_protected(text))
     .then(|| text.trim().to_owned())
     .ok_or("must be https://HOST[:PORT], without a path")

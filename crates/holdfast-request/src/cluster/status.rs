@@ -48,13 +48,14 @@ pub(crate) fn health(
     } else {
         ("activecode", 200)
     };
-    let code = match fields.integer(name) {
-        None => code,
-        Some(requested) => u16::try_from(requested)
-            .ok()
-            .filter(|code| (100..600).contains(code))
-            .ok_or_else(|| Refusal::field(name, "must be a status code, 100 to 599"))?,
-    };
+    let code =
+        match fields.integer(name) {
+            None => code,
+            Some(requested) => u16::try_from(requested)
+                .ok()
+                .filter(|code| (100..600).contains(code))
+                .ok_or_else(|| Refusal::field(name, "must be a status code, 100 to 599"))?,
+        };
     // As in Vault, both measurements are relative to the leader, and 0 on the leader.
     let leader = status.leader.and_then(|id| member(&status, id));
     let is_removed = base.barrier.replica().is_removed();
@@ -80,16 +81,10 @@ pub(crate) fn health(
         body["cluster_name"] = Json::from(name.as_str());
         body["cluster_id"] = Json::from(cluster.to_string());
     }
-    let troubles = status
-        .troubles
-        .iter()
-        .map(|(kind, text)| ((*kind).to_owned(), text.clone()));
+    let troubles = status.troubles.iter().map(|(kind, text)| ((*kind).to_owned(), text.clone()));
     let facts = NodeHealth {
         // Clients split this version at its dots, and expect three parts.
-        version: format!(
-            "{API_VERSION}+holdfast-{}",
-            base.info.version.replace('.', "-")
-        ),
+        version: format!("{API_VERSION}+holdfast-{}", base.info.version.replace('.', "-")),
         trouble: status.trouble(),
         troubles: (!status.troubles.is_empty()).then(|| troubles.collect()),
     };
@@ -116,9 +111,7 @@ pub(crate) fn leader(barrier: &Barrier) -> Json {
     });
     // Clients conclude from it that every node accepts their idempotency keys.
     if let Ok(view) = barrier.replica().view()
-        && view
-            .format()
-            .is_ok_and(|format| FormatGate::ATTEMPT_MARKS.is_open_at(format))
+        && view.format().is_ok_and(|format| FormatGate::ATTEMPT_MARKS.is_open_at(format))
     {
         body["cluster_time_ms"] = view.position().time_ms.into();
     }
@@ -137,9 +130,7 @@ pub(crate) fn member_facts(barrier: &Barrier, status: &ReplicaStatus) -> Vec<HaM
             voter: member.voter,
             region: member.region.clone(),
             redundancy_zone: member.zone.clone(),
-            sealed: (member.id == status.node)
-                .then(|| barrier.is_sealed())
-                .or(member.sealed),
+            sealed: (member.id == status.node).then(|| barrier.is_sealed()).or(member.sealed),
             quarantined: member.quarantined,
             disk_stalled: Some(member.disk_stalled),
             last_contact_ms: member.last_contact_ms,
@@ -201,11 +192,9 @@ pub(crate) fn node_addresses(barrier: &Barrier) -> Reply {
 pub(crate) async fn step_down(barrier: &Barrier, fields: &Fields) -> Result<Reply, Refusal> {
     let to = match fields.integer("node_id") {
         None => None,
-        Some(id) => {
-            Some(NodeId(u64::try_from(id).map_err(|_| {
-                Refusal::field("node_id", "must be a node id")
-            })?))
-        }
+        Some(id) => Some(NodeId(
+            u64::try_from(id).map_err(|_| Refusal::field("node_id", "must be a node id"))?,
+        )),
     };
     if let Some(to) = to
         && member(&barrier.replica().status(), to).is_none()
@@ -218,8 +207,7 @@ pub(crate) async fn step_down(barrier: &Barrier, fields: &Fields) -> Result<Repl
         return Ok(Reply::none());
     }
     let done = barrier.replica().step_down(to, CLUSTER_ACTION_TIME).await;
-    done.map(|()| Reply::none())
-        .map_err(|why| Refusal::Unavailable(why.to_string()))
+    done.map(|()| Reply::none()).map_err(|why| Refusal::Unavailable(why.to_string()))
 }
 
 fn shown_member(member: &MemberStatus) -> Json {

@@ -255,10 +255,7 @@ fn merged(answers: Vec<(NodeId, Result<Found, String>)>, limit: usize) -> Json {
     }
     // A node that stopped has not shown what is older, so that of the others would be misleading.
     events.retain(|(_, event)| stopped_ms.is_none_or(|stopped_ms| event.time_ms >= stopped_ms));
-    let shown: Vec<Json> = events
-        .into_iter()
-        .map(|(node, event)| shown(node, event))
-        .collect();
+    let shown: Vec<Json> = events.into_iter().map(|(node, event)| shown(node, event)).collect();
     json!({
         "records": shown,
         "complete": gaps.is_empty() && stopped_ms.is_none(),
@@ -287,15 +284,8 @@ mod tests {
     use super::*;
 
     fn found(times: &[u64], stopped_ms: Option<u64>) -> Result<Found, String> {
-        let event = |time_ms: &u64| Event {
-            time_ms: *time_ms,
-            ..Event::default()
-        };
-        Ok(Found {
-            events: times.iter().map(event).collect(),
-            stopped_ms,
-            gaps: Vec::new(),
-        })
+        let event = |time_ms: &u64| Event { time_ms: *time_ms, ..Event::default() };
+        Ok(Found { events: times.iter().map(event).collect(), stopped_ms, gaps: Vec::new() })
     }
 
     #[test]
@@ -318,10 +308,7 @@ mod tests {
         let all = merged(vec![(NodeId(1), found(&[1], None))], 100);
         assert_eq!(all["complete"], true);
         let silent = merged(vec![(NodeId(3), Err("no answer".to_owned()))], 100);
-        assert_eq!(
-            silent["gaps"],
-            json!([{ "node": 3, "reason": "no answer" }])
-        );
+        assert_eq!(silent["gaps"], json!([{ "node": 3, "reason": "no answer" }]));
         assert_eq!(silent["complete"], false);
     }
 }

@@ -201,9 +201,7 @@ pub(crate) fn check_action(barrier: &Barrier, request: &Request) -> Result<(), R
 /// Refuses the repetition of a request of which the cluster cannot tell whether it was carried out.
 fn refuse_repetition(request: &Request) -> Result<(), Refusal> {
     match has_key(request) && Attempt::of(request)? == Attempt::Repeated {
-        true => Err(unknown_for_good(
-            "the request has no valid token or is not a transaction",
-        )),
+        true => Err(unknown_for_good("the request has no valid token or is not a transaction")),
         false => Ok(()),
     }
 }
@@ -223,13 +221,7 @@ impl Attempt {
 
 /// The log index and the random part.
 fn parse_key(request: &Request) -> Option<(u64, &str)> {
-    let (seen, key) = request
-        .client
-        .headers
-        .get(HEADER)?
-        .to_str()
-        .ok()?
-        .split_once('.')?;
+    let (seen, key) = request.client.headers.get(HEADER)?.to_str().ok()?.split_once('.')?;
     let seen = index::decode(seen).or_else(|| seen.parse().ok())?;
     KEY_LENGTHS.contains(&key.len()).then_some((seen, key))
 }
@@ -245,9 +237,7 @@ impl Idempotent {
             Some(..=KEY_ENTRIES_MAX) => {}
             Some(_) if attempt == Attempt::First => return Err(used_up()),
             Some(_) => {
-                return Err(unknown_for_good(
-                    "the index in the Idempotency-Key is too old",
-                ));
+                return Err(unknown_for_good("the index in the Idempotency-Key is too old"));
             }
         }
         let body = serde_json::to_string(&(&request.body, &request.query))
@@ -299,9 +289,7 @@ impl Idempotent {
         let unreadable = || CommitError::Unknown("its response can no longer be read".to_owned());
         let log = barrier.replica().read_log(index.saturating_sub(1), 0);
         let mut entries = log.into_iter().flatten().flat_map(|log| log.transactions);
-        let (_, entry) = entries
-            .find(|(at, _)| *at == index)
-            .ok_or_else(unreadable)?;
+        let (_, entry) = entries.find(|(at, _)| *at == index).ok_or_else(unreadable)?;
         let mark = AttemptMark::of(&entry);
         match mark.map(|mark| mark.response) {
             Some(_) if mark == self.mark => return Ok(None),
@@ -323,10 +311,7 @@ impl Idempotent {
         });
         match (events.response)(txn.calendar(), &MountChange::all(&txn, &changes.records)) {
             None if mark.is_some() => Err(APPLIED),
-            data => Ok(Some(Reply {
-                data,
-                ..Reply::none()
-            })),
+            data => Ok(Some(Reply { data, ..Reply::none() })),
         }
     }
 }
@@ -335,9 +320,7 @@ impl KeyedEvaluation<'_> {
     /// A derived response is never wrapped, and is not for a token that has ended.
     fn events(&self) -> Option<&'static Events> {
         let engine = self.kind.filter(|kind| kind.class == Class::Secret)?;
-        engine
-            .events
-            .filter(|_| self.is_authenticated && self.request.client.wrap_ttl.is_none())
+        engine.events.filter(|_| self.is_authenticated && self.request.client.wrap_ttl.is_none())
     }
 
     fn deadline_ms(&self, txn: &Txn) -> Result<Option<u64>, Refusal> {
@@ -371,11 +354,7 @@ impl KeyedEvaluation<'_> {
         };
         let mut nonce = [0; 8];
         txn.fill_random(&mut nonce);
-        Ok(has_marks.then_some(AttemptMark {
-            nonce,
-            response,
-            deadline_ms,
-        }))
+        Ok(has_marks.then_some(AttemptMark { nonce, response, deadline_ms }))
     }
 
     /// Gives the transaction its ID, or discards its writes if it must not take effect.

@@ -41,10 +41,7 @@ pub(crate) fn check(
         by_settings(ctx.txn, own, request, may_repeat)?
             .map(|why| format!("{why}. To change it anyway, set allow_lockout"))
     } else if may_repeat
-        && request
-            .client
-            .headers
-            .contains_key("x-holdfast-refuse-lockout")
+        && request.client.headers.contains_key("x-holdfast-refuse-lockout")
         && (!is_system || path.starts_with("polic") || path.starts_with("auth/"))
     {
         by_rights(ctx, request, path, guard)?.map(str::to_owned)
@@ -52,9 +49,7 @@ pub(crate) fn check(
         None
     };
     why.map_or(Ok(()), |why| {
-        Err(Refusal::Invalid(format!(
-            "this change would lock you out: {why}"
-        )))
+        Err(Refusal::Invalid(format!("this change would lock you out: {why}")))
     })
 }
 
@@ -66,12 +61,8 @@ fn by_settings(
 ) -> Result<Option<String>, Refusal> {
     let report = own.report.lock().clone();
     let new = settings::current(txn)?.settings.over(report.of_file);
-    let host = request
-        .client
-        .headers
-        .get("host")
-        .and_then(|host| host.to_str().ok())
-        .unwrap_or_default();
+    let host =
+        request.client.headers.get("host").and_then(|host| host.to_str().ok()).unwrap_or_default();
     let host = host
         .rsplit_once(':')
         .filter(|(_, port)| !port.ends_with(']'))
@@ -83,27 +74,18 @@ fn by_settings(
             .any(|name| name.eq_ignore_ascii_case(host.trim_matches(['[', ']'])))
     };
     if covers(&report.applied) && !covers(&new) {
-        return Ok(Some(
-            "tls_names would lack the name that you connected to".to_owned(),
-        ));
+        return Ok(Some("tls_names would lack the name that you connected to".to_owned()));
     }
-    let trial = request
-        .client
-        .proxy_trial
-        .as_ref()
-        .and_then(|trial| trial.downcast_ref::<ProxyTrial>());
+    let trial =
+        request.client.proxy_trial.as_ref().and_then(|trial| trial.downcast_ref::<ProxyTrial>());
     let address = match trial.map(|trial| trial.0(&new)) {
         Some(Ok(address)) if may_repeat && Some(address) != request.client.ip() => address,
         other => return Ok(other.and_then(Result::err)),
     };
-    match authenticate_token(
-        txn,
-        request.token.as_deref().unwrap_or_default(),
-        Some(address),
-    ) {
-        Err(Refusal::Denied) => Ok(Some(format!(
-            "your address would be {address}, from which your token is not valid"
-        ))),
+    match authenticate_token(txn, request.token.as_deref().unwrap_or_default(), Some(address)) {
+        Err(Refusal::Denied) => {
+            Ok(Some(format!("your address would be {address}, from which your token is not valid")))
+        }
         other => other.map(|_| None),
     }
 }

@@ -58,10 +58,7 @@ impl Core {
     pub(super) async fn act_without_token(
         &self,
         request: &Request,
-        &NodeRoute {
-            ref matched,
-            action,
-        }: &NodeRoute,
+        &NodeRoute { ref matched, action }: &NodeRoute,
         state: &mut State,
     ) -> Result<Option<Reply>, Refusal> {
         let (base, client) = (&self.base, &request.client);
@@ -79,11 +76,7 @@ impl Core {
             && snapshots::has_no_tokens(base).await?
         {
             self.audit_action(&mut state.trail, request, matched).await;
-            Box::pin(
-                self.snapshots
-                    .restore_snapshot(base, client, Restorer::Anyone),
-            )
-            .await
+            Box::pin(self.snapshots.restore_snapshot(base, client, Restorer::Anyone)).await
         } else {
             return Ok(None);
         };
@@ -140,9 +133,7 @@ impl Core {
                 None => snapshots.send_snapshot(base).await,
             },
             NodeAction::RestoreSnapshot { force } => {
-                snapshots
-                    .restore_snapshot(base, client, Restorer::Operator { force })
-                    .await
+                snapshots.restore_snapshot(base, client, Restorer::Operator { force }).await
             }
             NodeAction::ProbeSnapshot => Box::pin(snapshots.probe_saved(base, fields)).await,
             NodeAction::LoadSnapshot { force } => {
@@ -166,8 +157,7 @@ impl Core {
     }
 
     fn metrics(&self, request: &Request) -> Reply {
-        self.own_state
-            .note_metrics_read(&self.base.barrier, &request.client);
+        self.own_state.note_metrics_read(&self.base.barrier, &request.client);
         let sources = Sources {
             base: &self.base,
             certificates: self.own_state.certificates(),

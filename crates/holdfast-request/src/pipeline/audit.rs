@@ -146,10 +146,7 @@ impl Core {
     ) -> Result<Result<ActiveDevices, Unrecorded>, Refusal> {
         self.devices.follow(txn.unseal().number(), settings, || {
             if let Some(checkpoints) = self.devices.take_checkpoints() {
-                tokio::spawn(store_checkpoints(
-                    Arc::clone(&self.base.barrier),
-                    checkpoints,
-                ));
+                tokio::spawn(store_checkpoints(Arc::clone(&self.base.barrier), checkpoints));
             }
             let node = self.barrier().replica().status().node;
             // Not in the request's transaction, whose writes do not depend on this scan.
@@ -175,12 +172,7 @@ impl Core {
                 let copies = devices.iter().map(|device| {
                     let hasher = Hasher::new(txn.audit_key(), &device.entry().accessor);
                     let record = self.record(txn, trail, seen, &hasher, device.entry());
-                    Copy {
-                        device: Arc::clone(device),
-                        hasher,
-                        record,
-                        unwritten: None,
-                    }
+                    Copy { device: Arc::clone(device), hasher, record, unwritten: None }
                 });
                 trail.copies = copies.collect();
                 let now_ms = self.barrier().environment().wall_ms();
@@ -204,10 +196,7 @@ impl Core {
         match stored {
             Ok(()) => Ok(()),
             Err(_) if trail.exempt => {
-                tracing::error!(
-                    request = trail.request_id,
-                    "request allowed without audit record"
-                );
+                tracing::error!(request = trail.request_id, "request allowed without audit record");
                 Ok(())
             }
             Err(why) => {
@@ -294,12 +283,8 @@ impl Core {
         trail.exempt = true;
         // This can be the first request of an unseal, such as the one for a root token after a restore.
         self.follow_stored_devices();
-        let mount = Mount {
-            path: "sys/",
-            kind: "system",
-            routes: sys::NODE_ROUTES,
-            ..Mount::default()
-        };
+        let mount =
+            Mount { path: "sys/", kind: "system", routes: sys::NODE_ROUTES, ..Mount::default() };
         let node = self.barrier().replica().status().node;
         for device in self.devices.for_sealed_node(node).await.iter() {
             let hasher = Hasher::without_key();
@@ -316,14 +301,8 @@ impl Core {
             let line = copy.record.request_line(None, now_ms);
             (Arc::clone(&copy.device), vec![line])
         };
-        if write(trail.copies.iter().map(line).collect(), false)
-            .await
-            .is_err()
-        {
-            tracing::error!(
-                request = trail.request_id,
-                "request allowed without audit record"
-            );
+        if write(trail.copies.iter().map(line).collect(), false).await.is_err() {
+            tracing::error!(request = trail.request_id, "request allowed without audit record");
         }
     }
 
@@ -356,10 +335,7 @@ impl Core {
             return result;
         };
         if trail.exempt {
-            tracing::error!(
-                request = trail.request_id,
-                "response sent without audit record"
-            );
+            tracing::error!(request = trail.request_id, "response sent without audit record");
             return result;
         }
         match result {
@@ -386,10 +362,7 @@ impl Core {
         let token = reply.auth.as_ref().map(|auth| auth.client_token.as_str());
         let token = token.or(reply.wrap.as_ref().map(|wrap| wrap.token.as_str()));
         let lease = reply.lease.as_ref().map(|lease| lease.lease_id.as_str());
-        let (token, lease) = (
-            token.filter(|new| is_new(new)),
-            lease.filter(|new| is_new(new)),
-        );
+        let (token, lease) = (token.filter(|new| is_new(new)), lease.filter(|new| is_new(new)));
         if let Err(error) = steps::after_withholding(&self.base, namespace, token, lease).await {
             tracing::error!(%error, request = trail.request_id, "cannot revoke a withheld secret");
         }

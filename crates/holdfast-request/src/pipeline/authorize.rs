@@ -68,11 +68,8 @@ pub(super) fn authorize(
     let listing = matches!(call.operation, Operation::List | Operation::Scan);
     let is_directory = listing || call.path.is_directory() && takes_directory(matched);
     let path = full_path(&ctx.mount.path, call, is_directory)?;
-    let inputs = Inputs {
-        route: matched.route,
-        fields: &call.fields,
-        wrap_ttl: ctx.client.wrap_ttl,
-    };
+    let inputs =
+        Inputs { route: matched.route, fields: &call.fields, wrap_ttl: ctx.client.wrap_ttl };
     let permit = |any: &[Capability]| {
         let permitted = any.iter().find_map(|capability| {
             let found = acl.explain(&path, *capability, &inputs);
@@ -121,12 +118,9 @@ fn denial(
         return Refusal::DeniedWith(NEEDS_SUDO);
     }
     // All of the operation's capabilities, so that the text does not tell whether the target exists.
-    let is_constrained = capabilities(operation).iter().any(|needed| {
-        matches!(
-            missing(needed),
-            Some(Missing::Parameter(_) | Missing::Value(_))
-        )
-    });
+    let is_constrained = capabilities(operation)
+        .iter()
+        .any(|needed| matches!(missing(needed), Some(Missing::Parameter(_) | Missing::Value(_))));
     match operation {
         _ if !is_constrained => Refusal::Denied,
         Operation::Read => Refusal::DeniedWith(READ_PARAMETERS),

@@ -167,10 +167,7 @@ impl Evaluation<'_, '_> {
     /// A denial, which names a rule that Vault would not apply. That depends only on the caller's policies and on the text
     /// of the request, so it does not tell which namespaces and mounts exist.
     fn denial(&mut self) -> Refusal {
-        let is_open = self
-            .seen
-            .route
-            .is_some_and(|route| route.guard == Guard::Open);
+        let is_open = self.seen.route.is_some_and(|route| route.guard == Guard::Open);
         if is_open && self.seen.namespace.id == NamespaceId::ROOT {
             return Refusal::Denied;
         }
@@ -186,8 +183,7 @@ impl Evaluation<'_, '_> {
             if acl.denies_unlike_vault(path) {
                 return Some(WIDER_DENIAL);
             }
-            acl.drops_grant(caller.identity.as_deref(), path)
-                .then_some(DROPPED_GRANT)
+            acl.drops_grant(caller.identity.as_deref(), path).then_some(DROPPED_GRANT)
         });
         reason.map_or(Refusal::Denied, Refusal::DeniedWith)
     }
@@ -200,10 +196,7 @@ impl Evaluation<'_, '_> {
         };
         self.seen.mount = Some(Arc::clone(&mount));
         self.seen.kind = mount.kind(self.core.kinds());
-        let kind = self
-            .seen
-            .kind
-            .ok_or(Refusal::Internal("unknown mount kind"))?;
+        let kind = self.seen.kind.ok_or(Refusal::Internal("unknown mount kind"))?;
         if !fits_mount(self.seen.request, kind, &rest) {
             return Err(self.unrouted(WRONG_MOUNT_TYPE)?.into());
         }
@@ -258,9 +251,7 @@ impl Evaluation<'_, '_> {
         let (request, namespace) = (self.seen.request, &self.seen.namespace.path);
         let acl = acl_of_caller(self.txn, &caller, namespace)?;
         let in_path = namespace.strip_prefix(request.given_namespace());
-        let path = request
-            .path
-            .strip_prefix(in_path.unwrap_or_default().trim_matches('/'));
+        let path = request.path.strip_prefix(in_path.unwrap_or_default().trim_matches('/'));
         let mut any = capabilities(request.operation).iter();
         let permitted = path.is_some_and(|path| any.any(|requested| acl.allows(&path, *requested)));
         self.seen.policy_result.allowed = permitted;
@@ -282,22 +273,14 @@ impl Evaluation<'_, '_> {
                     let path = format!("{}{}", mount.path, rest.as_str());
                     let path = CanonPath::parse(path.trim_end_matches('/'))
                         .map_err(|_| Refusal::Internal("path of a mount"))?;
-                    self.seen.path = if rest.is_directory() {
-                        path.into_directory()
-                    } else {
-                        path
-                    };
+                    self.seen.path = if rest.is_directory() { path.into_directory() } else { path };
                 }
                 self.seen.namespace = namespace;
                 Some((mount, rest))
             }
             Err(namespace) => {
                 let in_path = namespace.below(&header_path).unwrap_or_default();
-                let path = self
-                    .seen
-                    .request
-                    .path
-                    .strip_prefix(in_path.trim_end_matches('/'));
+                let path = self.seen.request.path.strip_prefix(in_path.trim_end_matches('/'));
                 self.seen.namespace = namespace;
                 self.locate_disabled(path)?
             }

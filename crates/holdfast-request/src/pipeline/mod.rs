@@ -154,9 +154,7 @@ impl Core {
         let traced = logged.in_scope(|| self.trace(&incoming));
         // Here, or the future would have room for both forms of the request.
         let request_id = std::mem::take(&mut incoming.request_id);
-        let answer = self
-            .handle_traced(request_id, Request::from(incoming))
-            .instrument(traced);
+        let answer = self.handle_traced(request_id, Request::from(incoming)).instrument(traced);
         answer.instrument(logged)
     }
 
@@ -216,9 +214,7 @@ impl Core {
         let span = Span::current();
         span.record("mount_type", state.kind.map_or("none", |kind| kind.name));
         span.record("outcome", metrics::outcome(&result));
-        let age = state
-            .age
-            .filter(|_| request.freshness != Freshness::Linearizable);
+        let age = state.age.filter(|_| request.freshness != Freshness::Linearizable);
         Answer {
             result,
             request_id,
@@ -393,11 +389,7 @@ impl Core {
             txn,
             lookups,
             // Without a leader, a retry cannot get fresher state.
-            begun: if has_leader {
-                state.attempts.fresh
-            } else {
-                Freshness::Linearizable
-            },
+            begun: if has_leader { state.attempts.fresh } else { Freshness::Linearizable },
             seen,
         };
         let evaluated = evaluation.run();
@@ -448,10 +440,7 @@ impl Core {
             Ok(txn) if carried::is_awaited(&txn) => {
                 drop(txn);
                 Box::pin(carried::wait(&self.base)).await;
-                (
-                    self.base.begin(attempts.fresh, attempts.left()).await?,
-                    true,
-                )
+                (self.base.begin(attempts.fresh, attempts.left()).await?, true)
             }
             begun => (begun?, true),
         };
@@ -471,17 +460,13 @@ impl Core {
             Retry::Stale(needed) => attempts.fresh = needed,
             Retry::Lookup(namespace, mount) => {
                 let (work, answers) = (attempts.lookups.work(), attempts.lookups.count());
-                self.base
-                    .look_up(attempts, namespace, mount.as_deref(), &request.client)
-                    .await?;
+                self.base.look_up(attempts, namespace, mount.as_deref(), &request.client).await?;
                 // Work that has paused before its change has no answer yet.
                 state.effects.has_changed |=
                     work == Some(Work::Change) && attempts.lookups.count() > answers;
             }
             Retry::Contended(contended) => {
-                self.base
-                    .wait_for_keys(contended, attempts, &request.client)
-                    .await?;
+                self.base.wait_for_keys(contended, attempts, &request.client).await?;
             }
         }
         Ok(())

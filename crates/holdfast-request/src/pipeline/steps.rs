@@ -77,14 +77,7 @@ pub(super) fn after_handler(
     mut reply: Reply,
 ) -> Result<Evaluated, Refusal> {
     let request = seen.request;
-    self_lockout::check(
-        ctx,
-        &core.own_state,
-        request,
-        call,
-        seen.token.as_deref(),
-        route.guard,
-    )?;
+    self_lockout::check(ctx, &core.own_state, request, call, seen.token.as_deref(), route.guard)?;
     if reply.again {
         migration::check_steps(ctx, route)?;
     }
@@ -104,32 +97,15 @@ pub(super) fn after_handler(
     outbound::note(ctx, route, call.operation, issues_lease)?;
     let accesses = accesses(ctx, seen, call, &reply, issues_lease);
     if request.client.wrap_ttl.is_some() {
-        reply
-            .mount_type
-            .get_or_insert_with(|| seen.mount_type().to_owned());
+        reply.mount_type.get_or_insert_with(|| seen.mount_type().to_owned());
     }
     // The response with a pending lease is wrapped when its secret exists.
     if let Some(ttl) = request.client.wrap_ttl.filter(|_| !is_pending) {
         let is_listing = matches!(call.operation, Operation::List | Operation::Scan);
-        let path = format!(
-            "{}{}",
-            request.path.as_str(),
-            if is_listing { "/" } else { "" }
-        );
-        wrapping::wrap(
-            ctx.txn,
-            &seen.namespace,
-            &request.client,
-            ttl,
-            &path,
-            &mut reply,
-        )?;
+        let path = format!("{}{}", request.path.as_str(), if is_listing { "/" } else { "" });
+        wrapping::wrap(ctx.txn, &seen.namespace, &request.client, ttl, &path, &mut reply)?;
     }
-    Ok(Evaluated {
-        accesses,
-        next,
-        ..seen.result(reply)
-    })
+    Ok(Evaluated { accesses, next, ..seen.result(reply) })
 }
 
 /// Does what a handler's reply asks for, as far as it belongs to the same transaction.
@@ -182,10 +158,7 @@ fn accesses(
     let Some(caller) = ctx.caller else {
         return Vec::new();
     };
-    let mount = seen
-        .mount
-        .as_ref()
-        .filter(|_| issues_lease || !reply.reads.is_empty());
+    let mount = seen.mount.as_ref().filter(|_| issues_lease || !reply.reads.is_empty());
     let own = mount.filter(|mount| !mount.is_auth() && !mount.is_builtin());
     let elsewhere = reply.reads.iter().filter_map(|read| {
         let (mount, path) = read.place.as_ref()?;
@@ -257,13 +230,11 @@ pub(super) fn before_commit(
     if !is_keyed(seen, effects) {
         return None;
     }
-    let sequel = result
-        .as_ref()
-        .map_or(Sequel::Response, |done| match done.next {
-            Next::Act(..) | Next::CarryOut(_) => Sequel::Action,
-            Next::Nothing if !done.reply.again => Sequel::Response,
-            _ => Sequel::MoreWork,
-        });
+    let sequel = result.as_ref().map_or(Sequel::Response, |done| match done.next {
+        Next::Act(..) | Next::CarryOut(_) => Sequel::Action,
+        Next::Nothing if !done.reply.again => Sequel::Response,
+        _ => Sequel::MoreWork,
+    });
     let reply = result.as_ref().map(|done| &done.reply);
     let evaluation = keyed(seen, reply, sequel, effects);
     match evaluation.prepare(core.barrier(), txn) {
@@ -377,10 +348,7 @@ pub(super) async fn after_commit(
             return acted.await.map(Then::Respond);
         }
         Next::CreateLease(id) => {
-            Box::pin(leases::create_lease(
-                &core.base, &namespace, id, request, &mut reply,
-            ))
-            .await?;
+            Box::pin(leases::create_lease(&core.base, &namespace, id, request, &mut reply)).await?;
         }
         Next::Share(mount, step) => {
             let warning = Box::pin(core.base.run_shared_step(namespace.id, mount, *step)).await?;
@@ -402,9 +370,7 @@ pub(super) async fn after_commit(
         totals.warnings.extend(reply.warnings);
         return Ok(Then::NextPart(reply.progress));
     }
-    totals
-        .warnings
-        .retain(|text| !reply.warnings.contains(text));
+    totals.warnings.retain(|text| !reply.warnings.contains(text));
     reply.warnings.extend(std::mem::take(&mut totals.warnings));
     totals.failure.take().map_or(Ok(Then::Respond(reply)), Err)
 }

@@ -35,9 +35,7 @@ pub(crate) async fn initialize(base: &Base, fields: &Fields) -> Result<Reply, Re
     let names = automatic::share_names(&base.barrier, fields)?;
     let named = NewHolders::parse(fields.texts("holders").unwrap_or_default())?;
     let options = InitOptions {
-        cluster_name: display_name(fields)?
-            .unwrap_or(&base.info.cluster_name)
-            .to_owned(),
+        cluster_name: display_name(fields)?.unwrap_or(&base.info.cluster_name).to_owned(),
         shares: named.count(fields, names.shares, names.pgp_keys)?,
         threshold: count(fields, names.threshold)?,
     };

@@ -26,10 +26,7 @@ pub(crate) async fn seal_cluster(base: &Base, request: &Request) -> Result<Reply
         required: 0,
         participants: Vec::new(),
     };
-    let sealed = base
-        .barrier
-        .seal_with_transcript(done, CLUSTER_ACTION_TIME)
-        .await;
+    let sealed = base.barrier.seal_with_transcript(done, CLUSTER_ACTION_TIME).await;
     // This node is sealed, and the others may be: the client must check before it retries.
     sealed.map_err(|why| CommitError::Unknown(why.to_string()))?;
     Ok(Reply::none())
@@ -70,10 +67,7 @@ fn shown_seal(base: &Base, status: &SealStatus) -> Result<Json, Refusal> {
     if status.initialized && status.sealed {
         crate::cluster::clock::show_gap(base, &mut shown)?;
     }
-    let is_paused = base
-        .barrier
-        .is_outbound_paused()
-        .map_err(|why| base.fault(&why))?;
+    let is_paused = base.barrier.is_outbound_paused().map_err(|why| base.fault(&why))?;
     let config = base.barrier.config().map_err(|why| base.fault(&why))?;
     let facts = SealSummary {
         initialized: status.initialized,
@@ -81,16 +75,12 @@ fn shown_seal(base: &Base, status: &SealStatus) -> Result<Json, Refusal> {
         threshold: status.threshold,
         shares: status.shares,
         outbound_paused: is_paused.then_some(true),
-        two_share_sets: config
-            .is_some_and(|config| config.next.is_some())
-            .then_some(true),
+        two_share_sets: config.is_some_and(|config| config.next.is_some()).then_some(true),
     };
     Ok(response(&facts, shown))
 }
 
 fn count(fields: &Fields, name: &str) -> Result<u8, Refusal> {
-    let given = fields
-        .integer(name)
-        .ok_or_else(|| Refusal::field(name, "is required"))?;
+    let given = fields.integer(name).ok_or_else(|| Refusal::field(name, "is required"))?;
     u8::try_from(given).map_err(|_| Refusal::field(name, "must be 1 to 255"))
 }

@@ -49,9 +49,7 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<Option<Recipient>, Refusal
         return Ok(None);
     }
     let parsed = Recipient::parse(text);
-    parsed
-        .map(Some)
-        .map_err(|why| Refusal::field(name, &why.to_string()))
+    parsed.map(Some).map_err(|why| Refusal::field(name, &why.to_string()))
 }
 
 /// A token, encrypted and in base64.

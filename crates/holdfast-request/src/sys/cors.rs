@@ -121,9 +121,8 @@ fn list(call: &Call, field: &str, is_valid: fn(char) -> bool) -> Result<Vec<Stri
 fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let origins = list(call, "allowed_origins", |c| c.is_ascii_graphic())?;
-    let mut headers = list(call, "allowed_headers", |c| {
-        c.is_ascii_alphanumeric() || "-_.*".contains(c)
-    })?;
+    let mut headers =
+        list(call, "allowed_headers", |c| c.is_ascii_alphanumeric() || "-_.*".contains(c))?;
     // A read adds them, and clients write back what they have read.
     headers.retain(|header| !STANDARD_HEADERS.contains(&header.as_str()));
     if origins.is_empty() {

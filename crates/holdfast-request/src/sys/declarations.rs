@@ -89,10 +89,8 @@ fn routes(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let kind = entry.kind(ctx.kinds);
     let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;
     let all = kind.routes.iter().copied().flatten();
-    let routes: Vec<Json> = all
-        .filter(|route| !is_endless(route))
-        .map(|route| described(route, &path, &acl))
-        .collect();
+    let routes: Vec<Json> =
+        all.filter(|route| !is_endless(route)).map(|route| described(route, &path, &acl)).collect();
     let mount =
         json!({ "path": path, "type": kind.name, "summary": kind.summary, "routes": routes });
     // As one text, so that an audit record has one hash in place of thousands.
@@ -102,10 +100,7 @@ fn routes(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 /// Whether the response lasts as long as the client stays connected. A page cannot show it.
 fn is_endless(route: &Route) -> bool {
     let is_monitor = |method: &Method| {
-        matches!(
-            method.run,
-            Run::OnNode(NodeAction::Diagnose(DiagnoseAction::Monitor))
-        )
+        matches!(method.run, Run::OnNode(NodeAction::Diagnose(DiagnoseAction::Monitor)))
     };
     route.pattern.starts_with("events/subscribe/") || route.methods.iter().any(is_monitor)
 }
@@ -157,17 +152,8 @@ fn described(route: &Route, mount: &str, acl: &Acl) -> Json {
 fn fields(route: &Route) -> Vec<Json> {
     let is_asked =
         |field: &&Field| field.place == Place::Input && field.support == Support::Enforced;
-    let asked: Vec<&str> = route
-        .fields
-        .iter()
-        .filter(is_asked)
-        .map(|field| field.name)
-        .collect();
-    let leading = if asked.len() <= FEW {
-        &asked[..]
-    } else {
-        &asked[..LEADING]
-    };
+    let asked: Vec<&str> = route.fields.iter().filter(is_asked).map(|field| field.name).collect();
+    let leading = if asked.len() <= FEW { &asked[..] } else { &asked[..LEADING] };
     let is_offered = |field: &&Field| {
         field.place != Place::Authorization && !matches!(field.support, Support::Refused { .. })
     };

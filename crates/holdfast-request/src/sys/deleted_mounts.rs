@@ -28,10 +28,7 @@ const FIELDS: &[Field] = &[
         "id",
         "ID of one of several mounts that had this path. Undeleting takes the latest by default.",
     ),
-    text(
-        "to",
-        "Another path in this namespace for the undeleted mount.",
-    ),
+    text("to", "Another path in this namespace for the undeleted mount."),
 ];
 const LIST: &[Method] = &[SysMethod::read(list)];
 const CHANGE: &[Method] = &[SysMethod::write(undelete), SysMethod::delete(purge)];
@@ -56,9 +53,7 @@ fn class(call: &Call) -> (&'static str, &'static str) {
 /// A policy that allows `sys/*`, but denies the route of a mount, must not be evaded here.
 fn check_denial(ctx: &SysContext<'_>, call: &Call, path: &str) -> Result<(), Refusal> {
     if (ctx.denies)(format!("{}/{path}", class(call).1).trim_end_matches('/')) {
-        return Err(Refusal::DeniedWith(
-            "a policy denies this path of sys/mounts or sys/auth",
-        ));
+        return Err(Refusal::DeniedWith("a policy denies this path of sys/mounts or sys/auth"));
     }
     Ok(())
 }
@@ -91,15 +86,9 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn select(ctx: &mut SysContext<'_>, call: &Call) -> Result<(DeletedEntry, usize), Refusal> {
     // A misspelled field must not select another mount or path.
     if !call.fields.payload().is_empty() {
-        return Err(Refusal::Invalid(
-            "unknown field; the fields are id and to".to_owned(),
-        ));
+        return Err(Refusal::Invalid("unknown field; the fields are id and to".to_owned()));
     }
-    let path = format!(
-        "{}{}/",
-        class(call).0,
-        call.param("path").trim_end_matches('/')
-    );
+    let path = format!("{}{}/", class(call).0, call.param("path").trim_end_matches('/'));
     let id = call.fields.text("id");
     let mut found = of_class(ctx, call)?
         .into_iter()
@@ -134,18 +123,13 @@ fn undelete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let path = format!("{}{to}", class(call).0);
     check_target(ctx.txn, ctx.namespace, &path, old.is_auth())?;
     wait_for_leases(ctx, &old)?;
-    let mut entry = MountEntry {
-        path: format!("{path}/"),
-        generation: old.generation + 1,
-        ..(*old).clone()
-    };
+    let mut entry =
+        MountEntry { path: format!("{path}/"), generation: old.generation + 1, ..(*old).clone() };
     // As in a move, unless the rate limits of the namespaces above now apply to a successor.
     if !mounts::any_within(ctx.txn, ctx.namespace, &old.path)? {
         quotas::of_mount::follow(ctx.txn, ctx.namespace, &old, &path)?;
     }
-    let mut warnings = retained
-        .quotas
-        .put_back(ctx.txn, ctx.namespace, &old.path, &entry.path)?;
+    let mut warnings = retained.quotas.put_back(ctx.txn, ctx.namespace, &old.path, &entry.path)?;
     if mounts::is_imported(ctx.txn, ctx.namespace, &entry.accessor)? {
         entry.accessor = format!("{}_{}", old.accessor, entry.generation);
         warnings.push(
@@ -156,9 +140,7 @@ fn undelete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         mounts::mark_imported(ctx.txn, ctx.namespace, &entry.accessor)?;
     }
     if !entry.is_paused
-        && mount_copies::relatives(ctx.txn, &entry)?
-            .iter()
-            .any(|other| !other.entry.is_paused)
+        && mount_copies::relatives(ctx.txn, &entry)?.iter().any(|other| !other.entry.is_paused)
     {
         mount_copies::pause(ctx.txn, ctx.namespace, &mut entry, retained.deleted_ms)?;
         warnings.push(format!("It is paused, because a copy of it has been in use. See `holdfast operator resume --mount {to} --dry-run` in this namespace."));
@@ -172,10 +154,7 @@ fn undelete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     let data =
         json!({ "id": entry.id.to_string(), "path": format!("{to}/"), "accessor": entry.accessor });
-    Ok(Reply {
-        warnings,
-        ..Reply::json(data)
-    })
+    Ok(Reply { warnings, ..Reply::json(data) })
 }
 
 /// Checks the path at which a mount is to return.
@@ -200,12 +179,7 @@ pub(super) fn check_target(
 
 /// No lease may return with the mount.
 fn wait_for_leases(ctx: &mut SysContext<'_>, mount: &MountEntry) -> Result<(), Refusal> {
-    if !leases::exist(
-        ctx.txn,
-        ctx.namespace,
-        mount.id,
-        ScanGuard::Mark("the mount is removed"),
-    )? {
+    if !leases::exist(ctx.txn, ctx.namespace, mount.id, ScanGuard::Mark("the mount is removed"))? {
         return Ok(());
     }
     for turn in 0..PAUSES {

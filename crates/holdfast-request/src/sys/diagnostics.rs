@@ -35,16 +35,11 @@ const fn action(operation: Operation, action: DiagnoseAction) -> Method {
     Method::node(operation, NodeAction::Diagnose(action))
 }
 
-const LEVEL: Field = Field::new(
-    "level",
-    FieldKind::Name,
-    "`trace`, `debug`, `info`, `warn` or `error`.",
-)
-.one_of(&["trace", "debug", "info", "warn", "error"])
-.public();
-const LOGGER: Field = Field::new("name", FieldKind::Text, "Name of the logger.")
-    .in_path()
-    .public();
+const LEVEL: Field =
+    Field::new("level", FieldKind::Name, "`trace`, `debug`, `info`, `warn` or `error`.")
+        .one_of(&["trace", "debug", "info", "warn", "error"])
+        .public();
+const LOGGER: Field = Field::new("name", FieldKind::Text, "Name of the logger.").in_path().public();
 const LOGGERS: &[Method] = &[
     action(Operation::Read, DiagnoseAction::Levels),
     action(Operation::Write, DiagnoseAction::SetLevel),
@@ -86,18 +81,9 @@ pub(crate) static ROUTES: &[Route] = &[
         "monitor",
         "Streams the log of this node, until the token may no longer read it, or the node is sealed or stops.",
         &[
-            Field::new(
-                "log_level",
-                FieldKind::Name,
-                "Lowest severity to send; `info` by default.",
-            )
-            .public(),
-            Field::new(
-                "log_format",
-                FieldKind::Name,
-                "`standard` (default) or `json`.",
-            )
-            .public(),
+            Field::new("log_level", FieldKind::Name, "Lowest severity to send; `info` by default.")
+                .public(),
+            Field::new("log_format", FieldKind::Name, "`standard` (default) or `json`.").public(),
         ],
         &[action(Operation::Read, DiagnoseAction::Monitor)],
     ),

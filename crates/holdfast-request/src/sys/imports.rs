@@ -24,24 +24,9 @@ const QUOTAS: &str = "quotas/config";
 const AUDITED_HEADERS: &str = "config/auditing/request-headers/";
 
 pub(crate) static IMPORTS: &[SysImport] = &[
-    SysImport {
-        name: "mount",
-        state: mount_state,
-        put: put_mount,
-        remove: remove_mount,
-    },
-    SysImport {
-        name: "policy",
-        state: policy_state,
-        put: put_policy,
-        remove: remove_policy,
-    },
-    SysImport {
-        name: "setting",
-        state: setting_state,
-        put: put_setting,
-        remove: remove_setting,
-    },
+    SysImport { name: "mount", state: mount_state, put: put_mount, remove: remove_mount },
+    SysImport { name: "policy", state: policy_state, put: put_policy, remove: remove_policy },
+    SysImport { name: "setting", state: setting_state, put: put_setting, remove: remove_setting },
 ];
 
 static TUNING_FIELDS: [Field; FLAGS.len() + SETTINGS.len()] = join(FLAGS, SETTINGS);
@@ -108,10 +93,7 @@ fn run(
         path: matched.path,
         params: matched.params,
     };
-    Ok(handler
-        .handle(ctx, &call)?
-        .data
-        .map_or(Json::Null, Json::Object))
+    Ok(handler.handle(ctx, &call)?.data.map_or(Json::Null, Json::Object))
 }
 
 fn is_empty(ctx: &mut SysContext<'_>, entry: &MountEntry) -> Result<bool, Refusal> {
@@ -203,10 +185,7 @@ fn put_mount(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Ref
     let settings = fields(&TUNING, &[], mount.settings)?;
     let options: Vec<(String, String)> = mount.options.into_iter().collect();
     let old = mounts::at(ctx.txn, ctx.namespace, path)?;
-    if old
-        .as_ref()
-        .is_none_or(|old| old.accessor != mount.accessor)
-    {
+    if old.as_ref().is_none_or(|old| old.accessor != mount.accessor) {
         check_accessor(ctx, path, &mount.accessor)?;
     }
     if let Some(old) = old.as_ref().filter(|old| old.is_builtin()) {
@@ -214,11 +193,7 @@ fn put_mount(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Ref
             return Err(Refusal::field("type", "is not that of the built-in mount"));
         }
         mount_settings::check_options(&options)?;
-        let mut entry = MountEntry {
-            accessor: mount.accessor,
-            options,
-            ..untuned(ctx, old)?
-        };
+        let mut entry = MountEntry { accessor: mount.accessor, options, ..untuned(ctx, old)? };
         mount_settings::apply(&mut entry, &settings)?;
         return replace(ctx, old, &entry);
     }
@@ -252,11 +227,7 @@ fn put_mount(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Ref
         mounts::add(ctx.txn, ctx.namespace, &entry)?;
     }
     start(ctx, &entry, kind)?;
-    Ok(mounts::mark_imported(
-        ctx.txn,
-        ctx.namespace,
-        &entry.accessor,
-    )?)
+    Ok(mounts::mark_imported(ctx.txn, ctx.namespace, &entry.accessor)?)
 }
 
 fn replace(ctx: &mut SysContext<'_>, old: &MountEntry, new: &MountEntry) -> Result<(), Refusal> {
@@ -278,10 +249,8 @@ fn remove_mount(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
     match mounts::at(ctx.txn, ctx.namespace, key)? {
         Some(entry) if !entry.is_builtin() => {
             mounts::unmark_imported(ctx.txn, ctx.namespace, &entry.accessor)?;
-            let anonymous = MountEntry {
-                accessor: entry.id.to_string(),
-                ..MountEntry::clone(&entry)
-            };
+            let anonymous =
+                MountEntry { accessor: entry.id.to_string(), ..MountEntry::clone(&entry) };
             Ok(removal::begin(ctx.txn, ctx.namespace, &anonymous).map(drop)?)
         }
         _ => Ok(()),
@@ -304,10 +273,7 @@ fn policy_state(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Json>, Ref
 fn put_policy(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
     let (name, policy) = (policy_name(key)?, described::<Policy>(data)?);
     if policy.stand_in {
-        let stand_in = policies::PolicyVersion {
-            text: STAND_IN.to_owned(),
-            ..Default::default()
-        };
+        let stand_in = policies::PolicyVersion { text: STAND_IN.to_owned(), ..Default::default() };
         return Ok(policies::store(ctx.txn, ctx.namespace, &name, stand_in)?);
     }
     let mut body = Object::new();
@@ -315,16 +281,10 @@ fn put_policy(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Re
         if policy.expires_ms <= ctx.txn.date(ctx.stamp_ms()).unix_ms() {
             return remove_policy(ctx, key);
         }
-        body.insert(
-            "expiration".to_owned(),
-            rfc3339(Date::from_unix_ms(policy.expires_ms)).into(),
-        );
+        body.insert("expiration".to_owned(), rfc3339(Date::from_unix_ms(policy.expires_ms)).into());
     }
     let stored = policies::load(ctx.txn, ctx.namespace, &name)?;
-    body.insert(
-        "cas".to_owned(),
-        stored.map_or(0, |stored| stored.version).into(),
-    );
+    body.insert("cas".to_owned(), stored.map_or(0, |stored| stored.version).into());
     body.insert("cas_required".to_owned(), policy.cas_required.into());
     body.insert("policy".to_owned(), policy.text.into());
     run(ctx, Operation::Write, &format!("policies/acl/{name}"), body).map(drop)
@@ -345,10 +305,7 @@ fn check_setting(key: &str) -> Result<(), Refusal> {
     if [CORS, QUOTAS].contains(&key) || key.starts_with(AUDITED_HEADERS) {
         return Ok(());
     }
-    Err(Refusal::field(
-        "key",
-        "is not a setting that can be imported",
-    ))
+    Err(Refusal::field("key", "is not a setting that can be imported"))
 }
 
 fn setting_state(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Json>, Refusal> {
@@ -381,10 +338,6 @@ fn put_setting(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), R
 
 fn remove_setting(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
     check_setting(key)?;
-    let operation = if key == QUOTAS {
-        Operation::Write
-    } else {
-        Operation::Delete
-    };
+    let operation = if key == QUOTAS { Operation::Write } else { Operation::Delete };
     run(ctx, operation, key, Object::new()).map(drop)
 }

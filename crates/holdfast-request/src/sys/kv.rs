@@ -89,10 +89,7 @@ pub(crate) fn check_query(
             AUTHORIZATION => continue,
             name if !route.fields.iter().any(|field| field.name == name) => {
                 let names: Vec<_> = route.fields.iter().map(|field| field.name).collect();
-                &format!(
-                    "unknown query parameter; the fields are {}",
-                    names.join(", ")
-                )
+                &format!("unknown query parameter; the fields are {}", names.join(", "))
             }
             _ if value.is_empty() => "a query parameter needs a value, as in dry_run=true",
             "dry_run" if body.contains_key("dry_run") => {
@@ -131,9 +128,7 @@ fn restore(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let snapshot = loaded::take_source(ctx);
     check_route(ctx, call)?;
     if !call.fields.payload().is_empty() {
-        return Err(Refusal::Invalid(
-            "unknown field; the fields are path and dry_run".to_owned(),
-        ));
+        return Err(Refusal::Invalid("unknown field; the fields are path and dry_run".to_owned()));
     }
     let restore = KvRestore {
         path: call.fields.text("path").unwrap_or_default(),

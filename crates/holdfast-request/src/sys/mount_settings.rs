@@ -133,12 +133,7 @@ const INERT: [Field; 5] = [
 /// The inert fields beside `config`. Terraform replaces a mount if one reads back differently. `tune` accepts them too, to
 /// set them on mounts of releases that did not store them.
 pub(super) const FLAGS: [Field; 3] = [
-    Field::inert(
-        "local",
-        FieldKind::Boolean,
-        "false",
-        "There is no replication between clusters.",
-    ),
+    Field::inert("local", FieldKind::Boolean, "false", "There is no replication between clusters."),
     Field::inert(
         "seal_wrap",
         FieldKind::Boolean,
@@ -200,10 +195,7 @@ fn given(fields: &Fields, warnings: &mut Vec<String>) -> Result<Fields, Refusal>
 
 /// Limits the size of options, because every request to the mount reads them.
 pub(super) fn check_options(options: &[(String, String)]) -> Result<(), Refusal> {
-    let bytes: usize = options
-        .iter()
-        .map(|(key, value)| key.len() + value.len())
-        .sum();
+    let bytes: usize = options.iter().map(|(key, value)| key.len() + value.len()).sum();
     if options.len() > OPTIONS_MAX || bytes > OPTIONS_BYTES_MAX {
         let text = format!("has more than {OPTIONS_MAX} members or {OPTIONS_BYTES_MAX} bytes");
         return Err(Refusal::field("options", &text));
@@ -256,10 +248,7 @@ pub(super) fn apply(entry: &mut MountEntry, fields: &Fields) -> Result<Vec<Strin
     entry.inert.update(&INERT, &fields);
     entry.inert.update(&FLAGS, &fields);
     apply_to_auth(entry, &fields)?;
-    apply_lockout(
-        &mut entry.lockout,
-        &nested(&fields, &LOCKOUT, &mut warnings)?,
-    )?;
+    apply_lockout(&mut entry.lockout, &nested(&fields, &LOCKOUT, &mut warnings)?)?;
     Ok(warnings)
 }
 
@@ -277,10 +266,9 @@ fn apply_to_auth(entry: &mut MountEntry, fields: &Fields) -> Result<(), Refusal>
     let token_type = fields.text("token_type").filter(|text| !text.is_empty());
     let lockout = fields.json("user_lockout_config").and_then(Json::as_object);
     let sets_lockout = lockout.is_some_and(|members| !members.is_empty());
-    for (name, given) in [
-        ("token_type", token_type.is_some()),
-        ("user_lockout_config", sets_lockout),
-    ] {
+    for (name, given) in
+        [("token_type", token_type.is_some()), ("user_lockout_config", sets_lockout)]
+    {
         if given && !entry.is_auth() {
             return Err(Refusal::field(name, "is only for auth methods"));
         }
@@ -294,11 +282,10 @@ fn apply_to_auth(entry: &mut MountEntry, fields: &Fields) -> Result<(), Refusal>
 }
 
 fn apply_lockout(lockout: &mut LockoutSettings, given: &Fields) -> Result<(), Refusal> {
-    let threshold = given
-        .integer("lockout_threshold")
-        .map(u32::try_from)
-        .transpose()
-        .map_err(|_| Refusal::field("user_lockout_config.lockout_threshold", "is out of range"))?;
+    let threshold =
+        given.integer("lockout_threshold").map(u32::try_from).transpose().map_err(|_| {
+            Refusal::field("user_lockout_config.lockout_threshold", "is out of range")
+        })?;
     let seconds = |name| given.duration(name).map(|time| time.as_secs());
     lockout.update(
         threshold,

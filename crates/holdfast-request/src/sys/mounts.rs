@@ -131,9 +131,7 @@ pub(super) fn shown_with_kind(entry: &MountEntry) -> Json {
 fn list_secrets(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let all = mounts::all(ctx.txn, ctx.namespace)?;
     let secrets = all.iter().filter(|entry| !entry.is_auth());
-    let shown: Object = secrets
-        .map(|entry| (entry.path.clone(), shown(entry)))
-        .collect();
+    let shown: Object = secrets.map(|entry| (entry.path.clone(), shown(entry))).collect();
     Ok(Reply::doubled(Json::Object(shown)))
 }
 
@@ -150,9 +148,7 @@ fn list_auth(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 /// The mount path in a call, and whether the call is about the mount's settings (`…/tune`).
 fn target(ctx: &SysContext<'_>, call: &Call) -> Result<(String, bool), Refusal> {
     let path = call.param("path");
-    let (path, tune) = path
-        .strip_suffix("/tune")
-        .map_or((path, false), |path| (path, true));
+    let (path, tune) = path.strip_suffix("/tune").map_or((path, false), |path| (path, true));
     if is_auth(call) {
         return Ok((format!("auth/{path}"), tune));
     }
@@ -203,11 +199,9 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         "description": entry.description,
     });
     mount_settings::show(&entry, &mut settings);
-    if let (true, Json::Object(lockout), Some(shown)) = (
-        entry.is_auth(),
-        mount_settings::lockout(&entry),
-        settings.as_object_mut(),
-    ) {
+    if let (true, Json::Object(lockout), Some(shown)) =
+        (entry.is_auth(), mount_settings::lockout(&entry), settings.as_object_mut())
+    {
         shown.extend(lockout);
     }
     if !entry.options.is_empty() {
@@ -218,18 +212,12 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn options(entry: &MountEntry) -> Json {
     let pairs = entry.options.iter();
-    pairs
-        .map(|(key, value)| (key.clone(), Json::from(value.as_str())))
-        .collect()
+    pairs.map(|(key, value)| (key.clone(), Json::from(value.as_str()))).collect()
 }
 
 fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (path, tune) = target(ctx, call)?;
-    if tune {
-        tune_mount(ctx, call)
-    } else {
-        enable(ctx, call, &path)
-    }
+    if tune { tune_mount(ctx, call) } else { enable(ctx, call, &path) }
 }
 
 /// Checks that a secrets engine or auth method can be mounted at a path.
@@ -250,11 +238,7 @@ pub(super) fn check_path(field: &str, path: &str) -> Result<(), Refusal> {
 fn written_type(call: &Call) -> Result<&str, Refusal> {
     let config = call.fields.json("config");
     let in_config = config.and_then(|config| config.get("plugin_name")?.as_str());
-    let names = [
-        call.fields.text("type"),
-        call.fields.text("plugin_name"),
-        in_config,
-    ];
+    let names = [call.fields.text("type"), call.fields.text("plugin_name"), in_config];
     let mut names = names.into_iter().flatten();
     let name = names.find(|name| !matches!(*name, "" | "plugin"));
     name.ok_or_else(|| {
@@ -300,10 +284,7 @@ fn enable(ctx: &mut SysContext<'_>, call: &Call, path: &str) -> Result<Reply, Re
     }
     mounts::add(ctx.txn, ctx.namespace, &entry)?;
     start(ctx, &entry, kind)?;
-    Ok(Reply {
-        warnings,
-        ..Reply::none()
-    })
+    Ok(Reply { warnings, ..Reply::none() })
 }
 
 /// A mount with default settings that is not stored yet. `written` is its type as clients name it.
@@ -313,11 +294,7 @@ pub(super) fn new_entry(
     written: &str,
     mut options: Vec<(String, String)>,
 ) -> Result<(MountEntry, &'static Kind), Refusal> {
-    let class = if path.starts_with("auth/") {
-        Class::Auth
-    } else {
-        Class::Secret
-    };
+    let class = if path.starts_with("auth/") { Class::Auth } else { Class::Secret };
     check_options(&options)?;
     let (kind, implied) = match written {
         "kv-v1" => ("kv", Some("1")),
@@ -340,10 +317,7 @@ pub(super) fn new_entry(
         };
         let others =
             "Holdfast lacks some of Vault's types: sys/plugins/catalog lists those that it has";
-        Refusal::field(
-            "type",
-            &format!("{text}: plugin not found in the catalog; {others}"),
-        )
+        Refusal::field("type", &format!("{text}: plugin not found in the catalog; {others}"))
     })?;
     let mut entry = MountEntry::new(ctx.txn, path, kind);
     entry.options = options;
@@ -423,10 +397,7 @@ fn tune_mount(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         warnings.push("type was ignored: the type of a mount cannot change".to_owned());
     }
     mounts::replace(ctx.txn, ctx.namespace, &entry)?;
-    Ok(Reply {
-        warnings,
-        ..Reply::none()
-    })
+    Ok(Reply { warnings, ..Reply::none() })
 }
 
 fn disable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -460,9 +431,5 @@ fn disable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         warnings.push("Further leases are still being revoked. To wait for them and see errors, disable the mount again.".to_owned());
     }
     let ended = ended.into_iter().map(|id| (id.mount, id.path)).collect();
-    Ok(Reply {
-        warnings,
-        follow_up: Some(FollowUp::Revoke(ended)),
-        ..Reply::none()
-    })
+    Ok(Reply { warnings, follow_up: Some(FollowUp::Revoke(ended)), ..Reply::none() })
 }

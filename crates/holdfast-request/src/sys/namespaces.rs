@@ -18,9 +18,8 @@ const METADATA_MAX: usize = 64;
 /// Maximum size in bytes of the `custom_metadata` of a namespace, keys and values together.
 const METADATA_BYTES_MAX: usize = 16 * 1024;
 
-const PATH: Field = Field::new("path", FieldKind::Text, "Path of the namespace.")
-    .in_path()
-    .public();
+const PATH: Field =
+    Field::new("path", FieldKind::Text, "Path of the namespace.").in_path().public();
 const FIELDS: &[Field] = &[
     PATH,
     Field::new(
@@ -49,12 +48,7 @@ pub(crate) static ROUTES: &[Route] = &[
         &[PATH, UNLOCK_KEY],
         &[SysMethod::write(unlock)],
     ),
-    Route::new(
-        "namespaces",
-        "Lists the child namespaces.",
-        &[],
-        &[SysMethod::list(list)],
-    ),
+    Route::new("namespaces", "Lists the child namespaces.", &[], &[SysMethod::list(list)]),
     Route::new(
         "namespaces/{path*}",
         "Creates, reads, updates and deletes a namespace.",
@@ -95,9 +89,8 @@ fn exists(ctx: &mut SysContext<'_>, call: &Call) -> Result<bool, Refusal> {
 
 fn shown(namespace: &Namespace) -> Json {
     let metadata = namespace.custom_metadata.iter();
-    let metadata: Map<String, Json> = metadata
-        .map(|(key, value)| (key.clone(), value.as_str().into()))
-        .collect();
+    let metadata: Map<String, Json> =
+        metadata.map(|(key, value)| (key.clone(), value.as_str().into())).collect();
     json!({
         "id": short_id(namespace),
         "uuid": namespace.id.to_string(),
@@ -162,19 +155,13 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
             }
         }
     }
-    let bytes: usize = metadata
-        .iter()
-        .map(|(key, value)| key.len() + value.len())
-        .sum();
+    let bytes: usize = metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
     if metadata.len() > METADATA_MAX || bytes > METADATA_BYTES_MAX {
         let text = format!("has more than {METADATA_MAX} members or {METADATA_BYTES_MAX} bytes");
         return Err(Refusal::field("custom_metadata", &text));
     }
     let namespace = if let Some(known) = known {
-        let changed = Namespace {
-            custom_metadata: metadata,
-            ..(*known).clone()
-        };
+        let changed = Namespace { custom_metadata: metadata, ..(*known).clone() };
         namespaces::replace(ctx.txn, &changed)?;
         changed
     } else {
@@ -219,10 +206,9 @@ fn create(
 fn guard_parent(ctx: &mut SysContext<'_>) -> Result<(), Refusal> {
     if ctx.namespace != NamespaceId::ROOT {
         match names(ctx)?.first() {
-            Some(sibling) => drop(namespaces::at(
-                ctx.txn,
-                &format!("{}{sibling}", ctx.namespace_path),
-            )?),
+            Some(sibling) => {
+                drop(namespaces::at(ctx.txn, &format!("{}{sibling}", ctx.namespace_path))?)
+            }
             None => mounts::change_generation(ctx.txn, ctx.namespace)?,
         }
     }
@@ -235,10 +221,8 @@ fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     };
     let generation = mounts::generation_name(namespace.id);
     if !namespaces::children(ctx.txn, &namespace.path, ScanGuard::Row(&generation))?.is_empty() {
-        let text = format!(
-            "namespace {} contains other namespaces; delete them first",
-            namespace.path
-        );
+        let text =
+            format!("namespace {} contains other namespaces; delete them first", namespace.path);
         return Err(Refusal::Invalid(text));
     }
     check_locker(ctx, &namespace)?;
@@ -259,10 +243,7 @@ fn locked_target(ctx: &mut SysContext<'_>, call: &Call) -> Result<Arc<Namespace>
 
 /// The stored form of an unlock key.
 fn lock_hash(ctx: &SysContext<'_>, key: &str) -> String {
-    URL_SAFE_NO_PAD.encode(
-        ctx.txn
-            .hmac(HmacPurpose::NAMESPACE_UNLOCK, &[key.as_bytes()]),
-    )
+    URL_SAFE_NO_PAD.encode(ctx.txn.hmac(HmacPurpose::NAMESPACE_UNLOCK, &[key.as_bytes()]))
 }
 
 fn lock(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -309,10 +290,7 @@ fn unlock(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
         check_locker(ctx, &namespace)?;
     }
-    let open = Namespace {
-        lock: String::new(),
-        ..(*namespace).clone()
-    };
+    let open = Namespace { lock: String::new(), ..(*namespace).clone() };
     namespaces::replace(ctx.txn, &open)?;
     Ok(Reply::none())
 }

@@ -16,12 +16,8 @@ const TYPES: [&str; 3] = ["auth", DATABASE, "secret"];
 
 const TYPE: Field = public("type", FieldKind::Text, "`auth`, `database` or `secret`.").in_path();
 const NAME: Field = public("name", FieldKind::Text, "Name of the plugin.").in_path();
-const SCOPE: Field = Field::inert(
-    "scope",
-    FieldKind::Text,
-    "\"\"",
-    "A reload always applies to all nodes.",
-);
+const SCOPE: Field =
+    Field::inert("scope", FieldKind::Text, "\"\"", "A reload always applies to all nodes.");
 const NO_CONTAINERS: &str =
     "Plugins do not run in containers; put the binary into the plugin directory.";
 
@@ -38,12 +34,8 @@ static REGISTRATION: [Field; 10] = [
         FieldKind::Text,
         "Name of the file in `plugins.directory`. Without `args`, arguments can follow after spaces.",
     ),
-    public(
-        "sha256",
-        FieldKind::Text,
-        "SHA-256 checksum of the file, in hexadecimal.",
-    )
-    .formerly(&["sha_256"]),
+    public("sha256", FieldKind::Text, "SHA-256 checksum of the file, in hexadecimal.")
+        .formerly(&["sha_256"]),
     Field::new("args", FieldKind::StatementList, "Arguments of the plugin.").resent(),
     Field::new(
         "env",
@@ -177,9 +169,7 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         && let Some(program) = plugin_catalog::find(ctx, name, version(call))?
     {
         let reply = Reply::json(described_external(&program));
-        return Ok(reply
-            .with("args", program.args)
-            .with("command", program.command));
+        return Ok(reply.with("args", program.args).with("command", program.command));
     }
     if !names(ctx, of).contains(name) || !["", PLUGIN_VERSION].contains(&version(call)) {
         return Err(Refusal::NotFound);
@@ -227,11 +217,7 @@ fn reloaded(ctx: &SysContext<'_>, exists: bool) -> Reply {
     let mut id = [0; 16];
     ctx.txn.fill_random(&mut id);
     let reply = Reply::json(json!({ "reload_id": uuid_v4(id) }));
-    if exists {
-        reply
-    } else {
-        reply.warn("no plugins were reloaded")
-    }
+    if exists { reply } else { reply.warn("no plugins were reloaded") }
 }
 
 fn reload_plugin(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -255,8 +241,5 @@ fn reload_backend(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusa
     }
     let is_external = plugin_catalog::reload(ctx, plugin)?;
     let is_built_in = TYPES.iter().any(|of| names(ctx, of).contains(plugin));
-    Ok(reloaded(
-        ctx,
-        is_external || is_built_in || plugin.is_empty(),
-    ))
+    Ok(reloaded(ctx, is_external || is_built_in || plugin.is_empty()))
 }

@@ -11,15 +11,10 @@ use holdfast_contract::{
 use holdfast_types::{CanonPath, MountId};
 use serde_json::json;
 
-const FROM: Field = Field::new("from", FieldKind::Text, "Path of the mount.")
-    .required()
-    .public();
-const TO: Field = Field::new("to", FieldKind::Text, "New path of the mount.")
-    .required()
-    .public();
-const ID: Field = Field::new("migration_id", FieldKind::Text, "ID of the migration.")
-    .in_path()
-    .public();
+const FROM: Field = Field::new("from", FieldKind::Text, "Path of the mount.").required().public();
+const TO: Field = Field::new("to", FieldKind::Text, "New path of the mount.").required().public();
+const ID: Field =
+    Field::new("migration_id", FieldKind::Text, "ID of the migration.").in_path().public();
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -71,10 +66,7 @@ fn remount(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 /// The mount's id is also the id of its last move.
 fn status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let id: MountId = call
-        .param("migration_id")
-        .parse()
-        .map_err(|_| Refusal::NotFound)?;
+    let id: MountId = call.param("migration_id").parse().map_err(|_| Refusal::NotFound)?;
     let found = mounts::by_id(ctx.txn, ctx.namespace, id)?;
     let moved = found.filter(|(entry, _)| !entry.moved_from.is_empty());
     let (entry, _) = moved.ok_or(Refusal::NotFound)?;

@@ -53,22 +53,12 @@ pub(crate) static ROUTES: &[Route] = &[
         "config/ui/headers/{header}",
         "Reads, writes and deletes a custom response header of the web UI.",
         &[
-            Field::new("header", FieldKind::Name, "The header's name.")
-                .public()
-                .in_path(),
+            Field::new("header", FieldKind::Name, "The header's name.").public().in_path(),
             Field::new("values", FieldKind::StatementList, "The header's values.").public(),
-            Field::new(
-                "multivalue",
-                FieldKind::Boolean,
-                "Read all values, not only the first.",
-            )
-            .public(),
+            Field::new("multivalue", FieldKind::Boolean, "Read all values, not only the first.")
+                .public(),
         ],
-        &[
-            SysMethod::read(read),
-            SysMethod::write(write),
-            SysMethod::delete(delete),
-        ],
+        &[SysMethod::read(read), SysMethod::write(write), SysMethod::delete(delete)],
     )
     .guard(Guard::Sudo),
 ];
@@ -104,9 +94,7 @@ fn name() -> Name {
 
 fn stored(ctx: &mut SysContext<'_>) -> Result<UiHeaders, Refusal> {
     ctx.require_root_namespace()?;
-    Ok(Arc::unwrap_or_clone(
-        UiHeaders::load(ctx.txn)?.unwrap_or_default(),
-    ))
+    Ok(Arc::unwrap_or_clone(UiHeaders::load(ctx.txn)?.unwrap_or_default()))
 }
 
 /// A name as Vault lists it: `X-Custom-Header`.
@@ -172,10 +160,7 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(TxnError::NeedsUpgrade("values").into());
     }
     ctx.txn.store(&name(), &headers)?;
-    let reply = Reply {
-        status: Some(200),
-        ..Reply::none()
-    };
+    let reply = Reply { status: Some(200), ..Reply::none() };
     Ok(if header == CONTENT_POLICY {
         reply.warn("this policy is sent in addition to the built-in one, and can only restrict it")
     } else if PROTECTIVE.contains(&header) {

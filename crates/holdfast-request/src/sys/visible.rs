@@ -92,10 +92,7 @@ fn one(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     // As in the list, an auth method's path is relative to `auth/`.
     data["path"] = Json::from(shown_path.strip_prefix("auth/").unwrap_or(&shown_path));
     // The routes of `sys/kv` must be called in the mount's own namespace.
-    if let Some(below) = shown_path
-        .strip_suffix(&entry.path)
-        .filter(|below| !below.is_empty())
-    {
+    if let Some(below) = shown_path.strip_suffix(&entry.path).filter(|below| !below.is_empty()) {
         data["child_namespace"] = below.into();
     }
     Ok(Reply::json(data))

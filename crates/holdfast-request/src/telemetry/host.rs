@@ -6,18 +6,8 @@ use serde_json::{Value as Json, json};
 use std::path::Path;
 
 /// The columns of a processor's line in `/proc/stat`.
-const TIMES: [&str; 10] = [
-    "user",
-    "nice",
-    "system",
-    "idle",
-    "iowait",
-    "irq",
-    "softirq",
-    "steal",
-    "guest",
-    "guestNice",
-];
+const TIMES: [&str; 10] =
+    ["user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal", "guest", "guestNice"];
 
 /// Blocks while it reads files.
 pub(crate) fn shown(data_directory: &Path, now_ms: u64) -> Json {
@@ -69,9 +59,7 @@ fn processor(text: &str) -> Option<Json> {
 fn times(line: &str) -> Option<Json> {
     let mut words = line.split_whitespace();
     // The line `cpu` is the sum of the others.
-    let name = words
-        .next()
-        .filter(|name| name.starts_with("cpu") && *name != "cpu")?;
+    let name = words.next().filter(|name| name.starts_with("cpu") && *name != "cpu")?;
     let mut shown = json!({ "cpu": name });
     for (column, ticks) in TIMES.into_iter().zip(words) {
         shown[column] = ticks.parse().ok().map(seconds).into();

@@ -50,18 +50,14 @@ impl Inventory {
 
     /// Only the leader has numbers.
     pub(super) fn show(&self, sheet: &mut Sheet) {
-        let irrevocable = self
-            .irrevocable_leases
-            .lock()
-            .map(|count| (Labels::new(), count));
+        let irrevocable = self.irrevocable_leases.lock().map(|count| (Labels::new(), count));
         let help = "Number of leases whose revocation was given up, at the leader's hourly count";
         sheet.numbers("leases_irrevocable", help, None, irrevocable);
         let classes = self.classes.lock();
         let each = |of: fn(&Counts) -> u64| {
             let labels = |class: &String| -> Labels { label("class", class) };
             let each = classes.iter();
-            each.map(move |(class, counts)| (labels(class), of(counts)))
-                .collect::<Vec<_>>()
+            each.map(move |(class, counts)| (labels(class), of(counts))).collect::<Vec<_>>()
         };
         for (name, help, values) in [
             (
@@ -181,12 +177,7 @@ mod tests {
     const NOW_MS: u64 = 1000 * DAY_MS;
 
     fn secret(class: &str) -> SecretAge {
-        SecretAge {
-            class: class.to_owned(),
-            used_ms: NOW_MS,
-            change_by_ms: None,
-            ends_ms: None,
-        }
+        SecretAge { class: class.to_owned(), used_ms: NOW_MS, change_by_ms: None, ends_ms: None }
     }
 
     #[test]
@@ -194,29 +185,17 @@ mod tests {
         let mut classes = BTreeMap::new();
         for one in [
             secret("pci"),
-            SecretAge {
-                used_ms: NOW_MS - UNUSED_MS,
-                change_by_ms: Some(NOW_MS),
-                ..secret("pci")
-            },
+            SecretAge { used_ms: NOW_MS - UNUSED_MS, change_by_ms: Some(NOW_MS), ..secret("pci") },
             SecretAge {
                 change_by_ms: Some(NOW_MS + 1),
                 ends_ms: Some(NOW_MS + SOON_MS),
                 ..secret("pci")
             },
-            SecretAge {
-                ends_ms: Some(NOW_MS + SOON_MS + 1),
-                ..secret("pci")
-            },
+            SecretAge { ends_ms: Some(NOW_MS + SOON_MS + 1), ..secret("pci") },
         ] {
             count(&mut classes, &one, NOW_MS);
         }
-        let expected = Counts {
-            all: 4,
-            overdue: 1,
-            unused: 1,
-            ending: 1,
-        };
+        let expected = Counts { all: 4, overdue: 1, unused: 1, ending: 1 };
         assert_eq!(classes, BTreeMap::from([("pci".to_owned(), expected)]));
     }
 

@@ -43,10 +43,7 @@ pub(crate) struct LogStreams {
 
 impl LogStreams {
     pub(crate) fn new(barrier: Arc<Barrier>) -> Arc<Self> {
-        Arc::new(Self {
-            barrier,
-            is_stopping: AtomicBool::new(false),
-        })
+        Arc::new(Self { barrier, is_stopping: AtomicBool::new(false) })
     }
 
     /// Ends all streams, and refuses new ones.

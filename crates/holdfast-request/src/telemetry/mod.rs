@@ -42,8 +42,5 @@ pub(crate) fn scrape(sources: &Sources<'_>, request: &Request) -> Reply {
     if encoded.and(ended).is_err() {
         text.clear();
     }
-    Reply {
-        form: Form::Text,
-        ..Reply::json(json!({ "text": text, "content_type": content_type }))
-    }
+    Reply { form: Form::Text, ..Reply::json(json!({ "text": text, "content_type": content_type })) }
 }

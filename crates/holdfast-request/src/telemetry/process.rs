@@ -27,16 +27,8 @@ pub(super) fn measure() -> Registry {
         .collect();
     let field = |at: usize| fields.get(at).copied();
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    sheet.bytes(
-        "resident_memory",
-        "Resident memory size",
-        resident_bytes(&status),
-    );
-    sheet.bytes(
-        "virtual_memory",
-        "Virtual memory size",
-        field(VIRTUAL_BYTES),
-    );
+    sheet.bytes("resident_memory", "Resident memory size", resident_bytes(&status));
+    sheet.bytes("virtual_memory", "Virtual memory size", field(VIRTUAL_BYTES));
     let ticks = field(UTIME).unwrap_or(0) + field(STIME).unwrap_or(0);
     sheet.0.register_with_unit(
         "cpu",
@@ -53,11 +45,7 @@ pub(super) fn measure() -> Registry {
     let files = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
     sheet.number("open_fds", "Number of open file descriptors", files as u64);
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-    sheet.number(
-        "max_fds",
-        "Maximum number of open file descriptors",
-        limit.unwrap_or(u64::MAX),
-    );
+    sheet.number("max_fds", "Maximum number of open file descriptors", limit.unwrap_or(u64::MAX));
     sheet.0
 }
 
@@ -66,9 +54,7 @@ pub(super) fn seconds(ticks: u64) -> f64 {
 }
 
 fn resident_bytes(status: &str) -> Option<u64> {
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
     Some(kib * 1024)
 }

@@ -60,13 +60,11 @@ impl Sheet {
         for (labels, value) in values {
             family.get_or_create(&labels).set(value);
         }
-        self.0
-            .register_with_unit(name, help, Unit::Seconds, Always(family));
+        self.0.register_with_unit(name, help, Unit::Seconds, Always(family));
     }
 
     pub(crate) fn sync_times(&mut self, name: &str, help: &str, times: SyncTimes) {
-        self.0
-            .register_with_unit(name, help, Unit::Seconds, SyncHistogram(times));
+        self.0.register_with_unit(name, help, Unit::Seconds, SyncHistogram(times));
     }
 
     pub(crate) fn counters(

@@ -64,17 +64,8 @@ fn node(sheet: &mut Sheet, base: &Base, certificates: Certificates, status: &Rep
         ("version", base.info.version.clone()),
         ("voter", own.is_some_and(|own| own.voter).to_string()),
     ];
-    sheet.numbers(
-        "node_info",
-        "Always 1; the labels describe this node",
-        None,
-        [(labels, 1)],
-    );
-    sheet.flag(
-        "sealed",
-        "1 if this node is sealed",
-        base.barrier.is_sealed(),
-    );
+    sheet.numbers("node_info", "Always 1; the labels describe this node", None, [(labels, 1)]);
+    sheet.flag("sealed", "1 if this node is sealed", base.barrier.is_sealed());
     key_holders(sheet, base);
     let seals = base.barrier.seal_health().into_iter();
     sheet.numbers(
@@ -106,16 +97,10 @@ fn clock(sheet: &mut Sheet, barrier: &Barrier) {
         sheet.seconds(
             name,
             help,
-            clock
-                .as_ref()
-                .map(|clock| (Labels::new(), ms(clock) as f64 / 1000.0)),
+            clock.as_ref().map(|clock| (Labels::new(), ms(clock) as f64 / 1000.0)),
         );
     };
-    add(
-        "clock_gap",
-        "The majority's wall clock minus the cluster's date",
-        |clock| clock.gap_ms,
-    );
+    add("clock_gap", "The majority's wall clock minus the cluster's date", |clock| clock.gap_ms);
     add(
         "clock_offset",
         "Cluster time minus the cluster's date: the sum of all corrections",
@@ -141,36 +126,19 @@ fn key_holders(sheet: &mut Sheet, base: &Base) {
     let help = "Key holders who should have: the threshold plus one, or all if there are no more";
     sheet.numbers("key_holders_wanted", help, None, wanted.map(plain));
     let help = "Further key holders who must prove their recovery key, key file or share, so that a threshold has in the last 365 days";
-    sheet.numbers(
-        "key_holders_recovery_missing",
-        help,
-        None,
-        missing.map(plain),
-    );
+    sheet.numbers("key_holders_recovery_missing", help, None, missing.map(plain));
 }
 
 fn raft(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {
-    sheet.flag(
-        "raft_leads",
-        "1 if this node is the leader",
-        status.role == Role::Leader,
-    );
-    sheet.flag(
-        "raft_has_leader",
-        "1 if this node knows the leader",
-        status.leader.is_some(),
-    );
+    sheet.flag("raft_leads", "1 if this node is the leader", status.role == Role::Leader);
+    sheet.flag("raft_has_leader", "1 if this node knows the leader", status.leader.is_some());
     sheet.number("raft_term", "Current Raft term", status.term);
     sheet.number(
         "raft_committed_index",
         "Index of the last log entry known to be committed",
         status.committed,
     );
-    sheet.number(
-        "raft_applied_index",
-        "Index of the last applied log entry",
-        status.applied,
-    );
+    sheet.number("raft_applied_index", "Index of the last applied log entry", status.applied);
     let voters = status.members.iter().filter(|member| member.voter).count();
     sheet.number("raft_voters", "Number of voters", voters as u64);
     let members = member_facts(barrier, status);
@@ -218,10 +186,7 @@ fn read_leases(sheet: &mut Sheet, base: &Base, status: &ReplicaStatus) {
 
 fn peers(sheet: &mut Sheet, status: &ReplicaStatus) {
     let peers = || {
-        let others = status
-            .members
-            .iter()
-            .filter(move |one| one.id != status.node);
+        let others = status.members.iter().filter(move |one| one.id != status.node);
         others.map(|one| (label("peer", one.id.0), one))
     };
     let heard = |member: &MemberStatus| {
@@ -328,10 +293,7 @@ fn storage(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {
     sheet.counters(
         "cache_lookups",
         "Number of lookups in the cache of decoded values",
-        [
-            (label("result", "hit"), hits),
-            (label("result", "miss"), misses),
-        ],
+        [(label("result", "hit"), hits), (label("result", "miss"), misses)],
     );
 }
 
@@ -414,9 +376,7 @@ fn stored(sheet: &mut Sheet, barrier: &Barrier) {
         "continuous_backup_damaged",
         "1 if the leader has found a retained file of a continuous backup lost or damaged",
         None,
-        archives
-            .clone()
-            .map(|one| (label("schedule", &one.schedule), one.is_damaged.into())),
+        archives.clone().map(|one| (label("schedule", &one.schedule), one.is_damaged.into())),
     );
     let help = "Number of times that a continuous backup could not continue, and began again with a new base snapshot";
     sheet.counters(

@@ -53,9 +53,7 @@ pub(super) fn append(text: &mut String, sources: &Sources<'_>, own: &VaultMetric
         if is_first {
             writeln!(text, "# TYPE vault_{name} gauge")?;
         }
-        let labels = labels
-            .iter()
-            .map(|(name, value)| format!("{name}={}", json!(value)));
+        let labels = labels.iter().map(|(name, value)| format!("{name}={}", json!(value)));
         match labels.collect::<Vec<_>>().join(",").as_str() {
             "" => writeln!(text, "vault_{name} {value}")?,
             labels => writeln!(text, "vault_{name}{{{labels}}} {value}")?,
@@ -118,20 +116,13 @@ pub(super) fn gauges(sources: &Sources<'_>) -> Gauges {
     let pending = status.committed.saturating_sub(status.applied);
     set("core.active", &cluster, leads.into());
     set("core.in_flight_requests", &cluster, running);
-    set(
-        "core.unsealed",
-        &cluster,
-        (!base.barrier.is_sealed()).into(),
-    );
+    set("core.unsealed", &cluster, (!base.barrier.is_sealed()).into());
     set("raft_storage.stats.applied_index", &peer, status.applied);
     set("raft_storage.stats.commit_index", &peer, status.committed);
     set("raft_storage.stats.fsm_pending", &peer, pending);
     set("raft_storage.stats.term", &peer, status.term);
     // A sealed node serves no metrics, so the others report it.
-    for sealed in status
-        .members
-        .iter()
-        .filter(|it| it.sealed == Some(true) && it.id != status.node)
+    for sealed in status.members.iter().filter(|it| it.sealed == Some(true) && it.id != status.node)
     {
         set("core.unsealed", &with(&cluster, "peer_id", &sealed.id), 0);
     }
@@ -140,11 +131,7 @@ pub(super) fn gauges(sources: &Sources<'_>) -> Gauges {
         let tolerance = state["failure_tolerance"].as_u64().unwrap_or(0);
         set("raft.peers", &none, status.members.len() as u64);
         set("autopilot.failure_tolerance", &none, tolerance);
-        set(
-            "autopilot.healthy",
-            &none,
-            (state["healthy"] == true).into(),
-        );
+        set("autopilot.healthy", &none, (state["healthy"] == true).into());
         for (id, server) in state["servers"].as_object().into_iter().flatten() {
             let (labels, is_healthy) = (with(&none, "node_id", id), server["healthy"] == true);
             set("autopilot.node.healthy", &labels, is_healthy.into());
@@ -194,11 +181,7 @@ async fn count(base: &Base) -> Result<Gauges, Refusal> {
             let fits = |bound: &u64| (1..=bound * 60).contains(&token.ttl_s);
             let ttl = (TTL_MINUTES.iter().position(fits)).map_or("+Inf", |at| TTL_LABELS[at]);
             let by_namespace = with(&cluster, "namespace", home);
-            add(
-                "token.count.by_ttl",
-                with(&by_namespace, "creation_ttl", ttl),
-                true,
-            );
+            add("token.count.by_ttl", with(&by_namespace, "creation_ttl", ttl), true);
             add("token.count", by_namespace, true);
             add(LEASES, Labels::new(), token.ttl_s > 0);
         }

@@ -10,16 +10,11 @@ use serde_json::{Value as Json, json};
 /// Scrapers that send no `Accept`, or several types, have always got text.
 pub(super) fn is_wanted(request: &Request) -> bool {
     let accept = request.client.headers.get("accept");
-    let accept = accept
-        .and_then(|value| value.to_str().ok())
-        .unwrap_or_default();
+    let accept = accept.and_then(|value| value.to_str().ok()).unwrap_or_default();
     let kind = accept.split(';').next().unwrap_or_default().trim();
     kind.eq_ignore_ascii_case("application/json")
         && !accept.contains(',')
-        && !request
-            .query
-            .iter()
-            .any(|(name, value)| name == "format" && value == "prometheus")
+        && !request.query.iter().any(|(name, value)| name == "format" && value == "prometheus")
 }
 
 pub(super) fn scrape(sources: &Sources<'_>) -> Reply {
@@ -50,11 +45,7 @@ pub(super) fn scrape(sources: &Sources<'_>) -> Reply {
 
 fn counts(sources: &Sources<'_>, own: &VaultMetrics) -> [(&'static str, u64); 4] {
     let now = sources.base.barrier.cache_counts();
-    let before = own
-        .cache_counts
-        .lock()
-        .front()
-        .map_or(now, |(_, counts)| *counts);
+    let before = own.cache_counts.lock().front().map_or(now, |(_, counts)| *counts);
     let failures =
         [&own.audit_requests, &own.audit_responses].map(|it| it.lock().aggregate().failures);
     [

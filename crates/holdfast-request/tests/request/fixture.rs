@@ -65,9 +65,7 @@ impl Node {
         body: Json,
     ) -> Result<Reply, Refusal> {
         let adjust = |incoming: &mut Incoming| namespace.clone_into(&mut incoming.namespace);
-        self.adjusted(token, operation, path, body, adjust)
-            .await
-            .result
+        self.adjusted(token, operation, path, body, adjust).await.result
     }
 
     /// Sends a request whose response is wrapped for a minute. Returns the wrapping token.
@@ -96,9 +94,7 @@ impl Node {
         body: Json,
         adjust: impl FnOnce(&mut Incoming),
     ) -> Answer {
-        let Json::Object(body) = body else {
-            panic!("a body is an object")
-        };
+        let Json::Object(body) = body else { panic!("a body is an object") };
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let query = query.split('&').filter_map(|pair| pair.split_once('='));
         let mut incoming = Incoming {
@@ -108,9 +104,7 @@ impl Node {
             namespace: String::new(),
             token: Some(token.to_owned()).filter(|token| !token.is_empty()),
             body,
-            query: query
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .collect(),
+            query: query.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
             client: holdfast_contract::Client::default(),
             freshness: Freshness::Linearizable,
         };
@@ -125,9 +119,7 @@ impl Node {
         path: &str,
         body: Json,
     ) -> Result<Reply, Refusal> {
-        self.answer(token, operation, path, body, Freshness::Linearizable)
-            .await
-            .result
+        self.answer(token, operation, path, body, Freshness::Linearizable).await.result
     }
 
     pub(crate) async fn read(&self, token: &str, path: &str) -> Result<Reply, Refusal> {
@@ -153,9 +145,7 @@ impl Node {
 
     /// Returns the data of a GET.
     pub(crate) async fn data(&self, token: &str, path: &str) -> Map<String, Json> {
-        expect_ok(self.call(token, Read, path, json!({})).await)
-            .data
-            .unwrap_or_default()
+        expect_ok(self.call(token, Read, path, json!({})).await).data.unwrap_or_default()
     }
 
     /// Sends a POST that must succeed.
@@ -186,16 +176,9 @@ impl TestCluster {
         let made = node.post("", "sys/init", request).await.data.unwrap();
         let root = made["root_token"].as_str().unwrap().to_owned();
         let share = made["keys"][0].as_str().unwrap().to_owned();
-        let cluster = Self {
-            replica,
-            node,
-            other,
-            root,
-            share,
-        };
+        let cluster = Self { replica, node, other, root, share };
         for node in [&cluster.node, &cluster.other] {
-            node.post("", "sys/unseal", json!({ "key": cluster.share }))
-                .await;
+            node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
         }
         cluster.mount("kv", "1").await;
         cluster
@@ -216,18 +199,13 @@ impl TestCluster {
 
     /// From now on, disabling a mount erases its data.
     pub(crate) async fn retain_no_mounts(&self) {
-        self.post(
-            "sys/cluster/settings",
-            json!({ "deleted_mount_retention": 0 }),
-        )
-        .await;
+        self.post("sys/cluster/settings", json!({ "deleted_mount_retention": 0 })).await;
     }
 
     /// Writes a policy.
     pub(crate) async fn policy(&self, node: &Node, name: &str, text: &str) {
         let path = format!("sys/policies/acl/{name}");
-        node.post(&self.root, &path, json!({ "policy": text }))
-            .await;
+        node.post(&self.root, &path, json!({ "policy": text })).await;
     }
 
     /// Creates a token.
@@ -239,16 +217,13 @@ impl TestCluster {
     /// Creates a token with a policy that has the given text.
     pub(crate) async fn token_with(&self, text: &str) -> String {
         self.policy(&self.node, "only", text).await;
-        self.token(&self.node, json!({ "policies": ["only"] }))
-            .await
+        self.token(&self.node, json!({ "policies": ["only"] })).await
     }
 
     /// Sets the replicated clock.
     pub(crate) async fn set_time_ms(&self, now_ms: u64) {
         self.replica.set_time_ms(now_ms);
-        self.other
-            .post(&self.root, "kv/clock", json!({ "now": now_ms }))
-            .await;
+        self.other.post(&self.root, "kv/clock", json!({ "now": now_ms })).await;
     }
 
     /// The date by the clock of the machine, with which other systems compare the cluster's.
@@ -267,10 +242,7 @@ impl TestCluster {
     pub(crate) fn records(&self) -> usize {
         let record = holdfast_machine::Space::Record as u8;
         let table = self.replica.table();
-        table
-            .rows()
-            .filter(|(key, _)| key.first() == Some(&record))
-            .count()
+        table.rows().filter(|(key, _)| key.first() == Some(&record)).count()
     }
 }
 
@@ -315,19 +287,14 @@ pub(crate) fn expect_refusal(result: Result<Reply, Refusal>) -> Refusal {
 #[track_caller]
 pub(crate) fn expect_denied(result: Result<Reply, Refusal>) {
     let refusal = expect_refusal(result);
-    assert!(
-        refusal.to_string().starts_with("permission denied"),
-        "{refusal}"
-    );
+    assert!(refusal.to_string().starts_with("permission denied"), "{refusal}");
 }
 
 #[track_caller]
 pub(crate) fn expect_not_found(result: Result<Reply, Refusal>) {
     let refusal = expect_refusal(result);
-    let is_404 = matches!(
-        refusal,
-        Refusal::NotFound | Refusal::NoRoute(_) | Refusal::Misdirected(_)
-    );
+    let is_404 =
+        matches!(refusal, Refusal::NotFound | Refusal::NoRoute(_) | Refusal::Misdirected(_));
     assert!(is_404, "{refusal}");
 }
 

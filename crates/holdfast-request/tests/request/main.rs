@@ -1,8 +1,5 @@
 //! Tests of the request pipeline with all engines and auth methods, on in-memory replicas.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail the test that calls them")]
 
 mod auth;
 mod doubles;

@@ -9,40 +9,22 @@ use serde_json::{Value as Json, json};
 #[tokio::test]
 async fn merging_routes_keep_the_fields_that_a_write_leaves_out() {
     let cluster = TestCluster::open().await;
-    cluster
-        .post("sys/mounts/ca", json!({ "type": "pki" }))
-        .await;
+    cluster.post("sys/mounts/ca", json!({ "type": "pki" })).await;
     let root = json!({ "common_name": "ca", "key_type": "ec" });
     cluster.post("ca/root/generate/internal", root).await;
     let certificate = cluster.data("ca/cert/ca").await["certificate"].to_string();
     let objects = include_str!("rewrites.txt").replace("CERTIFICATE", &certificate);
     let mut checked = 0;
     // The routes of `oidc` are those of `jwt`, and routes by ID share their handlers with those by name.
-    for kind in cluster
-        .node
-        .0
-        .kinds()
-        .iter()
-        .filter(|kind| kind.name != "oidc")
-    {
-        let name = if kind.version == "2" {
-            "kv-v2"
-        } else {
-            kind.name
-        };
+    for kind in cluster.node.0.kinds().iter().filter(|kind| kind.name != "oidc") {
+        let name = if kind.version == "2" { "kv-v2" } else { kind.name };
         let mount = match (kind.class, name) {
             (Class::Auth, _) | (_, "token") => format!("auth/{name}"),
             _ => name.replace("system", "sys"),
         };
         if kind.class != Class::Builtin && objects.contains(&format!("{mount}/")) {
-            let table = if kind.class == Class::Auth {
-                "auth"
-            } else {
-                "mounts"
-            };
-            cluster
-                .post(&format!("sys/{table}/{name}"), json!({ "type": name }))
-                .await;
+            let table = if kind.class == Class::Auth { "auth" } else { "mounts" };
+            cluster.post(&format!("sys/{table}/{name}"), json!({ "type": name })).await;
         }
         for route in kind.routes.iter().copied().flatten() {
             if route.rewrite != Rewrite::Merges || route.pattern.ends_with("{id}") {
@@ -64,15 +46,8 @@ async fn merging_routes_keep_the_fields_that_a_write_leaves_out() {
 async fn check(cluster: &TestCluster, route: &Route, path: &str, mut body: Json) {
     cluster.post(path, body.clone()).await;
     let defaults = cluster.data(path).await;
-    for field in route
-        .fields
-        .iter()
-        .filter(|field| field.place == Place::Input)
-    {
-        let Some(default) = defaults
-            .get(field.name)
-            .filter(|_| body[field.name].is_null())
-        else {
+    for field in route.fields.iter().filter(|field| field.place == Place::Input) {
+        let Some(default) = defaults.get(field.name).filter(|_| body[field.name].is_null()) else {
             continue;
         };
         let mut next = body.clone();

@@ -86,10 +86,7 @@ async fn inert_and_refused_fields_have_a_reason_and_a_default_of_their_kind() {
 async fn sync_destination_refuses_restrictions_that_it_would_not_enforce() {
     let cluster = TestCluster::open().await;
     let body = json!({ "region": "eu-west-1", "allowed_ports": [443] });
-    let answer = cluster
-        .node
-        .write(&cluster.root, "sys/sync/destinations/aws-sm/a", body)
-        .await;
+    let answer = cluster.node.write(&cluster.root, "sys/sync/destinations/aws-sm/a", body).await;
     let refusal = crate::fixture::expect_refusal(answer).to_string();
     assert!(refusal.contains("allowed_ports"), "{refusal}");
 }
@@ -101,16 +98,11 @@ async fn openapi_document_shows_the_support_of_fields() {
     let document = cluster.data(path).await;
     let write = &document["paths"]["/auth/{ldap_mount_path}/config"]["post"];
     let fields = &write["requestBody"]["content"]["application/json"]["schema"]["properties"];
-    for (name, support) in [
-        ("url", "enforced"),
-        ("deny_null_bind", "inert"),
-        ("rotation_period", "refused"),
-    ] {
+    for (name, support) in
+        [("url", "enforced"), ("deny_null_bind", "inert"), ("rotation_period", "refused")]
+    {
         assert_eq!(fields[name]["x-holdfast-support"], support, "{name}");
     }
     assert_eq!(fields["deny_null_bind"]["default"], true);
-    assert_eq!(
-        fields["token_ttl"]["x-holdfast-older-names"],
-        json!(["ttl"])
-    );
+    assert_eq!(fields["token_ttl"]["x-holdfast-older-names"], json!(["ttl"]));
 }

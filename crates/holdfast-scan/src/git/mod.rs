@@ -31,9 +31,7 @@ pub fn scan_history(
 ) -> Result<(), Error> {
     let range = range.unwrap_or("--all");
     if range.starts_with('-') && range != "--all" {
-        return Err(Error::Git(
-            "a range of commits cannot begin with `-`".to_owned(),
-        ));
+        return Err(Error::Git("a range of commits cannot begin with `-`".to_owned()));
     }
     let shallow = git(repository)
         .args(["rev-parse", "--is-shallow-repository"])
@@ -98,13 +96,7 @@ fn git(repository: &Path) -> Command {
     command
         .arg("-C")
         .arg(repository)
-        .args([
-            "--no-pager",
-            "-c",
-            "core.fsmonitor=false",
-            "-c",
-            "core.hooksPath=/dev/null",
-        ])
+        .args(["--no-pager", "-c", "core.fsmonitor=false", "-c", "core.hooksPath=/dev/null"])
         .env("GIT_ALLOW_PROTOCOL", "")
         .env("GIT_NO_LAZY_FETCH", "1")
         .env("GIT_NO_REPLACE_OBJECTS", "1")
@@ -153,11 +145,7 @@ fn scan_changes(
         if report.allows_file(&change.file) || !scanned.insert(change.new.clone()) {
             continue;
         }
-        let place = Place {
-            file: change.file,
-            commit: change.commit,
-            layer: None,
-        };
+        let place = Place { file: change.file, commit: change.commit, layer: None };
         let mut find = |id: &str| objects.find(scanner, &place, id, report);
         let found = find(&change.new).map_err(Error::read("git"))?;
         if found.is_empty() {
@@ -186,10 +174,7 @@ fn next_change(from: &mut impl BufRead, commit: &mut Option<String>) -> io::Resu
     let mut next = || {
         let mut text = Vec::new();
         from.read_until(0, &mut text)?;
-        io::Result::Ok(
-            text.pop()
-                .map(|_| String::from_utf8_lossy(&text).into_owned()),
-        )
+        io::Result::Ok(text.pop().map(|_| String::from_utf8_lossy(&text).into_owned()))
     };
     while let Some(text) = next()? {
         let parents = text.bytes().take_while(|byte| *byte == b':').count();
@@ -207,11 +192,7 @@ fn next_change(from: &mut impl BufRead, commit: &mut Option<String>) -> io::Resu
         }
         let old = fields.get(parents + 1..=2 * parents).unwrap_or_default();
         return Ok(Some(Change {
-            old: old
-                .iter()
-                .filter(|id| !is_null(id))
-                .map(|id| (*id).to_owned())
-                .collect(),
+            old: old.iter().filter(|id| !is_null(id)).map(|id| (*id).to_owned()).collect(),
             new: (*new).to_owned(),
             file,
             commit: commit.clone(),
@@ -242,11 +223,7 @@ impl Objects {
             .map_err(not_started)?;
         let pipes = process.stdin.take().zip(process.stdout.take());
         let (requests, answers) = pipes.ok_or_else(|| Error::Git("it has no pipes".to_owned()))?;
-        Ok(Self {
-            process,
-            requests,
-            answers: BufReader::new(answers),
-        })
+        Ok(Self { process, requests, answers: BufReader::new(answers) })
     }
 
     /// The findings in one object.

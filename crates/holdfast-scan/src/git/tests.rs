@@ -45,18 +45,14 @@ impl Repository {
         let report = Report::default();
         scan_history(&Scanner::new(None), self.0.path(), range, &report).unwrap();
         let findings = report.findings().into_iter();
-        findings
-            .map(|found| (found.place.file, found.line, found.place.commit.unwrap()))
-            .collect()
+        findings.map(|found| (found.place.file, found.line, found.place.commit.unwrap())).collect()
     }
 
     fn staged(&self) -> Vec<(String, u64)> {
         let report = Report::default();
         scan_staged(&Scanner::new(None), self.0.path(), &report).unwrap();
         let findings = report.findings().into_iter();
-        findings
-            .map(|found| (found.place.file, found.line))
-            .collect()
+        findings.map(|found| (found.place.file, found.line)).collect()
     }
 }
 
@@ -80,10 +76,7 @@ fn range_contains_only_what_its_commits_add() {
     let first = repository.commit("a", SECRET);
     let second = repository.commit("a", &format!("{SECRET}{OTHER}"));
     let range = format!("{first}..HEAD");
-    assert_eq!(
-        repository.history(Some(&range)),
-        [("a".to_owned(), 2, second)]
-    );
+    assert_eq!(repository.history(Some(&range)), [("a".to_owned(), 2, second)]);
 }
 
 #[test]
@@ -96,10 +89,7 @@ fn older_secret_in_copied_file_is_found() {
     repository.commit("a", &text);
     let copied = repository.commit("b", &text);
     let range = format!("{first}..HEAD");
-    assert_eq!(
-        repository.history(Some(&range)),
-        [("b".to_owned(), 1, copied)]
-    );
+    assert_eq!(repository.history(Some(&range)), [("b".to_owned(), 1, copied)]);
 }
 
 #[test]
@@ -178,12 +168,8 @@ fn unknown_range_is_an_error() {
     };
     repository.commit("a", "one\n");
     for range in ["missing..HEAD", "--output=a"] {
-        let scanned = scan_history(
-            &Scanner::new(None),
-            repository.0.path(),
-            Some(range),
-            &Report::default(),
-        );
+        let scanned =
+            scan_history(&Scanner::new(None), repository.0.path(), Some(range), &Report::default());
         assert!(scanned.is_err(), "{range}");
     }
 }

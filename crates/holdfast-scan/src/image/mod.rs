@@ -25,12 +25,7 @@ const LAYER_CHARS: usize = 12;
 pub fn scan_image(scanner: &Scanner, path: &Path, report: &Report) -> Result<(), Error> {
     let name = path.display().to_string();
     let file = File::open(path).map_err(Error::read(&*name))?;
-    let image = Image {
-        scanner,
-        report,
-        entries: Cell::new(0),
-        bytes: Cell::new(0),
-    };
+    let image = Image { scanner, report, entries: Cell::new(0), bytes: Cell::new(0) };
     match image.scan_archive(&mut BufReader::new(file), None) {
         Err(error) if image.entries.get() > 0 => report.skip(&name, &error.to_string()),
         scanned => scanned.map_err(Error::read(name))?,
@@ -64,10 +59,7 @@ impl Image<'_> {
 
     /// Scans a layer, or a file with settings.
     fn scan_blob(&self, from: &mut dyn Read, file: &str, can_be_gzip: bool) -> io::Result<()> {
-        let mut limited = Limited {
-            from,
-            bytes: &self.bytes,
-        };
+        let mut limited = Limited { from, bytes: &self.bytes };
         let start = beginning(&mut limited)?;
         let mut whole = start.as_slice().chain(limited);
         match Format::of(&start) {
@@ -80,11 +72,7 @@ impl Image<'_> {
     }
 
     fn scan_plain(&self, from: &mut dyn Read, file: String, layer: Option<&str>) -> io::Result<()> {
-        let place = Place {
-            file,
-            commit: None,
-            layer: layer.map(str::to_owned),
-        };
+        let place = Place { file, commit: None, layer: layer.map(str::to_owned) };
         self.report.scan(self.scanner, &place, from)
     }
 }

@@ -36,25 +36,18 @@ fn found(image: &[u8]) -> Vec<(Option<String>, String, u64)> {
     let (report, scanned) = scan(image);
     scanned.unwrap();
     let findings = report.findings().into_iter();
-    findings
-        .map(|found| (found.place.layer, found.place.file, found.line))
-        .collect()
+    findings.map(|found| (found.place.layer, found.place.file, found.line)).collect()
 }
 
 #[test]
 fn files_in_layers_are_found() {
     let long = format!("app/{}.env", "directory/".repeat(20));
     let layer = archive(&[("etc/passwd", b"root\n"), (&long, SECRET)]);
-    let former = archive(&[
-        ("0123456789abcdef/layer.tar", &layer),
-        ("manifest.json", b"[]"),
-    ]);
+    let former = archive(&[("0123456789abcdef/layer.tar", &layer), ("manifest.json", b"[]")]);
     let expected = [(Some("0123456789ab".to_owned()), long, 2)];
     assert_eq!(found(&former), expected);
-    let current = archive(&[
-        ("blobs/sha256/0123456789abcdef", &gzip(&layer)),
-        ("index.json", b"{}"),
-    ]);
+    let current =
+        archive(&[("blobs/sha256/0123456789abcdef", &gzip(&layer)), ("index.json", b"{}")]);
     assert_eq!(found(&current), expected);
 }
 
@@ -84,16 +77,11 @@ fn truncated_layer_is_reported_and_others_are_read() {
 
 #[test]
 fn unreadable_layer_is_reported() {
-    let (report, scanned) = scan(&archive(&[(
-        "blobs/sha256/abc",
-        &[0x28, 0xb5, 0x2f, 0xfd, 0, 0],
-    )]));
+    let (report, scanned) =
+        scan(&archive(&[("blobs/sha256/abc", &[0x28, 0xb5, 0x2f, 0xfd, 0, 0])]));
     assert!(scanned.is_ok() && report.skipped().len() == 1);
-    let (_, scanned) = scan(
-        b"no archive, but long enough for the header of one"
-            .repeat(20)
-            .as_slice(),
-    );
+    let (_, scanned) =
+        scan(b"no archive, but long enough for the header of one".repeat(20).as_slice());
     assert!(scanned.is_err());
 }
 
@@ -110,10 +98,7 @@ fn second_size_cannot_hide_a_file() {
 fn reading_stops_at_the_limit() {
     let bytes = Cell::new(BYTES_MAX - 10);
     let from = &mut io::repeat(0);
-    let mut limited = Limited {
-        from,
-        bytes: &bytes,
-    };
+    let mut limited = Limited { from, bytes: &bytes };
     assert!(limited.read(&mut [0; 10]).is_ok());
     assert!(limited.read(&mut [0; 1]).is_err());
 }

@@ -71,9 +71,7 @@ impl Builder {
         for (value, owners) in &self.values {
             for form in forms(value) {
                 let id = *hashes.hash(b"tag", form.as_bytes()).as_bytes();
-                let (_, all) = texts
-                    .entry(id)
-                    .or_insert_with(|| (form, BTreeSet::<&Owned>::new()));
+                let (_, all) = texts.entry(id).or_insert_with(|| (form, BTreeSet::<&Owned>::new()));
                 all.extend(owners);
             }
         }
@@ -117,24 +115,16 @@ fn encrypt(hashes: &Hashes, value: &[u8], owners: &BTreeSet<&Owned>) -> Result<S
     let mut plain = serde_json::to_vec(owners).map_err(|_| IndexError::Crypto)?;
     // JSON may end with spaces.
     plain.resize(plain.len().next_multiple_of(PADDING_BYTES), b' ');
-    let encrypted = hashes
-        .key(value)?
-        .seal_in_place_append_tag(nonce(), Aad::empty(), &mut plain);
+    let encrypted = hashes.key(value)?.seal_in_place_append_tag(nonce(), Aad::empty(), &mut plain);
     encrypted.map_err(|_| IndexError::Crypto)?;
     Ok(STANDARD.encode(plain))
 }
 
 /// The middle of a text, if its length allows to find it.
 fn window(text: &[u8]) -> Option<u64> {
-    let start = LENGTH
-        .contains(&text.len())
-        .then(|| window_offset(text.len()))?;
+    let start = LENGTH.contains(&text.len()).then(|| window_offset(text.len()))?;
     let window = text.get(start..start + WINDOW_BYTES)?;
-    Some(
-        window
-            .iter()
-            .fold(0, |window, byte| window << 8 | u64::from(*byte)),
-    )
+    Some(window.iter().fold(0, |window, byte| window << 8 | u64::from(*byte)))
 }
 
 /// The part of a value that needs the most guesses, if it needs enough. Certificates and public keys are no secrets.

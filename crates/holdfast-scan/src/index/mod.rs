@@ -162,14 +162,11 @@ impl Index {
         }
         let stored: Stored = serde_json::from_str(text).map_err(malformed)?;
         let decode = |text: &str| STANDARD.decode(text).map_err(|_| IndexError::Malformed);
-        let salt: [u8; SALT_BYTES] = decode(&stored.salt)?
-            .try_into()
-            .map_err(|_| IndexError::Malformed)?;
+        let salt: [u8; SALT_BYTES] =
+            decode(&stored.salt)?.try_into().map_err(|_| IndexError::Malformed)?;
         let mut filter = vec![0; 1 << (FILTER_BITS - u64::BITS.ilog2())];
         for slot in decode(&stored.filter)?.as_chunks::<3>().0 {
-            let slot = slot
-                .iter()
-                .fold(0, |slot, byte| slot << 8 | u32::from(*byte));
+            let slot = slot.iter().fold(0, |slot, byte| slot << 8 | u32::from(*byte));
             let (word, bit) = place(slot);
             if let Some(word) = filter.get_mut(word) {
                 *word |= bit;
@@ -182,11 +179,7 @@ impl Index {
         });
         Ok(Self {
             hashes: Hashes::new(salt),
-            lengths: stored
-                .lengths
-                .into_iter()
-                .filter(|length| LENGTH.contains(length))
-                .collect(),
+            lengths: stored.lengths.into_iter().filter(|length| LENGTH.contains(length)).collect(),
             filter,
             entries: entries.collect::<Result<_, IndexError>>()?,
         })
@@ -196,9 +189,7 @@ impl Index {
     fn open(&self, value: &[u8]) -> Option<Vec<Owned>> {
         let mut ciphertext = self.entries.get(&self.hashes.tag(value))?.clone();
         let key = self.hashes.key(value).ok()?;
-        let plain = key
-            .open_in_place(nonce(), Aad::empty(), &mut ciphertext)
-            .ok()?;
+        let plain = key.open_in_place(nonce(), Aad::empty(), &mut ciphertext).ok()?;
         serde_json::from_slice(plain).ok()
     }
 }

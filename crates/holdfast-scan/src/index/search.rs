@@ -67,11 +67,7 @@ impl Around {
         let after = after.get(..after.len().min(4 * side)).unwrap_or_default();
         found.extend(numbered(after, last + 1).into_iter().take(side));
         let (places, bytes) = found.into_iter().unzip();
-        Self {
-            bytes,
-            places,
-            before: first,
-        }
+        Self { bytes, places, before: first }
     }
 }
 

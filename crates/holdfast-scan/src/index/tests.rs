@@ -26,9 +26,7 @@ fn index(values: &[(&str, &str)]) -> (String, Index) {
 
 fn search(index: &Index, text: &str) -> Vec<(Range<usize>, Vec<Owned>)> {
     let mut found = Vec::new();
-    index.search(text.as_bytes(), &mut |range, owned| {
-        found.push((range, owned))
-    });
+    index.search(text.as_bytes(), &mut |range, owned| found.push((range, owned)));
     found
 }
 
@@ -40,13 +38,7 @@ fn value_is_recognised_with_its_names() {
         ("h7Gw2pXc9LkVn4sTzBq6Rd3J", "secret/c"),
     ]);
     let found = search(&index, &format!("x{VALUE}y"));
-    assert_eq!(
-        found,
-        [(
-            1..1 + VALUE.len(),
-            vec![owned("secret/a"), owned("secret/b")]
-        )]
-    );
+    assert_eq!(found, [(1..1 + VALUE.len(), vec![owned("secret/a"), owned("secret/b")])]);
     let other = VALUE.replace("yPq", "yPr");
     assert_eq!(search(&index, &other), []);
 }
@@ -83,10 +75,8 @@ fn long_values_are_recognised_by_a_part() {
 #[test]
 fn guessable_and_public_values_are_refused() {
     let mut builder = Builder::default();
-    let certificate = format!(
-        "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----",
-        VALUE.repeat(3)
-    );
+    let certificate =
+        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----", VALUE.repeat(3));
     let refused = [
         "hunter2",
         "Summer2024!Summer2024",
@@ -107,18 +97,10 @@ fn file_reveals_no_names_and_is_different_each_time() {
     let (one, _) = index(&[(VALUE, "secret/customer-database")]);
     let (two, _) = index(&[(VALUE, "secret/customer-database")]);
     for name in ["customer", "team-a", "password", VALUE] {
-        assert!(
-            !one.contains(name) && !one.contains(&STANDARD.encode(name)[..6]),
-            "{name}"
-        );
+        assert!(!one.contains(name) && !one.contains(&STANDARD.encode(name)[..6]), "{name}");
     }
-    let tags = |text: &str| {
-        serde_json::from_str::<Stored>(text)
-            .unwrap()
-            .entries
-            .into_keys()
-            .collect()
-    };
+    let tags =
+        |text: &str| serde_json::from_str::<Stored>(text).unwrap().entries.into_keys().collect();
     let (one, two): (BTreeSet<String>, BTreeSet<String>) = (tags(&one), tags(&two));
     assert!(one.is_disjoint(&two));
 }
@@ -128,12 +110,6 @@ fn damaged_and_newer_indexes_are_refused() {
     let (text, _) = index(&[(VALUE, "secret/a")]);
     let newer = text.replace("\"version\":1", "\"version\":2");
     assert!(matches!(Index::parse(&newer), Err(IndexError::Version(2))));
-    assert!(matches!(
-        Index::parse(&text[1..]),
-        Err(IndexError::Malformed)
-    ));
-    assert!(matches!(
-        Index::parse("{\"version\":1}"),
-        Err(IndexError::Malformed)
-    ));
+    assert!(matches!(Index::parse(&text[1..]), Err(IndexError::Malformed)));
+    assert!(matches!(Index::parse("{\"version\":1}"), Err(IndexError::Malformed)));
 }

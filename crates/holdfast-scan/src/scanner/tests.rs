@@ -12,19 +12,11 @@ fn part(length: usize) -> String {
 }
 
 fn hex(length: usize) -> String {
-    "9f86d081884c7d659a2feaa0c55ad015"
-        .chars()
-        .cycle()
-        .take(length)
-        .collect()
+    "9f86d081884c7d659a2feaa0c55ad015".chars().cycle().take(length).collect()
 }
 
 fn upper(length: usize) -> String {
-    "K7WQ2ZT5XMB3VNHR4PLC6YDGJ"
-        .chars()
-        .cycle()
-        .take(length)
-        .collect()
+    "K7WQ2ZT5XMB3VNHR4PLC6YDGJ".chars().cycle().take(length).collect()
 }
 
 /// A secret for each rule. The rule finds what follows the bar.
@@ -42,45 +34,23 @@ fn examples() -> Vec<(&'static str, String)> {
         ("vault-token-legacy", format!("b.AAAA{}", part(44))),
         ("doppler-token", format!("dp.pt.{}", part(43))),
         ("1password-token", format!("ops_eyJ{}", part(250))),
-        (
-            "private-key",
-            format!(
-                "-----BEGIN RSA PRIVATE KEY-----\n{}\n{}\n",
-                part(64),
-                part(64)
-            ),
-        ),
+        ("private-key", format!("-----BEGIN RSA PRIVATE KEY-----\n{}\n{}\n", part(64), part(64))),
         ("age-key", format!("AGE-SECRET-KEY-1{}", upper(58))),
         ("aws-access-key", format!("AKIA{}", upper(16))),
-        (
-            "aws-secret-key",
-            format!("aws_secret_access_key = |{}", part(40)),
-        ),
+        ("aws-secret-key", format!("aws_secret_access_key = |{}", part(40))),
         ("google-api-key", format!("AIza{}", part(35))),
         ("google-oauth-secret", format!("GOCSPX-{}", part(28))),
         ("google-oauth-token", format!("ya29.{}", part(100))),
         ("azure-client-secret", format!("abc8Q~{}", part(34))),
         ("azure-storage-key", format!("AccountKey=|{}==", part(86))),
-        (
-            "azure-shared-key",
-            format!("SharedAccessKey=|{}=", part(43)),
-        ),
+        ("azure-shared-key", format!("SharedAccessKey=|{}=", part(43))),
         ("digitalocean-token", format!("dop_v1_{}", hex(64))),
-        (
-            "terraform-token",
-            format!("{}.atlasv1.{}", part(14), part(67)),
-        ),
-        (
-            "tailscale-key",
-            format!("tskey-auth-{}-{}", part(12), part(32)),
-        ),
+        ("terraform-token", format!("{}.atlasv1.{}", part(14), part(67))),
+        ("tailscale-key", format!("tskey-auth-{}-{}", part(12), part(32))),
         ("databricks-token", format!("dapi{}", hex(32))),
         ("planetscale-token", format!("pscale_pw_{}", part(43))),
         ("github-token", format!("ghp_{github}{github_check}")),
-        (
-            "github-fine-grained-token",
-            format!("github_pat_{}_{}", part(22), part(59)),
-        ),
+        ("github-fine-grained-token", format!("github_pat_{}_{}", part(22), part(59))),
         ("gitlab-token", format!("glpat-{}", part(20))),
         ("npm-token", format!("npm_{}", part(36))),
         ("pypi-token", format!("pypi-AgE{}", part(150))),
@@ -90,18 +60,10 @@ fn examples() -> Vec<(&'static str, String)> {
         ("atlassian-token", format!("ATATT3{}", part(180))),
         ("postman-key", format!("PMAK-{}-{}", hex(24), hex(34))),
         ("slack-token", format!("xoxb-123456789012-{}", part(24))),
-        (
-            "slack-app-token",
-            format!("xapp-1-A0123456789-123456789012-{}", hex(64)),
-        ),
+        ("slack-app-token", format!("xapp-1-A0123456789-123456789012-{}", hex(64))),
         (
             "slack-webhook",
-            format!(
-                "https://|hooks.slack.com/services/T0{}/B0{}/{}",
-                upper(8),
-                upper(8),
-                part(24)
-            ),
+            format!("https://|hooks.slack.com/services/T0{}/B0{}/{}", upper(8), upper(8), part(24)),
         ),
         ("stripe-key", format!("sk_live_{}", part(24))),
         ("stripe-webhook-secret", format!("whsec_{}", part(32))),
@@ -112,33 +74,19 @@ fn examples() -> Vec<(&'static str, String)> {
         ("grafana-token", format!("glsa_{}_{}", part(32), hex(8))),
         ("grafana-cloud-token", format!("glc_eyJ{}", part(100))),
         ("linear-key", format!("lin_api_{}", part(40))),
-        (
-            "openai-key",
-            format!("sk-proj-{}T3BlbkFJ{}", part(40), part(40)),
-        ),
+        ("openai-key", format!("sk-proj-{}T3BlbkFJ{}", part(40), part(40))),
         ("anthropic-key", format!("sk-ant-api03-{}", part(95))),
         ("hugging-face-token", format!("hf_{}", part(34))),
-        (
-            "jwt",
-            format!("eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhIn0.{}", part(43)),
-        ),
-        (
-            "url-password",
-            "postgres://app:|hunter2@db:5432/app".to_owned(),
-        ),
-        (
-            "authorization-header",
-            format!("Authorization: Bearer |{}", part(30)),
-        ),
+        ("jwt", format!("eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhIn0.{}", part(43))),
+        ("url-password", "postgres://app:|hunter2@db:5432/app".to_owned()),
+        ("authorization-header", format!("Authorization: Bearer |{}", part(30))),
         ("assigned-secret", format!("DB_PASSWORD=|{}", part(18))),
     ]
 }
 
 fn names(text: &[u8]) -> Vec<&'static str> {
     let hits = Scanner::new(None).find(text);
-    hits.iter()
-        .filter_map(|hit| Some(hit.kind.rule()?.name))
-        .collect()
+    hits.iter().filter_map(|hit| Some(hit.kind.rule()?.name)).collect()
 }
 
 #[test]
@@ -152,10 +100,7 @@ fn each_rule_finds_its_format() {
         let start = example.find('|').unwrap_or(0);
         let text = format!("x: <{}>\n", example.replace('|', ""));
         let hits = scanner.find(text.as_bytes());
-        let rules: Vec<&str> = hits
-            .iter()
-            .filter_map(|hit| Some(hit.kind.rule()?.name))
-            .collect();
+        let rules: Vec<&str> = hits.iter().filter_map(|hit| Some(hit.kind.rule()?.name)).collect();
         assert_eq!(rules, [name], "{text}");
         assert_eq!(hits[0].range.start, start + 4, "{text}");
     }
@@ -210,11 +155,7 @@ fn secrets_at_the_edge_of_blocks_are_found_once() {
 
 #[test]
 fn limit_of_bytes_is_reported() {
-    let scan = |limit| {
-        Scanner::new(None)
-            .scan(&[b'.'; 100][..], limit, &mut |_| ())
-            .unwrap()
-    };
+    let scan = |limit| Scanner::new(None).scan(&[b'.'; 100][..], limit, &mut |_| ()).unwrap();
     assert!(scan(100) && scan(101) && !scan(99));
 }
 

@@ -39,13 +39,7 @@ pub(crate) fn scan_file(
     found: &mut dyn FnMut(&Place, Found<'_>),
 ) -> io::Result<()> {
     let budget = Budget::default();
-    let mut unpacker = Unpacker {
-        scanner,
-        report,
-        budget: &budget,
-        entries: 0,
-        found,
-    };
+    let mut unpacker = Unpacker { scanner, report, budget: &budget, entries: 0, found };
     let mut packed = Metered {
         from,
         count: |read| {
@@ -160,10 +154,7 @@ impl Unpacker<'_> {
             return Err(io::Error::other(text));
         }
         self.entries += 1;
-        Ok(Place {
-            file: format!("{}!/{name}", archive.file),
-            ..archive.clone()
-        })
+        Ok(Place { file: format!("{}!/{name}", archive.file), ..archive.clone() })
     }
 
     fn content(&mut self, entry: &Place, from: &mut dyn Read, depth: u8) -> io::Result<()> {

@@ -36,29 +36,14 @@ fn zip(name: &str, content: &[u8], method: u16, flags: u16) -> Vec<u8> {
     let size = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap();
     let sizes = [crc32fast::hash(content), size(&packed), size(content)].map(u32::to_le_bytes);
     let (before, after) = match flags {
-        STREAMED => (
-            vec![0; 12],
-            [&b"PK\x07\x08"[..], sizes.as_flattened()].concat(),
-        ),
+        STREAMED => (vec![0; 12], [&b"PK\x07\x08"[..], sizes.as_flattened()].concat()),
         _ => (sizes.concat(), Vec::new()),
     };
     let start = [20, flags, method, 0, 0].map(u16::to_le_bytes).concat();
-    let lengths = [u16::try_from(name.len()).unwrap(), 0]
-        .map(u16::to_le_bytes)
-        .concat();
+    let lengths = [u16::try_from(name.len()).unwrap(), 0].map(u16::to_le_bytes).concat();
     let end = [&b"PK\x05\x06\0\0\0\0\x01\0\x01\0"[..], &[0; 10]].concat();
     let name = name.as_bytes().to_vec();
-    [
-        b"PK\x03\x04".to_vec(),
-        start,
-        before,
-        lengths,
-        name,
-        packed,
-        after,
-        end,
-    ]
-    .concat()
+    [b"PK\x03\x04".to_vec(), start, before, lengths, name, packed, after, end].concat()
 }
 
 fn scan_with(report: &Report, bytes: &[u8]) -> (Vec<String>, Vec<String>) {
@@ -88,10 +73,7 @@ fn utf16_is_read_with_and_without_a_mark() {
             let bytes = utf16(&format!("{mark}{SECRET}"), encode);
             assert_eq!(scan(&bytes), found_at("f:2"));
         }
-        let long = utf16(
-            &format!("{}{SECRET}", "a line of a log\r\n".repeat(200_000)),
-            encode,
-        );
+        let long = utf16(&format!("{}{SECRET}", "a line of a log\r\n".repeat(200_000)), encode);
         assert_eq!(scan(&long), found_at("f:200002"));
     }
 }
@@ -102,11 +84,7 @@ fn both_encodings_in_one_file_are_read() {
         let bytes = [narrow.into(), utf16(SECRET, u16::to_le_bytes)].concat();
         assert_eq!(scan(&bytes), found_at("f:3"));
     }
-    let bytes = [
-        utf16("\u{feff}the first line\n", u16::to_le_bytes),
-        SECRET.into(),
-    ]
-    .concat();
+    let bytes = [utf16("\u{feff}the first line\n", u16::to_le_bytes), SECRET.into()].concat();
     assert_eq!(scan(&bytes), found_at("f:3"));
 }
 
@@ -114,18 +92,10 @@ fn both_encodings_in_one_file_are_read() {
 fn nested_archives_are_read() {
     for method in [zip::STORED, zip::DEFLATED] {
         for flags in [0, STREAMED] {
-            let jar = zip(
-                "a.properties",
-                &utf16(SECRET, u16::to_le_bytes),
-                method,
-                flags,
-            );
+            let jar = zip("a.properties", &utf16(SECRET, u16::to_le_bytes), method, flags);
             let war = zip("lib/a.jar", &jar, method, flags);
             let packed = gzip(&tar("app.war", &war));
-            assert_eq!(
-                scan(&packed),
-                found_at("f!/app.war!/lib/a.jar!/a.properties:2")
-            );
+            assert_eq!(scan(&packed), found_at("f!/app.war!/lib/a.jar!/a.properties:2"));
         }
     }
 }
@@ -135,10 +105,7 @@ fn archive_behind_other_content_is_read() {
     let jar = zip("a", SECRET.as_bytes(), zip::DEFLATED, 0);
     // The header is also across the end of the first chunk.
     for length in [10, (64 << 10) - 20, (64 << 10) - 1] {
-        assert_eq!(
-            scan(&[vec![b'#'; length], jar.clone()].concat()),
-            found_at("f!/a:2")
-        );
+        assert_eq!(scan(&[vec![b'#'; length], jar.clone()].concat()), found_at("f!/a:2"));
     }
     let appended = [tar("a", b"nothing"), tar("b", &gzip(SECRET.as_bytes()))].concat();
     assert_eq!(scan(&appended), found_at("f!/b:2"));
@@ -153,23 +120,14 @@ fn what_cannot_be_read_is_named() {
     unknown[listed] = 2;
     for (bytes, why) in [
         (b"\xfd7zXZ\0\0".to_vec(), "f: the format xz"),
-        (
-            tar("a.zst", b"\x28\xb5\x2f\xfd"),
-            "f!/a.zst: the format zstd",
-        ),
-        (
-            zip("a", b"text", zip::DEFLATED, ENCRYPTED),
-            "f!/a: it is encrypted",
-        ),
+        (tar("a.zst", b"\x28\xb5\x2f\xfd"), "f!/a.zst: the format zstd"),
+        (zip("a", b"text", zip::DEFLATED, ENCRYPTED), "f!/a: it is encrypted"),
         (zip("a", b"text", 12, 0), "f!/a: zip method 12"),
         (unknown, "f: only 1 of its 2 zip entries"),
         (deep, "f: it is packed more than"),
     ] {
         let (_, skipped) = scan(&bytes);
-        assert!(
-            skipped.len() == 1 && skipped[0].starts_with(why),
-            "{why}: {skipped:?}"
-        );
+        assert!(skipped.len() == 1 && skipped[0].starts_with(why), "{why}: {skipped:?}");
     }
 }
 

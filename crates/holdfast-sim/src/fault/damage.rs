@@ -46,10 +46,7 @@ impl Faults {
             let mut rows = node.disk.state_rows();
             rows.retain(|(key, _)| key.first() == Some(&(Space::Record as u8)));
             self.rng.shuffle(&mut rows);
-            if rows
-                .first()
-                .is_some_and(|(key, _)| node.disk.damage_row(key))
-            {
+            if rows.first().is_some_and(|(key, _)| node.disk.damage_row(key)) {
                 node.disk_unreliable.store(true, Ordering::Relaxed);
             }
         });
@@ -65,10 +62,7 @@ impl Faults {
             return;
         }
         for node in self.cluster.nodes.lock().values() {
-            if let Some(running) = node
-                .running
-                .as_ref()
-                .filter(|_| node.disk.has_damaged_row())
+            if let Some(running) = node.running.as_ref().filter(|_| node.disk.has_damaged_row())
                 && let Ok(view) = running.consensus().view()
             {
                 let _fails = view.scan_keys(&[], &[], usize::MAX);

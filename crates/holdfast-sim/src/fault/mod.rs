@@ -134,10 +134,9 @@ impl Faults {
             0 => Kind::LyingDisk(target),
             // A wiped node knows only the members in its configuration. At least one of them must still exist to
             // reject it.
-            2 if self.cluster.knows_remaining_peer(target) => Kind::WipedDisk {
-                id: target,
-                all: self.rng.percent(50),
-            },
+            2 if self.cluster.knows_remaining_peer(target) => {
+                Kind::WipedDisk { id: target, all: self.rng.percent(50) }
+            }
             _ => Kind::RolledBackDisk(target),
         }
     }
@@ -159,10 +158,7 @@ impl Faults {
             return None;
         }
         let ids = self.cluster.ids();
-        let node_without_data = self
-            .nodes_without_data()
-            .into_iter()
-            .find(|id| ids.contains(id));
+        let node_without_data = self.nodes_without_data().into_iter().find(|id| ids.contains(id));
         if node_without_data.is_none() && self.rng.percent(50) {
             return Some(Kind::DemoteVoter(target));
         }
@@ -194,19 +190,14 @@ impl Faults {
             3 => Kind::Partition("sends nothing", outward.collect()),
             4 => {
                 // Two nodes cannot reach each other but can reach all others.
-                let other = self
-                    .rng
-                    .pick(&others().collect::<Vec<_>>())
-                    .unwrap_or(target);
+                let other = self.rng.pick(&others().collect::<Vec<_>>()).unwrap_or(target);
                 Kind::Partition("bridge", vec![(target, other), (other, target)])
             }
             _ => {
                 let mut ids = ids.to_vec();
                 self.rng.shuffle(&mut ids);
                 let (left, right) = ids.split_at(ids.len() / 2);
-                let pairs = left
-                    .iter()
-                    .flat_map(|a| right.iter().map(move |b| (*a, *b)));
+                let pairs = left.iter().flat_map(|a| right.iter().map(move |b| (*a, *b)));
                 let links = pairs.flat_map(|(a, b)| [(a, b), (b, a)]);
                 Kind::Partition("halves", links.collect())
             }
@@ -215,9 +206,7 @@ impl Faults {
 
     async fn begin(&mut self, kind: Kind) {
         let longest = if self.options.read_leases { 1200 } else { 4000 };
-        let duration = self
-            .cluster
-            .paced(self.rng.number(200..longest) + kind.extra_ms());
+        let duration = self.cluster.paced(self.rng.number(200..longest) + kind.extra_ms());
         self.add_record(&kind);
         let at = self.records.len() - 1;
         match &kind {
@@ -231,8 +220,7 @@ impl Faults {
             Kind::Lag(links, delay) => self.cluster.conditions.lag(links, *delay),
             Kind::Reconfigure(id, setting) => self.reconfigure(*id, setting.clone(), at).await,
             Kind::Pause(id) => {
-                self.cluster
-                    .mark_effective(at, self.cluster.handle(*id).is_some());
+                self.cluster.mark_effective(at, self.cluster.handle(*id).is_some());
                 self.with_process(*id, |process| process.pause());
             }
             Kind::Partition(_, links) => self.cluster.conditions.cut(links.iter().copied()),
@@ -261,9 +249,7 @@ impl Faults {
             }
             Kind::StepDown(id) => self.step_down(*id, at),
             Kind::DemoteVoter(id) => {
-                self.cluster
-                    .members
-                    .set_target(*id, MemberTarget::Learner, at)
+                self.cluster.members.set_target(*id, MemberTarget::Learner, at)
             }
             Kind::Replace { old, new, dead } => self.replace(*old, *new, *dead, at).await,
         }
@@ -284,8 +270,7 @@ impl Faults {
 
     fn kill(&self, nodes: &[u64], at: usize) {
         let is_running = |id: &u64| self.cluster.handle(*id).is_some();
-        self.cluster
-            .mark_effective(at, nodes.iter().any(is_running));
+        self.cluster.mark_effective(at, nodes.iter().any(is_running));
         nodes.iter().for_each(|id| self.cluster.kill(*id));
     }
 
@@ -314,11 +299,9 @@ impl Faults {
             Kind::Lag(..) => self.cluster.conditions.effects().lagged,
             Kind::Delay(_) => self.cluster.conditions.effects().late,
             Kind::Loss(_) => self.cluster.conditions.effects().lost,
-            Kind::SlowDisk(..) | Kind::HungDisk(..) | Kind::ThrottledDisks(..) => kind
-                .nodes()
-                .iter()
-                .map(|id| of(id, |node| node.sync_delay.delayed_syncs()))
-                .sum(),
+            Kind::SlowDisk(..) | Kind::HungDisk(..) | Kind::ThrottledDisks(..) => {
+                kind.nodes().iter().map(|id| of(id, |node| node.sync_delay.delayed_syncs())).sum()
+            }
             Kind::Clock(id, _) => of(id, |node| node.clock.wrong_reads()),
             _ => 0,
         }
@@ -328,9 +311,7 @@ impl Faults {
     pub(crate) fn explains_exit(&self, id: u64) -> bool {
         let now_ns = self.cluster.trace.now_ns();
         let explains = |record: &FaultRecord| {
-            let recent = record
-                .until_ns
-                .is_none_or(|until| now_ns <= until + EXIT_DELAY_NS);
+            let recent = record.until_ns.is_none_or(|until| now_ns <= until + EXIT_DELAY_NS);
             let disk = ["io-error", "read-error", "full-disk"].contains(&record.kind.as_str());
             disk && recent && record.nodes == [id]
         };
@@ -395,8 +376,7 @@ impl Faults {
         if let Some(record) = self.records.get_mut(active.at) {
             record.until_ns = Some(self.cluster.trace.now_ns());
         }
-        self.cluster
-            .mark_effective(active.at, self.effect_count(&active.kind) > active.before);
+        self.cluster.mark_effective(active.at, self.effect_count(&active.kind) > active.before);
         match active.kind {
             Kind::Kill(nodes) => {
                 for id in nodes {
@@ -429,9 +409,7 @@ impl Faults {
             Kind::RolledBackDisk(_) => self.reconnect().await,
             Kind::WipedDisk { id, all } => self.restart_wiped(id, all).await,
             Kind::DemoteVoter(id) => {
-                self.cluster
-                    .members
-                    .set_target(id, MemberTarget::Voter, active.at)
+                self.cluster.members.set_target(id, MemberTarget::Voter, active.at)
             }
             Kind::Replace { old, .. } => self.cluster.members.allow_retirement(old),
             Kind::IoError(id) => self.with_node(id, |node| node.disk.fail_no_write()),
@@ -467,12 +445,8 @@ impl Faults {
             self.cluster.retire(old);
         }
         self.cluster.add_node(new);
-        self.cluster
-            .members
-            .set_target(old, MemberTarget::Removed, at);
-        self.cluster
-            .members
-            .set_target(new, MemberTarget::Voter, at);
+        self.cluster.members.set_target(old, MemberTarget::Removed, at);
+        self.cluster.members.set_target(new, MemberTarget::Voter, at);
         self.restart(new).await;
     }
 
@@ -527,9 +501,7 @@ impl Faults {
 
     fn wrong_clocks(&self) -> usize {
         let clocks = self.active.iter();
-        clocks
-            .filter(|active| matches!(active.kind, Kind::Clock(..)))
-            .count()
+        clocks.filter(|active| matches!(active.kind, Kind::Clock(..))).count()
     }
 
     /// The time limits for detecting a loss assume a network without distances.
@@ -546,11 +518,7 @@ impl Faults {
 
     /// Ends all faults immediately.
     pub(crate) async fn heal(&mut self) {
-        while self
-            .rollback
-            .as_ref()
-            .is_some_and(DiskRollback::awaits_detection)
-        {
+        while self.rollback.as_ref().is_some_and(DiskRollback::awaits_detection) {
             self.continue_rollback().await;
             tokio::time::sleep(CHECK_INTERVAL).await;
         }

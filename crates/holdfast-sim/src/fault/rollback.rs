@@ -95,9 +95,7 @@ impl Faults {
         match rollback.next(&self.cluster, is_stable) {
             Next::Wait => return,
             Next::Restore => {
-                self.cluster
-                    .trace
-                    .event(&format!("the disk of node {id} is rolled back"));
+                self.cluster.trace.event(&format!("the disk of node {id} is rolled back"));
                 rollback.restore(&self.cluster);
                 self.rolled_back.push(id);
                 self.start_rolled_back(id).await;
@@ -142,10 +140,7 @@ impl Faults {
 
     /// Ends the isolation of the node and restarts the previous leader.
     pub(super) async fn reconnect(&mut self) {
-        let isolation = self
-            .rollback
-            .as_mut()
-            .and_then(|rollback| rollback.isolation.take());
+        let isolation = self.rollback.as_mut().and_then(|rollback| rollback.isolation.take());
         let Some((_, leader)) = isolation else {
             return;
         };

@@ -60,11 +60,7 @@ impl Faults {
         let slow = lag(Some(self.cluster.paced(self.rng.number(20..100))));
         let restart = |id: u64| Kind::Restart(vec![id]);
         // A single voter can only succeed itself.
-        let succession = if is_redundant {
-            Kind::StepDown(leader)
-        } else {
-            restart(leader)
-        };
+        let succession = if is_redundant { Kind::StepDown(leader) } else { restart(leader) };
         let (first, then) = match self.rng.number(0..100) {
             // Writes must wait until the holder has them, or its lease has expired.
             0..10 => (cut_off, None),

@@ -22,10 +22,7 @@ impl Operator {
         body["key"] = key["key"].clone();
         let started = self.write(path, body).await;
         if started.is_err() {
-            let cancel = Request {
-                body: key,
-                ..Request::new(Verb::Delete, path, None)
-            };
+            let cancel = Request { body: key, ..Request::new(Verb::Delete, path, None) };
             drop(self.ask(cancel).await);
         }
         started
@@ -81,25 +78,13 @@ impl Operator {
     /// The holders show their new shares.
     async fn verify(&self, new: &ShareSet) -> Result<(), String> {
         let mut last = Ok(Json::Null);
-        for share in new
-            .shares
-            .iter()
-            .cycle()
-            .take(VERIFY_ROUNDS * new.shares.len())
-        {
-            last = self
-                .write("sys/rekey/verify", json!({ "key": share }))
-                .await;
-            if last
-                .as_ref()
-                .is_ok_and(|shown| shown["complete"] == json!(true))
-            {
+        for share in new.shares.iter().cycle().take(VERIFY_ROUNDS * new.shares.len()) {
+            last = self.write("sys/rekey/verify", json!({ "key": share })).await;
+            if last.as_ref().is_ok_and(|shown| shown["complete"] == json!(true)) {
                 return Ok(());
             }
         }
-        Err(last
-            .err()
-            .unwrap_or_else(|| "not verified by all".to_owned()))
+        Err(last.err().unwrap_or_else(|| "not verified by all".to_owned()))
     }
 
     /// Replaces the key ring or the root key.
@@ -107,11 +92,7 @@ impl Operator {
         let (path, root) = (format!("sys/rotate/{what}"), self.cluster.root_token());
         let request = Request::write(path, Some(&root), json!({}));
         self.ask(request).await?;
-        let name = if what == "root" {
-            "root-key-rotation"
-        } else {
-            "key-ring-rotation"
-        };
+        let name = if what == "root" { "root-key-rotation" } else { "key-ring-rotation" };
         self.cluster.operator.count(name);
         Ok(())
     }
@@ -119,9 +100,7 @@ impl Operator {
     /// The key holders create a root token, which clients then use.
     pub(crate) async fn create_root_token(&self) -> Result<(), String> {
         let set = self.any_set()?;
-        let started = self
-            .start("sys/generate-root/attempt", &set, json!({}))
-            .await?;
+        let started = self.start("sys/generate-root/attempt", &set, json!({})).await?;
         let done = self.complete("sys/generate-root/update", &set).await?;
         let encoded = json!({ "encoded_token": done["encoded_token"], "otp": started["otp"] });
         let decoded = self.write("sys/decode-token", encoded).await?;

@@ -115,11 +115,7 @@ pub(crate) async fn run(cluster: Cluster) {
         if operator.saved.is_some() && operator.is_restoring() {
             operator.restore().await;
         } else if operator.cluster.operator.stopping.load(Ordering::Relaxed) {
-            operator
-                .cluster
-                .operator
-                .finished
-                .store(true, Ordering::Relaxed);
+            operator.cluster.operator.finished.store(true, Ordering::Relaxed);
             return;
         } else {
             operator.step().await;

@@ -53,11 +53,7 @@ impl Operator {
         let file = saving.await.ok_or("the node died")??;
         self.cluster.operator.files.lock().push(file.clone());
         self.cluster.operator.count("snapshot");
-        self.saved = Some(Saved {
-            file,
-            sets,
-            old_state: Arc::default(),
-        });
+        self.saved = Some(Saved { file, sets, old_state: Arc::default() });
         Ok(())
     }
 

@@ -107,15 +107,7 @@ impl Journal {
     }
 
     const fn new(file: Box<dyn DiskFile>, store_id: StoreId, generation: u64, room: usize) -> Self {
-        Self {
-            file,
-            store_id,
-            generation,
-            room,
-            at: 0,
-            last: 0,
-            buffer: Vec::new(),
-        }
+        Self { file, store_id, generation, room, at: 0, last: 0, buffer: Vec::new() }
     }
 
     /// Reads the file. Before batches can be written, [`Journal::reopen`] must be called.
@@ -261,19 +253,14 @@ pub(crate) fn kept(file: &[u8], store_id: StoreId) -> Option<(Kept, u64)> {
     let mut at = MARKS;
     while at < file.len() {
         let batch = parse_batch(&file[at..], store_id);
-        at += batch.as_ref().map_or(PAGE, |batch| {
-            (HEAD + batch.edits.len()).next_multiple_of(PAGE)
-        });
+        at +=
+            batch.as_ref().map_or(PAGE, |batch| (HEAD + batch.edits.len()).next_multiple_of(PAGE));
         // Batches up to the newest mark are left over from before the journal restarted.
         if let Some(batch) = batch.filter(|batch| batch.mark.batch > newest.mark.batch) {
             found.entry(batch.mark.batch).or_insert(batch);
         }
     }
-    let mut kept = Kept {
-        synced: newest.mark,
-        batches: Vec::new(),
-        gap_after: None,
-    };
+    let mut kept = Kept { synced: newest.mark, batches: Vec::new(), gap_after: None };
     for batch in found.into_values() {
         let last = kept.durable().batch;
         if batch.after != last && kept.gap_after.is_none() {
@@ -303,10 +290,7 @@ fn parse_batch(from: &[u8], store_id: StoreId) -> Option<Batch> {
     }
     Some(Batch {
         after: number(0)?,
-        mark: Mark {
-            batch: number(8)?,
-            end: number(16)?,
-        },
+        mark: Mark { batch: number(8)?, end: number(16)? },
         edits: edits.to_vec(),
     })
 }
@@ -337,10 +321,7 @@ fn parse_slot(slot: &[u8; SLOT]) -> Option<Slot> {
     Some(Slot {
         store_id: StoreId(*id),
         generation: number(0)?,
-        mark: Mark {
-            batch: number(8)?,
-            end: number(16)?,
-        },
+        mark: Mark { batch: number(8)?, end: number(16)? },
     })
 }
 

@@ -17,10 +17,7 @@ struct Files {
 
 impl Files {
     fn new() -> Self {
-        Self {
-            dir: tempfile::tempdir().unwrap(),
-            disk: Local::new(&Options::default()),
-        }
+        Self { dir: tempfile::tempdir().unwrap(), disk: Local::new(&Options::default()) }
     }
 
     fn create(&self, id: StoreId) -> Journal {
@@ -50,10 +47,7 @@ impl Files {
 }
 
 const fn mark(batch: u64) -> Mark {
-    Mark {
-        batch,
-        end: batch * 10,
-    }
+    Mark { batch, end: batch * 10 }
 }
 
 #[test]

@@ -29,9 +29,7 @@ pub(super) fn is_created(dir: &Path) -> Result<bool, StorageFault> {
     let unlisted = |error| failed("listing the files of the log", &error);
     for entry in std::fs::read_dir(dir).map_err(unlisted)? {
         let path = entry.map_err(unlisted)?.path();
-        let has_data = path
-            .extension()
-            .is_some_and(|it| it == "sst" || it == "log");
+        let has_data = path.extension().is_some_and(|it| it == "sst" || it == "log");
         if has_data || path.ends_with("CURRENT") {
             return Ok(true);
         }
@@ -52,10 +50,7 @@ pub(super) fn open_read_only(
         DB::open(&tuning, dir)
     };
     let db = db.map_err(|error| failed("opening the log", &error))?;
-    Ok(Arc::new(RocksLog {
-        db: Arc::new(db),
-        reclaimer: None,
-    }))
+    Ok(Arc::new(RocksLog { db: Arc::new(db), reclaimer: None }))
 }
 
 /// Opens the log for writing.
@@ -114,9 +109,7 @@ impl LogTable for RocksLog {
         fill(&mut batch);
         let mut how = WriteOptions::default();
         how.set_sync(sync);
-        self.db
-            .write_opt(batch, &how)
-            .map_err(|error| failed("writing the log", &error))
+        self.db.write_opt(batch, &how).map_err(|error| failed("writing the log", &error))
     }
 
     fn sync(&self) -> Result<(), StorageFault> {
@@ -131,11 +124,8 @@ impl LogTable for RocksLog {
 
     fn erase(&self, from: &[u8], to: &[u8]) -> Result<(), StorageFault> {
         // The flush also deletes the write-ahead log.
-        self.db
-            .flush()
-            .map_err(|error| failed("flushing the log", &error))?;
-        self.db
-            .compact_range_opt(Some(from), Some(to), &tuning::rewrite_all_levels());
+        self.db.flush().map_err(|error| failed("flushing the log", &error))?;
+        self.db.compact_range_opt(Some(from), Some(to), &tuning::rewrite_all_levels());
         Ok(())
     }
 

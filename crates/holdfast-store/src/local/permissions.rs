@@ -26,10 +26,7 @@ pub fn check_owner(path: &Path) -> Result<(), OpenError> {
     if owner == ROOT || owner == rustix::process::geteuid().as_raw() {
         return Ok(());
     }
-    Err(OpenError::Owner {
-        path: path.display().to_string(),
-        user: user_name(owner),
-    })
+    Err(OpenError::Owner { path: path.display().to_string(), user: user_name(owner) })
 }
 
 /// A user as `sudo -u` takes it.
@@ -60,10 +57,7 @@ pub(super) fn make_or_check_dir(disk: &dyn Disk, dir: &Path) -> Result<(), OpenE
             }
             check_private(dir)
         }
-        Err(error) => Err(OpenError::Io(format!(
-            "creating {}: {error}",
-            dir.display()
-        ))),
+        Err(error) => Err(OpenError::Io(format!("creating {}: {error}", dir.display()))),
     }
 }
 
@@ -84,8 +78,5 @@ pub(super) fn check_private(path: &Path) -> Result<(), OpenError> {
     } else {
         return Ok(());
     };
-    Err(OpenError::Permissions {
-        path: path.display().to_string(),
-        remedy,
-    })
+    Err(OpenError::Permissions { path: path.display().to_string(), remedy })
 }

@@ -52,13 +52,9 @@ pub fn read_entries(dir: &Path, visit: &mut dyn FnMut(Bytes)) -> Result<(), Stor
         return Ok(());
     }
     let table = Local::new(&Options::default()).open_log_read_only(&dir)?;
-    table.walk(
-        &keys::entry_key(0),
-        &keys::ENTRIES_END,
-        &mut |key, value| {
-            let entry = keys::entry_index(key).and_then(|index| keys::decode_entry(index, value));
-            visit(entry.ok_or_else(|| StorageFault("a log entry is corrupt".to_owned()))?);
-            Ok(true)
-        },
-    )
+    table.walk(&keys::entry_key(0), &keys::ENTRIES_END, &mut |key, value| {
+        let entry = keys::entry_index(key).and_then(|index| keys::decode_entry(index, value));
+        visit(entry.ok_or_else(|| StorageFault("a log entry is corrupt".to_owned()))?);
+        Ok(true)
+    })
 }

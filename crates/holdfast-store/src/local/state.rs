@@ -58,11 +58,7 @@ pub(super) fn open(
         DB::open(&tuning, dir)
     };
     let db = opened.map_err(|error| failed("opening the state", &error))?;
-    Ok(Arc::new(RocksState {
-        db,
-        is_eager: AtomicBool::new(false),
-        reads: Delays::default(),
-    }))
+    Ok(Arc::new(RocksState { db, is_eager: AtomicBool::new(false), reads: Delays::default() }))
 }
 
 impl RocksState {
@@ -97,9 +93,7 @@ impl StateTable for RocksState {
         let mut how = WriteOptions::default();
         // Writes lost in a crash are replayed from the Raft log.
         how.disable_wal(true);
-        self.db
-            .write_opt(batch, &how)
-            .map_err(|error| failed("writing the state", &error))
+        self.db.write_opt(batch, &how).map_err(|error| failed("writing the state", &error))
     }
 
     fn pin(self: Arc<Self>) -> Box<dyn Rows> {
@@ -107,15 +101,12 @@ impl StateTable for RocksState {
     }
 
     fn flush(&self) -> Result<(), StorageFault> {
-        self.db
-            .flush()
-            .map_err(|error| failed("flushing the state", &error))
+        self.db.flush().map_err(|error| failed("flushing the state", &error))
     }
 
     fn erase(&self, prefix: &[u8]) -> Result<(), StorageFault> {
         self.flush()?;
-        self.db
-            .compact_range_opt(Some(prefix), end_of(prefix), &tuning::rewrite_all_levels());
+        self.db.compact_range_opt(Some(prefix), end_of(prefix), &tuning::rewrite_all_levels());
         Ok(())
     }
 
@@ -136,8 +127,7 @@ impl StateTable for RocksState {
         let is_due = fits && is_many(tombstones, entries);
         if is_due {
             let all = None::<&[u8]>;
-            self.db
-                .compact_range_opt(all, all, &tuning::rewrite_all_levels());
+            self.db.compact_range_opt(all, all, &tuning::rewrite_all_levels());
         }
         Ok(is_due)
     }

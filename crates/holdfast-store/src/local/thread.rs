@@ -30,10 +30,7 @@ impl CommitterHandle for CommitterThread {
 
 fn run(mut committer: Committer) {
     let queue = Arc::clone(committer.queue());
-    let _guard = Guard {
-        queue: Arc::clone(&queue),
-        faults: Arc::clone(committer.faults()),
-    };
+    let _guard = Guard { queue: Arc::clone(&queue), faults: Arc::clone(committer.faults()) };
     while let Some(ops) = queue.take(LINGER) {
         let wait = queue.measure(&ops);
         let written = committer.write(&ops);

@@ -93,10 +93,7 @@ mod tests {
     fn repeated_read_of_large_table_is_cached() {
         let dir = tempfile::tempdir().unwrap();
         // RocksDB pins the index of tables that are not much larger than this buffer.
-        let options = Options {
-            state_write_buffer_bytes: 1 << 20,
-            ..Options::default()
-        };
+        let options = Options { state_write_buffer_bytes: 1 << 20, ..Options::default() };
         let cache = Cache::new_lru_cache(options.block_cache_bytes);
         let mut tuning = state_options(&options, &cache);
         tuning.create_if_missing(true);

@@ -49,10 +49,10 @@ impl Committer {
     /// Writes operations as one batch.
     pub(crate) fn write(&mut self, ops: &[Op]) -> Written {
         let synced = ops.iter().any(Op::must_be_durable);
-        let written = self.faults.check().and_then(|()| {
-            self.commit(ops, synced)
-                .map_err(|fault| self.faults.raise(fault))
-        });
+        let written = self
+            .faults
+            .check()
+            .and_then(|()| self.commit(ops, synced).map_err(|fault| self.faults.raise(fault)));
         Written { result: written }
     }
 
@@ -120,11 +120,7 @@ impl Committer {
         let mut end = None;
         for op in ops {
             match op {
-                Op::Append {
-                    entries,
-                    epoch,
-                    done,
-                } => {
+                Op::Append { entries, epoch, done } => {
                     end = entries.last().map(|(index, _)| (epoch, index + 1)).or(end);
                     answers.push(done);
                 }

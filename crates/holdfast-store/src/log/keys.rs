@@ -57,10 +57,7 @@ pub(crate) fn encode_mark(mark: Mark) -> Vec<u8> {
 
 pub(crate) fn decode_mark(stored: &[u8]) -> Option<Mark> {
     let (batch, rest) = stored.split_first_chunk::<8>()?;
-    Some(Mark {
-        batch: u64::from_be_bytes(*batch),
-        end: u64::from_be_bytes(rest.try_into().ok()?),
-    })
+    Some(Mark { batch: u64::from_be_bytes(*batch), end: u64::from_be_bytes(rest.try_into().ok()?) })
 }
 
 pub(crate) fn encode_purged(purged: &Purged) -> Vec<u8> {
@@ -71,8 +68,5 @@ pub(crate) fn encode_purged(purged: &Purged) -> Vec<u8> {
 
 pub(crate) fn decode_purged(stored: &[u8]) -> Option<Purged> {
     let (index, log_id) = stored.split_first_chunk::<8>()?;
-    Some(Purged {
-        index: u64::from_be_bytes(*index),
-        log_id: Bytes::copy_from_slice(log_id),
-    })
+    Some(Purged { index: u64::from_be_bytes(*index), log_id: Bytes::copy_from_slice(log_id) })
 }

@@ -19,10 +19,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub(crate) const fn new(batches: Batches) -> Self {
-        Self {
-            found: batches.found,
-            durable: AtomicU64::new(batches.durable),
-        }
+        Self { found: batches.found, durable: AtomicU64::new(batches.durable) }
     }
 
     /// Called when the batch is durable.
@@ -31,9 +28,6 @@ impl Progress {
     }
 
     pub(crate) fn batches(&self) -> Batches {
-        Batches {
-            found: self.found,
-            durable: self.durable.load(Ordering::Acquire),
-        }
+        Batches { found: self.found, durable: self.durable.load(Ordering::Acquire) }
     }
 }

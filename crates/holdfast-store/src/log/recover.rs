@@ -56,18 +56,12 @@ pub(crate) fn recover(
         }
         _ => {
             // Without the journal's batches, the table may be inconsistent.
-            let empty = || Loaded {
-                mark,
-                ..Loaded::default()
-            };
+            let empty = || Loaded { mark, ..Loaded::default() };
             let loaded = load(&*table).unwrap_or_else(|_| empty());
             (table, loaded, None)
         }
     };
-    let progress = Arc::new(Progress::new(Batches {
-        found: loaded.mark.batch,
-        durable,
-    }));
+    let progress = Arc::new(Progress::new(Batches { found: loaded.mark.batch, durable }));
     let mut tail = Tail::new(loaded.purged, loaded.mark.end, options.log_tail_bytes);
     tail.vote = loaded.vote;
     tail.committed = loaded.committed;
@@ -78,25 +72,13 @@ pub(crate) fn recover(
         queue: Arc::clone(&queue),
         faults: Arc::clone(faults),
         journal,
-        extent: Extent {
-            mark: loaded.mark,
-            first,
-        },
+        extent: Extent { mark: loaded.mark, first },
         progress: Arc::clone(&progress),
     });
     let pristine = loaded.mark.batch == 0;
-    let log = LogStore::start(
-        &**disk,
-        (table, queue, progress),
-        Arc::clone(faults),
-        committer,
-    )
-    .map_err(|error| OpenError::Io(error.to_string()))?;
-    Ok(Recovered {
-        log,
-        quarantine,
-        pristine,
-    })
+    let log = LogStore::start(&**disk, (table, queue, progress), Arc::clone(faults), committer)
+        .map_err(|error| OpenError::Io(error.to_string()))?;
+    Ok(Recovered { log, quarantine, pristine })
 }
 
 /// Compares the journal with the last batch in the table.
@@ -148,8 +130,7 @@ fn replay(table: &dyn LogTable, kept: &Kept, found: Mark) -> Result<(), StorageF
 }
 
 fn last_of(end: u64) -> String {
-    end.checked_sub(1)
-        .map_or_else(|| "none".to_owned(), |last| last.to_string())
+    end.checked_sub(1).map_or_else(|| "none".to_owned(), |last| last.to_string())
 }
 
 #[derive(Default)]

@@ -35,9 +35,7 @@ impl LogStore {
         faults: Arc<Faults>,
         committer: Option<Committer>,
     ) -> std::io::Result<Self> {
-        let handle = committer
-            .map(|committer| disk.run_committer(committer))
-            .transpose()?;
+        let handle = committer.map(|committer| disk.run_committer(committer)).transpose()?;
         Ok(Self {
             table,
             queue,
@@ -68,11 +66,7 @@ impl LogStore {
                 )));
             }
             tail.append(&entries);
-            Ok(Op::Append {
-                entries,
-                epoch: tail.epoch(),
-                done: on_durable,
-            })
+            Ok(Op::Append { entries, epoch: tail.epoch(), done: on_durable })
         })
     }
 
@@ -250,25 +244,21 @@ impl LogStore {
         let missing = |index| StorageFault(format!("log entry {index} is missing"));
         let (mut next, mut bytes, mut full) = (from, 0, false);
         let mut found = Vec::new();
-        self.table.walk(
-            &keys::entry_key(from),
-            &keys::entry_key(upto),
-            &mut |key, value| {
-                if keys::entry_index(key) != Some(next) {
-                    return Err(missing(next));
-                }
-                let entry = keys::decode_entry(next, value)
-                    .ok_or_else(|| StorageFault(format!("log entry {next} is corrupt")))?;
-                full = !found.is_empty() && bytes + entry.len() > max_bytes;
-                if full {
-                    return Ok(false);
-                }
-                bytes += entry.len();
-                found.push((next, entry));
-                next += 1;
-                Ok(true)
-            },
-        )?;
+        self.table.walk(&keys::entry_key(from), &keys::entry_key(upto), &mut |key, value| {
+            if keys::entry_index(key) != Some(next) {
+                return Err(missing(next));
+            }
+            let entry = keys::decode_entry(next, value)
+                .ok_or_else(|| StorageFault(format!("log entry {next} is corrupt")))?;
+            full = !found.is_empty() && bytes + entry.len() > max_bytes;
+            if full {
+                return Ok(false);
+            }
+            bytes += entry.len();
+            found.push((next, entry));
+            next += 1;
+            Ok(true)
+        })?;
         if !full && next < upto {
             return Err(missing(next));
         }

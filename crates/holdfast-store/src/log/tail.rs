@@ -70,16 +70,11 @@ impl Tail {
 
     /// Whether the entries are consecutive and follow the last one.
     pub(crate) fn accepts(&self, entries: &[(u64, Bytes)]) -> bool {
-        (self.end..)
-            .zip(entries)
-            .all(|(next, (index, _))| next == *index)
+        (self.end..).zip(entries).all(|(next, (index, _))| next == *index)
     }
 
     pub(crate) fn append(&mut self, entries: &[(u64, Bytes)]) {
-        assert!(
-            self.accepts(entries),
-            "the caller checked that they are consecutive"
-        );
+        assert!(self.accepts(entries), "the caller checked that they are consecutive");
         for (_, entry) in entries {
             self.cache_bytes += entry.len();
             self.cache.push_back(entry.clone());
@@ -169,10 +164,7 @@ mod tests {
     }
 
     fn purged(index: u64) -> Purged {
-        Purged {
-            index,
-            log_id: Bytes::new(),
-        }
+        Purged { index, log_id: Bytes::new() }
     }
 
     #[test]
@@ -185,10 +177,7 @@ mod tests {
         assert_eq!(tail.cache_from, 6);
         tail.on_written(0, 10);
         assert_eq!((tail.cache_from, tail.cache_bytes), (8, 20));
-        assert!(matches!(
-            tail.locate(0, 10, 99),
-            Source::Disk { from: 0, upto: 8 }
-        ));
+        assert!(matches!(tail.locate(0, 10, 99), Source::Disk { from: 0, upto: 8 }));
         assert!(matches!(tail.locate(8, 99, 9), Source::Memory(found) if found.len() == 1));
     }
 

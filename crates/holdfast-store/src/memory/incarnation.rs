@@ -105,8 +105,7 @@ impl Incarnation {
 
     /// Called before a read of the log or the state.
     pub(super) fn on_table_read(&self) -> Result<(), StorageFault> {
-        self.on_read()
-            .map_err(|error| failed("reading a table", &error))
+        self.on_read().map_err(|error| failed("reading a table", &error))
     }
 
     pub(super) fn ignored_syncs(&self) -> IgnoredSyncs {
@@ -121,16 +120,10 @@ impl Incarnation {
     pub(super) fn make_checkpoint(&self, dir: &Path, file: Vec<u8>) -> io::Result<()> {
         self.on_write([file.as_slice()])?;
         let file = Arc::new(file);
-        let content = Content {
-            written: Arc::clone(&file),
-            synced: file,
-        };
+        let content = Content { written: Arc::clone(&file), synced: file };
         let mut names = self.names.lock();
         names.make_dir(dir)?;
-        names.set(
-            &dir.join(ROWS_FILE),
-            Node::File(Arc::new(Mutex::new(content))),
-        );
+        names.set(&dir.join(ROWS_FILE), Node::File(Arc::new(Mutex::new(content))));
         names.sync();
         Ok(())
     }

@@ -37,8 +37,7 @@ impl Edits for Wanted {
     }
 
     fn delete_range(&mut self, from: &[u8], to: &[u8]) {
-        self.rows
-            .retain(|key, _| !(from..to).contains(&key.as_slice()));
+        self.rows.retain(|key, _| !(from..to).contains(&key.as_slice()));
     }
 }
 
@@ -68,19 +67,14 @@ impl Incarnation {
         let (from, to) = (keys::entry_key(indexes.start), keys::entry_key(indexes.end));
         let (from, to) = (from.to_vec(), to.to_vec());
         // Only what is asked for: the log can be long.
-        let mut found = Wanted {
-            rows: Stored::new(),
-            entries: from.clone()..to.clone(),
-        };
+        let mut found = Wanted { rows: Stored::new(), entries: from.clone()..to.clone() };
         let entries = rows.synced().range(from.clone()..to.clone());
         let others = rows.synced().range(vec![0]..vec![1]);
         for (key, value) in others.chain(entries) {
             found.put(key, value);
         }
         let mark = found.rows.get(keys::MARK);
-        let batch = mark
-            .and_then(|stored| keys::decode_mark(stored))
-            .map_or(0, |mark| mark.batch);
+        let batch = mark.and_then(|stored| keys::decode_mark(stored)).map_or(0, |mark| mark.batch);
         // As in recovery, a table that has lost batches stays as it is.
         let kept = kept.filter(|kept| kept.synced.batch <= batch && kept.gap_after.is_none());
         for (_, edits) in kept.iter().flat_map(|kept| &kept.batches) {
@@ -95,9 +89,7 @@ impl Incarnation {
             entries: entries.collect(),
             vote: synced.get(keys::VOTE).cloned(),
             committed: synced.get(keys::COMMITTED).cloned(),
-            purged: synced
-                .get(keys::PURGED)
-                .and_then(|stored| keys::decode_purged(stored)),
+            purged: synced.get(keys::PURGED).and_then(|stored| keys::decode_purged(stored)),
             batch: synced
                 .get(keys::MARK)
                 .and_then(|stored| keys::decode_mark(stored))
@@ -116,8 +108,7 @@ impl Incarnation {
 
     pub(super) fn flip_log_entry(&self, index: u64) -> bool {
         let logs = self.logs.lock();
-        logs.get(&log_dir())
-            .is_some_and(|rows| rows.lock().flip(&keys::entry_key(index)))
+        logs.get(&log_dir()).is_some_and(|rows| rows.lock().flip(&keys::entry_key(index)))
     }
 
     pub(super) fn state_rows(&self) -> Vec<(Vec<u8>, Bytes)> {
@@ -125,9 +116,7 @@ impl Incarnation {
             return Vec::new();
         };
         let rows = rows.lock();
-        rows.rows_at(rows.newest())
-            .map(|(key, row)| (key.clone(), row.clone()))
-            .collect()
+        rows.rows_at(rows.newest()).map(|(key, row)| (key.clone(), row.clone())).collect()
     }
 
     pub(super) fn damage_row(&self, key: &[u8]) -> bool {
@@ -142,13 +131,11 @@ impl Incarnation {
                 file.written = Arc::new(rows.encode());
             }
         }
-        self.current_state()
-            .is_some_and(|rows| rows.lock().damage(key))
+        self.current_state().is_some_and(|rows| rows.lock().damage(key))
     }
 
     pub(super) fn has_damaged_row(&self) -> bool {
-        self.current_state()
-            .is_some_and(|rows| rows.lock().has_damage())
+        self.current_state().is_some_and(|rows| rows.lock().has_damage())
     }
 
     pub(super) fn forge_row(&self, key: &[u8], stored: Option<&[u8]>) {
@@ -183,15 +170,7 @@ impl Incarnation {
     /// The current generation of the state.
     fn current_state(&self) -> Option<Arc<Mutex<StateRows>>> {
         let root = Path::new(ROOT).join("state");
-        let named = Arc::clone(
-            &self
-                .names
-                .lock()
-                .file(&root.join("current"))
-                .ok()?
-                .lock()
-                .written,
-        );
+        let named = Arc::clone(&self.names.lock().file(&root.join("current")).ok()?.lock().written);
         let dir = root.join(std::str::from_utf8(&named).ok()?);
         self.states.lock().get(&dir).cloned()
     }

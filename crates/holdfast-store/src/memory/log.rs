@@ -29,9 +29,7 @@ impl Edit {
                 rows.remove(key);
             }
             Self::DeleteRange(from, to) => {
-                let gone: Vec<_> = between(rows, from, to)
-                    .map(|(key, _)| key.clone())
-                    .collect();
+                let gone: Vec<_> = between(rows, from, to).map(|(key, _)| key.clone()).collect();
                 for key in gone {
                     rows.remove(&key);
                 }

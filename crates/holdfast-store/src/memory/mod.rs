@@ -119,16 +119,12 @@ impl MemoryDisk {
     pub fn image(&self) -> Image {
         let incarnation = self.shared.incarnation.lock();
         let left = incarnation.after_crash(CrashKind::Power, &mut CrashSeed::new(0));
-        Image {
-            incarnation: Arc::new(left),
-        }
+        Image { incarnation: Arc::new(left) }
     }
 
     /// Replaces the content of the disk by an image. Open stores are cut off.
     pub fn restore(&self, image: &Image) {
-        let next = image
-            .incarnation
-            .after_crash(CrashKind::Power, &mut CrashSeed::new(0));
+        let next = image.incarnation.after_crash(CrashKind::Power, &mut CrashSeed::new(0));
         let mut incarnation = self.shared.incarnation.lock();
         incarnation.end();
         *incarnation = Arc::new(next);

@@ -36,19 +36,11 @@ impl Mount {
         options: &Options,
         spawn: Spawn,
     ) -> Self {
-        Self {
-            incarnation,
-            store_id,
-            state_buffer_bytes: options.state_write_buffer_bytes,
-            spawn,
-        }
+        Self { incarnation, store_id, state_buffer_bytes: options.state_write_buffer_bytes, spawn }
     }
 
     fn log(&self, dir: &Path) -> MemoryLog {
-        MemoryLog {
-            incarnation: Arc::clone(&self.incarnation),
-            rows: self.incarnation.log(dir),
-        }
+        MemoryLog { incarnation: Arc::clone(&self.incarnation), rows: self.incarnation.log(dir) }
     }
 
     pub(super) fn share(self) -> Arc<dyn Disk> {

@@ -48,14 +48,9 @@ impl Change {
                 let moved = below(tree, &from);
                 tree.retain(|path, _| !path.starts_with(&from) && !path.starts_with(&to));
                 for (path, node) in moved {
-                    let rest = path
-                        .strip_prefix(&from)
-                        .expect("the paths were selected by this prefix");
-                    let path = if rest.as_os_str().is_empty() {
-                        to.clone()
-                    } else {
-                        to.join(rest)
-                    };
+                    let rest =
+                        path.strip_prefix(&from).expect("the paths were selected by this prefix");
+                    let path = if rest.as_os_str().is_empty() { to.clone() } else { to.join(rest) };
                     tree.insert(path, node);
                 }
             }
@@ -125,10 +120,7 @@ impl Names {
     /// The entries of a directory, with the length of files.
     pub(super) fn list(&self, dir: &Path) -> io::Result<Vec<(&Path, u64)>> {
         self.found(dir)?;
-        let inside = self
-            .now
-            .iter()
-            .filter(|(path, _)| path.parent() == Some(dir));
+        let inside = self.now.iter().filter(|(path, _)| path.parent() == Some(dir));
         let listed = inside.map(|(path, node)| match node {
             Node::Dir => (path.as_path(), 0),
             Node::File(file) => (path.as_path(), file.lock().written.len() as u64),
@@ -166,11 +158,7 @@ impl Names {
                 *file = Arc::new(Mutex::new(left));
             }
         }
-        Self {
-            now: tree.clone(),
-            durable: tree,
-            pending: Vec::new(),
-        }
+        Self { now: tree.clone(), durable: tree, pending: Vec::new() }
     }
 }
 
@@ -193,9 +181,6 @@ impl Content {
             CrashKind::Power => left,
             CrashKind::Process => &self.synced,
         };
-        Self {
-            written: Arc::clone(left),
-            synced: Arc::clone(synced),
-        }
+        Self { written: Arc::clone(left), synced: Arc::clone(synced) }
     }
 }

@@ -84,9 +84,7 @@ impl StateRows {
     fn get(&self, key: &[u8], batch: u64) -> Result<Option<Vec<u8>>, StorageFault> {
         self.readable(key)?;
         let versions = self.rows.get(key);
-        Ok(versions
-            .and_then(|versions| at(versions, batch))
-            .map(|row| row.to_vec()))
+        Ok(versions.and_then(|versions| at(versions, batch)).map(|row| row.to_vec()))
     }
 
     fn readable(&self, key: &[u8]) -> Result<(), StorageFault> {
@@ -108,10 +106,7 @@ impl StateRows {
     }
 
     pub(super) fn damage(&mut self, key: &[u8]) -> bool {
-        let there = self
-            .rows
-            .get(key)
-            .is_some_and(|row| at(row, u64::MAX).is_some());
+        let there = self.rows.get(key).is_some_and(|row| at(row, u64::MAX).is_some());
         there && self.damaged.insert(key.to_vec())
     }
 
@@ -127,10 +122,7 @@ impl StateRows {
     pub(super) fn visit(&self, see: &mut dyn FnMut(&[u8])) {
         for (key, versions) in &self.rows {
             see(key);
-            versions
-                .iter()
-                .filter_map(|(_, row)| row.as_ref())
-                .for_each(|row| see(row));
+            versions.iter().filter_map(|(_, row)| row.as_ref()).for_each(|row| see(row));
         }
     }
 
@@ -140,9 +132,7 @@ impl StateRows {
         let rows = self.rows_at(left);
         let is_left = |key: &&Vec<u8>| self.rows.get(*key).is_some_and(|it| at(it, left).is_some());
         Self {
-            rows: rows
-                .map(|(key, row)| (key.clone(), vec![(0, Some(row.clone()))]))
-                .collect(),
+            rows: rows.map(|(key, row)| (key.clone(), vec![(0, Some(row.clone()))])).collect(),
             damaged: self.damaged.iter().filter(is_left).cloned().collect(),
             ..Self::default()
         }
@@ -171,19 +161,12 @@ impl StateRows {
             Some(piece)
         };
         while let Some(key) = piece() {
-            rows.insert(
-                key.to_vec(),
-                vec![(0, Some(Bytes::copy_from_slice(piece()?)))],
-            );
+            rows.insert(key.to_vec(), vec![(0, Some(Bytes::copy_from_slice(piece()?)))]);
             if piece()? != [0] {
                 damaged.insert(key.to_vec());
             }
         }
-        file.is_empty().then(|| Self {
-            rows,
-            damaged,
-            ..Self::default()
-        })
+        file.is_empty().then(|| Self { rows, damaged, ..Self::default() })
     }
 }
 
@@ -232,9 +215,7 @@ impl StateTable for MemoryState {
 
     fn flush(&self) -> Result<(), StorageFault> {
         let nothing = std::iter::empty::<&[u8]>();
-        self.incarnation
-            .on_write(nothing)
-            .map_err(|error| failed("flushing the state", &error))?;
+        self.incarnation.on_write(nothing).map_err(|error| failed("flushing the state", &error))?;
         self.rows.lock().flush();
         Ok(())
     }

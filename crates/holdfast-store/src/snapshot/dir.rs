@@ -131,9 +131,7 @@ impl SnapshotDir {
         applied: &Applied,
         summary: [u8; 32],
     ) -> Result<SnapshotHandle, StorageFault> {
-        let files = self
-            .list(&dir)
-            .map_err(|error| failed("listing a snapshot", &error))?;
+        let files = self.list(&dir).map_err(|error| failed("listing a snapshot", &error))?;
         let header = SnapshotHeader {
             index: applied.position.index,
             log_id: applied.log_id.as_ref().map(|id| id.to_vec()),
@@ -178,10 +176,7 @@ impl SnapshotDir {
             }
         });
         drop(receiving);
-        let lock = IncomingLock {
-            snapshots: Arc::clone(snapshots),
-            name,
-        };
+        let lock = IncomingLock { snapshots: Arc::clone(snapshots), name };
         prepared.map_err(|error| failed("preparing to receive a snapshot", &error))?;
         SnapshotWriter::resume(lock, dir, header)
     }
@@ -202,21 +197,12 @@ impl SnapshotDir {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<SnapshotFile>> {
         let listed = self.disk.list(dir)?;
-        let file = |entry: Listed| SnapshotFile {
-            name: entry.name,
-            len: entry.len,
-        };
+        let file = |entry: Listed| SnapshotFile { name: entry.name, len: entry.len };
         Ok(listed.into_iter().map(file).collect())
     }
 
     fn handle(&self, header: SnapshotHeader, dir: PathBuf) -> SnapshotHandle {
-        SnapshotHandle {
-            ready: Arc::new(Ready {
-                disk: Arc::clone(&self.disk),
-                header,
-                dir,
-            }),
-        }
+        SnapshotHandle { ready: Arc::new(Ready { disk: Arc::clone(&self.disk), header, dir }) }
     }
 }
 

@@ -61,9 +61,7 @@ impl SnapshotHeader {
     /// Total bytes of its files.
     #[must_use]
     pub fn total_bytes(&self) -> u64 {
-        self.files
-            .iter()
-            .fold(0, |sum, file| sum.saturating_add(file.len))
+        self.files.iter().fold(0, |sum, file| sum.saturating_add(file.len))
     }
 
     /// The file at an index.
@@ -80,17 +78,13 @@ impl SnapshotHeader {
             && names.len() <= FILES_MAX
             && names.iter().all(|name| is_plain(name))
             && names.windows(2).all(|pair| pair[0] != pair[1])
-            && opaque
-                .iter()
-                .all(|bytes| bytes.as_ref().is_none_or(|b| b.len() <= OPAQUE_BYTES_MAX))
+            && opaque.iter().all(|bytes| bytes.as_ref().is_none_or(|b| b.len() <= OPAQUE_BYTES_MAX))
     }
 }
 
 fn is_plain(name: &str) -> bool {
     name.len() <= NAME_BYTES_MAX
         && name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && name
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))
         && !name.ends_with(super::writer::PART)
 }

@@ -32,11 +32,7 @@ impl SnapshotReader {
             let text = "the requested position is outside the snapshot".to_owned();
             return Err(StorageFault(text));
         }
-        Ok(Self {
-            snapshot,
-            at,
-            open: None,
-        })
+        Ok(Self { snapshot, at, open: None })
     }
 
     /// The next chunk; `None` at the end.
@@ -44,8 +40,7 @@ impl SnapshotReader {
     /// # Errors
     /// If the disk fails or a file is shorter than the header says.
     pub fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, StorageFault> {
-        self.read()
-            .map_err(|error| failed("reading a snapshot", &error))
+        self.read().map_err(|error| failed("reading a snapshot", &error))
     }
 
     fn read(&mut self) -> io::Result<Option<SnapshotChunk>> {
@@ -66,21 +61,14 @@ impl SnapshotReader {
         open.hasher.update(&bytes);
         let at = self.at;
         let file_hash = if size == left {
-            self.at = SnapshotCursor {
-                file: at.file + 1,
-                offset: 0,
-            };
+            self.at = SnapshotCursor { file: at.file + 1, offset: 0 };
             Some(*open.hasher.finalize().as_bytes())
         } else {
             self.at.offset += size;
             self.open = Some(open);
             None
         };
-        Ok(Some(SnapshotChunk {
-            at,
-            bytes,
-            file_hash,
-        }))
+        Ok(Some(SnapshotChunk { at, bytes, file_hash }))
     }
 }
 

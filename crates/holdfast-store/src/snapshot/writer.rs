@@ -64,13 +64,7 @@ impl SnapshotWriter {
         dir: PathBuf,
         header: SnapshotHeader,
     ) -> Result<Self, ReceiveError> {
-        let mut writer = Self {
-            lock,
-            dir,
-            header,
-            at: SnapshotCursor::default(),
-            part: None,
-        };
+        let mut writer = Self { lock, dir, header, at: SnapshotCursor::default(), part: None };
         writer.find_place().map_err(disk)?;
         Ok(writer)
     }
@@ -159,19 +153,13 @@ impl SnapshotWriter {
         };
         self.at.offset = 0;
         if hash != Some(*part.hasher.finalize().as_bytes()) {
-            self.lock
-                .disk()
-                .remove_file(&self.part_path(file))
-                .map_err(disk)?;
+            self.lock.disk().remove_file(&self.part_path(file)).map_err(disk)?;
             return Err(ReceiveError::Damaged);
         }
         part.file.sync().map_err(disk)?;
         step("name a received file");
         let (part_path, whole_path) = (self.part_path(file), self.dir.join(&file.name));
-        self.lock
-            .disk()
-            .rename(&part_path, &whole_path)
-            .map_err(disk)?;
+        self.lock.disk().rename(&part_path, &whole_path).map_err(disk)?;
         self.at.file += 1;
         Ok(())
     }
@@ -182,10 +170,7 @@ impl SnapshotWriter {
 }
 
 fn create(disk: &dyn Disk, path: &Path) -> io::Result<Part> {
-    Ok(Part {
-        file: disk.file(path, Access::Create)?,
-        hasher: blake3::Hasher::new(),
-    })
+    Ok(Part { file: disk.file(path, Access::Create)?, hasher: blake3::Hasher::new() })
 }
 
 /// Opens a partial file at its end. If it has full length, the hash sent with the last chunk was lost in a crash, so

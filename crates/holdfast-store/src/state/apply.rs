@@ -101,14 +101,8 @@ impl Applier {
         }
         let machine = Machine::load(&table)?;
         let applied = load_applied(&table, &machine)?;
-        generation
-            .cache
-            .replace(Batch::new(), applied.position.index);
-        Ok(Self {
-            machine,
-            applied,
-            generation: Arc::new(generation),
-        })
+        generation.cache.replace(Batch::new(), applied.position.index);
+        Ok(Self { machine, applied, generation: Arc::new(generation) })
     }
 
     /// Applies entries and writes the result.
@@ -175,10 +169,8 @@ fn collect(batch: &mut dyn Edits, rows: &Batch, before: &Applied, applied: &Appl
 }
 
 fn load_applied(table: &impl Table, machine: &Machine) -> Result<Applied, StorageFault> {
-    let mut applied = Applied {
-        membership: table.get(MEMBERSHIP)?.map(Bytes::from),
-        ..Applied::default()
-    };
+    let mut applied =
+        Applied { membership: table.get(MEMBERSHIP)?.map(Bytes::from), ..Applied::default() };
     applied.position.time_ms = machine.time_ms();
     if let Some(value) = table.get(APPLIED)? {
         let (index, log_id) = split_applied(&value)?;

@@ -85,10 +85,7 @@ impl RowCache {
         {
             return;
         }
-        let entry = Entry {
-            since: index,
-            row: row.map(Box::from),
-        };
+        let entry = Entry { since: index, row: row.map(Box::from) };
         let mut part = self.part(key).write();
         // The writer changes this before it takes the lock, so it replaces what is added here.
         if self.written.load(Ordering::SeqCst) == index {
@@ -152,14 +149,8 @@ mod tests {
         let cache = cache();
         cache.add(b"\x01k", Some(b"row"), 5);
         assert!(cache.get(b"\x01k", 4).is_none());
-        assert_eq!(
-            cache.get(b"\x01k", 5).flatten().as_deref(),
-            Some(&b"row"[..])
-        );
-        assert_eq!(
-            cache.get(b"\x01k", 9).flatten().as_deref(),
-            Some(&b"row"[..])
-        );
+        assert_eq!(cache.get(b"\x01k", 5).flatten().as_deref(), Some(&b"row"[..]));
+        assert_eq!(cache.get(b"\x01k", 9).flatten().as_deref(), Some(&b"row"[..]));
     }
 
     #[test]

@@ -54,11 +54,7 @@ impl Generation {
             mode,
             table: disk.open_state(&dir, mode)?,
             cache: RowCache::new(),
-            place: Place {
-                disk: Arc::clone(disk),
-                dir,
-                obsolete: AtomicBool::new(false),
-            },
+            place: Place { disk: Arc::clone(disk), dir, obsolete: AtomicBool::new(false) },
         })
     }
 
@@ -77,10 +73,7 @@ pub(crate) struct Pinned {
 
 impl Pinned {
     pub(crate) fn take(generation: &Arc<Generation>) -> Self {
-        Self {
-            rows: Arc::clone(&generation.table).pin(),
-            generation: Arc::clone(generation),
-        }
+        Self { rows: Arc::clone(&generation.table).pin(), generation: Arc::clone(generation) }
     }
 }
 
@@ -92,12 +85,8 @@ impl Table for Pinned {
 
 /// Makes a generation the current one, durably.
 pub(crate) fn set_current(disk: &dyn Disk, root: &Path, number: u64) -> Result<(), StorageFault> {
-    files::replace_file(
-        disk,
-        &root.join(CURRENT_FILE),
-        number.to_string().as_bytes(),
-    )
-    .map_err(|error| failed("writing the file `current` of the state", &error))
+    files::replace_file(disk, &root.join(CURRENT_FILE), number.to_string().as_bytes())
+        .map_err(|error| failed("writing the file `current` of the state", &error))
 }
 
 /// The current generation; `None` before the first.
@@ -107,9 +96,7 @@ pub(crate) fn current(disk: &dyn Disk, root: &Path) -> Result<Option<u64>, Stora
     let Some(content) = content else {
         return Ok(None);
     };
-    let number = std::str::from_utf8(&content)
-        .ok()
-        .and_then(|text| text.trim_end().parse().ok());
+    let number = std::str::from_utf8(&content).ok().and_then(|text| text.trim_end().parse().ok());
     number
         .map(Some)
         .ok_or_else(|| StorageFault("the file `current` of the state is corrupt".to_owned()))

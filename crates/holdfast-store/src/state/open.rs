@@ -27,12 +27,7 @@ impl<'a> FoundState<'a> {
         root: &'a Path,
         is_new: bool,
     ) -> Result<Self, OpenError> {
-        let mut found = Self {
-            disk,
-            root,
-            number: FIRST,
-            applied: None,
-        };
+        let mut found = Self { disk, root, number: FIRST, applied: None };
         let present = generation::all(&**disk, root)?;
         let problem = match generation::current(&**disk, root).map_err(OpenError::of) {
             Ok(None) if is_new => return Ok(found),

@@ -62,9 +62,7 @@ impl StateStore {
         let _wait = self.applies.begin();
         let mut applier = self.applier.lock();
         self.faults.check()?;
-        let outcomes = applier
-            .apply(entries)
-            .map_err(|fault| self.faults.raise(fault))?;
+        let outcomes = applier.apply(entries).map_err(|fault| self.faults.raise(fault))?;
         self.publish(&applier);
         Ok(outcomes)
     }
@@ -124,15 +122,10 @@ impl StateStore {
         self.faults.check()?;
         let generation = Arc::clone(&self.applier.lock().generation);
         if generation.mode == StateMode::Salvage {
-            return Err(StorageFault(
-                "a damaged state cannot be compacted".to_owned(),
-            ));
+            return Err(StorageFault("a damaged state cannot be compacted".to_owned()));
         }
         for prefix in prefixes {
-            generation
-                .table
-                .erase(prefix)
-                .map_err(|fault| self.faults.raise(fault))?;
+            generation.table.erase(prefix).map_err(|fault| self.faults.raise(fault))?;
         }
         self.snapshots
             .remove_partial()
@@ -170,21 +163,14 @@ impl StateStore {
         self.faults.check()?;
         let generation = Arc::clone(&self.applier.lock().generation);
         // Flush most data without the lock. The checkpoint then flushes only what was applied meanwhile.
-        generation
-            .table
-            .flush()
-            .map_err(|fault| self.faults.raise(fault))?;
+        generation.table.flush().map_err(|fault| self.faults.raise(fault))?;
         drop(generation);
         let dir = self.snapshots.next_dir();
         let applier = self.applier.lock();
         let applied = applier.applied.clone();
         let summary = applier.machine.summary();
         crate::failpoint::step("make a checkpoint");
-        applier
-            .generation
-            .table
-            .checkpoint(&dir)
-            .map_err(|fault| self.faults.raise(fault))?;
+        applier.generation.table.checkpoint(&dir).map_err(|fault| self.faults.raise(fault))?;
         drop(applier);
         self.snapshots.keep_built(dir, &applied, summary)
     }

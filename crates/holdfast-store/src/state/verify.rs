@@ -111,11 +111,7 @@ impl StateStore {
         self.disk.evict_blocks();
         let view = self.view();
         let machine = Machine::load(&*view.pinned)?;
-        Ok(DigestCheck::new(
-            view.pinned,
-            view.applied.position.index,
-            &machine,
-        ))
+        Ok(DigestCheck::new(view.pinned, view.applied.position.index, &machine))
     }
 
     /// Does a whole [`DigestCheck`] at once, and returns the digest. Takes about 3 s per million rows.
@@ -135,12 +131,7 @@ pub(crate) fn verify_files(
     dir: &Path,
     header: Option<&SnapshotHeader>,
 ) -> Result<(), VerifyError> {
-    let state = Applier::load(Generation::open(
-        disk,
-        dir.to_owned(),
-        0,
-        StateMode::Inspect,
-    )?)?;
+    let state = Applier::load(Generation::open(disk, dir.to_owned(), 0, StateMode::Inspect)?)?;
     if let Some(header) = header {
         compare_with_header(&state, header)?;
     }

@@ -133,13 +133,7 @@ fn damaged_state_stays_usable_and_suspect_until_a_clean_scan() {
     drop(filled(dir.path()));
     let table = tables_of(&dir.path().join("state/1")).pop().unwrap();
     flip(&table, |len| len / 2);
-    assert!(
-        open_at(dir.path())
-            .state
-            .view()
-            .scan(&[], &[], 999)
-            .is_err()
-    );
+    assert!(open_at(dir.path()).state.view().scan(&[], &[], 999).is_err());
     // Each round flushes a table, and four of them would start a compaction.
     for index in 65..75 {
         let stores = open_at(dir.path());

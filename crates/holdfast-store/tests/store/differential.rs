@@ -16,9 +16,7 @@ const SEEDS: &str = "HOLDFAST_TEST_SEEDS";
 fn step(nodes: &mut [TestNode; 2], script: &mut Script, action: &Action, place: &str) -> bool {
     let results = nodes.each_mut().map(|node| node.perform(action, script));
     assert_eq!(results[0], results[1], "{place}: {action:?}");
-    let seed = place.bytes().fold(0u64, |sum, byte| {
-        sum.wrapping_mul(31).wrapping_add(byte.into())
-    });
+    let seed = place.bytes().fold(0u64, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
     let seen = nodes.each_ref().map(|node| node.observe(&mut Random(seed)));
     assert_eq!(seen[0], seen[1], "{place}: {action:?}");
     !nodes[0].is_quarantined()

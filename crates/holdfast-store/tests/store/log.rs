@@ -34,21 +34,11 @@ fn acknowledged_log_survives_reopen() {
     let log = &stores.log;
     assert!(!stores.pristine);
     assert_eq!(stores.store_id, id);
-    assert_eq!(
-        log.bounds(),
-        LogBounds {
-            purged: Some(purged(2)),
-            last: Some(8)
-        }
-    );
+    assert_eq!(log.bounds(), LogBounds { purged: Some(purged(2)), last: Some(8) });
     let found = log.read(0, 99, usize::MAX).unwrap();
     assert_eq!(indexes(&found), (3..9).collect::<Vec<_>>());
     assert_eq!(found[5], entry(8, 5));
-    assert_eq!(
-        indexes(&log.read(4, 7, 150).unwrap()),
-        [4],
-        "limited by bytes"
-    );
+    assert_eq!(indexes(&log.read(4, 7, 150).unwrap()), [4], "limited by bytes");
     assert_eq!(indexes(&log.read(4, 7, 200).unwrap()), [4, 5]);
     assert_eq!(log.vote().unwrap(), "vote 7");
     assert_eq!(log.committed().unwrap(), "c");
@@ -72,10 +62,7 @@ fn callbacks_are_ordered_and_entries_readable_at_once() {
 #[test]
 fn read_spans_disk_and_memory() {
     let dir = tempfile::tempdir().unwrap();
-    let small = Options {
-        log_tail_bytes: 1000,
-        ..options()
-    };
+    let small = Options { log_tail_bytes: 1000, ..options() };
     let stores = open(dir.path(), &small).unwrap();
     for i in 0..100 {
         append(&stores.log, vec![entry(i, 100)]).unwrap();
@@ -98,13 +85,7 @@ fn purge_past_end_survives_reopen() {
     assert_eq!((bounds.last, bounds.purged), (Some(51), Some(purged(50))));
     stores.log.truncate_after(None).unwrap();
     assert_eq!(stores.log.bounds().last, None);
-    stores
-        .state
-        .apply(vec![crate::support::applied(
-            50,
-            holdfast_store::Payload::Blank,
-        )])
-        .unwrap();
+    stores.state.apply(vec![crate::support::applied(50, holdfast_store::Payload::Blank)]).unwrap();
     stores.state.build_snapshot().unwrap();
     drop(stores);
     let stores = open_at(dir.path());
@@ -128,23 +109,13 @@ fn lost_acknowledged_entries_lead_to_quarantine() {
     for attempt in 0..2 {
         let stores = open_at(dir.path());
         let why = stores.quarantine.expect("quarantined").to_string();
-        assert!(
-            why.contains("up to 49") && why.contains("must not vote"),
-            "{why}"
-        );
+        assert!(why.contains("up to 49") && why.contains("must not vote"), "{why}");
         assert!(!stores.pristine);
         let refused = append(&stores.log, vec![entry(49, 1)]).unwrap_err();
-        assert!(
-            refused.0.contains("must not vote"),
-            "attempt {attempt}: {refused}"
-        );
+        assert!(refused.0.contains("must not vote"), "attempt {attempt}: {refused}");
         assert!(vote(&stores.log, b"v").is_err());
         assert!(stores.state.apply(Vec::new()).is_err());
-        assert_eq!(
-            stores.log.read(0, 99, usize::MAX).unwrap().len(),
-            49,
-            "still readable"
-        );
+        assert_eq!(stores.log.read(0, 99, usize::MAX).unwrap().len(), 49, "still readable");
     }
 }
 
@@ -170,11 +141,7 @@ fn flipped_bit_in_log_is_detected() {
     }
     drop(stores);
     let wal = wal_of(dir.path());
-    let file = fs::OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open(&wal)
-        .unwrap();
+    let file = fs::OpenOptions::new().read(true).write(true).open(&wal).unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, 3000).unwrap();
     file.write_all_at(&[byte[0] ^ 1], 3000).unwrap();
@@ -217,9 +184,7 @@ fn purge_frees_disk_space() {
     let mut random = 1u64;
     let mut random_entry = move |index: u64| {
         let byte = move || {
-            random = random
-                .wrapping_mul(6364136223846793005)
-                .wrapping_add(1442695040888963407);
+            random = random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
             random.to_be_bytes()[0]
         };
         let bytes: Vec<u8> = std::iter::repeat_with(byte).take(8 << 10).collect();
@@ -231,19 +196,12 @@ fn purge_frees_disk_space() {
     }
     let place = dir.path().join("log");
     let before = size_of(&place);
-    assert!(
-        before > 10 << 20,
-        "12.5 MiB of random data use {before} bytes"
-    );
+    assert!(before > 10 << 20, "12.5 MiB of random data use {before} bytes");
     log.purge(purged(1590)).unwrap();
     let deadline = Instant::now() + Duration::from_secs(20);
     let mut index = 1600;
     while size_of(&place) > before / 4 {
-        assert!(
-            Instant::now() < deadline,
-            "{} of {before} bytes remain",
-            size_of(&place)
-        );
+        assert!(Instant::now() < deadline, "{} of {before} bytes remain", size_of(&place));
         append(log, vec![random_entry(index)]).unwrap();
         log.purge(purged(index - 5)).unwrap();
         index += 1;
@@ -255,10 +213,7 @@ fn purge_frees_disk_space() {
 fn first_fault_stops_writes_and_is_reported_once() {
     let dir = tempfile::tempdir().unwrap();
     let reported = Arc::new(AtomicUsize::new(0));
-    let no_tail = Options {
-        log_tail_bytes: 0,
-        ..options()
-    };
+    let no_tail = Options { log_tail_bytes: 0, ..options() };
     let stores = open(dir.path(), &no_tail).unwrap();
     for i in 0..20 {
         append(&stores.log, vec![entry(i, 100)]).unwrap();
@@ -301,10 +256,7 @@ fn first_fault_stops_writes_and_is_reported_once() {
 
 #[test]
 fn empty_purged_log_id_is_preserved() {
-    let upto = Purged {
-        index: 0,
-        log_id: bytes::Bytes::new(),
-    };
+    let upto = Purged { index: 0, log_id: bytes::Bytes::new() };
     let dir = tempfile::tempdir().unwrap();
     let stores = open_at(dir.path());
     append(&stores.log, vec![entry(0, 1)]).unwrap();

@@ -33,10 +33,7 @@ fn same_seed_writes_same_bytes() {
 #[test]
 fn ignored_log_sync_is_detected() {
     let simulated = Simulated::new(1);
-    let ignored_syncs = IgnoredSyncs {
-        log: true,
-        journal: false,
-    };
+    let ignored_syncs = IgnoredSyncs { log: true, journal: false };
     simulated.disk.ignore_syncs(ignored_syncs);
     let mut stores = simulated.open();
     let append = |stores: &Stores, index| {
@@ -50,10 +47,7 @@ fn ignored_log_sync_is_detected() {
     assert_eq!(stores.quarantine, None, "the journal has the batch");
     (1..20).for_each(|index| append(&stores, index));
     simulated.disk.crash(0);
-    let why = simulated
-        .open()
-        .quarantine
-        .expect("the table lacks batches");
+    let why = simulated.open().quarantine.expect("the table lacks batches");
     assert!(why.to_string().contains("was durable"), "{why}");
 }
 
@@ -82,16 +76,9 @@ fn batch_numbers_from_before_a_restart_do_not_hide_a_loss() {
 
 #[test]
 fn ignoring_all_syncs_loses_acknowledged_data() {
-    let ignored_syncs = IgnoredSyncs {
-        log: true,
-        journal: true,
-    };
-    let lost = (0..20).filter(|seed| {
-        run(*seed, |simulated| {
-            simulated.disk.ignore_syncs(ignored_syncs)
-        })
-        .is_err()
-    });
+    let ignored_syncs = IgnoredSyncs { log: true, journal: true };
+    let lost = (0..20)
+        .filter(|seed| run(*seed, |simulated| simulated.disk.ignore_syncs(ignored_syncs)).is_err());
     assert!(lost.count() > 10, "the checks detect lost data");
 }
 
@@ -108,14 +95,8 @@ fn restored_image_shows_in_batch_number() {
     simulated.disk.restore(&image);
     let stores = simulated.open();
     let found = stores.log.batches().found;
-    assert!(
-        found < durable,
-        "found batch {found} after batch {durable} was durable"
-    );
-    assert_eq!(
-        (stores.log.bounds().last, stores.quarantine),
-        (Some(0), None)
-    );
+    assert!(found < durable, "found batch {found} after batch {durable} was durable");
+    assert_eq!((stores.log.bounds().last, stores.quarantine), (Some(0), None));
 }
 
 #[test]
@@ -123,10 +104,7 @@ fn stores_opened_before_crash_have_no_effect() {
     let simulated = Simulated::new(1);
     simulated.disk.set_latency(|_| Duration::from_millis(2));
     let old = simulated.open();
-    assert!(matches!(
-        simulated.open_with(&options()),
-        Err(OpenError::InUse)
-    ));
+    assert!(matches!(simulated.open_with(&options()), Err(OpenError::InUse)));
     let answers = append_later(&old.log, vec![entry(0, 9)]);
     simulated.pass(Duration::from_micros(1500));
     simulated.disk.crash(0);
@@ -134,11 +112,7 @@ fn stores_opened_before_crash_have_no_effect() {
     old.state.apply(vec![put(1, b"late")]).unwrap();
     let new = simulated.open();
     simulated.settle();
-    assert_eq!(
-        new.log.bounds().last,
-        Some(0),
-        "durable, but not yet acknowledged"
-    );
+    assert_eq!(new.log.bounds().last, Some(0), "durable, but not yet acknowledged");
     old.log.close();
     assert!(answers.try_recv().is_err() && late.try_recv().is_err());
     assert_eq!(new.state.applied().log_id, None);
@@ -157,15 +131,9 @@ fn close_writes_queued_entries_and_releases_lock() {
     simulated.pass(Duration::from_millis(10));
     let second = append_later(&stores.log, vec![entry(1, 9)]);
     drop(stores);
-    assert_eq!(
-        (first.try_recv(), second.try_recv()),
-        (Ok(Ok(())), Ok(Ok(())))
-    );
+    assert_eq!((first.try_recv(), second.try_recv()), (Ok(Ok(())), Ok(Ok(()))));
     let stores = simulated.open();
-    assert_eq!(
-        (stores.log.bounds().last, stores.pristine),
-        (Some(1), false)
-    );
+    assert_eq!((stores.log.bounds().last, stores.pristine), (Some(1), false));
 }
 
 #[test]
@@ -178,9 +146,7 @@ fn queued_operations_share_one_sync() {
         Duration::from_millis(20)
     });
     let stores = simulated.open();
-    let answers: Vec<_> = (0..5)
-        .map(|i| append_later(&stores.log, vec![entry(i, 9)]))
-        .collect();
+    let answers: Vec<_> = (0..5).map(|i| append_later(&stores.log, vec![entry(i, 9)])).collect();
     simulated.pass(Duration::from_millis(19));
     assert!(answers[0].try_recv().is_err());
     simulated.pass(Duration::from_millis(2));
@@ -191,10 +157,7 @@ fn queued_operations_share_one_sync() {
 #[test]
 fn full_queue_returns_error() {
     let simulated = Simulated::new(1);
-    let small = Options {
-        log_queue_bytes: 100,
-        ..options()
-    };
+    let small = Options { log_queue_bytes: 100, ..options() };
     let stores = simulated.open_with(&small).unwrap();
     let first = append_later(&stores.log, vec![entry(0, 200)]);
     assert!(stores.log.save_committed(None).is_err());
@@ -221,10 +184,7 @@ fn failed_write_stops_store_and_may_survive() {
         assert_eq!(stores.quarantine, None);
         found.push(stores.log.bounds().last);
     }
-    assert!(
-        found.contains(&None) && found.contains(&Some(0)),
-        "{found:?}"
-    );
+    assert!(found.contains(&None) && found.contains(&Some(0)), "{found:?}");
 }
 
 #[test]
@@ -251,10 +211,7 @@ fn full_disk_stops_store_until_reopened() {
     let fault = refused.try_recv().unwrap().unwrap_err().to_string();
     assert!(fault.contains("no storage space"), "{fault}");
     simulated.disk.set_full(false);
-    assert!(
-        stores.log.health().is_err(),
-        "only reopening clears a fault"
-    );
+    assert!(stores.log.health().is_err(), "only reopening clears a fault");
     assert_eq!(reported.load(Ordering::SeqCst), 1);
     simulated.disk.kill(0);
     let stores = simulated.open();
@@ -318,13 +275,8 @@ fn damaged_data_is_detected_on_read() {
     let key = SystemKey::Node(2).to_bytes();
     let stored = simulated.disk.state_rows();
     let (_, genuine) = stored.iter().find(|(other, _)| *other == key).unwrap();
-    simulated
-        .disk
-        .forge_row(&key, Some(b"\0\0\0\0\0\0\0\x02forged"));
-    assert!(matches!(
-        stores.state.verify_digest(),
-        Err(VerifyError::Mismatch(_))
-    ));
+    simulated.disk.forge_row(&key, Some(b"\0\0\0\0\0\0\0\x02forged"));
+    assert!(matches!(stores.state.verify_digest(), Err(VerifyError::Mismatch(_))));
     simulated.disk.forge_row(&key, Some(genuine));
     stores.state.verify_digest().unwrap();
     assert!(simulated.disk.flip_log_entry(1) && !simulated.disk.flip_log_entry(7));
@@ -344,10 +296,7 @@ fn damaged_journal_leads_to_quarantine() {
     let _answers = append_later(&stores.log, vec![entry(0, 9)]);
     drop(stores);
     assert!(simulated.disk.flip_journal());
-    let why = simulated
-        .open()
-        .quarantine
-        .expect("the journal is unreadable");
+    let why = simulated.open().quarantine.expect("the journal is unreadable");
     assert!(why.to_string().contains("watermark"), "{why}");
 }
 
@@ -356,21 +305,14 @@ fn written_bytes_are_visible_to_tap_and_scan() {
     let simulated = Simulated::new(1);
     let seen: Arc<Mutex<Vec<u8>>> = Arc::default();
     let notes = Arc::clone(&seen);
-    simulated
-        .disk
-        .set_tap(move |piece| notes.lock().unwrap().extend_from_slice(piece));
+    simulated.disk.set_tap(move |piece| notes.lock().unwrap().extend_from_slice(piece));
     let stores = simulated.open();
     let _answers = append_later(&stores.log, vec![(0, "a canary in the log".into())]);
-    stores
-        .state
-        .apply(vec![put(1, b"a canary in the state")])
-        .unwrap();
+    stores.state.apply(vec![put(1, b"a canary in the state")]).unwrap();
     stores.state.build_snapshot().unwrap();
     simulated.settle();
     let mut on_disk = Vec::new();
-    simulated
-        .disk
-        .visit_bytes(|piece| on_disk.extend_from_slice(piece));
+    simulated.disk.visit_bytes(|piece| on_disk.extend_from_slice(piece));
     for canary in [&b"a canary in the log"[..], b"a canary in the state"] {
         for place in [&*seen.lock().unwrap(), &on_disk] {
             assert!(place.windows(canary.len()).any(|bytes| bytes == canary));
@@ -390,19 +332,12 @@ fn erasing_the_journal_loses_nothing_in_a_power_cut() {
         simulated.settle();
         let after = append_later(&stores.log, vec![entry(2, 10)]);
         simulated.settle();
-        assert_eq!(
-            [before.try_recv(), after.try_recv()],
-            [Ok(Ok(())), Ok(Ok(()))]
-        );
+        assert_eq!([before.try_recv(), after.try_recv()], [Ok(Ok(())), Ok(Ok(()))]);
         simulated.disk.crash(seed);
         drop(stores);
         let stores = simulated.open();
         assert_eq!(stores.quarantine, None);
         let found = stores.log.read(0, u64::MAX, usize::MAX).unwrap();
-        assert_eq!(
-            found,
-            [0, 1, 2].map(|index| entry(index, 10)),
-            "seed {seed}"
-        );
+        assert_eq!(found, [0, 1, 2].map(|index| entry(index, 10)), "seed {seed}");
     }
 }

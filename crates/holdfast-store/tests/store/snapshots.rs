@@ -12,40 +12,24 @@ fn installed_snapshot_replaces_state_and_keeps_old_views() {
     target.state.apply(vec![put(1, b"to be replaced")]).unwrap();
     let old = target.state.view();
     let built = source.state.build_snapshot().unwrap();
-    assert_eq!(
-        source.state.current_snapshot().unwrap().header(),
-        built.header()
-    );
+    assert_eq!(source.state.current_snapshot().unwrap().header(), built.header());
     assert_eq!(built.log_id().unwrap(), "log id 64");
-    source
-        .state
-        .apply(vec![put(65, b"after the snapshot")])
-        .unwrap();
+    source.state.apply(vec![put(65, b"after the snapshot")]).unwrap();
 
     let received = send(&built, &target.state);
     target.state.install(&received).unwrap();
     let new = target.state.view();
     let key = SystemKey::Node(64).to_bytes();
     assert_eq!(new.position().index, 64);
-    assert_eq!(
-        new.get(&key).unwrap(),
-        source.state.view().get(&key).unwrap()
-    );
+    assert_eq!(new.get(&key).unwrap(), source.state.view().get(&key).unwrap());
     assert_eq!(new.get(&SystemKey::Node(65).to_bytes()).unwrap(), None);
     assert_eq!(target.state.applied().membership.unwrap(), "m0");
     target.state.verify_digest().unwrap();
-    assert_eq!(
-        target.state.current_snapshot().unwrap().header(),
-        built.header()
-    );
+    assert_eq!(target.state.current_snapshot().unwrap().header(), built.header());
     let first = SystemKey::Node(1).to_bytes();
     assert_eq!(old.get(&first).unwrap().unwrap().value, b"to be replaced");
     let root = there.path().join("state");
-    assert_eq!(
-        names(&root),
-        ["1", "2", "current"],
-        "the view keeps the old generation"
-    );
+    assert_eq!(names(&root), ["1", "2", "current"], "the view keeps the old generation");
     drop(old);
     assert_eq!(names(&root), ["2", "current"]);
     target.state.apply(vec![put(65, b"continues")]).unwrap();
@@ -92,19 +76,12 @@ fn interrupted_transfer_resumes_after_restart() {
     for _restart in 0..20 {
         let target = open_at(there.path());
         let mut writer = target.state.receive(built.header().clone()).unwrap();
-        assert_eq!(
-            writer.cursor(),
-            at,
-            "received chunks are not requested again"
-        );
+        assert_eq!(writer.cursor(), at, "received chunks are not requested again");
         let busy = target.state.receive(built.header().clone());
         assert!(matches!(busy, Err(ReceiveError::Busy)));
         if let Some(chunk) = reader.next_chunk().unwrap() {
             writer.write(&chunk).unwrap();
-            assert!(matches!(
-                writer.write(&chunk),
-                Err(ReceiveError::OutOfOrder)
-            ));
+            assert!(matches!(writer.write(&chunk), Err(ReceiveError::OutOfOrder)));
             sent += 1;
             at = writer.cursor();
             reader = built.read_from(at).unwrap();
@@ -113,10 +90,7 @@ fn interrupted_transfer_resumes_after_restart() {
         let received = writer.finish().unwrap();
         target.state.install(&received).unwrap();
         target.state.verify_digest().unwrap();
-        assert!(
-            sent > built.header().files.len(),
-            "{sent} chunks: some files need several"
-        );
+        assert!(sent > built.header().files.len(), "{sent} chunks: some files need several");
         return;
     }
     panic!("not finished after {sent} chunks at {at:?}");
@@ -136,13 +110,7 @@ fn damaged_file_is_received_again() {
         if damages {
             chunk.bytes[0] ^= 1;
             assert_eq!(writer.write(&chunk), Err(ReceiveError::Damaged));
-            assert_eq!(
-                writer.cursor(),
-                SnapshotCursor {
-                    offset: 0,
-                    ..chunk.at
-                }
-            );
+            assert_eq!(writer.cursor(), SnapshotCursor { offset: 0, ..chunk.at });
             reader = built.read_from(writer.cursor()).unwrap();
             damaged = true;
         } else {
@@ -162,14 +130,7 @@ fn incomplete_and_malformed_snapshots_are_refused() {
     let built = source.state.build_snapshot().unwrap();
     let writer = target.state.receive(built.header().clone()).unwrap();
     assert!(matches!(writer.finish(), Err(ReceiveError::Incomplete)));
-    for name in [
-        "../../etc/passwd",
-        "a/b",
-        ".hidden",
-        "",
-        "x.part",
-        "ünïcode",
-    ] {
+    for name in ["../../etc/passwd", "a/b", ".hidden", "", "x.part", "ünïcode"] {
         let mut header = built.header().clone();
         header.files[0].name = name.to_owned();
         let refused = target.state.receive(header);
@@ -178,10 +139,7 @@ fn incomplete_and_malformed_snapshots_are_refused() {
     let mut twice = built.header().clone();
     let first = twice.files[0].clone();
     twice.files[1] = first;
-    assert!(matches!(
-        target.state.receive(twice),
-        Err(ReceiveError::Header)
-    ));
+    assert!(matches!(target.state.receive(twice), Err(ReceiveError::Header)));
 }
 
 #[test]
@@ -202,10 +160,7 @@ fn mismatched_or_older_snapshot_is_not_installed() {
     assert!(matches!(writer.finish(), Err(ReceiveError::Rows(_))));
     let genuine = send(&built, &target.state);
     target.state.apply(vec![put(2, b"newer")]).unwrap();
-    assert!(
-        target.state.install(&genuine).is_err(),
-        "an older snapshot is refused"
-    );
+    assert!(target.state.install(&genuine).is_err(), "an older snapshot is refused");
     assert_eq!(target.state.applied().position.index, 2);
     target.state.apply(vec![put(3, b"continues")]).unwrap();
     target.state.verify_digest().unwrap();

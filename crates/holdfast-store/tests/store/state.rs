@@ -25,27 +25,16 @@ fn rows_position_and_membership_change_atomically() {
         .unwrap();
     assert_eq!(
         outcomes,
-        [
-            None,
-            Some(Outcome::Applied { index: 1 }),
-            None,
-            Some(Outcome::Applied { index: 3 })
-        ]
+        [None, Some(Outcome::Applied { index: 1 }), None, Some(Outcome::Applied { index: 3 })]
     );
     let before = state.view();
     state.apply(vec![put(4, b"four")]).unwrap();
     let after = state.view();
     let key = SystemKey::Node(4).to_bytes();
-    assert_eq!(
-        (before.position().index, before.position().time_ms),
-        (3, 1003)
-    );
+    assert_eq!((before.position().index, before.position().time_ms), (3, 1003));
     assert_eq!(before.get(&key).unwrap(), None);
     assert_eq!(after.position().index, 4);
-    let row = Row {
-        written_at: 4,
-        value: b"four".to_vec(),
-    };
+    let row = Row { written_at: 4, value: b"four".to_vec() };
     assert_eq!(after.get(&key).unwrap(), Some(row));
     let digest = state.verify_digest().unwrap();
     assert_eq!(digest, state.digest());
@@ -64,10 +53,7 @@ fn rows_position_and_membership_change_atomically() {
 fn scan_respects_prefix_start_and_limit() {
     let dir = tempfile::tempdir().unwrap();
     let stores = open_at(dir.path());
-    stores
-        .state
-        .apply((0..10).map(|i| put(i + 1, b"x")).collect())
-        .unwrap();
+    stores.state.apply((0..10).map(|i| put(i + 1, b"x")).collect()).unwrap();
     let view = stores.state.view();
     let prefix = SystemKey::nodes_prefix();
     let keys = |from: &[u8], limit| -> Vec<u8> {
@@ -80,11 +66,7 @@ fn scan_respects_prefix_start_and_limit() {
     assert_eq!(keys(&SystemKey::Node(8).to_bytes(), 99), [8, 9, 10]);
     assert_eq!(keys(&SystemKey::Node(3).to_bytes(), 2), [3, 4]);
     assert_eq!(keys(&[], 0), []);
-    assert!(
-        view.scan(&[Space::Record as u8], &[], 9)
-            .unwrap()
-            .is_empty()
-    );
+    assert!(view.scan(&[Space::Record as u8], &[], 9).unwrap().is_empty());
 }
 
 #[test]
@@ -95,11 +77,7 @@ fn scan_of_damaged_table_fails() {
     stores.state.apply(rows).unwrap();
     drop(stores);
     let table = tables_of(&dir.path().join("state/1")).pop().unwrap();
-    let file = fs::OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open(table)
-        .unwrap();
+    let file = fs::OpenOptions::new().read(true).write(true).open(table).unwrap();
     let middle = file.metadata().unwrap().len() / 2;
     let mut byte = [0];
     file.read_exact_at(&mut byte, middle).unwrap();
@@ -109,10 +87,7 @@ fn scan_of_damaged_table_fails() {
             let scan = stores.state.view().scan(&[], &[], 100_000);
             assert!(scan.is_err(), "{} rows", scan.unwrap().len());
             let fault = stores.state.apply(vec![put(3001, b"x")]);
-            assert!(
-                fault.is_err(),
-                "the store refuses writes after finding corruption"
-            );
+            assert!(fault.is_err(), "the store refuses writes after finding corruption");
         }
         Err(error) => assert!(matches!(error, OpenError::Corrupt(_)), "{error}"),
     }
@@ -138,10 +113,7 @@ fn digest_check_in_steps_ignores_later_writes() {
 fn modified_row_fails_digest_check() {
     let dir = tempfile::tempdir().unwrap();
     let stores = open_at(dir.path());
-    stores
-        .state
-        .apply(vec![put(1, b"genuine"), put(2, b"other")])
-        .unwrap();
+    stores.state.apply(vec![put(1, b"genuine"), put(2, b"other")]).unwrap();
     drop(stores);
     let raw = rocksdb::DB::open_default(dir.path().join("state/1")).unwrap();
     let mut row = 1u64.to_be_bytes().to_vec();
@@ -160,10 +132,7 @@ fn state_behind_purged_log_leads_to_quarantine() {
     let dir = tempfile::tempdir().unwrap();
     let stores = open_at(dir.path());
     append(&stores.log, (0..10).map(|i| entry(i, 1)).collect()).unwrap();
-    stores
-        .state
-        .apply((1..5).map(|i| put(i, b"x")).collect())
-        .unwrap();
+    stores.state.apply((1..5).map(|i| put(i, b"x")).collect()).unwrap();
     stores.log.purge(crate::support::purged(4)).unwrap();
     drop(stores);
     assert_eq!(open_at(dir.path()).quarantine, None);
@@ -194,9 +163,7 @@ fn directory_accessible_to_others_is_refused() {
         match open(&dir, &options()) {
             Err(OpenError::Permissions { remedy, .. }) => {
                 assert!(remedy.starts_with("chmod "), "{remedy}");
-                let status = std::process::Command::new("sh")
-                    .args(["-c", &remedy])
-                    .status();
+                let status = std::process::Command::new("sh").args(["-c", &remedy]).status();
                 assert!(status.unwrap().success());
             }
             Err(other) => panic!("{name}: {other}"),
@@ -230,10 +197,7 @@ fn foreign_and_locked_directories_are_refused() {
     fs::create_dir(&other).unwrap();
     fs::set_permissions(&other, fs::Permissions::from_mode(0o700)).unwrap();
     fs::write(other.join("notes.txt"), "text").unwrap();
-    assert!(matches!(
-        open(&other, &options()),
-        Err(OpenError::Foreign(_))
-    ));
+    assert!(matches!(open(&other, &options()), Err(OpenError::Foreign(_))));
 }
 
 /// An entry that deletes the rows that [`put`] wrote at these indexes.
@@ -285,13 +249,7 @@ fn space_is_reclaimed_after_many_deletions_unless_the_disk_is_exhausted() {
         });
         applied(index, Payload::Command(command.to_bytes().into()))
     };
-    let create = |key| {
-        Write::Put(holdfast_machine::Put {
-            key,
-            replaces: 0,
-            value: vec![7; 1000],
-        })
-    };
+    let create = |key| Write::Put(holdfast_machine::Put { key, replaces: 0, value: vec![7; 1000] });
     let created = (1..=20).map(|index| entry(index, rows(index).map(create).collect()));
     state.apply(created.collect()).unwrap();
     assert_eq!(state.reclaim(plenty), Ok(false));
@@ -300,11 +258,7 @@ fn space_is_reclaimed_after_many_deletions_unless_the_disk_is_exhausted() {
     let removed = (1..=19).map(|index| entry(20 + index, remove(index).collect()));
     state.apply(removed.collect()).unwrap();
     assert_eq!(state.reclaim(space(1 << 20)), Ok(false));
-    assert_eq!(
-        state.disk_bytes(),
-        before,
-        "an exhausted disk is not written"
-    );
+    assert_eq!(state.disk_bytes(), before, "an exhausted disk is not written");
     assert_eq!(state.reclaim(plenty), Ok(true));
     let after = state.disk_bytes();
     assert!(after < before / 4, "{after} of {before} bytes remain");

@@ -87,11 +87,7 @@ pub(super) fn number(text: &str, keeps_digits: bool) -> Read<Value> {
     });
     let written = &text[..end.unwrap_or(text.len())];
     let is_digits = written.bytes().all(|byte| byte.is_ascii_digit());
-    let is_decimal = || {
-        written
-            .parse::<i64>()
-            .is_ok_and(|n| n.to_string() == written)
-    };
+    let is_decimal = || written.parse::<i64>().is_ok_and(|n| n.to_string() == written);
     if keeps_digits && is_digits && !is_decimal() {
         return Ok((written.into(), written.len()));
     }

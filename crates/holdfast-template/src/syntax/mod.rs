@@ -22,11 +22,7 @@ pub struct Syntax<'a> {
 
 impl Default for Syntax<'_> {
     fn default() -> Self {
-        Self {
-            left: "{{",
-            right: "}}",
-            is_lenient: false,
-        }
+        Self { left: "{{", right: "}}", is_lenient: false }
     }
 }
 

@@ -64,10 +64,7 @@ pub(super) fn parse(
         return Err(parser.wrong("a delimiter is empty"));
     }
     match parser.nodes()? {
-        (main, Stop::Text) => Ok(Template {
-            main,
-            defined: parser.defined,
-        }),
+        (main, Stop::Text) => Ok(Template { main, defined: parser.defined }),
         _ => Err(parser.wrong("an `end` or `else` belongs to no `if`, `with` or `range`")),
     }
 }
@@ -213,9 +210,7 @@ impl<'a> Parser<'a> {
 
     fn action(&mut self, line: usize) -> Parsed<Kind> {
         let word = self.peek_word(0);
-        let keywords = [
-            "if", "with", "range", "template", "block", "break", "continue",
-        ];
+        let keywords = ["if", "with", "range", "template", "block", "break", "continue"];
         if keywords.contains(&word) {
             self.advance(word.len());
         }
@@ -278,11 +273,7 @@ impl<'a> Parser<'a> {
             }
         };
         self.variables.truncate(known);
-        Ok(Kind::Branch {
-            sets_dot: keyword == "with",
-            arms,
-            otherwise,
-        })
+        Ok(Kind::Branch { sets_dot: keyword == "with", arms, otherwise })
     }
 
     fn range(&mut self, line: usize) -> Parsed<Kind> {
@@ -297,11 +288,7 @@ impl<'a> Parser<'a> {
             otherwise = self.last_body(line)?;
         }
         self.variables.truncate(known);
-        Ok(Kind::Range {
-            over,
-            body,
-            otherwise,
-        })
+        Ok(Kind::Range { over, body, otherwise })
     }
 
     fn name(&mut self) -> Parsed<String> {
@@ -427,10 +414,7 @@ impl<'a> Parser<'a> {
         match first {
             _ if self.is_at_end() => Err(self.wrong("a value is missing")),
             '.' if self.is_at_field() => Ok(Term::Dot),
-            '.' if !chars
-                .as_str()
-                .starts_with(|next: char| next.is_ascii_digit()) =>
-            {
+            '.' if !chars.as_str().starts_with(|next: char| next.is_ascii_digit()) => {
                 self.advance(1);
                 if self.is_at_field() {
                     return Err(self.wrong("there are two dots in a row"));
@@ -459,11 +443,7 @@ impl<'a> Parser<'a> {
                 word @ ("true" | "false") => Ok(Term::Constant(Value::Bool(word == "true"))),
                 name => match builtins::signature(name).or(self.functions.signature(name)) {
                     Some(_) => Ok(Term::Function(name.to_owned())),
-                    None => Err(Error::new(
-                        self.line,
-                        name,
-                        self.functions.why_unknown(name),
-                    )),
+                    None => Err(Error::new(self.line, name, self.functions.why_unknown(name))),
                 },
             },
         }

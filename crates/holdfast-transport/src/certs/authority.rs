@@ -104,17 +104,9 @@ impl ClusterAuthority {
         let key =
             KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(AuthorityError::Issue)?;
         let params = authority_params(&cluster, &key, now);
-        let cert_pem = params
-            .self_signed(&key)
-            .map_err(AuthorityError::Issue)?
-            .pem();
+        let cert_pem = params.self_signed(&key).map_err(AuthorityError::Issue)?.pem();
         let issuer = Issuer::new(params, key);
-        Ok(Self {
-            cluster,
-            cert_pem,
-            issuer,
-            now,
-        })
+        Ok(Self { cluster, cert_pem, issuer, now })
     }
 
     /// Loads an authority from its PEM certificate and key, for use outside its cluster.
@@ -225,10 +217,7 @@ impl ClusterAuthority {
         let own = self.cluster.node_name(node);
         let mut names = vec![own.clone()];
         names.extend_from_slice(extra_names);
-        let usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         self.params(&format!("node-{node}"), &names, usages, 1)
     }
 
@@ -286,9 +275,7 @@ impl ClusterAuthority {
     ) -> Result<CertificateParams, AuthorityError> {
         for (index, name) in names.iter().enumerate().skip(skipped) {
             if rustls_pki_types::ServerName::try_from(name.trim_start_matches("*.")).is_err() {
-                return Err(AuthorityError::Name {
-                    index: index - skipped,
-                });
+                return Err(AuthorityError::Name { index: index - skipped });
             }
         }
         let mut params = CertificateParams::new(names.to_vec()).map_err(AuthorityError::Issue)?;
@@ -305,9 +292,7 @@ impl ClusterAuthority {
     fn issue(&self, params: &CertificateParams) -> Result<IssuedCertificate, AuthorityError> {
         let key =
             KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(AuthorityError::Issue)?;
-        let certificate = params
-            .signed_by(&key, &self.issuer)
-            .map_err(AuthorityError::Issue)?;
+        let certificate = params.signed_by(&key, &self.issuer).map_err(AuthorityError::Issue)?;
         Ok(IssuedCertificate {
             cert_pem: certificate.pem(),
             key_pem: Zeroizing::new(key.serialize_pem()),
@@ -316,9 +301,7 @@ impl ClusterAuthority {
 }
 
 fn own_date() -> Date {
-    let since = std::time::SystemTime::UNIX_EPOCH
-        .elapsed()
-        .unwrap_or_default();
+    let since = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     Date::from_unix_s(since.as_secs())
 }
 
@@ -329,12 +312,8 @@ fn authority_params(
 ) -> CertificateParams {
     let mut params = CertificateParams::default();
     // Distinguishes authorities of clusters with the same name in error messages.
-    let fingerprint: String = params
-        .key_identifier(key)
-        .iter()
-        .take(4)
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let fingerprint: String =
+        params.key_identifier(key).iter().take(4).map(|byte| format!("{byte:02x}")).collect();
     params.distinguished_name = name(&format!("{AUTHORITY_NAME} {fingerprint}"), cluster);
     // After disaster recovery, the CAs of later clusters are below this one.
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -41,11 +41,9 @@ impl Invitation {
         let length = URL_SAFE_NO_PAD.decode_slice(text, &mut *bytes).ok()?;
         let (parts, _) = bytes.as_chunks();
         match parts {
-            [id, proof, authority] if length == bytes.len() => Some(Self {
-                id: *id,
-                proof: *proof,
-                authority: *authority,
-            }),
+            [id, proof, authority] if length == bytes.len() => {
+                Some(Self { id: *id, proof: *proof, authority: *authority })
+            }
             _ => None,
         }
     }
@@ -97,16 +95,9 @@ mod tests {
 
     #[test]
     fn token_survives_its_text_form() {
-        let made = Invitation {
-            id: [1; PART],
-            proof: [2; PART],
-            authority: [0xff; PART],
-        };
+        let made = Invitation { id: [1; PART], proof: [2; PART], authority: [0xff; PART] };
         let text = made.to_text();
-        assert_eq!(
-            *text,
-            "hfj.AQEBAQEBAQEBAQEBAQEBAQICAgICAgICAgICAgICAgL_____________________"
-        );
+        assert_eq!(*text, "hfj.AQEBAQEBAQEBAQEBAQEBAQICAgICAgICAgICAgICAgL_____________________");
         let parsed = Invitation::parse(&format!(" {}\n", *text)).unwrap();
         assert_eq!(parsed.id, made.id);
         assert_eq!(parsed.proof, made.proof);

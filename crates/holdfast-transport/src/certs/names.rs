@@ -47,10 +47,7 @@ impl ClusterName {
     /// The node with this DNS name. Only the canonical form is accepted, without leading zeros.
     #[must_use]
     pub fn node_of(&self, dns_name: &str) -> Option<NodeId> {
-        let digits = dns_name
-            .strip_suffix(&self.0)?
-            .strip_suffix('.')?
-            .strip_prefix("node-")?;
+        let digits = dns_name.strip_suffix(&self.0)?.strip_suffix('.')?.strip_prefix("node-")?;
         let node = NodeId(digits.parse().ok()?);
         (node.0 > 0 && node.to_string() == digits).then_some(node)
     }
@@ -73,15 +70,11 @@ impl FromStr for ClusterName {
             (1..=63).contains(&label.len())
                 && !label.starts_with('-')
                 && !label.ends_with('-')
-                && label
-                    .bytes()
-                    .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
+                && label.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
         };
         // Some parsers take a name whose last label is a number for an IP address.
-        let numeric_end = text
-            .rsplit('.')
-            .next()
-            .is_some_and(|last| last.bytes().all(|b| b.is_ascii_digit()));
+        let numeric_end =
+            text.rsplit('.').next().is_some_and(|last| last.bytes().all(|b| b.is_ascii_digit()));
         if !text.split('.').all(good_label) || numeric_end {
             return Err(ClusterNameError::Shape);
         }
@@ -165,9 +158,8 @@ pub(crate) fn node_of_chain(chain: &[CertificateDer<'_>], cluster: &ClusterName)
 
 /// The one node of `cluster` that a certificate names. The caller must have checked the certificate's signature.
 pub(super) fn node_of_certificate(certificate_der: &[u8], cluster: &ClusterName) -> Option<NodeId> {
-    let mut nodes = dns_names(certificate_der)
-        .into_iter()
-        .filter_map(|name| cluster.node_of(&name));
+    let mut nodes =
+        dns_names(certificate_der).into_iter().filter_map(|name| cluster.node_of(&name));
     let node = nodes.next()?;
     nodes.all(|other| other == node).then_some(node)
 }
@@ -198,9 +190,7 @@ mod tests {
 
     #[test]
     fn invalid_cluster_names_are_rejected() {
-        for bad in [
-            "", "Prod", "a..b", "-a", "a-", "a b", "a/b", ".", "10.0.0.1", "ü",
-        ] {
+        for bad in ["", "Prod", "a..b", "-a", "a-", "a b", "a/b", ".", "10.0.0.1", "ü"] {
             assert!(bad.parse::<ClusterName>().is_err(), "{bad}");
         }
         assert!("a".repeat(201).parse::<ClusterName>().is_err());

@@ -23,9 +23,7 @@ impl NodeKey {
 
     /// Loads a key that was stored as PEM.
     pub fn load(pem: &str) -> Result<Self, AuthorityError> {
-        Ok(Self(
-            KeyPair::from_pem(pem).map_err(|_| AuthorityError::Key)?,
-        ))
+        Ok(Self(KeyPair::from_pem(pem).map_err(|_| AuthorityError::Key)?))
     }
 
     /// The key as PEM (PKCS #8). Secret.
@@ -55,9 +53,7 @@ impl CertificateRequest {
             return Err(AuthorityError::Request);
         }
         let parsed = CertificateSigningRequestParams::from_pem(pem);
-        Ok(Self(
-            parsed.map_err(|_| AuthorityError::Request)?.public_key,
-        ))
+        Ok(Self(parsed.map_err(|_| AuthorityError::Request)?.public_key))
     }
 
     pub(super) const fn public_key(&self) -> &PublicKey {

@@ -41,9 +41,7 @@ fn replace_file(path: &Path, bytes: &[u8], permissions: Option<Permissions>) -> 
         std::fs::set_permissions(&new, permissions)?;
     }
     std::fs::rename(&new, path)?;
-    let folder = path
-        .parent()
-        .filter(|folder| !folder.as_os_str().is_empty());
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     std::fs::File::open(folder.unwrap_or_else(|| Path::new(".")))?.sync_all()
 }
 

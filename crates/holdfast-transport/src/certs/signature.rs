@@ -7,10 +7,9 @@ use x509_parser::pem::Pem;
 /// Whether one of these authorities (PEM certificates) signed the text.
 #[must_use]
 pub fn is_signed_by_authority(authorities_pem: &[u8], text: &str, signature: &[u8]) -> bool {
-    Pem::iter_from_buffer(authorities_pem).flatten().any(|pem| {
-        pem.parse_x509()
-            .is_ok_and(|ca| has_signed(&ca, text.as_bytes(), signature))
-    })
+    Pem::iter_from_buffer(authorities_pem)
+        .flatten()
+        .any(|pem| pem.parse_x509().is_ok_and(|ca| has_signed(&ca, text.as_bytes(), signature)))
 }
 
 pub(super) fn has_signed(ca: &X509Certificate<'_>, message: &[u8], signature: &[u8]) -> bool {
@@ -36,10 +35,7 @@ mod tests {
         let signature = authority.sign("holdfast: a text").unwrap();
         let by = |pem: &str, text| is_signed_by_authority(pem.as_bytes(), text, &signature);
         assert!(by(authority.cert_pem(), "holdfast: a text"));
-        assert!(by(
-            &[other.cert_pem(), authority.cert_pem()].concat(),
-            "holdfast: a text"
-        ));
+        assert!(by(&[other.cert_pem(), authority.cert_pem()].concat(), "holdfast: a text"));
         assert!(!by(authority.cert_pem(), "holdfast: another"));
         assert!(!by(other.cert_pem(), "holdfast: a text"));
 
@@ -47,10 +43,6 @@ mod tests {
         let node = authority.issue_node(NodeId(1), &[]).unwrap();
         let key = rcgen::KeyPair::from_pem(&node.key_pem).unwrap();
         let forged = rcgen::SigningKey::sign(&key, b"x").unwrap();
-        assert!(!is_signed_by_authority(
-            node.cert_pem.as_bytes(),
-            "x",
-            &forged
-        ));
+        assert!(!is_signed_by_authority(node.cert_pem.as_bytes(), "x", &forged));
     }
 }

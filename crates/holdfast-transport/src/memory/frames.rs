@@ -68,27 +68,12 @@ struct Source {
 pub(super) fn pair(connection: StreamConnection, opener: NodeId, acceptor: NodeId) -> [Frames; 2] {
     let (there_in, there_out) = mpsc::channel(FRAMES_IN_FLIGHT);
     let (back_in, back_out) = mpsc::channel(FRAMES_IN_FLIGHT);
-    let sink = |from, to, queue| Sink {
-        connection: connection.clone(),
-        from,
-        to,
-        queue,
-        broken: false,
-    };
-    let source = |queue| Source {
-        connection: connection.clone(),
-        queue,
-        ended: false,
-    };
+    let sink =
+        |from, to, queue| Sink { connection: connection.clone(), from, to, queue, broken: false };
+    let source = |queue| Source { connection: connection.clone(), queue, ended: false };
     [
-        (
-            Box::new(sink(opener, acceptor, there_in)),
-            Box::new(source(back_out)),
-        ),
-        (
-            Box::new(sink(acceptor, opener, back_in)),
-            Box::new(source(there_out)),
-        ),
+        (Box::new(sink(opener, acceptor, there_in)), Box::new(source(back_out))),
+        (Box::new(sink(acceptor, opener, back_in)), Box::new(source(there_out))),
     ]
 }
 
@@ -166,10 +151,7 @@ struct RefusedHalf(Refused);
 
 /// A stream that returns the refusal from every call.
 pub(super) fn refused(refused: Refused) -> Frames {
-    (
-        Box::new(RefusedHalf(refused.clone())),
-        Box::new(RefusedHalf(refused)),
-    )
+    (Box::new(RefusedHalf(refused.clone())), Box::new(RefusedHalf(refused)))
 }
 
 impl FrameSink for RefusedHalf {

@@ -65,9 +65,7 @@ impl Links {
     }
 
     pub(super) fn delay_of(&self, from: NodeId, to: NodeId) -> Duration {
-        self.rules
-            .get(&(from, to))
-            .map_or(Duration::ZERO, |link| link.delay)
+        self.rules.get(&(from, to)).map_or(Duration::ZERO, |link| link.delay)
     }
 
     /// The packet's delay, or `None` if it is lost.

@@ -42,13 +42,7 @@ impl MemoryNetwork {
     /// An empty network. Its links neither delay nor lose anything.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
-        Self {
-            hub: Arc::new(Hub {
-                settings,
-                nodes: Mutex::default(),
-                links: Mutex::default(),
-            }),
-        }
+        Self { hub: Arc::new(Hub { settings, nodes: Mutex::default(), links: Mutex::default() }) }
     }
 
     /// Starts a node. An earlier transport of the same node stops, as if its process had crashed.

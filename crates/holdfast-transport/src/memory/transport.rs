@@ -95,11 +95,7 @@ impl MemoryTransport {
         let ours = self.node.peer(to)?;
         let target = self.hub.nodes.lock().get(&to)?.clone();
         let theirs = target.peer(self.node.id)?;
-        (!target.closing.is_cancelled()).then_some(Ends {
-            target,
-            ours,
-            theirs,
-        })
+        (!target.closing.is_cancelled()).then_some(Ends { target, ours, theirs })
     }
 
     async fn call_inner(
@@ -113,9 +109,7 @@ impl MemoryTransport {
             return Err(CallError::Closed);
         }
         if body.len() > PEER_FRAME_BYTES_MAX {
-            return Err(CallError::TooLarge {
-                what: Part::Message,
-            });
+            return Err(CallError::TooLarge { what: Part::Message });
         }
         let Some(ends) = self.ends(to) else {
             self.report_unknown_peer(to, channel).await;
@@ -148,9 +142,7 @@ impl MemoryTransport {
             size: body.len(),
         };
         self.hub.transmit(&packet).await;
-        let answer = serve(here, ends, channel, body, deadline)
-            .map_err(CallError::Refused)?
-            .await;
+        let answer = serve(here, ends, channel, body, deadline).map_err(CallError::Refused)?.await;
         let answer = match answer {
             Ok(Ok(answer)) if answer.len() > PEER_FRAME_BYTES_MAX => {
                 Err(CallError::TooLarge { what: Part::Answer })
@@ -171,25 +163,16 @@ impl MemoryTransport {
         let (Some(target), Some(_)) = (target, self.node.peer(to)) else {
             return;
         };
-        let packet = Packet {
-            from: self.node.id,
-            to,
-            channel: Some(channel),
-            answer: false,
-            size: 0,
-        };
+        let packet =
+            Packet { from: self.node.id, to, channel: Some(channel), answer: false, size: 0 };
         let transmitted = self.hub.transmit(&packet);
         let handler = target.handler.lock().clone();
-        if tokio::time::timeout(self.node.settings.connect_wait, transmitted)
-            .await
-            .is_ok()
+        if tokio::time::timeout(self.node.settings.connect_wait, transmitted).await.is_ok()
             && let Some(handler) = handler
             && !target.closing.is_cancelled()
         {
             let from = self.node.id;
-            target
-                .tasks
-                .spawn(async move { handler.on_unknown_peer(from, NO_ADDRESS).await });
+            target.tasks.spawn(async move { handler.on_unknown_peer(from, NO_ADDRESS).await });
         }
     }
 
@@ -203,11 +186,7 @@ impl MemoryTransport {
         }
         let connection = StreamConnection {
             hub: self.hub.clone(),
-            stall: self
-                .node
-                .settings
-                .stream_stall
-                .min(self.node.settings.idle_timeout),
+            stall: self.node.settings.stream_stall.min(self.node.settings.idle_timeout),
             ends: Arc::new([
                 ends.ours.removed,
                 ends.theirs.removed.clone(),
@@ -266,11 +245,7 @@ impl MemoryTransport {
         PeerStatus {
             id,
             address: peer.address,
-            state: if connected {
-                PeerState::Connected
-            } else {
-                PeerState::Unreachable
-            },
+            state: if connected { PeerState::Connected } else { PeerState::Unreachable },
             rtt: connected.then(|| self.hub.round_trip(self.node.id, id)),
             connects: u64::from(connected),
             last_error: None,
@@ -370,10 +345,7 @@ impl Transport for MemoryTransport {
 
     fn status(&self) -> Vec<PeerStatus> {
         let peers = self.node.peers.lock().clone();
-        peers
-            .iter()
-            .map(|(&id, peer)| self.status_of(id, peer))
-            .collect()
+        peers.iter().map(|(&id, peer)| self.status_of(id, peer)).collect()
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
@@ -381,19 +353,13 @@ impl Transport for MemoryTransport {
             self.node.closing.cancel();
             self.node.tasks.close();
             let drained = self.node.tasks.wait();
-            if tokio::time::timeout(self.node.settings.drain, drained)
-                .await
-                .is_err()
-            {
+            if tokio::time::timeout(self.node.settings.drain, drained).await.is_err() {
                 tracing::warn!(node = %self.node.id, "canceled running handlers at shutdown");
             }
             self.node.stop();
             self.node.tasks.wait().await;
             let mut nodes = self.hub.nodes.lock();
-            if nodes
-                .get(&self.node.id)
-                .is_some_and(|node| Arc::ptr_eq(node, &self.node))
-            {
+            if nodes.get(&self.node.id).is_some_and(|node| Arc::ptr_eq(node, &self.node)) {
                 nodes.remove(&self.node.id);
             }
         }

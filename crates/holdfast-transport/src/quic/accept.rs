@@ -51,8 +51,7 @@ fn source_of(core: &Core, incoming: &Incoming) -> Source {
     if !incoming.remote_address_validated() {
         return Source::Unverified;
     }
-    core.peer_at(address)
-        .map_or_else(|| Source::host(address.ip()), Source::Member)
+    core.peer_at(address).map_or_else(|| Source::host(address.ip()), Source::Member)
 }
 
 /// A connection that a member made.
@@ -91,11 +90,7 @@ async fn admit(core: &Core, incoming: Incoming) -> Option<Inbound> {
         return None;
     };
     peer.add_inbound(boot, connection.clone());
-    Some(Inbound {
-        peer,
-        boot,
-        connection,
-    })
+    Some(Inbound { peer, boot, connection })
 }
 
 /// Reads the greeting and answers it. Returns the boot id of the peer's process.
@@ -121,9 +116,7 @@ async fn kind_of(recv: &mut RecvStream) -> Option<Kind> {
 impl Inbound {
     /// Serves streams until the connection ends, the peer is removed, or the transport stops.
     async fn serve(&self, core: &Arc<Core>) {
-        let Self {
-            peer, connection, ..
-        } = self;
+        let Self { peer, connection, .. } = self;
         // If no process is known, the check waits for the first stream. Otherwise two nodes that check each other would
         // dial in turns, because a check is a connection without further streams.
         let mut is_checked = false;
@@ -165,10 +158,8 @@ impl Inbound {
             Some(false) => {
                 let (node, address) = (self.peer.id, self.connection.remote_address());
                 tracing::debug!(%node, %address, "refused connection from duplicate node");
-                self.connection.close(
-                    codes::SECOND_PROCESS,
-                    b"another process runs at the node's address",
-                );
+                self.connection
+                    .close(codes::SECOND_PROCESS, b"another process runs at the node's address");
                 if let Some(handler) = core.handler() {
                     handler.on_second_process(node, address);
                 }

@@ -128,20 +128,14 @@ impl Core {
         let mut peers = peers.values();
         peers
             .find(|peer| {
-                peer.link()
-                    .addresses()
-                    .into_iter()
-                    .any(|own| canonical(own) == canonical(address))
+                peer.link().addresses().into_iter().any(|own| canonical(own) == canonical(address))
             })
             .map(|peer| peer.id)
     }
 
     /// The node named by the other end's certificate.
     pub(super) fn identity_of(&self, connection: &Connection) -> Option<NodeId> {
-        let chain = connection
-            .peer_identity()?
-            .downcast::<Vec<CertificateDer<'static>>>()
-            .ok()?;
+        let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
         node_of_chain(&chain, &self.cluster)
     }
 

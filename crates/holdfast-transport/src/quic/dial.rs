@@ -164,10 +164,5 @@ async fn dial_inner(core: &Core, to: NodeId, address: SocketAddr) -> Result<Admi
     drop(send.finish());
     let mut boot = [0; BOOT_LEN];
     recv.read_exact(&mut boot).await?;
-    Ok(Admitted {
-        connection,
-        address,
-        boot: u64::from_be_bytes(boot),
-        distrusted,
-    })
+    Ok(Admitted { connection, address, boot: u64::from_be_bytes(boot), distrusted })
 }

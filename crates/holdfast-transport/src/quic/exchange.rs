@@ -59,12 +59,10 @@ fn read_answer(to: NodeId, answer: &Bytes) -> Result<Bytes, CallError> {
     let body = answer.slice(ANSWER_HEADER_LEN..);
     match status {
         Status::Answered => Ok(body),
-        Status::Refused => Err(CallError::Refused(Refused::new(
-            String::from_utf8_lossy(&body).into_owned(),
-        ))),
-        Status::MessageTooLarge => Err(CallError::TooLarge {
-            what: Part::Message,
-        }),
+        Status::Refused => {
+            Err(CallError::Refused(Refused::new(String::from_utf8_lossy(&body).into_owned())))
+        }
+        Status::MessageTooLarge => Err(CallError::TooLarge { what: Part::Message }),
         Status::AnswerTooLarge => Err(CallError::TooLarge { what: Part::Answer }),
     }
 }

@@ -55,27 +55,14 @@ struct Source {
 /// The two halves of a stream whose first byte has been sent or read.
 pub(super) fn halves(send: SendStream, recv: RecvStream, owner: Owner, stall: Duration) -> Frames {
     // Fails only on a closed stream, and then every write fails too.
-    drop(send.set_priority(super::exchange::priority(
-        crate::contract::Channel::Snapshot,
-    )));
+    drop(send.set_priority(super::exchange::priority(crate::contract::Channel::Snapshot)));
     let held = Arc::new(Held {
         owner,
         sent_all: AtomicBool::new(false),
         read_all: AtomicBool::new(false),
     });
-    let sink = Sink {
-        send,
-        held: held.clone(),
-        stall,
-        broken: false,
-    };
-    let source = Source {
-        recv,
-        held,
-        stall,
-        broken: false,
-        ended: false,
-    };
+    let sink = Sink { send, held: held.clone(), stall, broken: false };
+    let source = Source { recv, held, stall, broken: false, ended: false };
     (Box::new(sink), Box::new(source))
 }
 

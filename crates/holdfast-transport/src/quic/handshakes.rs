@@ -66,18 +66,13 @@ impl Handshakes {
             Source::Unverified => own < UNVERIFIED_MAX,
             Source::Member(_) => own < MEMBER_MAX,
             Source::Host(_) => {
-                let hosts = pending
-                    .iter()
-                    .filter(|(source, _)| matches!(source, Source::Host(_)));
+                let hosts = pending.iter().filter(|(source, _)| matches!(source, Source::Host(_)));
                 own < HOST_MAX && hosts.map(|(_, count)| count).sum::<usize>() < HOSTS_MAX
             }
         };
         has_room.then(|| {
             pending.insert(source, own + 1);
-            Slot {
-                handshakes: self.clone(),
-                source,
-            }
+            Slot { handshakes: self.clone(), source }
         })
     }
 }

@@ -76,12 +76,7 @@ impl Link {
     pub(super) async fn admitted(&self, wait: Duration) -> Option<Admitted> {
         let mut state = self.state.subscribe();
         let settled = state.wait_for(|state| !matches!(state, State::Dialling));
-        match tokio::time::timeout(wait, settled)
-            .await
-            .ok()?
-            .ok()?
-            .clone()
-        {
+        match tokio::time::timeout(wait, settled).await.ok()?.ok()?.clone() {
             State::Up(admitted) => Some(admitted),
             State::Dialling | State::Down => None,
         }
@@ -122,9 +117,7 @@ impl Link {
         if let Some(admitted) = self.current()
             && admitted.boot != boot
         {
-            admitted
-                .connection
-                .close(codes::REPLACED, b"the peer has restarted");
+            admitted.connection.close(codes::REPLACED, b"the peer has restarted");
         }
         self.dial_now.notify_one();
     }
@@ -132,9 +125,7 @@ impl Link {
 
 /// Dials whenever there is no connection, until the link is stopped.
 pub(super) async fn keep_connected(core: Arc<Core>, peer: Arc<Peer>, link: Arc<Link>) {
-    link.stop
-        .run_until_cancelled(dial_repeatedly(&core, &peer, &link))
-        .await;
+    link.stop.run_until_cancelled(dial_repeatedly(&core, &peer, &link)).await;
     let last = link.state.send_replace(State::Down);
     if let State::Up(admitted) = last {
         let (code, why): (_, &[u8]) = if core.stopped.is_cancelled() {
@@ -170,8 +161,7 @@ async fn dial_when_silent(core: &Core, peer: &Peer, link: &Link, current: &Admit
 /// Calls use a distrusted connection until its replacement is ready, and end on it.
 fn drain(core: &Core, old: Admitted) {
     let closing = async move { close_when_distrusted(&old.distrusted, &old.connection).await };
-    core.tasks
-        .spawn(core.stopped.clone().run_until_cancelled_owned(closing));
+    core.tasks.spawn(core.stopped.clone().run_until_cancelled_owned(closing));
 }
 
 async fn dial_repeatedly(core: &Core, peer: &Peer, link: &Link) {
@@ -188,9 +178,7 @@ async fn dial_repeatedly(core: &Core, peer: &Peer, link: &Link) {
         let why = match dialled {
             Ok(admitted) => {
                 let since = Instant::now();
-                link.addresses
-                    .lock()
-                    .sort_by_key(|address| *address != admitted.address);
+                link.addresses.lock().sort_by_key(|address| *address != admitted.address);
                 link.history.lock().connects += 1;
                 tracing::info!(peer = %peer.id, address = %admitted.address, "connected to peer");
                 link.state.send_replace(State::Up(admitted.clone()));

@@ -118,12 +118,7 @@ impl QuicTransport {
             endpoint: endpoint.clone(),
         }));
         core.tasks.spawn(accept::run(core.clone(), endpoint));
-        Ok(Arc::new(Self {
-            core,
-            local_address,
-            socket,
-            released: Mutex::new(Some(released)),
-        }))
+        Ok(Arc::new(Self { core, local_address, socket, released: Mutex::new(Some(released)) }))
     }
 
     /// Uses another certificate of the same node for new connections. Existing ones go on, unless a CA is no longer trusted:
@@ -138,11 +133,7 @@ impl QuicTransport {
             endpoint.set_server_config(Some(server));
         }
         let (known, distrusted) = &mut *core.trust.lock();
-        if known
-            .roots
-            .iter()
-            .any(|root| !identity.roots.roots.contains(root))
-        {
+        if known.roots.iter().any(|root| !identity.roots.roots.contains(root)) {
             std::mem::take(distrusted).cancel();
         }
         *known = Arc::clone(&identity.roots);
@@ -167,9 +158,7 @@ impl QuicTransport {
             return Err(CallError::Closed);
         }
         if body.len() > PEER_FRAME_BYTES_MAX {
-            return Err(CallError::TooLarge {
-                what: Part::Message,
-            });
+            return Err(CallError::TooLarge { what: Part::Message });
         }
         let peer = self.core.peer(to).ok_or(CallError::Unreachable(to))?;
         let wait = deadline.min(self.core.settings.connect_wait);
@@ -181,9 +170,7 @@ impl QuicTransport {
         let connection = admitted.ok_or(CallError::Unreachable(to))?.connection;
         let left = until.saturating_duration_since(Instant::now());
         let exchange = exchange::exchange(&connection, to, channel, body, left);
-        timeout_at(until, exchange)
-            .await
-            .unwrap_or(Err(CallError::Timeout(to)))
+        timeout_at(until, exchange).await.unwrap_or(Err(CallError::Timeout(to)))
     }
 
     async fn open_inner(&self, to: NodeId) -> Result<Frames, OpenError> {
@@ -192,16 +179,9 @@ impl QuicTransport {
             return Err(OpenError::Closed);
         }
         let unreachable = || OpenError::Unreachable(to);
-        let peer = core
-            .peer(to)
-            .filter(|_| !core.is_isolated())
-            .ok_or_else(unreachable)?;
+        let peer = core.peer(to).filter(|_| !core.is_isolated()).ok_or_else(unreachable)?;
         let dialled = dial::dial(core, to, &peer.link().addresses()).await;
-        let dial::Admitted {
-            connection,
-            distrusted,
-            ..
-        } = dialled.map_err(|_| unreachable())?;
+        let dial::Admitted { connection, distrusted, .. } = dialled.map_err(|_| unreachable())?;
         let (mut send, recv) = connection.open_bi().await.map_err(|_| unreachable())?;
         let kind = [Kind::Frames.to_byte()];
         send.write_all(&kind).await.map_err(|_| unreachable())?;
@@ -216,12 +196,7 @@ impl QuicTransport {
             }
         });
         let owner = Owner::Dialler(connection);
-        Ok(frames::halves(
-            send,
-            recv,
-            owner,
-            core.settings.stream_stall,
-        ))
+        Ok(frames::halves(send, recv, owner, core.settings.stream_stall))
     }
 
     fn set_peers_inner(&self, mut peers: BTreeMap<NodeId, Vec<SocketAddr>>) {
@@ -253,8 +228,7 @@ impl QuicTransport {
                 let link = peer.link();
                 (peer, link)
             };
-            core.tasks
-                .spawn(link::keep_connected(core.clone(), peer, link));
+            core.tasks.spawn(link::keep_connected(core.clone(), peer, link));
         }
     }
 
@@ -266,14 +240,8 @@ impl QuicTransport {
             return;
         };
         core.handlers.close();
-        if timeout(core.settings.drain, core.handlers.wait())
-            .await
-            .is_err()
-        {
-            tracing::warn!(
-                running = core.handlers.len(),
-                "canceled running handlers at shutdown"
-            );
+        if timeout(core.settings.drain, core.handlers.wait()).await.is_err() {
+            tracing::warn!(running = core.handlers.len(), "canceled running handlers at shutdown");
         }
         core.stopped.cancel();
         core.set_handler(None);

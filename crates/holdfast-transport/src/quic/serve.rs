@@ -133,11 +133,7 @@ pub(super) async fn frames(
     let (handler, permit) = match (core.handler(), peer.limits.stream()) {
         (Some(handler), Ok(permit)) => (handler, permit),
         (handler, _) => {
-            let code = if handler.is_some() {
-                codes::BUSY
-            } else {
-                codes::STARTING
-            };
+            let code = if handler.is_some() { codes::BUSY } else { codes::STARTING };
             // Fails only if the stream is closed already.
             drop(send.reset(code));
             drop(recv.stop(code));

@@ -44,10 +44,7 @@ async fn cut_links_lose_messages_or_answers() {
     assert_eq!(call(&b, A).await, Err(CallError::Timeout(A)));
     assert_eq!(handler.handled.load(Ordering::SeqCst), 1);
     assert_eq!(a.peer_state(B), Some(PeerState::Unreachable));
-    assert_eq!(
-        a.open_stream(B).await.err(),
-        Some(OpenError::Unreachable(B))
-    );
+    assert_eq!(a.open_stream(B).await.err(), Some(OpenError::Unreachable(B)));
     network.heal_between(A, B);
     assert!(call(&a, B).await.is_ok());
     assert_eq!(a.peer_state(B), Some(PeerState::Connected));

@@ -72,15 +72,8 @@ fn waiting(browser: &Browser<'_>, wrap_info: &Json, error: &str) -> Reply {
     let facts = Facts::new("")
         .text("Path", held.path)
         .copy("Link for approvers", &link)
-        .link(
-            "Status",
-            "See who has approved, or withdraw",
-            &address(held.accessor),
-        )
-        .secret(
-            "Wrapping token",
-            if browser.is_post { held.token } else { "" },
-        );
+        .link("Status", "See who has approved, or withdraw", &address(held.accessor))
+        .secret("Wrapping token", if browser.is_post { held.token } else { "" });
     let page = Page::new(TITLE)
         .under("Approvals", PAGE)
         .intro("The request was not carried out yet. Approvers find it on their page “Approvals”.")
@@ -98,13 +91,8 @@ async fn fetch(browser: &Browser<'_>) -> Result<Reply, Failure> {
         return Err(Failure::field("token", "is required"));
     }
     let body = json!({ "token": token });
-    let answer = browser
-        .at_home()?
-        .write("sys/wrapping/unwrap", body)
-        .await?;
-    let has_content = ["data", "auth", "warnings"]
-        .iter()
-        .any(|part| !answer[*part].is_null());
+    let answer = browser.at_home()?.write("sys/wrapping/unwrap", body).await?;
+    let has_content = ["data", "auth", "warnings"].iter().any(|part| !answer[*part].is_null());
     Page::new("Result")
         .under("Approvals", PAGE)
         .with(&Note::new(
@@ -136,11 +124,7 @@ async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failur
     let rows = names(&answer["data"]).into_iter().map(|accessor| {
         let request = &answer["data"]["key_info"][&accessor];
         Row::new(&title(request), &address(&accessor))
-            .note(&format!(
-                "{} {}",
-                requester(request),
-                text(&request["request_summary"])
-            ))
+            .note(&format!("{} {}", requester(request), text(&request["request_summary"])))
             .when("asked", time(&request["creation_time"]))
     });
     let form = Editor::new(browser, "fetch", "Carry out")
@@ -153,9 +137,7 @@ async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failur
     for warning in texts(&answer["warnings"]) {
         page = page.with(&Note::new("warn", &warning));
     }
-    page.with(&list.rows(rows))
-        .beside_if(true, &form)
-        .show(browser)
+    page.with(&list.rows(rows)).beside_if(true, &form).show(browser)
 }
 
 /// The requester chooses the path, and can influence the names.
@@ -201,9 +183,7 @@ async fn show(browser: &Browser<'_>, client: Client<'_>, accessor: &str) -> Resu
     let entity = &own["entity_id"];
     let approvers = request["authorizations"].as_array().into_iter().flatten();
     let has_approved = approvers.clone().any(|one| one["entity_id"] == *entity);
-    let approvers: Vec<String> = approvers
-        .map(|one| one_line(text(&one["entity_name"])))
-        .collect();
+    let approvers: Vec<String> = approvers.map(|one| one_line(text(&one["entity_name"]))).collect();
     let is_own = request["request_entity"]["id"] == *entity;
     let is_approved = request["approved"] == true;
     // A token without an entity, such as a root token, is in no group.
@@ -216,11 +196,7 @@ async fn show(browser: &Browser<'_>, client: Client<'_>, accessor: &str) -> Resu
         .text("Approved by", &approvers.join("\n"))
         .text("Still needs", &plain(&request["missing"]));
     let ready = "Approved. To carry it out, return to the page that made the request, or make the same request again.";
-    let reject = if is_own {
-        "Withdraw the request"
-    } else {
-        "Reject"
-    };
+    let reject = if is_own { "Withdraw the request" } else { "Reject" };
     Page::new(&title(&request))
         .under("Approvals", PAGE)
         .tag(if is_approved { "approved" } else { "waiting" })

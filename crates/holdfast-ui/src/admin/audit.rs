@@ -34,11 +34,7 @@ fn target(device: &Json) -> String {
 }
 
 fn need(device: &Json) -> &'static str {
-    if device["options"]["required"] == "false" {
-        "optional"
-    } else {
-        "required"
-    }
+    if device["options"]["required"] == "false" { "optional" } else { "required" }
 }
 
 pub(super) async fn answer(
@@ -139,9 +135,7 @@ async fn show(browser: &Browser<'_>, client: Client<'_>, name: &str) -> Result<R
         }
     }
     let devices = client.read(ROUTE).await?;
-    let device = devices
-        .get(format!("{name}/"))
-        .ok_or_else(Failure::no_page)?;
+    let device = devices.get(format!("{name}/")).ok_or_else(Failure::no_page)?;
     let rights = Rights::ask(client, &[&path]).await;
     let facts = Facts::new("")
         .text("Type", &plain(&device["type"]))

@@ -21,26 +21,18 @@ pub(super) async fn answer(
     }
     let status = client.read("sys/ha-status").await.unwrap_or_default();
     let address = parse::<HaStatus>("", &status).ok().and_then(|status| {
-        let own = status
-            .nodes
-            .into_iter()
-            .find(|one| one.node_id == status.answered_by.node_id);
+        let own = status.nodes.into_iter().find(|one| one.node_id == status.answered_by.node_id);
         own.map(|own| own.api_address)
     });
     let report = Report::of(&Box::pin(Facts::collect(&OwnNode { client, address })).await);
     let empty = "The checks that could run found nothing.";
-    let findings = report
-        .findings
-        .iter()
-        .map(|(check, found)| row(check, found));
+    let findings = report.findings.iter().map(|(check, found)| row(check, found));
     let findings = List::new("Findings", empty).rows(findings);
     let mut reasons: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (check, why) in &report.unchecked {
         reasons.entry(why.as_str()).or_default().push(*check);
     }
-    let unchecked = reasons
-        .iter()
-        .map(|(why, checks)| Row::new(&checks.join(", "), "").note(why));
+    let unchecked = reasons.iter().map(|(why, checks)| Row::new(&checks.join(", "), "").note(why));
     let unchecked = List::new("Not checked", "").rows(unchecked);
     let passed = Shown::new("").text("Passed", &report.passed.join(", "));
     let dated = |(kind, date): &(&str, String)| Row::new(kind, "/ui/admin/game-days").note(date);

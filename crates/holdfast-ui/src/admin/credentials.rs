@@ -21,30 +21,16 @@ struct Source {
 }
 
 const fn dynamic(kind: &'static str, roles: &'static str, fields: &'static [Field]) -> Source {
-    Source {
-        kind,
-        is_static: false,
-        roles,
-        credentials: "creds",
-        fields,
-    }
+    Source { kind, is_static: false, roles, credentials: "creds", fields }
 }
 
 const fn fixed(kind: &'static str, roles: &'static str, credentials: &'static str) -> Source {
-    Source {
-        kind,
-        is_static: true,
-        roles,
-        credentials,
-        fields: &[],
-    }
+    Source { kind, is_static: true, roles, credentials, fields: &[] }
 }
 
 const TTL: Field = field("ttl", "TTL").help("The default is the role's.");
-const AWS: &[Field] = &[
-    field("role_arn", "ARN of the AWS role").help("Only if the role allows several."),
-    TTL,
-];
+const AWS: &[Field] =
+    &[field("role_arn", "ARN of the AWS role").help("Only if the role allows several."), TTL];
 const KUBERNETES: &[Field] = &[
     field("kubernetes_namespace", "Kubernetes namespace").help("Only if the role allows several."),
     TTL,
@@ -72,11 +58,7 @@ impl Source {
     }
 
     const fn capability(&self) -> &'static str {
-        if self.fields.is_empty() {
-            "read"
-        } else {
-            "update"
-        }
+        if self.fields.is_empty() { "read" } else { "update" }
     }
 }
 
@@ -120,11 +102,7 @@ async fn list(
     let may_get = |name: &str| rights.may(&from.path(engine, name), from.capability());
     let row = |name: &String| {
         let role = format!("{roles}{name}");
-        let page = if rights.may(&role, "read") {
-            generated(&role)
-        } else {
-            String::new()
-        };
+        let page = if rights.may(&role, "read") { generated(&role) } else { String::new() };
         let get = Action::new(browser, "get", "Get credentials").hidden("role", name);
         // LDAP has folders of roles.
         Row::new(name, &page).action_if(may_get(name) && !name.ends_with('/'), &get)
@@ -134,40 +112,22 @@ async fn list(
     } else {
         ("Dynamic roles", "Static roles")
     };
-    let list = listing.list(
-        title,
-        "There is no role yet. Configure the engine, then create one.",
-    );
+    let list = listing.list(title, "There is no role yet. Configure the engine, then create one.");
     let list = list.rows(listing.names.iter().map(row));
     let path = from.path(engine, "ROLE");
     let named = Editor::new(browser, "named", "Get credentials")
         .title("Get credentials by the role's name")
-        .input(
-            Input::text("role", "Role")
-                .suggest(&listing.names)
-                .required(),
-        );
+        .input(Input::text("role", "Role").suggest(&listing.names).required());
     let named = match from.fields {
         [] => named.command(&Command::new(client.namespace, "read").path(&path)),
         all => fields::add(named, client, &path, all),
     };
-    let named = if listing.is_denied {
-        named
-    } else {
-        named.closed()
-    };
+    let named = if listing.is_denied { named } else { named.closed() };
     let offers_named = listing.is_denied || listing.names.iter().any(|name| may_get(name));
-    let other_url = url(
-        &engine.url(HOME),
-        &[("static", if from.is_static { "" } else { "true" })],
-    );
+    let other_url = url(&engine.url(HOME), &[("static", if from.is_static { "" } else { "true" })]);
     let page = engine
         .page()
-        .button_if(
-            rights.may_write(&example),
-            "New role",
-            &format!("{}?new", generated(&roles)),
-        )
+        .button_if(rights.may_write(&example), "New role", &format!("{}?new", generated(&roles)))
         .button_if(source(engine, !from.is_static).is_some(), other, &other_url)
         .button_if(true, "Settings", &generated(&engine.at("")));
     with_failure(page, browser, failure, &["named"])
@@ -202,11 +162,7 @@ async fn get(
         .page_below(HOME, &format!("Credentials of {role}"))
         .intro(intro)
         .button_if(true, "Done", &browser.here())
-        .button_if(
-            !lease.is_empty(),
-            "Renew or revoke",
-            &url("/ui/admin/leases", &[("id", lease)]),
-        )
+        .button_if(!lease.is_empty(), "Renew or revoke", &url("/ui/admin/leases", &[("id", lease)]))
         .with(&Facts::response("", &answer))
         .show(browser)
 }

@@ -55,9 +55,7 @@ pub(super) fn finished(
     let page = Page::new(title).button_if(true, "Continue", next);
     warnings
         .iter()
-        .fold(page, |page, warning| {
-            page.with(&Note::new("warn", &plain(warning)))
-        })
+        .fold(page, |page, warning| page.with(&Note::new("warn", &plain(warning))))
         .show(browser)
 }
 
@@ -68,23 +66,19 @@ pub(super) async fn answer(
     class: &Class,
 ) -> Result<Reply, Failure> {
     let mut all = read(client, class).await?.mounts.into_iter();
-    let mount = all
-        .find(|one| one.id == browser.query.get("deleted"))
-        .ok_or_else(Failure::no_page)?;
+    let mount =
+        all.find(|one| one.id == browser.query.get("deleted")).ok_or_else(Failure::no_page)?;
     let name = mount.path.trim_end_matches('/');
     let route = format!("{}/{name}", class.deleted);
     let change = async || {
         if browser.action() == "purge" {
             confirmed(browser, name)?;
-            client
-                .send(Ask::new("DELETE", &route).query("id", &mount.id))
-                .await?;
+            client.send(Ask::new("DELETE", &route).query("id", &mount.id)).await?;
             return done(class.page, "gone");
         }
         let to = new_path(browser, "to")?;
-        let body = client
-            .send(Ask::new("POST", &route).body(json!({ "id": mount.id, "to": to })))
-            .await?;
+        let body =
+            client.send(Ask::new("POST", &route).body(json!({ "id": mount.id, "to": to }))).await?;
         finished(browser, &body, &class.url(to), ("remounted", "Undeleted"))
     };
     let mut failure = None;
@@ -95,11 +89,7 @@ pub(super) async fn answer(
         }
     }
     let rights = Rights::ask(client, &[&route]).await;
-    let command = |words| {
-        Command::new(client.namespace, words)
-            .pair("--id", &mount.id)
-            .path(name)
-    };
+    let command = |words| Command::new(client.namespace, words).pair("--id", &mount.id).path(name);
     let facts = Facts::new("")
         .text("Type", &mount.kind)
         .text("Description", &mount.description)
@@ -124,15 +114,9 @@ pub(super) async fn answer(
         .with(&facts)
         .with_if(
             !may_undelete,
-            &Note::new(
-                "warn",
-                &format!("Undeleting needs update and sudo on {route}."),
-            ),
+            &Note::new("warn", &format!("Undeleting needs update and sudo on {route}.")),
         )
         .with_if(may_undelete, &undelete.failed(failure.as_ref()))
-        .with_if(
-            may_sudo(&rights, &route, "delete"),
-            &purge.failed(failure.as_ref()),
-        )
+        .with_if(may_sudo(&rights, &route, "delete"), &purge.failed(failure.as_ref()))
         .show(browser)
 }

@@ -91,11 +91,7 @@ impl Field {
         if !self.value.is_empty() {
             input = input.value(self.value);
         }
-        if self.is_required {
-            input.required()
-        } else {
-            input
-        }
+        if self.is_required { input.required() } else { input }
     }
 }
 
@@ -107,11 +103,7 @@ pub(super) fn add<'a>(
     fields: &[Field],
 ) -> Editor<'a> {
     let is_given = |field: &&Field| field.is_required || !field.value.is_empty();
-    let words = if fields.iter().any(|field| is_given(&field)) {
-        "write"
-    } else {
-        "write --force"
-    };
+    let words = if fields.iter().any(|field| is_given(&field)) { "write" } else { "write --force" };
     let mut command = Command::new(client.namespace, words).path(path);
     for field in fields.iter().filter(is_given) {
         command = match (field.widget, field.value) {

@@ -52,12 +52,8 @@ fn page(path: &str) -> Page {
 async fn browse(browser: &Browser<'_>, client: Client<'_>, prefix: &str) -> Result<Reply, Failure> {
     let revocation = format!("sys/leases/revoke-prefix/{prefix}");
     let outcome = match browser.action() {
-        "find" => find(client, browser.form.trimmed("lease_id"))
-            .await
-            .map(Some),
-        "revoke" => revoke_prefix(browser, client, prefix, &revocation)
-            .await
-            .map(Some),
+        "find" => find(client, browser.form.trimmed("lease_id")).await.map(Some),
+        "revoke" => revoke_prefix(browser, client, prefix, &revocation).await.map(Some),
         _ => Ok(None),
     };
     let failure = match correctable(outcome)? {
@@ -123,10 +119,7 @@ async fn mounts(client: Client<'_>) -> Result<Option<List>, Failure> {
     let visible = client.read("sys/internal/ui/mounts").await?;
     let mut paths = vec![format!("{LOOKUP}/auth/")];
     for (path, mount) in visible["secret"].as_object().into_iter().flatten() {
-        if !matches!(
-            text(&mount["type"]),
-            "cubbyhole" | "identity" | "kv" | "system"
-        ) {
+        if !matches!(text(&mount["type"]), "cubbyhole" | "identity" | "kv" | "system") {
             paths.push(format!("{LOOKUP}/{path}"));
         }
     }
@@ -143,10 +136,9 @@ async fn mounts(client: Client<'_>) -> Result<Option<List>, Failure> {
 async fn find(client: Client<'_>, id: &str) -> Result<Reply, Failure> {
     match look_up(client, LOOKUP, "lease_id", id).await {
         Ok(_) => done(&url(PAGE, &[("id", id)]), ""),
-        Err(failure) if failure.status == 400 => Err(Failure::field(
-            "lease_id",
-            "is not the ID of a current lease",
-        )),
+        Err(failure) if failure.status == 400 => {
+            Err(Failure::field("lease_id", "is not the ID of a current lease"))
+        }
         Err(failure) => Err(failure),
     }
 }
@@ -171,10 +163,7 @@ async fn revoke_prefix(
 
 /// Where the user may renew or revoke a lease. Policies can grant either form of the route.
 async fn route(client: Client<'_>, verb: &str, id: &str) -> Option<String> {
-    let paths = [
-        format!("sys/leases/{verb}/{id}"),
-        format!("sys/leases/{verb}"),
-    ];
+    let paths = [format!("sys/leases/{verb}/{id}"), format!("sys/leases/{verb}")];
     let rights = Rights::ask(client, &paths).await;
     paths.into_iter().find(|path| rights.may_write(path))
 }
@@ -231,14 +220,7 @@ fn facts(id: &str, lease: &Json) -> Facts {
         .when("Issued", time(&lease["issue_time"]))
         .when("Renewed", time(&lease["last_renewal"]))
         .when("Expires", time(&lease["expire_time"]))
-        .text(
-            "Renewable",
-            if lease["renewable"] == true {
-                "yes"
-            } else {
-                "no"
-            },
-        )
+        .text("Renewable", if lease["renewable"] == true { "yes" } else { "no" })
         .text("Revocation failed", text(&lease["revoke_error"]))
 }
 

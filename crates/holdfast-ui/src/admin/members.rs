@@ -27,11 +27,8 @@ const TTL: Field = field("ttl", "TTL of the invitation").value("1h");
 const TLS_NAMES: Field = field("tls_names", "Further names in the node's certificate")
     .help("DNS names and IP addresses, such as a load balancer's, separated by commas.")
     .folded();
-static INVITATION: &[Field] = &[
-    TTL,
-    field("standby", "Join as a permanent non-voter").check(),
-    TLS_NAMES,
-];
+static INVITATION: &[Field] =
+    &[TTL, field("standby", "Join as a permanent non-voter").check(), TLS_NAMES];
 static REPLACEMENT: &[Field] = &[TTL, TLS_NAMES];
 
 pub(super) async fn answer(
@@ -189,9 +186,7 @@ async fn list(
     let may_invite = may_sudo(rights, INVITE, "update");
     if let Err(missing) = ca {
         let text = format!("No node can be invited: {}", missing.text());
-        return page
-            .with_if(may_invite, &Note::new("warn", &text))
-            .show(browser);
+        return page.with_if(may_invite, &Note::new("warn", &text)).show(browser);
     }
     let invite = Editor::new(browser, "invite", "Create an invitation").title("Add a node");
     let invite = fields::add(invite, client, INVITE, INVITATION)
@@ -200,9 +195,7 @@ async fn list(
     let download = Editor::new(browser, "download", "Download ca.pem")
         .title("Cluster CA")
         .intro("Clients verify the nodes with this certificate.");
-    page.with_if(may_invite, &invite)
-        .with(&download)
-        .show(browser)
+    page.with_if(may_invite, &invite).with(&download).show(browser)
 }
 
 fn show(
@@ -249,9 +242,7 @@ fn show(
         .command(&command("operator members remove"))
         .failed(failure);
     let role = role(member);
-    let page = Page::new(&format!("Node {id}"))
-        .under("Members", HOME)
-        .tag(role);
+    let page = Page::new(&format!("Node {id}")).under("Members", HOME).tag(role);
     with_failure(page, browser, failure, &["replace", "remove"])
         .with(&facts)
         .with_if(role == "voter" && may(STEP_DOWN), &lead)

@@ -63,35 +63,17 @@ pub(super) static AUTH: Class = Class {
 const BUILT_IN: [&str; 4] = ["cubbyhole", "identity", "system", "token"];
 const COMMON: [&str; 3] = ["description", "default_lease_ttl", "max_lease_ttl"];
 /// Declared fields that the forms ask for in another way.
-const REPLACED: [&str; 5] = [
-    "type",
-    "plugin_name",
-    "config",
-    "options",
-    "user_lockout_config",
-];
+const REPLACED: [&str; 5] = ["type", "plugin_name", "config", "options", "user_lockout_config"];
 /// A read returns these. A write takes them in `user_lockout_config`, without `user_`.
 const LOCKOUT: [(&str, Kind, &str); 4] = [
-    (
-        "user_lockout_threshold",
-        Kind::Integer,
-        "Failed logins after which a user is locked out.",
-    ),
-    (
-        "user_lockout_duration",
-        Kind::Duration,
-        "How long a user stays locked out.",
-    ),
+    ("user_lockout_threshold", Kind::Integer, "Failed logins after which a user is locked out."),
+    ("user_lockout_duration", Kind::Duration, "How long a user stays locked out."),
     (
         "user_lockout_counter_reset_duration",
         Kind::Duration,
         "Time without a failed login after which the count starts again.",
     ),
-    (
-        "user_lockout_disable",
-        Kind::Boolean,
-        "Never lock users out.",
-    ),
+    ("user_lockout_disable", Kind::Boolean, "Never lock users out."),
 ];
 
 impl Class {
@@ -141,40 +123,25 @@ pub(super) async fn answer(
         if entry.is_null() && is_complete {
             return Err(Failure::no_page());
         }
-        let one = One {
-            browser,
-            client,
-            class,
-            name,
-            entry,
-        };
+        let one = One { browser, client, class, name, entry };
         return Box::pin(one.answer()).await;
     }
     let example = format!("{}/NAME", class.table);
     let rights = Rights::ask(client, std::slice::from_ref(&example)).await;
-    let rows = mounts
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(path, entry)| {
-            Row::new(path, &class.url(path.trim_end_matches('/')))
-                .note(&plain(&entry["description"]))
-                .tag("", &kind_of(entry))
-        });
-    let partial = format!(
-        "You may not read {}, so these are only those that you can use.",
-        class.table
-    );
+    let rows = mounts.as_object().into_iter().flatten().map(|(path, entry)| {
+        Row::new(path, &class.url(path.trim_end_matches('/')))
+            .note(&plain(&entry["description"]))
+            .tag("", &kind_of(entry))
+    });
+    let partial =
+        format!("You may not read {}, so these are only those that you can use.", class.table);
     let new = format!("{}?new", class.page);
     let deleted = deleted_mounts::list(client, class).await;
     Page::new(class.title)
         .button_if(class.may(&rights, &example, "update"), "Enable", &new)
         .with_if(!is_complete, &Note::new("warn", &partial))
         .with(&List::new("", "There is none that you may see.").rows(rows))
-        .with_if(
-            deleted.is_some(),
-            &deleted.unwrap_or_else(|| List::new("", "")),
-        )
+        .with_if(deleted.is_some(), &deleted.unwrap_or_else(|| List::new("", "")))
         .show(browser)
 }
 
@@ -256,20 +223,12 @@ async fn new(browser: &Browser<'_>, client: Client<'_>, class: &Class) -> Result
         }
     }
     let usual = kind.split("-v").next().unwrap_or(kind);
-    let path = format!(
-        "{}/{}",
-        class.table,
-        new_path(browser, "path").unwrap_or(usual)
-    );
+    let path = format!("{}/{}", class.table, new_path(browser, "path").unwrap_or(usual));
     let mut draft = written(fields.draft(browser, "enable"));
     draft.insert("type".to_owned(), kind.into());
     let help = "Policies and clients name it by this path.";
-    let editor = Editor::new(browser, "enable", "Enable").input(
-        Input::text("path", "path")
-            .value(usual)
-            .help(help)
-            .required(),
-    );
+    let editor = Editor::new(browser, "enable", "Enable")
+        .input(Input::text("path", "path").value(usual).help(help).required());
     let editor = fields.add_to(editor, false).previewed(&fields.command(
         client.namespace,
         "write",
@@ -335,10 +294,7 @@ impl One<'_> {
         };
         let declared = settings(self.client, class).await?;
         // Tuning changes only what is sent, and a read shows the system's TTLs in place of none.
-        let fields = Fields {
-            echoes: false,
-            ..Fields::new(&declared, &current)
-        };
+        let fields = Fields { echoes: false, ..Fields::new(&declared, &current) };
         let failure = match correctable(self.change(tune, &fields).await)? {
             Ok(Some(reply)) => return Ok(reply),
             Ok(None) => None,

@@ -37,11 +37,7 @@ fn full(client: Client<'_>, name: &str) -> String {
 }
 
 fn label(namespace: &str) -> &str {
-    if namespace.is_empty() {
-        "the root namespace"
-    } else {
-        namespace
-    }
+    if namespace.is_empty() { "the root namespace" } else { namespace }
 }
 
 async fn overview(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
@@ -108,11 +104,7 @@ async fn children(
     }
     let rows = listing.names.iter().map(|key| {
         let (name, info) = (key.trim_end_matches('/'), &listing.info[key]);
-        let link = if info.is_object() {
-            url(PAGE, &[("name", name)])
-        } else {
-            String::new()
-        };
+        let link = if info.is_object() { url(PAGE, &[("name", name)]) } else { String::new() };
         let is_locked = info["locked"] == true;
         let enter =
             Action::new(browser, "enter", "Switch").hidden("namespace", &full(client, name));
@@ -120,9 +112,7 @@ async fn children(
             .tag("warn", if is_locked { "locked" } else { "" })
             .action_if(!is_locked, &enter)
     });
-    let list = listing
-        .list(title, "There are no namespaces below this one.")
-        .rows(rows);
+    let list = listing.list(title, "There are no namespaces below this one.").rows(rows);
     Ok((list, listing.names))
 }
 

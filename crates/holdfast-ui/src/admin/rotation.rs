@@ -21,19 +21,13 @@ static WEBHOOK: &[Field] = &[
         .required(),
     field("webhook_token", "Bearer token for the webhook").secret(),
     field("rotation_period", "Time between rotations").value("720h"),
-    field(
-        "rotation_schedule",
-        "Cron schedule in UTC, if the time above is empty",
-    )
-    .folded(),
+    field("rotation_schedule", "Cron schedule in UTC, if the time above is empty").folded(),
     field("password_policy", "Password policy").folded(),
     field("check_url", "Health check URL")
         .help("If it fails after a rotation, the rotation is rolled back.")
         .folded(),
     field("notify_url", "URL for notifications").folded(),
-    field("webhook_ca", "CA certificates for these URLs")
-        .lines()
-        .folded(),
+    field("webhook_ca", "CA certificates for these URLs").lines().folded(),
 ];
 
 pub(super) async fn answer(
@@ -66,24 +60,15 @@ pub(super) async fn answer(
     let webhook = Editor::new(browser, "webhook", "Set up the rotation")
         .title("Rotate a KV secret through a webhook")
         .closed()
-        .input(
-            Input::text("path", "Secret")
-                .placeholder("secret/app/db")
-                .required(),
-        );
+        .input(Input::text("path", "Secret").placeholder("secret/app/db").required());
     let webhook = fields::add(webhook, client, example.map_or("", String::as_str), WEBHOOK);
     let has_places = !places.is_empty();
     let places = List::new("Set up rotation in an engine", "").rows(places);
-    with_failure(
-        Page::new("Rotation"),
-        browser,
-        failure.as_ref(),
-        &["webhook"],
-    )
-    .with(&list)
-    .with_if(has_places, &places)
-    .with_if(example.is_some(), &webhook.failed(failure.as_ref()))
-    .show(browser)
+    with_failure(Page::new("Rotation"), browser, failure.as_ref(), &["webhook"])
+        .with(&list)
+        .with_if(has_places, &places)
+        .with_if(example.is_some(), &webhook.failed(failure.as_ref()))
+        .show(browser)
 }
 
 async fn act(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
@@ -91,24 +76,17 @@ async fn act(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure
         "rotate" => {
             let all = client.read(ROUTE).await?;
             let path = browser.form.get("rotated");
-            let found = elements(&all["rotations"])
-                .iter()
-                .find(|one| one["path"] == path);
+            let found = elements(&all["rotations"]).iter().find(|one| one["path"] == path);
             let found =
                 found.ok_or_else(|| Failure::invalid("This secret is no longer rotated."))?;
-            client
-                .write(&plain(&found["rotate_path"]), json!({}))
-                .await?;
+            client.write(&plain(&found["rotate_path"]), json!({})).await?;
             done(&browser.here(), "rotated")
         }
         "webhook" => {
             let (engine, secret) = Engine::of_secret(browser, client, "path").await?;
             // In version 1, this write would store the form as a secret.
             if !engine.is_versioned || secret.is_empty() {
-                return Err(Failure::field(
-                    "path",
-                    "must be a secret in a KV engine of version 2",
-                ));
+                return Err(Failure::field("path", "must be a secret in a KV engine of version 2"));
             }
             let path = engine.at(&format!("rotation/{secret}"));
             check_new(client, &path, "path").await?;
@@ -184,15 +162,8 @@ fn place(engine: &Engine) -> Option<Row> {
     let (page, note) = match engine.kind.as_str() {
         "database" | "aws" => (generated(&engine.at("static-roles/")), roles),
         "ldap" => (generated(&engine.at("static-role/")), roles),
-        "transit" => (
-            engine.url("/ui/admin/transit"),
-            "Each key can have a rotation period.",
-        ),
+        "transit" => (engine.url("/ui/admin/transit"), "Each key can have a rotation period."),
         _ => return None,
     };
-    Some(
-        Row::new(&engine.path, &page)
-            .note(note)
-            .tag("", &engine.kind),
-    )
+    Some(Row::new(&engine.path, &page).note(note).tag("", &engine.kind))
 }

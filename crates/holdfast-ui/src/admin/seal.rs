@@ -58,11 +58,7 @@ pub(super) async fn answer(
         .failed(failure.as_ref());
     let page = Page::new("Seal and keys")
         .button_if(true, "Key holders", "/ui/key-holders")
-        .button_if(
-            rights.may(SCHEDULE, "read"),
-            "Key rotation",
-            &generated(SCHEDULE),
-        );
+        .button_if(rights.may(SCHEDULE, "read"), "Key rotation", &generated(SCHEDULE));
     with_failure(page, browser, failure.as_ref(), &["seal"])
         .with(&seal_list(browser, seals.as_ref(), &rights))
         .with(&key_list(keyring.as_ref()))
@@ -125,13 +121,9 @@ fn key_list(keyring: Option<&Json>) -> List {
         if key["term"] == keyring["term"] {
             return row.tag("good", "active");
         }
-        let [state, checked, total, unreadable] = [
-            "state",
-            "records_checked",
-            "records_total",
-            "records_unreadable",
-        ]
-        .map(|name| plain(&keyring[name]));
+        let [state, checked, total, unreadable] =
+            ["state", "records_checked", "records_total", "records_unreadable"]
+                .map(|name| plain(&keyring[name]));
         row.note(&format!(
             "Re-encryption: {state}, {checked} of {total} records checked, {unreadable} unreadable"
         ))

@@ -21,23 +21,14 @@ const fn tile(
     text: &'static str,
     needs: &'static [(&'static str, &'static str)],
 ) -> Tile {
-    Tile {
-        title,
-        text,
-        icon,
-        url,
-        needs,
-    }
+    Tile { title, text, icon, url, needs }
 }
 
 static ACCESS: [Tile; 6] = [
     tile(
         ("Policies", "shield", "/ui/admin/policies"),
         "Edit, lint and test ACL policies.",
-        &[
-            ("list", "sys/policies/acl/"),
-            ("update", "sys/policies/acl/NAME"),
-        ],
+        &[("list", "sys/policies/acl/"), ("update", "sys/policies/acl/NAME")],
     ),
     tile(
         ("People", "people", "/ui/admin/people"),
@@ -70,11 +61,7 @@ static ACCESS: [Tile; 6] = [
         "Requests that a control group holds.",
         &[],
     ),
-    tile(
-        ("Namespaces", "folder", "/ui/admin/namespaces"),
-        "Isolated environments for teams.",
-        &[],
-    ),
+    tile(("Namespaces", "folder", "/ui/admin/namespaces"), "Isolated environments for teams.", &[]),
 ];
 
 static SECRETS: [Tile; 4] = [
@@ -86,10 +73,7 @@ static SECRETS: [Tile; 4] = [
     tile(
         ("Leases", "clock", "/ui/admin/leases"),
         "Renew and revoke dynamic credentials.",
-        &[
-            ("list", "sys/leases/lookup/NAME/"),
-            ("update", "sys/leases/revoke"),
-        ],
+        &[("list", "sys/leases/lookup/NAME/"), ("update", "sys/leases/revoke")],
     ),
     tile(
         ("Rotation", "restore", "/ui/admin/rotation"),
@@ -166,11 +150,7 @@ struct Tiles {
 }
 
 pub(super) async fn answer(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
-    let cluster: &'static [Tile] = if client.namespace.is_empty() {
-        &CLUSTER
-    } else {
-        &[]
-    };
+    let cluster: &'static [Tile] = if client.namespace.is_empty() { &CLUSTER } else { &[] };
     let groups: [(&'static str, &'static [Tile]); 4] = [
         ("Access", ACCESS.as_slice()),
         ("Secrets", SECRETS.as_slice()),

@@ -106,9 +106,7 @@ pub(super) fn require_root_namespace(client: Client<'_>) -> Result<(), Failure> 
     if client.namespace.is_empty() {
         return Ok(());
     }
-    Err(Failure::invalid(
-        "This page is about the whole cluster. Use it in the root namespace.",
-    ))
+    Err(Failure::invalid("This page is about the whole cluster. Use it in the root namespace."))
 }
 
 pub(super) async fn seal_status(client: Client<'_>) -> Result<Json, Failure> {
@@ -130,10 +128,7 @@ pub(super) fn paged<'a, T>(browser: &Browser<'_>, all: &'a [T]) -> (&'a [T], Str
     let from = if from < all.len() { from } else { 0 };
     let to = all.len().min(from + PAGE);
     let next = if to < all.len() {
-        url(
-            &browser.without("from"),
-            &[("from", to.to_string().as_str())],
-        )
+        url(&browser.without("from"), &[("from", to.to_string().as_str())])
     } else {
         String::new()
     };

@@ -128,12 +128,7 @@ async fn act(
         }
         "add" => {
             let (engine, name) = Engine::of_secret(browser, client, "secret_name").await?;
-            set(
-                client,
-                to,
-                json!({ "mount": engine.path, "secret_name": name }),
-            )
-            .await
+            set(client, to, json!({ "mount": engine.path, "secret_name": name })).await
         }
         "sync" => {
             let secret = to.secret(client, form.get("secret")).await?;
@@ -153,14 +148,8 @@ async fn act(
         }
         "delete" => {
             confirmed(browser, to.id)?;
-            let how = if form.has("purge") {
-                "purge"
-            } else {
-                "force_delete"
-            };
-            client
-                .send(Ask::new("DELETE", &to.path).query(how, true))
-                .await?;
+            let how = if form.has("purge") { "purge" } else { "force_delete" };
+            client.send(Ask::new("DELETE", &to.path).query(how, true)).await?;
             done(HOME, "gone")
         }
         _ => Err(Failure::no_page()),
@@ -186,9 +175,7 @@ async fn set(client: Client<'_>, to: &Destination<'_>, body: Json) -> Result<Rep
         return done(&to.url, "started");
     }
     let (path, error) = (plain(&secret["path"]), error(secret));
-    Err(Failure::invalid(&format!(
-        "{path} is not synced ({word}), and stays in the list: {error}"
-    )))
+    Err(Failure::invalid(&format!("{path} is not synced ({word}), and stays in the list: {error}")))
 }
 
 async fn list(
@@ -198,16 +185,9 @@ async fn list(
 ) -> Result<Reply, Failure> {
     let listed = allowed(client.listing(Ask::new("LIST", ROUTE)).await)?;
     let mut ids = Vec::new();
-    if let Some(kinds) = listed
-        .as_ref()
-        .and_then(|data| data["key_info"].as_object())
-    {
+    if let Some(kinds) = listed.as_ref().and_then(|data| data["key_info"].as_object()) {
         for (kind, names) in kinds {
-            ids.extend(
-                elements(names)
-                    .iter()
-                    .map(|name| format!("{kind}{}", plain(name))),
-            );
+            ids.extend(elements(names).iter().map(|name| format!("{kind}{}", plain(name))));
         }
     }
     let (shown, next) = paged(browser, &ids);
@@ -243,16 +223,8 @@ async fn row(client: Client<'_>, id: &str) -> Row {
         Ok(secrets) => secrets,
         Err(failure) => return row.tag("warn", "state unknown").note(&failure.text()),
     };
-    let mut row = row.note(if secrets.is_empty() {
-        "No secrets yet"
-    } else {
-        ""
-    });
-    for (tone, word) in [
-        ("good", "synced"),
-        ("warn", "in progress"),
-        ("bad", "not synced"),
-    ] {
+    let mut row = row.note(if secrets.is_empty() { "No secrets yet" } else { "" });
+    for (tone, word) in [("good", "synced"), ("warn", "in progress"), ("bad", "not synced")] {
         let count = secrets.iter().filter(|one| state(one).0 == tone).count();
         if count > 0 {
             row = row.tag(tone, &format!("{count} {word}"));
@@ -291,25 +263,13 @@ async fn show(
     let add = Editor::new(browser, "add", "Sync")
         .title("Sync a secret")
         .intro("Syncing continues until it is stopped, even if you lose access to the secret.")
-        .input(
-            Input::text("secret_name", "Secret")
-                .placeholder("secret/app/db")
-                .required(),
-        )
-        .command(
-            &Command::new(client.namespace, "sync add")
-                .arg(to.id)
-                .arg("PATH"),
-        )
+        .input(Input::text("secret_name", "Secret").placeholder("secret/app/db").required())
+        .command(&Command::new(client.namespace, "sync add").arg(to.id).arg("PATH"))
         .failed(failure);
     let delete = Editor::new(browser, "delete", "Delete")
         .title("Delete the destination")
         .closed()
-        .input(Input::check(
-            "purge",
-            "Also delete the copies at the destination",
-            false,
-        ))
+        .input(Input::check("purge", "Also delete the copies at the destination", false))
         .confirm(to.id)
         .failed(failure);
     let page = Page::new(to.id).under("Secrets sync", HOME);
@@ -337,9 +297,7 @@ async fn show_secret(
         .text("Error", &plain(&secret["error"]));
     let row = |copy: &Json| {
         let (tone, word) = state(copy);
-        Row::new(&plain(&copy["name"]), "")
-            .note(&error(copy))
-            .tag(tone, word)
+        Row::new(&plain(&copy["name"]), "").note(&error(copy)).tag(tone, word)
     };
     let (shown, next) = paged(browser, elements(&secret["copies"]));
     let copies = List::new("Copies", "There is no copy yet.").rows(shown.iter().map(row));
@@ -352,16 +310,8 @@ async fn show_secret(
     let stop = Editor::new(browser, "stop", "Stop syncing")
         .title("Stop syncing")
         .closed()
-        .input(Input::check(
-            "delete_copy",
-            "Delete the copy at the destination",
-            false,
-        ))
-        .input(Input::check(
-            "force",
-            "Delete it even if somebody else has changed it",
-            false,
-        ))
+        .input(Input::check("delete_copy", "Delete the copy at the destination", false))
+        .input(Input::check("force", "Delete it even if somebody else has changed it", false))
         .confirm(path)
         .command(&command("sync remove"))
         .failed(failure);
@@ -373,10 +323,7 @@ async fn show_secret(
         .tag(state(&secret).1)
         .with(&facts)
         .with(&copies.next(&next))
-        .with_if(
-            offers_overwrite && rights.may(&to.set, "update"),
-            &overwrite,
-        )
+        .with_if(offers_overwrite && rights.may(&to.set, "update"), &overwrite)
         .with_if(rights.may(&to.remove, "update"), &stop)
         .show(browser)
 }

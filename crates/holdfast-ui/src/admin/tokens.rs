@@ -59,21 +59,14 @@ async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failur
     let rows = rows.map(|(accessor, token)| row(accessor, token, text(&own["accessor"])));
     let finder = Editor::new(browser, "find", "Look up")
         .title("Look up a token")
-        .input(
-            Input::text("token", "Token or accessor")
-                .secret()
-                .required(),
-        )
+        .input(Input::text("token", "Token or accessor").secret().required())
         .failed(failure.as_ref());
     let creates = rights.may_write(CREATE) || rights.may_write(with_role);
     Page::new("Tokens")
         .intro("Service tokens, by accessor. Batch tokens are not stored, so they are not listed.")
         .button_if(creates, "New token", "/ui/admin/tokens/new")
         .with(&listing.list("", "There are no tokens.").rows(rows))
-        .beside_if(
-            rights.may_write(BY_TOKEN) || rights.may_write(BY_ACCESSOR),
-            &finder,
-        )
+        .beside_if(rights.may_write(BY_TOKEN) || rights.may_write(BY_ACCESSOR), &finder)
         .beside_if(own.is_object(), &facts("Your token", &own))
         .show(browser)
 }
@@ -108,18 +101,11 @@ fn facts(title: &str, token: &Json) -> Facts {
     let yes = |field: &str| if token[field] == true { "yes" } else { "no" };
     let uses = token["num_uses"].as_u64().filter(|uses| *uses > 0);
     let entity = text(&token["entity_id"]);
-    let never = if token["expire_time"].is_null() {
-        "never"
-    } else {
-        ""
-    };
+    let never = if token["expire_time"].is_null() { "never" } else { "" };
     Facts::new(title)
         .copy("Accessor", text(&token["accessor"]))
         .text("Policies", &plain(&token["policies"]))
-        .text(
-            "Policies of its entity",
-            &plain(&token["identity_policies"]),
-        )
+        .text("Policies of its entity", &plain(&token["identity_policies"]))
         .link("Entity", entity, &people::address("entity", entity))
         .text("Type", text(&token["type"]))
         .text("Created by", text(&token["path"]))
@@ -129,10 +115,7 @@ fn facts(title: &str, token: &Json) -> Facts {
         .text("Expires", never)
         .text("Period", &seconds("period"))
         .text("Explicit maximum TTL", &seconds("explicit_max_ttl"))
-        .text(
-            "Uses left",
-            &uses.map(|uses| uses.to_string()).unwrap_or_default(),
-        )
+        .text("Uses left", &uses.map(|uses| uses.to_string()).unwrap_or_default())
         .text("Renewable", yes("renewable"))
         .text("Orphan", yes("orphan"))
         .text("Bound CIDRs", &plain(&token["bound_cidrs"]))
@@ -146,18 +129,13 @@ async fn find(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failur
         return Err(Failure::field("token", "is required"));
     }
     let by_token = optional(look_up(client, BY_TOKEN, "token", given).await)?;
-    let accessor = by_token
-        .as_ref()
-        .map_or(given, |token| text(&token["accessor"]));
+    let accessor = by_token.as_ref().map_or(given, |token| text(&token["accessor"]));
     if optional(look_up(client, BY_ACCESSOR, "accessor", accessor).await)?.is_some() {
         return done(&address(accessor), "");
     }
     let text = "is not a valid token or accessor that you may look up";
     let token = by_token.ok_or_else(|| Failure::field("token", text))?;
-    Page::new(name(&token))
-        .under("Tokens", PAGE)
-        .with(&facts("", &token))
-        .show(browser)
+    Page::new(name(&token)).under("Tokens", PAGE).with(&facts("", &token)).show(browser)
 }
 
 async fn show(browser: &Browser<'_>, client: Client<'_>, accessor: &str) -> Result<Reply, Failure> {
@@ -194,10 +172,7 @@ async fn show(browser: &Browser<'_>, client: Client<'_>, accessor: &str) -> Resu
     Page::new(name(&token))
         .under("Tokens", PAGE)
         .with(&facts("", &token))
-        .beside_if(
-            token["renewable"] == true && rights.may_write(RENEW),
-            &renew,
-        )
+        .beside_if(token["renewable"] == true && rights.may_write(RENEW), &renew)
         .beside_if(rights.may_write(REVOKE), &revoke)
         .show(browser)
 }
@@ -260,11 +235,7 @@ async fn new(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure
         .folded(Input::text("explicit_max_ttl", "Explicit maximum TTL"))
         .folded(Input::text("num_uses", "Number of uses").help("Unlimited if empty."))
         .folded(Input::choice("type", "Type", &types))
-        .folded(Input::check(
-            "no_default_policy",
-            "Without the policy “default”",
-            false,
-        ))
+        .folded(Input::check("no_default_policy", "Without the policy “default”", false))
         .folded(Input::check("not_renewable", "Not renewable", false))
         .failed(failure.as_ref());
     page.with(&form).show(browser)
@@ -274,10 +245,7 @@ async fn create(client: Client<'_>, form: &Form) -> Result<Json, Failure> {
     let (policies, role) = (lines(form.get("policies")), form.trimmed("role"));
     // The API would give the token all of the caller's policies.
     if policies.is_empty() && role.is_empty() {
-        return Err(Failure::field(
-            "policies",
-            "is required, unless you choose a token role",
-        ));
+        return Err(Failure::field("policies", "is required, unless you choose a token role"));
     }
     let mut body = json!({ "policies": policies });
     let fields = [
@@ -307,10 +275,7 @@ fn created(mut page: Page, answer: &Json) -> Page {
         None | Some(0) => "does not expire".to_owned(),
         Some(seconds) => span(seconds),
     };
-    page = page.with(&Note::new(
-        "good",
-        "Created. Copy the token now: it is shown only once.",
-    ));
+    page = page.with(&Note::new("good", "Created. Copy the token now: it is shown only once."));
     for warning in texts(&answer["warnings"]) {
         page = page.with(&Note::new("warn", &warning));
     }

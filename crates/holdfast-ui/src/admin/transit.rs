@@ -105,11 +105,7 @@ impl Operation {
         }
         let (name, label) = self.text;
         if !name.is_empty() {
-            editor = editor.input(
-                Input::area(name, label, 2)
-                    .placeholder("vault:v1:…")
-                    .required(),
-            );
+            editor = editor.input(Input::area(name, label, 2).placeholder("vault:v1:…").required());
             command = command.secret(name);
         }
         if has_context {
@@ -174,10 +170,7 @@ async fn list(
     let listing = Listing::fetch(browser, &engine.at("keys/")).await?;
     let example = engine.at("keys/NAME");
     let rights = Rights::ask(client, &[&example]).await;
-    let rows = listing
-        .names
-        .iter()
-        .map(|name| Row::new(name, &key_url(engine, name)));
+    let rows = listing.names.iter().map(|name| Row::new(name, &key_url(engine, name)));
     let list = listing.list("Keys", "There is no key yet.").rows(rows);
     let open = Editor::new(browser, "open", "Open")
         .title("Use a key by its name")
@@ -239,10 +232,7 @@ async fn show(
         match correctable(client.write(&to, body).await)? {
             Ok(answer) if sent.is_some() => page = with_result(page, &answer["data"]),
             Ok(_) => {
-                return done(
-                    &browser.here(),
-                    if to == rotate { "rotated" } else { "stored" },
-                );
+                return done(&browser.here(), if to == rotate { "rotated" } else { "stored" });
             }
             Err(failed) => failure = Some(failed),
         }
@@ -259,9 +249,7 @@ async fn show(
         let can = key.as_ref().is_none_or(|key| key[operation.needs] == true);
         if can && rights.may(&path, "update") {
             let command = Command::new(client.namespace, "write").path(&path);
-            let editor = operation
-                .editor(browser, command, has_context)
-                .failed(failure);
+            let editor = operation.editor(browser, command, has_context).failed(failure);
             page = page.with(&if is_first { editor } else { editor.closed() });
             is_first = false;
         }
@@ -271,9 +259,7 @@ async fn show(
         .intro("Adds a version, which encrypts and signs from then on. Earlier versions still decrypt and verify.")
         .closed();
     let rotation = fields::add(rotation, client, &rotate, &[]).failed(failure);
-    let schedule = Editor::new(browser, "schedule", "Save")
-        .title("Rotate on a schedule")
-        .closed();
+    let schedule = Editor::new(browser, "schedule", "Save").title("Rotate on a schedule").closed();
     let schedule = fields::add(schedule, client, &config, SCHEDULE).failed(failure);
     let nothing = Note::new("warn", "Your policies allow no operation with this key.");
     page.with_if(is_first, &nothing)
@@ -285,24 +271,13 @@ async fn show(
 
 fn facts(key: &Json) -> Facts {
     let latest = plain(&key["latest_version"]);
-    let period = key["auto_rotate_period"]
-        .as_u64()
-        .filter(|period| *period > 0);
+    let period = key["auto_rotate_period"].as_u64().filter(|period| *period > 0);
     Facts::new("Key")
         .text("Type", &plain(&key["type"]))
         .text("Latest version", &latest)
-        .text(
-            "Oldest usable version",
-            &plain(&key["min_decryption_version"]),
-        )
-        .text(
-            "Rotates after",
-            &period.map_or_else(|| "never".to_owned(), span),
-        )
-        .copy(
-            "Public key",
-            &plain(&key["keys"][latest.as_str()]["public_key"]),
-        )
+        .text("Oldest usable version", &plain(&key["min_decryption_version"]))
+        .text("Rotates after", &period.map_or_else(|| "never".to_owned(), span))
+        .copy("Public key", &plain(&key["keys"][latest.as_str()]["public_key"]))
 }
 
 fn with_result(page: Page, data: &Json) -> Page {

@@ -17,12 +17,7 @@ const FINAL_WORDS: [&str; 17] = [
 static NOTHING: Json = Json::Null;
 
 pub(super) async fn answer(at: &At<'_>, target: &Target<'_>) -> Result<Reply, Failure> {
-    let outcome = match (
-        at.browser.action(),
-        target.read,
-        target.write,
-        target.delete,
-    ) {
+    let outcome = match (at.browser.action(), target.read, target.write, target.delete) {
         _ if at.is_preview() => None,
         ("read" | "generate", Some(route), _, _) => Some(read(at, route).await),
         ("write", _, Some(route), _) => Some(write(at, route).await.map(Answer::Json)),
@@ -42,15 +37,11 @@ pub(super) async fn answer(at: &At<'_>, target: &Target<'_>) -> Result<Reply, Fa
     let paths = [path.clone(), folder.clone()];
     let rights = Rights::ask(at.client, &paths).await;
     let related = lists::related(at, target.first).await;
-    let read = target
-        .read
-        .filter(|route| route.allows(&rights, &path, &["read"]));
+    let read = target.read.filter(|route| route.allows(&rights, &path, &["read"]));
     // Routes that generate something take a read or a write for it.
     let generates = read.is_some_and(|route| route.read == Some(Effect::Writes));
     let writes = |route: &&Route| !generates && route.allows(&rights, &path, &["create", "update"]);
-    let delete = target
-        .delete
-        .filter(|route| route.allows(&rights, &path, &["delete"]));
+    let delete = target.delete.filter(|route| route.allows(&rights, &path, &["delete"]));
     let forms = [
         read.map(|route| reading(at, route)),
         target.write.filter(writes).map(|route| writing(at, route)),
@@ -93,10 +84,7 @@ fn write_fields(route: &Route) -> Fields<'_> {
     let is_paging = |field: &&Field| matches!(field.name.as_str(), "after" | "limit");
     let all = route.inputs();
     let all = all.filter(|field| route.list.is_none() || !is_paging(field));
-    Fields {
-        payload: route.payload,
-        ..Fields::new(all, &NOTHING)
-    }
+    Fields { payload: route.payload, ..Fields::new(all, &NOTHING) }
 }
 
 /// A request with the members of a form in its query or its body, as the route takes them.
@@ -203,8 +191,7 @@ fn writing<'a>(at: &At<'a>, route: &Route) -> Editor<'a> {
 }
 
 pub(super) fn deletion<'a>(at: &At<'a>, route: &Route) -> Editor<'a> {
-    let editor = Editor::new(at.browser, "delete", "Delete")
-        .title("Delete")
-        .intro("This cannot be undone.");
+    let editor =
+        Editor::new(at.browser, "delete", "Delete").title("Delete").intro("This cannot be undone.");
     completed(at, editor, &delete_fields(route), "delete").confirm(at.name())
 }

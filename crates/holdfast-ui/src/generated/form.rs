@@ -40,12 +40,7 @@ pub(crate) struct Fields<'a> {
 
 impl<'a> Fields<'a> {
     pub(crate) fn new(all: impl IntoIterator<Item = &'a Field>, current: &'a Json) -> Self {
-        Self {
-            all: all.into_iter().collect(),
-            current,
-            echoes: true,
-            payload: false,
-        }
+        Self { all: all.into_iter().collect(), current, echoes: true, payload: false }
     }
 
     /// The stored value. Some responses group fields, as in `connection_details`.
@@ -94,19 +89,12 @@ impl<'a> Fields<'a> {
             if edits && field.secret && !is_lost {
                 input = input.placeholder("unchanged");
             }
-            editor = if field.common || is_lost {
-                editor.input(input)
-            } else {
-                editor.folded(input)
-            };
+            editor =
+                if field.common || is_lost { editor.input(input) } else { editor.folded(input) };
             if edits && field.secret && !field.required {
                 let name = format!("remove.{}", field.name);
                 let remove = Input::check(&name, &format!("Save without {}", field.name), false);
-                editor = if is_lost {
-                    editor.input(remove)
-                } else {
-                    editor.folded(remove)
-                };
+                editor = if is_lost { editor.input(remove) } else { editor.folded(remove) };
             }
         }
         if self.payload {
@@ -134,10 +122,7 @@ impl<'a> Fields<'a> {
                 _ => self.public(field, &typed, form)?,
             };
             if value.is_some() && body.contains_key(&field.name) {
-                return Err(Failure::field(
-                    &field.name,
-                    "is also among the other fields",
-                ));
+                return Err(Failure::field(&field.name, "is also among the other fields"));
             }
             body.extend(value.map(|value| (field.name.clone(), value)));
         }
@@ -146,11 +131,7 @@ impl<'a> Fields<'a> {
 
     /// Whether the user has changed nothing in an edit form.
     pub(super) fn is_untouched(&self, form: &Form) -> Result<bool, Failure> {
-        let changes = Self {
-            all: self.all.clone(),
-            echoes: false,
-            ..*self
-        };
+        let changes = Self { all: self.all.clone(), echoes: false, ..*self };
         Ok(changes.body(form)?.is_empty() && form.below("remove.").next().is_none())
     }
 
@@ -165,9 +146,7 @@ impl<'a> Fields<'a> {
     fn public(&self, field: &Field, typed: &str, form: &Form) -> Result<Option<Json>, Failure> {
         let stored = self.stored(field);
         if self.current.is_null() {
-            return (!typed.is_empty())
-                .then(|| parsed(field, typed, stored))
-                .transpose();
+            return (!typed.is_empty()).then(|| parsed(field, typed, stored)).transpose();
         }
         match edited(form, &field.name, &shown(field, stored))? {
             Some(text) => parsed(field, &text, stored).map(Some),
@@ -182,9 +161,7 @@ impl<'a> Fields<'a> {
                 let text = "has a value, but the form also says to save without it";
                 return Err(Failure::field(&field.name, text));
             }
-            return (!field.resent)
-                .then(|| parsed(field, "", stored))
-                .transpose();
+            return (!field.resent).then(|| parsed(field, "", stored)).transpose();
         }
         if typed.is_empty() && self.would_lose(field) {
             let text = "is removed unless you enter it again; do so, or choose to save without it";
@@ -269,9 +246,7 @@ fn input(field: &Field, text: &str) -> Input {
     let rows = u8::try_from(text.lines().count().clamp(2, 14)).unwrap_or(2);
     let is_password = field.secret
         && text.is_empty()
-        && ["pass", "secret", "token", "otp"]
-            .iter()
-            .any(|word| name.contains(word));
+        && ["pass", "secret", "token", "otp"].iter().any(|word| name.contains(word));
     // A single line drops the line ends of what is pasted into it.
     let is_long = field.secret
         || text.contains('\n')
@@ -294,10 +269,7 @@ fn input(field: &Field, text: &str) -> Input {
             (Input::choice(name, name, &choices[1..]), "")
         }
         Kind::Text | Kind::Boolean | Kind::Integer => (Input::text(name, name), ""),
-        Kind::Duration => (
-            Input::text(name, name).placeholder("such as 90s, 15m or 24h"),
-            "",
-        ),
+        Kind::Duration => (Input::text(name, name).placeholder("such as 90s, 15m or 24h"), ""),
         Kind::List => (area, " One on each line; commas do not separate them."),
         Kind::Statements => (area, " One entry, or a JSON array of several."),
         Kind::Map => (area, " KEY=VALUE on each line."),
@@ -357,10 +329,7 @@ mod tests {
     #[test]
     fn revealed_secret_is_saved_neither_stale_nor_masked() {
         let current = |url| json!({ "check_url": url, "jwt_set": false });
-        assert_eq!(
-            sent(&current("theirs"), "check_url=u:xxxxx@a"),
-            Ok(json!({}))
-        );
+        assert_eq!(sent(&current("theirs"), "check_url=u:xxxxx@a"), Ok(json!({})));
         let masked = sent(&current("u:xxxxx@a"), "check_url=u:xxxxx@b").unwrap_err();
         assert!(masked.contains("in place of the password"), "{masked}");
         assert!(sent(&current("u:xxxxx@a"), "check_url=u:p@b").is_ok());
@@ -371,14 +340,8 @@ mod tests {
         let current = json!({ "host": "a", "ttl": 3600, "jwt_set": true });
         let refused = sent(&current, "host=a&ttl=1h").unwrap_err();
         assert!(refused.starts_with("jwt: is removed unless"), "{refused}");
-        let body = sent(
-            &current,
-            "host=a&ttl=1h&remove.jwt=true&remove.check_url=true",
-        );
-        assert_eq!(
-            body,
-            Ok(json!({ "host": "a", "ttl": 3600, "check_url": "" }))
-        );
+        let body = sent(&current, "host=a&ttl=1h&remove.jwt=true&remove.check_url=true");
+        assert_eq!(body, Ok(json!({ "host": "a", "ttl": 3600, "check_url": "" })));
     }
 
     #[test]

@@ -34,9 +34,7 @@ pub(super) async fn routes(at: &At<'_>) -> Result<Reply, Failure> {
     let (mut settings, mut actions) = (Vec::new(), Vec::new());
     for route in &at.mount.routes {
         let pattern = route.pattern.as_str();
-        let is_listed = listed
-            .iter()
-            .any(|start| pattern.starts_with(start.as_str()));
+        let is_listed = listed.iter().any(|start| pattern.starts_with(start.as_str()));
         let is_only_list = route.read.or(route.write).or(route.delete).is_none();
         let is_shown = !(is_listed || is_only_list && route.folder().is_some());
         if is_shown && is_allowed(at, &rights, route, pattern) {
@@ -59,11 +57,7 @@ pub(super) async fn routes(at: &At<'_>) -> Result<Reply, Failure> {
         .button_if(own.is_some(), "Use", &own.unwrap_or_default())
         .button_if(mount != "sys" && rights.may(&tune, "read"), "Tune", &tunes);
     let is_empty = lists.is_empty() && settings.is_empty() && actions.is_empty();
-    for (title, rows) in [
-        ("Lists", lists),
-        ("Settings", settings),
-        ("Operations", actions),
-    ] {
+    for (title, rows) in [("Lists", lists), ("Settings", settings), ("Operations", actions)] {
         page = page.with_if(!rows.is_empty(), &List::new(title, "").rows(rows));
     }
     let nothing = List::new("", "Your policies allow nothing here.");
@@ -174,12 +168,10 @@ pub(super) async fn names(at: &At<'_>) -> Result<Reply, Failure> {
         return Box::pin(object::new(at, route, members)).await;
     }
     // Objects with IDs are created by a write to their list, or to the path above it.
-    let maker = [name, name.trim_end_matches("/id")]
-        .into_iter()
-        .find(|path| {
-            let target = at.mount.target(path);
-            stored.is_some() && target.is_some_and(|target| target.write.is_some())
-        });
+    let maker = [name, name.trim_end_matches("/id")].into_iter().find(|path| {
+        let target = at.mount.target(path);
+        stored.is_some() && target.is_some_and(|target| target.write.is_some())
+    });
     let (creates, new) = match (named, maker) {
         (Some(_), _) => (at.full(&example), format!("{}?new", at.url(&folder))),
         (None, Some(maker)) => (at.full(maker), at.url(maker)),
@@ -196,18 +188,11 @@ pub(super) async fn names(at: &At<'_>) -> Result<Reply, Failure> {
         let info = &listing.info[name];
         let labels = ["name", "issuer_name", "key_name", "method_name"];
         let label = labels.iter().find_map(|label| info[*label].as_str());
-        Row::new(name, &address).note(
-            label
-                .filter(|label| *label != name.as_str())
-                .unwrap_or_default(),
-        )
+        Row::new(name, &address)
+            .note(label.filter(|label| *label != name.as_str()).unwrap_or_default())
     });
     let last = member.as_ref().and_then(|member| member.first.parameter());
-    let template = format!(
-        "{}{{{}}}",
-        example.trim_end_matches("NAME"),
-        last.unwrap_or("name")
-    );
+    let template = format!("{}{{{}}}", example.trim_end_matches("NAME"), last.unwrap_or("name"));
     let open = url(&at.url(""), &[("route", &template)]);
     at.page(name)
         .intro(&sentence(&route.summary))

@@ -33,12 +33,7 @@ async fn load(at: &At<'_>, route: &Route, rest: &str) -> Result<Stored, Failure>
     if route.field(MULTIVALUE).is_some() {
         ask = ask.query(MULTIVALUE, true);
     }
-    match at
-        .client
-        .send(ask)
-        .await
-        .map(|mut body| body["data"].take())
-    {
+    match at.client.send(ask).await.map(|mut body| body["data"].take()) {
         // As in Vault, some routes answer 200 without data, or 400, for what does not exist.
         Ok(Json::Null) => Ok(Stored::Missing),
         Ok(data) => Ok(Stored::Found(data)),
@@ -53,11 +48,7 @@ fn fields<'a>(route: &'a Route, current: &'a Json) -> Fields<'a> {
     let all = all.filter(|field| {
         field.place == Place::Input && ![CAS, MULTIVALUE].contains(&field.name.as_str())
     });
-    Fields {
-        payload: route.payload,
-        echoes: !route.merges,
-        ..Fields::new(all, current)
-    }
+    Fields { payload: route.payload, echoes: !route.merges, ..Fields::new(all, current) }
 }
 
 pub(super) async fn answer(

@@ -274,10 +274,7 @@ mod tests {
             ("library/{name*}/check-out", json!({ "write": "writes" })),
             ("library/lock/{name*}", json!({ "write": "writes" })),
             ("library/{name*}", all),
-            (
-                "creds/{name}",
-                json!({ "read": "writes", "write": "writes" }),
-            ),
+            ("creds/{name}", json!({ "read": "writes", "write": "writes" })),
             ("static-creds/{name}", json!({ "read": "reads" })),
             ("snapshot", json!({ "read": "node", "write": "upload" })),
             ("to/gh/{name}", json!({ "write": "writes" })),
@@ -285,22 +282,12 @@ mod tests {
         ]);
         let is_object = |path: &str| mount.target(path).unwrap().object().is_some();
         assert!(is_object("library/a/b") && is_object("to/gh/a"));
-        for path in [
-            "library/a/check-out",
-            "library/lock/a",
-            "creds/a",
-            "static-creds/a",
-            "snapshot",
-        ] {
+        for path in
+            ["library/a/check-out", "library/lock/a", "creds/a", "static-creds/a", "snapshot"]
+        {
             assert!(!is_object(path), "{path}");
         }
-        assert!(
-            mount
-                .target("library/a/check-out")
-                .unwrap()
-                .delete
-                .is_none()
-        );
+        assert!(mount.target("library/a/check-out").unwrap().delete.is_none());
         assert!(mount.target("library").is_none() && mount.lister("library/").is_some());
         assert!(mount.target("creds/a/b").is_none());
     }

@@ -18,11 +18,7 @@ pub(super) fn shown(field: &Field, value: &Json) -> String {
         }
         (Kind::List, Json::Array(items)) => {
             let is_entry = |text: String| is_line(&text) && !text.starts_with('[');
-            if items.iter().map(plain).all(is_entry) {
-                plain(value)
-            } else {
-                format!("{value:#}")
-            }
+            if items.iter().map(plain).all(is_entry) { plain(value) } else { format!("{value:#}") }
         }
         // Labels are read as an object, and written as a list.
         (Kind::List, Json::Object(labels)) => {
@@ -82,9 +78,9 @@ pub(super) fn parsed(field: &Field, text: &str, current: &Json) -> Result<Json, 
             add_pairs(&mut members, text).map_err(|why| wrong(&why))?;
             Ok(members.into())
         }
-        (Kind::Map | Kind::Object, _) => json_object(text)
-            .map(Json::Object)
-            .map_err(|why| wrong(&why)),
+        (Kind::Map | Kind::Object, _) => {
+            json_object(text).map(Json::Object).map_err(|why| wrong(&why))
+        }
         (Kind::Any, _) if word.is_empty() => Ok(match current {
             Json::Array(_) => json!([]),
             Json::Object(_) => json!({}),
@@ -103,10 +99,7 @@ mod tests {
     use super::*;
 
     fn field(kind: Kind) -> Field {
-        Field {
-            kind,
-            ..Field::default()
-        }
+        Field { kind, ..Field::default() }
     }
 
     #[test]
@@ -134,19 +127,13 @@ mod tests {
     #[test]
     fn each_line_is_one_entry_of_a_list() {
         let list = field(Kind::List);
-        assert_eq!(
-            parsed(&list, "Acme, Inc.", &Json::Null).ok(),
-            Some(json!(["Acme, Inc."]))
-        );
+        assert_eq!(parsed(&list, "Acme, Inc.", &Json::Null).ok(), Some(json!(["Acme, Inc."])));
         assert_eq!(shown(&list, &json!({ "a": "b", "c": "d" })), "a:b\nc:d");
     }
 
     #[test]
     fn durations_are_exact() {
-        assert_eq!(
-            [0, 90, 5400, 7200].map(exact_span),
-            ["0", "90s", "90m", "2h"]
-        );
+        assert_eq!([0, 90, 5400, 7200].map(exact_span), ["0", "90s", "90m", "2h"]);
     }
 
     #[test]

@@ -124,11 +124,7 @@ mod tests {
     #[test]
     fn stamp_depends_on_token_page_and_name() {
         let stamp = |token, page, name| Stamps::new(token, page).of(name, "1234");
-        let others = [
-            stamp("x", "p", "n"),
-            stamp("t", "x", "n"),
-            stamp("t", "p", "x"),
-        ];
+        let others = [stamp("x", "p", "n"), stamp("t", "x", "n"), stamp("t", "p", "x")];
         assert!(!others.contains(&stamp("t", "p", "n")));
     }
 }

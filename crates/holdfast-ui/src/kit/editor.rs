@@ -60,10 +60,7 @@ impl Input {
 
     /// Several lines. Browsers send line ends as CRLF.
     pub(crate) fn area(name: &str, label: &str, rows: u8) -> Self {
-        Self {
-            rows,
-            ..Self::new(Widget::Lines, name, label)
-        }
+        Self { rows, ..Self::new(Widget::Lines, name, label) }
     }
 
     /// Is sent as `true`, or not at all.

@@ -54,11 +54,7 @@ pub(crate) struct Facts {
 impl Facts {
     /// The title can be empty.
     pub(crate) fn new(title: &str) -> Self {
-        Self {
-            title: title.to_owned(),
-            facts: Vec::new(),
-            warnings: Vec::new(),
-        }
+        Self { title: title.to_owned(), facts: Vec::new(), warnings: Vec::new() }
     }
 
     /// The whole body of a response: data, login, lease and warnings. It contains secrets, so it is only for the answer to a
@@ -80,9 +76,7 @@ impl Facts {
         }
         if let Some(lease) = body["lease_id"].as_str().filter(|id| !id.is_empty()) {
             let seconds = body["lease_duration"].as_u64().unwrap_or_default();
-            facts = facts
-                .copy("lease_id", lease)
-                .text("lease_duration", &span(seconds));
+            facts = facts.copy("lease_id", lease).text("lease_duration", &span(seconds));
         }
         let warnings = body["warnings"].as_array().into_iter().flatten();
         facts.warnings = warnings.map(plain).collect();

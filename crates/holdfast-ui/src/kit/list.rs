@@ -41,10 +41,7 @@ impl Listing {
         let mut next = String::new();
         if names.len() > PAGE {
             names.truncate(PAGE);
-            next = url(
-                &browser.without("after"),
-                &[("after", names[PAGE - 1].as_str())],
-            );
+            next = url(&browser.without("after"), &[("after", names[PAGE - 1].as_str())]);
         }
         Ok(Self {
             names,
@@ -58,11 +55,7 @@ impl Listing {
     /// A list without rows yet, which knows whether it is denied and whether it continues.
     pub(crate) fn list(&self, title: &str, empty: &str) -> List {
         let list = List::new(title, empty).next(&self.next);
-        if self.is_denied {
-            list.denied("list", &self.path)
-        } else {
-            list
-        }
+        if self.is_denied { list.denied("list", &self.path) } else { list }
     }
 }
 

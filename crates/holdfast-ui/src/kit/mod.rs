@@ -52,10 +52,7 @@ struct Link {
 
 impl Link {
     fn new(label: &str, url: &str) -> Self {
-        Self {
-            label: label.to_owned(),
-            url: url.to_owned(),
-        }
+        Self { label: label.to_owned(), url: url.to_owned() }
     }
 }
 
@@ -153,10 +150,7 @@ pub(crate) struct Note {
 impl Note {
     /// `tone` is `good`, `warn` or `bad`.
     pub(crate) fn new(tone: &'static str, text: &str) -> Self {
-        Self {
-            tone,
-            text: text.to_owned(),
-        }
+        Self { tone, text: text.to_owned() }
     }
 
     fn is_good(&self) -> bool {

@@ -10,9 +10,8 @@ use holdfast_sanitize::one_line;
 use http::StatusCode;
 use serde_json::{Value as Json, json};
 
-pub(crate) const OPERATIONS: [&str; 7] = [
-    "read", "create", "update", "patch", "delete", "list", "scan",
-];
+pub(crate) const OPERATIONS: [&str; 7] =
+    ["read", "create", "update", "patch", "delete", "list", "scan"];
 
 struct Rule {
     policy: String,
@@ -79,10 +78,8 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     if !page.path.is_empty() {
         let path = on_route(client, page.path.trim_start_matches('/')).await;
         let subject = json!({ "policies": policy_names(page.policies) });
-        let (verdict, holders) = futures::join!(
-            verdict(client, &path, page.operation, subject),
-            holders(client, &path)
-        );
+        let (verdict, holders) =
+            futures::join!(verdict(client, &path, page.operation, subject), holders(client, &path));
         match verdict {
             Ok(verdict) => page.verdict = Some(Html::of(&verdict)),
             Err(failure) if failure.is_denied() => {
@@ -93,11 +90,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
         }
         page.holders = holders;
     }
-    let status = if page.error.is_empty() {
-        StatusCode::OK
-    } else {
-        StatusCode::BAD_REQUEST
-    };
+    let status = if page.error.is_empty() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
     Ok(browser.page_with(status, "Access", Tab::Access, &page))
 }
 
@@ -114,10 +107,7 @@ pub(crate) async fn on_route(client: Client<'_>, path: &str) -> String {
         "rotation",
         "detailed-metadata",
     ];
-    let mount = client
-        .read(&format!("sys/internal/ui/mounts/{path}"))
-        .await
-        .unwrap_or_default();
+    let mount = client.read(&format!("sys/internal/ui/mounts/{path}")).await.unwrap_or_default();
     let at = mount["path"].as_str().unwrap_or_default();
     let rest = path.strip_prefix(at).filter(|rest| !rest.is_empty());
     match rest {
@@ -144,11 +134,7 @@ pub(crate) async fn verdict(
     operation: &str,
     mut body: Json,
 ) -> Result<Verdict, Failure> {
-    let operation = if operation.is_empty() {
-        "read"
-    } else {
-        operation
-    };
+    let operation = if operation.is_empty() { "read" } else { operation };
     body["path"] = json!(path);
     body["operation"] = json!(operation);
     let mut answer = client.write("sys/policies/test", body).await?;
@@ -194,13 +180,8 @@ async fn holders(client: Client<'_>, path: &str) -> Option<Holders> {
         policies: texts(&holder["policies"]).join(", "),
     };
     let identities = data["identities"].as_array().into_iter().flatten();
-    let identities = identities.map(|one| {
-        holder(
-            one["type"].as_str().unwrap_or_default().to_owned(),
-            &one["name"],
-            one,
-        )
-    });
+    let identities = identities
+        .map(|one| holder(one["type"].as_str().unwrap_or_default().to_owned(), &one["name"], one));
     let tokens = data["tokens"].as_array().into_iter().flatten();
     let tokens = tokens.map(|one| holder("token".to_owned(), &one["display_name"], one));
     let logins = data["logins"].as_array().into_iter().flatten();

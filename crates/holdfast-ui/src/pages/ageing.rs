@@ -29,9 +29,7 @@ pub(super) async fn all(client: Client<'_>, mounts: &Json) -> Found {
         let secrets = listed["key_info"].as_object();
         found.more |= secrets.is_some_and(|secrets| secrets.len() == EXAMINED_MAX);
         let secrets = secrets.into_iter().flatten();
-        found
-            .items
-            .extend(secrets.filter_map(|(name, about)| one(mount, name, about)));
+        found.items.extend(secrets.filter_map(|(name, about)| one(mount, name, about)));
     }
     found.items.sort_by_key(|item| item.expires);
     found.more |= found.items.len() > EACH_MAX;

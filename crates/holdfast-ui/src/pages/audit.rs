@@ -12,23 +12,11 @@ use url::form_urlencoded;
 
 const ROUTE: &str = "sys/audit-search";
 const OPERATIONS: [&str; 6] = ["read", "list", "scan", "update", "patch", "delete"];
-const TIMES: [(&str, &str); 4] = [
-    ("", "any time"),
-    ("1h", "last hour"),
-    ("24h", "last day"),
-    ("168h", "last 7 days"),
-];
+const TIMES: [(&str, &str); 4] =
+    [("", "any time"), ("1h", "last hour"), ("24h", "last day"), ("168h", "last 7 days")];
 /// The fields of the form, with the names that they have in the API.
-const FILTERS: [&str; 8] = [
-    "path",
-    "operation",
-    "since",
-    "errors",
-    "entity_id",
-    "accessor",
-    "request_id",
-    "until",
-];
+const FILTERS: [&str; 8] =
+    ["path", "operation", "since", "errors", "entity_id", "accessor", "request_id", "until"];
 
 struct Record {
     when: Option<When>,

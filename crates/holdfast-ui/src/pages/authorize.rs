@@ -36,10 +36,8 @@ pub(crate) fn provider(path: &str) -> Option<Provider<'_>> {
     let path = path.strip_suffix("/authorize")?;
     let (namespace, name) = path.rsplit_once("identity/oidc/provider/")?;
     let is_whole = namespace.is_empty() || namespace.ends_with('/');
-    (is_whole && !name.contains('/')).then(|| Provider {
-        namespace: namespace.trim_matches('/'),
-        name,
-    })
+    (is_whole && !name.contains('/'))
+        .then(|| Provider { namespace: namespace.trim_matches('/'), name })
 }
 
 #[derive(Template)]
@@ -112,25 +110,17 @@ pub(crate) async fn answer(
 /// The address of the sign-in page, which leads back to this one.
 fn sign_in(browser: &Browser<'_>, provider: Provider<'_>) -> String {
     let encode = |fields: Vec<(&str, &str)>| {
-        form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(fields)
-            .finish()
+        form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish()
     };
     // Signing in does what `prompt` asks for. The user then needs a minute to confirm, whatever `max_age` is.
-    let fields = browser
-        .query
-        .below("")
-        .map(|(name, value)| match (name, value.parse::<u8>()) {
-            ("max_age", Ok(..60)) => (name, "60"),
-            _ => (name, value),
-        });
+    let fields = browser.query.below("").map(|(name, value)| match (name, value.parse::<u8>()) {
+        ("max_age", Ok(..60)) => (name, "60"),
+        _ => (name, value),
+    });
     let fields = encode(fields.filter(|(name, _)| *name != "prompt").collect());
     let page = browser.address.split('?').next().unwrap_or_default();
     let next = format!("{page}?{fields}");
-    let fields = encode(vec![
-        ("next", next.as_str()),
-        ("namespace", provider.namespace),
-    ]);
+    let fields = encode(vec![("next", next.as_str()), ("namespace", provider.namespace)]);
     format!("/ui/sign-in?{fields}")
 }
 

@@ -18,10 +18,7 @@ pub(super) async fn all(client: Client<'_>, mounts: &Json) -> Found {
     let mounts: Vec<&String> = mounts.map(|(mount, _)| mount).collect();
     let mut found = Found::default();
     for mount in mounts {
-        let (path, what) = (
-            format!("{mount}certs"),
-            format!("the certificates of {mount}"),
-        );
+        let (path, what) = (format!("{mount}certs"), format!("the certificates of {mount}"));
         let ask = Ask::new("LIST", &path).query("limit", EACH_MAX);
         let serials = match client.listing(ask).await {
             Ok(listed) => names(&listed),
@@ -75,30 +72,23 @@ pub(crate) fn subject(pem: &str) -> Option<(String, When)> {
     let name = name.and_then(|name| name.as_str().ok()).map(str::to_owned);
     let name = name.filter(|name| !name.is_empty());
     let name = name.or_else(|| alternative_name(&certificate));
-    Some((
-        name.unwrap_or_else(|| certificate.subject().to_string()),
-        expires,
-    ))
+    Some((name.unwrap_or_else(|| certificate.subject().to_string()), expires))
 }
 
 /// The first subject alternative name.
 fn alternative_name(certificate: &X509Certificate<'_>) -> Option<String> {
     let names = certificate.subject_alternative_name().ok()??;
-    names
-        .value
-        .general_names
-        .iter()
-        .find_map(|name| match name {
-            GeneralName::DNSName(text) | GeneralName::RFC822Name(text) | GeneralName::URI(text) => {
-                Some((*text).to_owned())
-            }
-            GeneralName::IPAddress(bytes) => {
-                let four = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-                let address = four.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
-                address.ok().map(|address| address.to_string())
-            }
-            _ => None,
-        })
+    names.value.general_names.iter().find_map(|name| match name {
+        GeneralName::DNSName(text) | GeneralName::RFC822Name(text) | GeneralName::URI(text) => {
+            Some((*text).to_owned())
+        }
+        GeneralName::IPAddress(bytes) => {
+            let four = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+            let address = four.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+            address.ok().map(|address| address.to_string())
+        }
+        _ => None,
+    })
 }
 
 #[cfg(test)]

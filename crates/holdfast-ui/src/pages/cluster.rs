@@ -93,19 +93,12 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
 
 /// Reads the state of the cluster. This also works without a leader.
 pub(crate) async fn load(client: Client<'_>) -> Result<Cluster, Failure> {
-    let public = Client {
-        token: "",
-        namespace: "",
-        ..client
-    };
+    let public = Client { token: "", namespace: "", ..client };
     let (seal, members) = futures::join!(
         public.send(Ask::new("GET", "sys/seal-status")),
         client.send(Ask::new("GET", "sys/ha-status").stale())
     );
-    let name = seal?["cluster_name"]
-        .as_str()
-        .unwrap_or("cluster")
-        .to_owned();
+    let name = seal?["cluster_name"].as_str().unwrap_or("cluster").to_owned();
     let data = match members {
         // The members are shown only in the root namespace.
         Err(failure) if failure.is_denied() || !client.namespace.is_empty() => {
@@ -113,20 +106,11 @@ pub(crate) async fn load(client: Client<'_>) -> Result<Cluster, Failure> {
         }
         members => members?["data"].take(),
     };
-    let nodes = data["nodes"]
-        .as_array()
-        .map(Vec::as_slice)
-        .unwrap_or_default();
+    let nodes = data["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
     let status: HaStatus = holdfast_readiness::parse("sys/ha-status", &data)
         .map_err(|why| Failure::invalid(&why.to_string()))?;
-    let (health, own) = (
-        ClusterHealth::of(&status.nodes),
-        Some(status.answered_by.node_id),
-    );
-    let leader_index = nodes
-        .iter()
-        .filter_map(|node| node["last_index"].as_u64())
-        .max();
+    let (health, own) = (ClusterHealth::of(&status.nodes), Some(status.answered_by.node_id));
+    let leader_index = nodes.iter().filter_map(|node| node["last_index"].as_u64()).max();
     let mut alarms = alarms(&status.nodes, &data["answered_by"]);
     let mut regions: Vec<Region> = Vec::new();
     for (member, facts) in nodes.iter().zip(&status.nodes) {
@@ -138,25 +122,14 @@ pub(crate) async fn load(client: Client<'_>) -> Result<Cluster, Failure> {
             None => regions.push(Region {
                 name: region.to_owned(),
                 nodes: vec![node],
-                verdict: health
-                    .regions()
-                    .get(region)
-                    .map(shown_verdict)
-                    .unwrap_or_default(),
+                verdict: health.regions().get(region).map(shown_verdict).unwrap_or_default(),
             }),
         }
     }
     regions.sort_by(|one, other| one.name.cmp(&other.name));
     let summary = summary(&health);
     alarms.sort_by_key(|alarm| !alarm.bad);
-    Ok(Cluster {
-        name,
-        summary,
-        healthy: alarms.is_empty(),
-        regions,
-        alarms,
-        visible: true,
-    })
+    Ok(Cluster { name, summary, healthy: alarms.is_empty(), regions, alarms, visible: true })
 }
 
 fn summary(health: &ClusterHealth<'_>) -> String {
@@ -197,14 +170,7 @@ async fn limited(client: Client<'_>, name: String) -> Result<Cluster, Failure> {
 /// What is wrong with a node: how bad it is, and a word for it.
 pub(crate) fn problem(node: &Json) -> Option<(&'static str, &str)> {
     let fault = node["fault"].as_str()?;
-    Some((
-        if fault == NodeFault::Sealed.label() {
-            "warn"
-        } else {
-            "bad"
-        },
-        fault,
-    ))
+    Some((if fault == NodeFault::Sealed.label() { "warn" } else { "bad" }, fault))
 }
 
 fn node(member: &Json, leader_index: Option<u64>, own: Option<u64>, verdict: &StopVerdict) -> Node {
@@ -217,18 +183,11 @@ fn node(member: &Json, leader_index: Option<u64>, own: Option<u64>, verdict: &St
         let behind = newest.saturating_sub(known);
         facts.push((
             "Behind",
-            if behind < 10 {
-                "no".to_owned()
-            } else {
-                format!("{behind} entries")
-            },
+            if behind < 10 { "no".to_owned() } else { format!("{behind} entries") },
         ));
     }
     if let Some(rtt_us) = number("rtt_us") {
-        facts.push((
-            "Round trip",
-            format!("{}.{} ms", rtt_us / 1000, rtt_us % 1000 / 100),
-        ));
+        facts.push(("Round trip", format!("{}.{} ms", rtt_us / 1000, rtt_us % 1000 / 100)));
     }
     if let Some(ms) = number("last_contact_ms").filter(|ms| *ms >= SILENT_MS) {
         facts.push(("Last seen", format!("{} ago", span(ms / 1000))));
@@ -237,18 +196,9 @@ fn node(member: &Json, leader_index: Option<u64>, own: Option<u64>, verdict: &St
         facts.push(("Zone", text("redundancy_zone")));
     }
     let version = text("version");
-    facts.push((
-        "Version",
-        version
-            .rsplit("holdfast.")
-            .next()
-            .unwrap_or(&version)
-            .to_owned(),
-    ));
-    let (free, total) = (
-        number("disk_free_bytes"),
-        number("disk_total_bytes").filter(|total| *total > 0),
-    );
+    facts.push(("Version", version.rsplit("holdfast.").next().unwrap_or(&version).to_owned()));
+    let (free, total) =
+        (number("disk_free_bytes"), number("disk_total_bytes").filter(|total| *total > 0));
     let disk = free.zip(total);
     Node {
         id: number("node_id").unwrap_or_default(),
@@ -284,11 +234,7 @@ fn read_lease(member: &Json, own: &Json) -> Vec<Fact> {
 }
 
 fn alarm(bad: bool, text: String, advice: &str) -> Alarm {
-    Alarm {
-        bad,
-        text,
-        advice: advice.to_owned(),
-    }
+    Alarm { bad, text, advice: advice.to_owned() }
 }
 
 fn alarms(nodes: &[HaMember], own: &Json) -> Vec<Alarm> {
@@ -308,10 +254,9 @@ fn alarms(nodes: &[HaMember], own: &Json) -> Vec<Alarm> {
             "This passes within seconds if a majority of the nodes is up.",
         ));
     }
-    for (name, what) in [
-        ("peer_certificate_expires", "other nodes"),
-        ("api_certificate_expires", "clients"),
-    ] {
+    for (name, what) in
+        [("peer_certificate_expires", "other nodes"), ("api_certificate_expires", "clients")]
+    {
         let expires = own[name].as_str().and_then(When::parse);
         if expires.is_some_and(|when| when.seconds_left() < CERTIFICATE_S_MIN) {
             let id = &own["node_id"];
@@ -335,18 +280,10 @@ fn alarms_of(node: &HaMember, fault: Option<NodeFault>, skew_ms: i64) -> Vec<Ala
             NodeFault::DiskFull => enlarge,
             _ => "Check its machine, and its log.",
         };
-        alarm(
-            fault != NodeFault::Sealed,
-            format!("Node {id} {fault}."),
-            advice,
-        )
+        alarm(fault != NodeFault::Sealed, format!("Node {id} {fault}."), advice)
     }));
     if node.disk_room == Some(DiskLevel::Low) {
-        alarms.push(alarm(
-            false,
-            format!("The disk of node {id} is almost full."),
-            enlarge,
-        ));
+        alarms.push(alarm(false, format!("The disk of node {id} is almost full."), enlarge));
     }
     if skew_ms.unsigned_abs() > SKEW_MS_MAX && fault != Some(NodeFault::ClockWrong) {
         let text = format!("The clock of node {id} is wrong.");
@@ -369,10 +306,7 @@ mod tests {
             read_lease(&member(1, true), &own),
             [fact("Read lease", "yes"), fact("Local reads", "9 of 10")]
         );
-        assert_eq!(
-            read_lease(&member(2, false), &own),
-            [fact("Read lease", "no")]
-        );
+        assert_eq!(read_lease(&member(2, false), &own), [fact("Read lease", "no")]);
         assert!(read_lease(&member(1, false), &json!({ "node_id": 1 })).is_empty());
     }
 
@@ -396,10 +330,7 @@ mod tests {
             let mut node = fine.clone();
             node[name] = value;
             let found = alarms(node);
-            assert!(
-                found.len() == 1 && found[0].text.contains(expected),
-                "{name}"
-            );
+            assert!(found.len() == 1 && found[0].text.contains(expected), "{name}");
         }
     }
 }

@@ -111,9 +111,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
         found.more |= part.more;
     }
     let rights = Rights::ask(client, &[RENEW]).await;
-    found
-        .items
-        .sort_by_key(|item| (item.expires.is_none(), item.expires));
+    found.items.sort_by_key(|item| (item.expires.is_none(), item.expires));
     let page = Expiring {
         items: found.items,
         more: found.more,
@@ -167,21 +165,12 @@ async fn leases(client: Client<'_>, mounts: &Json) -> Found {
         let names = match client.list(&format!("{LOOKUP}/{folder}")).await {
             Ok(names) => names,
             Err(failure) => {
-                found.lacks(
-                    "all leases",
-                    "list and sudo",
-                    &format!("{LOOKUP}/*"),
-                    &failure,
-                );
+                found.lacks("all leases", "list and sudo", &format!("{LOOKUP}/*"), &failure);
                 continue;
             }
         };
         for name in names {
-            let list = if name.ends_with('/') {
-                &mut folders
-            } else {
-                &mut ids
-            };
+            let list = if name.ends_with('/') { &mut folders } else { &mut ids };
             list.push(format!("{folder}{name}"));
         }
     }

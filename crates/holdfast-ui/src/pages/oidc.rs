@@ -18,11 +18,8 @@ pub(super) async fn start(
     mount: &str,
     namespace: &str,
 ) -> Result<Reply, Failure> {
-    let redirect_uri = format!(
-        "{}/ui/vault/auth/{}/oidc/callback",
-        browser.origin(),
-        encoded(mount)
-    );
+    let redirect_uri =
+        format!("{}/ui/vault/auth/{}/oidc/callback", browser.origin(), encoded(mount));
     let body = json!({
         "role": browser.form.trimmed("role"),
         "redirect_uri": redirect_uri,
@@ -36,10 +33,7 @@ pub(super) async fn start(
             "This role is for logins in a terminal: use `holdfast login --method oidc`.",
         ));
     }
-    let Some(rest) = url
-        .strip_prefix("https://")
-        .or_else(|| url.strip_prefix("http://"))
-    else {
+    let Some(rest) = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")) else {
         let text = format!(
             "This role does not exist, or does not allow logins here. Its `allowed_redirect_uris` must contain {redirect_uri}"
         );
@@ -60,13 +54,9 @@ pub(super) async fn start(
 
 /// Completes a login. `rest` is the path after `vault/`.
 pub(crate) async fn callback(browser: &Browser<'_>, rest: &str) -> Result<Reply, Failure> {
-    let mount = rest
-        .strip_prefix("auth/")
-        .and_then(|rest| rest.strip_suffix("/oidc/callback"));
-    let mount = mount.ok_or(Failure {
-        status: 404,
-        ..Failure::invalid("There is no such page.")
-    })?;
+    let mount = rest.strip_prefix("auth/").and_then(|rest| rest.strip_suffix("/oidc/callback"));
+    let mount =
+        mount.ok_or(Failure { status: 404, ..Failure::invalid("There is no such page.") })?;
     let query = &browser.query;
     let body = json!({
         "state": query.get("state"),
@@ -74,9 +64,7 @@ pub(crate) async fn callback(browser: &Browser<'_>, rest: &str) -> Result<Reply,
         "error": query.get("error"),
         "client_nonce": browser.visitor.login_nonce(),
     });
-    let Visitor {
-        namespace, next, ..
-    } = &browser.visitor;
+    let Visitor { namespace, next, .. } = &browser.visitor;
     let path = format!("auth/{mount}/oidc/callback");
     let answer = browser.stranger(namespace).write(&path, body).await?;
     logged_in(browser, answer, namespace, "", next).await

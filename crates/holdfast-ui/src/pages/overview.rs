@@ -46,10 +46,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
         client.read("sys/leases/count")
     );
     let mounts = mounts?;
-    if mounts["secret"]
-        .as_object()
-        .is_none_or(serde_json::Map::is_empty)
-    {
+    if mounts["secret"].as_object().is_none_or(serde_json::Map::is_empty) {
         // Without any mount, the token may have ended.
         own.as_ref().map_err(|failure| Failure {
             status: failure.status,
@@ -59,13 +56,11 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let own = own.unwrap_or_default();
     let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
     let stores = mounts["secret"].as_object().into_iter().flatten();
-    let stores = stores
-        .filter(|(_, mount)| mount["type"] == "kv")
-        .map(|(path, mount)| Store {
-            path: path.trim_end_matches('/').to_owned(),
-            url: format!("/ui/secrets/{}", encoded(path)),
-            description: text(&mount["description"]),
-        });
+    let stores = stores.filter(|(_, mount)| mount["type"] == "kv").map(|(path, mount)| Store {
+        path: path.trim_end_matches('/').to_owned(),
+        url: format!("/ui/secrets/{}", encoded(path)),
+        description: text(&mount["description"]),
+    });
     let policies = [&own["policies"], &own["identity_policies"]];
     let policies = policies.into_iter().filter_map(Json::as_array).flatten();
     let policies: Vec<String> = policies.map(text).collect();
@@ -77,17 +72,12 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
         is_root: policies.iter().any(|policy| policy == "root"),
         policies,
         ends: own["expire_time"].as_str().and_then(When::parse),
-        by_login: browser
-            .session
-            .as_ref()
-            .is_some_and(|session| session.by_login),
+        by_login: browser.session.as_ref().is_some_and(|session| session.by_login),
         waiting: holders
             .ok()
             .and_then(|state| state["pending"].as_array().map(Vec::len))
             .unwrap_or_default(),
-        leases: leases
-            .ok()
-            .and_then(|leases| leases["lease_count"].as_u64()),
+        leases: leases.ok().and_then(|leases| leases["lease_count"].as_u64()),
     };
     browser.page("Overview", Tab::Overview, &page)
 }

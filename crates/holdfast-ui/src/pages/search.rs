@@ -30,12 +30,7 @@ struct Search<'a> {
 pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let client = browser.client()?;
     let query = browser.query.trimmed("q");
-    let mut page = Search {
-        query,
-        found: Vec::new(),
-        more: false,
-        partly: Vec::new(),
-    };
+    let mut page = Search { query, found: Vec::new(), more: false, partly: Vec::new() };
     if !query.is_empty() {
         let mounts = client.read("sys/internal/ui/mounts").await?;
         let mounts = mounts["secret"].as_object().into_iter().flatten();
@@ -48,10 +43,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
             page.found.extend(
                 paths
                     .filter(|path| path.to_lowercase().contains(&wanted))
-                    .map(|path| Found {
-                        url: format!("/ui/secrets/{}", encoded(&path)),
-                        path,
-                    }),
+                    .map(|path| Found { url: format!("/ui/secrets/{}", encoded(&path)), path }),
             );
             if !complete {
                 page.partly.push(mount.to_owned());
@@ -71,11 +63,7 @@ async fn names<'a>(
     mount: &'a str,
     versioned: bool,
 ) -> (&'a str, Vec<String>, bool) {
-    let root = if versioned {
-        format!("{mount}metadata/")
-    } else {
-        mount.to_owned()
-    };
+    let root = if versioned { format!("{mount}metadata/") } else { mount.to_owned() };
     let scanned = client.listing(crate::api::Ask::new("SCAN", &root)).await;
     if let Ok(data) = scanned {
         return (mount, crate::api::names(&data), true);
@@ -92,11 +80,7 @@ async fn names<'a>(
             continue;
         };
         for name in listed {
-            let list = if name.ends_with('/') {
-                &mut folders
-            } else {
-                &mut names
-            };
+            let list = if name.ends_with('/') { &mut folders } else { &mut names };
             list.push(format!("{folder}{name}"));
         }
     }

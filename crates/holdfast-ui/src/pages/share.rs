@@ -14,12 +14,8 @@ use http::StatusCode;
 use serde_json::{Value as Json, json};
 
 /// For how long a link can be opened: seconds, and the text in the form.
-pub(crate) static LIFETIMES: [(&str, &str); 4] = [
-    ("3600", "1 hour"),
-    ("86400", "1 day"),
-    ("604800", "7 days"),
-    ("300", "5 min"),
-];
+pub(crate) static LIFETIMES: [(&str, &str); 4] =
+    [("3600", "1 hour"), ("86400", "1 day"), ("604800", "7 days"), ("300", "5 min")];
 
 /// The lifetime that a form asks for.
 pub(crate) fn lifetime(form: &Form) -> &'static str {
@@ -53,15 +49,8 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
         let answer = client.send(ask.wrapped(lifetime(&browser.form))).await?;
         return link(browser, &answer, "/ui/share");
     }
-    let error = if browser.is_post {
-        "Enter the text to share."
-    } else {
-        ""
-    };
-    let page = Share {
-        error,
-        form_token: browser.form_token(),
-    };
+    let error = if browser.is_post { "Enter the text to share." } else { "" };
+    let page = Share { error, form_token: browser.form_token() };
     browser.page("Share", Tab::Share, &page)
 }
 
@@ -102,16 +91,10 @@ pub(crate) async fn open(browser: &Browser<'_>) -> Result<Reply, Failure> {
     if token.is_empty() {
         return ask(browser, "Enter the part of the link after “#”.");
     }
-    let client = Client {
-        api: browser.api,
-        token,
-        namespace: "",
-    };
+    let client = Client { api: browser.api, token, namespace: "" };
     match client.write("sys/wrapping/unwrap", json!({})).await {
         Ok(answer) => {
-            let opened = Opened {
-                values: content(&answer),
-            };
+            let opened = Opened { values: content(&answer) };
             browser.page("Opened", Tab::Alone, &opened)
         }
         Err(failure) if failure.status < 500 && failure.status != 429 => ask(
@@ -124,15 +107,8 @@ pub(crate) async fn open(browser: &Browser<'_>) -> Result<Reply, Failure> {
 }
 
 fn ask(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
-    let page = Open {
-        error,
-        form_token: browser.form_token(),
-    };
-    let status = if error.is_empty() {
-        StatusCode::OK
-    } else {
-        StatusCode::BAD_REQUEST
-    };
+    let page = Open { error, form_token: browser.form_token() };
+    let status = if error.is_empty() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
     Ok(browser.page_with(status, "One-time link", Tab::Alone, &page))
 }
 
@@ -146,9 +122,8 @@ fn content(answer: &Json) -> Vec<(String, String)> {
         other => serde_json::to_string_pretty(other).unwrap_or_default(),
     };
     let values = values.as_object().into_iter().flatten();
-    let mut values: Vec<(String, String)> = values
-        .map(|(name, value)| (name.clone(), shown(value)))
-        .collect();
+    let mut values: Vec<(String, String)> =
+        values.map(|(name, value)| (name.clone(), shown(value))).collect();
     if let Some(token) = answer["auth"]["client_token"].as_str() {
         values.push(("token".to_owned(), token.to_owned()));
     }

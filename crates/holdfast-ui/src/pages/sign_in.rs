@@ -25,26 +25,11 @@ struct Way {
 }
 
 static WAYS: [Way; 5] = [
-    Way {
-        kind: "token",
-        label: "Token",
-    },
-    Way {
-        kind: "userpass",
-        label: "Password",
-    },
-    Way {
-        kind: "ldap",
-        label: "LDAP",
-    },
-    Way {
-        kind: "oidc",
-        label: "Single sign-on",
-    },
-    Way {
-        kind: "github",
-        label: "GitHub",
-    },
+    Way { kind: "token", label: "Token" },
+    Way { kind: "userpass", label: "Password" },
+    Way { kind: "ldap", label: "LDAP" },
+    Way { kind: "oidc", label: "Single sign-on" },
+    Way { kind: "github", label: "GitHub" },
 ];
 
 #[derive(Template)]
@@ -101,10 +86,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
 
 /// Whether nobody can sign in, because the cluster is not initialized or this node is sealed.
 async fn is_closed(browser: &Browser<'_>) -> bool {
-    let status = browser
-        .stranger("")
-        .send(Ask::new("GET", "sys/seal-status"))
-        .await;
+    let status = browser.stranger("").send(Ask::new("GET", "sys/seal-status")).await;
     status.is_ok_and(|status| status["sealed"] == true || status["initialized"] == false)
 }
 
@@ -112,20 +94,12 @@ async fn is_closed(browser: &Browser<'_>) -> bool {
 fn mount(browser: &Browser<'_>) -> String {
     let typed = browser.form.trimmed("mount").trim_matches('/');
     let typed = typed.strip_prefix("auth/").unwrap_or(typed);
-    let path = if typed.is_empty() {
-        browser.form.get("method")
-    } else {
-        typed
-    };
+    let path = if typed.is_empty() { browser.form.get("method") } else { typed };
     path.to_owned()
 }
 
 async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
-    let given = if browser.is_post {
-        &browser.form
-    } else {
-        &browser.query
-    };
+    let given = if browser.is_post { &browser.form } else { &browser.query };
     let up_to = |most: usize, name: &str| {
         let text = given.trimmed(name);
         if text.len() <= most { text } else { "" }
@@ -133,16 +107,9 @@ async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
     let repeated = |name: &str| up_to(REPEATED_BYTES_MAX, name);
     let namespace = repeated("namespace");
     let wanted = given.get("method");
-    let way = WAYS
-        .iter()
-        .find(|way| way.kind == wanted)
-        .unwrap_or(&WAYS[0]);
+    let way = WAYS.iter().find(|way| way.kind == wanted).unwrap_or(&WAYS[0]);
     let ask = Ask::new("GET", "sys/internal/ui/mounts").stale();
-    let visible = browser
-        .stranger(namespace)
-        .send(ask)
-        .await
-        .unwrap_or_default();
+    let visible = browser.stranger(namespace).send(ask).await.unwrap_or_default();
     let visible = visible["data"]["auth"].as_object().into_iter().flatten();
     let visible = visible.filter(|(_, mount)| mount["type"] == way.kind);
     let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
@@ -151,10 +118,7 @@ async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
         kind: way.kind,
         mounts: visible
             .map(|(path, mount)| {
-                (
-                    path.trim_end_matches('/').to_owned(),
-                    text(&mount["description"]),
-                )
+                (path.trim_end_matches('/').to_owned(), text(&mount["description"]))
             })
             .collect(),
         mount: repeated("mount"),
@@ -165,11 +129,7 @@ async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
         form_token: browser.form_token(),
         error,
     };
-    let status = if error.is_empty() {
-        StatusCode::OK
-    } else {
-        StatusCode::BAD_REQUEST
-    };
+    let status = if error.is_empty() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
     Ok(browser.page_with(status, "Sign in", Tab::Alone, &page))
 }
 
@@ -178,11 +138,7 @@ async fn by_token(browser: &Browser<'_>, namespace: &str) -> Result<Reply, Failu
     if token.is_empty() {
         return Err(Failure::invalid("Enter a token."));
     }
-    let client = Client {
-        api: browser.api,
-        token,
-        namespace,
-    };
+    let client = Client { api: browser.api, token, namespace };
     let name = match client.read("auth/token/lookup-self").await {
         Ok(own) => own["display_name"].as_str().unwrap_or("token").to_owned(),
         // Tokens without the policy `default` may not look themselves up.
@@ -216,14 +172,7 @@ async fn by_password(browser: &Browser<'_>, namespace: &str) -> Result<Reply, Fa
     let path = format!("auth/{}/login/{username}", mount(browser));
     let client = browser.stranger(namespace);
     let answer = client.write(&path, json!({ "password": password })).await?;
-    logged_in(
-        browser,
-        answer,
-        namespace,
-        username,
-        browser.form.get("next"),
-    )
-    .await
+    logged_in(browser, answer, namespace, username, browser.form.get("next")).await
 }
 
 async fn by_github(browser: &Browser<'_>, namespace: &str) -> Result<Reply, Failure> {
@@ -268,14 +217,9 @@ pub(super) async fn logged_in(
     let auth = &answer["auth"];
     let required = &auth["mfa_requirement"];
     if let Some(request_id) = required["mfa_request_id"].as_str() {
-        let constraints = required["mfa_constraints"]
-            .as_object()
-            .into_iter()
-            .flatten();
+        let constraints = required["mfa_constraints"].as_object().into_iter().flatten();
         let page = SecondFactor {
-            factors: constraints
-                .filter_map(|(_, any)| factor(&any["any"][0]))
-                .collect(),
+            factors: constraints.filter_map(|(_, any)| factor(&any["any"][0])).collect(),
             request_id,
             namespace,
             username: name,
@@ -288,16 +232,9 @@ pub(super) async fn logged_in(
     if token.is_empty() {
         return Err(Failure::invalid("This login does not create a token."));
     }
-    let client = Client {
-        api: browser.api,
-        token,
-        namespace,
-    };
+    let client = Client { api: browser.api, token, namespace };
     let name = if name.is_empty() {
-        let own = client
-            .read("auth/token/lookup-self")
-            .await
-            .unwrap_or_default();
+        let own = client.read("auth/token/lookup-self").await.unwrap_or_default();
         own["display_name"].as_str().unwrap_or("user").to_owned()
     } else {
         name.to_owned()
@@ -318,9 +255,7 @@ pub(super) async fn logged_in(
 
 fn factor(factor: &Json) -> Option<Factor> {
     let text = |name: &str| factor[name].as_str().unwrap_or_default().to_owned();
-    let label = [text("name"), text("type")]
-        .into_iter()
-        .find(|label| !label.is_empty());
+    let label = [text("name"), text("type")].into_iter().find(|label| !label.is_empty());
     Some(Factor {
         id: factor["id"].as_str()?.to_owned(),
         label: label.unwrap_or_else(|| "code".to_owned()),
@@ -330,25 +265,12 @@ fn factor(factor: &Json) -> Option<Factor> {
 
 async fn second_factor(browser: &Browser<'_>, namespace: &str) -> Result<Reply, Failure> {
     let form = &browser.form;
-    let codes = form
-        .below("code.")
-        .map(|(id, code)| (id.to_owned(), json!([code.trim()])));
+    let codes = form.below("code.").map(|(id, code)| (id.to_owned(), json!([code.trim()])));
     let codes: Map<String, Json> = codes.collect();
     let body = json!({ "mfa_request_id": form.get("mfa_request_id"), "mfa_payload": codes });
-    match browser
-        .stranger(namespace)
-        .write("sys/mfa/validate", body)
-        .await
-    {
+    match browser.stranger(namespace).write("sys/mfa/validate", body).await {
         Ok(answer) => {
-            logged_in(
-                browser,
-                answer,
-                namespace,
-                form.get("username"),
-                form.get("next"),
-            )
-            .await
+            logged_in(browser, answer, namespace, form.get("username"), form.get("next")).await
         }
         Err(failure) if failure.status < 500 => {
             show(browser, &format!("Sign in again: {}", failure.text())).await
@@ -363,11 +285,7 @@ pub(crate) async fn begin(
     mut session: Session,
     next: &str,
 ) -> Result<Reply, Failure> {
-    let client = Client {
-        api: browser.api,
-        token: &session.token,
-        namespace: &session.namespace,
-    };
+    let client = Client { api: browser.api, token: &session.token, namespace: &session.namespace };
     session.sees_audit = super::audit::is_allowed(client).await;
     let cookies = browser.cookies;
     let Some(cookie) = cookies.set(cookies.session(), &session) else {

@@ -37,17 +37,12 @@ pub(super) async fn engines(browser: &Browser<'_>, client: Client<'_>) -> Result
         client.write("sys/mounts/secret", body).await?;
         return Ok(redirect("/ui/secrets/secret/?done=engine"));
     }
-    let (stores, others) = listed(client)
-        .await?
-        .into_iter()
-        .partition(|engine| engine.is_store);
+    let (stores, others) = listed(client).await?.into_iter().partition(|engine| engine.is_store);
     let granted = client.capabilities(&["sys/mounts/secret"]).await;
     let page = Engines {
         stores,
         others,
-        can_create: granted
-            .iter()
-            .any(|granted| grants(granted, &["create", "update"])),
+        can_create: granted.iter().any(|granted| grants(granted, &["create", "update"])),
         form_token: browser.form_token(),
     };
     browser.page("Secrets", Tab::Secrets, &page)
@@ -128,11 +123,7 @@ pub(super) async fn folder(
     // The rights on the secret that is listed first, or on a new one, stand for those on all.
     let new = place.at(format!("{}x", place.path)).api("data");
     let first = keys.iter().find(|name| !name.ends_with('/'));
-    let first = place.at(format!(
-        "{}{}",
-        place.path,
-        first.map_or("x", String::as_str)
-    ));
+    let first = place.at(format!("{}{}", place.path, first.map_or("x", String::as_str)));
     let (data_path, metadata_path) = (first.api("data"), first.api("metadata"));
     let rights = Rights::ask(client, &[&new, &data_path, &metadata_path]).await;
     let can_copy =
@@ -168,10 +159,7 @@ pub(super) async fn folder(
 /// The names in a folder, with their metadata if the caller may see them.
 async fn list(client: Client<'_>, place: &Place, after: &str) -> Result<Json, Failure> {
     if place.versioned {
-        match client
-            .listing(paged(&place.api("detailed-metadata"), after))
-            .await
-        {
+        match client.listing(paged(&place.api("detailed-metadata"), after)).await {
             Err(failure) if failure.is_denied() => {}
             listed => return listed,
         }
@@ -181,9 +169,5 @@ async fn list(client: Client<'_>, place: &Place, after: &str) -> Result<Json, Fa
 
 fn paged<'a>(path: &'a str, after: &str) -> Ask<'a> {
     let ask = Ask::new("LIST", path).query("limit", PAGE);
-    if after.is_empty() {
-        ask
-    } else {
-        ask.query("after", after)
-    }
+    if after.is_empty() { ask } else { ask.query("after", after) }
 }

@@ -65,15 +65,10 @@ pub(super) async fn answer(
     let (from, to) = (from?, to?);
     let metadata = metadata.unwrap_or_default();
     let versions = metadata["versions"].as_object().into_iter().flatten();
-    let mut versions: Vec<u64> = versions
-        .filter_map(|(number, _)| number.parse().ok())
-        .collect();
+    let mut versions: Vec<u64> = versions.filter_map(|(number, _)| number.parse().ok()).collect();
     versions.sort_unstable_by_key(|number| std::cmp::Reverse(*number));
     let mut crumbs = place.crumbs();
-    crumbs.push(Crumb {
-        label: place.name().to_owned(),
-        url: place.url(),
-    });
+    crumbs.push(Crumb { label: place.name().to_owned(), url: place.url() });
     let mut lines = lines(&from.values, &to.values);
     let revealed = browser.is_post;
     if !revealed {
@@ -93,11 +88,7 @@ pub(super) async fn answer(
         revealed,
         form_token: browser.form_token(),
     };
-    browser.page(
-        &format!("Compare versions of {}", place.name()),
-        Tab::Secrets,
-        &page,
-    )
+    browser.page(&format!("Compare versions of {}", place.name()), Tab::Secrets, &page)
 }
 
 /// All keys of both versions, those that differ first.
@@ -134,10 +125,8 @@ mod tests {
         let from = map(json!({ "same": 1, "changed": "a", "removed": "x" }));
         let to = map(json!({ "same": 1, "changed": "b", "added": "y" }));
         let found = lines(&from, &to);
-        let found: Vec<(&str, Change)> = found
-            .iter()
-            .map(|line| (line.key.as_str(), line.change))
-            .collect();
+        let found: Vec<(&str, Change)> =
+            found.iter().map(|line| (line.key.as_str(), line.change)).collect();
         let expected = [
             ("changed", Change::Changed),
             ("added", Change::Added),

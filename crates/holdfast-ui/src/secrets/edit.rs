@@ -76,10 +76,7 @@ pub(super) async fn answer(
     };
     let form = &browser.form;
     let mut crumbs = place.crumbs();
-    crumbs.push(Crumb {
-        label: place.name().to_owned(),
-        url: place.url(),
-    });
+    crumbs.push(Crumb { label: place.name().to_owned(), url: place.url() });
     let mut edit = Edit {
         browser,
         place,
@@ -94,12 +91,7 @@ pub(super) async fn answer(
     };
     if !browser.is_post {
         edit.baseline = Baseline::of(form.stamps, &edit.stored.values);
-        edit.rows = edit
-            .stored
-            .values
-            .keys()
-            .map(|key| Row::hidden(key))
-            .collect();
+        edit.rows = edit.stored.values.keys().map(|key| Row::hidden(key)).collect();
         return Ok(edit.show());
     }
     if mode != Mode::Create && form.get("mode") != mode.id() {
@@ -149,16 +141,10 @@ async fn load(client: Client<'_>, place: &Place) -> Result<(Mode, Content), Fail
 
 impl Edit<'_> {
     fn show(mut self) -> Reply {
-        self.rows
-            .retain(|row| !(row.key.is_empty() && row.value.is_empty()));
+        self.rows.retain(|row| !(row.key.is_empty() && row.value.is_empty()));
         self.rows.extend(vec![Row::default(); EMPTY_ROWS]);
-        let status = if self.error.is_some() {
-            StatusCode::BAD_REQUEST
-        } else {
-            StatusCode::OK
-        };
-        self.browser
-            .page_with(status, &self.title(), Tab::Secrets, &self)
+        let status = if self.error.is_some() { StatusCode::BAD_REQUEST } else { StatusCode::OK };
+        self.browser.page_with(status, &self.title(), Tab::Secrets, &self)
     }
 
     fn title(&self) -> String {
@@ -178,8 +164,7 @@ impl Edit<'_> {
     }
 
     fn is_json(&self, row: &Row) -> bool {
-        row.stored(&self.stored.values)
-            .is_some_and(|(_, value)| !value.is_string())
+        row.stored(&self.stored.values).is_some_and(|(_, value)| !value.is_string())
     }
 
     /// Fills in the stored values. Only the keys whose current value the user then sees get a new baseline.
@@ -232,10 +217,7 @@ impl Edit<'_> {
         if warnings.is_empty() {
             return done(&url, code);
         }
-        let page = self
-            .place
-            .page("Saved, with warnings")
-            .button_if(true, "Continue", &url);
+        let page = self.place.page("Saved, with warnings").button_if(true, "Continue", &url);
         warnings
             .iter()
             .fold(page, |page, warning| page.with(&Note::new("warn", warning)))
@@ -282,11 +264,7 @@ impl Edit<'_> {
             return store(client, self.place, values, 0).await;
         }
         let patches = self.mode == Mode::Patch;
-        if patches
-            && values
-                .values()
-                .any(|value| value.is_null() || value.is_object())
-        {
+        if patches && values.values().any(|value| value.is_null() || value.is_object()) {
             let text =
                 "A patch cannot store null or an object as entered. Use `holdfast kv patch`.";
             return Err(Failure::invalid(text));
@@ -295,14 +273,8 @@ impl Edit<'_> {
         if self.version > 0 {
             body["options"] = json!({ "cas": self.version });
         }
-        let (method, path) = (
-            if patches { "PATCH" } else { "POST" },
-            self.place.api("data"),
-        );
-        client
-            .send(Ask::new(method, &path).body(body))
-            .await
-            .map(drop)
+        let (method, path) = (if patches { "PATCH" } else { "POST" }, self.place.api("data"));
+        client.send(Ask::new(method, &path).body(body)).await.map(drop)
     }
 
     /// Why check-and-set failed.
@@ -338,9 +310,5 @@ pub(super) async fn store(
 }
 
 fn is_conflict(failure: &Failure) -> bool {
-    failure.status == 400
-        && failure
-            .errors
-            .iter()
-            .any(|text| text.contains("check-and-set"))
+    failure.status == 400 && failure.errors.iter().any(|text| text.contains("check-and-set"))
 }

@@ -40,10 +40,7 @@ impl Baseline {
     }
 
     pub(super) fn encode(&self) -> String {
-        let pairs = self
-            .values
-            .iter()
-            .map(|(key, value)| format!("{key}.{value}"));
+        let pairs = self.values.iter().map(|(key, value)| format!("{key}.{value}"));
         pairs.collect::<Vec<_>>().join(" ")
     }
 

@@ -27,10 +27,7 @@ const LIMITS: [(&str, &str, &str); 2] = [
 ];
 const SWITCHES: [(&str, &str); 2] = [
     ("cas_required", "Require check-and-set for writes"),
-    (
-        "metadata_cas_required",
-        "Require check-and-set for changes of the metadata",
-    ),
+    ("metadata_cas_required", "Require check-and-set for changes of the metadata"),
 ];
 
 pub(super) async fn answer(
@@ -78,15 +75,10 @@ fn editor<'a>(browser: &'a Browser<'_>, stored: &Json) -> Editor<'a> {
         .hidden("created", &plain(&stored["created_time"]));
     for (key, value) in &custom(stored) {
         let (name, value) = (field_of(key), plain(value));
-        editor = editor
-            .tracks(&name, &value)
-            .input(Input::text(&name, key).value(&value));
+        editor = editor.tracks(&name, &value).input(Input::text(&name, key).value(&value));
     }
     let more = Input::area("custom_metadata", "Add custom metadata", 3);
-    editor = editor.input(
-        more.placeholder("owner=ops")
-            .help("One KEY=VALUE on each line."),
-    );
+    editor = editor.input(more.placeholder("owner=ops").help("One KEY=VALUE on each line."));
     for (name, label, help) in LIMITS {
         let value = plain(&stored[name]);
         editor = editor.input(Input::text(name, label).value(&value).help(help));

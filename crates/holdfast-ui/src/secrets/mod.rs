@@ -53,28 +53,16 @@ impl Place {
 
     /// The path in the API. `part` is `data`, `metadata` and so on, for engines that have them.
     fn api(&self, part: &str) -> String {
-        if self.versioned {
-            format!("{}{part}/{}", self.mount, self.path)
-        } else {
-            self.full()
-        }
+        if self.versioned { format!("{}{part}/{}", self.mount, self.path) } else { self.full() }
     }
 
     fn at(&self, path: String) -> Self {
-        Self {
-            mount: self.mount.clone(),
-            versioned: self.versioned,
-            path,
-        }
+        Self { mount: self.mount.clone(), versioned: self.versioned, path }
     }
 
     /// The last part of the path.
     fn name(&self) -> &str {
-        let path = if self.path.is_empty() {
-            &self.mount
-        } else {
-            &self.path
-        };
+        let path = if self.path.is_empty() { &self.mount } else { &self.path };
         let path = path.trim_end_matches('/');
         path.rsplit('/').next().unwrap_or(path)
     }
@@ -95,29 +83,18 @@ impl Place {
 
     /// The folders above.
     fn crumbs(&self) -> Vec<Crumb> {
-        let mut crumbs = vec![Crumb {
-            label: "Secrets".to_owned(),
-            url: "/ui/secrets/".to_owned(),
-        }];
+        let mut crumbs =
+            vec![Crumb { label: "Secrets".to_owned(), url: "/ui/secrets/".to_owned() }];
         if self.path.is_empty() {
             return crumbs;
         }
         let mut at = self.at(String::new());
         let above = self.path.trim_end_matches('/').rsplit_once('/');
-        let folders = above
-            .map(|(above, _)| above.split('/'))
-            .into_iter()
-            .flatten();
-        crumbs.push(Crumb {
-            label: self.mount.trim_end_matches('/').to_owned(),
-            url: at.url(),
-        });
+        let folders = above.map(|(above, _)| above.split('/')).into_iter().flatten();
+        crumbs.push(Crumb { label: self.mount.trim_end_matches('/').to_owned(), url: at.url() });
         for folder in folders {
             at.path = format!("{}{folder}/", at.path);
-            crumbs.push(Crumb {
-                label: folder.to_owned(),
-                url: at.url(),
-            });
+            crumbs.push(Crumb { label: folder.to_owned(), url: at.url() });
         }
         crumbs
     }
@@ -181,11 +158,7 @@ async fn read(client: Client<'_>, place: &Place, version: u64) -> Result<Content
     let number = |data: &Json| data["metadata"]["version"].as_u64().unwrap_or_default();
     if !place.versioned {
         let mut data = client.read(&path).await?;
-        return Ok(Content {
-            version: 0,
-            deleted: false,
-            values: object(&mut data)?,
-        });
+        return Ok(Content { version: 0, deleted: false, values: object(&mut data)? });
     }
     let ask = |version| client.send(crate::api::Ask::new("GET", &path).version(version));
     let mut answer = ask(version).await;
@@ -203,11 +176,9 @@ async fn read(client: Client<'_>, place: &Place, version: u64) -> Result<Content
             deleted: false,
             values: object(&mut body["data"]["data"])?,
         }),
-        Err(failure) if failure.is_missing() && failure.data.is_object() => Ok(Content {
-            version: number(&failure.data),
-            deleted: true,
-            values: Map::new(),
-        }),
+        Err(failure) if failure.is_missing() && failure.data.is_object() => {
+            Ok(Content { version: number(&failure.data), deleted: true, values: Map::new() })
+        }
         Err(failure) => Err(failure),
     }
 }
@@ -218,23 +189,13 @@ mod tests {
 
     #[test]
     fn place_knows_its_addresses() {
-        let place = Place {
-            mount: "team/kv/".to_owned(),
-            versioned: true,
-            path: "app/my db?".to_owned(),
-        };
+        let place =
+            Place { mount: "team/kv/".to_owned(), versioned: true, path: "app/my db?".to_owned() };
         assert_eq!(place.url(), "/ui/secrets/team/kv/app/my%20db%3F");
         assert_eq!(place.api("metadata"), "team/kv/metadata/app/my db?");
         assert_eq!(place.name(), "my db?");
         let crumbs: Vec<String> = place.crumbs().into_iter().map(|crumb| crumb.url).collect();
-        assert_eq!(
-            crumbs,
-            [
-                "/ui/secrets/",
-                "/ui/secrets/team/kv/",
-                "/ui/secrets/team/kv/app/"
-            ]
-        );
+        assert_eq!(crumbs, ["/ui/secrets/", "/ui/secrets/team/kv/", "/ui/secrets/team/kv/app/"]);
         let root = place.at(String::new());
         assert!(root.is_folder() && root.name() == "kv" && root.crumbs().len() == 1);
     }

@@ -118,14 +118,8 @@ async fn show(
     };
     let shown_version = about["metadata"]["version"].as_u64().unwrap_or(version);
     let deletions = deletions(browser, place, &rights, shown_version, keys.is_none());
-    let key = |name: String| Key {
-        value: revealed.get(&name).map(shown),
-        name,
-    };
-    let notes = metadata["custom_metadata"]
-        .as_object()
-        .into_iter()
-        .flatten();
+    let key = |name: String| Key { value: revealed.get(&name).map(shown), name };
+    let notes = metadata["custom_metadata"].as_object().into_iter().flatten();
     let page = Secret {
         crumbs: place.crumbs(),
         name: place.name(),
@@ -133,18 +127,12 @@ async fn show(
         url: place.url(),
         versioned: place.versioned,
         version: shown_version,
-        current: metadata["current_version"]
-            .as_u64()
-            .unwrap_or(shown_version),
+        current: metadata["current_version"].as_u64().unwrap_or(shown_version),
         gone: keys.is_none(),
         keys: keys.unwrap_or_default().into_iter().map(key).collect(),
-        created: about["metadata"]["created_time"]
-            .as_str()
-            .and_then(When::parse),
+        created: about["metadata"]["created_time"].as_str().and_then(When::parse),
         versions: versions(&metadata),
-        notes: notes
-            .map(|(name, value)| (name.clone(), shown(value)))
-            .collect(),
+        notes: notes.map(|(name, value)| (name.clone(), shown(value))).collect(),
         deletions,
         rights,
         form_token: browser.form_token(),
@@ -187,20 +175,14 @@ fn unreadable(browser: &Browser<'_>, place: &Place) -> Result<Reply, Failure> {
     place
         .page(place.name())
         .button_if(true, "Edit", &format!("{}?edit", place.url()))
-        .with(&Note::new(
-            "warn",
-            "You may write this secret, but not read it.",
-        ))
+        .with(&Note::new("warn", "You may write this secret, but not read it."))
         .show(browser)
 }
 
 fn missing(browser: &Browser<'_>, place: &Place) -> Result<Reply, Failure> {
     let crumbs = place.crumbs();
     let page = Missing {
-        folder: crumbs
-            .last()
-            .map(|crumb| crumb.url.clone())
-            .unwrap_or_default(),
+        folder: crumbs.last().map(|crumb| crumb.url.clone()).unwrap_or_default(),
         crumbs,
         name: place.name(),
     };
@@ -224,13 +206,8 @@ async fn keys(
     place: &Place,
     version: u64,
 ) -> Result<(Vec<String>, Json), Failure> {
-    let of = |data: &Json| {
-        data.as_object()
-            .into_iter()
-            .flatten()
-            .map(|(key, _)| key.clone())
-            .collect()
-    };
+    let of =
+        |data: &Json| data.as_object().into_iter().flatten().map(|(key, _)| key.clone()).collect();
     if !place.versioned {
         return Ok((of(&client.read(&place.full()).await?), Json::Null));
     }
@@ -255,11 +232,8 @@ async fn rights(client: Client<'_>, place: &Place) -> Rights {
     let paths = ["data", "delete", "undelete", "destroy", "metadata"].map(|part| place.api(part));
     let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
     let granted = client.capabilities(&paths).await;
-    let may = |at: usize, wanted: &[&str]| {
-        granted
-            .get(at)
-            .is_some_and(|granted| grants(granted, wanted))
-    };
+    let may =
+        |at: usize, wanted: &[&str]| granted.get(at).is_some_and(|granted| grants(granted, wanted));
     let write = ["create", "update"];
     Rights {
         edit: may(0, &write) && may(0, &["read"]),
@@ -301,9 +275,7 @@ async fn act(browser: &Browser<'_>, client: Client<'_>, place: &Place) -> Result
         "restore" => {
             let old = read(client, place, version).await?;
             if old.deleted {
-                return Err(Failure::invalid(
-                    "This version is deleted. Bring it back first.",
-                ));
+                return Err(Failure::invalid("This version is deleted. Bring it back first."));
             }
             let current = form.get("current").parse().unwrap_or_default();
             super::edit::store(client, place, old.values, current).await?;
@@ -327,10 +299,7 @@ async fn act(browser: &Browser<'_>, client: Client<'_>, place: &Place) -> Result
         "remove" => {
             client.delete(&place.api("metadata")).await?;
             let folder = place.crumbs().pop().map(|crumb| crumb.url);
-            Ok(redirect(&format!(
-                "{}?done=removed",
-                folder.unwrap_or_default()
-            )))
+            Ok(redirect(&format!("{}?done=removed", folder.unwrap_or_default())))
         }
         "share" => {
             let path = place.api("data");
@@ -354,10 +323,8 @@ async fn reveal(
         values.retain(|name, _| name == key);
     }
     if browser.is_script {
-        let values: Map<String, Json> = values
-            .iter()
-            .map(|(key, value)| (key.clone(), shown(value).into()))
-            .collect();
+        let values: Map<String, Json> =
+            values.iter().map(|(key, value)| (key.clone(), shown(value).into())).collect();
         return Ok(reply::json(&json!({ "values": values })));
     }
     show(browser, client, place, version, &values).await

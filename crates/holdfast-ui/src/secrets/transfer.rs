@@ -233,15 +233,9 @@ impl Job<'_> {
         if self.without_history && self.can_lose_history() && !self.only_checks {
             confirmed(browser, self.place.name())?;
         }
-        let mut report = Report {
-            is_dry_run: self.only_checks,
-            ..Report::default()
-        };
+        let mut report = Report { is_dry_run: self.only_checks, ..Report::default() };
         if !self.place.is_folder() {
-            let pair = Pair {
-                from: self.place.full(),
-                to: self.to.clone(),
-            };
+            let pair = Pair { from: self.place.full(), to: self.to.clone() };
             let body = self.send(&pair, self.only_checks).await?;
             report.add(&pair, Ok(body));
             return Ok(report);

@@ -30,16 +30,8 @@ impl Row {
     /// A key that a line cannot carry is shown as a JSON string.
     pub(super) fn hidden(key: &str) -> Self {
         let is_odd = key.is_empty() || key.starts_with('"') || key.contains(char::is_control);
-        let old = if is_odd {
-            Json::from(key).to_string()
-        } else {
-            key.to_owned()
-        };
-        Self {
-            key: old.clone(),
-            old,
-            ..Self::default()
-        }
+        let old = if is_odd { Json::from(key).to_string() } else { key.to_owned() };
+        Self { key: old.clone(), old, ..Self::default() }
     }
 
     /// The rows of a form. Its fields repeat in the same order.
@@ -47,18 +39,11 @@ impl Row {
         let columns = ["key", "old", "seen", "value"].map(|name| form.all(name));
         let count = columns[0].len();
         if columns.iter().any(|column| column.len() != count) {
-            return Err(Failure::invalid(
-                "The form is incomplete, so nothing was saved.",
-            ));
+            return Err(Failure::invalid("The form is incomplete, so nothing was saved."));
         }
         let row = |at: usize| {
             let [key, old, seen, value] = columns.each_ref().map(|column| column[at].to_owned());
-            Self {
-                key,
-                old,
-                seen,
-                value,
-            }
+            Self { key, old, seen, value }
         };
         Ok((0..count).map(row).collect())
     }
@@ -69,17 +54,13 @@ impl Row {
 
     /// Undoes the quotes of [`Self::hidden`].
     fn unquoted(&self, name: &str) -> String {
-        let quoted = serde_json::from_str(name)
-            .ok()
-            .filter(|_| self.old.starts_with('"'));
+        let quoted = serde_json::from_str(name).ok().filter(|_| self.old.starts_with('"'));
         quoted.unwrap_or_else(|| name.to_owned())
     }
 
     /// The key and the value that the row stands for.
     pub(super) fn stored<'a>(&self, secret: &'a Values) -> Option<(&'a String, &'a Json)> {
-        secret
-            .get_key_value(&self.unquoted(&self.old))
-            .filter(|_| !self.old.is_empty())
+        secret.get_key_value(&self.unquoted(&self.old)).filter(|_| !self.old.is_empty())
     }
 
     /// The value that the user has entered, if any.
@@ -133,18 +114,11 @@ pub(super) fn draft(
             draft.untouched.insert(key);
         } else {
             let value = entered.or_else(|| before.cloned());
-            draft.set.insert(
-                key,
-                value.ok_or_else(|| unsaved(&row.old, Unsaved::Conflict))?,
-            );
+            draft.set.insert(key, value.ok_or_else(|| unsaved(&row.old, Unsaved::Conflict))?);
         }
     }
     let pasted = pasted(form.get("paste"))?;
-    if let Some(key) = pasted
-        .values
-        .keys()
-        .find(|key| draft.set.contains_key(*key))
-    {
+    if let Some(key) = pasted.values.keys().find(|key| draft.set.contains_key(*key)) {
         return Err(twice(key));
     }
     draft.set.extend(pasted.values);

@@ -81,11 +81,7 @@ impl Files {
             fs::remove_file(dir.join(UNFINISHED))?;
             state
         };
-        Ok(Self {
-            dir,
-            temporary,
-            state,
-        })
+        Ok(Self { dir, temporary, state })
     }
 
     /// Writes the state for later runs.
@@ -116,9 +112,7 @@ impl State {
         };
         // The parser's error may quote secrets from the file.
         let parsed = serde_json::from_slice(&text);
-        parsed
-            .map(Some)
-            .map_err(|_| anyhow::anyhow!("{} is corrupt", file.display()))
+        parsed.map(Some).map_err(|_| anyhow::anyhow!("{} is corrupt", file.display()))
     }
 
     /// Writes a state file atomically. Only its owner can read it.
@@ -146,9 +140,7 @@ impl State {
             let (id, peer) = (node.id, node.peer_addr);
             let api = node.api_addr.split_once("://").map(|(_, address)| address);
             let api: SocketAddr = api.context("no URL")?.parse()?;
-            let wanted = args
-                .listen()?
-                .filter(|wanted| id == 1 && wanted.port() != 0);
+            let wanted = args.listen()?.filter(|wanted| id == 1 && wanted.port() != 0);
             ensure!(
                 wanted.is_none_or(|wanted| client_address(wanted) == api),
                 "--listen: the cluster in {dir} uses {api}; omit the flag"
@@ -177,9 +169,7 @@ pub(super) fn remove(file: &Path) -> anyhow::Result<()> {
 /// Creates certificates and configurations. The first node's API uses the requested address, everything else a free port.
 fn create(dir: &Path, args: &DevArgs) -> anyhow::Result<State> {
     let count = node_count(args)?;
-    let listen = args
-        .listen()?
-        .unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 8200)));
+    let listen = args.listen()?.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 8200)));
     let is_exposed = !args.tls && !listen.ip().is_loopback();
     let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
     let scheme = if args.tls { "https" } else { "http" };
@@ -219,10 +209,7 @@ fn create(dir: &Path, args: &DevArgs) -> anyhow::Result<State> {
         let text = if id == 1 && (is_exposed || args.dialect.is_vault()) {
             let node = bind_api(loopback)?.local_addr()?;
             relay = Some(Relay { listen, node });
-            let proxy = format!(
-                "proxy_protocol_authorized_addrs = [\"{}\"]\n",
-                relay::SOURCE
-            );
+            let proxy = format!("proxy_protocol_authorized_addrs = [\"{}\"]\n", relay::SOURCE);
             configuration(id, node, args.tls, &members) + &proxy
         } else {
             configuration(id, listen, args.tls, &members)
@@ -259,10 +246,7 @@ fn claim(dir: &Path, count: u64) -> anyhow::Result<()> {
 fn node_count(args: &DevArgs) -> anyhow::Result<u64> {
     let regions = args.regions.unwrap_or(1);
     let count = args.nodes.unwrap_or(2 * regions - 1);
-    ensure!(
-        (1..=NODES_MAX as u64).contains(&count),
-        "--nodes must be 1 to {NODES_MAX}"
-    );
+    ensure!((1..=NODES_MAX as u64).contains(&count), "--nodes must be 1 to {NODES_MAX}");
     ensure!(count >= regions, "--nodes must be at least --regions");
     Ok(count)
 }
@@ -331,19 +315,13 @@ fn create_certificates(
     }
     fs::create_dir(&certs)?;
     let authority = ClusterAuthority::generate(CLUSTER_NAME)?;
-    OutputFile::save(
-        &certs.join("ca.pem"),
-        WriteMode::Public,
-        authority.cert_pem(),
-    )?;
+    OutputFile::save(&certs.join("ca.pem"), WriteMode::Public, authority.cert_pem())?;
     let mut issued = Vec::new();
     for id in 1..=count {
         issued.push((format!("node-{id}"), authority.issue_node(NodeId(id), &[])?));
     }
     if args.tls {
-        let mut names = ["localhost", "127.0.0.1", "::1"]
-            .map(str::to_owned)
-            .to_vec();
+        let mut names = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
         if !listen.ip().is_loopback() && !listen.ip().is_unspecified() {
             names.push(listen.ip().to_string());
         }
@@ -351,11 +329,7 @@ fn create_certificates(
         issued.push(("api".to_owned(), authority.issue_api(&names)?));
     }
     for (name, pair) in issued {
-        OutputFile::save(
-            &certs.join(format!("{name}.pem")),
-            WriteMode::Public,
-            &pair.cert_pem,
-        )?;
+        OutputFile::save(&certs.join(format!("{name}.pem")), WriteMode::Public, &pair.cert_pem)?;
         OutputFile::save(
             &certs.join(format!("{name}.key")),
             WriteMode::New,
@@ -376,9 +350,6 @@ mod tests {
         assert!(State::read(&file).unwrap().is_none());
         fs::write(&file, "{\"root_token\": canary").unwrap();
         let error = State::read(&file).err().unwrap().to_string();
-        assert!(
-            error.contains("state.json") && !error.contains("canary"),
-            "{error}"
-        );
+        assert!(error.contains("state.json") && !error.contains("canary"), "{error}");
     }
 }

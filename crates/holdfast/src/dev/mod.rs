@@ -56,12 +56,7 @@ pub(crate) struct DevArgs {
     #[arg(long)]
     sealed: bool,
     /// Root token to use instead of a random one.
-    #[arg(
-        long,
-        value_name = "TOKEN",
-        env = "VAULT_DEV_ROOT_TOKEN_ID",
-        hide_env_values = true
-    )]
+    #[arg(long, value_name = "TOKEN", env = "VAULT_DEV_ROOT_TOKEN_ID", hide_env_values = true)]
     root_token: Option<String>,
     /// Run for this game day plan, and stop when it closes standard input.
     #[arg(long, hide = true, value_parser = ["restore", "quorum-loss"])]
@@ -96,9 +91,7 @@ pub(crate) fn run(mut args: DevArgs, dialect: Dialect) -> anyhow::Result<ExitCod
     args.vault.complete(dialect)?;
     holdfast_memory::keep_new_files_private();
     // The servers exit with the thread that started them. With a single-threaded runtime that is the main thread.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(serve(&args))
 }
 
@@ -214,11 +207,7 @@ fn print_summary(files: &Files, args: &DevArgs, took: Duration) -> anyhow::Resul
         let pid = node.pid.unwrap_or_default();
         let region = node.region.as_ref();
         let region = region.map_or_else(String::new, |name| format!("   {name}"));
-        writeln!(
-            out,
-            "  node {}       {}   pid {pid}{region}",
-            node.id, node.api_addr
-        )?;
+        writeln!(out, "  node {}       {}   pid {pid}{region}", node.id, node.api_addr)?;
     }
     for key in state.unseal_keys.iter().filter(|_| !is_vault) {
         writeln!(out, "  unseal key   {key}")?;
@@ -237,11 +226,7 @@ fn print_summary(files: &Files, args: &DevArgs, took: Duration) -> anyhow::Resul
     writeln!(out, "  unset {OVERRIDING_VARIABLES}")?;
     writeln!(out, "  export VAULT_ADDR='{}'", first.api_addr)?;
     if let Some(token) = &state.root_token {
-        writeln!(
-            out,
-            "  export VAULT_TOKEN='{}'",
-            token.replace('\'', r"'\''")
-        )?;
+        writeln!(out, "  export VAULT_TOKEN='{}'", token.replace('\'', r"'\''"))?;
     }
     if state.ca_cert.is_some() {
         let ca = files.dir.join("certs/ca.pem");
@@ -265,10 +250,7 @@ fn print_summary(files: &Files, args: &DevArgs, took: Duration) -> anyhow::Resul
             )?;
         }
     }
-    writeln!(
-        out,
-        "\nNot for production: the keys are printed above. Press Ctrl-C to stop."
-    )?;
+    writeln!(out, "\nNot for production: the keys are printed above. Press Ctrl-C to stop.")?;
     Ok(())
 }
 

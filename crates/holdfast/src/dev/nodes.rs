@@ -45,12 +45,7 @@ impl Nodes {
             );
             let child = child.with_context(|| format!("cannot start node {id}"))?;
             node.pid = Some(child.id());
-            started.0.push(Node {
-                id,
-                log,
-                child,
-                exited: false,
-            });
+            started.0.push(Node { id, log, child, exited: false });
         }
         Ok(started)
     }

@@ -39,9 +39,7 @@ pub(super) async fn unseal(
 ) -> anyhow::Result<()> {
     let first = files.state.nodes.first().context("there are no nodes")?;
     let first = client(&files.state, first)?;
-    let initialized = until("a leader", nodes, async || {
-        first.sys().is_initialized().await
-    });
+    let initialized = until("a leader", nodes, async || first.sys().is_initialized().await);
     let is_new = !initialized.await?;
     if is_new {
         let keys = until("a leader", nodes, async || first.sys().init(1, 1).await).await?;
@@ -81,17 +79,11 @@ pub(super) async fn unseal(
         enable_kv(&root, nodes, version).await?;
     }
     if is_new && files.state.regions() > 0 {
-        until("the audit device", nodes, async || {
-            enable_audit(&root).await
-        })
-        .await?;
+        until("the audit device", nodes, async || enable_audit(&root).await).await?;
     }
     // Tests that were written for Vault expect an empty mount.
     if is_new && !args.vault.dev_no_kv && !args.dialect.is_vault() {
-        until("the first secret", nodes, async || {
-            root.write(path, body.clone()).await
-        })
-        .await?;
+        until("the first secret", nodes, async || root.write(path, body.clone()).await).await?;
     }
     match args.root_token.as_deref() {
         Some(wanted) if wanted != token => replace_token(files, nodes, &root, wanted).await,
@@ -105,10 +97,7 @@ fn client(state: &State, node: &NodeState) -> anyhow::Result<Client> {
         (Some(relay), Some((scheme, _))) if node.id == 1 => format!("{scheme}://{}", relay.node),
         _ => node.api_addr.clone(),
     };
-    let mut builder = Client::builder()
-        .addr(&address)
-        .attempts(1)
-        .timeout(STEP_MAX);
+    let mut builder = Client::builder().addr(&address).attempts(1).timeout(STEP_MAX);
     if let Some(ca) = &state.ca_cert {
         builder = builder.ca_cert(ca.as_bytes());
     }
@@ -171,11 +160,9 @@ async fn replace_token(
     files.state.root_token = Some(wanted.to_owned());
     files.save()?;
     let what = "the revocation of the previous root token";
-    until(what, nodes, async || {
-        match root.token_auth().revoke_self().await {
-            Err(error) if error.status() == Some(403) => Ok(()),
-            revoked => revoked,
-        }
+    until(what, nodes, async || match root.token_auth().revoke_self().await {
+        Err(error) if error.status() == Some(403) => Ok(()),
+        revoked => revoked,
     })
     .await
 }

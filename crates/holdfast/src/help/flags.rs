@@ -48,18 +48,14 @@ fn no_flag_cancels_the_requirement_of_another() {
         let args = declared.get_arguments().map(uniform);
         let command = Command::new("").no_binary_name(true).args(args);
         let command = &mut command.groups(declared.get_groups());
-        let flags = Vec::from_iter(
-            declared
-                .get_arguments()
-                .map(|arg| format!("--{}=x", arg.get_id())),
-        );
+        let flags =
+            Vec::from_iter(declared.get_arguments().map(|arg| format!("--{}=x", arg.get_id())));
         let always = missing(command, &[]).unwrap();
         for flag in &flags {
             let mut needed = missing(command, &[flag]).unwrap();
             needed.retain(|one| !always.contains(one));
-            for (need, other) in needed
-                .iter()
-                .flat_map(|need| flags.iter().map(move |other| (need, other)))
+            for (need, other) in
+                needed.iter().flat_map(|need| flags.iter().map(move |other| (need, other)))
             {
                 checked += 1;
                 // The error lists dropped requirements too, as long as any other is missing.
@@ -83,10 +79,7 @@ fn no_flag_cancels_the_requirement_of_another() {
             }
         }
     }
-    assert!(
-        checked > 0 && dropped.is_empty(),
-        "add conflicts: {dropped:#?}"
-    );
+    assert!(checked > 0 && dropped.is_empty(), "add conflicts: {dropped:#?}");
 }
 
 #[test]

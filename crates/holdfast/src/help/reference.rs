@@ -55,10 +55,7 @@ fn argument(arg: &Arg) -> String {
         let values = arg.get_possible_values().into_iter();
         note("Values", values.map(|one| one.get_name().into()).collect());
         let defaults = arg.get_default_values().iter();
-        note(
-            "Default",
-            defaults.map(|one| one.display().to_string()).collect(),
-        );
+        note("Default", defaults.map(|one| one.display().to_string()).collect());
     }
     let variable = arg.get_env().map(|name| name.display().to_string());
     note("Environment variable", Vec::from_iter(variable));

@@ -26,10 +26,7 @@ impl ServerArgs {
             }))?;
         } else {
             if !variables.is_empty() {
-                out.line(&format!(
-                    "Keys from the environment: {}",
-                    variables.join(", ")
-                ))?;
+                out.line(&format!("Keys from the environment: {}", variables.join(", ")))?;
             }
             for (label, texts) in [("warning", &warnings), ("error", &errors)] {
                 for text in texts {
@@ -40,10 +37,6 @@ impl ServerArgs {
                 out.line(&format!("The configuration {file} is valid."))?;
             }
         }
-        Ok(ExitCode::from(if errors.is_empty() {
-            0
-        } else {
-            EXIT_LOCAL
-        }))
+        Ok(ExitCode::from(if errors.is_empty() { 0 } else { EXIT_LOCAL }))
     }
 }

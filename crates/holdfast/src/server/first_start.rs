@@ -232,9 +232,7 @@ async fn join(
     args: &ServerArgs,
 ) -> anyhow::Result<Config> {
     let nodes = addresses(&args.join)?;
-    let mut others = nodes
-        .into_iter()
-        .filter(|node| Some(node) != address.as_ref());
+    let mut others = nodes.into_iter().filter(|node| Some(node) != address.as_ref());
     let mut via = others.next().context("--join: names only this node")?;
     let api_authorities = api_authorities(args)?;
     loop {
@@ -260,10 +258,7 @@ async fn join(
             "This node's address is {own}: it was chosen automatically, and is fixed once the node has joined."
         ));
     }
-    print_stderr(&format!(
-        "Joining cluster {} as node {}.",
-        config.cluster.name, config.node.id
-    ));
+    print_stderr(&format!("Joining cluster {} as node {}.", config.cluster.name, config.node.id));
     Ok(config)
 }
 

@@ -143,12 +143,7 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
     }
     let reload = Arc::new(Notify::new());
     let (started, running) = watch::channel(config.clone());
-    runtime.spawn(reload_on_hangup(
-        hangups,
-        args.config_file(),
-        running,
-        Arc::clone(&reload),
-    ));
+    runtime.spawn(reload_on_hangup(hangups, args.config_file(), running, Arc::clone(&reload)));
     loop {
         config.commit = holdfast_cli::version::commit();
         config.join_identity.clone_from(&args.identity);

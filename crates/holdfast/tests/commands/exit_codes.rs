@@ -32,10 +32,7 @@ fn errors_go_to_stderr_with_exit_code_one() {
         let output = run(line);
         assert_eq!(output.status.code(), Some(1), "{line}");
         assert!(output.stdout.is_empty(), "{line}");
-        assert!(
-            String::from_utf8_lossy(&output.stderr).contains(error),
-            "{line}"
-        );
+        assert!(String::from_utf8_lossy(&output.stderr).contains(error), "{line}");
     }
 }
 
@@ -89,14 +86,8 @@ fn files_of_the_user_are_not_taken_for_leftovers() {
     std::fs::write(&key, "mine").unwrap();
     // The last flag of each would fail later, so neither keeps running.
     for (line, error) in [
-        (
-            "dev --listen 127.0.0.1:0 --data-dir . --log-level x",
-            "would replace",
-        ),
-        (
-            "kubernetes csi --service-account x --socket certs/key --socket x/y",
-            "not a socket",
-        ),
+        ("dev --listen 127.0.0.1:0 --data-dir . --log-level x", "would replace"),
+        ("kubernetes csi --service-account x --socket certs/key --socket x/y", "not a socket"),
     ] {
         let mut command = holdfast(&Vec::from_iter(line.split(' ')));
         let output = command.current_dir(&dir).output().unwrap();

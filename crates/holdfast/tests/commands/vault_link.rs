@@ -1,8 +1,5 @@
 //! Runs the shell session in `vault_link.txt` against a cluster, with links named `vault` and `bao`.
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test that cannot set up its cluster should stop there"
-)]
+#![expect(clippy::unwrap_used, reason = "a test that cannot set up its cluster should stop there")]
 
 use serde_json::Value as Json;
 use std::io::{BufRead as _, BufReader};
@@ -25,10 +22,7 @@ fn shell(home: &Path, line: &str) -> Command {
     let path = format!("{}:{}", home.display(), std::env::var("PATH").unwrap());
     let mut shell = Command::new("sh");
     shell.args(["-c", line]).current_dir(home).env_clear();
-    shell
-        .env("HOME", home)
-        .env("TMPDIR", home)
-        .env("PATH", path);
+    shell.env("HOME", home).env("TMPDIR", home).env("PATH", path);
     shell.stdin(Stdio::null());
     shell
 }
@@ -66,10 +60,7 @@ fn scripts_for_vault_run_unchanged() {
         let line = lines.next().unwrap();
         let expected: Vec<_> = lines.filter(|line| !line.starts_with('#')).collect();
         let output = shell(home, line)
-            .env(
-                "VAULT_ADDR",
-                state["nodes"][0]["api_addr"].as_str().unwrap(),
-            )
+            .env("VAULT_ADDR", state["nodes"][0]["api_addr"].as_str().unwrap())
             .env("VAULT_CAPATH", "cas")
             .output()
             .unwrap();

@@ -98,20 +98,14 @@ pub(super) fn public(path: &str, body: &str) -> Option<Answer> {
 
 fn exchange(body: &str) -> Answer {
     let form: BTreeMap<_, _> = url::form_urlencoded::parse(body.as_bytes()).collect();
-    assert_eq!(
-        form["grant_type"],
-        "urn:ietf:params:oauth:grant-type:token-exchange"
-    );
+    assert_eq!(form["grant_type"], "urn:ietf:params:oauth:grant-type:token-exchange");
     if form["subject_token"] != SUBJECT_TOKEN {
         return (
             400,
             json!({ "error": "invalid_grant", "error_description": "The token is stale" }),
         );
     }
-    (
-        200,
-        json!({ "access_token": "federated-token", "expires_in": 3599 }),
-    )
+    (200, json!({ "access_token": "federated-token", "expires_in": 3599 }))
 }
 
 impl Google {

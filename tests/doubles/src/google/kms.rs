@@ -42,11 +42,7 @@ pub(super) fn answer(action: &str, body: &Json, damage: Option<Damage>) -> Answe
             "name": format!("{KEY}/cryptoKeyVersions/1"), "verifiedPlaintextCrc32c": is_verified,
             "verifiedAdditionalAuthenticatedDataCrc32c": is_verified,
         });
-        (
-            "ciphertext",
-            [context, inverted(&given("plaintext"))].concat(),
-            answer,
-        )
+        ("ciphertext", [context, inverted(&given("plaintext"))].concat(), answer)
     } else {
         let ciphertext = given("ciphertext");
         let Some(rest) = ciphertext.strip_prefix(context.as_slice()) else {

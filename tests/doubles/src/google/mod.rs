@@ -65,10 +65,7 @@ pub type Shared = Arc<Mutex<Google>>;
 type Answer = (u16, Json);
 
 fn error(status: u16, message: &str) -> Answer {
-    (
-        status,
-        json!({ "error": { "code": status, "message": message } }),
-    )
+    (status, json!({ "error": { "code": status, "message": message } }))
 }
 
 fn public_key(certificate: &str) -> Vec<u8> {
@@ -82,10 +79,7 @@ impl Google {
     /// Issues a token if the assertion is signed by a key of the account.
     fn token(&self, body: &str) -> (u16, Json) {
         let form: BTreeMap<_, _> = url::form_urlencoded::parse(body.as_bytes()).collect();
-        assert_eq!(
-            form["grant_type"],
-            "urn:ietf:params:oauth:grant-type:jwt-bearer"
-        );
+        assert_eq!(form["grant_type"], "urn:ietf:params:oauth:grant-type:jwt-bearer");
         let assertion = form["assertion"].as_ref();
         // The id of the key is optional.
         let key_id = decode_header(assertion).unwrap().kid;
@@ -97,20 +91,11 @@ impl Google {
         let key = key.map(|(_, key)| DecodingKey::from_rsa_der(key));
         let Some(verified) = key.and_then(|key| decode::<Json>(assertion, &key, &rules).ok())
         else {
-            return (
-                400,
-                json!({ "error": "invalid_grant", "error_description": "Invalid JWT" }),
-            );
+            return (400, json!({ "error": "invalid_grant", "error_description": "Invalid JWT" }));
         };
         let claims = verified.claims;
-        assert_eq!(
-            claims["scope"],
-            "https://www.googleapis.com/auth/cloud-platform"
-        );
-        (
-            200,
-            json!({ "access_token": "root-token", "expires_in": 3599 }),
-        )
+        assert_eq!(claims["scope"], "https://www.googleapis.com/auth/cloud-platform");
+        (200, json!({ "access_token": "root-token", "expires_in": 3599 }))
     }
 
     fn keys(&mut self, email: &str, method: &str, rest: &str, body: &str) -> (u16, Json) {
@@ -118,25 +103,16 @@ impl Google {
         let at = |id: &str| (email.to_owned(), id.to_owned());
         match (method, rest) {
             ("GET", "keys?keyTypes=USER_MANAGED") => {
-                let own = self
-                    .keys
-                    .keys()
-                    .filter(|(owner, _)| owner == email && !self.is_late);
+                let own = self.keys.keys().filter(|(owner, _)| owner == email && !self.is_late);
                 let origin = |id: &str| {
-                    if id == "first" {
-                        "GOOGLE_PROVIDED"
-                    } else {
-                        "USER_PROVIDED"
-                    }
+                    if id == "first" { "GOOGLE_PROVIDED" } else { "USER_PROVIDED" }
                 };
                 let keys = own.map(|(_, id)| json!({ "name": name(id), "keyOrigin": origin(id) }));
                 (200, json!({ "keys": keys.collect::<Vec<_>>() }))
             }
             ("POST", "keys:upload") => {
                 let body: Json = serde_json::from_str(body).unwrap();
-                let pem = STANDARD
-                    .decode(body["publicKeyData"].as_str().unwrap())
-                    .unwrap();
+                let pem = STANDARD.decode(body["publicKeyData"].as_str().unwrap()).unwrap();
                 let pem = String::from_utf8(pem).unwrap();
                 self.uploads += 1;
                 let id = format!("uploaded{}", self.uploads);
@@ -146,14 +122,9 @@ impl Google {
             }
             ("GET", _) => {
                 let id = rest.strip_prefix("keys/").unwrap();
-                let id = id
-                    .strip_suffix("?publicKeyType=TYPE_X509_PEM_FILE")
-                    .unwrap();
+                let id = id.strip_suffix("?publicKeyType=TYPE_X509_PEM_FILE").unwrap();
                 let (pem, _) = &self.keys[&at(id)];
-                (
-                    200,
-                    json!({ "name": name(id), "publicKeyData": STANDARD.encode(pem) }),
-                )
+                (200, json!({ "name": name(id), "publicKeyData": STANDARD.encode(pem) }))
             }
             ("DELETE", _) => {
                 let removed = self.keys.remove(&at(rest.strip_prefix("keys/").unwrap()));
@@ -170,15 +141,9 @@ impl Google {
             return (200, json!({ "etag": "e", "bindings": [binding] }));
         }
         if self.is_strict {
-            return (
-                403,
-                json!({ "error": { "message": "no right to set policies" } }),
-            );
+            return (403, json!({ "error": { "message": "no right to set policies" } }));
         }
-        assert_eq!(
-            (action, &body["policy"]["etag"]),
-            ("setIamPolicy", &json!("e"))
-        );
+        assert_eq!((action, &body["policy"]["etag"]), ("setIamPolicy", &json!("e")));
         // Empty bindings are omitted.
         let members = body["policy"]["bindings"][0]["members"].as_array();
         let text = |member: &Json| member.as_str().unwrap().to_owned();
@@ -189,8 +154,7 @@ impl Google {
     fn create_account(&mut self, body: &Json) -> (u16, Json) {
         let id = body["accountId"].as_str().unwrap();
         assert!(id.len() <= 30);
-        self.accounts
-            .push(format!("{id}@proj.iam.gserviceaccount.com"));
+        self.accounts.push(format!("{id}@proj.iam.gserviceaccount.com"));
         (200, json!({ "projectId": "proj", "uniqueId": "456" }))
     }
 
@@ -208,11 +172,7 @@ impl Google {
             let text = "Permission 'iam.serviceAccounts.getAccessToken' denied on resource (or it may not exist).";
             return error(403, text);
         }
-        let scope = if caller == FEDERATED {
-            "cloud-platform"
-        } else {
-            "pubsub"
-        };
+        let scope = if caller == FEDERATED { "cloud-platform" } else { "pubsub" };
         let scope = format!("https://www.googleapis.com/auth/{scope}");
         assert_eq!(body["scope"], json!([scope]));
         let token =
@@ -238,10 +198,7 @@ impl Google {
             ("POST", "generateAccessToken", "-") => self.access_token(caller, email, &body),
             ("POST", "signJwt", "-") if email == APP => {
                 let claims: Json = serde_json::from_str(body["payload"].as_str().unwrap()).unwrap();
-                (
-                    200,
-                    json!({ "keyId": "key", "signedJwt": signed_by_app(&claims) }),
-                )
+                (200, json!({ "keyId": "key", "signedJwt": signed_by_app(&claims) }))
             }
             ("POST", "getIamPolicy", _) => self.policy_of(email, None),
             ("POST", "setIamPolicy", _) => self.policy_of(email, Some(&body["policy"])),
@@ -315,8 +272,7 @@ impl Google {
     fn open(&mut self, url: &str) -> String {
         let key = KeyPair::generate_for(&PKCS_RSA_SHA256).unwrap();
         let first = (ROOT.to_owned(), "first".to_owned());
-        self.keys
-            .insert(first, (String::new(), key.der_bytes().to_vec()));
+        self.keys.insert(first, (String::new(), key.der_bytes().to_vec()));
         self.access = dataset_access();
         self.instance = identity::instance();
         url.clone_into(&mut self.url);
@@ -377,9 +333,5 @@ pub async fn start_plain() -> Plain {
     })
     .await;
     let key_file = google.lock().unwrap().open(&url);
-    Plain {
-        google,
-        url,
-        key_file,
-    }
+    Plain { google, url, key_file }
 }

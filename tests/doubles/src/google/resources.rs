@@ -7,10 +7,8 @@ use serde_json::{Value as Json, json};
 const DATASET: &str = "/bigquery/v2/projects/proj/datasets/sales?accessPolicyVersion=3";
 const BUCKET: &str = "/storage/v1/b/files/iam";
 /// Their policies are read with GET.
-const OTHERS: [&str; 2] = [
-    "/v1/projects/proj/topics/events",
-    "/v2/projects/proj/locations/europe-west1/services/web",
-];
+const OTHERS: [&str; 2] =
+    ["/v1/projects/proj/topics/events", "/v2/projects/proj/locations/europe-west1/services/web"];
 
 /// The entries of the dataset that belong to others.
 pub fn dataset_access() -> Json {
@@ -42,10 +40,7 @@ impl Google {
                 self.access = body["access"].clone();
                 // A dataset returns only the legacy names of roles.
                 for entry in self.access.as_array_mut().unwrap() {
-                    if entry
-                        .get("role")
-                        .is_some_and(|role| role == "roles/bigquery.dataViewer")
-                    {
+                    if entry.get("role").is_some_and(|role| role == "roles/bigquery.dataViewer") {
                         entry["role"] = json!("READER");
                     }
                 }

@@ -31,20 +31,14 @@ impl Versions {
         } else if action == "versions/latest:access" {
             // `latest` is the newest version in any state.
             let state = states.last().filter(|state| **state != "ENABLED")?;
-            let message = format!(
-                "Secret Version [{}] is in {state} state.",
-                full(states.len())
-            );
+            let message = format!("Secret Version [{}] is in {state} state.", full(states.len()));
             let error = json!({ "code": 400, "message": message, "status": "FAILED_PRECONDITION" });
             return Some((400, json!({ "error": error })));
         } else if action.starts_with("versions?") {
             assert!(action.ends_with("&filter=state%3AENABLED"));
-            let enabled = (1..=states.len())
-                .rev()
-                .filter(|number| states[number - 1] == "ENABLED");
-            let versions: Vec<Json> = enabled
-                .map(|number| json!({ "name": full(number) }))
-                .collect();
+            let enabled = (1..=states.len()).rev().filter(|number| states[number - 1] == "ENABLED");
+            let versions: Vec<Json> =
+                enabled.map(|number| json!({ "name": full(number) })).collect();
             return Some((200, json!({ "versions": versions })));
         } else if let Some(version) = action.strip_suffix(":disable") {
             let number: usize = version.trim_start_matches("versions/").parse().unwrap();

@@ -11,34 +11,19 @@ const SCHEDULES: &str = "sys/storage/raft/snapshot-auto";
 async fn damaged_or_replaced_backup_fails_the_check() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    let operator = Terminal::new(
-        cluster.dir(),
-        &cluster.nodes[0].api,
-        &cluster.keys.root_token,
-    );
+    let operator = Terminal::new(cluster.dir(), &cluster.nodes[0].api, &cluster.keys.root_token);
     let read = async |path: String| {
-        root.get(&format!("{SCHEDULES}/{path}"))
-            .await
-            .expect(200)
-            .body["data"]
-            .take()
+        root.get(&format!("{SCHEDULES}/{path}")).await.expect(200).body["data"].take()
     };
     let mut older = Vec::new();
     // The large one is not read whole.
     for (name, secrets) in [("small", 0), ("large", 20)] {
         for at in 0..secrets {
-            root.post(
-                &format!("cubbyhole/{at}"),
-                json!({ "a": "a".repeat(250_000) }),
-            )
-            .await
-            .expect(204);
+            root.post(&format!("cubbyhole/{at}"), json!({ "a": "a".repeat(250_000) }))
+                .await
+                .expect(204);
         }
-        operator
-            .run(&format!(
-                "operator snapshot schedule set {name} --every 24h"
-            ))
-            .await;
+        operator.run(&format!("operator snapshot schedule set {name} --every 24h")).await;
         let url = async || {
             read(format!("status/{name}")).await["last_snapshot_url"]
                 .as_str()
@@ -51,16 +36,10 @@ async fn damaged_or_replaced_backup_fails_the_check() {
         assert_eq!(intact.len() > 4 << 20, secrets > 0);
         let mut changed = intact.clone();
         changed[if secrets == 0 { intact.len() / 2 } else { 0 }] ^= 1;
-        for damaged in [
-            &intact[..intact.len() - 1],
-            &intact[..intact.len() / 2],
-            &changed,
-            &older,
-        ] {
+        for damaged in [&intact[..intact.len() - 1], &intact[..intact.len() / 2], &changed, &older]
+        {
             fs::write(&file, damaged).unwrap();
-            operator
-                .fails("operator check", &format!("{name} cannot be read"))
-                .await;
+            operator.fails("operator check", &format!("{name} cannot be read")).await;
         }
         fs::write(&file, &intact).unwrap();
         assert_eq!(read(format!("probe/{name}")).await["error"], "");

@@ -41,11 +41,7 @@ struct HolderModel {
 
 impl HolderModel {
     async fn obstruct(&mut self, line: &str) {
-        drop(
-            self.terminal
-                .attempt(&format!("{line} --key {HOSTILE} --yes"))
-                .await,
-        );
+        drop(self.terminal.attempt(&format!("{line} --key {HOSTILE} --yes")).await);
     }
 
     /// Honest holders approve in any order, and the hostile one interferes. Returns the set that has reached its threshold.
@@ -68,14 +64,9 @@ impl HolderModel {
             let random = self.rng.choice(OBSTRUCTIONS).unwrap();
             self.obstruct(obstruction).await;
             self.obstruct(random).await;
-            let result = self
-                .terminal
-                .json(&format!("{line} --key {name} --yes"))
-                .await;
-            line = line.replace(
-                "--init",
-                &format!("--nonce {}", result["nonce"].as_str().unwrap()),
-            );
+            let result = self.terminal.json(&format!("{line} --key {name} --yes")).await;
+            line =
+                line.replace("--init", &format!("--nonce {}", result["nonce"].as_str().unwrap()));
             approved.insert(name.clone());
             let by = self
                 .sets
@@ -92,15 +83,9 @@ impl HolderModel {
             if line.contains("generate-root") {
                 let kept = self
                     .terminal
-                    .json(&format!(
-                        "operator generate-root --status --key {}",
-                        order[0]
-                    ))
+                    .json(&format!("operator generate-root --status --key {}", order[0]))
                     .await;
-                kept["token"]
-                    .as_str()
-                    .unwrap()
-                    .clone_into(&mut self.terminal.token);
+                kept["token"].as_str().unwrap().clone_into(&mut self.terminal.token);
             }
             return by;
         }
@@ -109,20 +94,12 @@ impl HolderModel {
 
     async fn unseal(&mut self) {
         self.cluster.leader().await;
-        self.ceremony(
-            "operator unseal",
-            "operator unseal --reset",
-            ("sealed", false),
-        )
-        .await;
+        self.ceremony("operator unseal", "operator unseal --reset", ("sealed", false)).await;
     }
 
     /// Some holders stay, and at least one enrolls. Returns the flags too.
     async fn draw_set(&mut self, with_hostile: bool) -> (ShareSet, String) {
-        let mut set = ShareSet {
-            threshold: self.rng.usize(2..4),
-            ..ShareSet::default()
-        };
+        let mut set = ShareSet { threshold: self.rng.usize(2..4), ..ShareSet::default() };
         set.names.extend(
             self.sets
                 .iter()
@@ -132,16 +109,11 @@ impl HolderModel {
         );
         for _ in 0..set.threshold.saturating_sub(set.names.len()).max(1) {
             let name = format!("holder{}", self.flags.len());
-            self.flags
-                .insert(name.clone(), self.terminal.enroll(&name).await);
+            self.flags.insert(name.clone(), self.terminal.enroll(&name).await);
             set.names.insert(name);
         }
         set.names.extend(with_hostile.then(|| HOSTILE.to_owned()));
-        let flags: String = set
-            .names
-            .iter()
-            .map(|name| self.flags[name].as_str())
-            .collect();
+        let flags: String = set.names.iter().map(|name| self.flags[name].as_str()).collect();
         let flags = format!("{flags} --threshold {}", set.threshold);
         (set, flags)
     }
@@ -149,27 +121,17 @@ impl HolderModel {
     async fn rekey(&mut self, with_hostile: bool) {
         let (set, flags) = self.draw_set(with_hostile).await;
         let by = self
-            .ceremony(
-                &format!("operator rekey {flags}"),
-                OBSTRUCTIONS[0],
-                ("complete", true),
-            )
+            .ceremony(&format!("operator rekey {flags}"), OBSTRUCTIONS[0], ("complete", true))
             .await;
         self.sets = vec![self.sets.swap_remove(by), set];
     }
 
     async fn verify(&mut self, count: usize) {
-        let missing: Vec<_> = self.sets[1]
-            .names
-            .difference(&self.sets[1].verified)
-            .take(count)
-            .cloned()
-            .collect();
+        let missing: Vec<_> =
+            self.sets[1].names.difference(&self.sets[1].verified).take(count).cloned().collect();
         for name in missing {
             self.obstruct(OBSTRUCTIONS[0]).await;
-            self.terminal
-                .run(&format!("operator rekey --verify --key {name} --yes"))
-                .await;
+            self.terminal.run(&format!("operator rekey --verify --key {name} --yes")).await;
             self.sets[1].verified.insert(name);
         }
         if self.sets[1].verified == self.sets[1].names {
@@ -178,9 +140,7 @@ impl HolderModel {
     }
 
     async fn save(&mut self) {
-        self.terminal
-            .run(&format!("operator snapshot save {}.snap", self.saved.len()))
-            .await;
+        self.terminal.run(&format!("operator snapshot save {}.snap", self.saved.len())).await;
         self.saved.push(self.sets.clone());
     }
 
@@ -192,10 +152,7 @@ impl HolderModel {
             "cancel" if self.sets.len() == 2 => {
                 let nonce = self.cluster.http(1).get("sys/rekey/verify").await.body["nonce"].take();
                 self.terminal
-                    .run(&format!(
-                        "operator rekey --cancel --nonce {}",
-                        nonce.as_str().unwrap()
-                    ))
+                    .run(&format!("operator rekey --cancel --nonce {}", nonce.as_str().unwrap()))
                     .await;
                 self.sets.pop();
             }
@@ -229,21 +186,10 @@ impl HolderModel {
     async fn compare(&self) {
         let list = self.terminal.json("ceremony holders").await;
         let names = |holders: &Json| {
-            Some(
-                holders
-                    .as_array()?
-                    .iter()
-                    .map(|one| one["name"].clone())
-                    .collect::<Json>(),
-            )
+            Some(holders.as_array()?.iter().map(|one| one["name"].clone()).collect::<Json>())
         };
         let expected = [0, 1].map(|at| self.sets.get(at).map(|set| json!(set.names)));
-        assert_eq!(
-            [names(&list["holders"]), names(&list["next"])],
-            expected,
-            "{:?}",
-            self.steps
-        );
+        assert_eq!([names(&list["holders"]), names(&list["next"])], expected, "{:?}", self.steps);
     }
 }
 
@@ -279,9 +225,6 @@ async fn honest_threshold_always_unseals_and_removes_a_hostile_holder_and_fewer_
         model.step("restart").await;
         model.verify(usize::MAX).await;
         model.compare().await;
-        model
-            .terminal
-            .fails(&format!("ceremony prove --key {HOSTILE}"), "no key holder")
-            .await;
+        model.terminal.fails(&format!("ceremony prove --key {HOSTILE}"), "no key holder").await;
     }
 }

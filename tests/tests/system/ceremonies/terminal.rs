@@ -45,11 +45,7 @@ impl Terminal {
             .unwrap();
         let [out, errors] =
             [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-        if output.status.success() {
-            Ok(out)
-        } else {
-            Err(format!("{line}: {out}{errors}"))
-        }
+        if output.status.success() { Ok(out) } else { Err(format!("{line}: {out}{errors}")) }
     }
 
     pub(crate) async fn run(&self, line: &str) -> String {
@@ -73,8 +69,7 @@ impl Terminal {
     pub(crate) async fn enroll(&self, name: &str) -> String {
         format!(
             "--holder {}",
-            self.run(&format!("ceremony enroll --name {name} --out {name}"))
-                .await
+            self.run(&format!("ceremony enroll --name {name} --out {name}")).await
         )
     }
 }

@@ -19,9 +19,7 @@ async fn cluster_with_webhook() -> (Cluster, Arc<Mutex<Vec<Json>>>) {
         if request.line.contains("text-only") && request.body.contains("\"event\"") {
             return (400, json!({}));
         }
-        kept.lock()
-            .unwrap()
-            .push(serde_json::from_str(&request.body).unwrap());
+        kept.lock().unwrap().push(serde_json::from_str(&request.body).unwrap());
         (200, json!("ok"))
     })
     .await;
@@ -60,30 +58,19 @@ async fn each_event_is_sent_once_while_sealed_and_past_a_broken_node() {
     let holders = terminal.enroll("canary-a").await
         + &terminal.enroll("canary-b").await
         + &terminal.enroll("canary-c").await;
-    let made = terminal
-        .json(&format!("operator init --threshold 2 {holders}"))
-        .await;
+    let made = terminal.json(&format!("operator init --threshold 2 {holders}")).await;
     terminal.token = made["root_token"].as_str().unwrap().to_owned();
     expect("started, restarted or joined. 0 of 2 approvals. https://first.example/ui/key-holders")
         .await;
     for key in ["canary-a", "canary-b"] {
-        terminal
-            .run(&format!("operator unseal --key {key} --yes"))
-            .await;
+        terminal.run(&format!("operator unseal --key {key} --yes")).await;
     }
     expect("All nodes are unsealed").await;
     terminal
-        .fails(
-            "cluster settings --holder-address https://a.example/<!channel>",
-            "without a path",
-        )
+        .fails("cluster settings --holder-address https://a.example/<!channel>", "without a path")
         .await;
-    terminal
-        .run("cluster settings --holder-address https://stored.example")
-        .await;
-    terminal
-        .run("operator generate-root --key canary-a --yes --no-wait")
-        .await;
+    terminal.run("cluster settings --holder-address https://stored.example").await;
+    terminal.run("operator generate-root --key canary-a --yes --no-wait").await;
     expect("root token waits for key holders: 1 of 2 approvals. It expires at 20").await;
     terminal.run("operator generate-root --cancel").await;
     expect("has ended: cancelled").await;
@@ -93,9 +80,7 @@ async fn each_event_is_sent_once_while_sealed_and_past_a_broken_node() {
     terminal.fails(&broken, "status 404").await;
     fs::write(cluster.dir().join("hook-1"), "canary, not a URL").unwrap();
     terminal.fails(&broken, "must contain one URL").await;
-    terminal
-        .fails("operator check", "Node 1 cannot call the key holders")
-        .await;
+    terminal.fails("operator check", "Node 1 cannot call the key holders").await;
     terminal.run("operator seal --yes").await;
     // The last node has neither keys nor a leader.
     cluster.wait_for_sealed_nodes(&[1, 2, 3]).await;
@@ -103,26 +88,14 @@ async fn each_event_is_sent_once_while_sealed_and_past_a_broken_node() {
     cluster.start(2).await;
     expect("an operator sealed the cluster at 20").await;
     expect("0 of 2 approvals. https://stored.example/ui/key-holders").await;
-    assert_eq!(
-        terminal.run("ceremony link").await,
-        "https://stored.example/ui/key-holders\n"
-    );
+    assert_eq!(terminal.run("ceremony link").await, "https://stored.example/ui/key-holders\n");
     let all = received.lock().unwrap();
-    let mut events: Vec<_> = all
-        .iter()
-        .map(|one| one["event"].as_str().unwrap())
-        .collect();
+    let mut events: Vec<_> = all.iter().map(|one| one["event"].as_str().unwrap()).collect();
     events.sort_unstable();
-    assert_eq!(
-        events.join(" "),
-        "ended pending proof-due sealed sealed test unsealed",
-        "{all:?}"
-    );
+    assert_eq!(events.join(" "), "ended pending proof-due sealed sealed test unsealed", "{all:?}");
     assert!(
         !json!(*all).to_string().contains("canary")
-            && !fs::read_to_string(&cluster.nodes[0].log)
-                .unwrap()
-                .contains("canary")
+            && !fs::read_to_string(&cluster.nodes[0].log).unwrap().contains("canary")
     );
 }
 
@@ -136,14 +109,7 @@ async fn chat_that_refuses_unknown_members_gets_the_text() {
     }
     cluster.initialize(1, 1).await;
     cluster.unseal(1).await;
-    cluster
-        .root(1)
-        .post("sys/ceremonies/test-webhook", json!({}))
-        .await
-        .expect(200);
+    cluster.root(1).post("sys/ceremonies/test-webhook", json!({})).await.expect(200);
     let last = received.lock().unwrap().pop().unwrap();
-    assert!(
-        last["text"].is_string() && last["event"].is_null(),
-        "{last}"
-    );
+    assert!(last["text"].is_string() && last["event"].is_null(), "{last}");
 }

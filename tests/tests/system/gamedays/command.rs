@@ -33,36 +33,19 @@ impl Stage {
         let root = cluster.root(1);
         let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
         root.post("sys/audit/file", device).await.expect(204);
-        let policy = MANUAL
-            .split("```")
-            .find_map(|block| block.strip_prefix("hcl"));
-        root.post("sys/policies/acl/gameday", json!({ "policy": policy }))
-            .await
-            .expect(204);
+        let policy = MANUAL.split("```").find_map(|block| block.strip_prefix("hcl"));
+        root.post("sys/policies/acl/gameday", json!({ "policy": policy })).await.expect(204);
         let made = root
-            .post(
-                "auth/token/create",
-                json!({ "policies": ["gameday"], "display_name": "ops" }),
-            )
+            .post("auth/token/create", json!({ "policies": ["gameday"], "display_name": "ops" }))
             .await;
-        let token = made.body["auth"]["client_token"]
-            .as_str()
-            .expect("a token")
-            .to_owned();
+        let token = made.body["auth"]["client_token"].as_str().expect("a token").to_owned();
         Self { cluster, token }
     }
 
     fn gameday(&self, address: &str, args: &str) -> Command {
         let mut command = Command::new(binary());
         command
-            .args([
-                "gameday",
-                "--json",
-                "--ca-cert",
-                "certs/ca.pem",
-                "--addr",
-                address,
-            ])
+            .args(["gameday", "--json", "--ca-cert", "certs/ca.pem", "--addr", address])
             .args(args.split(' '));
         command
             .env("HOLDFAST_TOKEN", &self.token)
@@ -121,10 +104,7 @@ async fn failover_is_proven_where_only_the_balancer_can_be_reached() {
         .replace("\"10s\"", "\"1m\"")
         .replace("The leader", "<i>It");
     let report = stage.report(&balancer.url, &plan, 0).await;
-    assert_eq!(
-        [&report["operator"], &report["verdict"]],
-        ["token-ops", "passed"]
-    );
+    assert_eq!([&report["operator"], &report["verdict"]], ["token-ops", "passed"]);
     assert_eq!([&report["lost"], &report["rpo_ms"]], [0, 0]);
     assert!(report["elections"][0].is_object(), "{report:#}");
 
@@ -144,26 +124,17 @@ async fn failover_is_proven_where_only_the_balancer_can_be_reached() {
             .starts_with(hash.as_bytes())
     );
     let kept = &stage.cluster.root(1).get("sys/gameday/results").await.body["data"]["results"][0];
-    assert_eq!(
-        [&kept["rehearsed"], &kept["report_sha256"]],
-        ["failover", hash]
-    );
+    assert_eq!([&kept["rehearsed"], &kept["report_sha256"]], ["failover", hash]);
     let logs = stage
         .cluster
         .nodes
         .iter()
         .map(|node| fs::read_to_string(node.data.join("audit/audit.log")).unwrap());
     let logs: Vec<String> = logs.collect();
-    assert!(
-        logs.concat()
-            .lines()
-            .any(|line| line.contains(hash) && line.contains("\"passed\""))
-    );
+    assert!(logs.concat().lines().any(|line| line.contains(hash) && line.contains("\"passed\"")));
     let acknowledged = report["verdicts"][0]["checked"].as_u64().unwrap();
     for log in logs {
-        let records = log
-            .lines()
-            .filter_map(|line| serde_json::from_str::<Json>(line).ok());
+        let records = log.lines().filter_map(|line| serde_json::from_str::<Json>(line).ok());
         let read_back = records.filter(|one| {
             one["type"] == "response" && !one["request"]["data"]["version"].is_null()
         });
@@ -177,38 +148,24 @@ async fn cluster_heals_after_the_tool_is_killed() {
     let leader = stage.cluster.leader().await;
     let follower = leader % 3 + 1;
     let address = &stage.cluster.nodes[leader - 1].api;
-    let plan = LEADER_LOSS
-        .replace("\"20s\"", "\"5s\"")
-        .replace("\"leader\"", &format!("[{leader}]"));
-    let mut tool = stage
-        .plan(address, &plan)
-        .stdout(Stdio::null())
-        .spawn()
-        .unwrap();
+    let plan =
+        LEADER_LOSS.replace("\"20s\"", "\"5s\"").replace("\"leader\"", &format!("[{leader}]"));
+    let mut tool = stage.plan(address, &plan).stdout(Stdio::null()).spawn().unwrap();
     until_lost(&stage.cluster, leader).await;
     tool.kill().await.unwrap();
     eventually("another leader", async || {
         let known = stage.cluster.http(follower).get("sys/leader").await;
-        known.body["leader_id"]
-            .as_u64()
-            .is_some_and(|id| id != leader as u64)
+        known.body["leader_id"].as_u64().is_some_and(|id| id != leader as u64)
     })
     .await;
     until("the node to serve", Duration::from_secs(60), async || {
-        let answer = stage
-            .cluster
-            .root(leader)
-            .try_send("GET", "sys/namespaces/gameday", None)
-            .await;
+        let answer =
+            stage.cluster.root(leader).try_send("GET", "sys/namespaces/gameday", None).await;
         let status = answer.ok().map(|answer| answer.status.as_u16());
         (status == Some(200)).then_some(()).ok_or(status)
     })
     .await;
-    for (args, code) in [
-        ("plan leader-loss", 2),
-        ("abort", 0),
-        ("plan leader-loss", 0),
-    ] {
+    for (args, code) in [("plan leader-loss", 2), ("abort", 0), ("plan leader-loss", 0)] {
         let done = stage.gameday(address, args).output().await.unwrap();
         assert_eq!(done.status.code(), Some(code), "{done:?}");
     }
@@ -218,18 +175,12 @@ async fn cluster_heals_after_the_tool_is_killed() {
 async fn only_the_namespace_of_a_game_day_is_cleaned_up() {
     let stage = Stage::of(Cluster::configured(1)).await;
     let (root, address) = (stage.cluster.root(1), &stage.cluster.nodes[0].api);
-    let (route, run) = (
-        "sys/namespaces/gameday",
-        "run leaked-credential --confirm test",
-    );
+    let (route, run) = ("sys/namespaces/gameday", "run leaked-credential --confirm test");
     // With a handler here, the tool cannot inherit from `nohup` that the signal is ignored.
     let _handler = signal(SignalKind::hangup()).unwrap();
     let mut command = stage.gameday(address, run);
     let mut tool = Process(command.as_std_mut().stdout(Stdio::null()).spawn().unwrap());
-    eventually("the namespace", async || {
-        root.get(route).await.status == 200
-    })
-    .await;
+    eventually("the namespace", async || root.get(route).await.status == 200).await;
     tool.signal("HUP");
     tool.signal("HUP");
     // 3 if the rehearsal had not begun yet.
@@ -249,10 +200,7 @@ async fn only_the_namespace_of_a_game_day_is_cleaned_up() {
 async fn lying_proxy(cluster: &Cluster, victim: &'static str) -> String {
     let (node, dropped) = (cluster.nodes[0].api.clone(), cluster.dir().join("dropped"));
     let (client, has_lied) = (
-        reqwest::Client::builder()
-            .no_proxy()
-            .build()
-            .expect("a client"),
+        reqwest::Client::builder().no_proxy().build().expect("a client"),
         Arc::new(AtomicBool::new(false)),
     );
     let pass = async move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| {
@@ -262,26 +210,13 @@ async fn lying_proxy(cluster: &Cluster, victim: &'static str) -> String {
             && (!has_lied.swap(true, Ordering::Relaxed) || victim.contains("revoke"))
         {
             fs::write(dropped, "").expect("a file");
-            return (
-                StatusCode::OK,
-                HeaderMap::new(),
-                Bytes::from(r#"{"data":{"version":1}}"#),
-            );
+            return (StatusCode::OK, HeaderMap::new(), Bytes::from(r#"{"data":{"version":1}}"#));
         }
-        let request = client
-            .request(method, format!("{node}{uri}"))
-            .headers(headers)
-            .body(body);
+        let request = client.request(method, format!("{node}{uri}")).headers(headers).body(body);
         let answer = request.send().await.expect("a response");
-        (
-            answer.status(),
-            answer.headers().clone(),
-            answer.bytes().await.expect("a body"),
-        )
+        (answer.status(), answer.headers().clone(), answer.bytes().await.expect("a body"))
     };
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
-        .await
-        .expect("a port");
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     tokio::spawn(axum::serve(listener, axum::Router::new().fallback(pass)).into_future());
     format!("http://{address}")
@@ -291,9 +226,7 @@ async fn lying_proxy(cluster: &Cluster, victim: &'static str) -> String {
 async fn lost_write_forgotten_revocation_and_missed_objective_fail() {
     let stage = Stage::of(Cluster::configured(1)).await;
     let plan = "name = 'wait'\nabout = ''\nrunbook = ''\nfor = '1m'\nobjectives = { rto = '1m', rpo = '0s' }\nstep = [{ what = '', until = 'rm dropped' }]";
-    let report = stage
-        .report(&lying_proxy(&stage.cluster, "/data/keys-").await, plan, 1)
-        .await;
+    let report = stage.report(&lying_proxy(&stage.cluster, "/data/keys-").await, plan, 1).await;
     let failed = failed_checks(&report);
     assert!(
         ["durability", "linearizability", "Data loss (RPO)"]
@@ -303,9 +236,7 @@ async fn lost_write_forgotten_revocation_and_missed_objective_fail() {
     );
     assert_eq!(report["lost"], 1);
 
-    let report = stage
-        .report(&lying_proxy(&stage.cluster, "/token/revoke").await, plan, 1)
-        .await;
+    let report = stage.report(&lying_proxy(&stage.cluster, "/token/revoke").await, plan, 1).await;
     assert_eq!(failed_checks(&report), ["revocation"]);
 
     // The baseline holds only until the step runs, and nothing uses the blocked address.
@@ -323,16 +254,10 @@ async fn lost_write_forgotten_revocation_and_missed_objective_fail() {
     let [text, stderr] = [&done.stdout, &done.stderr].map(|it| String::from_utf8_lossy(it));
     assert_eq!(done.status.code(), Some(1), "{stderr}");
     let report = serde_json::from_str(&text).unwrap();
-    assert_eq!(
-        failed_checks(&report),
-        ["baseline", "Recovery time (RTO)", "step 1"]
-    );
+    assert_eq!(failed_checks(&report), ["baseline", "Recovery time (RTO)", "step 1"]);
     assert!(text.contains("no node tried") && text.contains("command not found"));
     assert!(stderr.contains("holdfsat") && !text.contains("holdfsat"));
     assert_eq!(command.output().await.unwrap().status.code(), Some(2));
     let kept = stage.cluster.root(1).get("sys/gameday/results").await.body;
-    assert_eq!(
-        [0, 1, 2].map(|at| &kept["data"]["results"][at]["verdict"]),
-        ["failed"; 3]
-    );
+    assert_eq!([0, 1, 2].map(|at| &kept["data"]["results"][at]["verdict"]), ["failed"; 3]);
 }

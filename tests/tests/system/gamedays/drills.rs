@@ -34,9 +34,7 @@ async fn printed(dir: &Path, text: &str) -> String {
 /// The directory of the drill's throwaway nodes.
 fn throwaway(dir: &Path) -> Option<PathBuf> {
     let entries = fs::read_dir(dir).expect("a directory").flatten();
-    entries
-        .map(|it| it.path())
-        .find(|it| it.to_string_lossy().contains("holdfast-drill-"))
+    entries.map(|it| it.path()).find(|it| it.to_string_lossy().contains("holdfast-drill-"))
 }
 
 /// Asserts that this is the first step of the drill that fails.
@@ -49,12 +47,8 @@ async fn assert_step_fails(plan: &str, number: usize, dir: &Path, mut drill: Pro
 
 /// Returns the new shares, once the schedule `s` has saved a snapshot for them.
 async fn rekey(root: &Http, shares: &[String]) -> String {
-    let status = async || {
-        root.get("sys/storage/raft/snapshot-auto/status/s")
-            .await
-            .body["data"]
-            .take()
-    };
+    let status =
+        async || root.get("sys/storage/raft/snapshot-auto/status/s").await.body["data"].take();
     let before = status().await["last_snapshot_index"].take();
     let new = json!({ "secret_shares": 1, "secret_threshold": 1 });
     let mut done = root.post("sys/rekey/init", new).await.expect(200).body;
@@ -154,22 +148,12 @@ fn lose_survivors(dir: &Path) {
     let state = fs::read(throwaway(dir).expect("nodes").join("state.json")).expect("a file");
     let state: serde_json::Value = serde_json::from_slice(&state).expect("JSON");
     let pids = [3, 4].map(|at| state["nodes"][at]["pid"].to_string());
-    assert!(
-        Command::new("kill")
-            .arg("-KILL")
-            .args(pids)
-            .status()
-            .expect("kill")
-            .success()
-    );
+    assert!(Command::new("kill").arg("-KILL").args(pids).status().expect("kill").success());
 }
 
 /// This many key holders run the printed commands.
 async fn approve(dir: &Path, holders: usize) {
-    let steps = [
-        (3, "operator recover", "--yes -"),
-        (4, "ceremony", "join -"),
-    ];
+    let steps = [(3, "operator recover", "--yes -"), (4, "ceremony", "join -")];
     for &(step, command, flags) in &steps[..holders] {
         let step = printed(dir, &format!("Step {step}")).await;
         let left = printed(dir, &format!("{command} --addr ")).await;
@@ -184,12 +168,7 @@ async fn approve(dir: &Path, holders: usize) {
         let mut left = Vec::from_iter(left.split(','));
         left.rotate_left(usize::from(command == "ceremony"));
         let args = format!("{command} {flags} --addr {}", left.join(","));
-        let mut holder = start(
-            dir,
-            "holder",
-            &args,
-            step.rsplit(' ').next().expect("a share"),
-        );
+        let mut holder = start(dir, "holder", &args, step.rsplit(' ').next().expect("a share"));
         assert_eq!(holder.exit_code().await, Some(0), "{args}");
     }
 }
@@ -223,11 +202,7 @@ async fn restore_uses_the_continuous_backup_of_another_node() {
     cluster.back_up_continuously(json!({})).await.unwrap();
     let (dir, follower) = (cluster.dir(), cluster.followers().await[0]);
     let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    cluster
-        .root(1)
-        .post("sys/audit/file", device)
-        .await
-        .expect(204);
+    cluster.root(1).post("sys/audit/file", device).await.expect(204);
     cluster.wait_for_archive(follower).await.unwrap();
     let (api, token) = (&cluster.nodes[follower - 1].api, &cluster.keys.root_token);
     let (run, shares) = (
@@ -248,25 +223,12 @@ async fn restore_uses_the_continuous_backup_of_another_node() {
     assert_step_fails("restore", 1, dir, start(dir, "drill", &run, &shares)).await;
     printed(dir, segment.file_name().unwrap().to_str().unwrap()).await;
 
-    cluster
-        .snapshot(&["schedule", "set", "other", "--every=1h"])
-        .await
-        .unwrap();
+    cluster.snapshot(&["schedule", "set", "other", "--every=1h"]).await.unwrap();
     let saved = async || {
-        cluster
-            .root(follower)
-            .get("sys/storage/raft/snapshot-auto/probe/other")
-            .await
-            .status
-            == 200
+        cluster.root(follower).get("sys/storage/raft/snapshot-auto/probe/other").await.status == 200
     };
     eventually("its snapshot", saved).await;
-    let mut drill = start(
-        dir,
-        "drill",
-        &format!("{run} --set schedule=other"),
-        &shares,
-    );
+    let mut drill = start(dir, "drill", &format!("{run} --set schedule=other"), &shares);
     printed(dir, "pass --set schedule=main").await;
     assert_eq!(drill.exit_code().await, Some(0));
 }

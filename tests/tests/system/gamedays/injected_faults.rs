@@ -45,19 +45,14 @@ async fn isolation_keeps_the_quorum_and_ends_in_every_way() {
     let other = id % 3 + 1;
     let (own, peer) = (cluster.root(id), cluster.root(other));
     let url = format!("{}/v1/sys/monitor", cluster.node(id).api);
-    let monitor = reqwest::Client::new()
-        .get(url)
-        .bearer_auth(&cluster.keys.root_token);
+    let monitor = reqwest::Client::new().get(url).bearer_auth(&cluster.keys.root_token);
     let stream = monitor.send().await.expect("a log");
     begin(&own, isolate(id, "1h")).await;
     until_lost(&cluster, id).await;
     assert!(stream.bytes().await.is_err());
     until_serving(&cluster, other).await;
     assert_ne!(peer.get("sys/leader").await.body["leader_id"], id);
-    assert_eq!(
-        peer.get(PATH).await.body["data"]["faults"][0]["nodes"][0],
-        id
-    );
+    assert_eq!(peer.get(PATH).await.body["data"]["faults"][0]["nodes"][0], id);
     cluster.http(id).delete(PATH).await.expect(403);
     own.delete(PATH).await.expect(204);
     until_serving(&cluster, id).await;
@@ -100,10 +95,7 @@ async fn isolation_keeps_the_quorum_and_ends_in_every_way() {
 #[tokio::test]
 async fn block_needs_the_setting_and_cuts_off_a_seal() {
     let (hub, mut cluster) = tokio::join!(Cluster::ready(1), Cluster::ready(1));
-    write_secret(
-        &cluster.dir().join("hub.token"),
-        &token_for_key(&hub.root(1)).await,
-    );
+    write_secret(&cluster.dir().join("hub.token"), &token_for_key(&hub.root(1)).await);
     configure(&cluster, &transit("hub", &hub));
     cluster.node(1).kill();
     cluster.start(1).await;
@@ -111,10 +103,8 @@ async fn block_needs_the_setting_and_cuts_off_a_seal() {
     let (root, seals) = (cluster.root(1), "sys/auto-unseal");
     root.post(seals, json!({ "name": "hub" })).await.expect(204);
     let block = |target: &Cluster| {
-        let address = target.nodes[0]
-            .api
-            .replace("http://", "")
-            .replace("127.0.0.1:", "localhost:");
+        let address =
+            target.nodes[0].api.replace("http://", "").replace("127.0.0.1:", "localhost:");
         root.post(
             PATH,
             json!({ "kind": "block", "nodes": [1], "duration": "1h", "address": address }),

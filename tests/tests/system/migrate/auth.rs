@@ -15,8 +15,7 @@ const ROLE: &str = "auth/approle/role/app";
 
 async fn enable(pair: &Move, kinds: &str) {
     for kind in kinds.split(' ') {
-        pair.write(&format!("sys/auth/{kind}"), json!({ "type": kind }))
-            .await;
+        pair.write(&format!("sys/auth/{kind}"), json!({ "type": kind })).await;
     }
 }
 
@@ -65,13 +64,8 @@ async fn check_same_client(pair: &Move, old: &Json, new: &Json) {
     for field in ["entity_id", "token_policies", "metadata"] {
         assert_eq!(new[field], old[field], "{field}");
     }
-    let client = pair
-        .new
-        .with_token(old["client_token"].as_str().expect("a token"));
-    client
-        .post("auth/token/renew-self", json!({}))
-        .await
-        .expect(200);
+    let client = pair.new.with_token(old["client_token"].as_str().expect("a token"));
+    client.post("auth/token/renew-self", json!({})).await.expect(200);
 }
 
 async fn secret_id(pair: &Move, body: Json) -> Json {
@@ -97,12 +91,7 @@ async fn check_same_lookup(pair: &Move, secret: &Json) {
     for (name, value) in before.as_object().expect("data") {
         match value.as_str().filter(|_| name.ends_with("_time")) {
             // The servers differ in time zone and precision.
-            Some(time) => assert!(
-                after[name]
-                    .as_str()
-                    .expect("a time")
-                    .contains(&time[13..19])
-            ),
+            Some(time) => assert!(after[name].as_str().expect("a time").contains(&time[13..19])),
             None => assert_eq!(&after[name], value, "{name}"),
         }
     }
@@ -118,11 +107,7 @@ async fn every_record_moves_while_other_systems_are_unreachable() {
     let Some(mut pair) = Move::start().await else {
         return;
     };
-    enable(
-        &pair,
-        "approle userpass cert jwt oidc kubernetes ldap github aws gcp azure",
-    )
-    .await;
+    enable(&pair, "approle userpass cert jwt oidc kubernetes ldap github aws gcp azure").await;
     let mut expected = Vec::new();
     for (path, body) in writes(&pair.address) {
         pair.write(&path, body).await;
@@ -179,13 +164,7 @@ async fn secret_ids_keep_working_and_never_get_uses_back() {
     }
     ask(&pair.new, "secret-id/destroy", &by_value, "secret_id").await;
     let accessor = "secret_id_accessor";
-    ask(
-        &pair.new,
-        "secret-id-accessor/destroy",
-        &by_accessor,
-        accessor,
-    )
-    .await;
+    ask(&pair.new, "secret-id-accessor/destroy", &by_accessor, accessor).await;
 
     for secret in [&counted, &spent, &by_value] {
         assert!(use_secret_id(&pair.old, secret).await.is_object());
@@ -225,8 +204,7 @@ async fn people_keep_their_entities_and_changed_passwords() {
     let password = |text: &str| json!({ "password": text });
     for user in ["ann", "bob", "eve"] {
         let body = json!({ "password": "canary-1", "token_policies": "default,reader" });
-        pair.write(&format!("auth/userpass/users/{user}"), body)
-            .await;
+        pair.write(&format!("auth/userpass/users/{user}"), body).await;
     }
     // The alias is not the name that the user types.
     let config = json!({
@@ -235,15 +213,10 @@ async fn people_keep_their_entities_and_changed_passwords() {
         "groupdn": "ou=groups,dc=example",
     });
     pair.write("auth/ldap/config", config).await;
-    pair.write("auth/ldap/users/alice", json!({ "policies": "own" }))
-        .await;
-    pair.write("auth/ldap/groups/ops", json!({ "policies": "ops" }))
-        .await;
+    pair.write("auth/ldap/users/alice", json!({ "policies": "own" })).await;
+    pair.write("auth/ldap/groups/ops", json!({ "policies": "ops" })).await;
     let mut logins = Vec::new();
-    for (path, text) in [
-        ("userpass/login/ann", "canary-1"),
-        ("ldap/login/alice", "correct"),
-    ] {
+    for (path, text) in [("userpass/login/ann", "canary-1"), ("ldap/login/alice", "correct")] {
         logins.push((path, text, log_in(&pair.old, path, password(text)).await));
     }
     pair.migrate(&[], 0);
@@ -251,23 +224,14 @@ async fn people_keep_their_entities_and_changed_passwords() {
         check_same_client(&pair, &old, &log_in(&pair.new, path, password(text)).await).await;
     }
 
-    let changed = pair
-        .new
-        .post("auth/userpass/users/bob/password", password("canary-here"));
+    let changed = pair.new.post("auth/userpass/users/bob/password", password("canary-here"));
     changed.await.expect(204);
     for user in ["ann", "bob"] {
-        pair.write(
-            &format!("auth/userpass/users/{user}/password"),
-            password("canary-2"),
-        )
-        .await;
+        pair.write(&format!("auth/userpass/users/{user}/password"), password("canary-2")).await;
     }
     pair.old.delete("auth/userpass/users/eve").await.expect(204);
     let conflicts = names(&pair.migrate(&[], 4), "conflicts");
-    assert!(
-        conflicts.len() == 1 && conflicts[0].contains("users/bob"),
-        "{conflicts:?}"
-    );
+    assert!(conflicts.len() == 1 && conflicts[0].contains("users/bob"), "{conflicts:?}");
     for (user, text, is_valid) in [
         ("ann", "canary-1", false),
         ("ann", "canary-2", true),
@@ -292,10 +256,7 @@ async fn role_stays_behind_with_a_restriction_that_cannot_be_enforced() {
     let mut socket = bound("web");
     socket["token_bound_cidrs"] = "/run/socket".into();
     let refused = [
-        (
-            "auth/aws/role/machine",
-            json!({ "auth_type": "ec2", "bound_ami_id": "ami-1" }),
-        ),
+        ("auth/aws/role/machine", json!({ "auth_type": "ec2", "bound_ami_id": "ami-1" })),
         ("auth/aws/role/socket", socket),
     ];
     pair.write("auth/aws/role/plain", bound("team/*")).await;
@@ -305,10 +266,7 @@ async fn role_stays_behind_with_a_restriction_that_cannot_be_enforced() {
     let omitted = names(&pair.migrate(&[], 4), "omitted");
     assert_eq!(omitted.len(), refused.len(), "{omitted:?}");
     for (path, _) in refused {
-        assert!(
-            omitted.iter().any(|what| what.contains(path)),
-            "{omitted:?}"
-        );
+        assert!(omitted.iter().any(|what| what.contains(path)), "{omitted:?}");
         pair.new.get(path).await.expect(404);
     }
     pair.same("auth/aws/role/plain", &[]).await;

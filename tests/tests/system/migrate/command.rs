@@ -20,8 +20,7 @@ async fn with_secrets(names: &[&str]) -> Option<Move> {
 }
 
 async fn write(run: &Move, name: &str, value: &str) {
-    run.write(&format!("kv/{name}"), json!({ "value": value }))
-        .await;
+    run.write(&format!("kv/{name}"), json!({ "value": value })).await;
 }
 
 async fn value(run: &Move, name: &str) -> Json {
@@ -56,11 +55,7 @@ async fn dry_run_predicts_and_later_runs_bring_only_changes() {
     assert_eq!(value(&run, "b").await, Json::Null);
 
     let older = run.run(&[&old], &shares);
-    assert!(
-        older.code == 2 && older.text.contains("older"),
-        "{}",
-        older.text
-    );
+    assert!(older.code == 2 && older.text.contains("older"), "{}", older.text);
     assert_eq!(value(&run, "a").await, "canary 2");
 
     assert_eq!(run.run(&[&old, "--overwrite"], &shares).code, 0);
@@ -77,12 +72,8 @@ async fn dry_run_predicts_a_remount() {
         return;
     };
     run.migrate(&[], 0);
-    run.write("sys/remount", json!({ "from": "kv", "to": "moved" }))
-        .await;
-    eventually("the remount", || async {
-        run.old.get("moved/a").await.status == 200
-    })
-    .await;
+    run.write("sys/remount", json!({ "from": "kv", "to": "moved" })).await;
+    eventually("the remount", || async { run.old.get("moved/a").await.status == 200 }).await;
     let predicted = run.migrate(&["--dry-run"], 0);
     assert_eq!(run.migrate(&[], 0)["counts"], predicted["counts"]);
     run.same("moved/a", &[]).await;
@@ -115,11 +106,7 @@ async fn changes_in_holdfast_stay_unless_overwritten() {
     let predicted = run.migrate(&["--dry-run"], 4);
     let report = run.migrate(&[], 4);
     assert_eq!(report["conflicts"], predicted["conflicts"]);
-    assert_eq!(
-        report["conflicts"].as_array().map(Vec::len),
-        Some(4),
-        "{report}"
-    );
+    assert_eq!(report["conflicts"].as_array().map(Vec::len), Some(4), "{report}");
     assert_eq!(value(&run, "changed").await, "own");
     assert_eq!(value(&run, "new").await, "own");
     assert_eq!(value(&run, "deleted").await, Json::Null);
@@ -144,10 +131,7 @@ async fn killed_run_is_completed_by_the_next() {
         write(&run, &number.to_string(), &large).await;
     }
     let mut child = run.spawn(&[&run.snapshot()], &run.shares[..2].join("\n"));
-    eventually("the first secrets", || async {
-        run.new.list("kv/").await.status == 200
-    })
-    .await;
+    eventually("the first secrets", || async { run.new.list("kv/").await.status == 200 }).await;
     child.kill().expect("a signal");
     child.wait().expect("holdfast");
 
@@ -171,33 +155,17 @@ async fn policy_that_stays_behind_denies_access_until_it_is_written() {
         ("kv/prod", json!({ "value": "canary" })),
         ("kv/test", json!({ "value": "canary" })),
         ("sys/policies/acl/allow", json!({ "policy": allow })),
-        (
-            "sys/policies/acl/block",
-            json!({ "policy": format!("{block}\n{unknown}") }),
-        ),
+        ("sys/policies/acl/block", json!({ "policy": format!("{block}\n{unknown}") })),
     ] {
         run.write(path, body).await;
     }
-    let token = run
-        .write(
-            "auth/token/create",
-            json!({ "policies": ["allow", "block"] }),
-        )
-        .await;
-    let client = run
-        .new
-        .with_token(token["auth"]["client_token"].as_str().expect("a token"));
+    let token = run.write("auth/token/create", json!({ "policies": ["allow", "block"] })).await;
+    let client = run.new.with_token(token["auth"]["client_token"].as_str().expect("a token"));
     for _ in 0..2 {
-        assert_eq!(
-            run.migrate(&[], 4)["omitted"].as_array().map(Vec::len),
-            Some(1)
-        );
+        assert_eq!(run.migrate(&[], 4)["omitted"].as_array().map(Vec::len), Some(1));
         client.get("kv/prod").await.expect(403);
     }
-    run.new
-        .post("sys/policies/acl/block", json!({ "policy": block }))
-        .await
-        .expect(204);
+    run.new.post("sys/policies/acl/block", json!({ "policy": block })).await.expect(204);
     run.migrate(&[], 4);
     client.get("kv/prod").await.expect(403);
     client.get("kv/test").await.expect(200);

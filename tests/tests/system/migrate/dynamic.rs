@@ -15,15 +15,11 @@ const TIMES: [&str; 2] = ["last_vault_rotation", "ttl"];
 /// Mounts engines in Vault, and returns a token that can use them.
 async fn mount(m: &Move, kinds: &[&str]) -> String {
     for kind in kinds {
-        m.write(&format!("sys/mounts/{kind}"), json!({ "type": kind }))
-            .await;
+        m.write(&format!("sys/mounts/{kind}"), json!({ "type": kind })).await;
     }
     let policy = r#"path "*" { capabilities = ["read", "update"] }"#;
-    m.write("sys/policies/acl/app", json!({ "policy": policy }))
-        .await;
-    let token = m
-        .write("auth/token/create-orphan", json!({ "policies": ["app"] }))
-        .await;
+    m.write("sys/policies/acl/app", json!({ "policy": policy })).await;
+    let token = m.write("auth/token/create-orphan", json!({ "policies": ["app"] })).await;
     text(&token["auth"]["client_token"])
 }
 
@@ -52,9 +48,7 @@ fn finish(m: &Move) {
 async fn fill_database(m: &Move, server: &DatabaseServer) {
     let create = "CREATE ROLE app LOGIN; CREATE ROLE batch LOGIN; \
         CREATE ROLE vault LOGIN SUPERUSER PASSWORD 'canary-root'";
-    server
-        .sql("admin", "canary-admin", create)
-        .expect("the roles");
+    server.sql("admin", "canary-admin", create).expect("the roles");
     let url = format!(
         "postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{}/postgres?sslmode=disable",
         server.port
@@ -97,10 +91,7 @@ async fn database_accounts_are_rotated_and_revoked_only_after_finish() {
     }
     m.new.get("database/creds/long").await.expect(200);
 
-    m.old
-        .delete("database/static-roles/batch")
-        .await
-        .expect(204);
+    m.old.delete("database/static-roles/batch").await.expect(204);
     let often = json!({ "username": "app", "rotation_period": 10 });
     m.write("database/rotate-role/app", json!({})).await;
     m.write("database/static-roles/app", often).await;
@@ -134,9 +125,7 @@ async fn database_accounts_are_rotated_and_revoked_only_after_finish() {
     .await;
     eventually("the new password", || async {
         let read = m.new.get("database/static-creds/app").await;
-        read.body["data"]["password"]
-            .as_str()
-            .is_some_and(|new| logs_in("app", new))
+        read.body["data"]["password"].as_str().is_some_and(|new| logs_in("app", new))
     })
     .await;
     assert!(works(&long));
@@ -157,10 +146,7 @@ async fn unfinished_rotation_is_completed_with_the_password_that_vault_chose() {
     fill_database(&m, &server).await;
     let admin = |statement: &str| server.sql("admin", "canary-admin", statement).unwrap();
     admin("ALTER ROLE app RENAME TO away");
-    m.old
-        .post("database/rotate-role/app", json!({}))
-        .await
-        .expect(500);
+    m.old.post("database/rotate-role/app", json!({})).await.expect(500);
     let directory = format!("{}/wal", storage(&m, "database").await);
     let id = text(&m.old.list(&directory).await.expect(200).body["data"]["keys"][0]);
     let entry = m.old.get(&format!("{directory}/{id}")).await.expect(200);
@@ -168,11 +154,7 @@ async fn unfinished_rotation_is_completed_with_the_password_that_vault_chose() {
     let chosen = text(&entry["data"]["new_password"]);
 
     let report = leave(&mut m);
-    assert!(
-        report["notes"]
-            .to_string()
-            .contains("not finished a rotation")
-    );
+    assert!(report["notes"].to_string().contains("not finished a rotation"));
     admin("ALTER ROLE away RENAME TO app");
     finish(&m);
     eventually("the rotation", || async {
@@ -199,11 +181,7 @@ async fn fill_ldap(m: &Move, directory: &Directory) {
         "deletion_ldif": format!("{dn}\nchangetype: delete\n"), "default_ttl": 600,
     });
     m.write("ldap/role/app", role).await;
-    m.write(
-        "ldap/library/pool",
-        json!({ "service_account_names": "Alice" }),
-    )
-    .await;
+    m.write("ldap/library/pool", json!({ "service_account_names": "Alice" })).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,12 +201,7 @@ async fn ldap_roles_and_check_outs_move_with_their_passwords() {
     client.post(back, json!({})).await.expect(200);
     let current = client.post(out, json!({})).await.expect(200).body;
     m.migrate(&[], 0);
-    for path in [
-        "config",
-        "role/app",
-        "library/pool",
-        "static-cred/team/search",
-    ] {
+    for path in ["config", "role/app", "library/pool", "static-cred/team/search"] {
         m.same(
             &format!("ldap/{path}"),
             &[
@@ -253,13 +226,7 @@ async fn ldap_roles_and_check_outs_move_with_their_passwords() {
         let revoke = json!({ "lease_id": lease["lease_id"], "sync": true });
         m.new.post("sys/leases/revoke", revoke).await.expect(204);
     }
-    assert!(
-        m.new
-            .post(path, probe)
-            .await
-            .text
-            .contains("no such account")
-    );
+    assert!(m.new.post(path, probe).await.text.contains("no such account"));
     let client = m.new.with_token(&token);
     client.post(out, json!({})).await.expect(400);
     let returned = client.post(back, json!({})).await.expect(200).body;
@@ -328,11 +295,7 @@ fn settings(key_file: &str) -> Json {
 async fn cloud_engines_move_without_a_request_and_what_cannot_is_named() {
     let Some(m) = Move::start().await else { return };
     let double = google::start_plain().await;
-    mount(
-        &m,
-        &["rabbitmq", "aws", "azure", "gcp", "kubernetes", "database"],
-    )
-    .await;
+    mount(&m, &["rabbitmq", "aws", "azure", "gcp", "kubernetes", "database"]).await;
     let settings = settings(&double.key_file);
     for (path, body) in settings.as_object().unwrap() {
         m.write(path, body.clone()).await;
@@ -346,12 +309,9 @@ async fn cloud_engines_move_without_a_request_and_what_cannot_is_named() {
             m.same(path, &[]).await;
         }
     }
-    for path in [
-        "azure/roles/r",
-        "gcp/roleset/r",
-        "gcp/static-account/s",
-        "gcp/impersonated-account/i",
-    ] {
+    for path in
+        ["azure/roles/r", "gcp/roleset/r", "gcp/static-account/s", "gcp/impersonated-account/i"]
+    {
         m.same(path, &[]).await;
     }
     m.same("aws/static-creds/s", &["expiration", "ttl"]).await;
@@ -369,10 +329,7 @@ async fn cloud_engines_move_without_a_request_and_what_cannot_is_named() {
     let requests = double.count("");
     let report = m.migrate(&[], 4);
     let omitted = report["omitted"].to_string();
-    assert!(
-        omitted.contains("role/keys") && omitted.contains("mongo"),
-        "{omitted}"
-    );
+    assert!(omitted.contains("role/keys") && omitted.contains("mongo"), "{omitted}");
     assert!(report["notes"].to_string().contains("Database plugins"));
     m.new.get("gcp/roleset/r").await.expect(404);
     assert_eq!(double.count(""), requests);

@@ -8,9 +8,7 @@ use serde_json::{Value as Json, json};
 async fn create(it: &Move, path: &str, body: Json) -> String {
     let answer = it.write(&format!("identity/{path}"), body).await;
     let id = answer["data"]["id"].as_str();
-    id.or(answer["data"]["method_id"].as_str())
-        .expect("an ID")
-        .to_owned()
+    id.or(answer["data"]["method_id"].as_str()).expect("an ID").to_owned()
 }
 
 async fn alias(it: &Move, kind: &str, owner: &str, accessor: &str, name: &str) -> String {
@@ -20,17 +18,9 @@ async fn alias(it: &Move, kind: &str, owner: &str, accessor: &str, name: &str) -
 
 /// Enables userpass with the users ann and bob, and returns its accessor.
 async fn userpass(it: &Move, path: &str, local: bool) -> String {
-    it.write(
-        &format!("sys/auth/{path}"),
-        json!({ "type": "userpass", "local": local }),
-    )
-    .await;
+    it.write(&format!("sys/auth/{path}"), json!({ "type": "userpass", "local": local })).await;
     for user in ["ann", "bob"] {
-        it.write(
-            &format!("auth/{path}/users/{user}"),
-            json!({ "password": "canary" }),
-        )
-        .await;
+        it.write(&format!("auth/{path}/users/{user}"), json!({ "password": "canary" })).await;
     }
     let mount = data(&it.old, &format!("sys/auth/{path}")).await;
     mount["accessor"].as_str().expect("an accessor").to_owned()
@@ -42,12 +32,7 @@ async fn data(server: &Http, path: &str) -> Json {
 
 async fn login(server: &Http, mount: &str, user: &str) -> Json {
     let path = format!("auth/{mount}/login/{user}");
-    server
-        .post(&path, json!({ "password": "canary" }))
-        .await
-        .expect(200)
-        .body["auth"]
-        .take()
+    server.post(&path, json!({ "password": "canary" })).await.expect(200).body["auth"].take()
 }
 
 fn verify(it: &Move) {
@@ -60,10 +45,8 @@ async fn entities_and_groups_keep_their_ids_through_renames_and_merges() {
     let Some(it) = Move::start().await else {
         return;
     };
-    let (people, local) = (
-        userpass(&it, "people", false).await,
-        userpass(&it, "local", true).await,
-    );
+    let (people, local) =
+        (userpass(&it, "people", false).await, userpass(&it, "local", true).await);
     let more = userpass(&it, "more", false).await;
     let gone = userpass(&it, "gone", false).await;
     let body = json!({ "name": "Ann", "policies": ["Own"], "metadata": { "team": "a" } });
@@ -91,10 +74,7 @@ async fn entities_and_groups_keep_their_ids_through_renames_and_merges() {
     assert_eq!(auth["entity_id"], ann);
     assert_eq!(auth["identity_policies"], json!(["all", "own", "team"]));
     assert_eq!(login(&it.new, "local", "ann").await["entity_id"], twin);
-    it.new
-        .post("auth/more/login/bob", json!({ "password": "canary" }))
-        .await
-        .expect(403);
+    it.new.post("auth/more/login/bob", json!({ "password": "canary" })).await.expect(403);
     change_entities(&it, [ann, other, twin, moving, team, all]).await;
 }
 
@@ -103,56 +83,24 @@ async fn change_entities(it: &Move, [ann, other, twin, moving, team, all]: [Stri
     let bob = login(&it.old, "people", "bob").await["entity_id"].take();
     assert_ne!(login(&it.new, "people", "bob").await["entity_id"], bob);
     for (id, name) in [(&ann, "free"), (&other, "Ann"), (&ann, "other")] {
-        it.write(&format!("identity/entity/id/{id}"), json!({ "name": name }))
-            .await;
+        it.write(&format!("identity/entity/id/{id}"), json!({ "name": name })).await;
     }
-    it.write(
-        &format!("identity/entity/id/{ann}"),
-        json!({ "policies": [] }),
-    )
-    .await;
-    it.write(
-        "identity/entity/merge",
-        json!({ "from_entity_ids": [twin], "to_entity_id": ann }),
-    )
-    .await;
-    it.write(
-        &format!("identity/entity-alias/id/{moving}"),
-        json!({ "canonical_id": other }),
-    )
-    .await;
-    it.write(
-        &format!("identity/group/id/{team}"),
-        json!({ "member_entity_ids": [other] }),
-    )
-    .await;
-    it.old
-        .delete(&format!("identity/group/id/{all}"))
-        .await
-        .expect(204);
+    it.write(&format!("identity/entity/id/{ann}"), json!({ "policies": [] })).await;
+    it.write("identity/entity/merge", json!({ "from_entity_ids": [twin], "to_entity_id": ann }))
+        .await;
+    it.write(&format!("identity/entity-alias/id/{moving}"), json!({ "canonical_id": other })).await;
+    it.write(&format!("identity/group/id/{team}"), json!({ "member_entity_ids": [other] })).await;
+    it.old.delete(&format!("identity/group/id/{all}")).await.expect(204);
     it.migrate(&[], 0);
     let auth = login(&it.new, "local", "ann").await;
     assert_eq!(auth["entity_id"], ann);
-    assert!(
-        auth["identity_policies"][0].is_null(),
-        "{}",
-        auth["identity_policies"]
-    );
+    assert!(auth["identity_policies"][0].is_null(), "{}", auth["identity_policies"]);
     let auth = login(&it.new, "more", "bob").await;
-    assert_eq!(
-        (&auth["entity_id"], &auth["identity_policies"]),
-        (&json!(other), &json!(["team"]))
-    );
+    assert_eq!((&auth["entity_id"], &auth["identity_policies"]), (&json!(other), &json!(["team"])));
     assert_eq!(login(&it.new, "people", "bob").await["entity_id"], bob);
     let renamed = data(&it.new, "identity/entity/name/other").await;
-    assert_eq!(
-        (&renamed["id"], &renamed["merged_entity_ids"]),
-        (&json!(ann), &json!([twin]))
-    );
-    it.new
-        .get(&format!("identity/entity/id/{twin}"))
-        .await
-        .expect(404);
+    assert_eq!((&renamed["id"], &renamed["merged_entity_ids"]), (&json!(ann), &json!([twin])));
+    it.new.get(&format!("identity/entity/id/{twin}")).await.expect(404);
     it.new.get("identity/group/name/all").await.expect(404);
 }
 
@@ -162,32 +110,16 @@ async fn name_of_another_entity_is_taken_only_with_overwrite() {
         return;
     };
     let theirs = create(&it, "entity", json!({ "name": "ann" })).await;
-    let own = it
-        .new
-        .post("identity/entity", json!({ "name": "Ann" }))
-        .await
-        .expect(200)
-        .body;
+    let own = it.new.post("identity/entity", json!({ "name": "Ann" })).await.expect(200).body;
     let report = it.migrate(&[], 4);
-    assert!(
-        report["conflicts"].to_string().contains(&theirs),
-        "{report}"
-    );
-    assert_eq!(
-        data(&it.new, "identity/entity/name/ann").await["id"],
-        own["data"]["id"]
-    );
+    assert!(report["conflicts"].to_string().contains(&theirs), "{report}");
+    assert_eq!(data(&it.new, "identity/entity/name/ann").await["id"], own["data"]["id"]);
     it.migrate(&["--overwrite"], 0);
-    assert_eq!(
-        data(&it.new, "identity/entity/name/ann").await["id"],
-        theirs
-    );
+    assert_eq!(data(&it.new, "identity/entity/name/ann").await["id"], theirs);
 }
 
 async fn is_active(server: &Http, token: &Json) -> bool {
-    let answer = server
-        .post("identity/oidc/introspect", json!({ "token": token }))
-        .await;
+    let answer = server.post("identity/oidc/introspect", json!({ "token": token })).await;
     answer.body["active"] == true
 }
 
@@ -198,14 +130,10 @@ async fn identity_tokens_of_each_server_verify_on_the_other() {
     };
     userpass(&it, "people", false).await;
     let policy = r#"path "identity/oidc/token/*" { capabilities = ["read"] }"#;
-    it.write("sys/policies/acl/oidc", json!({ "policy": policy }))
-        .await;
-    it.write("auth/people/users/ann", json!({ "token_policies": "oidc" }))
-        .await;
+    it.write("sys/policies/acl/oidc", json!({ "policy": policy })).await;
+    it.write("auth/people/users/ann", json!({ "token_policies": "oidc" })).await;
     let auth = login(&it.old, "people", "ann").await;
-    let user = it
-        .old
-        .with_token(auth["client_token"].as_str().expect("a token"));
+    let user = it.old.with_token(auth["client_token"].as_str().expect("a token"));
     let template = r#"{"name":{{identity.entity.name}}}"#;
     let algorithms = ["RS384", "ES256", "ES512", "EdDSA"];
     let mut tokens = Vec::new();
@@ -230,9 +158,7 @@ async fn identity_tokens_of_each_server_verify_on_the_other() {
     it.same("identity/oidc/client/web", &[]).await;
     it.same("identity/oidc/provider/default", &[]).await;
     let auth = login(&it.new, "people", "ann").await;
-    let user = it
-        .new
-        .with_token(auth["client_token"].as_str().expect("a token"));
+    let user = it.new.with_token(auth["client_token"].as_str().expect("a token"));
     for (name, old) in algorithms.iter().zip(&tokens) {
         assert!(is_active(&it.new, old).await, "{name}");
         let new = data(&user, &format!("identity/oidc/token/{name}")).await;
@@ -243,16 +169,8 @@ async fn identity_tokens_of_each_server_verify_on_the_other() {
 }
 
 async fn change_oidc(it: &Move) {
-    it.write(
-        "identity/oidc/client/web",
-        json!({ "assignments": "allow_all" }),
-    )
-    .await;
-    it.write(
-        "identity/oidc/config",
-        json!({ "issuer": "https://vault.example" }),
-    )
-    .await;
+    it.write("identity/oidc/client/web", json!({ "assignments": "allow_all" })).await;
+    it.write("identity/oidc/config", json!({ "issuer": "https://vault.example" })).await;
     let deleted = ["assignment/ann", "client/native", "role/EdDSA", "key/EdDSA"]
         .map(|path| format!("identity/oidc/{path}"));
     for path in &deleted {
@@ -272,10 +190,8 @@ async fn totp_keys_move_and_other_methods_refuse_logins() {
     let Some(it) = Move::start().await else {
         return;
     };
-    let (people, admins) = (
-        userpass(&it, "people", false).await,
-        userpass(&it, "admins", false).await,
-    );
+    let (people, admins) =
+        (userpass(&it, "people", false).await, userpass(&it, "admins", false).await);
     let ann = login(&it.old, "people", "ann").await["entity_id"].take();
     let body = json!({ "method_name": "app", "issuer": "Corp", "algorithm": "SHA256", "digits": 8, "period": 60, "max_validation_attempts": 3 });
     let totp = create(&it, "mfa/method/totp", body).await;
@@ -283,75 +199,42 @@ async fn totp_keys_move_and_other_methods_refuse_logins() {
         json!({ "secret_key": "canary", "integration_key": "i", "api_hostname": "127.0.0.1:1" });
     let duo = create(&it, "mfa/method/duo", body).await;
     let body = json!({ "method_id": totp, "entity_id": ann });
-    let key = it
-        .write("identity/mfa/method/totp/admin-generate", body)
-        .await;
-    for (name, methods, accessor) in [
-        ("either", json!([duo, totp]), people),
-        ("push", json!([duo]), admins),
-    ] {
+    let key = it.write("identity/mfa/method/totp/admin-generate", body).await;
+    for (name, methods, accessor) in
+        [("either", json!([duo, totp]), people), ("push", json!([duo]), admins)]
+    {
         let body = json!({ "mfa_method_ids": methods, "auth_method_accessors": [accessor] });
-        it.write(&format!("identity/mfa/login-enforcement/{name}"), body)
-            .await;
+        it.write(&format!("identity/mfa/login-enforcement/{name}"), body).await;
     }
     let omitted = it.migrate(&[], 4)["omitted"].take();
     assert_eq!(omitted.as_array().map(Vec::len), Some(2), "{omitted}");
-    assert!(
-        omitted.to_string().contains("login-enforcement/push"),
-        "{omitted}"
-    );
+    assert!(omitted.to_string().contains("login-enforcement/push"), "{omitted}");
     it.same("identity/mfa/login-enforcement/either", &[]).await;
-    it.same(
-        &format!("identity/mfa/method/{totp}"),
-        &["enable_self_enrollment"],
-    )
-    .await;
+    it.same(&format!("identity/mfa/method/{totp}"), &["enable_self_enrollment"]).await;
 
     let password = json!({ "password": "canary" });
-    let refused = it
-        .new
-        .post("auth/admins/login/ann", password.clone())
-        .await
-        .expect(400);
-    assert!(
-        refused.text.contains("enforcement push"),
-        "{}",
-        refused.text
-    );
+    let refused = it.new.post("auth/admins/login/ann", password.clone()).await.expect(400);
+    assert!(refused.text.contains("enforcement push"), "{}", refused.text);
     assert!(login(&it.new, "people", "ann").await["mfa_requirement"].is_object());
     // Vault plays the authenticator app.
     it.write("sys/mounts/totp", json!({ "type": "totp" })).await;
-    it.write("totp/keys/phone", json!({ "url": key["data"]["url"] }))
-        .await;
+    it.write("totp/keys/phone", json!({ "url": key["data"]["url"] })).await;
     let code = data(&it.old, "totp/code/phone").await;
     let header = format!("{totp}:{}", code["code"].as_str().expect("a code"));
     let auth = login(&it.new.with_header("X-Vault-MFA", &header), "people", "ann").await;
     assert_eq!(auth["entity_id"], ann);
-    assert!(
-        auth["client_token"]
-            .as_str()
-            .is_some_and(|token| !token.is_empty())
-    );
+    assert!(auth["client_token"].as_str().is_some_and(|token| !token.is_empty()));
 }
 
 async fn fill_provider(it: &Move, template: &str, auth: &Json) {
     for (path, body) in [
-        (
-            "scope/name",
-            json!({ "template": template, "description": "d" }),
-        ),
-        (
-            "assignment/ann",
-            json!({ "entity_ids": [auth["entity_id"]] }),
-        ),
+        ("scope/name", json!({ "template": template, "description": "d" })),
+        ("assignment/ann", json!({ "entity_ids": [auth["entity_id"]] })),
         (
             "client/web",
             json!({ "key": "ES256", "assignments": "ann", "redirect_uris": "http://127.0.0.1/cb", "id_token_ttl": "1h" }),
         ),
-        (
-            "client/native",
-            json!({ "client_type": "public", "assignments": "allow_all" }),
-        ),
+        ("client/native", json!({ "client_type": "public", "assignments": "allow_all" })),
         (
             "provider/own",
             json!({ "issuer": "https://id.example", "allowed_client_ids": "*", "scopes_supported": "name" }),

@@ -73,8 +73,7 @@ async fn same_secret(both: &Move, path: &str) {
 }
 
 async fn add_totp_keys(both: &Move) {
-    both.write("sys/mounts/totp", json!({ "type": "totp" }))
-        .await;
+    both.write("sys/mounts/totp", json!({ "type": "totp" })).await;
     let generated =
         json!({ "generate": true, "issuer": "Example", "account_name": "a@example.com" });
     both.write("totp/keys/generated", generated).await;
@@ -105,25 +104,17 @@ async fn secrets_keep_their_versions_times_and_settings() {
     let names = ["a/b", "a", "with%20space", "q%3F%25", "e%CC%81", "a%5Cb."];
     for name in names {
         both.write(&format!("one/{name}"), exact.clone()).await;
-        both.write(&format!("two/data/{name}"), json!({ "data": exact }))
-            .await;
+        both.write(&format!("two/data/{name}"), json!({ "data": exact })).await;
     }
     both.write("was/a/b", exact.clone()).await;
-    both.write(
-        "sys/mounts/was/tune",
-        json!({ "options": { "version": "2" } }),
-    )
-    .await;
+    both.write("sys/mounts/was/tune", json!({ "options": { "version": "2" } })).await;
     upgraded(&both, "was").await;
-    both.write("was/config", json!({ "delete_version_after": "-1s" }))
-        .await;
+    both.write("was/config", json!({ "delete_version_after": "-1s" })).await;
     let settings = json!({ "max_versions": 5, "delete_version_after": "1000h" });
     both.write("two/config", settings).await;
     add(&both, "history", 7, 0).await;
-    both.write("two/delete/history", json!({ "versions": [4] }))
-        .await;
-    both.write("two/destroy/history", json!({ "versions": [5] }))
-        .await;
+    both.write("two/delete/history", json!({ "versions": [4] })).await;
+    both.write("two/destroy/history", json!({ "versions": [5] })).await;
     let settings = json!({
         "max_versions": 7, "cas_required": true, "delete_version_after": "1h",
         "custom_metadata": { "owner": "ops" },
@@ -142,17 +133,10 @@ async fn secrets_keep_their_versions_times_and_settings() {
     for path in ["history", "empty"] {
         same_secret(&both, path).await;
     }
-    for path in [
-        "two/config",
-        "was/config",
-        "was/metadata/a/b",
-        "was/data/a/b",
-    ] {
+    for path in ["two/config", "was/config", "was/metadata/a/b", "was/data/a/b"] {
         alike(&both, path).await;
     }
-    let undelete = both
-        .new
-        .post("two/undelete/history", json!({ "versions": [4] }));
+    let undelete = both.new.post("two/undelete/history", json!({ "versions": [4] }));
     undelete.await.expect(204);
     both.new.get("two/data/history?version=4").await.expect(200);
     same_totp_keys(&both).await;
@@ -166,8 +150,7 @@ async fn newer_snapshot_brings_changes_but_keeps_writes_to_holdfast() {
     mount(&both, "one", "1").await;
     mount(&both, "two", "2").await;
     both.write("one/gone", json!({ "a": "canary" })).await;
-    both.write("two/metadata/long", json!({ "max_versions": 70 }))
-        .await;
+    both.write("two/metadata/long", json!({ "max_versions": 70 })).await;
     let secrets = [
         ("long", 75, 0),
         ("large", 3, 200_000),
@@ -187,12 +170,7 @@ async fn newer_snapshot_brings_changes_but_keeps_writes_to_holdfast() {
 
     let own = json!({ "data": { "value": "own" } });
     both.new.post("two/data/written", own).await.expect(200);
-    for (path, bytes) in [
-        ("long", 0),
-        ("grows", 200_000),
-        ("read", 0),
-        ("written", 200_000),
-    ] {
+    for (path, bytes) in [("long", 0), ("grows", 200_000), ("read", 0), ("written", 200_000)] {
         add(&both, path, 1, bytes).await;
     }
     for (path, number) in [("long", 30), ("large", 2), ("shrinks", 1)] {
@@ -206,10 +184,7 @@ async fn newer_snapshot_brings_changes_but_keeps_writes_to_holdfast() {
     assert_eq!(report["omitted"], json!([]));
     let conflicts = report["conflicts"].as_array().expect("conflicts");
     let is_written = |conflict: &Json| conflict["what"].to_string().contains("written");
-    assert!(
-        !conflicts.is_empty() && conflicts.iter().all(is_written),
-        "{report}"
-    );
+    assert!(!conflicts.is_empty() && conflicts.iter().all(is_written), "{report}");
     let kept = both.new.get("two/data/written").await.expect(200);
     assert_eq!(kept.body["data"]["data"]["value"], "own");
     both.new.get("one/gone").await.expect(404);

@@ -37,8 +37,7 @@ ssh/config/zeroaddress {"roles":"any,otp"}
 pub(super) async fn fill<'a>(both: &Move, lines: &'a str) -> Vec<&'a str> {
     let mut paths = Vec::new();
     for (path, body) in lines.lines().filter_map(|line| line.split_once(' ')) {
-        both.write(path, serde_json::from_str(body).expect("JSON"))
-            .await;
+        both.write(path, serde_json::from_str(body).expect("JSON")).await;
         paths.push(path);
     }
     paths
@@ -52,10 +51,7 @@ pub(super) fn text(value: &Json) -> &str {
 fn openssl(dir: &Path, args: &str, input: &str) -> String {
     std::fs::write(dir.join("input.pem"), input).expect("a file");
     let mut command = Command::new(OPENSSL);
-    command
-        .current_dir(dir)
-        .args(args.split(' '))
-        .arg("input.pem");
+    command.current_dir(dir).args(args.split(' ')).arg("input.pem");
     let done = command.output().expect("openssl");
     let output = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
     assert!(done.status.success(), "{output}");
@@ -66,11 +62,7 @@ fn openssl(dir: &Path, args: &str, input: &str) -> String {
 pub(super) fn verify(both: &Move, ca: &Json, certificate: &Json) {
     let dir = both.home.path();
     std::fs::write(dir.join("ca.pem"), text(ca)).expect("a file");
-    openssl(
-        dir,
-        "verify -partial_chain -CAfile ca.pem",
-        text(certificate),
-    );
+    openssl(dir, "verify -partial_chain -CAfile ca.pem", text(certificate));
 }
 
 /// The number of a CRL, and its serial numbers in Vault's form.
@@ -79,14 +71,9 @@ pub(super) async fn crl(both: &Move, server: &Http, path: &str) -> (u64, Vec<Str
     let shown = openssl(both.home.path(), "crl -noout -text -in", &pem);
     let (_, rest) = shown.split_once("CRL Number:").expect("a number");
     let number = rest.split_whitespace().next().expect("a number");
-    let serials = shown
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix("Serial Number: "));
+    let serials = shown.lines().filter_map(|line| line.trim().strip_prefix("Serial Number: "));
     let with_colons = |hex: &str| {
-        let bytes: Vec<&str> = (0..hex.len())
-            .step_by(2)
-            .map(|at| &hex[at..at + 2])
-            .collect();
+        let bytes: Vec<&str> = (0..hex.len()).step_by(2).map(|at| &hex[at..at + 2]).collect();
         bytes.join(":").to_lowercase()
     };
     let mut serials: Vec<String> = serials.map(with_colons).collect();
@@ -101,15 +88,12 @@ async fn crl_continues(both: &Move, revoked: &[&Json]) {
     let (number, serials) = crl(both, &both.new, "pki/issuer/root/crl/pem").await;
     let (new_delta, _) = crl(both, &both.new, "pki/issuer/root/crl/delta/pem").await;
     assert!(complete.max(delta) < number && number < new_delta);
-    let mut expected: Vec<&str> = revoked
-        .iter()
-        .map(|issued| text(&issued["data"]["serial_number"]))
-        .collect();
+    let mut expected: Vec<&str> =
+        revoked.iter().map(|issued| text(&issued["data"]["serial_number"])).collect();
     expected.sort_unstable();
     assert_eq!(serials, expected);
     for serial in expected {
-        both.same(&format!("pki/cert/{serial}"), &["revocation_time_rfc3339"])
-            .await;
+        both.same(&format!("pki/cert/{serial}"), &["revocation_time_rfc3339"]).await;
     }
 }
 
@@ -129,24 +113,17 @@ async fn intermediate(both: &Move, name: &str, key_type: &str) -> Json {
 /// Creates the issuer `root`, a key without an issuer, and an issuer without a key. Returns the response for `root`.
 async fn authorities(both: &Move) -> Json {
     for mount in ["pki", "other", "empty"] {
-        both.write(&format!("sys/mounts/{mount}"), json!({ "type": "pki" }))
-            .await;
+        both.write(&format!("sys/mounts/{mount}"), json!({ "type": "pki" })).await;
     }
     let mut body =
         json!({ "common_name": "Root", "key_type": "ec", "issuer_name": "root", "ttl": "700h" });
     let root = both.write("pki/root/generate/internal", body.clone()).await;
     body["common_name"] = "Other".into();
     let other = both.write("other/root/generate/internal", body).await;
-    both.write(
-        "pki/issuers/import/cert",
-        json!({ "pem_bundle": other["data"]["certificate"] }),
-    )
-    .await;
-    both.write(
-        "pki/keys/generate/internal",
-        json!({ "key_name": "spare", "key_type": "ed25519" }),
-    )
-    .await;
+    both.write("pki/issuers/import/cert", json!({ "pem_bundle": other["data"]["certificate"] }))
+        .await;
+    both.write("pki/keys/generate/internal", json!({ "key_name": "spare", "key_type": "ed25519" }))
+        .await;
     root
 }
 
@@ -161,11 +138,7 @@ async fn same_issuers_and_keys(both: &Move) {
         let ids = both.old.list(&path).await.expect(200).body["data"]["keys"].take();
         assert_eq!(both.new.list(&path).await.body["data"]["keys"], ids);
         for id in ids.as_array().expect("IDs") {
-            both.same(
-                &format!("pki/{one}/{}", text(id)),
-                &["revocation_time_rfc3339"],
-            )
-            .await;
+            both.same(&format!("pki/{one}/{}", text(id)), &["revocation_time_rfc3339"]).await;
         }
     }
     both.same("pki/config/keys", &[]).await;
@@ -186,23 +159,12 @@ async fn issuers_roles_and_revocations_move_and_crl_numbers_continue() {
     both.write("pki/issuer/retired/revoke", json!({})).await;
     let paths = fill(&both, SETTINGS).await;
     let policy = r#"path "pki/issue/*" { capabilities = ["update"] }"#;
-    both.write("sys/policies/acl/issue", json!({ "policy": policy }))
-        .await;
-    let token = both
-        .write(
-            "auth/token/create-orphan",
-            json!({ "policies": ["issue"], "ttl": "2h" }),
-        )
-        .await;
+    both.write("sys/policies/acl/issue", json!({ "policy": policy })).await;
+    let token =
+        both.write("auth/token/create-orphan", json!({ "policies": ["issue"], "ttl": "2h" })).await;
     let client = both.old.with_token(text(&token["auth"]["client_token"]));
     let name = json!({ "common_name": "a.example" });
-    let issue = async || {
-        client
-            .post("pki/issue/plain", name.clone())
-            .await
-            .expect(200)
-            .body
-    };
+    let issue = async || client.post("pki/issue/plain", name.clone()).await.expect(200).body;
     let (first, second, leased) = (issue().await, issue().await, issue().await);
     revoke(&both, &first).await;
     both.old.get("pki/crl/rotate-delta").await.expect(200);
@@ -214,25 +176,11 @@ async fn issuers_roles_and_revocations_move_and_crl_numbers_continue() {
     same_issuers_and_keys(&both).await;
     crl_continues(&both, &[&retired, &first]).await;
     for (role, ca) in [("plain", &root), ("full", &int)] {
-        let issued = both
-            .new
-            .post(&format!("pki/issue/{role}"), name.clone())
-            .await
-            .expect(200);
-        verify(
-            &both,
-            &ca["data"]["certificate"],
-            &issued.body["data"]["certificate"],
-        );
+        let issued = both.new.post(&format!("pki/issue/{role}"), name.clone()).await.expect(200);
+        verify(&both, &ca["data"]["certificate"], &issued.body["data"]["certificate"]);
     }
-    both.new
-        .post("pki/issue/full", json!({ "common_name": "c.example" }))
-        .await
-        .expect(400);
-    both.new
-        .post("pki/issuer/retired/issue/plain", name.clone())
-        .await
-        .expect(400);
+    both.new.post("pki/issue/full", json!({ "common_name": "c.example" })).await.expect(400);
+    both.new.post("pki/issuer/retired/issue/plain", name.clone()).await.expect(400);
 
     // With `auto_rebuild`, this revocation changes no CRL number of Vault.
     revoke(&both, &second).await;
@@ -243,8 +191,7 @@ async fn issuers_roles_and_revocations_move_and_crl_numbers_continue() {
 }
 
 async fn deletions_move_and_lease_revokes(both: &Move, leased: &Json) {
-    both.write("pki/config/issuers", json!({ "default": "int" }))
-        .await;
+    both.write("pki/config/issuers", json!({ "default": "int" })).await;
     for path in ["pki/roles/dated", "pki/issuer/retired", "pki/key/retired"] {
         assert!(both.old.delete(path).await.status.is_success(), "{path}");
     }
@@ -254,13 +201,7 @@ async fn deletions_move_and_lease_revokes(both: &Move, leased: &Json) {
     let lease = json!({ "lease_id": leased["lease_id"] });
     both.new.post("sys/leases/lookup", lease).await.expect(200);
     let lease = json!({ "lease_id": leased["lease_id"], "sync": true });
-    assert!(
-        both.new
-            .post("sys/leases/revoke", lease)
-            .await
-            .status
-            .is_success()
-    );
+    assert!(both.new.post("sys/leases/revoke", lease).await.status.is_success());
     both.new.get("pki/crl/rotate").await.expect(200);
     crl_has(both, leased).await;
 }
@@ -296,9 +237,7 @@ async fn acme(
         }
     }
     let [protected, payload] = [header, payload].map(|part| encode(part.to_string().as_bytes()));
-    let der = key
-        .sign(format!("{protected}.{payload}").as_bytes())
-        .expect("a signature");
+    let der = key.sign(format!("{protected}.{payload}").as_bytes()).expect("a signature");
     // A sequence of two integers becomes two numbers of 32 bytes.
     let (r, rest) = der[4..].split_at(der[3].into());
     let fixed = |number: &[u8]| [&[0; 32][..], number].concat().split_off(number.len());
@@ -322,43 +261,26 @@ pki/config/acme {"enabled":true}
     let eab = both.write("pki/acme/new-eab", json!({})).await;
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let body = json!({ "termsOfServiceAgreed": true, "contact": ["mailto:a@example.com"] });
-    let created = acme(&both.old, &key, None, "new-account", body)
-        .await
-        .expect(201);
+    let created = acme(&both.old, &key, None, "new-account", body).await.expect(201);
     let kid = created.header("location").expect("an account");
     let order = json!({ "identifiers": [{ "type": "dns", "value": "a.example" }] });
-    acme(&both.old, &key, Some(kid), "new-order", order.clone())
-        .await
-        .expect(201);
+    acme(&both.old, &key, Some(kid), "new-order", order.clone()).await.expect(201);
 
     both.migrate(&[], 0);
     let existing = json!({ "onlyReturnExisting": true });
-    let found = acme(&both.new, &key, None, "new-account", existing)
-        .await
-        .expect(200);
+    let found = acme(&both.new, &key, None, "new-account", existing).await.expect(200);
     assert_eq!(found.header("location"), Some(kid));
     assert_eq!(found.body["contact"], created.body["contact"]);
-    acme(&both.new, &key, Some(kid), "new-order", order.clone())
-        .await
-        .expect(201);
+    acme(&both.new, &key, Some(kid), "new-order", order.clone()).await.expect(201);
     let listed = both.new.list("pki/eab").await.expect(200);
     assert_eq!(listed.body["data"]["keys"], json!([eab["data"]["id"]]));
 
     let (_, id) = kid.rsplit_once('/').expect("an ID");
-    both.write(
-        &format!("pki/acme/mgmt/account/keyid/{id}"),
-        json!({ "status": "revoked" }),
-    )
-    .await;
-    both.old
-        .delete(&format!("pki/eab/{}", text(&eab["data"]["id"])))
-        .await;
+    both.write(&format!("pki/acme/mgmt/account/keyid/{id}"), json!({ "status": "revoked" })).await;
+    both.old.delete(&format!("pki/eab/{}", text(&eab["data"]["id"]))).await;
     both.migrate(&[], 0);
     let refused = acme(&both.new, &key, Some(kid), "new-order", order).await;
-    assert_eq!(
-        refused.body["type"],
-        "urn:ietf:params:acme:error:unauthorized"
-    );
+    assert_eq!(refused.body["type"], "urn:ietf:params:acme:error:unauthorized");
     both.new.list("pki/eab").await.expect(404);
 }
 
@@ -370,17 +292,11 @@ async fn ssh_ca_roles_and_unused_passwords_move() {
     both.write("sys/mounts/ssh", json!({ "type": "ssh" })).await;
     let paths = fill(&both, SSH).await;
     let policy = r#"path "ssh/creds/*" { capabilities = ["update"] }"#;
-    both.write("sys/policies/acl/otp", json!({ "policy": policy }))
-        .await;
-    let token = both
-        .write("auth/token/create-orphan", json!({ "policies": ["otp"] }))
-        .await;
+    both.write("sys/policies/acl/otp", json!({ "policy": policy })).await;
+    let token = both.write("auth/token/create-orphan", json!({ "policies": ["otp"] })).await;
     let client = both.old.with_token(text(&token["auth"]["client_token"]));
     let password = async || {
-        let made = client
-            .post("ssh/creds/otp", json!({ "ip": "10.0.0.1" }))
-            .await
-            .expect(200);
+        let made = client.post("ssh/creds/otp", json!({ "ip": "10.0.0.1" })).await.expect(200);
         json!({ "otp": made.body["data"]["key"] })
     };
     let (used, used_later, unused) = (password().await, password().await, password().await);
@@ -391,17 +307,13 @@ async fn ssh_ca_roles_and_unused_passwords_move() {
         both.same(path, &[]).await;
     }
     let ca = both.old.get("ssh/public_key").await.text;
-    both.new
-        .post("ssh/sign/ca", json!({ "public_key": ca }))
-        .await
-        .expect(200);
+    both.new.post("ssh/sign/ca", json!({ "public_key": ca })).await.expect(200);
 
     both.write("ssh/verify", used_later.clone()).await;
     for path in ["ssh/roles/any", "ssh/config/ca"] {
         both.old.delete(path).await.expect(204);
     }
-    both.write("ssh/config/ca", json!({ "key_type": "ec" }))
-        .await;
+    both.write("ssh/config/ca", json!({ "key_type": "ec" })).await;
     both.write(
         "ssh/roles/plain",
         json!({ "key_type": "ca", "allow_user_certificates": true, "algorithm_signer": "ssh-rsa" }),
@@ -409,20 +321,12 @@ async fn ssh_ca_roles_and_unused_passwords_move() {
     .await;
     let report = both.migrate(&[], 4);
     both.new.get("ssh/roles/plain").await.expect(404);
-    assert_eq!(
-        report["omitted"].as_array().map(Vec::len),
-        Some(1),
-        "{report}"
-    );
+    assert_eq!(report["omitted"].as_array().map(Vec::len), Some(1), "{report}");
     assert!(text(&report["omitted"][0]["what"]).contains("roles/plain"));
     assert_eq!(report["conflicts"], json!([]));
     both.same("ssh/config/ca", &[]).await;
     both.same("ssh/config/zeroaddress", &[]).await;
-    let verified = both
-        .new
-        .post("ssh/verify", unused.clone())
-        .await
-        .expect(200);
+    let verified = both.new.post("ssh/verify", unused.clone()).await.expect(200);
     assert_eq!(
         verified.body["data"],
         json!({ "username": "u", "ip": "10.0.0.1", "role_name": "otp" })

@@ -23,10 +23,7 @@ impl Generator {
         let lines = REQUESTS.lines().filter(|line| line.starts_with('$'));
         let mut values = BTreeMap::<_, Vec<String>>::new();
         for (name, list) in lines.filter_map(|line| line.split_once(" = ")) {
-            values.insert(
-                name.to_owned(),
-                list.split('|').map(str::to_owned).collect(),
-            );
+            values.insert(name.to_owned(), list.split('|').map(str::to_owned).collect());
         }
         let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).expect("a key");
         let (mut random, mut logins) = (fastrand::Rng::with_seed(seed), BTreeMap::new());
@@ -40,11 +37,7 @@ impl Generator {
         }
         values.insert("$key".into(), vec![json!(key.public_key_pem()).to_string()]);
         values.insert("$jwt".into(), logins.values().cloned().collect());
-        Self {
-            random,
-            values,
-            logins,
-        }
+        Self { random, values, logins }
     }
 
     /// Sends the requests of a paragraph, and keeps the IDs and tokens that they return.

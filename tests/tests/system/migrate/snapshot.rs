@@ -9,27 +9,18 @@ use std::process::{Command, Stdio};
 
 const RULES: &str = r#"path "kv/*" { capabilities = ["read"] }"#;
 /// What differs between two servers in the description of a mount.
-const OWN: [&str; 5] = [
-    "uuid",
-    "running_plugin_version",
-    "running_sha256",
-    "deprecation_status",
-    "config",
-];
+const OWN: [&str; 5] =
+    ["uuid", "running_plugin_version", "running_sha256", "deprecation_status", "config"];
 
 fn names<'a>(report: &'a Json, list: &str) -> Vec<&'a str> {
     let remarks = report[list].as_array().expect("a list").iter();
-    remarks
-        .map(|remark| remark["what"].as_str().expect("a text"))
-        .collect()
+    remarks.map(|remark| remark["what"].as_str().expect("a text")).collect()
 }
 
 /// Writes pairs of a path and a body to Vault.
 async fn fill(moving: &Move, writes: Json) {
     for write in writes.as_array().expect("a list") {
-        moving
-            .write(write[0].as_str().expect("a text"), write[1].clone())
-            .await;
+        moving.write(write[0].as_str().expect("a text"), write[1].clone()).await;
     }
 }
 
@@ -74,11 +65,7 @@ async fn mounts_and_settings_move_under_a_rotated_keyring_and_follow_changes() {
     fill(&moving, mounts()).await;
     fill(&moving, settings()).await;
     // An empty mount is no conflict.
-    moving
-        .new
-        .post("sys/mounts/kv", json!({ "type": "kv-v2" }))
-        .await
-        .expect(204);
+    moving.new.post("sys/mounts/kv", json!({ "type": "kv-v2" })).await.expect(204);
     moving.migrate(&[], 0);
     for path in ["mounts/kv", "mounts/again", "auth/people", "auth/token"] {
         moving.same(&format!("sys/{path}"), &OWN).await;
@@ -100,12 +87,7 @@ async fn mounts_and_settings_move_under_a_rotated_keyring_and_follow_changes() {
 }
 
 async fn later_changes_follow(moving: &Move) {
-    for path in [
-        "mounts/gone",
-        "mounts/again",
-        "policies/acl/app",
-        "config/cors",
-    ] {
+    for path in ["mounts/gone", "mounts/again", "policies/acl/app", "config/cors"] {
         moving.old.delete(&format!("sys/{path}")).await.expect(204);
     }
     let changes = json!([
@@ -115,15 +97,10 @@ async fn later_changes_follow(moving: &Move) {
         ["nomad/config/lease", { "ttl": 60 }],
     ]);
     fill(moving, changes).await;
-    eventually("the upgrade of KV", || async {
-        moving.old.get("kv/config").await.status == 200
-    })
-    .await;
+    eventually("the upgrade of KV", || async { moving.old.get("kv/config").await.status == 200 })
+        .await;
     let report = moving.migrate(&[], 4);
-    assert_eq!(
-        (names(&report, "omitted"), names(&report, "conflicts")),
-        (vec!["nomad/"], vec![])
-    );
+    assert_eq!((names(&report, "omitted"), names(&report, "conflicts")), (vec!["nomad/"], vec![]));
     for path in ["sys/mounts/again", "sys/mounts/kv", "sys/config/cors"] {
         moving.same(path, &OWN).await;
     }
@@ -144,20 +121,12 @@ async fn own_mount_keeps_its_secrets_when_it_is_overwritten() {
         return;
     };
     for (server, path) in [(&moving.old, "kv/theirs"), (&moving.new, "kv/ours")] {
-        server
-            .post("sys/mounts/kv", json!({ "type": "kv" }))
-            .await
-            .expect(204);
-        server
-            .post(path, json!({ "a": "canary" }))
-            .await
-            .expect(204);
+        server.post("sys/mounts/kv", json!({ "type": "kv" })).await.expect(204);
+        server.post(path, json!({ "a": "canary" })).await.expect(204);
     }
     assert!(!names(&moving.migrate(&[], 4), "conflicts").is_empty());
     moving.migrate(&["--overwrite"], 0);
-    moving
-        .same("sys/mounts/kv", &[&OWN[..], &["options"]].concat())
-        .await;
+    moving.same("sys/mounts/kv", &[&OWN[..], &["options"]].concat()).await;
     for path in ["kv/theirs", "kv/ours"] {
         moving.new.get(path).await.expect(200);
     }
@@ -168,28 +137,18 @@ async fn wrong_shares_and_files_are_refused_before_anything_is_written() {
     let Some(moving) = Move::start().await else {
         return;
     };
-    moving
-        .write("sys/policies/acl/app", json!({ "policy": RULES }))
-        .await;
+    moving.write("sys/policies/acl/app", json!({ "policy": RULES })).await;
     let (file, shares) = (moving.snapshot(), &moving.shares);
     let refused = |file: &str, input: &[&str], text: &str| {
         let ran = moving.run(&[file], &input.join("\n"));
-        assert!(
-            ran.code == 1 && ran.text.contains(text),
-            "{text}: {}",
-            ran.text
-        );
+        assert!(ran.code == 1 && ran.text.contains(text), "{text}: {}", ran.text);
     };
     let decode =
         |share: &str| base64::Engine::decode(&base64::prelude::BASE64_STANDARD, share).unwrap();
     let mut wrong = decode(&shares[1]);
     wrong[0] ^= 1;
     let first = shares[0].as_str();
-    refused(
-        &file,
-        &[first, &hex::encode(wrong)],
-        "do not open the snapshot",
-    );
+    refused(&file, &[first, &hex::encode(wrong)], "do not open the snapshot");
     refused(&file, &[first, first], "repeats an earlier share");
     refused(&file, &[first, "canary"], "share 2 is not an unseal key");
     refused(&file, &[first], "needs 2 unseal keys");
@@ -211,10 +170,7 @@ async fn wrong_shares_and_files_are_refused_before_anything_is_written() {
     }
     moving.new.get("sys/policies/acl/app").await.expect(404);
 
-    let ran = moving.run(
-        &[&file],
-        &format!("{}\n{first}\n", hex::encode(decode(&shares[2]))),
-    );
+    let ran = moving.run(&[&file], &format!("{}\n{first}\n", hex::encode(decode(&shares[2]))));
     assert_eq!(ran.code, 0, "{}", ran.text);
     moving.same("sys/policies/acl/app", &[]).await;
 }
@@ -243,9 +199,7 @@ async fn transit_seal_opens_the_snapshot_and_its_configuration_is_translated() {
     let file = home.join("vault.json").display().to_string();
     fs::write(&file, config.to_string()).unwrap();
     let mut command = program(&moving.program, &home);
-    command
-        .args(["server", "-config=vault.json"])
-        .stdout(Stdio::null());
+    command.args(["server", "-config=vault.json"]).stdout(Stdio::null());
     let _sealed = Process::start(command, &home.join("log"));
     let http = Http::new(&address);
     eventually("Vault to listen", || async {
@@ -253,49 +207,29 @@ async fn transit_seal_opens_the_snapshot_and_its_configuration_is_translated() {
     })
     .await;
     let keys = http
-        .post(
-            "sys/init",
-            json!({ "recovery_shares": 1, "recovery_threshold": 1 }),
-        )
+        .post("sys/init", json!({ "recovery_shares": 1, "recovery_threshold": 1 }))
         .await
         .expect(200)
         .body;
-    eventually("Vault to lead", || async {
-        http.get("sys/health").await.status == 200
-    })
-    .await;
-    let seal_token = std::mem::replace(
-        &mut moving.root_token,
-        keys["root_token"].as_str().unwrap().to_owned(),
-    );
+    eventually("Vault to lead", || async { http.get("sys/health").await.status == 200 }).await;
+    let seal_token =
+        std::mem::replace(&mut moving.root_token, keys["root_token"].as_str().unwrap().to_owned());
     (moving.old, moving.address) = (http.with_token(&moving.root_token), address);
-    moving
-        .write("sys/policies/acl/app", json!({ "policy": RULES }))
-        .await;
+    moving.write("sys/policies/acl/app", json!({ "policy": RULES })).await;
 
     let snapshot = moving.snapshot();
     let ran = moving.run(&[&snapshot], "");
     assert!(ran.code == 1 && ran.text.contains("--seal"), "{}", ran.text);
     let ran = moving.run(&[&snapshot, "--seal", &file], "");
-    assert!(
-        ran.code == 0 && !ran.text.contains(&seal_token),
-        "{}",
-        ran.text
-    );
+    assert!(ran.code == 0 && !ran.text.contains(&seal_token), "{}", ran.text);
     moving.same("sys/policies/acl/app", &[]).await;
     check_translation(&file, &seal_token);
 }
 
 fn check_translation(file: &str, seal_token: &str) {
-    let done = Command::new(binary())
-        .args(["migrate", "config", file])
-        .output()
-        .expect("holdfast");
+    let done = Command::new(binary()).args(["migrate", "config", file]).output().expect("holdfast");
     let text = String::from_utf8(done.stdout).expect("text");
-    assert!(
-        done.status.success() && !text.contains(seal_token),
-        "{text}"
-    );
+    assert!(done.status.success() && !text.contains(seal_token), "{text}");
     let translated: toml::Table = text.parse().expect("TOML");
     assert_eq!(translated["seal"][0]["key_name"].as_str(), Some("unseal"));
     assert_eq!(translated["api"]["tls"].as_str(), Some("off"));

@@ -59,9 +59,7 @@ impl Move {
         });
         std::fs::write(home.path().join("vault.json"), config.to_string()).expect("a file");
         let mut command = program(&vault, home.path());
-        command
-            .args(["server", "-config=vault.json"])
-            .stdout(Stdio::null());
+        command.args(["server", "-config=vault.json"]).stdout(Stdio::null());
         let process = Process::start(command, &home.path().join("log"));
         let (cluster, (root_token, shares)) = tokio::join!(Cluster::ready(1), initialize(&address));
         Some(Self {
@@ -88,10 +86,8 @@ impl Move {
     pub(super) fn snapshot(&self) -> String {
         let file = self.home.path().join("vault.snap");
         let mut save = program(&self.program, self.home.path());
-        save.args(["operator", "raft", "snapshot", "save"])
-            .arg(&file);
-        save.env("VAULT_ADDR", &self.address)
-            .env("VAULT_TOKEN", &self.root_token);
+        save.args(["operator", "raft", "snapshot", "save"]).arg(&file);
+        save.env("VAULT_ADDR", &self.address).env("VAULT_TOKEN", &self.root_token);
         assert!(save.status().expect("vault").success());
         file.display().to_string()
     }
@@ -134,10 +130,7 @@ impl Move {
     /// Migrates a new snapshot, checks the exit code, and returns the report.
     pub(super) fn migrate(&self, flags: &[&str], code: i32) -> Json {
         let file = self.snapshot();
-        let ran = self.run(
-            &[&[file.as_str()], flags].concat(),
-            &self.shares[..2].join("\n"),
-        );
+        let ran = self.run(&[&[file.as_str()], flags].concat(), &self.shares[..2].join("\n"));
         assert_eq!(ran.code, code, "{}", ran.text);
         ran.json
     }
@@ -151,10 +144,7 @@ impl Move {
         for (name, value) in fields {
             let found = &new[name.as_str()];
             let is_same_number = value.is_number() && found.as_f64() == value.as_f64();
-            assert!(
-                is_same_number || found == value,
-                "{path}: {name}: {found}, not {value}"
-            );
+            assert!(is_same_number || found == value, "{path}: {name}: {found}, not {value}");
         }
     }
 }
@@ -169,16 +159,8 @@ async fn initialize(address: &str) -> (String, Vec<String>) {
     let mut keys = http.post("sys/init", body).await.expect(200).body;
     let shares: Vec<String> = serde_json::from_value(keys["keys_base64"].take()).expect("shares");
     for share in &shares[..2] {
-        http.post("sys/unseal", json!({ "key": share }))
-            .await
-            .expect(200);
+        http.post("sys/unseal", json!({ "key": share })).await.expect(200);
     }
-    eventually("Vault to lead", || async {
-        http.get("sys/health").await.status == 200
-    })
-    .await;
-    (
-        keys["root_token"].as_str().expect("a token").to_owned(),
-        shares,
-    )
+    eventually("Vault to lead", || async { http.get("sys/health").await.status == 200 }).await;
+    (keys["root_token"].as_str().expect("a token").to_owned(), shares)
 }

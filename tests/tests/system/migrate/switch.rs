@@ -47,10 +47,7 @@ impl Forwarder {
                 tokio::spawn(Self::forward(client, watched.clone()));
             }
         });
-        Self {
-            url: format!("http://{address}"),
-            target,
-        }
+        Self { url: format!("http://{address}"), target }
     }
 
     async fn forward(mut client: TcpStream, mut target: watch::Receiver<String>) {
@@ -101,10 +98,7 @@ async fn mount_database(server: &Http, mount: &str, postgres: &DatabaseServer, t
 fn has_user(postgres: &DatabaseServer, lease: &Json) -> bool {
     let user = text(&lease["data"]["username"]);
     let query = format!("SELECT count(*) FROM pg_roles WHERE rolname = '{user}'");
-    postgres
-        .sql("admin", "canary-admin", &query)
-        .expect("a count")
-        == "1"
+    postgres.sql("admin", "canary-admin", &query).expect("a count") == "1"
 }
 
 async fn set_secret(server: &Http, value: &str) {
@@ -123,58 +117,33 @@ async fn use_vault(both: &Move, url: &str, postgres: &DatabaseServer) -> Held {
     let root =
         json!({ "common_name": "Root", "key_type": "ec", "issuer_name": "root", "ttl": "700h" });
     let ca = both.write("pki/root/generate/internal", root).await;
-    let entity = both
-        .old
-        .get("identity/entity/name/alice")
-        .await
-        .expect(200)
-        .body;
+    let entity = both.old.get("identity/entity/name/alice").await.expect(200).body;
     let mount = both.old.get("sys/auth/userpass").await.expect(200).body;
     let alias = json!({ "name": "alice", "canonical_id": entity["data"]["id"], "mount_accessor": mount["data"]["accessor"] });
     both.write("identity/entity-alias", alias).await;
-    let role = both
-        .old
-        .get("auth/approle/role/app/role-id")
-        .await
-        .expect(200)
-        .body;
-    let secret = both
-        .write("auth/approle/role/app/secret-id", json!({}))
-        .await;
+    let role = both.old.get("auth/approle/role/app/role-id").await.expect(200).body;
+    let secret = both.write("auth/approle/role/app/secret-id", json!({})).await;
     let approle =
         json!({ "role_id": role["data"]["role_id"], "secret_id": secret["data"]["secret_id"] });
     let (mut logins, mut client) = (Vec::new(), Http::new(url));
     for (path, body) in [
         ("auth/approle/login", approle),
-        (
-            "auth/userpass/login/alice",
-            json!({ "password": "canary-password" }),
-        ),
+        ("auth/userpass/login/alice", json!({ "password": "canary-password" })),
     ] {
-        let login = Http::new(url)
-            .post(path, body.clone())
-            .await
-            .expect(200)
-            .body;
+        let login = Http::new(url).post(path, body.clone()).await.expect(200).body;
         client = client.with_token(text(&login["auth"]["client_token"]));
         assert_ne!(text(&login["auth"]["entity_id"]), "");
         logins.push((path, body, login["auth"]["entity_id"].clone()));
     }
-    let encrypted = client
-        .post("transit/encrypt/app", json!({ "plaintext": PLAINTEXT }))
-        .await
-        .expect(200);
+    let encrypted =
+        client.post("transit/encrypt/app", json!({ "plaintext": PLAINTEXT })).await.expect(200);
     both.write("transit/keys/app/rotate", json!({})).await;
     let revoked = client
         .post("pki/issue/web", json!({ "common_name": "old.example.com" }))
         .await
         .expect(200)
         .body;
-    both.write(
-        "pki/revoke",
-        json!({ "serial_number": revoked["data"]["serial_number"] }),
-    )
-    .await;
+    both.write("pki/revoke", json!({ "serial_number": revoked["data"]["serial_number"] })).await;
     Held {
         lease: client.get("database/creds/app").await.expect(200).body,
         client,
@@ -210,9 +179,7 @@ template {{
     );
     std::fs::write(home.join("agent.hcl"), config).expect("a file");
     let mut command = program(&both.program, home);
-    command
-        .args(["agent", "-config=agent.hcl"])
-        .stdout(Stdio::null());
+    command.args(["agent", "-config=agent.hcl"]).stdout(Stdio::null());
     Process::start(command, &home.join("agent.log"))
 }
 
@@ -225,11 +192,7 @@ async fn rendered(both: &Move, value: &str) -> String {
     until("the agent to render the secret", LIMIT, || {
         let token = file(both, "agent-token");
         let is_done = file(both, "rendered") == value && !token.is_empty();
-        ready(if is_done {
-            Ok(token)
-        } else {
-            Err(file(both, "agent.log"))
-        })
+        ready(if is_done { Ok(token) } else { Err(file(both, "agent.log")) })
     })
     .await
 }
@@ -240,17 +203,12 @@ async fn use_holdfast(both: &Move, held: &Held) {
     assert_eq!(secret.body["data"]["data"]["value"], "canary-2");
     assert_eq!(secret.body["data"]["metadata"]["version"], 2);
     let decrypted = client
-        .post(
-            "transit/decrypt/app",
-            json!({ "ciphertext": held.ciphertext }),
-        )
+        .post("transit/decrypt/app", json!({ "ciphertext": held.ciphertext }))
         .await
         .expect(200);
     assert_eq!(decrypted.body["data"]["plaintext"], PLAINTEXT);
-    let issued = client
-        .post("pki/issue/web", json!({ "common_name": "new.example.com" }))
-        .await
-        .expect(200);
+    let issued =
+        client.post("pki/issue/web", json!({ "common_name": "new.example.com" })).await.expect(200);
     verify(both, &held.ca, &issued.body["data"]["certificate"]);
     crl_has(both, &held.revoked).await;
     for (path, body, entity) in &held.logins {
@@ -290,9 +248,7 @@ async fn agent_and_client_do_not_notice_the_switch_from_vault() {
     let verified = both.run(&["verify", "--against", &both.address], "");
     assert_eq!(verified.code, 0, "{}", verified.text);
     follow_guide_to_the_switch(&both, &held.lease).await;
-    forwarder
-        .target
-        .send_replace(both.cluster.nodes[0].api.clone());
+    forwarder.target.send_replace(both.cluster.nodes[0].api.clone());
 
     // Only Holdfast has this version.
     set_secret(&both.new, "canary-2").await;
@@ -301,19 +257,12 @@ async fn agent_and_client_do_not_notice_the_switch_from_vault() {
     use_holdfast(&both, &held).await;
 
     let renewal = json!({ "lease_id": held.lease["lease_id"], "increment": 2 });
-    let renewed = held
-        .client
-        .post("sys/leases/renew", renewal)
-        .await
-        .expect(200);
+    let renewed = held.client.post("sys/leases/renew", renewal).await.expect(200);
     assert!(renewed.body["lease_duration"].as_u64().expect("a TTL") <= 2);
     // Leases expire in order. Once a later one on a mount that was not migrated is revoked, the first has been held back.
     mount_database(&both.new, "later", &postgres, "4s").await;
     let later = both.new.get("later/creds/app").await.expect(200).body;
-    eventually("the later user to be dropped", || {
-        ready(!has_user(&postgres, &later))
-    })
-    .await;
+    eventually("the later user to be dropped", || ready(!has_user(&postgres, &later))).await;
     // Its expiry in Vault has passed too.
     assert!(has_user(&postgres, &held.lease));
 
@@ -322,11 +271,7 @@ async fn agent_and_client_do_not_notice_the_switch_from_vault() {
     let finished = both.run(&["finish", "--yes"], "");
     assert_eq!(finished.code, 0, "{}", finished.text);
     until("the user to be dropped", LIMIT, || {
-        ready(if has_user(&postgres, &held.lease) {
-            Err("it exists")
-        } else {
-            Ok(())
-        })
+        ready(if has_user(&postgres, &held.lease) { Err("it exists") } else { Ok(()) })
     })
     .await;
 }

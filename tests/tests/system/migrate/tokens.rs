@@ -12,8 +12,7 @@ const RENEW: &str = "auth/token/renew-self";
 async fn start() -> Option<Move> {
     let both = Move::start().await?;
     let rules = r#"path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }"#;
-    both.write("sys/policy/app", json!({ "policy": rules }))
-        .await;
+    both.write("sys/policy/app", json!({ "policy": rules })).await;
     both.write("sys/mounts/ssh", json!({ "type": "ssh" })).await;
     let role = json!({ "key_type": "otp", "default_user": "u", "cidr_list": "10.0.0.0/8" });
     both.write("ssh/roles/otp", role).await;
@@ -37,13 +36,7 @@ async fn child(http: &Http, mut body: Json) -> String {
 }
 
 async fn lease(http: &Http) -> String {
-    text(
-        http,
-        "ssh/creds/otp",
-        json!({ "ip": "10.0.0.1" }),
-        "/lease_id",
-    )
-    .await
+    text(http, "ssh/creds/otp", json!({ "ip": "10.0.0.1" }), "/lease_id").await
 }
 
 /// What an operator sees of a token; null if it is not valid. Takes none of its uses.
@@ -60,10 +53,7 @@ async fn lease_lookup(http: &Http, id: &str) -> Json {
 }
 
 async fn assert_same(both: &Move, token: &str) {
-    let (old, new) = (
-        lookup(&both.old, token).await,
-        lookup(&both.new, token).await,
-    );
+    let (old, new) = (lookup(&both.old, token).await, lookup(&both.new, token).await);
     let fields = "accessor bound_cidrs creation_ttl display_name entity_id meta num_uses path policies renewable role type";
     assert!(old.is_object());
     for name in fields.split(' ') {
@@ -86,22 +76,11 @@ async fn service_and_batch_tokens_work_as_clients_hold_them() {
     both.write("auth/token/roles/ci", role).await;
     let older = json!({ "period": 60, "explicit_max_ttl": 90, "bound_cidrs": "10.0.0.0/8" });
     both.write("auth/token/roles/far", older).await;
-    both.write("sys/auth/userpass", json!({ "type": "userpass" }))
-        .await;
+    both.write("sys/auth/userpass", json!({ "type": "userpass" })).await;
     let user = json!({ "password": "canary", "token_policies": "app", "token_period": 500 });
     both.write("auth/userpass/users/ann", user).await;
-    let login = issue(
-        old,
-        "auth/userpass/login/ann",
-        json!({ "password": "canary" }),
-    )
-    .await;
-    let of_role = issue(
-        old,
-        "auth/token/create/ci",
-        json!({ "entity_alias": "job" }),
-    )
-    .await;
+    let login = issue(old, "auth/userpass/login/ann", json!({ "password": "canary" })).await;
+    let of_role = issue(old, "auth/token/create/ci", json!({ "entity_alias": "job" })).await;
     let far = issue(old, "auth/token/create/far", json!({ "policies": ["app"] })).await;
     let custom = child(old, json!({ "id": "canary-id" })).await;
     let body = json!({ "ttl": "1h", "meta": { "a": "b", "c": "" }, "display_name": "n" });
@@ -116,9 +95,7 @@ async fn service_and_batch_tokens_work_as_clients_hold_them() {
     both.same("auth/token/roles/ci", &[]).await;
     both.same("auth/token/roles/far", &[]).await;
     let later = child(old, body).await;
-    for token in [
-        &login, &of_role, &far, &custom, &parent, &below, &batch, &of_root, &later,
-    ] {
+    for token in [&login, &of_role, &far, &custom, &parent, &below, &batch, &of_root, &later] {
         assert_same(&both, token).await;
     }
     for (token, ttl) in [(&login, 500), (&of_role, 600), (&below, 3600)] {
@@ -137,10 +114,7 @@ async fn service_and_batch_tokens_work_as_clients_hold_them() {
     }
 
     both.migrate(&["--root-tokens"], 0);
-    new.with_token(&both.root_token)
-        .get("sys/mounts")
-        .await
-        .expect(200);
+    new.with_token(&both.root_token).get("sys/mounts").await.expect(200);
     finish_ends_batch_keys(&both, &of_root).await;
 }
 
@@ -166,25 +140,16 @@ async fn cubbyholes_wrapped_responses_and_leases_move_with_their_tokens() {
     let Some(both) = start().await else { return };
     let (old, new) = (&both.old, &both.new);
     let secret = json!({ "value": "canary" });
-    let owners = [
-        child(old, json!({})).await,
-        child(old, json!({ "id": "canary-id" })).await,
-    ];
+    let owners = [child(old, json!({})).await, child(old, json!({ "id": "canary-id" })).await];
     for token in &owners {
-        let written = old
-            .with_token(token)
-            .post("cubbyhole/a/b", secret.clone())
-            .await;
+        let written = old.with_token(token).post("cubbyhole/a/b", secret.clone()).await;
         written.expect(204);
     }
     let owner = old.with_token(&owners[0]);
     let batch = child(&owner, json!({ "type": "batch" })).await;
     let leases = [lease(&owner).await, lease(&old.with_token(&batch)).await];
     let of_root = lease(old).await;
-    let (wrap, at) = (
-        old.with_header("X-Vault-Wrap-TTL", "1h"),
-        "/wrap_info/token",
-    );
+    let (wrap, at) = (old.with_header("X-Vault-Wrap-TTL", "1h"), "/wrap_info/token");
     let wrapped = text(&wrap, "sys/wrapping/wrap", secret.clone(), at).await;
     let wrap = wrap.with_header("X-Vault-Wrap-Format", "jwt");
     let jwt = text(&wrap, CREATE, json!({ "policies": ["app"] }), at).await;
@@ -193,10 +158,7 @@ async fn cubbyholes_wrapped_responses_and_leases_move_with_their_tokens() {
     for token in &owners {
         let own = new.with_token(token);
         assert_eq!(own.get("cubbyhole/a/b").await.body["data"], secret);
-        assert_eq!(
-            own.list("cubbyhole").await.body["data"]["keys"],
-            json!(["a/"])
-        );
+        assert_eq!(own.list("cubbyhole").await.body["data"]["keys"], json!(["a/"]));
     }
     let unwrap = "sys/wrapping/unwrap";
     let holder = new.with_token(&wrapped);
@@ -205,10 +167,7 @@ async fn cubbyholes_wrapped_responses_and_leases_move_with_their_tokens() {
     let inner = issue(new, unwrap, json!({ "token": jwt })).await;
     new.with_token(&inner).get(LOOKUP).await.expect(200);
     let listed = new.list("sys/leases/lookup/ssh/creds/otp").await;
-    assert_eq!(
-        listed.body["data"]["keys"].as_array().map(Vec::len),
-        Some(3)
-    );
+    assert_eq!(listed.body["data"]["keys"].as_array().map(Vec::len), Some(3));
     for id in &leases {
         assert!(lease_lookup(new, id).await["ttl"].as_u64() > Some(3600));
     }
@@ -254,15 +213,8 @@ async fn newer_snapshot_merges_what_happened_on_both_servers() {
     ] {
         http.post(path, json!({ "token": token })).await.expect(204);
     }
-    for (http, token, ttl) in [
-        (old, &here, "2h"),
-        (new, &extended, "9h"),
-        (old, &extended, "2h"),
-    ] {
-        http.with_token(token)
-            .post(RENEW, renew(ttl))
-            .await
-            .expect(200);
+    for (http, token, ttl) in [(old, &here, "2h"), (new, &extended, "9h"), (old, &extended, "2h")] {
+        http.with_token(token).post(RENEW, renew(ttl)).await.expect(200);
     }
     for http in [old, old, new] {
         http.with_token(&limited).get(LOOKUP).await.expect(200);

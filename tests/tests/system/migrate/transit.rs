@@ -32,10 +32,7 @@ async fn interchangeable(both: &Move, name: &str) {
         for (maker, checker) in [(&both.old, &both.new), (&both.new, &both.old)] {
             let input = json!({ "input": TEXT });
             let hmac = call(maker, "hmac", input.clone()).await;
-            assert_eq!(
-                call(checker, "hmac", input.clone()).await["hmac"],
-                hmac["hmac"]
-            );
+            assert_eq!(call(checker, "hmac", input.clone()).await["hmac"], hmac["hmac"]);
             if key["supports_signing"] == true {
                 let signed = call(maker, "sign", input).await;
                 let body = json!({ "input": TEXT, "signature": signed["signature"] });
@@ -89,8 +86,7 @@ async fn backup_keeps_the_scheme(both: &Move, name: &str) {
 
 async fn start() -> Option<Move> {
     let both = Move::start().await?;
-    both.write("sys/mounts/transit", json!({ "type": "transit" }))
-        .await;
+    both.write("sys/mounts/transit", json!({ "type": "transit" })).await;
     Some(both)
 }
 
@@ -101,25 +97,13 @@ async fn every_type_of_key_is_interchangeable_with_vaults() {
     };
     let mut keys = vec![
         ("hmac", json!({ "type": "hmac", "key_size": 40 })),
-        (
-            "derived",
-            json!({ "derived": true, "auto_rotate_period": "1000h" }),
-        ),
+        ("derived", json!({ "derived": true, "auto_rotate_period": "1000h" })),
         ("derived-ed", json!({ "type": "ed25519", "derived": true })),
     ];
     for kind in ["aes128-gcm96", "aes256-gcm96", "chacha20-poly1305"] {
-        keys.push((
-            kind,
-            json!({ "type": kind, "derived": true, "convergent_encryption": true }),
-        ));
+        keys.push((kind, json!({ "type": kind, "derived": true, "convergent_encryption": true })));
     }
-    for kind in [
-        "ed25519",
-        "ecdsa-p256",
-        "ecdsa-p384",
-        "ecdsa-p521",
-        "rsa-2048",
-    ] {
+    for kind in ["ed25519", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048"] {
         keys.push((kind, json!({ "type": kind })));
     }
     for (name, settings) in &keys {
@@ -135,19 +119,12 @@ async fn every_type_of_key_is_interchangeable_with_vaults() {
     restore_old(&both.old, "convergent-1", 1, 1).await;
 
     let report = both.migrate(&[], 4);
-    assert_eq!(
-        report["omitted"].as_array().map(Vec::len),
-        Some(1),
-        "{report}"
-    );
+    assert_eq!(report["omitted"].as_array().map(Vec::len), Some(1), "{report}");
     assert_eq!(report["omitted"][0]["what"], "transit/keys/convergent-1");
     for name in names {
         interchangeable(&both, name).await;
     }
-    both.new
-        .get("transit/export/signing-key/ed25519")
-        .await
-        .expect(400);
+    both.new.get("transit/export/signing-key/ed25519").await.expect(400);
     for name in old_keys {
         backup_keeps_the_scheme(&both, name).await;
     }
@@ -160,30 +137,11 @@ async fn imported_keys_certificates_and_settings_move() {
     };
     let old = &both.old;
     let wrapping = old.get("transit/wrapping_key").await.body["data"]["public_key"].take();
-    post(
-        old,
-        "keys/public/import",
-        json!({ "type": "rsa-4096", "public_key": wrapping }),
-    )
-    .await;
+    post(old, "keys/public/import", json!({ "type": "rsa-4096", "public_key": wrapping })).await;
     let ed25519 = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----\n";
-    post(
-        old,
-        "keys/public-ed/import",
-        json!({ "type": "ed25519", "public_key": ed25519 }),
-    )
-    .await;
-    post(
-        old,
-        "keys/source",
-        json!({ "type": "ecdsa-p256", "exportable": true }),
-    )
-    .await;
-    let exported = old
-        .get("transit/byok-export/public/source")
-        .await
-        .expect(200)
-        .body;
+    post(old, "keys/public-ed/import", json!({ "type": "ed25519", "public_key": ed25519 })).await;
+    post(old, "keys/source", json!({ "type": "ecdsa-p256", "exportable": true })).await;
+    let exported = old.get("transit/byok-export/public/source").await.expect(200).body;
     let wrapped = json!({ "type": "ecdsa-p256", "ciphertext": exported["data"]["keys"]["1"], "allow_rotation": true });
     post(old, "keys/imported/import", wrapped.clone()).await;
 
@@ -191,12 +149,8 @@ async fn imported_keys_certificates_and_settings_move() {
     let root = json!({ "common_name": "root", "key_type": "ec", "ttl": "2h" });
     both.write("pki/root/generate/internal", root).await;
     let request = post(old, "keys/source/csr", json!({})).await;
-    let signed = both
-        .write(
-            "pki/sign-verbatim",
-            json!({ "csr": request["csr"], "ttl": "1h" }),
-        )
-        .await;
+    let signed =
+        both.write("pki/sign-verbatim", json!({ "csr": request["csr"], "ttl": "1h" })).await;
     old.delete("sys/mounts/pki").await.expect(204);
     let chain = json!({ "certificate_chain": signed["data"]["certificate"] });
     post(old, "keys/source/set-certificate", chain).await;
@@ -204,13 +158,7 @@ async fn imported_keys_certificates_and_settings_move() {
     post(old, "cache-config", json!({ "size": 20 })).await;
 
     both.migrate(&[], 0);
-    for path in [
-        "keys/public",
-        "keys/public-ed",
-        "wrapping_key",
-        "config/keys",
-        "cache-config",
-    ] {
+    for path in ["keys/public", "keys/public-ed", "wrapping_key", "config/keys", "cache-config"] {
         alike(&both, &format!("transit/{path}")).await;
     }
     interchangeable(&both, "source").await;
@@ -227,12 +175,7 @@ async fn newer_snapshot_rotates_trims_and_deletes_but_keeps_holdfasts_versions()
     for name in ["trimmed", "gone", "own"] {
         post(old, &format!("keys/{name}"), json!({})).await;
         post(old, &format!("keys/{name}/rotate"), json!({})).await;
-        post(
-            old,
-            &format!("keys/{name}/config"),
-            json!({ "deletion_allowed": true }),
-        )
-        .await;
+        post(old, &format!("keys/{name}/config"), json!({ "deletion_allowed": true })).await;
     }
     let plain = json!({ "plaintext": TEXT });
     let archived = post(old, "encrypt/trimmed", plain.clone()).await;
@@ -243,36 +186,18 @@ async fn newer_snapshot_rotates_trims_and_deletes_but_keeps_holdfasts_versions()
     post(old, "keys/trimmed/rotate", json!({})).await;
     let lowest = json!({ "min_decryption_version": 3, "min_encryption_version": 3 });
     post(old, "keys/trimmed/config", lowest).await;
-    post(
-        old,
-        "keys/trimmed/trim",
-        json!({ "min_available_version": 2 }),
-    )
-    .await;
+    post(old, "keys/trimmed/trim", json!({ "min_available_version": 2 })).await;
     for name in ["gone", "own"] {
-        old.delete(&format!("transit/keys/{name}"))
-            .await
-            .expect(204);
+        old.delete(&format!("transit/keys/{name}")).await.expect(204);
     }
     let report = both.migrate(&[], 4);
-    assert_eq!(
-        report["conflicts"].as_array().map(Vec::len),
-        Some(1),
-        "{report}"
-    );
+    assert_eq!(report["conflicts"].as_array().map(Vec::len), Some(1), "{report}");
     new.get("transit/keys/gone").await.expect(404);
     let body = json!({ "ciphertext": own["ciphertext"] });
     assert_eq!(post(new, "decrypt/own", body).await["plaintext"], TEXT);
     interchangeable(&both, "trimmed").await;
     let body = json!({ "ciphertext": archived["ciphertext"] });
-    new.post("transit/decrypt/trimmed", body.clone())
-        .await
-        .expect(400);
-    post(
-        new,
-        "keys/trimmed/config",
-        json!({ "min_decryption_version": 2 }),
-    )
-    .await;
+    new.post("transit/decrypt/trimmed", body.clone()).await.expect(400);
+    post(new, "keys/trimmed/config", json!({ "min_decryption_version": 2 })).await;
     assert_eq!(post(new, "decrypt/trimmed", body).await["plaintext"], TEXT);
 }

@@ -55,17 +55,11 @@ async fn incomplete_responses_are_not_equal() {
     let proxy = move |method: Method, uri: Uri, body: String| async move {
         let path = uri.path()[4..].trim_end_matches('/');
         let sent = uri.to_string().replace("config/cors", "unknown");
-        let mut answer = vault
-            .send(method.as_str(), &sent[4..], body.parse().ok())
-            .await;
+        let mut answer = vault.send(method.as_str(), &sent[4..], body.parse().ok()).await;
         for (_, at) in DAMAGED.iter().filter(|(damaged, _)| *damaged == path) {
             *answer.body.pointer_mut(at).expect(at) = false.into();
         }
-        (
-            answer.status,
-            [("content-type", "application/json")],
-            answer.body.to_string(),
-        )
+        (answer.status, [("content-type", "application/json")], answer.body.to_string())
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -112,12 +106,7 @@ async fn follow(script: &str) {
         let fill = |line: String, (name, value): &(String, String)| line.replace(name, value);
         let line = values.iter().fold(line.to_owned(), fill);
         let words: Vec<&str> = line.split(' ').collect();
-        let found = |at| {
-            last.pointer(at)
-                .unwrap_or(&Json::Null)
-                .to_string()
-                .replace('"', "")
-        };
+        let found = |at| last.pointer(at).unwrap_or(&Json::Null).to_string().replace('"', "");
         match words[..] {
             ["" | "#", ..] => {}
             ["both", ..] => queued.push(line.clone()),

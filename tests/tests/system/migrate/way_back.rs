@@ -12,17 +12,11 @@ async fn secrets_policies_and_keys_return_to_vault() {
     let Some(both) = Move::start().await else {
         return;
     };
-    both.write("sys/mounts/kv", json!({ "type": "kv-v2" }))
-        .await;
-    both.write("sys/mounts/transit", json!({ "type": "transit" }))
-        .await;
+    both.write("sys/mounts/kv", json!({ "type": "kv-v2" })).await;
+    both.write("sys/mounts/transit", json!({ "type": "transit" })).await;
     both.write("transit/keys/app", json!({})).await;
     holdfast_tests::eventually("Vault's KV engine", async || {
-        both.old
-            .post("kv/data/a", json!({ "data": { "v": "old" } }))
-            .await
-            .status
-            == 200
+        both.old.post("kv/data/a", json!({ "data": { "v": "old" } })).await.status == 200
     })
     .await;
     both.migrate(&[], 0);
@@ -38,23 +32,11 @@ async fn secrets_policies_and_keys_return_to_vault() {
         ("sys/policies/acl/guarded", json!({ "policy": guarded })),
         ("transit/keys/app/rotate", json!({})),
     ] {
-        assert!(
-            both.new.post(path, body).await.status.is_success(),
-            "{path}"
-        );
+        assert!(both.new.post(path, body).await.status.is_success(), "{path}");
     }
-    let encrypted = both
-        .new
-        .post("transit/encrypt/app", json!({ "plaintext": "YQ==" }))
-        .await;
+    let encrypted = both.new.post("transit/encrypt/app", json!({ "plaintext": "YQ==" })).await;
 
-    let script = GUIDE
-        .split_once("## The way back")
-        .unwrap()
-        .1
-        .split("```")
-        .nth(1)
-        .unwrap();
+    let script = GUIDE.split_once("## The way back").unwrap().1.split("```").nth(1).unwrap();
     let dirs = [&binary(), &both.program].map(|one| one.parent().unwrap().display().to_string());
     let done = program("sh".as_ref(), both.home.path())
         .args(["-ec", script.trim_start_matches("sh")])
@@ -67,15 +49,10 @@ async fn secrets_policies_and_keys_return_to_vault() {
         .unwrap();
     assert!(done.status.success(), "{done:?}");
     for path in ["kv/data/a", "kv/data/b/c"] {
-        assert_eq!(
-            both.old.get(path).await.body["data"]["data"],
-            secret["data"]
-        );
+        assert_eq!(both.old.get(path).await.body["data"]["data"], secret["data"]);
     }
     both.same("sys/policies/acl/app", &[]).await;
     both.old.get("sys/policies/acl/guarded").await.expect(404);
-    let decrypted = both
-        .write("transit/decrypt/app", encrypted.body["data"].clone())
-        .await;
+    let decrypted = both.write("transit/decrypt/app", encrypted.body["data"].clone()).await;
     assert_eq!(decrypted["data"]["plaintext"], "YQ==");
 }

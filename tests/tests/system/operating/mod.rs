@@ -17,16 +17,8 @@ const READS_LOG: &str = r#"path "sys/monitor" { capabilities = ["read"] }"#;
 /// Waits until a file has a line with all of these texts.
 async fn line_in(file: &Path, texts: &[&str]) {
     let has_all = |line: &str| texts.iter().all(|text| line.contains(text));
-    let is_there = || {
-        fs::read_to_string(file)
-            .unwrap_or_default()
-            .lines()
-            .any(has_all)
-    };
-    eventually(&format!("{texts:?} in {}", file.display()), async || {
-        is_there()
-    })
-    .await;
+    let is_there = || fs::read_to_string(file).unwrap_or_default().lines().any(has_all);
+    eventually(&format!("{texts:?} in {}", file.display()), async || is_there()).await;
 }
 
 fn client(program: &Path, cluster: &Cluster, id: usize, token: &str) -> Command {
@@ -60,15 +52,10 @@ async fn monitor(program: &Path, cluster: &Cluster, token: &str, name: &str) -> 
 async fn token(cluster: &Cluster, name: &str, policy: &str, ttl: &str) -> String {
     let root = cluster.root(1);
     let path = format!("sys/policies/acl/{name}");
-    root.post(&path, json!({ "policy": policy }))
-        .await
-        .expect(204);
+    root.post(&path, json!({ "policy": policy })).await.expect(204);
     let wanted = json!({ "policies": [name], "ttl": ttl });
     let made = root.post("auth/token/create", wanted).await.expect(200);
-    made.body["auth"]["client_token"]
-        .as_str()
-        .unwrap()
-        .to_owned()
+    made.body["auth"]["client_token"].as_str().unwrap().to_owned()
 }
 
 fn report(output: &Output) -> Value {
@@ -83,48 +70,25 @@ async fn elections_and_a_lost_quorum_are_logged_with_term_and_reason() {
         line_in(log, &["raft role changed", "term=", "\"start\""]).await;
     }
     let first = cluster.leader().await;
-    cluster
-        .root(first)
-        .post("sys/step-down", json!({}))
-        .await
-        .expect(204);
+    cluster.root(first).post("sys/step-down", json!({})).await.expect(204);
     let transfer = "reason=\"leadership transfer\"";
-    line_in(
-        &logs[first - 1],
-        &["raft role changed", "\"follower\"", transfer],
-    )
-    .await;
+    line_in(&logs[first - 1], &["raft role changed", "\"follower\"", transfer]).await;
     let second = cluster.leader().await;
-    line_in(
-        &logs[second - 1],
-        &["new leader elected", "role=\"leader\"", transfer],
-    )
-    .await;
+    line_in(&logs[second - 1], &["new leader elected", "role=\"leader\"", transfer]).await;
 
     cluster.node(second).kill();
     let third = cluster.leader().await;
     let status = cluster.http(third).get("sys/leader").await.body;
     let elected = format!("term={} leader={third} ", status["raft_term"]);
-    line_in(
-        &logs[third - 1],
-        &["raft role changed", &elected, "election won"],
-    )
-    .await;
-    line_in(
-        &logs[third - 1],
-        &["new leader elected", &elected, "election timeout"],
-    )
-    .await;
+    line_in(&logs[third - 1], &["raft role changed", &elected, "election won"]).await;
+    line_in(&logs[third - 1], &["new leader elected", &elected, "election timeout"]).await;
     let follower = cluster.followers().await[0];
     line_in(&logs[follower - 1], &["new leader elected", &elected]).await;
 
     cluster.node(follower).kill();
     line_in(&logs[third - 1], &["WARN", "no quorum", "role=\"leader\""]).await;
     let mut debug = client(&binary(), &cluster, third, &cluster.keys.root_token);
-    let output = debug
-        .args(["debug", "--duration=2s", "--json"])
-        .output()
-        .unwrap();
+    let output = debug.args(["debug", "--duration=2s", "--json"]).output().unwrap();
     assert_eq!(report(&output)["errors"], json!([]), "without a quorum");
     cluster.start(follower).await;
     line_in(&logs[third - 1], &["quorum restored"]).await;
@@ -137,25 +101,14 @@ async fn log_stream_ends_with_its_token_its_permission_and_the_seal() {
     let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
     root.post("sys/audit/file", device).await.expect(204);
     let mut streams = Vec::new();
-    for (name, ttl) in [
-        ("expired", "8s"),
-        ("revoked", "1h"),
-        ("denied", "1h"),
-        ("sealed", "1h"),
-    ] {
+    for (name, ttl) in [("expired", "8s"), ("revoked", "1h"), ("denied", "1h"), ("sealed", "1h")] {
         let token = token(&cluster, name, READS_LOG, ttl).await;
         streams.push(monitor(&program, &cluster, &token, name).await);
         if name == "revoked" {
-            root.post("auth/token/revoke", json!({ "token": token }))
-                .await
-                .expect(204);
+            root.post("auth/token/revoke", json!({ "token": token })).await.expect(204);
         }
     }
-    line_in(
-        &cluster.nodes[0].data.join("audit/audit.log"),
-        &["sys/monitor"],
-    )
-    .await;
+    line_in(&cluster.nodes[0].data.join("audit/audit.log"), &["sys/monitor"]).await;
     root.delete("sys/policies/acl/denied").await.expect(204);
     let reasons = ["has expired", "was revoked", "may no longer read"];
     for ((process, output), reason) in streams.iter_mut().zip(reasons) {
@@ -196,12 +149,7 @@ async fn debug_archive_has_every_node_and_no_secret() {
     let (root, secret) = (cluster.root(1), json!({ "data": { "password": CANARY } }));
     root.post("secret/data/app", secret).await.expect(200);
     root.get("secret/data/app").await.expect(200);
-    cluster
-        .http(1)
-        .with_token(CANARY)
-        .get("secret/data/app")
-        .await
-        .expect(403);
+    cluster.http(1).with_token(CANARY).get("secret/data/app").await.expect(403);
     let other_token = token(&cluster, "other", READS_LOG, "1h").await;
     // A failure that the archive must name.
     cluster.node(3).stop();
@@ -210,42 +158,20 @@ async fn debug_archive_has_every_node_and_no_secret() {
 
     let index: Value = serde_json::from_str(&fs::read_to_string(output).unwrap()).unwrap();
     let errors = index["errors"].as_array().unwrap();
-    assert!(
-        errors
-            .iter()
-            .all(|error| error["node"] == cluster.nodes[2].api),
-        "{index}"
-    );
+    assert!(errors.iter().all(|error| error["node"] == cluster.nodes[2].api), "{index}");
     assert_eq!(index["nodes"].as_array().unwrap().len(), 3);
     let archive = cluster.dir().join("report.tar.gz");
-    assert_eq!(
-        fs::metadata(&archive).unwrap().permissions().mode() & 0o777,
-        0o600
-    );
-    let unpacked = Command::new("tar")
-        .arg("-xzvOf")
-        .arg(&archive)
-        .output()
-        .unwrap();
+    assert_eq!(fs::metadata(&archive).unwrap().permissions().mode() & 0o777, 0o600);
+    let unpacked = Command::new("tar").arg("-xzvOf").arg(&archive).output().unwrap();
     assert!(unpacked.status.success(), "{unpacked:?}");
     let names = String::from_utf8(unpacked.stderr).unwrap();
-    for name in [
-        "holdfast.log",
-        "config.json",
-        "members.json",
-        "server_status.json",
-    ] {
+    for name in ["holdfast.log", "config.json", "members.json", "server_status.json"] {
         assert_eq!(names.matches(name).count(), 3, "{name}: {names}");
     }
     let text = String::from_utf8(unpacked.stdout).unwrap();
     assert!(text.contains("log stream opened") && text.contains("holdfast_raft_term"));
     let shares = cluster.keys.shares.iter().map(String::as_str);
-    for secret in shares.chain([
-        CANARY,
-        root_token.as_str(),
-        other_token.as_str(),
-        "PRIVATE KEY",
-    ]) {
+    for secret in shares.chain([CANARY, root_token.as_str(), other_token.as_str(), "PRIVATE KEY"]) {
         assert!(!text.contains(secret), "the archive has a secret");
     }
 }
@@ -256,17 +182,11 @@ async fn debug_names_what_the_token_may_not_read() {
     let token = token(&cluster, "log", READS_LOG, "1h").await;
     let mut command = client(&binary(), &cluster, 1, &token);
     command.args(["debug", "-duration=2s", "-target=log", "-target=host"]);
-    let output = command
-        .args(["-compress=false", "-output=report"])
-        .output()
-        .unwrap();
+    let output = command.args(["-compress=false", "-output=report"]).output().unwrap();
     assert_eq!(output.status.code(), Some(4), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("not collected: sys/host-info"));
     let index = fs::read_to_string(cluster.dir().join("report/index.json")).unwrap();
-    assert!(
-        index.contains("holdfast.log") && index.contains("permission denied"),
-        "{index}"
-    );
+    assert!(index.contains("holdfast.log") && index.contains("permission denied"), "{index}");
 }
 
 #[tokio::test]
@@ -286,11 +206,7 @@ async fn environment_applies_at_first_start_and_sighup_and_is_not_written() {
     };
     let process = Process::start(server(), &log);
     line_in(&log, &["\"message\":\"started\""]).await;
-    line_in(
-        &log,
-        &["override the configuration file", "HOLDFAST_NODE_DATA_DIR"],
-    )
-    .await;
+    line_in(&log, &["override the configuration file", "HOLDFAST_NODE_DATA_DIR"]).await;
     assert!(store.join("store-id").exists() && !machine.dir.join("data").exists());
     process.signal("HUP");
     line_in(&log, &["configuration reloaded", "Debug"]).await;
@@ -341,20 +257,13 @@ async fn check_finds_faults_of_files_and_variables_beside_a_running_node() {
         ("HOLDFAST_LOG_LEVLE", CANARY, "HOLDFAST_LOG_LEVLE"),
         ("HOLDFAST_API_LISTEN", CANARY, "HOLDFAST_API_LISTEN"),
         ("HOLDFAST_PEER_CA_FILE", "missing.pem", "peer.ca_file"),
-        (
-            "HOLDFAST_API_TLS_CERT_FILE",
-            "certs/ca.pem",
-            "cannot be used together",
-        ),
+        ("HOLDFAST_API_TLS_CERT_FILE", "certs/ca.pem", "cannot be used together"),
         ("HOLDFAST_NODE_DATA_DIR", "seal.key/data", "node.data_dir"),
         ("HOLDFAST_SEAL", key_file.as_str(), "32 bytes"),
         ("HOLDFAST_SEAL", transit.as_str(), "seal[0].token_env"),
     ] {
         let errors = check(&[(name, value)]);
-        assert!(
-            errors.contains(expected) && !errors.contains(CANARY),
-            "{errors}"
-        );
+        assert!(errors.contains(expected) && !errors.contains(CANARY), "{errors}");
     }
     cluster.root(1).get("sys/mounts").await.expect(200);
 }

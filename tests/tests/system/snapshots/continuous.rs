@@ -14,10 +14,7 @@ const CANARY: &str = "canary-of-the-archive";
 pub(super) async fn put(cluster: &Cluster, value: u64) -> String {
     let written = cluster
         .root(1)
-        .post(
-            &format!("secret/data/{CANARY}"),
-            json!({ "data": { CANARY: value } }),
-        )
+        .post(&format!("secret/data/{CANARY}"), json!({ "data": { CANARY: value } }))
         .await
         .expect(200);
     cluster.wait_for_archive(1).await.unwrap();
@@ -25,21 +22,11 @@ pub(super) async fn put(cluster: &Cluster, value: u64) -> String {
 }
 
 pub(super) async fn value(cluster: &Cluster, mount: &str) -> Json {
-    cluster
-        .root(1)
-        .get(&format!("{mount}/data/{CANARY}"))
-        .await
-        .body["data"]["data"][CANARY]
-        .take()
+    cluster.root(1).get(&format!("{mount}/data/{CANARY}")).await.body["data"]["data"][CANARY].take()
 }
 
 pub(super) async fn status(cluster: &Cluster) -> Json {
-    cluster
-        .root(1)
-        .get(&format!("{SCHEDULE}/status/main"))
-        .await
-        .body["data"]
-        .take()
+    cluster.root(1).get(&format!("{SCHEDULE}/status/main")).await.body["data"].take()
 }
 
 pub(super) async fn assert_refused(cluster: &Cluster, args: &[&str], texts: &[&str]) {
@@ -49,19 +36,9 @@ pub(super) async fn assert_refused(cluster: &Cluster, args: &[&str], texts: &[&s
 
 /// Oldest first, after the snapshots.
 pub(crate) fn files(directory: &Path) -> Vec<PathBuf> {
-    let paths = directory
-        .read_dir()
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
-    let mut all: Vec<_> = paths
-        .flat_map(|path| {
-            if path.is_dir() {
-                files(&path)
-            } else {
-                vec![path]
-            }
-        })
-        .collect();
+    let paths = directory.read_dir().unwrap().map(|entry| entry.unwrap().path());
+    let mut all: Vec<_> =
+        paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect();
     all.retain(|path| path.extension().unwrap() != "part");
     all.sort();
     all
@@ -76,9 +53,7 @@ async fn change_leader(cluster: &Cluster) {
 /// Restores the latest state on a new node.
 pub(super) async fn recovered(lost: &Cluster, source: &[&str]) -> Cluster {
     let mut new = new_cluster().await;
-    new.snapshot(&[&["restore", "--at=latest", "--yes"], source].concat())
-        .await
-        .unwrap();
+    new.snapshot(&[&["restore", "--at=latest", "--yes"], source].concat()).await.unwrap();
     new.unseal_restored(lost.keys.clone()).await.unwrap();
     new
 }
@@ -94,12 +69,7 @@ fn with_wrong_mac(mut file: Vec<u8>) -> Vec<u8> {
         .find(|end| file[*end..].starts_with(blake3::hash(&file[..*end]).as_bytes()))
         .unwrap();
     file[end - 1] ^= 1;
-    [
-        &file[..end],
-        blake3::hash(&file[..end]).as_bytes(),
-        &file[end + 32..],
-    ]
-    .concat()
+    [&file[..end], blake3::hash(&file[..end]).as_bytes(), &file[end + 32..]].concat()
 }
 
 async fn new_cluster() -> Cluster {
@@ -119,10 +89,7 @@ async fn mount_and_cluster_are_restored_across_leaders_keys_and_restores() {
     change_leader(&cluster).await;
     put(&cluster, 2).await;
     let listed = cluster.snapshot(&["list", location]).await.unwrap();
-    assert!(
-        listed[1].is_null(),
-        "the leader did not continue the chain: {listed}"
-    );
+    assert!(listed[1].is_null(), "the leader did not continue the chain: {listed}");
     let second = listed[0]["restorable"]["until"].as_str().unwrap();
     post(&cluster, "sys/rotate/root").await;
     cluster.wait_for_archive(1).await.unwrap();
@@ -133,22 +100,11 @@ async fn mount_and_cluster_are_restored_across_leaders_keys_and_restores() {
         &["no zone"],
     )
     .await;
-    for (at, to, expected) in [
-        (first.as_str(), "first", 1),
-        (second, "second", 2),
-        ("latest", "third", 3),
-    ] {
+    for (at, to, expected) in
+        [(first.as_str(), "first", 1), (second, "second", 2), ("latest", "third", 3)]
+    {
         cluster
-            .snapshot(&[
-                "restore",
-                location,
-                "--at",
-                at,
-                "--mount=secret",
-                "--to",
-                to,
-                "--yes",
-            ])
+            .snapshot(&["restore", location, "--at", at, "--mount=secret", "--to", to, "--yes"])
             .await
             .unwrap();
         assert_eq!(value(&cluster, to).await, expected);
@@ -163,10 +119,7 @@ async fn mount_and_cluster_are_restored_across_leaders_keys_and_restores() {
         cluster.unseal_restored(cluster.keys.clone()).await.unwrap();
         assert_eq!(value(&cluster, "secret").await, expected);
     }
-    cluster
-        .snapshot(&["schedule", "resume", "main"])
-        .await
-        .unwrap();
+    cluster.snapshot(&["schedule", "resume", "main"]).await.unwrap();
     put(&cluster, 5).await;
     assert_eq!(status(&cluster).await["archive_gaps"], 0);
     let new = recovered(&cluster, &[location]).await;
@@ -187,24 +140,17 @@ async fn writes_that_a_quorum_recovery_lost_are_on_the_old_timeline() {
     cluster.node(1).kill();
     cluster.wait_for_archive(2).await.unwrap();
     let write = async |n: usize| {
-        let written = cluster
-            .root(2 + n % 2)
-            .post(&format!("numbered/{n}"), json!({ "k": "v" }))
-            .await;
+        let written =
+            cluster.root(2 + n % 2).post(&format!("numbered/{n}"), json!({ "k": "v" })).await;
         written.expect(204).index().unwrap()
     };
     let indexes = futures::future::join_all((0..32).map(write)).await;
     cluster.wait_for_archive(2).await.unwrap();
-    cluster
-        .nodes
-        .iter_mut()
-        .for_each(holdfast_tests::Node::kill);
+    cluster.nodes.iter_mut().for_each(holdfast_tests::Node::kill);
     cluster.start(1).await;
     for share in &cluster.keys.shares[..2] {
         eventually("an approval", async || {
-            recover(&cluster, &[1], share, &["--yes", "-"])
-                .status
-                .success()
+            recover(&cluster, &[1], share, &["--yes", "-"]).status.success()
         })
         .await;
     }
@@ -220,17 +166,10 @@ async fn writes_that_a_quorum_recovery_lost_are_on_the_old_timeline() {
     let line = format!(
         "restore {location} --timeline={old} --at={middle} --mount=numbered --to=lost --yes"
     );
-    cluster
-        .snapshot(&Vec::from_iter(line.split(' ')))
-        .await
-        .unwrap();
+    cluster.snapshot(&Vec::from_iter(line.split(' '))).await.unwrap();
     for (n, index) in indexes.into_iter().enumerate() {
         let status = if index <= middle { 200 } else { 404 };
-        cluster
-            .root(1)
-            .get(&format!("lost/{n}"))
-            .await
-            .expect(status);
+        cluster.root(1).get(&format!("lost/{n}")).await.expect(status);
     }
 }
 
@@ -250,54 +189,29 @@ async fn missing_and_forged_segments_change_nothing() {
     cluster.unseal(1).await;
     let last = put(&cluster, 3).await;
     let archive = cluster.nodes[0].data.join("backups");
-    let restore = |at| {
-        [
-            "restore",
-            archive.to_str().unwrap(),
-            "--at",
-            at,
-            "--yes",
-            "--force",
-        ]
-    };
+    let restore = |at| ["restore", archive.to_str().unwrap(), "--at", at, "--yes", "--force"];
     let name = |path: &Path| path.file_name().unwrap().to_str().unwrap().to_owned();
     let reaches = |path: &PathBuf| {
         path.extension().unwrap() == "seg"
-            && name(path)
-                .split('-')
-                .nth(2)
-                .unwrap()
-                .parse::<u64>()
-                .unwrap()
+            && name(path).split('-').nth(2).unwrap().parse::<u64>().unwrap()
                 >= last.parse().unwrap()
     };
     let path = files(&archive).into_iter().find(reaches).unwrap();
     put(&cluster, 4).await;
     let file = fs::read(&path).unwrap();
     fs::remove_file(&path).unwrap();
-    assert_refused(
-        &cluster,
-        &restore("latest"),
-        &[&name(&path), "is missing; the last time"],
-    )
-    .await;
+    assert_refused(&cluster, &restore("latest"), &[&name(&path), "is missing; the last time"])
+        .await;
 
     fs::write(&path, with_wrong_mac(file)).unwrap();
-    assert_refused(
-        &cluster,
-        &restore("latest"),
-        &[&name(&path), "wrong MAC", "the last time"],
-    )
-    .await;
+    assert_refused(&cluster, &restore("latest"), &[&name(&path), "wrong MAC", "the last time"])
+        .await;
     assert_eq!(value(&cluster, "secret").await, 4);
 
     let mut new = new_cluster().await;
     new.snapshot(&restore(&last)).await.unwrap();
     for (share, status) in cluster.keys.shares.iter().zip([200, 400]) {
-        new.http(1)
-            .post("sys/unseal", json!({ "key": share }))
-            .await
-            .expect(status);
+        new.http(1).post("sys/unseal", json!({ "key": share })).await.expect(status);
     }
     new.snapshot(&restore(&good)).await.unwrap();
     new.unseal_restored(cluster.keys.clone()).await.unwrap();
@@ -312,30 +226,17 @@ async fn bucket_survives_an_outage_and_a_leader_change() {
     let program = Path::new(&programs).join("weed");
     let (s3, cluster) = tokio::join!(Seaweed::start(&program), Cluster::ready(2));
     let s3 = s3.unwrap();
-    cluster
-        .back_up_continuously(s3.schedule("prod"))
-        .await
-        .unwrap();
+    cluster.back_up_continuously(s3.schedule("prod")).await.unwrap();
     let base = status(&cluster).await["last_snapshot_url"].take();
     s3.process.signal("STOP");
     post(&cluster, "numbered/outage").await;
-    eventually("the failure", async || {
-        status(&cluster).await["archive_error"] != ""
-    })
-    .await;
+    eventually("the failure", async || status(&cluster).await["archive_error"] != "").await;
     change_leader(&cluster).await;
     s3.process.signal("CONT");
     put(&cluster, 1).await;
-    eventually("its end", async || {
-        status(&cluster).await["archive_error"] == ""
-    })
-    .await;
+    eventually("its end", async || status(&cluster).await["archive_error"] == "").await;
     assert_eq!(status(&cluster).await["last_snapshot_url"], base);
-    let new = recovered(
-        &cluster,
-        &["s3://backups/prod/", "--endpoint", &s3.endpoint],
-    )
-    .await;
+    let new = recovered(&cluster, &["s3://backups/prod/", "--endpoint", &s3.endpoint]).await;
     assert_eq!(value(&new, "secret").await, 1);
     new.root(1).get("numbered/outage").await.expect(200);
 }

@@ -14,9 +14,7 @@ use std::time::Duration;
 const CURL: &str = "/usr/bin/curl";
 
 fn snapshot(cluster: &Cluster, node: usize, token: &str, args: &[&str]) -> Output {
-    command(&cluster.nodes[node - 1].api, token, args)
-        .output()
-        .expect("holdfast operator snapshot")
+    command(&cluster.nodes[node - 1].api, token, args).output().expect("holdfast operator snapshot")
 }
 
 pub(crate) fn command(address: &str, token: &str, args: &[&str]) -> Command {
@@ -44,10 +42,7 @@ fn text(path: &Path) -> &str {
 
 async fn put(client: &Http, path: &str, value: &str) {
     let body = json!({ "data": { "value": value } });
-    client
-        .post(&format!("secret/data/{path}"), body)
-        .await
-        .expect(200);
+    client.post(&format!("secret/data/{path}"), body).await.expect(200);
 }
 
 async fn value(client: &Http, path: &str) -> Json {
@@ -57,23 +52,16 @@ async fn value(client: &Http, path: &str) -> Json {
 
 /// Creates a user who may do everything, because all tokens end with a restore.
 async fn create_operator(root: &Http) {
-    root.post("sys/auth/userpass", json!({ "type": "userpass" }))
-        .await
-        .expect(204);
+    root.post("sys/auth/userpass", json!({ "type": "userpass" })).await.expect(204);
     let policy = json!({ "policy": "path \"*\" { policy = \"sudo\" }" });
-    root.post("sys/policies/acl/operator", policy)
-        .await
-        .expect(204);
+    root.post("sys/policies/acl/operator", policy).await.expect(204);
     let user = json!({ "password": "a long password", "token_policies": "operator" });
     root.post("auth/userpass/users/op", user).await.expect(204);
 }
 
 async fn operator_token(client: &Http) -> String {
     let body = json!({ "password": "a long password" });
-    let answer = client
-        .post("auth/userpass/login/op", body)
-        .await
-        .expect(200);
+    let answer = client.post("auth/userpass/login/op", body).await.expect(200);
     let token = answer.body["auth"]["client_token"].as_str();
     token.expect("a token").to_owned()
 }
@@ -101,33 +89,17 @@ async fn state_is_restored_into_running_and_new_clusters() {
     // Single secrets, while the cluster serves.
     let args = ["restore", text(&file), "--path", "secret/team"];
     let restored = done(&snapshot(&cluster, 3, token, &args));
-    assert_eq!(
-        restored,
-        json!([{ "path": "secret/team/app", "result": "unchanged" }])
-    );
+    assert_eq!(restored, json!([{ "path": "secret/team/app", "result": "unchanged" }]));
     let args = ["restore", text(&file), "--path", "secret/app"];
     done(&snapshot(&cluster, 3, token, &args));
     assert_eq!(value(&root, "app").await, json!("old"));
 
     // Everything, through a follower.
     let follower = cluster.followers().await[0];
-    let refused = snapshot(
-        &cluster,
-        follower,
-        "hfs.none",
-        &["restore", text(&file), "--yes"],
-    );
+    let refused = snapshot(&cluster, follower, "hfs.none", &["restore", text(&file), "--yes"]);
     assert!(!refused.status.success());
-    let restored = done(&snapshot(
-        &cluster,
-        follower,
-        token,
-        &["restore", text(&file), "--yes"],
-    ));
-    let kept = restored["data"]["old_state"]
-        .as_str()
-        .expect("a path")
-        .to_owned();
+    let restored = done(&snapshot(&cluster, follower, token, &["restore", text(&file), "--yes"]));
+    let kept = restored["data"]["old_state"].as_str().expect("a path").to_owned();
     for id in 1..=3 {
         eventually("the node to be sealed", || async {
             cluster.http(id).get("sys/seal-status").await.body["sealed"] == json!(true)
@@ -150,9 +122,7 @@ async fn state_is_restored_into_running_and_new_clusters() {
     let mut new = Cluster::uninitialized(1).await;
     new.keys = cluster.keys.clone();
     eventually("the new cluster to accept the snapshot", || async {
-        snapshot(&new, 1, "", &["restore", &kept, "--yes"])
-            .status
-            .success()
+        snapshot(&new, 1, "", &["restore", &kept, "--yes"]).status.success()
     })
     .await;
     new.unseal(1).await;
@@ -168,10 +138,7 @@ async fn resume(cluster: &Cluster, operator: &Http) {
         let output = Command::new(binary())
             .args(args)
             .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
-            .env(
-                "HOLDFAST_TOKEN",
-                own["data"]["id"].as_str().expect("a token"),
-            )
+            .env("HOLDFAST_TOKEN", own["data"]["id"].as_str().expect("a token"))
             .output()
             .expect("holdfast");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
@@ -186,9 +153,7 @@ async fn resume(cluster: &Cluster, operator: &Http) {
 async fn scheduled_snapshots_are_saved_and_limited() {
     let cluster = Cluster::ready(1).await;
     let token = &cluster.keys.root_token;
-    let args = [
-        "schedule", "set", "often", "--every", "1m", "--keep", "2", "--to", "often",
-    ];
+    let args = ["schedule", "set", "often", "--every", "1m", "--keep", "2", "--to", "often"];
     done(&snapshot(&cluster, 1, token, &args));
     let folder = cluster.nodes[0].data.join("backups/often");
     let files = || {
@@ -217,27 +182,14 @@ async fn scheduled_snapshots_are_saved_and_limited() {
     let all = done(&snapshot(&cluster, 1, token, &["schedule", "list"]));
     assert_eq!(all[0]["last_snapshot_error"], json!(""));
     let metrics = cluster.root(1).get("sys/metrics").await.text;
-    assert!(
-        metrics.contains("holdfast_scheduled_snapshot_age_seconds "),
-        "{metrics}"
-    );
+    assert!(metrics.contains("holdfast_scheduled_snapshot_age_seconds "), "{metrics}");
 }
 
 #[tokio::test]
 async fn bad_destination_is_named() {
     let cluster = Cluster::ready(1).await;
     let run = |args: &[&str]| snapshot(&cluster, 1, &cluster.keys.root_token, args);
-    let set = |to| {
-        run(&[
-            "schedule",
-            "set",
-            "a",
-            "--every=1h",
-            "--continuous",
-            "--to",
-            to,
-        ])
-    };
+    let set = |to| run(&["schedule", "set", "a", "--every=1h", "--continuous", "--to", to]);
     assert!(String::from_utf8_lossy(&set("/mnt").stderr).contains("--to"));
     let directory = cluster.nodes[0].data.join("backups");
     std::fs::create_dir_all(&directory).expect("a directory");
@@ -257,14 +209,10 @@ async fn bad_destination_is_named() {
 async fn await_trust(machine: &Machine, ca_file: &Path) {
     let base = format!("https://{}", machine.address);
     let ca = std::fs::read_to_string(ca_file).expect("a CA");
-    until(
-        "the CA to verify the node",
-        Duration::from_secs(20),
-        || async {
-            let http = Http::trusting(&base, Some(&ca));
-            http.try_send("GET", "sys/seal-status", None).await
-        },
-    )
+    until("the CA to verify the node", Duration::from_secs(20), || async {
+        let http = Http::trusting(&base, Some(&ca));
+        http.try_send("GET", "sys/seal-status", None).await
+    })
     .await;
     if are_installed(&[CURL]) {
         let output = Command::new(CURL)
@@ -320,11 +268,7 @@ async fn recover(lost: &mut Machine, new: &mut Machine, keys: Keys) -> Keys {
     let args = ["operator", "snapshot", "restore", text(&file), "--yes"];
     let restored = until("the restore", Duration::from_secs(30), || async {
         let output = holdfast(new, &keys, &args);
-        if output.status.success() {
-            Ok(output)
-        } else {
-            Err(output)
-        }
+        if output.status.success() { Ok(output) } else { Err(output) }
     })
     .await;
     let shown = String::from_utf8_lossy(&restored.stdout);
@@ -332,10 +276,7 @@ async fn recover(lost: &mut Machine, new: &mut Machine, keys: Keys) -> Keys {
         assert!(shown.contains(command), "{shown}");
     }
     new.unseal(&keys.share).await;
-    Keys {
-        root: operator_token(&new.http()).await,
-        share: keys.share,
-    }
+    Keys { root: operator_token(&new.http()).await, share: keys.share }
 }
 
 /// Sends a PUT to S3 until it succeeds. moto checks neither the signature nor the checksum, but needs both.
@@ -360,19 +301,10 @@ async fn put_to_s3(moto: &Moto, path: &str, body: &'static str) {
 async fn next_snapshot(cluster: &Cluster, token: &str, command: &str) -> Json {
     let status = || done(&snapshot(cluster, 1, token, &["schedule", "list"]))[0].clone();
     let before = status()["last_snapshot_url"].clone();
-    done(&snapshot(
-        cluster,
-        1,
-        token,
-        &["schedule", command, "hourly"],
-    ));
+    done(&snapshot(cluster, 1, token, &["schedule", command, "hourly"]));
     until("the next snapshot", Duration::from_secs(30), || async {
         let now = status();
-        if now["last_snapshot_url"] == before {
-            Err(now)
-        } else {
-            Ok(now)
-        }
+        if now["last_snapshot_url"] == before { Err(now) } else { Ok(now) }
     })
     .await
 }
@@ -391,9 +323,7 @@ async fn locked_snapshot(cluster: &Cluster, moto: &Moto) -> String {
         "aws_secret_access_key": "b",
     });
     let (root, path) = (cluster.root(1), "sys/storage/raft/snapshot-auto");
-    root.post(&format!("{path}/config/hourly"), settings)
-        .await
-        .expect(204);
+    root.post(&format!("{path}/config/hourly"), settings).await.expect(204);
     let url = until("the first snapshot", Duration::from_secs(30), || async {
         let status = root.get(&format!("{path}/status/hourly")).await;
         match status.body["data"]["last_snapshot_url"].as_str() {
@@ -451,10 +381,7 @@ async fn snapshots_in_s3_are_listed_and_restored() {
     assert_eq!(value(&operator, "app").await, json!("old"));
 
     // The schedule resumes with its credentials. The files from before the restore are held.
-    operator
-        .post("sys/outbound/resume", json!({}))
-        .await
-        .expect(200);
+    operator.post("sys/outbound/resume", json!({})).await.expect(200);
     next_snapshot(&new, &token, "resume").await;
     let held = next_snapshot(&new, &token, "run").await;
     assert!(held["retention_held_until"].is_string(), "{held}");
@@ -477,20 +404,11 @@ async fn standard_output_gets_exactly_the_snapshot() {
     let cluster = Cluster::ready(1).await;
     let [link, file] = ["stdout", "piped"].map(|name| cluster.dir().join(name));
     std::os::unix::fs::symlink("/proc/self/fd/1", &link).expect("a link");
-    let save = || {
-        command(
-            &cluster.nodes[0].api,
-            &cluster.keys.root_token,
-            &["save", text(&link)],
-        )
-    };
+    let save = || command(&cluster.nodes[0].api, &cluster.keys.root_token, &["save", text(&link)]);
     let redirected = std::fs::File::create(&file).expect("a file");
     let saved = save().stdout(redirected).output().expect("a process");
     let report: Json = serde_json::from_slice(&saved.stderr).expect("JSON");
-    assert_eq!(
-        done(&snapshot(&cluster, 1, "", &["verify", text(&file)])),
-        report
-    );
+    assert_eq!(done(&snapshot(&cluster, 1, "", &["verify", text(&file)])), report);
     let holders = cluster.root(1).get("sys/ceremonies/holders").await;
     let fingerprint = report["share_sets"][0]["fingerprint"].as_str();
     assert_eq!(holders.body["data"]["share_set"], fingerprint.unwrap());
@@ -503,17 +421,13 @@ async fn standard_output_gets_exactly_the_snapshot() {
 async fn restored_path_can_begin_with_a_namespace() {
     let cluster = Cluster::ready(1).await;
     let (root, file) = (cluster.root(1), cluster.dir().join("saved"));
-    root.post("sys/namespaces/child", json!({}))
-        .await
-        .expect(200);
+    root.post("sys/namespaces/child", json!({})).await.expect(200);
     for path in ["child/sys/mounts/kv", "child/kv/a"] {
         root.post(path, json!({ "type": "kv" })).await.expect(204);
     }
     let run = |args: &[&str]| done(&snapshot(&cluster, 1, &cluster.keys.root_token, args));
     run(&["save", text(&file)]);
-    root.post("child/kv/a", json!({ "a": "b" }))
-        .await
-        .expect(204);
+    root.post("child/kv/a", json!({ "a": "b" })).await.expect(204);
     run(&["restore", text(&file), "--path", "child/kv"]);
     assert_eq!(root.get("child/kv/a").await.body["data"]["type"], "kv");
 }

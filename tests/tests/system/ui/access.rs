@@ -20,11 +20,7 @@ struct Site {
 impl Site {
     async fn start() -> Self {
         let cluster = Cluster::ready(1).await;
-        let site = Self {
-            browser: Browser::start().await,
-            root: cluster.root(1),
-            cluster,
-        };
+        let site = Self { browser: Browser::start().await, root: cluster.root(1), cluster };
         let userpass = json!({ "type": "userpass" });
         site.post("sys/auth/userpass", userpass).await;
         let admin = site.user("admin", ADMIN).await;
@@ -47,8 +43,7 @@ impl Site {
         let path = format!("sys/policies/acl/{name}");
         self.post(&path, json!({ "policy": policy })).await;
         let user = json!({ "password": "long enough", "token_policies": [name] });
-        self.post(&format!("auth/userpass/users/{name}"), user)
-            .await;
+        self.post(&format!("auth/userpass/users/{name}"), user).await;
         self.login(name, "long enough").await.expect("a login")
     }
 
@@ -124,8 +119,7 @@ async fn policy_is_linted_and_tested_before_it_is_saved(site: &Site) {
     browser.set("policy", &[("policy", READS)]).await;
     browser.follow("[value=save]").await;
     site.expect(".notice", "changed since the review").await;
-    site.expect(".status", "Allowed: read secret/data/app/db")
-        .await;
+    site.expect(".status", "Allowed: read secret/data/app/db").await;
     let path = format!("sys/policies/acl/{NAME_IN_PATH}");
     site.root.get(&path).await.expect(404);
     browser.follow("[value=save]").await;
@@ -154,11 +148,7 @@ async fn user_gets_policies_through_nested_groups(site: &Site) {
     browser.submit("create", &fields).await;
     site.expect("[data-field=name] .problem", "in use").await;
     assert!(!browser.everything().await.contains("canary"));
-    let fields = [
-        ("name", NAME),
-        ("password", "first"),
-        ("token_policies", "typo"),
-    ];
+    let fields = [("name", NAME), ("password", "first"), ("token_policies", "typo")];
     browser.submit("create", &fields).await;
     site.expect(&row("typo"), "does not exist").await;
     browser.submit("join", &[("group", NAME)]).await;
@@ -225,8 +215,7 @@ async fn entity_is_edited_and_keeps_foreign_aliases(site: &Site) {
     let accessor = mount["accessor"].as_str().expect("an accessor");
     let fields = [("mount_accessor", accessor), ("name", "admin")];
     browser.submit("alias", &fields).await;
-    site.expect("[data-do=alias] .problem", "is an alias of")
-        .await;
+    site.expect("[data-do=alias] .problem", "is an alias of").await;
     browser.submit("alias", &[("name", "r2")]).await;
     browser.submit("join", &[("group", "staff")]).await;
     browser.screenshot("entity").await;
@@ -260,14 +249,7 @@ async fn reader_is_offered_no_changes(site: &Site) {
     let policy = r#"path "sys/policies/acl/*" { capabilities = ["read"] }
         path "auth/userpass/users/*" { capabilities = ["read"] }"#;
     site.sign_in(&site.user("reader", policy).await).await;
-    for page in [
-        "policies",
-        "people",
-        "people/groups",
-        "tokens",
-        "leases",
-        "namespaces",
-    ] {
+    for page in ["policies", "people", "people/groups", "tokens", "leases", "namespaces"] {
         site.open(&format!("admin/{page}")).await;
         assert!(browser.has("[data-denied]").await, "{page}");
         let offers = browser.has("[data-do=create], a[href$='/new']").await;
@@ -276,8 +258,7 @@ async fn reader_is_offered_no_changes(site: &Site) {
     site.open("admin/policies/edit?name=admin").await;
     assert!(browser.has("[name=policy][readonly]").await);
     assert!(!browser.has("[data-submit], a[href*=delete]").await);
-    site.open("admin/people/user?mount=userpass&name=admin")
-        .await;
+    site.open("admin/people/user?mount=userpass&name=admin").await;
     site.expect(".notice", "There can be more policies").await;
     assert!(!browser.has("main form").await);
     browser.screenshot("user-read-only").await;
@@ -302,8 +283,7 @@ async fn token_is_created_renewed_and_revoked(site: &Site) {
     site.open("admin/tokens/new").await;
     browser.screenshot("token-new").await;
     browser.submit("create", &[("display_name", "ci")]).await;
-    site.expect("[data-field=policies] .problem", "required")
-        .await;
+    site.expect("[data-field=policies] .problem", "required").await;
     let fields = [("policies", NAME), ("ttl", "1h"), ("no_parent", "true")];
     browser.submit("create", &fields).await;
     browser.screenshot("token-created").await;
@@ -320,8 +300,7 @@ async fn token_is_created_renewed_and_revoked(site: &Site) {
     browser.submit("find", &[("token", token.as_str())]).await;
     assert!(!browser.everything().await.contains(&token));
     browser.submit("renew", &[("increment", "soon")]).await;
-    site.expect("[data-field=increment] .problem", "duration")
-        .await;
+    site.expect("[data-field=increment] .problem", "duration").await;
     browser.submit("renew", &[("increment", "5h")]).await;
     browser.screenshot("token").await;
     let found = site.post("auth/token/lookup", lookup).await;
@@ -345,10 +324,7 @@ async fn leases_are_revoked_singly_and_by_prefix(site: &Site) {
     browser.screenshot("lease").await;
     let name = browser.text("h1").await;
     browser.submit("revoke", &[("confirm", &name[..8])]).await;
-    assert_ne!(
-        site.is_valid(tokens[0]).await,
-        site.is_valid(tokens[1]).await
-    );
+    assert_ne!(site.is_valid(tokens[0]).await, site.is_valid(tokens[1]).await);
     let fields = [("confirm", "auth/userpass/login/ann")];
     browser.submit("revoke", &fields).await;
     site.expect(".notice", "Leases revoked").await;
@@ -366,8 +342,7 @@ async fn namespace_is_entered_locked_and_deleted(site: &Site) {
     browser.submit("create", &[("name", name)]).await;
     browser.screenshot("namespaces").await;
     browser.submit("switch", &[("namespace", "none")]).await;
-    site.expect("[data-field=namespace] .problem", "does not exist")
-        .await;
+    site.expect("[data-field=namespace] .problem", "does not exist").await;
     browser.submit("enter", &[]).await;
     site.expect(".who", name).await;
     site.open("admin/policies/new").await;
@@ -387,9 +362,7 @@ async fn namespace_is_entered_locked_and_deleted(site: &Site) {
     let key = browser.text("[data-fact='Unlock key'] code").await;
     assert_eq!(site.data(path).await["locked"], true);
     site.open(page).await;
-    browser
-        .submit("unlock", &[("unlock_key", key.as_str())])
-        .await;
+    browser.submit("unlock", &[("unlock_key", key.as_str())]).await;
     assert_eq!(site.data(path).await["locked"], false);
     browser.submit("delete", &[("confirm", name)]).await;
     site.root.get(path).await.expect(404);
@@ -399,8 +372,7 @@ async fn namespace_is_entered_locked_and_deleted(site: &Site) {
 async fn signing_out_in_another_namespace_revokes_the_token(site: &Site) {
     let browser = &site.browser;
     site.post("sys/namespaces/team", json!({})).await;
-    site.user("guest", r#"path "team/secret/*" { policy = "read" }"#)
-        .await;
+    site.user("guest", r#"path "team/secret/*" { policy = "read" }"#).await;
     browser.follow("[action='/ui/sign-out'] button").await;
     site.open("sign-in?method=userpass").await;
     browser.fill("[name=username]", "guest").await;
@@ -410,11 +382,8 @@ async fn signing_out_in_another_namespace_revokes_the_token(site: &Site) {
     browser.submit("enter", &[]).await;
     site.expect(".who", "team").await;
     let logins = "sys/leases/lookup/auth/userpass/login/guest/";
-    let count = || async {
-        site.root.list(logins).await.body["data"]["keys"]
-            .as_array()
-            .map(Vec::len)
-    };
+    let count =
+        || async { site.root.list(logins).await.body["data"]["keys"].as_array().map(Vec::len) };
     assert_eq!(count().await, Some(2));
     browser.follow("[action='/ui/sign-out'] button").await;
     assert_eq!(count().await, Some(1));
@@ -426,10 +395,7 @@ async fn request_is_carried_out_after_its_approval(site: &Site) {
         capabilities = ["update"]
         control_group = { factor "leads" { identity { group_names = ["leads"] approvals = 1 } } }
     }"#;
-    let (requester, lead) = (
-        site.user("bob", policy).await,
-        site.user("lead", READS).await,
-    );
+    let (requester, lead) = (site.user("bob", policy).await, site.user("lead", READS).await);
     let group = json!({ "name": "leads", "member_entity_ids": [lead["entity_id"]] });
     site.post("identity/group", group).await;
     let request = [("policies", "bob"), ("display_name", NAME)];
@@ -472,17 +438,11 @@ async fn current_version_is_shown_if_a_policy_denies_the_version_parameter() {
     let secret = json!({ "data": { "password": "canary" } });
     root.post("secret/data/a", secret).await.expect(200);
     let rule = r#"path "secret/data/a" { policy = "read" denied_parameters = { version = [] } }"#;
-    root.post("sys/policies/acl/p", json!({ "policy": rule }))
-        .await
-        .expect(204);
-    let made = root
-        .post("auth/token/create", json!({ "policies": ["p"] }))
-        .await;
+    root.post("sys/policies/acl/p", json!({ "policy": rule })).await.expect(204);
+    let made = root.post("auth/token/create", json!({ "policies": ["p"] })).await;
     let token = made.body["auth"]["client_token"].as_str().unwrap();
     let browser = Browser::start().await;
-    browser
-        .open(&format!("{}/ui/secrets/secret/a", cluster.nodes[0].api))
-        .await;
+    browser.open(&format!("{}/ui/secrets/secret/a", cluster.nodes[0].api)).await;
     browser.fill("[name=token]", token).await;
     browser.click("button.primary").await;
     browser.click("[data-show]").await;

@@ -44,9 +44,7 @@ pub(crate) async fn unseal(
 ) {
     until("the sealed nodes", WAIT, || async {
         let state = http.get("sys/ceremonies").await;
-        let nodes = state.body["pending"][0]["sealed_nodes"]
-            .as_array()
-            .map(Vec::len);
+        let nodes = state.body["pending"][0]["sealed_nodes"].as_array().map(Vec::len);
         (nodes == Some(sealed)).then_some(()).ok_or(state.text)
     })
     .await;
@@ -84,14 +82,10 @@ impl Guide {
         self.open("").await;
         browser.wait_for("h2", "This cluster is new").await;
         browser.screenshot("key-holders-new").await;
-        browser
-            .submit("init", &[("shares", "2"), ("threshold", "3")])
-            .await;
+        browser.submit("init", &[("shares", "2"), ("threshold", "3")]).await;
         browser.wait_for(".notice", "secret_threshold").await;
         assert_eq!(browser.text("[name=shares]").await, "2");
-        browser
-            .submit("init", &[("shares", "3"), ("threshold", "2")])
-            .await;
+        browser.submit("init", &[("shares", "3"), ("threshold", "2")]).await;
         browser.screenshot("key-holders-initialized").await;
         let shares = vec![browser.text("#made-1").await, browser.text("#made-3").await];
         let root = browser.text("#made-4").await;
@@ -117,15 +111,10 @@ impl Guide {
         let browser = &self.browser;
         self.open("admin/engines?new&type=kv-v2").await;
         browser.submit("enable", &[("path", "secret")]).await;
-        assert_eq!(
-            self.data("sys/mounts").await["secret/"]["options"]["version"],
-            "2"
-        );
+        assert_eq!(self.data("sys/mounts").await["secret/"]["options"]["version"], "2");
         self.open("admin/audit").await;
         browser.screenshot("audit-devices-empty").await;
-        browser
-            .submit("enable", &[("options", "/nowhere/audit.log")])
-            .await;
+        browser.submit("enable", &[("options", "/nowhere/audit.log")]).await;
         assert!(browser.has("[data-field=options] .problem").await);
         browser.submit("enable", &[("options", "audit.log")]).await;
         browser.screenshot("audit-devices").await;
@@ -135,14 +124,9 @@ impl Guide {
 
     async fn write_policy(&self, name: &str, text: &str) {
         self.open("admin/policies/new").await;
-        self.browser
-            .submit("policy", &[("name", name), ("policy", text)])
-            .await;
+        self.browser.submit("policy", &[("name", name), ("policy", text)]).await;
         self.browser.follow("button[value=save]").await;
-        assert_eq!(
-            self.data(&format!("sys/policies/acl/{name}")).await["policy"],
-            text
-        );
+        assert_eq!(self.data(&format!("sys/policies/acl/{name}")).await["policy"], text);
     }
 
     async fn replace_root_token(&mut self, root: &str) {
@@ -151,11 +135,7 @@ impl Guide {
         self.open("admin/auth?new&type=userpass").await;
         browser.submit("enable", &[]).await;
         self.open("admin/people").await;
-        let anna = [
-            ("name", "anna"),
-            ("password", "canary-anna"),
-            ("token_policies", "admin"),
-        ];
+        let anna = [("name", "anna"), ("password", "canary-anna"), ("token_policies", "admin")];
         browser.submit("create", &anna).await;
         browser.follow("[action='/ui/sign-out'] button").await;
         self.open("sign-in?method=userpass").await;
@@ -169,17 +149,10 @@ impl Guide {
         self.open("admin/tokens").await;
         browser.submit("find", &[("token", root)]).await;
         let name = browser.text("h1").await;
-        browser
-            .submit("revoke", &[("confirm", name.as_str())])
-            .await;
+        browser.submit("revoke", &[("confirm", name.as_str())]).await;
         self.http.get("auth/token/lookup-self").await.expect(403);
         let login = json!({ "password": "canary-anna" });
-        let login = self
-            .http
-            .post("auth/userpass/login/anna", login)
-            .await
-            .expect(200)
-            .body;
+        let login = self.http.post("auth/userpass/login/anna", login).await.expect(200).body;
         let token = login["auth"]["client_token"].as_str().expect("a token");
         self.http = self.http.with_token(token);
     }
@@ -188,13 +161,9 @@ impl Guide {
         let browser = &self.browser;
         self.open("admin/snapshots").await;
         browser.screenshot("snapshots-empty").await;
-        browser
-            .submit("schedule", &[("name", "hourly"), ("storage_type", "local")])
-            .await;
+        browser.submit("schedule", &[("name", "hourly"), ("storage_type", "local")]).await;
         eventually("the first snapshot", || async {
-            let status = self
-                .data("sys/storage/raft/snapshot-auto/status/hourly")
-                .await;
+            let status = self.data("sys/storage/raft/snapshot-auto/status/hourly").await;
             status["last_snapshot_time"].is_string()
         })
         .await;
@@ -211,13 +180,8 @@ impl Guide {
             ("period", "768h"),
         ];
         browser.submit("create", &token).await;
-        let prometheus = self
-            .http
-            .with_token(&browser.text("[data-fact='Token'] code").await);
-        prometheus
-            .get("sys/metrics?format=prometheus")
-            .await
-            .expect(200);
+        let prometheus = self.http.with_token(&browser.text("[data-fact='Token'] code").await);
+        prometheus.get("sys/metrics?format=prometheus").await.expect(200);
 
         self.open("admin/seal").await;
         browser.submit("rotate", &[]).await;
@@ -236,19 +200,14 @@ impl Guide {
         }
         let page = browser.text("main").await;
         assert!(!page.contains("audit device"), "{page}");
-        browser
-            .wait_for("main", "only on the nodes' own disks")
-            .await;
+        browser.wait_for("main", "only on the nodes' own disks").await;
     }
 
     /// Waits until the API shows a field of a node with this value. All fields of a removed node are null.
     async fn await_member(&self, id: u64, field: &str, value: Json) {
         until(field, WAIT, || async {
             let status = self.http.get("sys/ha-status").await;
-            let nodes = status.body["data"]["nodes"]
-                .as_array()
-                .cloned()
-                .unwrap_or_default();
+            let nodes = status.body["data"]["nodes"].as_array().cloned().unwrap_or_default();
             let node = nodes.into_iter().find(|node| node["node_id"] == id);
             let is_so = status.status == 200 && node.unwrap_or_default()[field] == value;
             is_so.then_some(()).ok_or(status.text)
@@ -273,11 +232,7 @@ impl Guide {
         }
         self.open("admin/members?node=3").await;
         browser.submit("remove", &[("confirm", "node-2")]).await;
-        assert!(
-            browser
-                .has("[data-do=remove] [data-field=confirm] .problem")
-                .await
-        );
+        assert!(browser.has("[data-do=remove] [data-field=confirm] .problem").await);
         self.await_member(3, "voter", json!(true)).await;
         browser.submit("replace", &[("confirm", "node-3")]).await;
         browser.wait_for("main", "Autopilot removes node 3").await;
@@ -313,10 +268,7 @@ async fn production_guide_needs_no_terminal() {
 
     guide.join(&mut two).await;
     guide.join(&mut three).await;
-    let keys = Keys {
-        share: String::new(),
-        root: root.clone(),
-    };
+    let keys = Keys { share: String::new(), root: root.clone() };
     await_voters(&one, &keys, &[&two, &three]).await;
     unseal(&guide.browser, &guide.api, &one.http(), 2, &shares).await;
     Box::pin(guide.enable_kv_and_audit()).await;

@@ -19,11 +19,7 @@ impl Desk {
         let browser = Browser::start().await;
         let api = &cluster.nodes[0].api;
         browser.sign_in(api, &cluster.keys.root_token, "").await;
-        Self {
-            root: cluster.root(1),
-            cluster,
-            browser,
-        }
+        Self { root: cluster.root(1), cluster, browser }
     }
 
     async fn open(&self, page: &str) {
@@ -42,11 +38,8 @@ impl Desk {
     }
 
     async fn sign_in_with(&self, policy: &str) {
-        self.write("sys/policies/acl/few", json!({ "policy": policy }))
-            .await;
-        let made = self
-            .write("auth/token/create", json!({ "policies": ["few"] }))
-            .await;
+        self.write("sys/policies/acl/few", json!({ "policy": policy })).await;
+        let made = self.write("auth/token/create", json!({ "policies": ["few"] })).await;
         let token = made["auth"]["client_token"].as_str().expect("a token");
         let api = &self.cluster.nodes[0].api;
         self.browser.sign_in(api, token, "").await;
@@ -81,34 +74,23 @@ async fn every_kind_of_mount_has_pages_and_loading_them_changes_nothing() {
     }
     let desk = Desk::start().await;
     let types = desk.read("sys/internal/ui/types").await;
-    let mut mounts = ["sys", "identity", "auth/token"]
-        .map(str::to_owned)
-        .to_vec();
+    let mut mounts = ["sys", "identity", "auth/token"].map(str::to_owned).to_vec();
     for (class, table, prefix) in [("secret", "mounts", ""), ("auth", "auth", "auth/")] {
         let kinds = types[class].as_object().expect("types").keys();
         for kind in kinds.filter(|kind| *kind != "kv-v1") {
-            desk.write(&format!("sys/{table}/{kind}"), json!({ "type": kind }))
-                .await;
+            desk.write(&format!("sys/{table}/{kind}"), json!({ "type": kind })).await;
             mounts.push(format!("{prefix}{kind}"));
         }
     }
     assert!(mounts.len() > 20, "{mounts:?}");
-    desk.write(
-        "pki/root/generate/internal",
-        json!({ "common_name": "root", "key_type": "ec" }),
-    )
-    .await;
+    desk.write("pki/root/generate/internal", json!({ "common_name": "root", "key_type": "ec" }))
+        .await;
     let crl = desk.read("pki/cert/crl").await;
     let (mut walked, mut broken) = (Vec::new(), Vec::new());
     for mount in &mounts {
         desk.open(&format!("api/{mount}/")).await;
-        desk.browser
-            .screenshot(&format!("routes-{}", mount.replace('/', "-")))
-            .await;
-        let found = desk
-            .browser
-            .run(WALK, json!([[format!("/ui/api/{mount}/")]]))
-            .await;
+        desk.browser.screenshot(&format!("routes-{}", mount.replace('/', "-"))).await;
+        let found = desk.browser.run(WALK, json!([[format!("/ui/api/{mount}/")]])).await;
         broken.extend(found[1].as_array().expect("addresses").clone());
         let good = found[0].as_array().expect("addresses");
         assert!(good.len() > 2, "{mount}: {good:?}");
@@ -151,26 +133,15 @@ async fn mount_is_enabled_tuned_moved_and_disabled(desk: &Desk) {
     let browser = &desk.browser;
     for page in ["", "engines", "auth", "auth?new"] {
         desk.open(&format!("admin/{page}")).await;
-        browser
-            .screenshot(&format!("admin-{}", page.replace('?', "-")))
-            .await;
+        browser.screenshot(&format!("admin-{}", page.replace('?', "-"))).await;
     }
     browser.follow("[data-row=userpass] a").await;
-    browser
-        .submit("enable", &[("path", MARKUP), ("max_lease_ttl", "soon")])
-        .await;
-    browser
-        .wait_for("[data-field=max_lease_ttl] .problem", "duration")
-        .await;
+    browser.submit("enable", &[("path", MARKUP), ("max_lease_ttl", "soon")]).await;
+    browser.wait_for("[data-field=max_lease_ttl] .problem", "duration").await;
     browser.screenshot("mount-enable").await;
     browser.submit("enable", &[("max_lease_ttl", "2h")]).await;
     assert_eq!(browser.text("h1").await, MARKUP);
-    browser
-        .submit(
-            "tune",
-            &[("description", MARKUP), ("user_lockout_threshold", "3")],
-        )
-        .await;
+    browser.submit("tune", &[("description", MARKUP), ("user_lockout_threshold", "3")]).await;
     browser.screenshot("mount").await;
     let mount = desk.read(&format!("sys/auth/{MARKUP_ENCODED}")).await;
     let config = &mount["config"];
@@ -179,13 +150,9 @@ async fn mount_is_enabled_tuned_moved_and_disabled(desk: &Desk) {
     assert_eq!(config["max_lease_ttl"], 7200);
     assert_eq!(config["default_lease_ttl"], 0);
 
-    browser
-        .submit("move", &[("to", "staff"), ("confirm", MARKUP)])
-        .await;
+    browser.submit("move", &[("to", "staff"), ("confirm", MARKUP)]).await;
     browser.submit("disable", &[("confirm", "other")]).await;
-    browser
-        .wait_for("[data-do=disable] .problem", "nothing was changed")
-        .await;
+    browser.wait_for("[data-do=disable] .problem", "nothing was changed").await;
     assert!(desk.read("sys/auth").await["staff/"].is_object());
     browser.submit("disable", &[("confirm", "staff")]).await;
     assert!(desk.read("sys/auth").await["staff/"].is_null());
@@ -197,9 +164,7 @@ async fn deletion_is_undone(desk: &Desk, mount: &Value) {
     browser.screenshot("mounts-deleted").await;
     browser.follow("a[href*='deleted=']").await;
     browser.submit("undelete", &[("to", "token")]).await;
-    browser
-        .wait_for("[data-do=undelete]", "already in use")
-        .await;
+    browser.wait_for("[data-do=undelete]", "already in use").await;
     browser.screenshot("mount-deleted").await;
     browser.submit("undelete", &[("to", "staff")]).await;
     browser.wait_for(".notice", "Undeleted").await;
@@ -213,15 +178,9 @@ async fn deletion_is_undone(desk: &Desk, mount: &Value) {
 /// A write to a role of the PKI engine resets the fields that it leaves out.
 async fn role_is_created_edited_and_deleted(desk: &Desk) {
     let browser = &desk.browser;
-    desk.write(
-        &format!("sys/mounts/{MARKUP_ENCODED}"),
-        json!({ "type": "pki" }),
-    )
-    .await;
-    let (list, role) = (
-        format!("api/{MARKUP_ENCODED}/roles/"),
-        format!("{MARKUP_ENCODED}/roles/web"),
-    );
+    desk.write(&format!("sys/mounts/{MARKUP_ENCODED}"), json!({ "type": "pki" })).await;
+    let (list, role) =
+        (format!("api/{MARKUP_ENCODED}/roles/"), format!("{MARKUP_ENCODED}/roles/web"));
     desk.open(&list).await;
     assert!(browser.has("[data-empty]").await);
     browser.screenshot("list-empty").await;
@@ -239,17 +198,12 @@ async fn role_is_created_edited_and_deleted(desk: &Desk) {
     desk.root.get(&role).await.expect(404);
     browser.submit("create", &[]).await;
     let mut expected = desk.read(&role).await;
-    assert_eq!(
-        expected["allowed_domains"],
-        json!(["a.example", "b.example"])
-    );
+    assert_eq!(expected["allowed_domains"], json!(["a.example", "b.example"]));
     assert_eq!(expected["organization"], json!([MARKUP]));
 
     desk.open(&format!("{list}?new")).await;
     browser.submit("create", &[("name", "web")]).await;
-    browser
-        .wait_for("[data-field=name] .problem", "exists already")
-        .await;
+    browser.wait_for("[data-field=name] .problem", "exists already").await;
 
     desk.open(&format!("api/{role}?edit")).await;
     browser.screenshot("object-edit").await;
@@ -269,43 +223,25 @@ async fn role_is_created_edited_and_deleted(desk: &Desk) {
 
 async fn edit_keeps_secrets(desk: &Desk) {
     let browser = &desk.browser;
-    desk.write("sys/auth/userpass", json!({ "type": "userpass" }))
-        .await;
+    desk.write("sys/auth/userpass", json!({ "type": "userpass" })).await;
     desk.open("api/auth/userpass/users/?new").await;
-    let fields = [
-        ("username", "anna"),
-        ("password", "canary-1"),
-        ("token_ttl", "soon"),
-    ];
+    let fields = [("username", "anna"), ("password", "canary-1"), ("token_ttl", "soon")];
     browser.submit("create", &fields).await;
     assert!(!browser.everything().await.contains("canary"));
-    browser
-        .submit("create", &[("password", "canary-1"), ("token_ttl", "1h")])
-        .await;
+    browser.submit("create", &[("password", "canary-1"), ("token_ttl", "1h")]).await;
     desk.open("api/auth/userpass/users/anna?edit").await;
     browser.submit("edit", &[("token_policies", "web")]).await;
-    let login = desk
-        .write(
-            "auth/userpass/login/anna",
-            json!({ "password": "canary-1" }),
-        )
-        .await;
+    let login = desk.write("auth/userpass/login/anna", json!({ "password": "canary-1" })).await;
     assert_eq!(login["auth"]["policies"], json!(["default", "web"]));
 
     // This route removes the token unless each write has it.
-    desk.write("sys/auth/kubernetes", json!({ "type": "kubernetes" }))
-        .await;
+    desk.write("sys/auth/kubernetes", json!({ "type": "kubernetes" })).await;
     let config = json!({ "kubernetes_host": "https://127.0.0.1:1", "token_reviewer_jwt": "a.b.c", "disable_local_ca_jwt": true });
     desk.write("auth/kubernetes/config", config).await;
     desk.open("api/auth/kubernetes/config?edit").await;
     browser.submit("edit", &[("issuer", "other")]).await;
-    browser
-        .wait_for("[data-field=token_reviewer_jwt] .problem", "enter it again")
-        .await;
-    assert_eq!(
-        desk.read("auth/kubernetes/config").await["token_reviewer_jwt_set"],
-        true
-    );
+    browser.wait_for("[data-field=token_reviewer_jwt] .problem", "enter it again").await;
+    assert_eq!(desk.read("auth/kubernetes/config").await["token_reviewer_jwt_set"], true);
 
     desk.write("identity/oidc/client/app", json!({})).await;
     let client = desk.read("identity/oidc/client/app").await;
@@ -318,22 +254,15 @@ async fn edit_keeps_secrets(desk: &Desk) {
 
 async fn action_shows_its_response(desk: &Desk) {
     let browser = &desk.browser;
-    desk.write("sys/auth/approle", json!({ "type": "approle" }))
-        .await;
+    desk.write("sys/auth/approle", json!({ "type": "approle" })).await;
     desk.write("auth/approle/role/web", json!({})).await;
     desk.open("api/auth/approle/role/web").await;
     browser.follow("[data-row=secret-id] a").await;
     browser.submit("write", &[("num_uses", "2")]).await;
     browser.screenshot("action").await;
-    let id = browser
-        .text("[data-fact=secret_id] [data-masked] code")
-        .await;
-    let found = desk
-        .write(
-            "auth/approle/role/web/secret-id/lookup",
-            json!({ "secret_id": id }),
-        )
-        .await;
+    let id = browser.text("[data-fact=secret_id] [data-masked] code").await;
+    let found =
+        desk.write("auth/approle/role/web/secret-id/lookup", json!({ "secret_id": id })).await;
     assert_eq!(found["data"]["secret_id_num_uses"], 2);
 }
 
@@ -342,18 +271,12 @@ async fn stale_forms_show_conflicts(desk: &Desk) {
     let group = format!("group?id={}", group["data"]["id"].as_str().expect("an ID"));
     for (page, path, field) in [
         (group.as_str(), "identity/group/name/g", "policies"),
-        (
-            "user?mount=userpass&name=anna",
-            "auth/userpass/users/anna",
-            "token_policies",
-        ),
+        ("user?mount=userpass&name=anna", "auth/userpass/users/anna", "token_policies"),
     ] {
         desk.write(path, json!({ field: ["admin", "dev"] })).await;
         desk.open(&format!("admin/people/{page}")).await;
         desk.write(path, json!({ field: ["dev"] })).await;
-        desk.browser
-            .submit("edit", &[(field, "admin\ndev\nlogs")])
-            .await;
+        desk.browser.submit("edit", &[(field, "admin\ndev\nlogs")]).await;
         desk.browser.submit("edit", &[]).await;
         desk.browser.wait_for(".problem", "meanwhile").await;
         assert_eq!(desk.read(path).await[field], json!(["dev"]));
@@ -387,9 +310,7 @@ async fn share_goes_only_to_the_ceremony_that_was_shown(desk: &Desk) {
     browser.screenshot("ceremony").await;
     assert_eq!(browser.complaints().await, Vec::<Value>::new());
     for button in ["rekey", "cancel"] {
-        browser
-            .fill(".ceremony [name=key]", &desk.cluster.keys.shares[0])
-            .await;
+        browser.fill(".ceremony [name=key]", &desk.cluster.keys.shares[0]).await;
         desk.root.send("DELETE", path, None).await.expect(204);
         let other = desk.write(path, plan.clone()).await;
         browser.follow(&format!("button[value={button}]")).await;
@@ -399,10 +320,9 @@ async fn share_goes_only_to_the_ceremony_that_was_shown(desk: &Desk) {
 }
 
 async fn edit_sends_only_changes(desk: &Desk) {
-    for (path, field, value) in [
-        ("sys/policy/p", "policy", "# a"),
-        ("sys/config/ui/headers/x-a", "values", "a"),
-    ] {
+    for (path, field, value) in
+        [("sys/policy/p", "policy", "# a"), ("sys/config/ui/headers/x-a", "values", "a")]
+    {
         desk.write(path, json!({ field: value })).await;
         desk.open(&format!("api/{path}?edit")).await;
         assert_eq!(desk.browser.text(&format!("[name={field}]")).await, value);
@@ -411,20 +331,16 @@ async fn edit_sends_only_changes(desk: &Desk) {
     }
     let path = "auth/approle/role/web";
     let rule = json!({ "capabilities": ["read", "update"], "denied_parameters": { "token_policies": [] } });
-    desk.sign_in_with(&json!({ "path": { path: rule } }).to_string())
-        .await;
+    desk.sign_in_with(&json!({ "path": { path: rule } }).to_string()).await;
     desk.open(&format!("api/{path}?edit")).await;
     assert!(desk.browser.has("select[name=token_type]").await);
-    desk.browser
-        .submit("edit", &[("token_type", "batch")])
-        .await;
+    desk.browser.submit("edit", &[("token_type", "batch")]).await;
     assert_eq!(desk.read(path).await["token_type"], "batch");
 }
 
 async fn user_sees_only_what_is_allowed(desk: &Desk) {
     let browser = &desk.browser;
-    desk.sign_in_with("path \"auth/approle/role/web\" { capabilities = [\"read\"] }")
-        .await;
+    desk.sign_in_with("path \"auth/approle/role/web\" { capabilities = [\"read\"] }").await;
     desk.open("admin/").await;
     assert!(!browser.has("main [href='/ui/admin/policies']").await);
     browser.screenshot("admin-few-rights").await;
@@ -434,9 +350,5 @@ async fn user_sees_only_what_is_allowed(desk: &Desk) {
     browser.follow(".actions a").await;
     browser.submit("open", &[("role_name", "web")]).await;
     assert!(browser.has("[data-fact=bind_secret_id]").await);
-    assert!(
-        !browser
-            .has("[href$='?edit'], [data-do=delete], [data-row]")
-            .await
-    );
+    assert!(!browser.has("[href$='?edit'], [data-do=delete], [data-row]").await);
 }

@@ -62,29 +62,18 @@ impl Phone {
         browser.screenshot(&shot("line")).await;
         let line = browser.text("#line").await;
         let fingerprint = browser.text("#fingerprint").await;
-        Self {
-            browser,
-            page,
-            files,
-            line,
-            fingerprint,
-            recovery_file,
-        }
+        Self { browser, page, files, line, fingerprint, recovery_file }
     }
 
     async fn expect(&self, button: &str, message: &str) {
         self.browser.tap(button).await;
-        self.browser
-            .wait_for("#holder:enabled #message", message)
-            .await;
+        self.browser.wait_for("#holder:enabled #message", message).await;
     }
 
     async fn with_passkey(&self) -> &Self {
         self.browser.open(&self.page).await;
         self.browser.tap("#passkey").await;
-        self.browser
-            .wait_for("#holder", ", with your passkey")
-            .await;
+        self.browser.wait_for("#holder", ", with your passkey").await;
         self
     }
 
@@ -106,13 +95,9 @@ impl Phone {
     }
 
     async fn propose(&self, leaving: &str, joining: &Self) {
-        self.browser
-            .tap(&format!("#leaving [value={leaving}]"))
-            .await;
+        self.browser.tap(&format!("#leaving [value={leaving}]")).await;
         self.browser.fill("#joining", &joining.line).await;
-        self.browser
-            .wait_for("#replace", &joining.fingerprint)
-            .await;
+        self.browser.wait_for("#replace", &joining.fingerprint).await;
         self.browser.tap("#compared").await;
         self.expect("#replace button", "counted").await;
     }
@@ -165,19 +150,14 @@ async fn named_holders_finish_every_ceremony_and_no_share_is_exposed() {
     cluster.node(2).kill();
     cluster.node(3).kill();
     await_state(&cluster, "/recovery/approvals", json!(0)).await;
-    alice
-        .browser
-        .open(&format!("{}?ceremony=recover", alice.page))
-        .await;
+    alice.browser.open(&format!("{}?ceremony=recover", alice.page)).await;
     alice.browser.tap("#passkey").await;
     alice.approve("recover", "Removed", "counted").await;
 
     let exposed = async |shares: &[Vec<u8>]| {
         let sent = join_all([&alice, &bob, &dan].map(|phone| phone.browser.requests())).await;
         std::fs::write(cluster.dir().join("requests"), sent.concat()).expect("a file");
-        let texts = shares
-            .iter()
-            .flat_map(|share| [hex::encode(share), STANDARD.encode(share)]);
+        let texts = shares.iter().flat_map(|share| [hex::encode(share), STANDARD.encode(share)]);
         let needles = texts.map(String::into_bytes).chain(shares.to_vec());
         let search =
             |needle: Vec<u8>| [&cluster, &restored].map(|one| files_containing(one.dir(), &needle));
@@ -188,15 +168,10 @@ async fn named_holders_finish_every_ceremony_and_no_share_is_exposed() {
     // The shares are real, and the search finds one that is typed into a form.
     bob.browser.open(&alice.page).await;
     bob.browser.tap(".ceremony [name=key]").await;
-    bob.browser
-        .fill(".ceremony [name=key]", &hex::encode(&shares[4]))
-        .await;
+    bob.browser.fill(".ceremony [name=key]", &hex::encode(&shares[4])).await;
     bob.browser.follow("button[value=recover]").await;
     await_state(&cluster, "/has_leader", json!(true)).await;
-    assert_eq!(
-        exposed(&shares[4..5]).await,
-        [cluster.dir().join("requests")]
-    );
+    assert_eq!(exposed(&shares[4..5]).await, [cluster.dir().join("requests")]);
 }
 
 async fn initialize_and_restart(cluster: &mut Cluster, phones: [&Phone; 3]) {
@@ -204,21 +179,14 @@ async fn initialize_and_restart(cluster: &mut Cluster, phones: [&Phone; 3]) {
     let lines = phones.map(|phone| phone.line.as_str()).join("\n");
     cluster.leader().await;
     alice.browser.open(&alice.page).await;
-    let form = [
-        ("holders", &*lines),
-        ("threshold", "2"),
-        ("display_name", "production"),
-    ];
+    let form = [("holders", &*lines), ("threshold", "2"), ("display_name", "production")];
     alice.browser.submit("init", &form).await;
     assert_eq!(alice.browser.text("#made-2").await, bob.fingerprint);
     cluster.keys.root_token = alice.browser.text("#made-4").await;
     await_state(cluster, "/initialized", json!(true)).await;
     for (second, restarts) in [(carol, false), (bob, true)] {
         if restarts {
-            cluster
-                .nodes
-                .iter_mut()
-                .for_each(holdfast_tests::Node::kill);
+            cluster.nodes.iter_mut().for_each(holdfast_tests::Node::kill);
             for id in 1..=3 {
                 cluster.start(id).await;
             }
@@ -231,11 +199,7 @@ async fn initialize_and_restart(cluster: &mut Cluster, phones: [&Phone; 3]) {
     }
     // The page's own requests are not cross-origin.
     let cors = json!({ "allowed_origins": "https://app.example" });
-    cluster
-        .root(1)
-        .post("sys/config/cors", cors)
-        .await
-        .expect(204);
+    cluster.root(1).post("sys/config/cors", cors).await.expect(204);
 }
 
 async fn prove_custody(cluster: &Cluster, [alice, bob, carol]: [&Phone; 3]) {
@@ -249,10 +213,7 @@ async fn prove_custody(cluster: &Cluster, [alice, bob, carol]: [&Phone; 3]) {
     carol.browser.run(BACKGROUND, json!([true])).await;
     carol.browser.run(script, json!([challenge])).await;
     for phone in [carol, bob, alice] {
-        phone
-            .browser
-            .wait_for("#idle:not([hidden])", "Nothing")
-            .await;
+        phone.browser.wait_for("#idle:not([hidden])", "Nothing").await;
         phone.expect("#prove", "recorded").await;
     }
     alice.browser.wait_for("#custody", "3 of 3").await;
@@ -284,12 +245,9 @@ async fn generate_root(cluster: &Cluster, alice: &Phone, bob: &Phone) -> String 
     root.delete(path).await.expect(204);
     alice.expect("#start-root", "counted").await;
     await_state(cluster, "/pending/0/required", json!(2)).await;
-    bob.approve("generate-root", "one-time password", "changed")
-        .await;
+    bob.approve("generate-root", "one-time password", "changed").await;
     bob.browser.run(BACKGROUND, json!([false])).await;
-    bob.browser
-        .wait_for("#ceremonies > :disabled", "one-time password")
-        .await;
+    bob.browser.wait_for("#ceremonies > :disabled", "one-time password").await;
     bob.browser.screenshot("holder-changed").await;
     bob.browser.tap("#look-again").await;
     bob.approve("generate-root", "goes toAlice", "ready").await;
@@ -340,50 +298,26 @@ async fn lost_phone_is_replaced_against_the_will_of_its_finder() {
         .unwrap()
         .to_owned();
     for (phone, message) in [(&alice, "counted"), (&bob, "unsealed")] {
-        phone
-            .with_passkey()
-            .await
-            .approve("unseal", "have started", message)
-            .await;
+        phone.with_passkey().await.approve("unseal", "have started", message).await;
     }
     let root = cluster.root(1);
     for is_cancelled in [true, false] {
         // The finder proposes something else first.
         lost.with_passkey().await.propose("Carol", &lost).await;
         alice.with_passkey().await.propose("Carol", &carol).await;
-        bob.with_passkey()
-            .await
-            .approve("rekey-1", "Proposed byAlice", "created")
-            .await;
-        alice
-            .with_passkey()
-            .await
-            .approve("verify-shares", "new keys", "counted")
-            .await;
+        bob.with_passkey().await.approve("rekey-1", "Proposed byAlice", "created").await;
+        alice.with_passkey().await.approve("verify-shares", "new keys", "counted").await;
         if is_cancelled {
             root.delete("sys/rekey/init").await.expect(204);
-            alice
-                .browser
-                .wait_for("#message.bad", "no key was revoked")
-                .await;
-            bob.browser
-                .wait_for("#outcomes", "cancelled by the operator root")
-                .await;
+            alice.browser.wait_for("#message.bad", "no key was revoked").await;
+            bob.browser.wait_for("#outcomes", "cancelled by the operator root").await;
         }
     }
-    lost.with_passkey()
-        .await
-        .browser
-        .wait_for("#ceremonies", "This is your old key")
-        .await;
+    lost.with_passkey().await.browser.wait_for("#ceremonies", "This is your old key").await;
     assert!(!lost.browser.has("#ceremonies button").await);
     let share = json!({ "key": hex::encode(lost.share().await) });
     for path in ["sys/rekey/init", "sys/rekey/verify"] {
-        let refusal = cluster
-            .http(1)
-            .send("DELETE", path, Some(share.clone()))
-            .await
-            .expect(400);
+        let refusal = cluster.http(1).send("DELETE", path, Some(share.clone())).await.expect(400);
         assert!(refusal.text.contains("only their own"));
     }
     finish_after_a_seal(&root, [&alice, &bob, &carol, &lost], &share).await;
@@ -391,60 +325,30 @@ async fn lost_phone_is_replaced_against_the_will_of_its_finder() {
 
 async fn finish_after_a_seal(root: &Http, [alice, bob, carol, lost]: [&Phone; 4], share: &Json) {
     root.post("sys/seal", json!({})).await.expect(204);
-    alice
-        .with_passkey()
-        .await
-        .approve("unseal", "An operator sealed", "counted")
-        .await;
+    alice.with_passkey().await.approve("unseal", "An operator sealed", "counted").await;
     alice.expect("#ceremonies button.bad", "withdrawn").await;
     alice.approve("unseal", "0 of 2", "counted").await;
-    root.post("sys/unseal", json!({ "reset": true, "key": share["key"] }))
-        .await
-        .expect(200);
-    carol
-        .with_passkey()
-        .await
-        .approve("unseal", "✓ Alice", "unsealed")
-        .await;
+    root.post("sys/unseal", json!({ "reset": true, "key": share["key"] })).await.expect(200);
+    carol.with_passkey().await.approve("unseal", "✓ Alice", "unsealed").await;
     for (phone, message) in [(&carol, "counted"), (&bob, "active")] {
-        phone
-            .with_passkey()
-            .await
-            .approve("verify-shares", "new keys", message)
-            .await;
+        phone.with_passkey().await.approve("verify-shares", "new keys", message).await;
     }
-    carol
-        .browser
-        .wait_for("#message.good", "no longer work")
-        .await;
+    carol.browser.wait_for("#message.good", "no longer work").await;
     lost.browser.open(&lost.page).await;
     lost.expect("#passkey", "no key holder").await;
     prove_recovery_keys(root, bob, [alice, carol]).await;
 }
 
 async fn prove_recovery_keys(root: &Http, bob: &Phone, others: [&Phone; 2]) {
-    root.post(
-        "sys/storage/raft/snapshot-auto/config/daily",
-        json!({ "interval": "24h" }),
-    )
-    .await
-    .expect(204);
+    root.post("sys/storage/raft/snapshot-auto/config/daily", json!({ "interval": "24h" }))
+        .await
+        .expect(204);
     for (phone, missing) in others.into_iter().zip([2, 1]) {
         let metrics = root.get("sys/metrics?format=prometheus").await.text;
-        assert!(
-            metrics.contains(&format!("recovery_missing {missing}")),
-            "{metrics}"
-        );
-        bob.browser
-            .wait_for("#custody .notice.warn", "recovery key")
-            .await;
+        assert!(metrics.contains(&format!("recovery_missing {missing}")), "{metrics}");
+        bob.browser.wait_for("#custody .notice.warn", "recovery key").await;
         phone.browser.lose_passkeys().await;
-        phone
-            .with_recovery_key(&phone.page)
-            .await
-            .browser
-            .wait_for("#you", "recovery key")
-            .await;
+        phone.with_recovery_key(&phone.page).await.browser.wait_for("#you", "recovery key").await;
         phone.expect("#prove", "recorded").await;
     }
     bob.browser.wait_for("#custody .notice.good", "Yes").await;
@@ -465,9 +369,7 @@ async fn holders_without_passkeys_are_told_why_and_use_files() {
     let key = save(&browser, "#download", &home.join("key")).await;
     let shell = |line: &str| String::from_utf8(run("sh", home, &["-ec", line], b"")).expect("text");
     browser.tap("#saved").await;
-    browser
-        .fill("#key-text", &shell("age-keygen | tail -1"))
-        .await;
+    browser.fill("#key-text", &shell("age-keygen | tail -1")).await;
     browser.wait_for("#message", "another key").await;
     browser.fill("#key-file", &key.to_string_lossy()).await;
     let age = shell("age-keygen -y key/*");

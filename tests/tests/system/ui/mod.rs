@@ -34,9 +34,7 @@ async fn secret_is_stored_compared_and_shared_in_browser() {
     browser.click("[data-show]").await;
     browser.wait_for("[data-key=password] dd", "canary-1").await;
 
-    browser
-        .open(&ui(3, "secrets/secret/app/database?edit"))
-        .await;
+    browser.open(&ui(3, "secrets/secret/app/database?edit")).await;
     assert!(!browser.everything().await.contains("canary"));
     browser.fill("[name=value]", "canary-2").await;
     browser.click("button.primary").await;
@@ -52,25 +50,13 @@ async fn secret_is_stored_compared_and_shared_in_browser() {
     browser.open(&ui(1, "secrets/secret/app/database")).await;
     browser.click("[value=restore]").await;
     browser.wait_for("#keys", "Version 3").await;
-    let stored = cluster
-        .root(1)
-        .get("secret/data/app/database")
-        .await
-        .expect(200);
-    assert_eq!(
-        stored.body["data"]["data"],
-        json!({ "password": "canary-1" })
-    );
+    let stored = cluster.root(1).get("secret/data/app/database").await.expect(200);
+    assert_eq!(stored.body["data"]["data"], json!({ "password": "canary-1" }));
 
     // Whoever gets the link has no account. Loading the page does not use it up.
     browser.click("[value=share]").await;
     browser.wait_for("#link", "/ui/open#").await;
-    let link = browser
-        .run(
-            "return document.querySelector('#link').textContent",
-            json!([]),
-        )
-        .await;
+    let link = browser.run("return document.querySelector('#link').textContent", json!([])).await;
     let link = link.as_str().expect("a link");
     assert!(!browser.everything().await.contains("canary"));
     browser.open(&ui(1, "")).await;
@@ -123,9 +109,7 @@ async fn application_on_another_site_gets_the_browser_back() {
     // For the browser, another name of the same machine is another site. Any page there can be the application.
     let callback = format!("{}/ui/open", api.replace("127.0.0.1", "localhost"));
     let client = "identity/oidc/client/app";
-    root.post(client, json!({ "redirect_uris": callback }))
-        .await
-        .expect(200);
+    root.post(client, json!({ "redirect_uris": callback })).await.expect(200);
     let client = root.get(client).await.expect(200).body;
     let id = client["data"]["client_id"].as_str().expect("an id");
     let page = format!(
@@ -140,9 +124,7 @@ async fn application_on_another_site_gets_the_browser_back() {
 
     // The session's cookie does not come with the first request.
     browser.open(&callback).await;
-    browser
-        .run("location.assign(arguments[0])", json!([page]))
-        .await;
+    browser.run("location.assign(arguments[0])", json!([page])).await;
     browser.click("[action*=authorize] button").await;
     browser.wait_for("h1", "shared a secret").await;
     let address = browser.run("return location.href", json!([])).await;

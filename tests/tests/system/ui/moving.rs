@@ -46,10 +46,7 @@ async fn secrets_are_described_moved_and_copied_in_browser() {
         api: cluster.nodes[0].api.clone(),
     };
     for path in ["first", "first", "app/deep/key", "app/private"] {
-        let (path, body) = (
-            format!("secret/data/{path}"),
-            json!({ "data": { "v": "canary" } }),
-        );
+        let (path, body) = (format!("secret/data/{path}"), json!({ "data": { "v": "canary" } }));
         desk.root.post(&path, body).await.expect(200);
     }
     let token = &cluster.keys.root_token;

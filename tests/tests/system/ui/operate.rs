@@ -26,28 +26,16 @@ impl Site {
             return None;
         }
         let cluster = Cluster::ready(1).await;
-        let site = Self {
-            root: cluster.root(1),
-            browser: Browser::start().await,
-            cluster,
-        };
+        let site = Self { root: cluster.root(1), browser: Browser::start().await, cluster };
         site.sign_in("admin", ADMIN).await;
         Some(site)
     }
 
     async fn sign_in(&self, name: &str, policy: &str) {
-        self.write(
-            &format!("sys/policies/acl/{name}"),
-            json!({ "policy": policy }),
-        )
-        .await;
-        let made = self
-            .write("auth/token/create", json!({ "policies": [name] }))
-            .await;
+        self.write(&format!("sys/policies/acl/{name}"), json!({ "policy": policy })).await;
+        let made = self.write("auth/token/create", json!({ "policies": [name] })).await;
         let token = made["auth"]["client_token"].as_str().expect("a token");
-        self.browser
-            .sign_in(&self.cluster.nodes[0].api, token, "")
-            .await;
+        self.browser.sign_in(&self.cluster.nodes[0].api, token, "").await;
     }
 
     async fn write(&self, path: &str, body: Json) -> Json {
@@ -61,8 +49,7 @@ impl Site {
     }
 
     async fn mount(&self, path: &str, kind: &str) {
-        self.write(&format!("sys/mounts/{path}"), json!({ "type": kind }))
-            .await;
+        self.write(&format!("sys/mounts/{path}"), json!({ "type": kind })).await;
     }
 
     async fn open(&self, page: &str) {
@@ -71,9 +58,7 @@ impl Site {
     }
 
     async fn fact(&self, label: &str) -> String {
-        self.browser
-            .text(&format!("[data-fact='{label}'] code"))
-            .await
+        self.browser.text(&format!("[data-fact='{label}'] code")).await
     }
 
     /// Checks that names stayed text.
@@ -119,21 +104,13 @@ async fn set_up_authorities(site: &Site) {
     site.look("pki-ca-empty").await;
     browser.submit("root", &[("common_name", "<b>Root")]).await;
     site.open("admin/pki/ca?mount=pki").await;
-    browser
-        .submit("request", &[("common_name", "Issuing CA")])
-        .await;
+    browser.submit("request", &[("common_name", "Issuing CA")]).await;
     let csr = site.fact("csr").await;
     site.open(&parent).await;
     browser.submit("sign", &[("csr", csr.as_str())]).await;
-    let chain = format!(
-        "{}\n{}",
-        site.fact("certificate").await,
-        site.fact("issuing_ca").await
-    );
+    let chain = format!("{}\n{}", site.fact("certificate").await, site.fact("issuing_ca").await);
     site.open("admin/pki/ca?mount=pki").await;
-    browser
-        .submit("import", &[("certificate", chain.as_str())])
-        .await;
+    browser.submit("import", &[("certificate", chain.as_str())]).await;
     site.open("admin/pki/ca?mount=pki").await;
     browser.wait_for("[data-row='Issuing CA']", "default").await;
     browser.wait_for("main", "<b>Root").await;
@@ -141,9 +118,7 @@ async fn set_up_authorities(site: &Site) {
     let role = json!({ "allow_any_name": true, "enforce_hostnames": false, "cn_validations": "disabled", "key_type": "ec" });
     site.write(&format!("pki/roles/{ENCODED}"), role).await;
     site.open("admin/pki?mount=pki").await;
-    browser
-        .submit("sign", &[("csr", csr.as_str()), ("ttl", "1h")])
-        .await;
+    browser.submit("sign", &[("csr", csr.as_str()), ("ttl", "1h")]).await;
     assert!(site.fact("certificate").await.contains("BEGIN CERTIFICATE"));
     assert!(!browser.has("[data-fact='private_key']").await);
 }
@@ -151,17 +126,8 @@ async fn set_up_authorities(site: &Site) {
 async fn issue_and_revoke(site: &Site) {
     let browser = &site.browser;
     site.open("admin/pki?mount=pki").await;
-    browser
-        .submit(
-            "issue",
-            &[("role", MARKUP), ("common_name", MARKUP), ("ttl", "soon")],
-        )
-        .await;
-    assert!(
-        browser
-            .has("[data-do=issue] [data-field=ttl] .problem")
-            .await
-    );
+    browser.submit("issue", &[("role", MARKUP), ("common_name", MARKUP), ("ttl", "soon")]).await;
+    assert!(browser.has("[data-do=issue] [data-field=ttl] .problem").await);
     // The form has kept the name.
     browser.submit("issue", &[("ttl", "1h")]).await;
     assert!(site.fact("private_key").await.contains("PRIVATE KEY"));
@@ -187,33 +153,20 @@ async fn encrypt_and_rotate(site: &Site) {
     site.open("secrets/transit/").await;
     site.look("transit-empty").await;
     browser.submit("create", &[("name", "orders")]).await;
-    browser
-        .submit("encrypt", &[("plaintext", "<b>canary\nä")])
-        .await;
+    browser.submit("encrypt", &[("plaintext", "<b>canary\nä")]).await;
     let first = site.fact("Ciphertext").await;
     assert!(!browser.everything().await.contains("canary"));
-    let decrypted = site
-        .write("transit/decrypt/orders", json!({ "ciphertext": first }))
-        .await;
+    let decrypted = site.write("transit/decrypt/orders", json!({ "ciphertext": first })).await;
     assert_eq!(decrypted["data"]["plaintext"], "PGI+Y2FuYXJ5CsOk");
     browser.submit("rotate", &[]).await;
-    browser
-        .submit("rewrap", &[("ciphertext", first.as_str())])
-        .await;
+    browser.submit("rewrap", &[("ciphertext", first.as_str())]).await;
     let second = site.fact("Ciphertext").await;
     assert!(second.starts_with("vault:v2:"), "{second}");
-    browser
-        .submit("decrypt", &[("ciphertext", second.as_str())])
-        .await;
+    browser.submit("decrypt", &[("ciphertext", second.as_str())]).await;
     assert_eq!(site.fact("Plaintext").await, "<b>canary\nä");
     site.look("transit-key").await;
-    browser
-        .submit("schedule", &[("auto_rotate_period", "1h")])
-        .await;
-    assert_eq!(
-        site.data("transit/keys/orders").await["auto_rotate_period"],
-        3600
-    );
+    browser.submit("schedule", &[("auto_rotate_period", "1h")]).await;
+    assert_eq!(site.data("transit/keys/orders").await["auto_rotate_period"], 3600);
 
     site.open("admin/transit?mount=transit").await;
     for (name, error) in [("orders", "exists already"), ("orders/rotate", "slash")] {
@@ -222,18 +175,11 @@ async fn encrypt_and_rotate(site: &Site) {
     }
     site.look("transit").await;
     assert_eq!(site.data("transit/keys/orders").await["latest_version"], 2);
-    browser
-        .submit("create", &[("name", "releases"), ("type", "ed25519")])
-        .await;
+    browser.submit("create", &[("name", "releases"), ("type", "ed25519")]).await;
     browser.submit("sign", &[("input", "a")]).await;
     let signature = site.fact("Signature").await;
     for (input, verdict) in [("a", "is valid"), ("b", "does not match")] {
-        browser
-            .submit(
-                "verify",
-                &[("input", input), ("signature", signature.as_str())],
-            )
-            .await;
+        browser.submit("verify", &[("input", input), ("signature", signature.as_str())]).await;
         browser.wait_for(".notice", verdict).await;
     }
 }
@@ -258,12 +204,7 @@ async fn use_with_few_rights(site: &Site) {
     browser.submit("encrypt", &[("plaintext", "a")]).await;
     assert!(site.fact("Ciphertext").await.starts_with("vault:v2:"));
     site.open("admin/pki?mount=pki").await;
-    browser
-        .submit(
-            "issue",
-            &[("role", MARKUP), ("common_name", "a"), ("ttl", "1h")],
-        )
-        .await;
+    browser.submit("issue", &[("role", MARKUP), ("common_name", "a"), ("ttl", "1h")]).await;
     assert!(site.fact("private_key").await.contains("PRIVATE KEY"));
     for page in ["members", "snapshots", "audit", "seal", "rotation", "sync"] {
         site.open(&format!("admin/{page}")).await;
@@ -331,22 +272,13 @@ async fn shorter_retention_is_confirmed_in_browser() {
     let schedule = json!({ "interval": "24h", "retain": 30, "storage_type": "local" });
     site.cluster.root(1).post(path, schedule).await.expect(204);
     site.open("admin/snapshots").await;
-    browser
-        .submit("retention", &[("name", "daily"), ("retain", "2")])
-        .await;
-    browser
-        .wait_for("main", "from 30 snapshot(s) in 30 days to 2 snapshot(s)")
-        .await;
+    browser.submit("retention", &[("name", "daily"), ("retain", "2")]).await;
+    browser.wait_for("main", "from 30 snapshot(s) in 30 days to 2 snapshot(s)").await;
     assert_eq!(site.data(path).await["retain"], 30);
     browser.submit("retention", &[("confirm", "daily")]).await;
     assert_eq!(site.data(path).await["retain"], 2);
 
-    browser
-        .submit(
-            "retention",
-            &[("name", "daily"), ("retain", "9"), ("hours", "12")],
-        )
-        .await;
+    browser.submit("retention", &[("name", "daily"), ("retain", "9"), ("hours", "12")]).await;
     assert_eq!(site.data(path).await["interval"], 43_200);
 }
 
@@ -354,9 +286,7 @@ async fn add_destination(site: &Site, double: &Double) {
     let browser = &site.browser;
     site.open("admin/sync").await;
     site.look("sync-empty").await;
-    browser
-        .submit("new", &[("type", "gitlab"), ("name", MARKUP)])
-        .await;
+    browser.submit("new", &[("type", "gitlab"), ("name", MARKUP)]).await;
     let settings = [
         ("url", double.url.as_str()),
         ("ca_cert", double.ca_pem.as_str()),
@@ -365,9 +295,7 @@ async fn add_destination(site: &Site, double: &Double) {
     ];
     browser.submit("create", &settings).await;
     // Nothing is synced until it is certain that the destination is the double.
-    let stored = site
-        .data(&format!("sys/sync/destinations/gitlab/{ENCODED}"))
-        .await;
+    let stored = site.data(&format!("sys/sync/destinations/gitlab/{ENCODED}")).await;
     assert_eq!(stored["connection_details"]["url"], double.url.as_str());
 }
 
@@ -375,34 +303,19 @@ async fn sync(site: &Site) {
     const COPY: &str = "APP_DB_PASSWORD";
     let browser = &site.browser;
     let (stores, double) = secret_stores::start().await;
-    let copy = || {
-        stores
-            .lock()
-            .expect("the stores")
-            .get(COPY)
-            .map(str::to_owned)
-    };
+    let copy = || stores.lock().expect("the stores").get(COPY).map(str::to_owned);
     add_destination(site, &double).await;
     site.open("admin/sync").await;
     browser.follow("[data-row] a").await;
     site.look("sync-destination-empty").await;
-    browser
-        .submit("add", &[("secret_name", "secret/app/none")])
-        .await;
+    browser.submit("add", &[("secret_name", "secret/app/none")]).await;
     assert!(browser.has("[data-field=secret_name] .problem").await);
-    browser
-        .submit("add", &[("secret_name", "secret/app/db")])
-        .await;
+    browser.submit("add", &[("secret_name", "secret/app/db")]).await;
     assert_eq!(copy().as_deref(), Some("canary-1"));
 
-    stores
-        .lock()
-        .expect("the stores")
-        .set(COPY, "of-somebody-else");
+    stores.lock().expect("the stores").set(COPY, "of-somebody-else");
     browser.submit("sync", &[]).await;
-    browser
-        .wait_for(".notice.bad", "changed at the destination")
-        .await;
+    browser.wait_for(".notice.bad", "changed at the destination").await;
     site.look("sync-destination").await;
     site.open("admin/sync").await;
     browser.wait_for("[data-row]", "1 not synced").await;
@@ -411,22 +324,13 @@ async fn sync(site: &Site) {
     browser.follow("[data-row='secret/app/db'] a").await;
     site.look("sync-secret").await;
     assert!(!browser.everything().await.contains("canary"));
-    browser
-        .submit("overwrite", &[("confirm", "secret/app/db")])
-        .await;
+    browser.submit("overwrite", &[("confirm", "secret/app/db")]).await;
     assert_eq!(copy().as_deref(), Some("canary-1"));
     browser.follow("[data-row='secret/app/db'] a").await;
-    browser
-        .submit(
-            "stop",
-            &[("delete_copy", "true"), ("confirm", "secret/app/db")],
-        )
-        .await;
+    browser.submit("stop", &[("delete_copy", "true"), ("confirm", "secret/app/db")]).await;
     assert_eq!(copy(), None);
     let name = format!("gitlab/{MARKUP}");
-    browser
-        .submit("delete", &[("confirm", name.as_str())])
-        .await;
+    browser.submit("delete", &[("confirm", name.as_str())]).await;
     site.root.list("sys/sync/destinations").await.expect(404);
 }
 
@@ -435,11 +339,7 @@ async fn rotate(site: &Site) {
     let is_broken = Arc::new(AtomicBool::new(false));
     let seen = Arc::clone(&is_broken);
     let webhook = serve_plain(move |_| {
-        let status = if seen.load(Ordering::SeqCst) {
-            400
-        } else {
-            200
-        };
+        let status = if seen.load(Ordering::SeqCst) { 400 } else { 200 };
         (status, "", String::new())
     })
     .await;
@@ -465,54 +365,29 @@ async fn restore(site: &Site, snapshot: &str) {
     site.put("canary-2").await;
     site.open("admin/snapshots/restore").await;
     site.look("restore").await;
-    browser
-        .submit("secrets", &[("path", "secret/app"), ("file", snapshot)])
-        .await;
-    browser
-        .wait_for("[data-row='secret/app/db']", "would be restored")
-        .await;
+    browser.submit("secrets", &[("path", "secret/app"), ("file", snapshot)]).await;
+    browser.wait_for("[data-row='secret/app/db']", "would be restored").await;
     site.look("restore-preview").await;
     assert_eq!(site.password().await, "canary-2");
     site.open("admin/snapshots/restore").await;
     browser.submit("compare", &[("file", snapshot)]).await;
-    browser
-        .wait_for("main", "Reverted in secret/: KV secrets")
-        .await;
+    browser.wait_for("main", "Reverted in secret/: KV secrets").await;
     site.open("admin/snapshots/restore").await;
-    let confirmed = [
-        ("path", "secret/app"),
-        ("confirm", "secret/app"),
-        ("file", snapshot),
-    ];
+    let confirmed = [("path", "secret/app"), ("confirm", "secret/app"), ("file", snapshot)];
     browser.submit("secrets", &confirmed).await;
     assert_eq!(site.password().await, "canary-1");
     let loaded = site.data("sys/storage/raft/snapshot-load").await;
     assert_eq!(loaded["snapshots"], json!([]));
 
     site.open("admin/snapshots/restore").await;
-    browser
-        .submit("restore", &[("confirm", "another"), ("file", snapshot)])
-        .await;
-    assert!(
-        browser
-            .has("[data-do=restore] [data-field=confirm] .problem")
-            .await
-    );
+    browser.submit("restore", &[("confirm", "another"), ("file", snapshot)]).await;
+    assert!(browser.has("[data-do=restore] [data-field=confirm] .problem").await);
     assert_eq!(site.password().await, "canary-1");
-    browser
-        .submit("restore", &[("confirm", "test"), ("file", snapshot)])
-        .await;
+    browser.submit("restore", &[("confirm", "test"), ("file", snapshot)]).await;
     browser.wait_for("h1", "The snapshot is restored").await;
     site.look("restore-done").await;
     let (cluster, http) = (&site.cluster, site.cluster.http(1));
-    unseal(
-        browser,
-        &cluster.nodes[0].api,
-        &http,
-        1,
-        &cluster.keys.shares[..2],
-    )
-    .await;
+    unseal(browser, &cluster.nodes[0].api, &http, 1, &cluster.keys.shares[..2]).await;
     // Only a restore revokes the root token.
     eventually("the tokens to be revoked", || async {
         site.root.get("auth/token/lookup-self").await.status == 403

@@ -54,10 +54,7 @@ pub(super) fn differences(at: &str, values: Values<'_>, found: &mut Vec<(String,
     if !same {
         let shown = |value: &Value| value.to_string().chars().take(160).collect::<String>();
         let ours = ours.map_or_else(|| "nothing".to_owned(), shown);
-        found.push((
-            at.to_owned(),
-            format!("Vault {}, Holdfast {ours}", shown(vault)),
-        ));
+        found.push((at.to_owned(), format!("Vault {}, Holdfast {ours}", shown(vault))));
     }
 }
 

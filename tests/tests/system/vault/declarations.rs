@@ -18,9 +18,8 @@ impl Route {
 }
 
 pub(super) fn shared_routes(vault: &Value, holdfast: &Value) -> Vec<Route> {
-    let ours: Vec<(String, &Value)> = members(&holdfast["paths"])
-        .map(|(path, item)| (at_default_mount(path), item))
-        .collect();
+    let ours: Vec<(String, &Value)> =
+        members(&holdfast["paths"]).map(|(path, item)| (at_default_mount(path), item)).collect();
     let route = |(path, item): (&String, &Value)| {
         let pattern = path.trim_matches('/');
         // Of several patterns that match, the server chooses the most specific one.
@@ -48,17 +47,13 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 /// Turns `/{kv_v2_mount_path}/config` into `kv_v2/config`.
 fn at_default_mount(path: &str) -> String {
     let path = path.trim_matches('/');
-    let mounted = path
-        .strip_prefix('{')
-        .and_then(|rest| rest.split_once("_mount_path}"));
+    let mounted = path.strip_prefix('{').and_then(|rest| rest.split_once("_mount_path}"));
     mounted.map_or_else(|| path.to_owned(), |(mount, rest)| format!("{mount}{rest}"))
 }
 
 fn serves(own: &str, pattern: &str) -> bool {
     // Holdfast declares tuning with the mount, whose path can have any number of segments.
-    let pattern = pattern
-        .trim_end_matches("/tune")
-        .replace("mounts/auth/", "mounts/");
+    let pattern = pattern.trim_end_matches("/tune").replace("mounts/auth/", "mounts/");
     let mut segments = own.split('/').zip(pattern.split('/'));
     own.matches('/').count() == pattern.matches('/').count()
         && segments.all(|(own, other)| own == other || own.starts_with('{'))
@@ -68,12 +63,7 @@ fn methods(item: &Value) -> Vec<&'static str> {
     let mut parameters = items(&item["get"]["parameters"]);
     let lists = parameters.any(|one| one["name"] == "list" && one["required"] == true);
     let read = if lists { "LIST" } else { "GET" };
-    let all = [
-        ("get", read),
-        ("post", "POST"),
-        ("patch", "PATCH"),
-        ("delete", "DELETE"),
-    ];
+    let all = [("get", read), ("post", "POST"), ("patch", "PATCH"), ("delete", "DELETE")];
     let declared = all.into_iter().filter(|(key, _)| !item[key].is_null());
     declared.map(|(_, method)| method).collect()
 }
@@ -81,12 +71,8 @@ fn methods(item: &Value) -> Vec<&'static str> {
 /// The properties of the body of a write.
 fn body<'a>(document: &'a Value, item: &'a Value) -> &'a Value {
     let schema = &item["post"]["requestBody"]["content"]["application/json"]["schema"];
-    let reference = schema["$ref"]
-        .as_str()
-        .and_then(|name| name.strip_prefix('#'));
-    &reference
-        .and_then(|at| document.pointer(at))
-        .unwrap_or(schema)["properties"]
+    let reference = schema["$ref"].as_str().and_then(|name| name.strip_prefix('#'));
+    &reference.and_then(|at| document.pointer(at)).unwrap_or(schema)["properties"]
 }
 
 fn fields(vault: &Value, holdfast: &Value) -> Vec<(String, Value)> {

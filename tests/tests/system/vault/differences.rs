@@ -24,11 +24,7 @@ fn list() -> List {
 
 /// The patterns of the access decisions that may differ.
 pub(super) fn listed_decisions() -> Vec<String> {
-    list()
-        .difference
-        .into_iter()
-        .flat_map(|one| one.decisions)
-        .collect()
+    list().difference.into_iter().flat_map(|one| one.decisions).collect()
 }
 
 /// The differences that are not listed. A pattern may match none in one run, because a counter that
@@ -40,7 +36,5 @@ pub(super) fn unlisted(found: &BTreeMap<String, String>) -> Vec<String> {
         patterns.any(|pattern| matches(pattern, place))
     };
     let unlisted = found.iter().filter(|(place, _)| !is_listed(place));
-    unlisted
-        .map(|(place, how)| format!("{place}: {how}"))
-        .collect()
+    unlisted.map(|(place, how)| format!("{place}: {how}")).collect()
 }

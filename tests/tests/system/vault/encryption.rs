@@ -31,21 +31,13 @@ output "secret" { value = terraform_data.secret.output }
 async fn transit_token(root: &Http, routes: [&str; 2]) -> String {
     let mount = json!({ "type": "transit" });
     root.post("sys/mounts/transit", mount).await.expect(204);
-    assert!(
-        root.post("transit/keys/key", json!({}))
-            .await
-            .status
-            .is_success()
-    );
+    assert!(root.post("transit/keys/key", json!({})).await.status.is_success());
     let rule = |route| format!("path \"transit/{route}/key\" {{ capabilities = [\"update\"] }}\n");
     let policy = json!({ "policy": routes.map(rule).concat() });
     root.post("sys/policies/acl/key", policy).await.expect(204);
     let token = json!({ "policies": ["key"], "period": "1h", "no_parent": true });
     let token = root.post("auth/token/create", token).await.expect(200).body;
-    token["auth"]["client_token"]
-        .as_str()
-        .expect("a token")
-        .to_owned()
+    token["auth"]["client_token"].as_str().expect("a token").to_owned()
 }
 
 async fn rotate(root: &Http) {
@@ -71,9 +63,7 @@ async fn opentofu_encrypts_its_state_across_a_key_rotation() {
     fs::write(home.join("main.tf"), TOFU).unwrap();
     let tofu = |arguments: &str| {
         let mut command = program(&programs.join("tofu"), &home);
-        command
-            .env("BAO_ADDR", &cluster.nodes[0].api)
-            .env("BAO_TOKEN", &token);
+        command.env("BAO_ADDR", &cluster.nodes[0].api).env("BAO_TOKEN", &token);
         let ended = command.args(arguments.split(' ')).output().expect("tofu");
         let text = |bytes| String::from_utf8(bytes).unwrap();
         match ended.status.success() {
@@ -99,9 +89,7 @@ async fn opentofu_encrypts_its_state_across_a_key_rotation() {
 
 async fn start_vault(programs: &Path, home: &Path, vault: &Http) -> Process {
     let mut command = program(&programs.join("vault"), home);
-    command
-        .args(["server", "-config=vault.json"])
-        .stdout(Stdio::null());
+    command.args(["server", "-config=vault.json"]).stdout(Stdio::null());
     let process = Process::start(command, &home.join("vault.log"));
     eventually("Vault to start", || async {
         vault.try_send("GET", "sys/seal-status", None).await.is_ok()
@@ -111,10 +99,8 @@ async fn start_vault(programs: &Path, home: &Path, vault: &Http) -> Process {
 }
 
 async fn wait_until_active(vault: &Http) {
-    eventually("Vault to unseal itself", || async {
-        vault.get("sys/health").await.status == 200
-    })
-    .await;
+    eventually("Vault to unseal itself", || async { vault.get("sys/health").await.status == 200 })
+        .await;
 }
 
 #[tokio::test]
@@ -142,20 +128,14 @@ async fn vault_unseals_with_the_transit_seal_across_a_key_rotation() {
     let keys: Json = vault.post("sys/init", shares).await.expect(200).body;
     let vault = vault.with_token(keys["root_token"].as_str().unwrap());
     wait_until_active(&vault).await;
-    vault
-        .post("cubbyhole/a", json!({ "a": "kept" }))
-        .await
-        .expect(204);
+    vault.post("cubbyhole/a", json!({ "a": "kept" })).await.expect(204);
     rotate(&root).await;
     // The first start encrypts Vault's root key with the new version, so the second does not need the old one.
     for _ in 0..2 {
         drop(process);
         process = start_vault(&programs, &home, &vault).await;
         wait_until_active(&vault).await;
-        assert_eq!(
-            vault.get("cubbyhole/a").await.expect(200).body["data"]["a"],
-            "kept"
-        );
+        assert_eq!(vault.get("cubbyhole/a").await.expect(200).body["data"]["a"], "kept");
         retire_first_version(&root).await;
     }
 }

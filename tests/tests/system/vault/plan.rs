@@ -44,14 +44,12 @@ pub(super) struct Plan {
 
 /// Whether a text matches a pattern in which `*` stands for any text and `|` separates alternatives.
 pub(crate) fn matches(pattern: &str, text: &str) -> bool {
-    pattern
-        .split('|')
-        .any(|pattern| match pattern.split_once('*') {
-            None => pattern == text,
-            Some((start, rest)) => text.strip_prefix(start).is_some_and(|text| {
-                (0..=text.len()).any(|at| text.get(at..).is_some_and(|end| matches(rest, end)))
-            }),
-        })
+    pattern.split('|').any(|pattern| match pattern.split_once('*') {
+        None => pattern == text,
+        Some((start, rest)) => text.strip_prefix(start).is_some_and(|text| {
+            (0..=text.len()).any(|at| text.get(at..).is_some_and(|end| matches(rest, end)))
+        }),
+    })
 }
 
 fn first_word(text: &str) -> (&str, &str) {
@@ -84,10 +82,7 @@ impl Mount {
 impl Plan {
     pub(super) fn parse(text: &str) -> Self {
         let (mut mounts, mut rules) = (Vec::<Mount>::new(), Vec::new());
-        for line in text
-            .lines()
-            .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        {
+        for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let (keyword, rest) = first_word(line);
             let (subject, rest) = first_word(rest);
             let setup = mounts.last_mut().map(|mount| &mut mount.setup);
@@ -114,18 +109,12 @@ impl Plan {
         let applies = move |[kind, routes, _]: &&[String; 3]| {
             kind == keyword && matches(routes, &route.pattern)
         };
-        self.rules
-            .iter()
-            .rev()
-            .filter(applies)
-            .map(|[.., rest]| rest.as_str())
+        self.rules.iter().rev().filter(applies).map(|[.., rest]| rest.as_str())
     }
 
     fn named<'a>(&'a self, keyword: &'a str, route: &'a Route, name: &str) -> Option<&'a str> {
         let mut rules = self.rules(keyword, route).map(first_word);
-        rules
-            .find(|(names, _)| matches(names, name))
-            .map(|(_, value)| value)
+        rules.find(|(names, _)| matches(names, name)).map(|(_, value)| value)
     }
 
     pub(super) fn skips(&self, route: &Route) -> bool {
@@ -136,9 +125,7 @@ impl Plan {
     pub(super) fn path(&self, route: &Route, last: &str) -> String {
         let count = route.pattern.split('/').count();
         let segments = route.pattern.split('/').enumerate().map(|(at, segment)| {
-            let Some(name) = segment
-                .strip_prefix('{')
-                .and_then(|rest| rest.strip_suffix('}'))
+            let Some(name) = segment.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'))
             else {
                 return segment;
             };

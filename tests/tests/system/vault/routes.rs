@@ -31,8 +31,7 @@ impl Side {
             assert!(may_fail || response.status.is_success(), "{path}: {text}");
             for (name, pointer) in &step.keep {
                 let value = response.body.pointer(pointer).and_then(Value::as_str);
-                self.variables
-                    .insert(name.clone(), value.expect(text).to_owned());
+                self.variables.insert(name.clone(), value.expect(text).to_owned());
             }
             responses.push(response);
         }
@@ -89,22 +88,14 @@ impl Report {
             if vault.status != ours.status {
                 let [want, got] = [vault, ours].map(|response| response.status.as_u16());
                 let errors = [vault, ours].map(|response| &response.body["errors"]);
-                let with = if step.method == "POST" {
-                    &step.field
-                } else {
-                    ""
-                };
+                let with = if step.method == "POST" { &step.field } else { "" };
                 let place = format!("status {want}/{got} {with}");
                 found.push((place.trim_end().to_owned(), json!(errors).to_string()));
                 if step.method == "POST" && (want < 400) != (got < 400) {
                     diverged = Some(&step.field);
                 }
             } else if vault.status.is_success() {
-                differences(
-                    "",
-                    [vault, twin, ours].map(|one| Some(&one.body)),
-                    &mut found,
-                );
+                differences("", [vault, twin, ours].map(|one| Some(&one.body)), &mut found);
                 self.accepted += usize::from(step.body.contains(&format!("\"{}\":", step.field)));
             }
             self.requests += 1;
@@ -122,16 +113,11 @@ async fn routes_that_vault_has_too_answer_as_vault_does() {
     let Some(programs) = client_program("HOLDFAST_VAULT").filter(|_| is_isolated()) else {
         return;
     };
-    let (vault, twin, cluster) = tokio::join!(
-        Vault::start(&programs),
-        Vault::start(&programs),
-        Cluster::ready_for_load(1)
-    );
+    let (vault, twin, cluster) =
+        tokio::join!(Vault::start(&programs), Vault::start(&programs), Cluster::ready_for_load(1));
     let variables = pem_variables();
-    let mut sides = [vault.root.clone(), twin.root.clone(), cluster.root(1)].map(|root| Side {
-        root,
-        variables: variables.clone(),
-    });
+    let mut sides = [vault.root.clone(), twin.root.clone(), cluster.root(1)]
+        .map(|root| Side { root, variables: variables.clone() });
     let plan = Plan::parse(&std::fs::read_to_string("tests/system/vault/requests.txt").unwrap());
     for mount in &plan.mounts {
         play(&mut sides, &mount.setup).await;
@@ -144,10 +130,7 @@ async fn routes_that_vault_has_too_answer_as_vault_does() {
         if plan.skips(route) || !matches(&chosen, &route.pattern) {
             continue;
         }
-        let mount = plan
-            .mounts
-            .iter()
-            .find(|mount| route.pattern.starts_with(&mount.path));
+        let mount = plan.mounts.iter().find(|mount| route.pattern.starts_with(&mount.path));
         let mount = mount.expect("requests.txt has every mount");
         let steps = plan.steps(route, &mount.setup);
         report.add(&steps, &play(&mut sides, &steps).await);
@@ -161,9 +144,7 @@ async fn routes_that_vault_has_too_answer_as_vault_does() {
     let logs = [0, 1, 2].map(|at| (&sides[at].root, directories[at]));
     report.found.extend(super::audit::compare(logs).await);
     let unlisted = unlisted(&report.found);
-    let Report {
-        requests, accepted, ..
-    } = report;
+    let Report { requests, accepted, .. } = report;
     let summary = format!(
         "{compared} of {} routes, {requests} requests, {accepted} accepted fields",
         routes.len()
@@ -207,8 +188,7 @@ async fn writes_need_the_capability_that_they_need_in_vault() {
         let mut tokens = Vec::new();
         for name in ["update", "create"] {
             let policy = format!(r#"path "*" {{ capabilities = ["{name}", "sudo"] }}"#);
-            root.post(&format!("sys/policy/{name}"), json!({ "policy": policy }))
-                .await;
+            root.post(&format!("sys/policy/{name}"), json!({ "policy": policy })).await;
             let token = json!({ "policies": [name], "no_default_policy": true });
             let token = root.post("auth/token/create", token).await.body;
             tokens.push(root.with_token(token["auth"]["client_token"].as_str().unwrap()));

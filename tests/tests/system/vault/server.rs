@@ -37,12 +37,7 @@ impl Vault {
             answer.is_ok_and(|answer| answer.status == 200)
         })
         .await;
-        Self {
-            address,
-            root,
-            _process: process,
-            home,
-        }
+        Self { address, root, _process: process, home }
     }
 }
 
@@ -94,24 +89,15 @@ pub(crate) fn is_isolated() -> bool {
 pub(crate) fn pem_variables() -> BTreeMap<String, String> {
     let key = KeyPair::generate().expect("a key");
     let mut subject = CertificateParams::new(["example.com".to_owned()]).expect("a name");
-    subject
-        .distinguished_name
-        .push(rcgen::DnType::CommonName, "example.com");
-    let request = subject
-        .serialize_request(&key)
-        .and_then(|request| request.pem());
+    subject.distinguished_name.push(rcgen::DnType::CommonName, "example.com");
+    let request = subject.serialize_request(&key).and_then(|request| request.pem());
     subject.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     subject.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let variables = [
-        (
-            "certificate",
-            subject.self_signed(&key).expect("a CA").pem(),
-        ),
+        ("certificate", subject.self_signed(&key).expect("a CA").pem()),
         ("csr", request.expect("a request")),
         ("private_key", key.serialize_pem()),
         ("public_key", key.public_key_pem()),
     ];
-    variables
-        .map(|(name, value)| (name.to_owned(), value))
-        .into()
+    variables.map(|(name, value)| (name.to_owned(), value)).into()
 }

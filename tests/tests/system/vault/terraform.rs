@@ -60,11 +60,9 @@ async fn terraform_applies_plans_no_change_and_destroys() {
     let Some(programs) = client_program("HOLDFAST_TERRAFORM").filter(|_| is_isolated()) else {
         return;
     };
-    let (Some(moto), Some(postgres), Some(directory)) = (
-        Moto::start(),
-        DatabaseServer::postgres(),
-        Directory::start(),
-    ) else {
+    let (Some(moto), Some(postgres), Some(directory)) =
+        (Moto::start(), DatabaseServer::postgres(), Directory::start())
+    else {
         return;
     };
     if !are_installed(&["/usr/bin/softhsm2-util"]) {
@@ -74,9 +72,7 @@ async fn terraform_applies_plans_no_change_and_destroys() {
     add_module(&mut cluster, &[1, 2, 3]);
     let cluster = cluster.made_ready().await;
     let follower = cluster.followers().await[0];
-    postgres
-        .sql("admin", "canary-admin", "CREATE ROLE app LOGIN")
-        .unwrap();
+    postgres.sql("admin", "canary-admin", "CREATE ROLE app LOGIN").unwrap();
     create_iam_user(&moto).await;
 
     let (google, gcp_config) = google::start().await;

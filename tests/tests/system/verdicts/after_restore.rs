@@ -7,10 +7,9 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_waits_a_limited_time_for_revived_holders() {
-    for (slow_reads, part, text) in [
-        (2, "findings", "leaver"),
-        (u32::MAX, "not_checked", "not yet examined"),
-    ] {
+    for (slow_reads, part, text) in
+        [(2, "findings", "leaver"), (u32::MAX, "not_checked", "not yet examined")]
+    {
         let reads = AtomicU32::new(0);
         let api = serve(move |_, request| {
             if !request.line.contains("sys/restore/status") {

@@ -10,13 +10,7 @@ use std::fs;
 const MANUAL: &str = include_str!("../../../../docs/operations/deploy.md");
 
 fn in_manual(start: &str, end: &str) -> &'static str {
-    MANUAL
-        .split_once(start)
-        .unwrap()
-        .1
-        .split_once(end)
-        .unwrap()
-        .0
+    MANUAL.split_once(start).unwrap().1.split_once(end).unwrap().0
 }
 
 pub(super) fn documented_policy() -> &'static str {
@@ -24,19 +18,9 @@ pub(super) fn documented_policy() -> &'static str {
 }
 
 pub(super) async fn token_with(root: &Http, name: &str, policy: &str) -> String {
-    root.post(
-        &format!("sys/policies/acl/{name}"),
-        json!({ "policy": policy }),
-    )
-    .await
-    .expect(204);
-    let made = root
-        .post("auth/token/create-orphan", json!({ "policies": [name] }))
-        .await;
-    made.expect(200).body["auth"]["client_token"]
-        .as_str()
-        .unwrap()
-        .to_owned()
+    root.post(&format!("sys/policies/acl/{name}"), json!({ "policy": policy })).await.expect(204);
+    let made = root.post("auth/token/create-orphan", json!({ "policies": [name] })).await;
+    made.expect(200).body["auth"]["client_token"].as_str().unwrap().to_owned()
 }
 
 /// Works through the production checklist until the check passes. Returns the token that replaces the root token.
@@ -48,30 +32,21 @@ pub(crate) async fn pass_checklist(address: &str, ca: &Path, root_token: &str) -
         root.post("sys/audit/file", device).await.expect(204);
     }
     let schedule = json!({ "interval": "1h", "storage_type": "local" });
-    let made = root
-        .post("sys/storage/raft/snapshot-auto/config/hourly", schedule)
-        .await;
+    let made = root.post("sys/storage/raft/snapshot-auto/config/hourly", schedule).await;
     assert!(made.status.is_success(), "{}", made.text);
     let admin = token_with(&root, "admin", in_manual("write admin - <<'EOF'", "EOF")).await;
     let token = token_with(&root, "check", documented_policy()).await;
-    root.post("auth/token/revoke-self", json!({}))
-        .await
-        .expect(204);
+    root.post("auth/token/revoke-self", json!({})).await.expect(204);
     let members = root.with_token(&admin).get("sys/ha-status").await.body;
     until("the check to pass", PATIENCE, || async {
         for node in members["nodes"].as_array().unwrap() {
             let scraper = Http::trusting(node["api_address"].as_str().unwrap(), Some(&pem))
                 .with_token(&admin);
-            scraper
-                .with_header("accept", "text/plain")
-                .get("sys/metrics")
-                .await;
+            scraper.with_header("accept", "text/plain").get("sys/metrics").await;
         }
         let (code, text) = holdfast(address, ca, &token, "operator check --json");
         let report: Value = serde_json::from_str(&text).expect(&text);
-        (code == 0 && report["not_checked"] == json!([]))
-            .then_some(())
-            .ok_or(text)
+        (code == 0 && report["not_checked"] == json!([])).then_some(()).ok_or(text)
     })
     .await;
     admin
@@ -91,40 +66,26 @@ async fn cluster_from_invitations_passes() {
     }
     let [first, second, third] = &all;
     first.await_log("started").await;
-    let (address, ca) = (
-        format!("https://{}", first.address),
-        first.dir.join("ca.pem"),
-    );
+    let (address, ca) = (format!("https://{}", first.address), first.dir.join("ca.pem"));
     let made = until("the initialization", PATIENCE, || async {
         let answer = first
             .http()
-            .post(
-                "sys/init",
-                json!({ "secret_shares": 5, "secret_threshold": 3 }),
-            )
+            .post("sys/init", json!({ "secret_shares": 5, "secret_threshold": 3 }))
             .await;
-        (answer.status == 200)
-            .then_some(answer.body)
-            .ok_or(answer.text)
+        (answer.status == 200).then_some(answer.body).ok_or(answer.text)
     })
     .await;
     let unseal = async |machine: &Machine| {
         eventually("an unsealed node", || async {
             for share in 0..3 {
-                machine
-                    .http()
-                    .post("sys/unseal", json!({ "key": made["keys"][share] }))
-                    .await;
+                machine.http().post("sys/unseal", json!({ "key": made["keys"][share] })).await;
             }
             machine.http().get("sys/seal-status").await.body["sealed"] == false
         })
         .await;
     };
     unseal(first).await;
-    let keys = Keys {
-        share: String::new(),
-        root: made["root_token"].as_str().unwrap().to_owned(),
-    };
+    let keys = Keys { share: String::new(), root: made["root_token"].as_str().unwrap().to_owned() };
     for one in [second, third] {
         fs::write(file(one), &invite(first, &keys, &["cluster", "invite"])[3]).unwrap();
     }
@@ -141,10 +102,8 @@ async fn example_configurations_pass() {
         let cluster = Cluster::configured_for_load(count);
         let peers: Vec<_> = (0..count).map(|_| free_address()).collect();
         for (id, node) in (1..).zip(&cluster.nodes) {
-            let path = format!(
-                "{}/../cluster-config/{example}/node{id}.toml",
-                env!("CARGO_MANIFEST_DIR")
-            );
+            let path =
+                format!("{}/../cluster-config/{example}/node{id}.toml", env!("CARGO_MANIFEST_DIR"));
             let tls = format!(
                 "tls = {{ cert_file = 'certs/node-{id}.pem', key_file = 'certs/node-{id}.key' }}"
             );

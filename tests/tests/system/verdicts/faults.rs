@@ -22,18 +22,12 @@ impl Shim {
 
     pub(crate) fn variables(&self) -> Vec<(OsString, OsString)> {
         let library = holdfast_tests::shim_library().into();
-        vec![
-            ("LD_PRELOAD".into(), library),
-            (layout::CONTROL_ENV.into(), self.0.path().into()),
-        ]
+        vec![("LD_PRELOAD".into(), library), (layout::CONTROL_ENV.into(), self.0.path().into())]
     }
 
     fn set(&self, words: &[(usize, u64)]) {
         for (word, value) in words {
-            self.0
-                .as_file()
-                .write_all_at(&value.to_ne_bytes(), *word as u64 * 8)
-                .unwrap();
+            self.0.as_file().write_all_at(&value.to_ne_bytes(), *word as u64 * 8).unwrap();
         }
     }
 
@@ -52,11 +46,7 @@ impl Shim {
 
     pub(crate) fn shift_clock(&self, seconds: i64) {
         let offset = (seconds * 1_000_000_000).cast_unsigned();
-        self.set(&[
-            (clock::OFFSET_NS, offset),
-            (clock::SPEED_PPM, 1_000_000),
-            (clock::ACTIVE, 1),
-        ]);
+        self.set(&[(clock::OFFSET_NS, offset), (clock::SPEED_PPM, 1_000_000), (clock::ACTIVE, 1)]);
     }
 }
 
@@ -64,25 +54,16 @@ impl Shim {
 pub(super) async fn relay(members: &[Member]) -> Arc<AtomicBool> {
     let (mut sockets, is_cut) = (Vec::new(), Arc::new(AtomicBool::new(false)));
     for member in members {
-        sockets.push((
-            member.listen,
-            Arc::new(UdpSocket::bind(member.advertised).await.unwrap()),
-        ));
+        sockets.push((member.listen, Arc::new(UdpSocket::bind(member.advertised).await.unwrap())));
     }
     for to in 0..sockets.len() {
         let (sockets, is_cut) = (sockets.clone(), Arc::clone(&is_cut));
         tokio::spawn(async move {
             let mut packet = vec![0; 1 << 16];
             while let Ok((size, source)) = sockets[to].1.recv_from(&mut packet).await {
-                let from = sockets
-                    .iter()
-                    .position(|(listen, _)| *listen == source)
-                    .unwrap();
+                let from = sockets.iter().position(|(listen, _)| *listen == source).unwrap();
                 if from == 0 || to == 0 || !is_cut.load(Ordering::Relaxed) {
-                    let _lost = sockets[from]
-                        .1
-                        .send_to(&packet[..size], sockets[to].0)
-                        .await;
+                    let _lost = sockets[from].1.send_to(&packet[..size], sockets[to].0).await;
                 }
             }
         });

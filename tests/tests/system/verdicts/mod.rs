@@ -21,12 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The exit code and the output of `holdfast operator …`, which asks node 1.
 pub(crate) fn operator(cluster: &Cluster, token: &str, arguments: &str) -> (i32, String) {
     let ca = cluster.dir().join("certs/ca.pem");
-    holdfast(
-        &cluster.nodes[0].api,
-        &ca,
-        token,
-        &format!("operator {arguments}"),
-    )
+    holdfast(&cluster.nodes[0].api, &ca, token, &format!("operator {arguments}"))
 }
 
 fn holdfast(address: &str, ca: &Path, token: &str, arguments: &str) -> (i32, String) {
@@ -38,15 +33,8 @@ fn holdfast(address: &str, ca: &Path, token: &str, arguments: &str) -> (i32, Str
         .env("HOLDFAST_TOKEN", token)
         .output()
         .unwrap();
-    let text = if done.stdout.is_empty() {
-        done.stderr
-    } else {
-        done.stdout
-    };
-    (
-        done.status.code().unwrap(),
-        String::from_utf8(text).unwrap(),
-    )
+    let text = if done.stdout.is_empty() { done.stderr } else { done.stdout };
+    (done.status.code().unwrap(), String::from_utf8(text).unwrap())
 }
 
 fn check(cluster: &Cluster, token: &str) -> (i32, Value) {
@@ -105,8 +93,7 @@ fn configure(cluster: &Cluster, id: usize, more: &str) {
 fn configure_seal(cluster: &Cluster, id: usize) {
     let key = tempfile::NamedTempFile::new_in(cluster.dir()).unwrap();
     std::fs::write(&key, id.to_string().repeat(64)).unwrap();
-    key.persist(cluster.dir().join(format!("seal-{id}.key")))
-        .unwrap();
+    key.persist(cluster.dir().join(format!("seal-{id}.key"))).unwrap();
     let section =
         format!("[[seal]]\nname = 'own-{id}'\ntype = 'key-file'\npath = 'seal-{id}.key'\n");
     configure(cluster, id, &section);

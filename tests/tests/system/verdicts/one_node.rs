@@ -19,17 +19,8 @@ fn age_certificates(cluster: &Cluster) {
     shim.shift_clock(-3645 * 86_400);
     std::fs::remove_dir_all(&certs).unwrap();
     let mut create = Command::new(binary());
-    create
-        .args(["cluster", "certs", "--name=test", "--nodes=1", "--out"])
-        .arg(certs);
-    assert!(
-        create
-            .envs(shim.variables())
-            .output()
-            .unwrap()
-            .status
-            .success()
-    );
+    create.args(["cluster", "certs", "--name=test", "--nodes=1", "--out"]).arg(certs);
+    assert!(create.envs(shim.variables()).output().unwrap().status.success());
 }
 
 async fn audit_and_backups_fail(cluster: &Cluster) {
@@ -43,12 +34,7 @@ async fn audit_and_backups_fail(cluster: &Cluster) {
     .await;
     assert_rule_fails("audit", "discard their records", cluster).await;
     let options = json!({ "address": free_address().to_string(), "socket_type": "tcp" });
-    post(
-        cluster,
-        "sys/audit/gone",
-        json!({ "type": "socket", "options": options }),
-    )
-    .await;
+    post(cluster, "sys/audit/gone", json!({ "type": "socket", "options": options })).await;
     assert_rule_fails("audit", "gone/ fails on node 1", cluster).await;
     assert_fires("HoldfastAuditWaiting", &before, cluster).await;
 
@@ -89,12 +75,7 @@ async fn each_omission_is_reported() {
     cluster.start(1).await;
     cluster.initialize(1, 1).await;
     cluster.unseal(1).await;
-    post(
-        &cluster,
-        "sys/cluster/settings",
-        json!({ "read_lease_regions": ["nowhere"] }),
-    )
-    .await;
+    post(&cluster, "sys/cluster/settings", json!({ "read_lease_regions": ["nowhere"] })).await;
     assert_rule_fails("voters", "Only 1", &cluster).await;
     assert_rule_fails("key shares", "One key share is enough", &cluster).await;
     assert_rule_fails("root tokens", "is a root token", &cluster).await;
@@ -103,10 +84,7 @@ async fn each_omission_is_reported() {
     assert_rule_fails("monitoring", "Nothing monitors", &cluster).await;
     last_passed_rehearsal_outlives_later_results(&cluster).await;
     assert_rule_fails("read leases", "nowhere", &cluster).await;
-    let (key, moved) = (
-        cluster.dir().join("certs/node-1.key"),
-        cluster.dir().join("moved"),
-    );
+    let (key, moved) = (cluster.dir().join("certs/node-1.key"), cluster.dir().join("moved"));
     std::fs::rename(&key, &moved).unwrap();
     audit_and_backups_fail(&cluster).await;
     assert_rule_fails("configuration files", "node-1.key", &cluster).await;
@@ -132,12 +110,7 @@ async fn each_omission_is_reported() {
     assert_rule_fails("configuration files", "node 1 is invalid", &cluster).await;
     post(&cluster, "sys/auth/userpass", json!({ "type": "userpass" })).await;
     let root = cluster.root(1);
-    let hash = |_| {
-        root.post(
-            "auth/userpass/users/a",
-            json!({ "password": "correct horse" }),
-        )
-    };
+    let hash = |_| root.post("auth/userpass/users/a", json!({ "password": "correct horse" }));
     futures::future::join_all((0..16).map(hash)).await;
     assert_fires("HoldfastTurnedAway", &before, &cluster).await;
 }
@@ -150,13 +123,7 @@ async fn full_disk_and_unused_share_are_reported() {
     let launcher = ["unshare", "-rm", "sh", "-c", mount, &disk];
     if !are_installed(&[PROMTOOL]) {
         return;
-    } else if !Command::new("env")
-        .args(launcher)
-        .arg("true")
-        .status()
-        .unwrap()
-        .success()
-    {
+    } else if !Command::new("env").args(launcher).arg("true").status().unwrap().success() {
         return unsupported("it needs a mount namespace");
     }
     cluster.node(1).launcher = launcher.map(str::to_owned).into();
@@ -167,13 +134,7 @@ async fn full_disk_and_unused_share_are_reported() {
     assert_fires("HoldfastKeyHoldersOverdue", &before, &cluster).await;
     let filler = format!("/proc/{}/root{disk}/filler", cluster.nodes[0].pid());
     let fill = r#"fallocate -l $(( $(stat -fc '%a*%S' "${0%/*}") - 30000000 )) "$0""#;
-    assert!(
-        Command::new("sh")
-            .args(["-c", fill, &filler])
-            .status()
-            .unwrap()
-            .success()
-    );
+    assert!(Command::new("sh").args(["-c", fill, &filler]).status().unwrap().success());
     assert_rule_fails("disks", "Node 1 has a full disk", &cluster).await;
     assert_fires("HoldfastStoringRefused", &before, &cluster).await;
     assert_fires("HoldfastDiskFilling", &before, &cluster).await;
@@ -186,20 +147,11 @@ async fn faults_of_a_continuous_backup_are_reported() {
     }
     let cluster = Cluster::ready(1).await;
     cluster.back_up_continuously(json!({})).await.unwrap();
-    let (before, archive) = (
-        scrape(&cluster).await,
-        cluster.nodes[0].data.join("backups"),
-    );
+    let (before, archive) = (scrape(&cluster).await, cluster.nodes[0].data.join("backups"));
     cluster.wait_for_archive(1).await.unwrap();
     let mut files = crate::snapshots::continuous::files(&archive);
-    for (extension, fault) in [
-        ("snap", ".snap was truncated"),
-        ("anchor", ".anchor is damaged"),
-    ] {
-        let path = files
-            .iter()
-            .find(|path| path.extension().unwrap() == extension)
-            .unwrap();
+    for (extension, fault) in [("snap", ".snap was truncated"), ("anchor", ".anchor is damaged")] {
+        let path = files.iter().find(|path| path.extension().unwrap() == extension).unwrap();
         let whole = std::fs::read(path).unwrap();
         std::fs::write(path, &whole[..whole.len() - 1]).unwrap();
         assert_rule_fails("backups", fault, &cluster).await;
@@ -232,26 +184,14 @@ async fn older_damage_and_a_missing_archiver_are_reported() {
     }
     let mut cluster = Cluster::ready(1).await;
     cluster.back_up_continuously(json!({})).await.unwrap();
-    let (before, archive) = (
-        scrape(&cluster).await,
-        cluster.nodes[0].data.join("backups"),
-    );
+    let (before, archive) = (scrape(&cluster).await, cluster.nodes[0].data.join("backups"));
     let mut paths = crate::snapshots::continuous::files(&archive).into_iter();
-    let older = paths
-        .find(|path| path.extension().unwrap() == "snap")
-        .unwrap();
+    let older = paths.find(|path| path.extension().unwrap() == "snap").unwrap();
     let auto = "sys/storage/raft/snapshot-auto";
     post(&cluster, &format!("{auto}/run/main"), json!({})).await;
     holdfast_tests::eventually("the next base", async || {
-        let status = cluster
-            .root(1)
-            .get(&format!("{auto}/status/main"))
-            .await
-            .body;
-        !status["data"]["last_snapshot_url"]
-            .as_str()
-            .unwrap()
-            .ends_with(older.to_str().unwrap())
+        let status = cluster.root(1).get(&format!("{auto}/status/main")).await.body;
+        !status["data"]["last_snapshot_url"].as_str().unwrap().ends_with(older.to_str().unwrap())
     })
     .await;
     let whole = std::fs::read(&older).unwrap();

@@ -24,24 +24,16 @@ async fn prepare_for_production(cluster: &mut Cluster) {
     let root = cluster.root(1);
     for (path, body) in [
         ("sys/auth/approle", json!({ "type": "approle" })),
-        (
-            "auth/approle/role/app",
-            json!({ "token_policies": "admin" }),
-        ),
+        ("auth/approle/role/app", json!({ "token_policies": "admin" })),
         ("sys/namespaces/team", json!({})),
         ("secret/data/a", json!({ "data": {} })),
     ] {
         assert!(root.post(path, body).await.status.is_success(), "{path}");
     }
     for (id, share) in (1..).zip(&cluster.keys.shares) {
-        let proved = root
-            .post("sys/ceremonies/prove", json!({ "key": share }))
-            .await;
+        let proved = root.post("sys/ceremonies/prove", json!({ "key": share })).await;
         assert!(proved.status.is_success(), "{}", proved.text);
-        let add = format!(
-            "auto-unseal add own-{id} --addr {}",
-            cluster.nodes[id - 1].api
-        );
+        let add = format!("auto-unseal add own-{id} --addr {}", cluster.nodes[id - 1].api);
         assert_eq!(operator(cluster, &cluster.keys.root_token, &add).0, 0);
     }
     let ca = cluster.dir().join("certs/ca.pem");
@@ -54,41 +46,24 @@ async fn documented_policy_is_necessary(cluster: &Cluster) {
     let rules = "voters,jobs,leases,game days,leases,recovery,root tokens,audit,automatic seals,key holders,backups";
     assert_eq!(policy.lines().count(), rules.split(',').count());
     for (line, rule) in policy.lines().zip(rules.split(',')) {
-        let (code, report) = check(
-            cluster,
-            &token_with(&cluster.root(1), "check", &policy.replace(line, "")).await,
-        );
+        let (code, report) =
+            check(cluster, &token_with(&cluster.root(1), "check", &policy.replace(line, "")).await);
         let path = line.split(['"', '*']).nth(1).unwrap();
         assert!(has(&report, "not_checked", rule, path), "{line}: {report}");
-        assert_eq!(
-            code == 0,
-            ["game days", "key holders"].contains(&rule),
-            "{line}"
-        );
+        assert_eq!(code == 0, ["game days", "key holders"].contains(&rule), "{line}");
     }
 }
 
 fn assert_shows(cluster: &Cluster, command: &str, text: &str) {
     let ca = cluster.dir().join("certs/ca.pem");
-    let (_, said) = holdfast(
-        &cluster.nodes[0].api,
-        &ca,
-        &cluster.keys.root_token,
-        command,
-    );
+    let (_, said) = holdfast(&cluster.nodes[0].api, &ca, &cluster.keys.root_token, command);
     assert!(said.contains(text), "{command}: {said}");
 }
 
 fn assert_can_stop(cluster: &Cluster, nodes: &str, expected: i32, text: &str) {
-    let (code, said) = operator(
-        cluster,
-        &cluster.keys.root_token,
-        &format!("members can-stop {nodes}"),
-    );
-    assert!(
-        code == expected && said.contains(text),
-        "{nodes}: {code}: {said}"
-    );
+    let (code, said) =
+        operator(cluster, &cluster.keys.root_token, &format!("members can-stop {nodes}"));
+    assert!(code == expected && said.contains(text), "{nodes}: {code}: {said}");
 }
 
 async fn node_that_cannot_audit_leaves_the_load_balancer_and_returns(cluster: &Cluster) {
@@ -113,13 +88,8 @@ async fn node_that_cannot_audit_leaves_the_load_balancer_and_returns(cluster: &C
 
 async fn sick_machine_is_reported(cluster: &Cluster, shim: &Shim) {
     let before = scrape(cluster).await;
-    let write = async || {
-        cluster
-            .root(1)
-            .post("secret/data/a", json!({ "data": {} }))
-            .await
-            .expect(200)
-    };
+    let write =
+        async || cluster.root(1).post("secret/data/a", json!({ "data": {} })).await.expect(200);
     shim.shift_clock(3);
     assert_rule_fails("clocks", "The clock of node 3", cluster).await;
     assert_fires("HoldfastClockOff", &before, cluster).await;
@@ -133,36 +103,16 @@ async fn sick_machine_is_reported(cluster: &Cluster, shim: &Shim) {
 
 async fn broken_link_is_reported(cluster: &Cluster, before: &[String]) {
     assert_rule_fails("nodes", "Nodes 2 and 3 cannot reach each other", cluster).await;
-    assert_rule_fails(
-        "voters",
-        "The failure tolerance is 0. Without node 1",
-        cluster,
-    )
-    .await;
+    assert_rule_fails("voters", "The failure tolerance is 0. Without node 1", cluster).await;
     assert_fires("HoldfastLinkBroken", before, cluster).await;
     assert_fires("HoldfastNoSpareNode", before, cluster).await;
-    let state = &cluster
-        .root(1)
-        .get("sys/storage/raft/autopilot/state")
-        .await
-        .body["data"];
-    assert!(
-        state["healthy"] == false && state["failure_tolerance"] == 0,
-        "{state}"
-    );
+    let state = &cluster.root(1).get("sys/storage/raft/autopilot/state").await.body["data"];
+    assert!(state["healthy"] == false && state["failure_tolerance"] == 0, "{state}");
     let (_, table) = operator(cluster, &cluster.keys.root_token, "members");
-    for line in [
-        "Node 1 cannot be stopped",
-        "Region north cannot",
-        "Region west can be",
-    ] {
+    for line in ["Node 1 cannot be stopped", "Region north cannot", "Region west can be"] {
         assert!(table.contains(line), "{table}");
     }
-    assert_shows(
-        cluster,
-        "dashboard",
-        "Nodes 2 and 3 cannot reach each other",
-    );
+    assert_shows(cluster, "dashboard", "Nodes 2 and 3 cannot reach each other");
     let fault = "write sys/gameday/faults kind=isolate nodes=1 duration=5s";
     assert_shows(cluster, fault, "the fault would stop writes");
 }
@@ -174,28 +124,18 @@ async fn lost_nodes_are_reported(cluster: &mut Cluster) {
     // A new leader probes soon.
     make_leader(cluster, 2).await;
     for _ in 0..10 {
-        cluster
-            .root(1)
-            .post("secret/data/a", json!({ "data": {} }))
-            .await
-            .expect(200);
+        cluster.root(1).post("secret/data/a", json!({ "data": {} })).await.expect(200);
     }
     assert_fires("HoldfastNodeDown", &before, cluster).await;
     assert_fires("HoldfastNodeBehind", &before, cluster).await;
     // The last response of node 3 is still recent.
     assert_can_stop(cluster, "2", FOUND, "node 3 is unreachable");
     let report = assert_rule_fails("nodes", "Node 3 is unreachable", cluster).await;
-    assert!(
-        has(&report, "findings", "backups", "hourly cannot be read"),
-        "{report}"
-    );
+    assert!(has(&report, "findings", "backups", "hourly cannot be read"), "{report}");
     for rule in ["clocks", "disks"] {
         assert!(has(&report, "not_checked", rule, "node 3"), "{report}");
     }
-    assert_eq!(
-        cluster.http(1).get("sys/ceremonies").await.body["unavailable_nodes"],
-        json!([3])
-    );
+    assert_eq!(cluster.http(1).get("sys/ceremonies").await.body["unavailable_nodes"], json!([3]));
     assert_fires("HoldfastProbeFailing", &before, cluster).await;
     std::fs::remove_dir_all(&cluster.node(3).data).unwrap();
     cluster.start(3).await;
@@ -226,11 +166,8 @@ async fn cluster_passes_until_a_fault_is_added() {
         home_region: String::new(),
         members: ["north", "south", "west"].map(member).into(),
     };
-    let (dir, shim, is_cut) = (
-        tempfile::tempdir().unwrap(),
-        Shim::new(),
-        relay(&settings.members).await,
-    );
+    let (dir, shim, is_cut) =
+        (tempfile::tempdir().unwrap(), Shim::new(), relay(&settings.members).await);
     let mut cluster = Cluster::create(dir.path(), &settings).unwrap();
     cluster.node(3).variables = shim.variables();
     for id in 1..=3 {
@@ -265,42 +202,23 @@ async fn differing_settings_and_a_stalled_disk_are_reported() {
     let (mut cluster, shim) = (Cluster::configured(3), Shim::new());
     for node in &cluster.nodes {
         let text = std::fs::read_to_string(&node.config).unwrap();
-        std::fs::write(
-            &node.config,
-            text.replacen("region = \"test\"", "region = 'west'", 1),
-        )
-        .unwrap();
+        std::fs::write(&node.config, text.replacen("region = \"test\"", "region = 'west'", 1))
+            .unwrap();
     }
     cluster.node(3).variables = shim.variables();
     cluster.node(2).variables = vec![
         ("HOLDFAST_CLUSTER_HOME_REGION".into(), "west".into()),
-        (
-            "HOLDFAST_OUTBOUND_TENANT_UNIX_SOCKETS".into(),
-            "true".into(),
-        ),
+        ("HOLDFAST_OUTBOUND_TENANT_UNIX_SOCKETS".into(), "true".into()),
     ];
     let cluster = cluster.made_ready().await;
     make_leader(&cluster, 1).await;
     assert_rule_fails("places", "2 of 3 voters are in region test", &cluster).await;
-    assert_rule_fails(
-        "cluster settings",
-        "tenant_unix_sockets: false (nodes: 1, 3)",
-        &cluster,
-    )
-    .await;
-    assert_rule_fails(
-        "cluster settings",
-        "differ in cluster.home_region",
-        &cluster,
-    )
-    .await;
+    assert_rule_fails("cluster settings", "tenant_unix_sockets: false (nodes: 1, 3)", &cluster)
+        .await;
+    assert_rule_fails("cluster settings", "differ in cluster.home_region", &cluster).await;
     let before = scrape(&cluster).await;
     shim.break_disk(calls::SYNC, effect::HANG, 0);
-    cluster
-        .root(1)
-        .post("secret/data/a", json!({ "data": {} }))
-        .await
-        .expect(200);
+    cluster.root(1).post("secret/data/a", json!({ "data": {} })).await.expect(200);
     assert_can_stop(&cluster, "2", FOUND, "node 3 has a stalled disk");
     // The stall counts for five more seconds, and requests to the node no longer wait.
     shim.repair_disk();

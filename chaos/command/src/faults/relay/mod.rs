@@ -59,14 +59,7 @@ pub(crate) struct Rule {
 
 /// Numbers of packets: those with each of the effects, and the received ones.
 type Counts = [u64; 7];
-const EFFECTS: [&str; 6] = [
-    "cut",
-    "delayed",
-    "lost",
-    "duplicated",
-    "corrupted",
-    "reordered",
-];
+const EFFECTS: [&str; 6] = ["cut", "delayed", "lost", "duplicated", "corrupted", "reordered"];
 const CUT: usize = 0;
 const DELAYED: usize = 1;
 const LOST: usize = 2;
@@ -77,10 +70,7 @@ const RECEIVED: usize = 6;
 
 impl Rule {
     pub(crate) fn cut() -> Self {
-        Self {
-            cut: true,
-            ..Self::default()
-        }
+        Self { cut: true, ..Self::default() }
     }
 
     /// Both rules: delays add up, and chances are independent.
@@ -241,11 +231,8 @@ impl Relay {
         distance: impl Fn(u64, u64) -> Rule,
         recording: &Path,
     ) -> anyhow::Result<Self> {
-        let pairs = || {
-            nodes
-                .iter()
-                .flat_map(move |from| nodes.iter().map(move |to| (from.0, to.0)))
-        };
+        let pairs =
+            || nodes.iter().flat_map(move |from| nodes.iter().map(move |to| (from.0, to.0)));
         let link = |(from, to): (u64, u64)| Link {
             rules: BTreeMap::from([(0, distance(from, to))]),
             counts: Counts::default(),
@@ -302,22 +289,15 @@ impl Relay {
     pub(crate) fn recorded(&self) -> anyhow::Result<(PathBuf, u64)> {
         let recording = &mut self.inner.state.lock().recording;
         let flushed = recording.file.flush().is_ok();
-        ensure!(
-            flushed && !recording.has_failed,
-            "packets could not be recorded"
-        );
+        ensure!(flushed && !recording.has_failed, "packets could not be recorded");
         Ok((recording.path.clone(), recording.missed))
     }
 
     /// A fault that applies a rule to the links for which `affects` returns true, given sender and receiver.
     pub(crate) fn fault(&self, rule: Rule, affects: impl Fn(u64, u64) -> bool) -> LinkFault {
         let nodes = &self.inner.nodes;
-        let pairs = nodes
-            .iter()
-            .flat_map(move |from| nodes.iter().map(move |to| (from.0, to.0)));
-        let links = pairs
-            .enumerate()
-            .filter(|(_, (from, to))| from != to && affects(*from, *to));
+        let pairs = nodes.iter().flat_map(move |from| nodes.iter().map(move |to| (from.0, to.0)));
+        let links = pairs.enumerate().filter(|(_, (from, to))| from != to && affects(*from, *to));
         LinkFault {
             relay: Arc::clone(&self.inner),
             rule,
@@ -350,10 +330,7 @@ impl Inner {
         let nodes = self.nodes.len();
         let (one, other) = (socket / nodes, socket % nodes);
         let (from, to, socket) = if one == other {
-            let sender = self
-                .nodes
-                .iter()
-                .position(|(_, listens)| *listens == source);
+            let sender = self.nodes.iter().position(|(_, listens)| *listens == source);
             let Some(sender) = sender else {
                 return;
             };
@@ -376,12 +353,7 @@ impl Inner {
                 state.arrivals += 1;
                 let place = (due, state.arrivals);
                 let packet = Box::from(&*packet);
-                let waiting = Waiting {
-                    link,
-                    socket,
-                    to,
-                    packet,
-                };
+                let waiting = Waiting { link, socket, to, packet };
                 state.waiting.insert(place, waiting);
             }
         }
@@ -465,11 +437,8 @@ impl Effect for LinkFault {
     /// Effective if each effect of the rule has affected a packet.
     fn verify(&mut self) -> anyhow::Result<Evidence> {
         let now = self.counts(&self.relay.state.lock());
-        let since: Vec<u64> = now
-            .iter()
-            .zip(self.before)
-            .map(|(now, before)| now - before)
-            .collect();
+        let since: Vec<u64> =
+            now.iter().zip(self.before).map(|(now, before)| now - before).collect();
         let effects = EFFECTS.iter().zip(&since).zip(self.rule.effects());
         let wanted = effects.filter_map(|(seen, is_wanted)| is_wanted.then_some(seen));
         let (mut effective, mut text) = (self.rule != Rule::default(), String::new());
@@ -478,11 +447,7 @@ impl Effect for LinkFault {
             text += &format!("{effect} {hits}, ");
         }
         // Not "of": a cut also drops packets that were received before it.
-        text += &format!(
-            "{} packets received on {} links",
-            since[RECEIVED],
-            self.links.len()
-        );
+        text += &format!("{} packets received on {} links", since[RECEIVED], self.links.len());
         Ok(Evidence::new(effective, text))
     }
 

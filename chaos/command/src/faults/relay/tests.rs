@@ -23,9 +23,7 @@ fn relay(listens: [SocketAddr; 2], distance: Rule) -> (Relay, NamedTempFile) {
 fn sockets() -> [Socket; 2] {
     [(); 2].map(|()| {
         let socket = Socket::bind("127.0.0.1:0").unwrap();
-        socket
-            .set_read_timeout(Some(Duration::from_millis(200)))
-            .unwrap();
+        socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
         socket
     })
 }
@@ -39,10 +37,7 @@ fn received(socket: &Socket) -> Option<(Vec<u8>, SocketAddr)> {
 #[test]
 fn cut_blocks_one_direction_until_healed() {
     let [one, two] = sockets();
-    let (relay, packets) = relay(
-        [&one, &two].map(|it| it.local_addr().unwrap()),
-        Rule::default(),
-    );
+    let (relay, packets) = relay([&one, &two].map(|it| it.local_addr().unwrap()), Rule::default());
     let address = relay.address(2).unwrap();
     one.send_to(b"question", address).unwrap();
     let (question, source) = received(&two).unwrap();
@@ -91,16 +86,13 @@ fn rules_affect_packets_as_their_counters_say() {
         (share(0.2, 0.2, 0.2, 0.0), true),
     ] {
         let [one, two] = sockets();
-        let (relay, _packets) = relay(
-            [&one, &two].map(|it| it.local_addr().unwrap()),
-            Rule::default(),
-        );
+        let (relay, _packets) =
+            relay([&one, &two].map(|it| it.local_addr().unwrap()), Rule::default());
         let mut fault = relay.fault(rule, |from, _| from == 1);
         fault.install().unwrap();
         let started = Instant::now();
         for number in 0..100 {
-            one.send_to(&[number; 200], relay.address(2).unwrap())
-                .unwrap();
+            one.send_to(&[number; 200], relay.address(2).unwrap()).unwrap();
         }
         let got: Vec<Vec<u8>> = std::iter::from_fn(|| Some(received(&two)?.0)).collect();
         assert!(started.elapsed() >= rule.delay);
@@ -134,9 +126,7 @@ fn peers(distance: Rule) -> ([Arc<QuicTransport>; 2], Relay, NamedTempFile) {
 /// Whether a call returns its body.
 async fn calls(peer: &QuicTransport, bytes: usize, timeout: Duration) -> bool {
     let body = Bytes::from(vec![7; bytes]);
-    let answer = peer
-        .call(NodeId(2), Channel::Log, body.clone(), timeout)
-        .await;
+    let answer = peer.call(NodeId(2), Channel::Log, body.clone(), timeout).await;
     answer.is_ok_and(|answer| answer == body)
 }
 

@@ -124,10 +124,7 @@ impl Constraints {
                     Some(template) => fill(&template).map(Json::from),
                     None => Some(value),
                 };
-                *list = std::mem::take(list)
-                    .into_iter()
-                    .filter_map(resolved)
-                    .collect();
+                *list = std::mem::take(list).into_iter().filter_map(resolved).collect();
             }
         }
         for (_, values) in &mut self.denied {
@@ -216,11 +213,7 @@ impl Constraints {
         }
         // Every part must be allowed: a wildcard must not accept a whole list because of its first entry.
         listed.contains(&given.value)
-            || given
-                .parts()
-                .iter()
-                .skip(1)
-                .all(|part| given.is_one_of(&listed, part))
+            || given.parts().iter().skip(1).all(|part| given.is_one_of(&listed, part))
     }
 }
 
@@ -286,9 +279,7 @@ impl Parameter<'_> {
     /// Whether a part equals one of a policy's values, which are decoded like the field's input.
     fn is_one_of(&self, values: &[Json], part: &Json) -> bool {
         let read = |value: &Json| {
-            let decoded = self
-                .field
-                .and_then(|field| value_of(field.kind, value.clone()));
+            let decoded = self.field.and_then(|field| value_of(field.kind, value.clone()));
             decoded.map_or_else(|| value.clone(), |decoded| decoded.to_json())
         };
         values.iter().any(|value| {
@@ -347,10 +338,9 @@ fn has(inputs: &Inputs<'_>, name: &str) -> bool {
 
 fn comma_parts(value: &Json) -> Vec<Json> {
     match value {
-        Json::String(text) if text.contains(',') => text
-            .split(',')
-            .map(|part| Json::from(part.trim()))
-            .collect(),
+        Json::String(text) if text.contains(',') => {
+            text.split(',').map(|part| Json::from(part.trim())).collect()
+        }
         other => vec![other.clone()],
     }
 }

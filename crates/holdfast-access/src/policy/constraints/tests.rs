@@ -16,10 +16,7 @@ static DECLARED: Route = Route::new(
     ],
     &[],
 );
-static PAYLOAD: Route = Route {
-    body: Body::Payload,
-    ..Route::new("", "", &[], &[])
-};
+static PAYLOAD: Route = Route { body: Body::Payload, ..Route::new("", "", &[], &[]) };
 
 fn judge(
     route: &'static Route,
@@ -27,52 +24,33 @@ fn judge(
     body: Json,
     check: impl FnOnce(&Inputs<'_>) -> bool,
 ) -> bool {
-    let Json::Object(body) = body else {
-        panic!("an object")
-    };
+    let Json::Object(body) = body else { panic!("an object") };
     let pair = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     let query: Vec<(String, String)> = query.iter().map(pair).collect();
     let decoded = decode(route, &[], &query, body);
     let (fields, _) = decoded.unwrap_or_else(|why| panic!("{why}"));
-    check(&Inputs {
-        route,
-        fields: &fields,
-        wrap_ttl: None,
-    })
+    check(&Inputs { route, fields: &fields, wrap_ttl: None })
 }
 
 fn admits(route: &'static Route, constraints: &Constraints, body: Json) -> bool {
-    judge(route, &[], body, |inputs| {
-        constraints.check_parameters(inputs).is_ok()
-    })
+    judge(route, &[], body, |inputs| constraints.check_parameters(inputs).is_ok())
 }
 
 fn parameters(value: Json) -> Parameters {
-    let Json::Object(members) = value else {
-        panic!("an object")
-    };
+    let Json::Object(members) = value else { panic!("an object") };
     let list = |value: Json| match value.as_array().unwrap() {
         values if values.is_empty() => Values::Any,
         values => Values::OneOf(values.clone()),
     };
-    members
-        .into_iter()
-        .map(|(name, values)| (name, list(values)))
-        .collect()
+    members.into_iter().map(|(name, values)| (name, list(values))).collect()
 }
 
 fn denied(value: Json) -> Constraints {
-    Constraints {
-        denied: parameters(value),
-        ..Default::default()
-    }
+    Constraints { denied: parameters(value), ..Default::default() }
 }
 
 fn allowed(value: Json) -> Constraints {
-    Constraints {
-        allowed: parameters(value),
-        ..Default::default()
-    }
+    Constraints { allowed: parameters(value), ..Default::default() }
 }
 
 #[test]
@@ -100,11 +78,7 @@ fn denied_values_are_denied_in_every_notation() {
     ] {
         assert!(!admits(&DECLARED, &some, body.clone()), "{body}");
     }
-    assert!(admits(
-        &DECLARED,
-        &some,
-        json!({"policies": ["dev"], "no_parent": 0, "ttl": "2h"})
-    ));
+    assert!(admits(&DECLARED, &some, json!({"policies": ["dev"], "no_parent": 0, "ttl": "2h"})));
     let by_query = [("no_parent", "true")];
     let check = |inputs: &Inputs<'_>| some.check_parameters(inputs).is_ok();
     assert!(!judge(&DECLARED, &by_query, json!({}), check));
@@ -152,21 +126,14 @@ fn every_part_of_a_list_must_be_allowed() {
 #[test]
 fn allowed_values_are_decoded_like_field_input() {
     let some = allowed(json!({"Policies": ["Dev"], "ttl": ["1h"], "no_parent": ["false"]}));
-    assert!(admits(
-        &DECLARED,
-        &some,
-        json!({"policies": "dev", "ttl": 3600, "no_parent": 0})
-    ));
+    assert!(admits(&DECLARED, &some, json!({"policies": "dev", "ttl": 3600, "no_parent": 0})));
     assert!(!admits(&DECLARED, &some, json!({"policies": "dev,ops"})));
     assert!(!admits(&DECLARED, &some, json!({"ttl": 3601})));
 }
 
 #[test]
 fn missing_required_parameters_are_rejected() {
-    let some = Constraints {
-        required: vec!["ttl".to_owned()],
-        ..Default::default()
-    };
+    let some = Constraints { required: vec!["ttl".to_owned()], ..Default::default() };
     assert!(!admits(&DECLARED, &some, json!({"role": 1})));
     assert!(admits(&DECLARED, &some, json!({"ttl": 1})));
     assert!(!admits(&PAYLOAD, &some, json!({"TTL": 1})));
@@ -174,10 +141,7 @@ fn missing_required_parameters_are_rejected() {
 
 #[test]
 fn pagination_limit_requires_a_small_enough_page() {
-    let some = Constraints {
-        pagination_limit: Some(10),
-        ..Default::default()
-    };
+    let some = Constraints { pagination_limit: Some(10), ..Default::default() };
     let check = |inputs: &Inputs<'_>| some.check_page(inputs).is_ok();
     let page = |limit: &str| judge(&DECLARED, &[("limit", limit)], json!({}), check);
     assert!(page("10") && page("1"));
@@ -188,11 +152,8 @@ fn pagination_limit_requires_a_small_enough_page() {
 #[test]
 fn wrapping_ttl_limits_are_enforced() {
     let seconds = |count| Some(Duration::from_secs(count));
-    let some = Constraints {
-        min_wrap_ttl: seconds(5),
-        max_wrap_ttl: seconds(9),
-        ..Default::default()
-    };
+    let some =
+        Constraints { min_wrap_ttl: seconds(5), max_wrap_ttl: seconds(9), ..Default::default() };
     for (wrap_ttl, admitted) in [
         (seconds(5), true),
         (seconds(9), true),
@@ -200,11 +161,7 @@ fn wrapping_ttl_limits_are_enforced() {
         (seconds(4), false),
         (seconds(10), false),
     ] {
-        assert_eq!(
-            some.check_wrapping(wrap_ttl).is_ok(),
-            admitted,
-            "{wrap_ttl:?}"
-        );
+        assert_eq!(some.check_wrapping(wrap_ttl).is_ok(), admitted, "{wrap_ttl:?}");
     }
     assert!(Constraints::default().check_wrapping(None).is_ok());
 }
@@ -232,10 +189,7 @@ fn values_with_templates_are_literals() {
     let resolved = |constraints: &Constraints, name: &str| {
         let mut constraints = constraints.clone();
         assert!(constraints.has_templates());
-        let identity = Identity {
-            name: name.to_owned(),
-            ..Identity::default()
-        };
+        let identity = Identity { name: name.to_owned(), ..Identity::default() };
         constraints.resolve(&Substitution::for_policies(Some(&identity)));
         constraints
     };
@@ -256,26 +210,15 @@ fn values_with_templates_are_literals() {
 fn globs_match_a_duration_as_it_was_written() {
     let (hours, minutes) = (json!({"ttl": "2h"}), json!({"ttl": "30m"}));
     assert!(!admits(&DECLARED, &denied(json!({"ttl": ["*h"]})), hours));
-    assert!(admits(
-        &DECLARED,
-        &allowed(json!({"ttl": ["*m"]})),
-        minutes.clone()
-    ));
-    assert!(!admits(
-        &DECLARED,
-        &allowed(json!({"ttl": ["1*"]})),
-        minutes
-    ));
+    assert!(admits(&DECLARED, &allowed(json!({"ttl": ["*m"]})), minutes.clone()));
+    assert!(!admits(&DECLARED, &allowed(json!({"ttl": ["1*"]})), minutes));
 }
 
 #[test]
 fn another_case_of_a_name_bypasses_no_constraint() {
     let rest = allowed(json!({"role": ["dev"], "*": []}));
     assert!(!admits(&PAYLOAD, &rest, json!({"Role": "ops"})));
-    let required = Constraints {
-        required: vec!["TTL".to_owned()],
-        ..Default::default()
-    };
+    let required = Constraints { required: vec!["TTL".to_owned()], ..Default::default() };
     assert!(!admits(&DECLARED, &required, json!({"TTL": 1})));
     assert!(admits(&DECLARED, &required, json!({"ttl": 1})));
 }

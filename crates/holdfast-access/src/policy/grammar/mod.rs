@@ -57,10 +57,7 @@ impl Policy {
     #[must_use]
     pub fn outline(&self) -> Self {
         let variable = self.variable.iter().map(|rule| &rule.outline);
-        Self::new(
-            self.rules.iter().chain(variable).cloned().collect(),
-            Vec::new(),
-        )
+        Self::new(self.rules.iter().chain(variable).cloned().collect(), Vec::new())
     }
 
     /// The rules for one caller and one moment that are not in [`Self::rules`]. `None` if there are none.
@@ -90,9 +87,7 @@ impl Policy {
         Self {
             index: None,
             has_denials: rules.iter().any(|rule| rule.folded.is_some()),
-            has_capitals: rules
-                .iter()
-                .any(|rule| rule.pattern.body().bytes().any(may_change)),
+            has_capitals: rules.iter().any(|rule| rule.pattern.body().bytes().any(may_change)),
             rules,
             variable,
         }
@@ -163,13 +158,7 @@ impl Rule {
         line: usize,
     ) -> Self {
         let constraints = (!constraints.is_empty()).then(|| Box::new(constraints));
-        let rule = Self {
-            pattern,
-            capabilities,
-            line,
-            folded: None,
-            constraints,
-        };
+        let rule = Self { pattern, capabilities, line, folded: None, constraints };
         rule.with_folded()
     }
 
@@ -273,11 +262,7 @@ pub enum PolicyError {
 
 impl From<SyntaxError> for PolicyError {
     fn from(error: SyntaxError) -> Self {
-        Self::Syntax {
-            line: error.line,
-            column: error.column,
-            what: error.what,
-        }
+        Self::Syntax { line: error.line, column: error.column, what: error.what }
     }
 }
 
@@ -349,25 +334,13 @@ impl Parsed {
         let pattern = outline.map_or_else(|| Pattern::parse(&block.key), Ok);
         let pattern = pattern.map_err(invalid)?;
         let Node::Object(members) = block.value else {
-            return Err(PolicyError::Type {
-                line,
-                key: "path",
-                expected: "a block",
-            });
+            return Err(PolicyError::Type { line, key: "path", expected: "a block" });
         };
-        let Block {
-            capabilities,
-            constraints,
-            ends_ms,
-        } = Block::parse(members)?;
+        let Block { capabilities, constraints, ends_ms } = Block::parse(members)?;
         let varies = template.is_some() || ends_ms.is_some() || constraints.has_templates();
         let rule = Rule::new(pattern, capabilities, constraints, line);
         if varies {
-            self.variable.push(VariableRule {
-                outline: rule,
-                ends_ms,
-                path: template,
-            });
+            self.variable.push(VariableRule { outline: rule, ends_ms, path: template });
         } else {
             self.rules.push(rule);
         }
@@ -471,11 +444,7 @@ pub(super) struct At {
 
 impl At {
     pub(super) const fn wrong(self, expected: &'static str) -> PolicyError {
-        PolicyError::Type {
-            line: self.line,
-            key: self.key,
-            expected,
-        }
+        PolicyError::Type { line: self.line, key: self.key, expected }
     }
 
     pub(super) fn texts(self, value: Node) -> Result<Vec<String>, PolicyError> {
@@ -526,12 +495,7 @@ impl At {
             return Err(wrong());
         };
         let mut parameters = Parameters::new();
-        for Member {
-            key: name,
-            value: values,
-            ..
-        } in members
-        {
+        for Member { key: name, value: values, .. } in members {
             let Node::List(values) = values else {
                 return Err(wrong());
             };
@@ -540,11 +504,7 @@ impl At {
             }
             let values = values.into_iter().map(json).collect::<Option<Vec<_>>>();
             let values = values.ok_or_else(wrong)?;
-            let values = if values.is_empty() {
-                Values::Any
-            } else {
-                Values::OneOf(values)
-            };
+            let values = if values.is_empty() { Values::Any } else { Values::OneOf(values) };
             parameters.push((name, values));
         }
         Ok(parameters)

@@ -31,9 +31,7 @@ fn hcl_and_json_parse_to_the_same_rules() {
         rules
     };
     assert_eq!(without_lines(&policy), without_lines(&parse(json).unwrap()));
-    let [deny, data] = policy.rules() else {
-        panic!("two rules")
-    };
+    let [deny, data] = policy.rules() else { panic!("two rules") };
     assert_eq!(deny.pattern.as_str(), "secret/data/x");
     assert!(deny.capabilities.denies() && deny.constraints.is_none());
     assert_eq!((data.line, deny.line), (3, 14));
@@ -41,10 +39,7 @@ fn hcl_and_json_parse_to_the_same_rules() {
     let constraints = data.constraints.as_deref().unwrap();
     assert_eq!(
         constraints.allowed[0],
-        (
-            "Role".to_owned(),
-            Values::OneOf(vec![json!("a"), json!(1), json!(true)])
-        )
+        ("Role".to_owned(), Values::OneOf(vec![json!("a"), json!(1), json!(true)]))
     );
     assert_eq!(constraints.required, ["TTL"]);
     assert_eq!(constraints.min_wrap_ttl, Some(Duration::from_secs(60)));
@@ -63,18 +58,12 @@ fn repeated_paths_are_all_kept() {
 #[test]
 fn errors_name_block_and_key_but_no_values() {
     for (text, shown) in [
-        (
-            "path \"a\" {}\npaths \"b\" {}",
-            "line 2: unknown key \"paths\"",
-        ),
+        ("path \"a\" {}\npaths \"b\" {}", "line 2: unknown key \"paths\""),
         (
             "path \"a\" {}\npath \"b\" { capability = [\"read\"] }",
             "line 2: unknown key \"capability\"",
         ),
-        (
-            "path \"a\" { policy = \"read\" policy = \"read\" }",
-            "line 1: \"policy\" is given twice",
-        ),
+        ("path \"a\" { policy = \"read\" policy = \"read\" }", "line 1: \"policy\" is given twice"),
         (
             "path \"a\" { policy = \"canary\" }",
             "line 1: \"policy\" must be one of read, write, sudo or deny",
@@ -104,22 +93,14 @@ fn errors_name_block_and_key_but_no_values() {
             "path \"{{canary}}\" {}",
             "line 1: unlike Vault, Holdfast refuses unknown templates: a template must be {{identity.entity.…}} or {{identity.groups.…}}, ending in id, name or metadata.<key>; only metadata can be followed by `| segments N`, with N from 1 to 32",
         ),
-        (
-            "path = \"canary\"",
-            "line 1: \"path\" must be an object with a block for each path",
-        ),
+        ("path = \"canary\"", "line 1: \"path\" must be an object with a block for each path"),
         ("path \"canary\" = 1", "line 1: \"path\" must be a block"),
-        (
-            "canary canary",
-            "line 1, column 8: expected \"=\", \":\" or \"{\"",
-        ),
+        ("canary canary", "line 1, column 8: expected \"=\", \":\" or \"{\""),
     ] {
         let error = parse(text).unwrap_err().to_string();
         assert_eq!(error, shown);
     }
-    let error = parse("path \"a\" { capabilities = [\"canary\"] }")
-        .unwrap_err()
-        .to_string();
+    let error = parse("path \"a\" { capabilities = [\"canary\"] }").unwrap_err().to_string();
     assert!(error.starts_with("line 1: a capability must be one of") && !error.contains("canary"));
 }
 
@@ -127,9 +108,8 @@ fn errors_name_block_and_key_but_no_values() {
 fn too_large_policies_are_rejected() {
     let large = "#".repeat(POLICY_TEXT_BYTES_MAX + 1);
     assert_eq!(parse(&large), Err(PolicyError::TooLarge));
-    let many = (0..=POLICY_PATHS_MAX).fold(String::new(), |text, i| {
-        text + &format!("path \"{i}\" {{}}\n")
-    });
+    let many = (0..=POLICY_PATHS_MAX)
+        .fold(String::new(), |text, i| text + &format!("path \"{i}\" {{}}\n"));
     assert_eq!(parse(&many), Err(PolicyError::TooManyPaths));
 }
 
@@ -141,12 +121,7 @@ fn rules_end_at_their_expiration() {
     let nobody = Substitution::for_policies(None);
     let count = |now_ms| Some(policy.resolve(&nobody, now_ms)?.rules().len());
     assert_eq!((count(4_999), count(5_000)), (Some(1), None));
-    assert!(
-        parse("path \"a\" {}")
-            .unwrap()
-            .resolve(&nobody, 0)
-            .is_none()
-    );
+    assert!(parse("path \"a\" {}").unwrap().resolve(&nobody, 0).is_none());
 }
 
 #[test]
@@ -175,11 +150,7 @@ fn unusual_notations_that_vault_accepts_are_accepted() {
         "path \"a\" {\n  comment = <<END\nany \"text\nEND\n}",
         r#"{"path": {"a": {"allowed_parameters": [{"b": []}]}}}"#,
     ] {
-        assert_eq!(
-            parse(text).map(|policy| policy.rules().len()),
-            Ok(1),
-            "{text}"
-        );
+        assert_eq!(parse(text).map(|policy| policy.rules().len()), Ok(1), "{text}");
         assert!(crate::policy::format(text).is_ok(), "{text}");
     }
 }

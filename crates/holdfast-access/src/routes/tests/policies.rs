@@ -16,20 +16,12 @@ fn policies_are_written_read_listed_and_deleted() {
     let node = TestNode::new();
     let text = "path \"secret/*\" { capabilities = [\"read\"] }";
     assert_eq!(
-        node.write(ROOT, "sys/policies/acl/Team", json!({"policy": text}))
-            .reply
-            .warnings,
+        node.write(ROOT, "sys/policies/acl/Team", json!({"policy": text})).reply.warnings,
         ["policy name was converted to team"]
     );
     let read = node.read(ROOT, "sys/policies/acl/team").data();
-    assert_eq!(
-        (read["name"].as_str(), read["policy"].as_str()),
-        (Some("team"), Some(text))
-    );
-    assert_eq!(
-        (&read["version"], &read["cas_required"]),
-        (&json!(1), &json!(false))
-    );
+    assert_eq!((read["name"].as_str(), read["policy"].as_str()), (Some("team"), Some(text)));
+    assert_eq!((&read["version"], &read["cas_required"]), (&json!(1), &json!(false)));
     assert_eq!(read["modified"], "2023-11-14T22:13:20Z");
 
     let keys = json!(["default", "default-ceiling", "team", "root"]);
@@ -41,25 +33,12 @@ fn policies_are_written_read_listed_and_deleted() {
         );
     }
     let page = node
-        .call(
-            ROOT,
-            List,
-            "sys/policies/acl/",
-            json!({"after": "default-ceiling", "limit": 1}),
-        )
+        .call(ROOT, List, "sys/policies/acl/", json!({"after": "default-ceiling", "limit": 1}))
         .data();
     assert_eq!(page["keys"], json!(["root"]));
 
-    assert_eq!(
-        node.call(ROOT, Delete, "sys/policies/acl/team", none())
-            .status,
-        204
-    );
-    assert_eq!(
-        node.call(ROOT, Delete, "sys/policies/acl/team", none())
-            .status,
-        204
-    );
+    assert_eq!(node.call(ROOT, Delete, "sys/policies/acl/team", none()).status, 204);
+    assert_eq!(node.call(ROOT, Delete, "sys/policies/acl/team", none()).status, 204);
     assert_eq!(node.read(ROOT, "sys/policies/acl/team").status, 404);
 }
 
@@ -69,18 +48,13 @@ fn older_clients_read_rules_and_send_base64() {
     let text = "path \"a\" { policy = \"read\" }\n";
     let base64 = "cGF0aCAiYSIgeyBwb2xpY3kgPSAicmVhZCIgfQo=";
     assert_eq!(
-        node.write(ROOT, "sys/policy/old", json!({"rules": base64}))
-            .reply
-            .warnings,
+        node.write(ROOT, "sys/policy/old", json!({"rules": base64})).reply.warnings,
         ["'rules' is deprecated, please use 'policy' instead"]
     );
     let answer = node.read(ROOT, "sys/policy/old");
     assert_eq!(answer.data(), json!({"name": "old", "rules": text}));
     assert!(answer.reply.form == Form::Doubled);
-    assert_eq!(
-        node.call(ROOT, Delete, "sys/policy/old", none()).status,
-        204
-    );
+    assert_eq!(node.call(ROOT, Delete, "sys/policy/old", none()).status, 204);
 }
 
 #[test]
@@ -90,26 +64,17 @@ fn root_and_default_policies_cannot_be_deleted() {
     for name in ["root", "ROOT", "Root", "response-wrapping"] {
         let answer = node.write(ROOT, &format!("sys/policies/acl/{name}"), body());
         assert_eq!(answer.status, 400, "{name}");
-        assert!(
-            answer.error.starts_with("cannot update"),
-            "{}",
-            answer.error
-        );
+        assert!(answer.error.starts_with("cannot update"), "{}", answer.error);
         assert_eq!(
-            node.call(ROOT, Delete, &format!("sys/policies/acl/{name}"), none())
-                .status,
+            node.call(ROOT, Delete, &format!("sys/policies/acl/{name}"), none()).status,
             400
         );
     }
     assert_eq!(
-        node.call(ROOT, Delete, "sys/policies/acl/Default", none())
-            .error,
+        node.call(ROOT, Delete, "sys/policies/acl/Default", none()).error,
         "cannot delete \"default\" policy"
     );
-    assert_eq!(
-        node.write(ROOT, "sys/policies/acl/default", body()).status,
-        204
-    );
+    assert_eq!(node.write(ROOT, "sys/policies/acl/default", body()).status, 204);
     assert_eq!(
         node.read(ROOT, "sys/policies/acl/root").data(),
         json!({"name": "root", "policy": ""})
@@ -141,10 +106,7 @@ fn invalid_policies_are_rejected_without_echoing_values() {
     let node = TestNode::new();
     for (body, error) in [
         (none(), "'policy' parameter not supplied or empty"),
-        (
-            json!({"policy": ""}),
-            "'policy' parameter not supplied or empty",
-        ),
+        (json!({"policy": ""}), "'policy' parameter not supplied or empty"),
         (json!({"policy": {}}), "field \"policy\": must be a string"),
         (
             json!({"policy": "path \"canary\" { canari = 1 }"}),
@@ -162,10 +124,7 @@ fn invalid_policies_are_rejected_without_echoing_values() {
             json!({"policy": "name = \"x\"", "expiration": "2020-01-01T00:00:00Z"}),
             "field \"expiration\": is in the past",
         ),
-        (
-            json!({"policy": "name = \"x\"", "cas_required": true}),
-            "field \"cas\": is required",
-        ),
+        (json!({"policy": "name = \"x\"", "cas_required": true}), "field \"cas\": is required"),
         (
             json!({"policy": "name = \"x\"", "cas": 3}),
             "check-and-set parameter did not match the current version",
@@ -174,19 +133,11 @@ fn invalid_policies_are_rejected_without_echoing_values() {
         let answer = node.write(ROOT, "sys/policies/acl/p", body);
         assert_eq!((answer.status, answer.error.as_str()), (400, error));
     }
-    assert_eq!(
-        node.write(ROOT, "sys/policies/acl/ ..", json!({"policy": "name = 1"}))
-            .status,
-        400
-    );
+    assert_eq!(node.write(ROOT, "sys/policies/acl/ ..", json!({"policy": "name = 1"})).status, 400);
     for cas in [-1, 1, 2] {
         assert_eq!(
-            node.write(
-                ROOT,
-                "sys/policies/acl/p",
-                json!({"policy": "name = \"x\"", "cas": cas})
-            )
-            .status,
+            node.write(ROOT, "sys/policies/acl/p", json!({"policy": "name = \"x\"", "cas": cas}))
+                .status,
             204
         );
     }
@@ -198,10 +149,7 @@ fn policies_end_at_their_expiration() {
     let write = |body| node.write(ROOT, "sys/policies/acl/p", body).status;
     let text = "path \"auth/token/create\" { policy = \"write\" }";
     assert_eq!(write(json!({"policy": text, "ttl": "1h"})), 204);
-    assert_eq!(
-        node.read(ROOT, "sys/policies/acl/p").data()["expiration"],
-        "2023-11-14T23:13:20Z"
-    );
+    assert_eq!(node.read(ROOT, "sys/policies/acl/p").data()["expiration"], "2023-11-14T23:13:20Z");
     let token = node.child(ROOT, json!({"policies": ["p"], "ttl": "9h"}));
     let create = || node.write(&token, "auth/token/create", none()).status;
     assert_eq!(create(), 200);
@@ -240,13 +188,8 @@ fn patch_keeps_fields_and_versions_are_compared() {
         (&read["policy"], &read["version"], &read["cas_required"]),
         (&json!("name = 2"), &json!(2), &json!(true))
     );
-    let all = node
-        .call(ROOT, List, "sys/policies/detailed/acl", none())
-        .data();
-    assert_eq!(
-        all["keys"],
-        json!(["default", "default-ceiling", "p", "root"])
-    );
+    let all = node.call(ROOT, List, "sys/policies/detailed/acl", none()).data();
+    assert_eq!(all["keys"], json!(["default", "default-ceiling", "p", "root"]));
     assert_eq!(all["key_info"]["p"], read);
 }
 
@@ -255,10 +198,7 @@ fn password_policies_generate_passwords() {
     let node = TestNode::new();
     let at = "sys/policies/password/Db";
     let text = "length = 9 rule \"charset\" { charset = \"ab\" }";
-    assert_eq!(
-        node.write(ROOT, at, json!({"policy": "length = 9"})).status,
-        400
-    );
+    assert_eq!(node.write(ROOT, at, json!({"policy": "length = 9"})).status, 400);
     assert_eq!(node.read(ROOT, at).status, 404);
     assert_eq!(node.write(ROOT, at, json!({ "policy": text })).status, 204);
     assert_eq!(node.read(ROOT, at).data(), json!({ "policy": text }));
@@ -276,16 +216,10 @@ fn default_policy_lets_tokens_manage_themselves() {
     let node = TestNode::new();
     let token = node.child(ROOT, json!({"policies": ["default"]}));
     assert_eq!(node.read(&token, "auth/token/lookup-self").status, 200);
-    assert_eq!(
-        node.write(&token, "auth/token/renew-self", none()).status,
-        200
-    );
+    assert_eq!(node.write(&token, "auth/token/renew-self", none()).status, 200);
     assert_eq!(node.write(&token, "auth/token/create", none()).status, 403);
     assert_eq!(node.read(&token, "sys/policies/acl/default").status, 403);
-    assert_eq!(
-        node.write(&token, "auth/token/revoke-self", none()).status,
-        204
-    );
+    assert_eq!(node.write(&token, "auth/token/revoke-self", none()).status, 204);
     assert!(!node.is_valid(&token));
     let bare = node.child(ROOT, json!({"policies": ["p"], "no_default_policy": true}));
     assert_eq!(node.read(&bare, "auth/token/lookup-self").status, 403);
@@ -296,20 +230,11 @@ fn entropy_source_is_read_back_as_it_was_written() {
     let node = TestNode::new();
     let path = "sys/policies/password/p";
     let text = r#"length = 4 rule "charset" { charset = "ab" }"#;
-    let write = |source: &str| {
-        node.write(
-            ROOT,
-            path,
-            json!({"policy": text, "entropy_source": source}),
-        )
-    };
+    let write =
+        |source: &str| node.write(ROOT, path, json!({"policy": text, "entropy_source": source}));
     for (source, shown) in [("platform", json!("platform")), ("", Json::Null)] {
         assert_eq!(write(source).status, 204);
         assert_eq!(node.read(ROOT, path).data()["entropy_source"], shown);
     }
-    assert!(
-        write("seal")
-            .error
-            .contains("unsupported entropy source seal")
-    );
+    assert!(write("seal").error.contains("unsupported entropy source seal"));
 }

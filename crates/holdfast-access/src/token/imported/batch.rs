@@ -73,10 +73,8 @@ struct BatchKeys {
 
 impl Stored for BatchKeys {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::RESTORE_IDS,
-        members: &["after_restore"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::RESTORE_IDS, members: &["after_restore"] }];
 }
 
 #[derive(Serialize, Deserialize)]
@@ -457,8 +455,7 @@ mod tests {
     fn token(mut plain: Vec<u8>, path: &str) -> String {
         let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &KEY).unwrap());
         let nonce = Nonce::assume_unique_for_key([9; NONCE_LEN]);
-        key.seal_in_place_append_tag(nonce, Aad::from(path.as_bytes()), &mut plain)
-            .unwrap();
+        key.seal_in_place_append_tag(nonce, Aad::from(path.as_bytes()), &mut plain).unwrap();
         let mut bytes = vec![0, 0, 0, 1, BOUND_TO_PATH];
         bytes.extend([9; NONCE_LEN].into_iter().chain(plain));
         format!("hvb.{}", URL_SAFE_NO_PAD.encode(bytes))

@@ -13,12 +13,7 @@ use serde_json::Value as Json;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 pub(crate) static IMPORTS: &[SysImport] = &[
-    SysImport {
-        name: "token",
-        state: no_state,
-        put: service::put,
-        remove: service::remove,
-    },
+    SysImport { name: "token", state: no_state, put: service::put, remove: service::remove },
     SysImport {
         name: "batch keys",
         state: no_state,

@@ -147,11 +147,8 @@ pub(crate) fn remember(
         txn.delete(&withdrawn)?;
         return txn.delete(&name(&History::path(&record.accessor)));
     }
-    let history = History {
-        uses_left: record.num_uses,
-        revoked,
-        ..History::load(txn, &record.accessor)?
-    };
+    let history =
+        History { uses_left: record.num_uses, revoked, ..History::load(txn, &record.accessor)? };
     history.store(txn, &record.accessor)
 }
 
@@ -187,9 +184,7 @@ pub(super) fn put(ctx: &mut SysContext<'_>, accessor: &str, data: &Json) -> Resu
     reschedule(ctx.txn, NamespaceId::ROOT, from_ms, record.due_ms, &what)?;
     ctx.txn.store(&token_name(&key), &record)?;
     let index = AccessorRecord { token_key: key };
-    Ok(ctx
-        .txn
-        .store(&accessor_name(ctx.namespace, accessor), &index)?)
+    Ok(ctx.txn.store(&accessor_name(ctx.namespace, accessor), &index)?)
 }
 
 fn check(accessor: &str, given: &Described) -> Result<(), Refusal> {
@@ -298,11 +293,8 @@ fn merge_uses(
     let left = known.map_or(history.uses_left, |known| known.num_uses);
     let spent = history.source_uses.saturating_sub(left);
     record.num_uses = source_uses.saturating_sub(spent);
-    let history = History {
-        source_uses,
-        uses_left: record.num_uses,
-        revoked: record.num_uses == 0,
-    };
+    let history =
+        History { source_uses, uses_left: record.num_uses, revoked: record.num_uses == 0 };
     history.store(txn, &record.accessor)?;
     Ok(!history.revoked)
 }

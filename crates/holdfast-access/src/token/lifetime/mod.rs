@@ -28,10 +28,7 @@ impl Bounds {
     /// The limits of a mount.
     #[must_use]
     pub(crate) const fn of(mount: &MountEntry) -> Self {
-        Self {
-            default_s: mount.default_ttl_s(),
-            max_s: mount.max_ttl_s(),
-        }
+        Self { default_s: mount.default_ttl_s(), max_s: mount.max_ttl_s() }
     }
 
     /// The limits of a mount, reduced by the maximum of a user or role; 0 means that the user or role has no maximum.
@@ -98,13 +95,7 @@ impl Lifetime {
         } else {
             Expiry::At(after(created_ms, ttl_s))
         };
-        Self {
-            expiry,
-            ttl_s,
-            explicit_max_ttl_s,
-            period_s,
-            warnings,
-        }
+        Self { expiry, ttl_s, explicit_max_ttl_s, period_s, warnings }
     }
 
     /// The lifetime of a root token whose creator is an expiring root token: it must not outlive that.
@@ -142,20 +133,14 @@ impl Lifetime {
             };
             let last_ms = after(record.created_ms, bounds.max_s);
             if requested_s > 0 && after(now_ms, ttl_s) > last_ms {
-                warnings.push(capped(
-                    "increment",
-                    last_ms.saturating_sub(now_ms).div_ceil(1000),
-                ));
+                warnings.push(capped("increment", last_ms.saturating_sub(now_ms).div_ceil(1000)));
             }
             after(now_ms, ttl_s).min(last_ms)
         };
         if record.explicit_max_ttl_s > 0 {
             let last_ms = after(record.created_ms, record.explicit_max_ttl_s);
             if end_ms > last_ms {
-                warnings.push(capped(
-                    "increment",
-                    last_ms.saturating_sub(now_ms).div_ceil(1000),
-                ));
+                warnings.push(capped("increment", last_ms.saturating_sub(now_ms).div_ceil(1000)));
                 end_ms = last_ms;
             }
         }

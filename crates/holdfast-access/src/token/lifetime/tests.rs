@@ -5,18 +5,11 @@ use super::*;
 use holdfast_types::NamespaceId;
 use proptest::prelude::*;
 
-const BOUNDS: Bounds = Bounds {
-    default_s: 100,
-    max_s: 1000,
-};
+const BOUNDS: Bounds = Bounds { default_s: 100, max_s: 1000 };
 
 fn seconds(ttl: u64, explicit_max_ttl: u64, period: u64) -> LifetimeRequest {
     let of = Duration::from_secs;
-    LifetimeRequest {
-        ttl: of(ttl),
-        explicit_max_ttl: of(explicit_max_ttl),
-        period: of(period),
-    }
+    LifetimeRequest { ttl: of(ttl), explicit_max_ttl: of(explicit_max_ttl), period: of(period) }
 }
 
 fn record(lifetime: &Lifetime, created_ms: u64) -> TokenRecord {
@@ -61,11 +54,7 @@ fn new_tokens_get_requested_or_default_lifetime() {
     ] {
         let lifetime = Lifetime::plan(requested, false, BOUNDS, 7);
         assert_eq!(lifetime.ttl_s, ttl_s, "{requested:?}");
-        assert_eq!(
-            lifetime.expiry,
-            Expiry::At(7 + ttl_s * 1000),
-            "{requested:?}"
-        );
+        assert_eq!(lifetime.expiry, Expiry::At(7 + ttl_s * 1000), "{requested:?}");
         assert_eq!(lifetime.warnings.len(), warned, "{requested:?}");
     }
 }
@@ -82,19 +71,10 @@ fn periodic_token_outlives_the_maximum_of_its_mount() {
 fn root_tokens_expire_only_if_requested() {
     let root = Lifetime::plan(LifetimeRequest::default(), true, BOUNDS, 7);
     assert_eq!((root.expiry, root.ttl_s), (Expiry::Never, 0));
-    assert_eq!(
-        Lifetime::plan(seconds(0, 30, 0), true, BOUNDS, 7).expiry,
-        Expiry::At(30_007)
-    );
-    assert_eq!(
-        Lifetime::plan(seconds(9, 0, 0), true, BOUNDS, 7).expiry,
-        Expiry::At(9_007)
-    );
+    assert_eq!(Lifetime::plan(seconds(0, 30, 0), true, BOUNDS, 7).expiry, Expiry::At(30_007));
+    assert_eq!(Lifetime::plan(seconds(9, 0, 0), true, BOUNDS, 7).expiry, Expiry::At(9_007));
     // Fractions of a second are rounded up.
-    let brief = LifetimeRequest {
-        ttl: Duration::from_millis(1),
-        ..LifetimeRequest::default()
-    };
+    let brief = LifetimeRequest { ttl: Duration::from_millis(1), ..LifetimeRequest::default() };
     assert_eq!(Lifetime::plan(brief, true, BOUNDS, 7).ttl_s, 1);
 }
 

@@ -31,17 +31,11 @@ pub fn mysql(input: &[u8]) {
             return;
         };
         let shown = Greeting::parse(greeting.for_client(SCRAMBLE)).expect("a valid greeting");
-        assert_eq!(
-            (&*shown.scramble, &*shown.plugin),
-            (SCRAMBLE, greeting.local_plugin())
-        );
+        assert_eq!((&*shown.scramble, &*shown.plugin), (SCRAMBLE, greeting.local_plugin()));
         assert_eq!(shown.capabilities & NOT_OFFERED, 0);
         drop(log_in(stream, greeting, &Answer::default(), &account(), &upstream).await);
     });
-    relayed(input, || Errors {
-        names: names(&CONTEXTS),
-        is_continued: false,
-    });
+    relayed(input, || Errors { names: names(&CONTEXTS), is_continued: false });
 }
 
 fn check_answer(body: &[u8], sequence: u8) {
@@ -51,13 +45,7 @@ fn check_answer(body: &[u8], sequence: u8) {
     let message = given.message(given.head(false), NAME, NATIVE, SCRAMBLE);
     let parsed = Answer::parse(&message.expect("a short proof"), u32::MAX, sequence);
     let (sent, proof, plugin) = parsed.expect("a valid answer");
-    assert_eq!(
-        (&*sent.user, &*proof, &*plugin),
-        (NAME.as_bytes(), SCRAMBLE, NATIVE)
-    );
-    assert_eq!(
-        (sent.database, sent.attributes),
-        (given.database, given.attributes)
-    );
+    assert_eq!((&*sent.user, &*proof, &*plugin), (NAME.as_bytes(), SCRAMBLE, NATIVE));
+    assert_eq!((sent.database, sent.attributes), (given.database, given.attributes));
     assert_eq!(sent.capabilities & NOT_OFFERED, 0);
 }

@@ -93,18 +93,12 @@ pub(super) async fn serve(mut client: Stream, gateway: &Gateway) -> io::Result<(
     let next = answer.sequence.wrapping_add(1);
     let (server, done, account) = match (opened, &answered) {
         (_, Err(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
-            let refused = error_body(
-                ACCESS_DENIED,
-                STATE,
-                "the password is not that of the proxy",
-            );
+            let refused = error_body(ACCESS_DENIED, STATE, "the password is not that of the proxy");
             return client.write_all(&packet(next, &refused)).await;
         }
         (_, Err(error)) => return Err(error.kind().into()),
         (Err(refusal), _) => {
-            return client
-                .write_all(&packet(next, &report(refusal, STATE)))
-                .await;
+            return client.write_all(&packet(next, &report(refusal, STATE))).await;
         }
         (Ok(opened), _) => opened,
     };
@@ -112,10 +106,7 @@ pub(super) async fn serve(mut client: Stream, gateway: &Gateway) -> io::Result<(
     let end = gateway.accounts.end_of(&account);
     let names = Names::new(&account, &answer.user, &CONTEXTS);
     drop(account);
-    let errors = Errors {
-        names,
-        is_continued: false,
-    };
+    let errors = Errors { names, is_continued: false };
     relay((client, Unseen), (server, errors), end, b"").await;
     Ok(())
 }
@@ -162,11 +153,7 @@ impl Greeting {
         let length = usize::from(*rest.get(20)?).saturating_sub(8).max(13);
         let scramble = [rest.get(4..12)?, rest.get(31..43)?].concat();
         let plugin = rest.get(31 + length..).unwrap_or_default();
-        let plugin = plugin
-            .split(|byte| *byte == 0)
-            .next()
-            .unwrap_or_default()
-            .to_vec();
+        let plugin = plugin.split(|byte| *byte == 0).next().unwrap_or_default().to_vec();
         Some(Self {
             at,
             capabilities: u32::from_le_bytes([c0, c1, c2, c3]),
@@ -208,9 +195,7 @@ impl Greeting {
 async fn greet(client: &mut Stream, greeting: &Greeting, gateway: &Gateway) -> io::Result<Answer> {
     let scramble = random_text(10)?;
     let scramble = scramble.as_bytes();
-    client
-        .write_all(&packet(0, &greeting.for_client(scramble)))
-        .await?;
+    client.write_all(&packet(0, &greeting.for_client(scramble))).await?;
     let (sequence, body) = read(client).await?;
     let parsed = Answer::parse(&body, greeting.capabilities & !NOT_OFFERED, sequence);
     let (mut answer, mut given, plugin) =
@@ -230,9 +215,7 @@ async fn greet(client: &mut Stream, greeting: &Greeting, gateway: &Gateway) -> i
     }
     if wanted == SHA2 && given.len() > 1 {
         answer.sequence = answer.sequence.wrapping_add(1);
-        client
-            .write_all(&packet(answer.sequence, &IS_RIGHT))
-            .await?;
+        client.write_all(&packet(answer.sequence, &IS_RIGHT)).await?;
     }
     Ok(answer)
 }
@@ -264,26 +247,14 @@ impl Answer {
         let (length, after) = rest.split_first()?;
         let (given, after) = after.split_at_checked(usize::from(*length))?;
         rest = after;
-        let database = if has(WITH_DATABASE) {
-            text(&mut rest)?
-        } else {
-            Vec::new()
-        };
-        let plugin = if has(PLUGINS) {
-            text(&mut rest)?
-        } else {
-            NATIVE.to_vec()
-        };
+        let database = if has(WITH_DATABASE) { text(&mut rest)? } else { Vec::new() };
+        let plugin = if has(PLUGINS) { text(&mut rest)? } else { NATIVE.to_vec() };
         let answer = Self {
             capabilities,
             settings: *settings,
             user,
             database,
-            attributes: if has(ATTRIBUTES) {
-                rest.to_vec()
-            } else {
-                Vec::new()
-            },
+            attributes: if has(ATTRIBUTES) { rest.to_vec() } else { Vec::new() },
             sequence,
         };
         Some((answer, given.to_vec(), plugin))
@@ -319,10 +290,7 @@ impl Answer {
 
 /// A text that ends with a zero, or with the packet.
 fn text(rest: &mut &[u8]) -> Option<Vec<u8>> {
-    let end = rest
-        .iter()
-        .position(|byte| *byte == 0)
-        .unwrap_or(rest.len());
+    let end = rest.iter().position(|byte| *byte == 0).unwrap_or(rest.len());
     let (text, after) = rest.split_at_checked(end)?;
     *rest = after.get(1..).unwrap_or_default();
     Some(text.to_vec())
@@ -406,9 +374,7 @@ async fn log_in(
             [0x01, key @ ..] if upstream.is_trusted => encrypted(password, &scramble, key)?,
             _ => return Err(invalid("this way to log in").into()),
         };
-        server
-            .write_all(&packet(sequence.wrapping_add(1), &next))
-            .await?;
+        server.write_all(&packet(sequence.wrapping_add(1), &next)).await?;
     }
 }
 
@@ -436,10 +402,7 @@ fn native(password: &[u8], scramble: &[u8]) -> Vec<u8> {
 }
 
 fn mixed(one: &[u8], other: &[u8]) -> Vec<u8> {
-    one.iter()
-        .zip(other.iter().cycle())
-        .map(|(one, other)| one ^ other)
-        .collect()
+    one.iter().zip(other.iter().cycle()).map(|(one, other)| one ^ other).collect()
 }
 
 /// The password for a database without TLS that did not remember it. Whoever has sent the key can read it.
@@ -451,8 +414,7 @@ fn encrypted(password: &[u8], scramble: &[u8], key: &[u8]) -> io::Result<Vec<u8>
     let text = Zeroizing::new(mixed(&[password, &[0]].concat(), scramble));
     let mut encrypted = vec![0; key.ciphertext_size()];
     let done = key.encrypt(&OAEP_SHA1_MGF1SHA1, &text, &mut encrypted, None);
-    done.map(|encrypted| encrypted.to_vec())
-        .map_err(|_| failed())
+    done.map(|encrypted| encrypted.to_vec()).map_err(|_| failed())
 }
 
 fn error_body(code: u16, state: &str, text: &str) -> Vec<u8> {
@@ -498,10 +460,7 @@ impl Messages for Errors {
 
     fn edit(&mut self, message: Vec<u8>) -> Vec<u8> {
         let (head, body) = message.split_at(message.len().min(4));
-        packet(
-            head.last().copied().unwrap_or_default(),
-            &self.names.hide(body),
-        )
+        packet(head.last().copied().unwrap_or_default(), &self.names.hide(body))
     }
 }
 
@@ -514,10 +473,8 @@ mod tests {
         // What the server checks: the hash of the part that the proof hides.
         let (password, scramble) = (b"hunter2".as_slice(), b"abcdefghijklmnopqrst".as_slice());
         let stored = Sha1::digest(Sha1::digest(password));
-        let hidden = mixed(
-            &native(password, scramble),
-            &Sha1::digest([scramble, &stored].concat()),
-        );
+        let hidden =
+            mixed(&native(password, scramble), &Sha1::digest([scramble, &stored].concat()));
         assert_eq!(Sha1::digest(hidden), stored);
     }
 }

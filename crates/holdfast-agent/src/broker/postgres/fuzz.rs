@@ -21,13 +21,7 @@ pub fn postgres(input: &[u8]) {
             assert_eq!(sent.message(&account()), message);
         }
     }
-    with_peer(input, async |mut server| {
-        drop(log_in(&mut server, &account(), false).await)
-    });
+    with_peer(input, async |mut server| drop(log_in(&mut server, &account(), false).await));
     assert!(input.starts_with(&relayed(input, || Asks(0))));
-    relayed(input, || Answers {
-        names: names(&CONTEXTS),
-        begun: 0,
-        in_transaction: false,
-    });
+    relayed(input, || Answers { names: names(&CONTEXTS), begun: 0, in_transaction: false });
 }

@@ -69,10 +69,7 @@ pub(super) async fn serve(mut client: Stream, gateway: &Gateway) -> io::Result<(
         in_transaction: false,
     };
     drop(account);
-    let goodbye = error(
-        "57P01",
-        "the account of this connection ends: connect again",
-    );
+    let goodbye = error("57P01", "the account of this connection ends: connect again");
     relay((client, Asks(0)), (server, answers), end, &goodbye).await;
     Ok(())
 }
@@ -105,10 +102,7 @@ async fn start(client: &mut Stream) -> io::Result<Result<Start, Vec<u8>>> {
                     .filter(|[name, _]| !name.is_empty())
                     .map(|[name, value]| (name.to_vec(), value.to_vec()))
                     .collect();
-                return Ok(Ok(Start {
-                    version: code,
-                    settings,
-                }));
+                return Ok(Ok(Start { version: code, settings }));
             }
             _ => return Err(invalid("this version of the protocol")),
         }
@@ -120,9 +114,7 @@ impl Start {
     fn setting(&self, name: &str) -> Option<&[u8]> {
         let mut settings = self.settings.iter();
         let found = settings.find(|(known, _)| known == name.as_bytes());
-        found
-            .map(|(_, value)| value.as_slice())
-            .filter(|value| !value.is_empty())
+        found.map(|(_, value)| value.as_slice()).filter(|value| !value.is_empty())
     }
 
     /// The name that the application has given itself.
@@ -134,14 +126,8 @@ impl Start {
     fn message(&self, account: &Account) -> Vec<u8> {
         // Without a database, the server would take the one that is named like the account.
         let database = self.setting("database").unwrap_or_else(|| self.user());
-        let own = [
-            (b"user".as_slice(), account.name.as_bytes()),
-            (b"database", database),
-        ];
-        let others = self
-            .settings
-            .iter()
-            .map(|(name, value)| (name.as_slice(), value.as_slice()));
+        let own = [(b"user".as_slice(), account.name.as_bytes()), (b"database", database)];
+        let others = self.settings.iter().map(|(name, value)| (name.as_slice(), value.as_slice()));
         let others = others.filter(|(name, _)| ![b"user".as_slice(), b"database"].contains(name));
         let mut body = self.version.to_be_bytes().to_vec();
         for (name, value) in own.into_iter().chain(others) {
@@ -191,10 +177,7 @@ async fn open(gateway: &Gateway, start: &Start) -> Result<Opened, Refusal> {
             Err(Refusal::Database(message)) => message,
             Err(failed) => return Err(failed),
         };
-        let mut fields = message
-            .get(5..)
-            .unwrap_or_default()
-            .split(|byte| *byte == 0);
+        let mut fields = message.get(5..).unwrap_or_default().split(|byte| *byte == 0);
         let state = fields.find_map(|field| field.strip_prefix(b"C"));
         if !is_first || !state.is_some_and(|state| REFUSED.contains(&state)) {
             let names = Names::new(&account, start.user(), &CONTEXTS);
@@ -242,17 +225,13 @@ async fn log_in(
                 scram = Some(new);
             }
             Some(Message::AuthenticationSaslContinue(question)) => {
-                let scram = scram
-                    .as_mut()
-                    .ok_or_else(|| invalid("this order of messages"))?;
+                let scram = scram.as_mut().ok_or_else(|| invalid("this order of messages"))?;
                 scram.update(question.data())?;
                 frontend::sasl_response(scram.message(), &mut answer)?;
             }
             // The database proves that it knows the password too.
             Some(Message::AuthenticationSaslFinal(proof)) => {
-                let mut scram = scram
-                    .take()
-                    .ok_or_else(|| invalid("this order of messages"))?;
+                let mut scram = scram.take().ok_or_else(|| invalid("this order of messages"))?;
                 scram.finish(proof.data())?;
                 continue;
             }
@@ -279,9 +258,7 @@ async fn read(stream: &mut Stream) -> io::Result<Vec<u8>> {
         return Err(invalid("a message with this length"));
     }
     message.resize(length, 0);
-    stream
-        .read_exact(message.get_mut(5..).unwrap_or_default())
-        .await?;
+    stream.read_exact(message.get_mut(5..).unwrap_or_default()).await?;
     Ok(message)
 }
 

@@ -137,10 +137,9 @@ impl Drop for Waiting<'_> {
 /// Whether an answer can be shared or kept. Others are passed on while they arrive.
 pub(super) fn is_eligible(forward: &Forward) -> bool {
     let path = path(&forward.target);
-    let is_own = ["sys/", "auth/", "cubbyhole/", "identity/"]
-        .iter()
-        .any(|start| path.starts_with(start))
-        && !path.starts_with(MOUNT_LOOKUP);
+    let is_own =
+        ["sys/", "auth/", "cubbyhole/", "identity/"].iter().any(|start| path.starts_with(start))
+            && !path.starts_with(MOUNT_LOOKUP);
     // The other headers of Vault and Holdfast change the answer.
     let changes_answer = |name: &HeaderName| {
         let name = name.as_str();
@@ -186,10 +185,7 @@ impl Answers {
     pub(super) async fn get(&self, forward: &Forward) -> Result<Found, Unreachable> {
         let (key, token) = keys(forward);
         let is_failing = |kept: Arc<Kept>| {
-            kept.checks
-                .lock()
-                .failed
-                .is_some_and(|(_, last)| last.elapsed() < OUTAGE_WAIT)
+            kept.checks.lock().failed.is_some_and(|(_, last)| last.elapsed() < OUTAGE_WAIT)
         };
         if self.kept.get(&key).is_some_and(is_failing)
             && let Some(found) = self.in_outage(key)
@@ -228,20 +224,10 @@ impl Answers {
             }
         }
         let flight = Arc::clone(self.flights.lock().entry(key).or_default());
-        let waiting = Waiting {
-            answers: self,
-            key,
-            flight,
-        };
+        let waiting = Waiting { answers: self, key, flight };
         let flight = &waiting.flight;
-        let answer = flight
-            .get_or_init(|| self.fetch(forward, key, token, flight))
-            .await;
-        Ok(Found {
-            answer: answer.clone()?,
-            from: "MISS",
-            age: Duration::ZERO,
-        })
+        let answer = flight.get_or_init(|| self.fetch(forward, key, token, flight)).await;
+        Ok(Found { answer: answer.clone()?, from: "MISS", age: Duration::ZERO })
     }
 
     /// Whether its lease has expired, or the token with which the lease ends.
@@ -249,11 +235,7 @@ impl Answers {
         let (Some((_, lease)), Some(token)) = (&kept.lease, kept.client.token_in_use()) else {
             return false;
         };
-        let renewed_here = self
-            .tokens
-            .lock()
-            .get(&kept.token)
-            .map(Renewal::has_expired);
+        let renewed_here = self.tokens.lock().get(&kept.token).map(Renewal::has_expired);
         let token_has_ended = renewed_here.or_else(|| self.login.kept()?.token_has_ended(token));
         lease.has_expired()
             || token_has_ended.unwrap_or_else(|| kept.checks.lock().token_has_ended())
@@ -261,13 +243,7 @@ impl Answers {
 
     fn after_failure(&self, key: Key) -> Option<Found> {
         let now = Instant::now();
-        self.kept
-            .get(&key)?
-            .checks
-            .lock()
-            .failed
-            .get_or_insert((now, now))
-            .1 = now;
+        self.kept.get(&key)?.checks.lock().failed.get_or_insert((now, now)).1 = now;
         self.in_outage(key)
     }
 
@@ -318,9 +294,7 @@ impl Answers {
             .filter(|kept| kept.lease.is_some() || !self.outage_time.is_zero());
         // After a write, the answer may be too old to keep.
         let flights = self.flights.lock();
-        let is_current = flights
-            .get(&key)
-            .is_some_and(|current| Arc::ptr_eq(current, flight));
+        let is_current = flights.get(&key).is_some_and(|current| Arc::ptr_eq(current, flight));
         match kept.filter(|kept| is_current || kept.lease.is_some()) {
             Some(kept) => self.kept.insert(key, Arc::new(kept)),
             None => drop(self.kept.remove(&key)),
@@ -329,10 +303,7 @@ impl Answers {
     }
 
     fn client(&self, forward: &Forward) -> Client {
-        let client = self
-            .upstream
-            .0
-            .with_token(Token::new(header(forward, "x-vault-token")));
+        let client = self.upstream.0.with_token(Token::new(header(forward, "x-vault-token")));
         client.with_namespace(header(forward, "x-vault-namespace"))
     }
 
@@ -368,10 +339,7 @@ impl Answers {
         if has_limited_uses(&body["auth"]) {
             return;
         }
-        let Ok(Secret {
-            auth: Some(auth), ..
-        }) = serde_json::from_value(body)
-        else {
+        let Ok(Secret { auth: Some(auth), .. }) = serde_json::from_value(body) else {
             return;
         };
         if auth.lease_duration == 0 {
@@ -382,10 +350,7 @@ impl Answers {
             tokens.retain(|_, renewal| !renewal.has_ended());
         }
         if tokens.len() >= TOKENS_MAX {
-            tracing::warn!(
-                limit = TOKENS_MAX,
-                "too many tokens, a new one will not be renewed"
-            );
+            tracing::warn!(limit = TOKENS_MAX, "too many tokens, a new one will not be renewed");
             return;
         }
         let renewal = self.upstream.0.with_namespace(namespace).keep_auth(&auth);
@@ -395,13 +360,10 @@ impl Answers {
     fn after_write(&self, forward: &Forward) {
         self.flights.lock().clear();
         let path = full_path(forward);
-        let ends_something = ["revoke", "sys/seal", "sys/mounts"]
-            .iter()
-            .any(|part| path.contains(part));
-        let depth = header(forward, "x-vault-namespace")
-            .split('/')
-            .filter(|part| !part.is_empty())
-            .count();
+        let ends_something =
+            ["revoke", "sys/seal", "sys/mounts"].iter().any(|part| path.contains(part));
+        let depth =
+            header(forward, "x-vault-namespace").split('/').filter(|part| !part.is_empty()).count();
         self.kept.retain(|_, kept| {
             let mut segments = kept.path.split('/').zip(path.split('/')).take(depth + 1);
             !ends_something && (kept.lease.is_some() || segments.any(|(one, other)| one != other))
@@ -411,11 +373,7 @@ impl Answers {
 
 impl KeptChecks {
     fn confirmed(token_end: Option<Instant>) -> Self {
-        Self {
-            confirmed: Instant::now(),
-            token_end,
-            failed: None,
-        }
+        Self { confirmed: Instant::now(), token_end, failed: None }
     }
 
     fn token_has_ended(&self) -> bool {
@@ -463,35 +421,22 @@ impl Kept {
         {
             return Ok(());
         }
-        let token = Json::from(
-            self.client
-                .token_auth()
-                .lookup_self()
-                .await
-                .map_err(|error| error.kind())?,
-        );
+        let token =
+            Json::from(self.client.token_auth().lookup_self().await.map_err(|error| error.kind())?);
         if !has_limited_uses(&token)
             && let Err(error) = self.client.leases().time_left(lease_id).await
             && error.kind() != ErrorKind::PermissionDenied
         {
             return Err(error.kind());
         }
-        let ttl = token["ttl"]
-            .as_u64()
-            .filter(|_| token["expire_time"].is_string());
-        let ttl = ttl
-            .and_then(|ttl| u32::try_from(ttl).ok())
-            .unwrap_or(u32::MAX);
+        let ttl = token["ttl"].as_u64().filter(|_| token["expire_time"].is_string());
+        let ttl = ttl.and_then(|ttl| u32::try_from(ttl).ok()).unwrap_or(u32::MAX);
         *self.checks.lock() = KeptChecks::confirmed(Some(asked + Duration::from_secs(ttl.into())));
         Ok(())
     }
 
     fn found(&self, from: &'static str) -> Found {
-        Found {
-            answer: self.answer.clone(),
-            from,
-            age: self.since.elapsed(),
-        }
+        Found { answer: self.answer.clone(), from, age: self.since.elapsed() }
     }
 }
 
@@ -528,12 +473,8 @@ fn hash(parts: &[&[u8]]) -> Key {
 
 /// Hashes of the whole request, and of its token.
 fn keys(forward: &Forward) -> (Key, Key) {
-    let [token, namespace] = ["x-vault-token", "x-vault-namespace"].map(|name| {
-        forward
-            .headers
-            .get(name)
-            .map_or(&b""[..], HeaderValue::as_bytes)
-    });
+    let [token, namespace] = ["x-vault-token", "x-vault-namespace"]
+        .map(|name| forward.headers.get(name).map_or(&b""[..], HeaderValue::as_bytes));
     let request = [
         token,
         namespace,

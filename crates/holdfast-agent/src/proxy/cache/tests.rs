@@ -29,10 +29,7 @@ async fn server() -> (String, Arc<AtomicUsize>, tokio::task::JoinHandle<()>) {
                     false => ("200 OK", json!({ "data": { "ttl": 3600 } })),
                 }
             } else if head.contains("lookup-self") && head.contains("x-vault-token: expiring") {
-                (
-                    "200 OK",
-                    json!({ "data": { "ttl": 0, "expire_time": "now" } }),
-                )
+                ("200 OK", json!({ "data": { "ttl": 0, "expire_time": "now" } }))
             } else if head.contains("/creds/") {
                 (
                     "200 OK",
@@ -61,26 +58,14 @@ fn answers(address: &str, outage_time: Duration) -> Answers {
         retries: Some(0),
         ..Connection::default()
     };
-    let cache = Cache {
-        bytes: 1 << 20,
-        outage_time,
-    };
-    Answers::new(
-        &cache,
-        Arc::new(Upstream::new(&connection).unwrap()),
-        Login::channel().1,
-    )
+    let cache = Cache { bytes: 1 << 20, outage_time };
+    Answers::new(&cache, Arc::new(Upstream::new(&connection).unwrap()), Login::channel().1)
 }
 
 fn get(path: &str, token: &'static str) -> Forward {
     let mut headers = HeaderMap::new();
     headers.insert(TOKEN, HeaderValue::from_static(token));
-    Forward {
-        method: Method::GET,
-        target: format!("/v1/{path}"),
-        headers,
-        body: Bytes::new(),
-    }
+    Forward { method: Method::GET, target: format!("/v1/{path}"), headers, body: Bytes::new() }
 }
 
 #[test]
@@ -114,10 +99,7 @@ async fn equal_reads_are_one_request() {
     let request = get("secret/data/app", "a");
     let all = futures::future::join_all((0..20).map(|_| answers.get(&request))).await;
     assert_eq!(count.load(Ordering::SeqCst), 1);
-    assert!(
-        all.iter()
-            .all(|found| found.as_ref().is_ok_and(|found| found.from == "MISS"))
-    );
+    assert!(all.iter().all(|found| found.as_ref().is_ok_and(|found| found.from == "MISS")));
     // Later reads are new requests.
     answers.get(&request).await.unwrap();
     assert_eq!(count.load(Ordering::SeqCst), 2);
@@ -125,10 +107,7 @@ async fn equal_reads_are_one_request() {
 
 #[tokio::test]
 async fn outage_is_bridged_for_the_configured_time() {
-    for (time, expected) in [
-        (Duration::from_secs(60), Some("STALE")),
-        (Duration::ZERO, None),
-    ] {
+    for (time, expected) in [(Duration::from_secs(60), Some("STALE")), (Duration::ZERO, None)] {
         let (address, _, server) = server().await;
         let answers = answers(&address, time);
         answers.get(&get("secret/data/app", "a")).await.unwrap();
@@ -168,9 +147,7 @@ fn one_time_answers_are_not_kept() {
         assert_eq!(is_eligible(&get(path, "a")), expected, "{path}");
     }
     let mut wrapped = get("secret/data/a", "a");
-    wrapped
-        .headers
-        .insert("x-vault-wrap-ttl", HeaderValue::from_static("5m"));
+    wrapped.headers.insert("x-vault-wrap-ttl", HeaderValue::from_static("5m"));
     assert!(!is_eligible(&wrapped));
     let mut password = get("ssh/creds/a", "a");
     password.method = Method::POST;
@@ -182,9 +159,6 @@ async fn account_is_not_given_after_its_lease_or_token_has_ended() {
     let (address, _, _server) = server().await;
     let answers = answers(&address, Duration::from_secs(60));
     for token in ["revoked-lease", "revoked-lease", "expiring", "expiring"] {
-        assert_eq!(
-            answers.get(&get("db/creds/app", token)).await.unwrap().from,
-            "MISS"
-        );
+        assert_eq!(answers.get(&get("db/creds/app", token)).await.unwrap().from, "MISS");
     }
 }

@@ -5,22 +5,14 @@ use crate::template::{json, maps};
 use holdfast_template::{Call, ListKind, Map, MapKind, Outcome, Value};
 
 pub(super) const ALL: &[Pure] = &[
-    ("default", "aa*", |c| {
-        Ok(c.value(usize::from(c.value(1).is_true())))
-    }),
+    ("default", "aa*", |c| Ok(c.value(usize::from(c.value(1).is_true())))),
     ("empty", "a", |c| done(!c.value(0).is_true())),
-    ("coalesce", "a*", |c| {
-        Ok(or_nil(c.rest(0).iter().find(|one| one.is_true())))
-    }),
+    ("coalesce", "a*", |c| Ok(or_nil(c.rest(0).iter().find(|one| one.is_true())))),
     ("all", "a*", |c| done(c.rest(0).iter().all(Value::is_true))),
     ("any", "a*", |c| done(c.rest(0).iter().any(Value::is_true))),
-    ("ternary", "aab", |c| {
-        Ok(c.value(usize::from(!c.value(2).is_true())))
-    }),
+    ("ternary", "aab", |c| Ok(c.value(usize::from(!c.value(2).is_true())))),
     ("typeOf", "a", |c| done(c.value(0).type_name())),
-    ("typeIs", "sa", |c| {
-        done(c.text(0)? == c.value(1).type_name())
-    }),
+    ("typeIs", "sa", |c| done(c.text(0)? == c.value(1).type_name())),
     ("typeIsLike", "sa", |c| {
         let (wanted, name) = (c.text(0)?, c.value(1).type_name());
         done(wanted == name || Some(wanted) == name.strip_prefix('*'))
@@ -33,29 +25,17 @@ pub(super) const ALL: &[Pure] = &[
         Ok(copy(&c.value(0)))
     }),
     ("list tuple", "a*", |c| list(c.rest(0))),
-    ("append push mustAppend mustPush", "aa", |c| {
-        list(c.list(0)?.iter().chain(c.rest(1)))
-    }),
-    ("prepend mustPrepend", "aa", |c| {
-        list(c.rest(1).iter().chain(c.list(0)?))
-    }),
+    ("append push mustAppend mustPush", "aa", |c| list(c.list(0)?.iter().chain(c.rest(1)))),
+    ("prepend mustPrepend", "aa", |c| list(c.rest(1).iter().chain(c.list(0)?))),
     ("first mustFirst", "a", |c| Ok(or_nil(c.list(0)?.first()))),
     ("last mustLast", "a", |c| Ok(or_nil(c.list(0)?.last()))),
     ("rest mustRest", "a", |c| others(c.list(0)?.split_first())),
-    ("initial mustInitial", "a", |c| {
-        others(c.list(0)?.split_last())
-    }),
-    ("reverse mustReverse", "a", |c| {
-        list(c.list(0)?.iter().rev())
-    }),
-    ("compact mustCompact", "a", |c| {
-        list(c.list(0)?.iter().filter(|one| one.is_true()))
-    }),
+    ("initial mustInitial", "a", |c| others(c.list(0)?.split_last())),
+    ("reverse mustReverse", "a", |c| list(c.list(0)?.iter().rev())),
+    ("compact mustCompact", "a", |c| list(c.list(0)?.iter().filter(|one| one.is_true()))),
     ("uniq mustUniq", "a", |c| without(c, true)),
     ("without mustWithout", "aa*", |c| without(c, false)),
-    ("has mustHas", "aa", |c| {
-        done(!c.value(1).is_absent() && has(c.list(1)?, &c.value(0))?)
-    }),
+    ("has mustHas", "aa", |c| done(!c.value(1).is_absent() && has(c.list(1)?, &c.value(0))?)),
     ("slice mustSlice", "aa*", slice),
     ("concat", "a*", |c| {
         let lists: Result<Vec<_>, _> = (0..c.rest(0).len()).map(|at| c.list(at)).collect();
@@ -69,9 +49,7 @@ pub(super) const ALL: &[Pure] = &[
         }
     }),
     ("dict", "a*", dictionary),
-    ("get", "ms", |c| {
-        Ok(c.map(0).get(c.bytes(1)).unwrap_or_else(|| "".into()))
-    }),
+    ("get", "ms", |c| Ok(c.map(0).get(c.bytes(1)).unwrap_or_else(|| "".into()))),
     ("set", "msa", |c| match c.map(0) {
         map if map.is_nil => Err("the map does not exist".into()),
         map => {
@@ -91,18 +69,13 @@ pub(super) const ALL: &[Pure] = &[
     // Sprig returns keys and values in random order.
     ("keys", "m*", |c| {
         let entries = (0..c.rest(0).len()).flat_map(|at| c.map(at).entries());
-        Ok(Value::list(
-            ListKind::Texts,
-            entries.map(|(key, _)| Value::Text(key)),
-        ))
+        Ok(Value::list(ListKind::Texts, entries.map(|(key, _)| Value::Text(key))))
     }),
     ("values", "m", |c| Ok(maps::values(&c.map(0)))),
     ("pick", "ms*", |c| select(c, true)),
     ("omit", "ms*", |c| select(c, false)),
     ("merge mustMerge", "mm*", |c| maps::merge_all(c, false)),
-    ("mergeOverwrite mustMergeOverwrite", "mm*", |c| {
-        maps::merge_all(c, true)
-    }),
+    ("mergeOverwrite mustMergeOverwrite", "mm*", |c| maps::merge_all(c, true)),
     ("dig", "aaaa*", dig),
 ];
 
@@ -175,14 +148,7 @@ fn copy(value: &Value) -> Value {
 fn without(call: &Call<'_>, removes_duplicates: bool) -> Outcome {
     let mut kept = Vec::new();
     for item in call.list(0)? {
-        if !has(
-            if removes_duplicates {
-                &kept
-            } else {
-                call.rest(1)
-            },
-            item,
-        )? {
+        if !has(if removes_duplicates { &kept } else { call.rest(1) }, item)? {
             kept.push(item.clone());
         }
     }
@@ -218,10 +184,7 @@ fn dictionary(call: &Call<'_>) -> Outcome {
 fn select(call: &Call<'_>, keeps_named: bool) -> Outcome {
     let is_named = |key: &[u8]| call.rest(1).iter().any(|name| name.bytes() == Some(key));
     let entries = call.map(0).entries().into_iter();
-    done(Map::new(
-        MapKind::Any,
-        entries.filter(|(key, _)| is_named(key) == keeps_named),
-    ))
+    done(Map::new(MapKind::Any, entries.filter(|(key, _)| is_named(key) == keeps_named)))
 }
 
 /// `dig KEY… DEFAULT MAP`.

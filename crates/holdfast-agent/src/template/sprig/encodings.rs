@@ -21,33 +21,19 @@ pub(super) const ALL: &[Pure] = &[
         let decoded = BASE32.decode(&text::in_one_line(c));
         done(decoded.map_err(|_| "the text is not base32")?)
     }),
-    ("sha1sum", "s", |c| {
-        done(hex::encode(Sha1::digest(c.bytes(0))))
-    }),
-    ("sha256sum", "s", |c| {
-        done(hex::encode(Sha256::digest(c.bytes(0))))
-    }),
-    ("sha512sum", "s", |c| {
-        done(hex::encode(Sha512::digest(c.bytes(0))))
-    }),
-    ("adler32sum", "s", |c| {
-        done(adler2::adler32_slice(c.bytes(0)).to_string())
-    }),
+    ("sha1sum", "s", |c| done(hex::encode(Sha1::digest(c.bytes(0))))),
+    ("sha256sum", "s", |c| done(hex::encode(Sha256::digest(c.bytes(0))))),
+    ("sha512sum", "s", |c| done(hex::encode(Sha512::digest(c.bytes(0))))),
+    ("adler32sum", "s", |c| done(adler2::adler32_slice(c.bytes(0)).to_string())),
     ("bcrypt", "s", |c| done(bcrypt(c.bytes(0))?)),
     ("htpasswd", "ss", |c| match c.text(0)? {
         user if user.contains(':') => Err("the username contains a colon".into()),
         user => done(format!("{user}:{}", bcrypt(c.bytes(1))?)),
     }),
     ("fromJson mustFromJson", "s", |c| json::read(c.text(0)?)),
-    ("toJson mustToJson", "a", |c| {
-        json::write(c, Style::Compact, true)
-    }),
-    ("toPrettyJson mustToPrettyJson", "a", |c| {
-        json::write(c, Style::Pretty, true)
-    }),
-    ("toRawJson mustToRawJson", "a", |c| {
-        json::write(c, Style::Compact, false)
-    }),
+    ("toJson mustToJson", "a", |c| json::write(c, Style::Compact, true)),
+    ("toPrettyJson mustToPrettyJson", "a", |c| json::write(c, Style::Pretty, true)),
+    ("toRawJson mustToRawJson", "a", |c| json::write(c, Style::Compact, false)),
 ];
 
 fn bcrypt(password: &[u8]) -> Result<String, &'static str> {

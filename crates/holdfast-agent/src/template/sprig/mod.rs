@@ -14,11 +14,5 @@ use super::patterns;
 
 pub(super) use paths::unescaped;
 
-pub(super) const TABLES: &[&[Pure]] = &[
-    collections::ALL,
-    encodings::ALL,
-    numbers::ALL,
-    paths::ALL,
-    patterns::SPRIG,
-    strings::ALL,
-];
+pub(super) const TABLES: &[&[Pure]] =
+    &[collections::ALL, encodings::ALL, numbers::ALL, paths::ALL, patterns::SPRIG, strings::ALL];

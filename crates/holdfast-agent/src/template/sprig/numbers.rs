@@ -9,9 +9,7 @@ const UNDEFINED: &str = "the result is out of range, or the divisor is zero";
 const PLACES: i32 = 16;
 
 pub(super) const ALL: &[Pure] = &[
-    ("atoi", "s", |c| {
-        Ok(Value::Int(c.text(0)?.parse().unwrap_or(0)))
-    }),
+    ("atoi", "s", |c| Ok(Value::Int(c.text(0)?.parse().unwrap_or(0)))),
     ("int", "a", |c| Ok(Value::Int(integer(&c.value(0))))),
     ("int64", "a", |c| Ok(Value::Int64(integer(&c.value(0))))),
     ("float64", "a", |c| done(float(&c.value(0)))),
@@ -19,33 +17,21 @@ pub(super) const ALL: &[Pure] = &[
         let octal = String::from_utf8(printed(c, &c.value(0))?).unwrap_or_default();
         Ok(Value::Int64(i64::from_str_radix(&octal, 8).unwrap_or(0)))
     }),
-    ("add1", "a", |c| {
-        integers(&[c.value(0), Value::Int(1)], i64::checked_add)
-    }),
+    ("add1", "a", |c| integers(&[c.value(0), Value::Int(1)], i64::checked_add)),
     ("add", "a*", |c| integers(c.rest(0), i64::checked_add)),
     ("sub", "aa", |c| integers(c.rest(0), i64::checked_sub)),
     ("mul", "aa*", |c| integers(c.rest(0), i64::checked_mul)),
     ("div", "aa", |c| integers(c.rest(0), i64::checked_div)),
     ("mod", "aa", |c| integers(c.rest(0), i64::checked_rem)),
-    ("max biggest", "aa*", |c| {
-        integers(c.rest(0), |a, b| Some(a.max(b)))
-    }),
+    ("max biggest", "aa*", |c| integers(c.rest(0), |a, b| Some(a.max(b)))),
     ("min", "aa*", |c| integers(c.rest(0), |a, b| Some(a.min(b)))),
-    ("add1f", "a", |c| {
-        decimals(&[c.value(0), Value::Int(1)], Decimal::plus)
-    }),
+    ("add1f", "a", |c| decimals(&[c.value(0), Value::Int(1)], Decimal::plus)),
     ("addf", "a*", |c| decimals(c.rest(0), Decimal::plus)),
-    ("subf", "aa*", |c| {
-        decimals(c.rest(0), |a, b| a.plus(Decimal(-b.0, b.1)))
-    }),
+    ("subf", "aa*", |c| decimals(c.rest(0), |a, b| a.plus(Decimal(-b.0, b.1)))),
     ("mulf", "aa*", |c| decimals(c.rest(0), Decimal::times)),
     ("divf", "aa*", |c| decimals(c.rest(0), Decimal::divided)),
-    ("maxf", "aa*", |c| {
-        done(c.rest(0).iter().map(float).fold(f64::NAN, f64::max))
-    }),
-    ("minf", "aa*", |c| {
-        done(c.rest(0).iter().map(float).fold(f64::NAN, f64::min))
-    }),
+    ("maxf", "aa*", |c| done(c.rest(0).iter().map(float).fold(f64::NAN, f64::max))),
+    ("minf", "aa*", |c| done(c.rest(0).iter().map(float).fold(f64::NAN, f64::min))),
     ("floor", "a", |c| done(float(&c.value(0)).floor())),
     ("ceil", "a", |c| done(float(&c.value(0)).ceil())),
     ("round", "aif*", round),
@@ -53,12 +39,8 @@ pub(super) const ALL: &[Pure] = &[
         range if range.is_empty() => Err("the range is empty".into()),
         range => Ok(Value::Int(fastrand::i64(range))),
     }),
-    ("until", "i", |c| {
-        list(steps(c, 0, c.int(0), c.int(0).signum())?)
-    }),
-    ("untilStep", "iii", |c| {
-        list(steps(c, c.int(0), c.int(1), c.int(2))?)
-    }),
+    ("until", "i", |c| list(steps(c, 0, c.int(0), c.int(0).signum())?)),
+    ("untilStep", "iii", |c| list(steps(c, c.int(0), c.int(1), c.int(2))?)),
     ("seq", "i*", sequence),
     ("duration", "a", duration),
 ];
@@ -91,9 +73,7 @@ fn float(value: &Value) -> f64 {
 fn integers(values: &[Value], combine: fn(i64, i64) -> Option<i64>) -> Outcome {
     let mut values = values.iter().map(integer);
     let first = values.next().unwrap_or(0);
-    Ok(Value::Int64(
-        values.try_fold(first, combine).ok_or(UNDEFINED)?,
-    ))
+    Ok(Value::Int64(values.try_fold(first, combine).ok_or(UNDEFINED)?))
 }
 
 /// Digits and a power of ten. Sprig calculates in decimal, so 0.1 and 0.2 give 0.3.
@@ -147,13 +127,7 @@ fn round(call: &Call<'_>) -> Outcome {
     let scale = text::float(&format!("1e{}", call.int(1))).ok_or(UNDEFINED)?;
     let scaled = float(&call.value(0)) * scale;
     let rounds_up = scaled.fract() >= threshold;
-    done(
-        if rounds_up {
-            scaled.ceil()
-        } else {
-            scaled.floor()
-        } / scale,
-    )
+    done(if rounds_up { scaled.ceil() } else { scaled.floor() } / scale)
 }
 
 /// The numbers from `start` to before `end`.
@@ -169,10 +143,7 @@ fn steps(call: &Call<'_>, start: i64, end: i64, step: i64) -> Result<Vec<i64>, &
 }
 
 fn list(numbers: Vec<i64>) -> Outcome {
-    Ok(Value::list(
-        ListKind::Ints,
-        numbers.into_iter().map(Value::Int),
-    ))
+    Ok(Value::list(ListKind::Ints, numbers.into_iter().map(Value::Int)))
 }
 
 /// As the command `seq`.
@@ -184,12 +155,7 @@ fn sequence(call: &Call<'_>) -> Outcome {
         _ => return done(""),
     };
     let direction = if end < start { -1 } else { 1 };
-    let numbers = steps(
-        call,
-        start,
-        end.saturating_add(direction),
-        step.unwrap_or(direction),
-    )?;
+    let numbers = steps(call, start, end.saturating_add(direction), step.unwrap_or(direction))?;
     let numbers: Vec<String> = numbers.iter().map(i64::to_string).collect();
     done(numbers.join(" "))
 }

@@ -8,11 +8,7 @@ use percent_encoding::percent_decode_str;
 pub(super) const ALL: &[Pure] = &[
     ("base osBase", "s", |c| match c.text(0)? {
         "" => done("."),
-        path => done(
-            path.split('/')
-                .rfind(|part| !part.is_empty())
-                .unwrap_or("/"),
-        ),
+        path => done(path.split('/').rfind(|part| !part.is_empty()).unwrap_or("/")),
     }),
     ("dir osDir", "s", |c| {
         let path = c.text(0)?;
@@ -60,10 +56,7 @@ fn parse_url(call: &Call<'_>) -> Outcome {
         ("opaque", "".into()),
         ("fragment", unescaped(fragment)?.into()),
     ];
-    done(Map::new(
-        MapKind::Any,
-        parts.map(|(key, part)| (key.as_bytes().into(), part)),
-    ))
+    done(Map::new(MapKind::Any, parts.map(|(key, part)| (key.as_bytes().into(), part))))
 }
 
 /// Decodes `%20` and the like.
@@ -71,7 +64,5 @@ pub(in crate::template) fn unescaped(text: &str) -> Result<String, &'static str>
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     let decoded = percent_decode_str(text).decode_utf8().ok();
     let decoded = decoded.filter(|_| text.split('%').skip(1).all(is_escape));
-    Ok(decoded
-        .ok_or("a % does not start a valid escape sequence")?
-        .into_owned())
+    Ok(decoded.ok_or("a % does not start a valid escape sequence")?.into_owned())
 }

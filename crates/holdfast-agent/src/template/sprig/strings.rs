@@ -21,20 +21,12 @@ pub(super) const ALL: &[Pure] = &[
     }),
     ("untitle", "s", |c| starts(c, char::is_whitespace, lower)),
     ("swapcase", "s", |c| {
-        text::map_chars(c, |one| {
-            if one.is_uppercase() {
-                lower(one)
-            } else {
-                upper(one)
-            }
-        })
+        text::map_chars(c, |one| if one.is_uppercase() { lower(one) } else { upper(one) })
     }),
     ("snakecase", "s", |c| separated(c, '_')),
     ("kebabcase", "s", |c| separated(c, '-')),
     ("camelcase", "s", pascal_case),
-    ("nospace", "s", |c| {
-        done(ascii(c)?.split_whitespace().collect::<String>())
-    }),
+    ("nospace", "s", |c| done(ascii(c)?.split_whitespace().collect::<String>())),
     ("initials", "s", |c| {
         let words = ascii(c)?.split_whitespace();
         done(words.map(|word| &word[..1]).collect::<String>())
@@ -57,45 +49,27 @@ pub(super) const ALL: &[Pure] = &[
         let text = c.bytes(1);
         let kept = usize::try_from(c.int(0).unsigned_abs()).unwrap_or(usize::MAX);
         let kept = kept.min(text.len());
-        done(if c.int(0) < 0 {
-            &text[text.len() - kept..]
-        } else {
-            &text[..kept]
-        })
+        done(if c.int(0) < 0 { &text[text.len() - kept..] } else { &text[..kept] })
     }),
-    ("abbrev", "is", |c| {
-        done(abbreviated(c.bytes(1), 0, count(c, 0).unwrap_or(0)))
-    }),
-    ("abbrevboth", "iis", |c| {
-        match (count(c, 0).unwrap_or(0), count(c, 1).unwrap_or(0)) {
-            (1.., ..7) => done(c.bytes(2)),
-            (offset, width) => done(abbreviated(c.bytes(2), offset, width)),
-        }
+    ("abbrev", "is", |c| done(abbreviated(c.bytes(1), 0, count(c, 0).unwrap_or(0)))),
+    ("abbrevboth", "iis", |c| match (count(c, 0).unwrap_or(0), count(c, 1).unwrap_or(0)) {
+        (1.., ..7) => done(c.bytes(2)),
+        (offset, width) => done(abbreviated(c.bytes(2), offset, width)),
     }),
     ("wrap", "is", |c| wrap(c, c.bytes(1), b"", false)),
     ("wrapWith", "iss", |c| wrap(c, c.bytes(2), c.bytes(1), true)),
     ("contains", "ss", |c| done(c.text(1)?.contains(c.text(0)?))),
-    ("hasPrefix", "ss", |c| {
-        done(c.bytes(1).starts_with(c.bytes(0)))
-    }),
-    ("hasSuffix", "ss", |c| {
-        done(c.bytes(1).ends_with(c.bytes(0)))
-    }),
-    ("quote", "a*", |c| {
-        words(c, |word| quote(&word, '"', false).into_bytes())
-    }),
-    ("squote", "a*", |c| {
-        words(c, |word| [b"'", &word[..], b"'"].concat())
-    }),
+    ("hasPrefix", "ss", |c| done(c.bytes(1).starts_with(c.bytes(0)))),
+    ("hasSuffix", "ss", |c| done(c.bytes(1).ends_with(c.bytes(0)))),
+    ("quote", "a*", |c| words(c, |word| quote(&word, '"', false).into_bytes())),
+    ("squote", "a*", |c| words(c, |word| [b"'", &word[..], b"'"].concat())),
     ("cat", "a*", |c| words(c, |word| word)),
     ("indent", "is", |c| done(&indented(c)?[1..])),
     ("nindent", "is", |c| done(indented(c)?)),
     ("replace", "sss", text::replace),
     ("plural", "ssi", |c| Ok(c.value(usize::from(c.int(2) != 1)))),
     ("toString", "a", |c| done(printed(c, &c.value(0))?)),
-    ("toStrings", "a", |c| {
-        Ok(Value::list(ListKind::Texts, strings(c, 0)?))
-    }),
+    ("toStrings", "a", |c| Ok(Value::list(ListKind::Texts, strings(c, 0)?))),
     ("join", "sa", |c| done(strings(c, 1)?.join(c.bytes(0)))),
     ("sortAlpha", "a", |c| {
         let mut all = match c.value(0) {
@@ -123,11 +97,9 @@ fn ascii<'a>(call: &'a Call<'_>) -> Result<&'a str, &'static str> {
 /// Maps the first character of each word.
 fn starts(call: &Call<'_>, is_separator: impl Fn(char) -> bool, map: fn(char) -> char) -> Outcome {
     let mut before = ' ';
-    text::map_chars(call, |char| {
-        match is_separator(std::mem::replace(&mut before, char)) {
-            true => map(char),
-            false => char,
-        }
+    text::map_chars(call, |char| match is_separator(std::mem::replace(&mut before, char)) {
+        true => map(char),
+        false => char,
     })
 }
 
@@ -155,13 +127,9 @@ fn separated(call: &Call<'_>, separator: char) -> Outcome {
 fn pascal_case(call: &Call<'_>) -> Outcome {
     let mut out = String::new();
     for word in ascii(call)?.split_terminator(['_', '-', ' ']) {
-        let is_plain = word
-            .bytes()
-            .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9'));
+        let is_plain = word.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9'));
         if word.is_empty() || !is_plain || call.text(0)?.ends_with(['_', '-', ' ']) {
-            return Err(
-                "only lower case words with one space, - or _ between are supported".into(),
-            );
+            return Err("only lower case words with one space, - or _ between are supported".into());
         }
         out += &word[..1].to_ascii_uppercase();
         out += &word[1..];
@@ -214,11 +182,7 @@ fn wrap(call: &Call<'_>, mut rest: &[u8], line_break: &[u8], splits_words: bool)
             },
         };
         out.write(&rest[..end])?;
-        out.write(if line_break.is_empty() {
-            b"\n"
-        } else {
-            line_break
-        })?;
+        out.write(if line_break.is_empty() { b"\n" } else { line_break })?;
         rest = &rest[next..];
     }
     out.write(rest)?;
@@ -244,10 +208,7 @@ fn strings(call: &Call<'_>, at: usize) -> Result<Vec<Vec<u8>>, &'static str> {
 /// The parts of a text with the keys `_0`, `_1` and so on.
 fn numbered(call: &Call<'_>, text: &str, count: usize) -> Outcome {
     let map = Map::new(MapKind::Texts, []);
-    for (at, part) in text::split(text, call.text(0)?, count)
-        .into_iter()
-        .enumerate()
-    {
+    for (at, part) in text::split(text, call.text(0)?, count).into_iter().enumerate() {
         map.set(format!("_{at}").as_bytes(), part.into());
     }
     done(map)

@@ -42,11 +42,7 @@ impl Case {
             let start = "{{ with $s := secret `secret/app` }}{{ with .Data.data }}";
             text = format!("{start}{text}{{{{ end }}}}{{{{ end }}}}");
         }
-        let (left, right) = if has_brackets {
-            ("[[", "]]")
-        } else {
-            ("{{", "}}")
-        };
+        let (left, right) = if has_brackets { ("[[", "]]") } else { ("{{", "}}") };
         Some(Self {
             written: written.to_owned(),
             source: Source {
@@ -64,13 +60,9 @@ impl Case {
 /// The files with cases, and their texts.
 pub(super) fn files() -> Vec<(PathBuf, String)> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/template/corpus");
-    let paths = std::fs::read_dir(directory)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
+    let paths = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
     let paths = paths.filter(|path| path.extension().is_some_and(|end| end == "txt"));
-    paths
-        .map(|path| (path.clone(), std::fs::read_to_string(path).unwrap()))
-        .collect()
+    paths.map(|path| (path.clone(), std::fs::read_to_string(path).unwrap())).collect()
 }
 
 /// An output as it is written in a line.
@@ -101,14 +93,8 @@ async fn templates_give_the_bytes_of_vault_agent_or_fail() {
             true => error.is_some() && case.recorded.starts_with('`'),
             false => ours == case.recorded,
         };
-        if !agrees
-            || error
-                .as_ref()
-                .is_some_and(|text| !text.starts_with("line "))
-        {
-            let Case {
-                written, recorded, ..
-            } = case;
+        if !agrees || error.as_ref().is_some_and(|text| !text.starts_with("line ")) {
+            let Case { written, recorded, .. } = case;
             let ours = error.unwrap_or(ours);
             differences.push(format!("{written}\n  Vault: {recorded}\n  ours:  {ours}"));
         }

@@ -43,10 +43,7 @@ async fn serve(request: Request<Incoming>) -> http::Result<Response<Full<Bytes>>
     let body = serde_json::from_slice::<Json>(&body.collect().await.unwrap().to_bytes());
     let path = percent_decode_str(&head.uri.path()["/v1/".len()..]).decode_utf8_lossy();
     let lists = head.method == "LIST" || head.uri.query() == Some("list=true");
-    let is_wrapped = head
-        .headers
-        .get("x-vault-wrap-ttl")
-        .is_some_and(|ttl| ttl == "5m");
+    let is_wrapped = head.headers.get("x-vault-wrap-ttl").is_some_and(|ttl| ttl == "5m");
     let answer = match &*path {
         _ if lists => keys(&path.replacen("secret/metadata", "secret", 1)),
         "sys/wrapping/wrap" if is_wrapped => {
@@ -57,17 +54,13 @@ async fn serve(request: Request<Incoming>) -> http::Result<Response<Full<Bytes>>
     };
     let status = if answer.is_some() { 200 } else { 404 };
     let answer = answer.unwrap_or_else(|| json!({ "errors": [] }));
-    Response::builder()
-        .status(status)
-        .body(answer.to_string().into())
+    Response::builder().status(status).body(answer.to_string().into())
 }
 
 fn keys(folder: &str) -> Option<Json> {
     let (all, folder) = (secrets(), format!("{}/", folder.trim_end_matches('/')));
     let names = all.keys().filter_map(|path| path.strip_prefix(&folder));
-    let keys: BTreeSet<&str> = names
-        .filter_map(|name| name.split_inclusive('/').next())
-        .collect();
+    let keys: BTreeSet<&str> = names.filter_map(|name| name.split_inclusive('/').next()).collect();
     (!keys.is_empty()).then(|| json!({ "data": { "keys": keys } }))
 }
 
@@ -81,9 +74,7 @@ fn read(path: &str) -> Option<Json> {
         );
     }
     let Some(name) = path.strip_prefix("secret/data/") else {
-        let data = secrets()
-            .remove(path)
-            .filter(|_| path.starts_with("old/"))?;
+        let data = secrets().remove(path).filter(|_| path.starts_with("old/"))?;
         return Some(json!({ "data": data, "lease_duration": 2_764_800 }));
     };
     let metadata = json!({ "version": 1, "custom_metadata": null, "destroyed": false });
@@ -105,9 +96,7 @@ fn write(path: &str, body: &Json) -> Option<Json> {
         "pki/issue/web" => {
             let key = KeyPair::generate().unwrap();
             let mut params = CertificateParams::default();
-            params
-                .distinguished_name
-                .push(DnType::CommonName, body["common_name"].as_str()?);
+            params.distinguished_name.push(DnType::CommonName, body["common_name"].as_str()?);
             let certificate = params.self_signed(&key).unwrap().pem();
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             let authority = params.self_signed(&key).unwrap().pem();

@@ -16,10 +16,7 @@ async fn render(source: &Source, sources: &Arc<Sources>) -> Result<String, Strin
 }
 
 fn source(text: &str) -> Source {
-    Source {
-        text: text.into(),
-        ..Source::default()
-    }
+    Source { text: text.into(), ..Source::default() }
 }
 
 #[tokio::test]
@@ -39,40 +36,16 @@ async fn errors_name_the_line_and_contain_no_value() {
     let sources = mock::sources();
     for (template, expected) in [
         ("{{ .none.below }}", ".below: the field before it is null"),
-        (
-            "{{ .password | parseInt }}",
-            "parseInt: the text is not a number",
-        ),
-        (
-            "{{ .password | parseJSON }}",
-            "parseJSON: the text is not JSON",
-        ),
-        (
-            "{{ .password | sprig_b64dec }}",
-            "sprig_b64dec: the text is not base64",
-        ),
-        (
-            "{{ printf .port }}",
-            "printf: expected an argument of the type string",
-        ),
+        ("{{ .password | parseInt }}", "parseInt: the text is not a number"),
+        ("{{ .password | parseJSON }}", "parseJSON: the text is not JSON"),
+        ("{{ .password | sprig_b64dec }}", "sprig_b64dec: the text is not base64"),
+        ("{{ printf .port }}", "printf: expected an argument of the type string"),
         ("{{ eq .port 1 }}", "eq: the types cannot be compared"),
-        (
-            "{{ range .password }}{{ end }}",
-            "range: the value is not a list",
-        ),
-        (
-            "{{ secret `secret/none` }}",
-            "secret: there is no secret at secret/none",
-        ),
+        ("{{ range .password }}{{ end }}", "range: the value is not a list"),
+        ("{{ secret `secret/none` }}", "secret: there is no secret at secret/none"),
         ("{{ key `a` }}", "key: the function needs Consul"),
-        (
-            "{{ sprig_genCA }}",
-            "sprig_genCA: this function of Vault Agent is not",
-        ),
-        (
-            "{{ b64enc }}",
-            "b64enc: there is no such function; those of Sprig",
-        ),
+        ("{{ sprig_genCA }}", "sprig_genCA: this function of Vault Agent is not"),
+        ("{{ b64enc }}", "b64enc: there is no such function; those of Sprig"),
         ("{{ sprig_set . `a` . }}", "a value contains itself"),
         ("{{ env `HOME` }}", "env: the function is disabled"),
     ] {
@@ -82,10 +55,7 @@ async fn errors_name_the_line_and_contain_no_value() {
         source.denied = vec!["e*v".to_owned()];
         let error = render(&source, &sources).await.unwrap_err();
         assert!(error.starts_with(&format!("line 2: {expected}")), "{error}");
-        assert!(
-            !error.contains("p<&>") && !error.contains("5432"),
-            "{error}"
-        );
+        assert!(!error.contains("p<&>") && !error.contains("5432"), "{error}");
     }
 }
 
@@ -107,27 +77,17 @@ async fn certificate_survives_a_restart_unless_a_part_would_be_lost() {
     for (actions, is_kept) in [
         ("{{ .Key }}{{ .Cert }}{{ .CA }}".to_owned(), true),
         ("a: {{ .Data.Cert | indent 2 }}".to_owned(), true),
-        (
-            format!("{{{{ .Cert }}}}{{{{ if .Key }}}}{write_key}{{{{ end }}}}"),
-            true,
-        ),
+        (format!("{{{{ .Cert }}}}{{{{ if .Key }}}}{write_key}{{{{ end }}}}"), true),
         (format!("{{{{ .Cert }}}}{write_key}"), false),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let actions = actions.replace("DIR", dir.path().to_str().unwrap());
         let file = dir.path().join("certificate");
         let first = start(&file, "a.test", &actions).await;
-        assert_eq!(
-            start(&file, "a.test", &actions).await == first,
-            is_kept,
-            "{actions}"
-        );
+        assert_eq!(start(&file, "a.test", &actions).await == first, is_kept, "{actions}");
         assert_ne!(start(&file, "b.test", &actions).await, first);
         let key = std::fs::read_to_string(dir.path().join("key"));
-        assert_eq!(
-            key.is_ok_and(|key| key.ends_with("KEY-----\n")),
-            actions.contains("writeTo")
-        );
+        assert_eq!(key.is_ok_and(|key| key.ends_with("KEY-----\n")), actions.contains("writeTo"));
     }
 }
 

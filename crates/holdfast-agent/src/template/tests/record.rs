@@ -18,10 +18,7 @@ fn vault(dir: &Path, arguments: &[&str]) -> Child {
     let log = fs::File::create(dir.join(format!("{}.log", arguments[0]))).unwrap();
     let mut command = Command::new(std::env::var_os("VAULT_BIN").expect("VAULT_BIN"));
     command.args(arguments).current_dir(dir).kill_on_drop(true);
-    command
-        .env_clear()
-        .env("HOME", dir)
-        .env("CHECKPOINT_DISABLE", "1");
+    command.env_clear().env("HOME", dir).env("CHECKPOINT_DISABLE", "1");
     command.env("AWS_EC2_METADATA_DISABLED", "true");
     command.stdout(log.try_clone().unwrap()).stderr(log);
     command.spawn().unwrap()
@@ -42,13 +39,7 @@ async fn until(condition: impl AsyncFn() -> bool) {
 async fn fill(address: &str) {
     let client = Client::builder().addr(address).token(Token::new("root"));
     let client = client.build().unwrap();
-    until(async || {
-        client
-            .read("secret/config")
-            .await
-            .is_ok_and(|found| found.is_some())
-    })
-    .await;
+    until(async || client.read("secret/config").await.is_ok_and(|found| found.is_some())).await;
     let root = json!({ "common_name": "Test", "key_type": "ec", "ttl": "48h" });
     let role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" });
     for (path, body) in [
@@ -91,22 +82,15 @@ async fn record_the_corpus() {
         let free = TcpListener::bind("127.0.0.1:0").unwrap();
         free.local_addr().unwrap().to_string()
     });
-    let flags = [
-        "-dev-root-token-id=root",
-        &format!("-dev-listen-address={listen}"),
-    ];
-    let _server = vault(
-        dir,
-        &["server", "-dev", "-dev-no-store-token", flags[0], flags[1]],
-    );
+    let flags = ["-dev-root-token-id=root", &format!("-dev-listen-address={listen}")];
+    let _server = vault(dir, &["server", "-dev", "-dev-no-store-token", flags[0], flags[1]]);
     let address = format!("http://{listen}");
     fill(&address).await;
 
     let cases = files.iter().flat_map(|(_, text)| text.lines());
     let cases = cases.filter_map(Case::parse).enumerate();
-    let mut open: Vec<(usize, Json)> = cases
-        .map(|(at, case)| (at, block(dir, at, &case)))
-        .collect();
+    let mut open: Vec<(usize, Json)> =
+        cases.map(|(at, case)| (at, block(dir, at, &case))).collect();
     let output = |number: usize| fs::read(dir.join(format!("{number}.out"))).ok();
     fs::write(dir.join("token"), "root").unwrap();
     // The agent crashes when a template fails for the second time, so it is started for the rest.

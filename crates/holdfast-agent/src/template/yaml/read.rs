@@ -25,12 +25,7 @@ pub(in crate::template) fn read(text: &str) -> Outcome {
             | Event::MappingStart { tag: Some(_), .. } => {
                 return Err("YAML tags are not supported".into());
             }
-            Event::Scalar {
-                value,
-                style,
-                anchor_id,
-                ..
-            } => {
+            Event::Scalar { value, style, anchor_id, .. } => {
                 let typed = resolve(&value).filter(|_| matches!(style, ScalarStyle::Plain { .. }));
                 (anchor_id, typed.unwrap_or_else(|| Value::from(&*value)))
             }
@@ -39,10 +34,7 @@ pub(in crate::template) fn read(text: &str) -> Outcome {
                 if open.len() == NESTING_MAX {
                     return Err("the document is nested more than 100 levels deep".into());
                 }
-                open.push(Open {
-                    anchor: anchor_id,
-                    items: Vec::new(),
-                });
+                open.push(Open { anchor: anchor_id, items: Vec::new() });
                 continue;
             }
             Event::SequenceEnd { .. } => {

@@ -133,11 +133,7 @@ impl Writer {
     }
 
     fn literal(&mut self, text: &str, indent: usize) {
-        self.push(if text.starts_with([' ', '\n']) {
-            "|2"
-        } else {
-            "|"
-        });
+        self.push(if text.starts_with([' ', '\n']) { "|2" } else { "|" });
         let lines = text.strip_suffix('\n');
         self.push(match lines {
             None => "-",
@@ -182,10 +178,7 @@ fn is_before(one: &str, other: &str) -> bool {
     let number = |text: &str| {
         let digits = text[at..].chars().map_while(|char| char.to_digit(10));
         digits.fold((start, 0), |(number, count): (i64, usize), digit| {
-            (
-                number.wrapping_mul(10).wrapping_add(digit.into()),
-                count + 1,
-            )
+            (number.wrapping_mul(10).wrapping_add(digit.into()), count + 1)
         })
     };
     match (a.is_alphabetic(), b.is_alphabetic()) {

@@ -32,11 +32,7 @@ impl BundleWriter {
             RestorePoint::Index(index) => index,
             RestorePoint::Date(_) => 0,
         };
-        Self {
-            verifier: ChainVerifier::default(),
-            point: plan.point,
-            index,
-        }
+        Self { verifier: ChainVerifier::default(), point: plan.point, index }
     }
 
     /// The start of the file. For a date, it must be written again after the last segment, which tells the index.
@@ -52,15 +48,9 @@ impl BundleWriter {
     pub fn add(&mut self, name: &SegmentName, file: &[u8]) -> Result<Vec<u8>, BrokenChain> {
         let segment = self.verifier.accept(name, file)?;
         if let RestorePoint::Date(date) = self.point {
-            let time_ms = segment
-                .signed
-                .header
-                .time_ms
-                .saturating_add_signed(date.ms_after(name.date()));
-            let earlier = segment
-                .transactions
-                .iter()
-                .take_while(|(txn, _)| txn.time_ms <= time_ms);
+            let time_ms =
+                segment.signed.header.time_ms.saturating_add_signed(date.ms_after(name.date()));
+            let earlier = segment.transactions.iter().take_while(|(txn, _)| txn.time_ms <= time_ms);
             let reached = if name.date() <= date {
                 name.upto
             } else {
@@ -154,12 +144,7 @@ impl RestorePlan {
         for name in &self.objects {
             segments.extend(bundle.add(name, &files[&format!("{}{name}", self.folder)])?);
         }
-        Ok([
-            &bundle.start()[..],
-            &segments,
-            &BundleWriter::BEFORE_BASE,
-            &files[&self.base],
-        ]
-        .concat())
+        Ok([&bundle.start()[..], &segments, &BundleWriter::BEFORE_BASE, &files[&self.base]]
+            .concat())
     }
 }

@@ -70,11 +70,7 @@ pub enum UnrestorablePoint {
     #[error("the archive does not cover that point; the last time before it that can be restored is {}", described(.0))]
     Uncovered(SegmentName),
     #[error("the segment between {folder}{last} and {next} is missing; the last time that can be restored is {}", described(.last))]
-    Hole {
-        folder: String,
-        last: SegmentName,
-        next: Box<SegmentName>,
-    },
+    Hole { folder: String, last: SegmentName, next: Box<SegmentName> },
     #[error("{newer} is newer, but belongs to no chain that has both a base snapshot and its anchor; the last time that can be restored is {}", described(.last))]
     Detached { newer: String, last: SegmentName },
 }
@@ -101,9 +97,7 @@ impl ArchiveCatalog {
         let (mut newest, mut newest_snapshot) = (BTreeMap::new(), None);
         for path in paths {
             let Some(name) = SegmentName::parse(path) else {
-                let time = path
-                    .strip_suffix(".snap")
-                    .and_then(|stem| stem.rsplit('-').nth(2));
+                let time = path.strip_suffix(".snap").and_then(|stem| stem.rsplit('-').nth(2));
                 let time = time.filter(|time| is_time_text(time) && timeline.is_none());
                 newest_snapshot =
                     newest_snapshot.max(time.map(|time| (time.to_owned(), path.clone())));
@@ -113,21 +107,12 @@ impl ArchiveCatalog {
             if timeline.is_some_and(|wanted| wanted != name.timeline.to_string()) {
                 continue;
             }
-            if newest
-                .get(&name.timeline)
-                .is_none_or(|(known, _)| name > *known)
-            {
+            if newest.get(&name.timeline).is_none_or(|(known, _)| name > *known) {
                 newest.insert(name.timeline, (name.clone(), folder.to_owned()));
             }
-            if !name.is_anchor()
-                || name
-                    .base_path(folder)
-                    .is_some_and(|base| paths.contains(&base))
+            if !name.is_anchor() || name.base_path(folder).is_some_and(|base| paths.contains(&base))
             {
-                chains
-                    .entry((folder, name.timeline, name.chain))
-                    .or_default()
-                    .push(name);
+                chains.entry((folder, name.timeline, name.chain)).or_default().push(name);
             }
         }
         let mut spans: Vec<_> = chains
@@ -135,11 +120,7 @@ impl ArchiveCatalog {
             .flat_map(|((folder, ..), objects)| spans_of(folder, objects))
             .collect();
         spans.sort_by(|one, other| one.until.cmp(&other.until));
-        Self {
-            spans,
-            newest,
-            newest_snapshot,
-        }
+        Self { spans, newest, newest_snapshot }
     }
 
     /// # Errors
@@ -150,13 +131,8 @@ impl ArchiveCatalog {
         if point == RestorePoint::Latest {
             return self.check_latest(last).map(|()| last.plan(point));
         }
-        let mut begun = self
-            .spans
-            .iter()
-            .filter(|span| point.cmp_end(&span.from).is_ge());
-        let mut covering = begun
-            .clone()
-            .filter(|span| point.cmp_end(&span.until).is_le());
+        let mut begun = self.spans.iter().filter(|span| point.cmp_end(&span.from).is_ge());
+        let mut covering = begun.clone().filter(|span| point.cmp_end(&span.until).is_le());
         unambiguous(covering.clone())?;
         if let Some(span) = covering.next_back() {
             if covering.any(|earlier| earlier.until.time < span.from.time) {
@@ -164,14 +140,8 @@ impl ArchiveCatalog {
             }
             return Ok(span.plan(point));
         }
-        let first = self
-            .spans
-            .iter()
-            .map(|span| &span.from)
-            .fold(&last.from, Ord::min);
-        let before = begun
-            .next_back()
-            .ok_or_else(|| UnrestorablePoint::Early(first.clone()))?;
+        let first = self.spans.iter().map(|span| &span.from).fold(&last.from, Ord::min);
+        let before = begun.next_back().ok_or_else(|| UnrestorablePoint::Early(first.clone()))?;
         before.check_whole()?;
         Err(UnrestorablePoint::Uncovered(before.until.clone()))
     }
@@ -192,19 +162,16 @@ impl ArchiveCatalog {
             })
         };
         let ends = self.newest.values().map(|(name, folder)| (name, folder));
-        Err(ambiguous(ends.filter(|(end, folder)| {
-            point != RestorePoint::Latest || !is_left(end, folder)
-        })))
+        Err(ambiguous(
+            ends.filter(|(end, folder)| point != RestorePoint::Latest || !is_left(end, folder)),
+        ))
     }
 
     /// An earlier state must never pass as the latest one.
     fn check_latest(&self, last: &RestorableSpan) -> Result<(), UnrestorablePoint> {
         let end = &last.until;
-        let own = self
-            .spans
-            .iter()
-            .map(|span| &span.from)
-            .filter(|from| from.timeline == end.timeline);
+        let own =
+            self.spans.iter().map(|span| &span.from).filter(|from| from.timeline == end.timeline);
         let began = own.fold(&last.from, Ord::min);
         unambiguous(
             self.spans
@@ -215,18 +182,12 @@ impl ArchiveCatalog {
         let segment = self.newest.values().max().filter(|(name, _)| {
             name > end && (name.timeline != end.timeline || name.upto > end.upto)
         });
-        let snapshot = self
-            .newest_snapshot
-            .clone()
-            .filter(|(time, _)| *time > end.time);
+        let snapshot = self.newest_snapshot.clone().filter(|(time, _)| *time > end.time);
         match snapshot
             .map(|(_, path)| path)
             .or_else(|| segment.map(|(name, folder)| format!("{folder}{name}")))
         {
-            Some(newer) => Err(UnrestorablePoint::Detached {
-                newer,
-                last: end.clone(),
-            }),
+            Some(newer) => Err(UnrestorablePoint::Detached { newer, last: end.clone() }),
             None => Ok(()),
         }
     }
@@ -238,9 +199,7 @@ fn unambiguous<'a>(
     let ends: BTreeMap<_, _> = spans.map(|span| (span.until.timeline, span)).collect();
     match ends.len() {
         0 | 1 => Ok(()),
-        _ => Err(ambiguous(
-            ends.values().map(|span| (&span.until, &span.folder)),
-        )),
+        _ => Err(ambiguous(ends.values().map(|span| (&span.until, &span.folder)))),
     }
 }
 
@@ -265,18 +224,13 @@ fn spans_of(folder: &str, mut objects: Vec<SegmentName>) -> Vec<RestorableSpan> 
             }
         }
         let (linked, later) = rest.split_at(length);
-        spans.extend(
-            linked
-                .iter()
-                .find(|name| name.is_anchor())
-                .map(|from| RestorableSpan {
-                    folder: folder.to_owned(),
-                    from: from.clone(),
-                    until: until.clone(),
-                    after_hole: later.iter().find(|name| !name.is_anchor()).cloned(),
-                    objects: linked.to_vec(),
-                }),
-        );
+        spans.extend(linked.iter().find(|name| name.is_anchor()).map(|from| RestorableSpan {
+            folder: folder.to_owned(),
+            from: from.clone(),
+            until: until.clone(),
+            after_hole: later.iter().find(|name| !name.is_anchor()).cloned(),
+            objects: linked.to_vec(),
+        }));
         rest = later;
     }
     spans
@@ -301,10 +255,8 @@ impl RestorableSpan {
             .iter()
             .rfind(|name| name.is_anchor() && point.cmp_end(name).is_ge())
             .unwrap_or(&self.from);
-        let mut segments = self
-            .objects
-            .iter()
-            .filter(|name| !name.is_anchor() && name.upto > anchor.upto);
+        let mut segments =
+            self.objects.iter().filter(|name| !name.is_anchor() && name.upto > anchor.upto);
         let objects = std::iter::successors(Some(anchor), |last| {
             // Clones of a cluster share a chain, so all segments around the base must agree.
             segments.next().filter(|next| {
@@ -313,9 +265,7 @@ impl RestorableSpan {
         });
         RestorePlan {
             objects: objects.cloned().collect(),
-            base: anchor
-                .base_path(&self.folder)
-                .expect("each anchor has a base"),
+            base: anchor.base_path(&self.folder).expect("each anchor has a base"),
             folder: self.folder.clone(),
             point,
         }

@@ -29,10 +29,7 @@ pub(super) struct ChainVerifier {
 }
 
 fn link_at(links: &[(u64, [u8; 32])], index: u64) -> Option<[u8; 32]> {
-    links
-        .iter()
-        .rfind(|(at, _)| *at <= index)
-        .map(|(_, link)| *link)
+    links.iter().rfind(|(at, _)| *at <= index).map(|(_, link)| *link)
 }
 
 impl ChainVerifier {
@@ -41,11 +38,7 @@ impl ChainVerifier {
     }
 
     fn refuse(&self, name: &SegmentName, fault: SegmentFault) -> BrokenChain {
-        BrokenChain {
-            name: name.to_string(),
-            fault,
-            last: self.end().cloned(),
-        }
+        BrokenChain { name: name.to_string(), fault, last: self.end().cloned() }
     }
 
     /// Accepts the next segment, and removes the transactions that the base or an earlier segment had.
@@ -70,12 +63,7 @@ impl ChainVerifier {
             return Err(self.refuse(name, SegmentFault::Foreign));
         }
         let mut links = vec![(name.after, header.links[0])];
-        links.extend(
-            segment
-                .transactions
-                .iter()
-                .map(|(txn, link)| (txn.index, *link)),
-        );
+        links.extend(segment.transactions.iter().map(|(txn, link)| (txn.index, *link)));
         let reached = last.name.upto;
         let common = reached.min(name.upto);
         let agrees =
@@ -106,18 +94,13 @@ pub(super) fn authenticate(
     root_key: &SecretKey,
 ) -> Result<(), BrokenChain> {
     let key = SegmentKey::of(root_key);
-    accepted
-        .iter()
-        .position(|signed| !key.accepts(signed))
-        .map_or(Ok(()), |at| {
-            Err(BrokenChain {
-                name: accepted[at].header.name.to_string(),
-                fault: SegmentFault::Forged,
-                last: accepted[..at]
-                    .last()
-                    .map(|signed| signed.header.name.clone()),
-            })
+    accepted.iter().position(|signed| !key.accepts(signed)).map_or(Ok(()), |at| {
+        Err(BrokenChain {
+            name: accepted[at].header.name.to_string(),
+            fault: SegmentFault::Forged,
+            last: accepted[..at].last().map(|signed| signed.header.name.clone()),
         })
+    })
 }
 
 /// Checks the MACs of an archive that was restored without its keys. Returns the name of a segment with a wrong one.
@@ -127,16 +110,13 @@ pub(crate) fn forged_segment(
 ) -> Result<Option<String>, StorageFault> {
     let keys_at = view.written_at(&SystemKey::Keyring.to_bytes())?;
     // Only another restore, or a node that has passed this check, writes the keyring again.
-    let Some(row) = view
-        .get(&SystemKey::Unverified.to_bytes())?
-        .filter(|row| row.written_at == keys_at)
+    let Some(row) =
+        view.get(&SystemKey::Unverified.to_bytes())?.filter(|row| row.written_at == keys_at)
     else {
         return Ok(None);
     };
     let accepted: Vec<SignedHeader> =
         postcard::from_bytes(row.value.strip_prefix(&[LAYOUT]).unwrap_or_default())
             .map_err(|why| StorageFault(format!("the unverified row does not decode: {why}")))?;
-    Ok(authenticate(&accepted, root_key)
-        .err()
-        .map(|broken| broken.name))
+    Ok(authenticate(&accepted, root_key).err().map(|broken| broken.name))
 }

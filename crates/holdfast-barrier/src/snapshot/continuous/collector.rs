@@ -87,10 +87,7 @@ impl Txn {
     /// # Errors
     /// When the disk fails.
     pub fn cluster_fingerprint(&self) -> Result<String, TxnError> {
-        Ok(fingerprint(
-            self.keys.cluster,
-            Instance::of(&*self.view)?.id,
-        ))
+        Ok(fingerprint(self.keys.cluster, Instance::of(&*self.view)?.id))
     }
 
     fn timeline(&self) -> Result<Timeline, StorageFault> {
@@ -98,17 +95,11 @@ impl Txn {
         history.update(&self.calendar().changed_ms().to_be_bytes());
         for key in [SystemKey::Restored, SystemKey::RecoveredAt] {
             history.update(
-                &self
-                    .view
-                    .get(&key.to_bytes())?
-                    .map(|row| row.encode())
-                    .unwrap_or_default(),
+                &self.view.get(&key.to_bytes())?.map(|row| row.encode()).unwrap_or_default(),
             );
         }
         let halves = [blake3::hash(&self.keys.cluster.0), history.finalize()];
-        Ok(Timeline(u64::from_be_bytes(std::array::from_fn(|at| {
-            halves[at / 4].as_bytes()[at]
-        }))))
+        Ok(Timeline(u64::from_be_bytes(std::array::from_fn(|at| halves[at / 4].as_bytes()[at]))))
     }
 
     /// Whether the chain of this segment can still be continued.
@@ -177,10 +168,8 @@ impl Txn {
 
 /// An index after this one at which the chain has ended at the latest.
 fn ending_after(view: &dyn View, index: u64) -> Result<Option<u64>, StorageFault> {
-    let written: Result<Vec<u64>, _> = ENDING_ROWS
-        .iter()
-        .map(|row| view.written_at(&row.to_bytes()))
-        .collect();
+    let written: Result<Vec<u64>, _> =
+        ENDING_ROWS.iter().map(|row| view.written_at(&row.to_bytes())).collect();
     Ok(written?.into_iter().filter(|at| *at > index).min())
 }
 
@@ -203,10 +192,7 @@ impl ArchiveChain {
     pub fn anchor(&self, base: &Snapshot) -> NewSegment {
         let (index, time_ms) = (base.header.index, base.header.time_ms);
         assert!(index >= self.valid_at, "a base is not older than its chain");
-        self.sign(
-            self.header(index, Position { index, time_ms }, [base.end.digest; 2]),
-            &[],
-        )
+        self.sign(self.header(index, Position { index, time_ms }, [base.end.digest; 2]), &[])
     }
 
     fn header(&self, after: u64, end: Position, links: [[u8; 32]; 2]) -> SegmentHeader {
@@ -229,10 +215,7 @@ impl ArchiveChain {
     }
 
     fn sign(&self, header: SegmentHeader, transactions: &[u8]) -> NewSegment {
-        NewSegment {
-            name: header.name.clone(),
-            bytes: self.key.sign(header, transactions),
-        }
+        NewSegment { name: header.name.clone(), bytes: self.key.sign(header, transactions) }
     }
 }
 
@@ -276,11 +259,7 @@ impl SegmentCollector {
         // The state machine writes the calendar also without a transaction.
         let ending = ending_after(&*view, self.chain.valid_at)?.unwrap_or(u64::MAX);
         let is_stalled = log.upto == self.position.index;
-        for (index, txn) in log
-            .transactions
-            .iter()
-            .take_while(|(index, _)| *index < ending)
-        {
+        for (index, txn) in log.transactions.iter().take_while(|(index, _)| *index < ending) {
             let ends = |write: &Write| ENDING_ROWS.iter().any(|row| row.is(write.key()));
             match outcomes.took_effect(txn.txn_id, *index)? {
                 None => return Ok(LogProgress::Gap),
@@ -303,10 +282,7 @@ impl SegmentCollector {
 
     fn advance(&mut self, index: u64, time_ms: u64) {
         assert!(index >= self.position.index, "the log is read in order");
-        self.position = Position {
-            index,
-            time_ms: self.position.time_ms.max(time_ms),
-        };
+        self.position = Position { index, time_ms: self.position.time_ms.max(time_ms) };
     }
 
     fn add(&mut self, index: u64, txn: &Transaction) {
@@ -324,14 +300,8 @@ impl SegmentCollector {
         if writes.iter().any(|(key, _)| ***key != self.probe_key) {
             self.changed_ms.get_or_insert(time_ms);
         }
-        self.transactions = append(
-            &ArchivedTxn {
-                index,
-                time_ms,
-                writes,
-            },
-            std::mem::take(&mut self.transactions),
-        );
+        self.transactions =
+            append(&ArchivedTxn { index, time_ms, writes }, std::mem::take(&mut self.transactions));
         self.links[1] = next_link(&self.links[1], &self.transactions[start..]);
         self.last_txn = Some((txn.txn_id, index));
     }
@@ -355,10 +325,7 @@ impl SegmentCollector {
     fn continue_after(&mut self, last: &SegmentHeader) {
         self.predecessor = Some(last.name.clone());
         self.after = last.name.upto;
-        self.position = Position {
-            index: self.after,
-            time_ms: last.time_ms,
-        };
+        self.position = Position { index: self.after, time_ms: last.time_ms };
         (self.links, self.last_txn, self.changed_ms) = ([last.links[1]; 2], last.last_txn, None);
     }
 }

@@ -31,9 +31,8 @@ pub fn fold_bundle(
 ) -> Result<Snapshot, SnapshotError> {
     let start = BundleStart::read(&mut bundle)?;
     let mut changes = ChangeSorter::default();
-    let (chain, time_ms) = read_segments(&start, &mut bundle, |key, row| {
-        changes.push(key, row, scratch)
-    })?;
+    let (chain, time_ms) =
+        read_segments(&start, &mut bundle, |key, row| changes.push(key, row, scratch))?;
     let mut base = SnapshotReader::open(bundle)?;
     let mut header = base.header().clone();
     (header.index, header.time_ms) = (start.index, header.time_ms.max(time_ms));
@@ -43,11 +42,8 @@ pub fn fold_bundle(
         output.write_all(bytes)
     };
     write(&header.file_start())?;
-    let (mut rows, mut keys, mut records) = (
-        changes.apply_to(rows_of(|| base.next_rows())),
-        Vec::new(),
-        0,
-    );
+    let (mut rows, mut keys, mut records) =
+        (changes.apply_to(rows_of(|| base.next_rows())), Vec::new(), 0);
     while let mut page = take_page(&mut rows, PART_ROWS, PART_BYTES)?
         && !page.is_empty()
     {
@@ -58,17 +54,11 @@ pub fn fold_bundle(
     drop(rows);
     let mut snapshot = base.into_snapshot(keys)?;
     if chain.accepted[0].header.links[0] != snapshot.end.digest {
-        return Err(SnapshotError::Damaged(
-            "it is not the base that its anchor names",
-        ));
+        return Err(SnapshotError::Damaged("it is not the base that its anchor names"));
     }
     let digest = hasher.finalize().into();
     (snapshot.header, snapshot.beginning) = (header, start.beginning());
-    snapshot.end = SnapshotEnd {
-        records,
-        digest,
-        tag: [0; 32],
-    };
+    snapshot.end = SnapshotEnd { records, digest, tag: [0; 32] };
     match barrier.map(|barrier| barrier.keys_of_snapshot(&snapshot.seal, &snapshot.keyring)) {
         Some(Ok(keys)) => {
             authenticate(&chain.accepted, &keys.root_key).map_err(Box::new)?;
@@ -97,21 +87,12 @@ fn read_segments(
             return Err(SnapshotError::Damaged("it has more than 500,000 segments"));
         }
         let segment = chain.accept(&name, &file).map_err(Box::new)?;
-        for (txn, _) in segment
-            .transactions
-            .iter()
-            .take_while(|(txn, _)| txn.index <= start.index)
+        for (txn, _) in segment.transactions.iter().take_while(|(txn, _)| txn.index <= start.index)
         {
             time_ms = txn.time_ms.max(time_ms);
             for (key, value) in &txn.writes {
                 let value = value.map(|value| value.to_vec()).unwrap_or_default();
-                change(
-                    key.to_vec(),
-                    Row {
-                        written_at: txn.index,
-                        value,
-                    },
-                )?;
+                change(key.to_vec(), Row { written_at: txn.index, value })?;
             }
         }
         next = next_segment(&mut bundle)?;
@@ -120,9 +101,7 @@ fn read_segments(
     if !range
         .is_some_and(|(anchor, end)| (anchor.header.name.upto..=end.upto).contains(&start.index))
     {
-        return Err(SnapshotError::Damaged(
-            "its segments do not cover its index",
-        ));
+        return Err(SnapshotError::Damaged("its segments do not cover its index"));
     }
     Ok((chain, time_ms))
 }

@@ -34,20 +34,12 @@ pub fn time_slices<'a>(
     until: &'a str,
 ) -> Vec<Range<&'a str>> {
     const HOUR: usize = "20260102T03".len();
-    let mut starts = Vec::from_iter(
-        times
-            .into_iter()
-            .filter(|time| (from..until).contains(time)),
-    );
+    let mut starts = Vec::from_iter(times.into_iter().filter(|time| (from..until).contains(time)));
     starts.push(from);
     starts.sort_unstable();
     starts.dedup_by_key(|time| time.get(..HOUR));
     let ends = starts.iter().skip(1).chain([&until]);
-    starts
-        .iter()
-        .zip(ends)
-        .map(|(start, end)| *start..*end)
-        .collect()
+    starts.iter().zip(ends).map(|(start, end)| *start..*end).collect()
 }
 
 /// A history in which each log index and each date occurs once. A restore, a quorum recovery and a correction of the
@@ -110,25 +102,14 @@ impl SegmentName {
     #[must_use]
     pub fn base_path(&self, folder: &str) -> Option<String> {
         let (prefix, cluster) = folder.strip_suffix('/')?.rsplit_once('.')?;
-        self.is_anchor()
-            .then(|| format!("{prefix}-{}-{}-{cluster}.snap", self.time, self.upto))
+        self.is_anchor().then(|| format!("{prefix}-{}-{}-{cluster}.snap", self.time, self.upto))
     }
 }
 
 impl fmt::Display for SegmentName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            time,
-            date_ms,
-            upto,
-            after,
-            timeline,
-            chain,
-        } = self;
+        let Self { time, date_ms, upto, after, timeline, chain } = self;
         let kind = if self.is_anchor() { "anchor" } else { "seg" };
-        write!(
-            f,
-            "{time}-{after}-{upto}-{date_ms}-{timeline}-{chain:016x}.{kind}"
-        )
+        write!(f, "{time}-{after}-{upto}-{date_ms}-{timeline}-{chain:016x}.{kind}")
     }
 }

@@ -129,9 +129,8 @@ impl<'a> Segment<'a> {
         let (signed, rest) = postcard::take_from_bytes::<SignedHeader>(rest)
             .or(Err(damaged("its header is malformed")))?;
         let checksum = blake3::hash(&file[..file.len() - rest.len()]);
-        let mut rest = rest
-            .strip_prefix(checksum.as_bytes())
-            .ok_or(damaged("its checksum is wrong"))?;
+        let mut rest =
+            rest.strip_prefix(checksum.as_bytes()).ok_or(damaged("its checksum is wrong"))?;
         let (name, [mut link, last_link]) = (&signed.header.name, signed.header.links);
         if SegmentName::parse(&name.to_string()).as_ref() != Some(name) {
             return Err(damaged("its name is malformed"));
@@ -148,10 +147,7 @@ impl<'a> Segment<'a> {
         if link != last_link {
             return Err(damaged("its transactions do not match its hash"));
         }
-        Ok(Self {
-            signed,
-            transactions,
-        })
+        Ok(Self { signed, transactions })
     }
 
     /// # Errors
@@ -173,8 +169,7 @@ impl<'a> Segment<'a> {
     /// Whether it is the anchor of a snapshot whose file ends in these bytes: its digest and its tag.
     #[must_use]
     pub fn is_anchor_of(&self, end: &[u8]) -> bool {
-        end.last_chunk::<64>()
-            .is_some_and(|end| end.starts_with(&self.signed.header.links[0]))
+        end.last_chunk::<64>().is_some_and(|end| end.starts_with(&self.signed.header.links[0]))
     }
 
     /// The segment that it continues; `None` at the start of a chain.

@@ -96,9 +96,7 @@ impl ChangeSorter {
         if let Some(file) = &self.file {
             for mut offsets in self.runs.iter().map(|run| run.iter()) {
                 sources.push(rows_of(move || {
-                    offsets
-                        .next()
-                        .map_or(Ok(Vec::new()), |at| rows_at(file, *at))
+                    offsets.next().map_or(Ok(Vec::new()), |at| rows_at(file, *at))
                 }));
             }
         }
@@ -116,15 +114,11 @@ fn merge(mut sources: Vec<SortedRows<'_>>) -> SortedRows<'_> {
     }
     let mut newer = merge(sources.split_off(sources.len() / 2)).peekable();
     let mut older = merge(sources).peekable();
-    Box::new(std::iter::from_fn(move || {
-        match (older.peek(), newer.peek()) {
-            (Some(Ok((old, _))), Some(Ok((new, _)))) if old == new => {
-                older.next().and(newer.next())
-            }
-            (Some(Ok((old, _))), Some(Ok((new, _)))) if old < new => older.next(),
-            (Some(Err(_)), _) | (_, None) => older.next(),
-            _ => newer.next(),
-        }
+    Box::new(std::iter::from_fn(move || match (older.peek(), newer.peek()) {
+        (Some(Ok((old, _))), Some(Ok((new, _)))) if old == new => older.next().and(newer.next()),
+        (Some(Ok((old, _))), Some(Ok((new, _)))) if old < new => older.next(),
+        (Some(Err(_)), _) | (_, None) => older.next(),
+        _ => newer.next(),
     }))
 }
 

@@ -39,10 +39,7 @@ impl Schema {
             };
             (name.to_owned(), layout)
         });
-        Self {
-            format: format.parse().unwrap(),
-            types: types.collect(),
-        }
+        Self { format: format.parse().unwrap(), types: types.collect() }
     }
 
     fn print(&self) -> String {
@@ -61,9 +58,7 @@ impl Schema {
         let mut faults = Vec::new();
         for (name, old) in &released.types {
             let Some(new) = self.types.get(name) else {
-                faults.push(format!(
-                    "{name} is gone; if it moved, rename it in stored.txt"
-                ));
+                faults.push(format!("{name} is gone; if it moved, rename it in stored.txt"));
                 continue;
             };
             let Some(added) = new.members.strip_prefix(&old.members[..]) else {
@@ -74,14 +69,10 @@ impl Schema {
             };
             let mark = format!("[format {}] ", self.format);
             if let Some(member) = added.iter().find(|member| !member.starts_with(&mark)) {
-                faults.push(format!(
-                    "{name}: list this in APPENDED with {mark}: {member}"
-                ));
+                faults.push(format!("{name}: list this in APPENDED with {mark}: {member}"));
             }
             if new.version != old.version + u8::from(!added.is_empty()) {
-                faults.push(format!(
-                    "{name}: VERSION grows by one when members are appended"
-                ));
+                faults.push(format!("{name}: VERSION grows by one when members are appended"));
             }
         }
         if self.format <= released.format && self.types != released.types {

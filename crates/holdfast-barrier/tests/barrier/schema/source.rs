@@ -93,10 +93,7 @@ impl Source {
             Item::Struct(own) => self.members(home, &own.fields, &[name]),
             other => vec![self.definition((home, other), &[])],
         };
-        let mut layout = Layout {
-            version: 0,
-            members,
-        };
+        let mut layout = Layout { version: 0, members };
         for constant in constants {
             match constant {
                 ImplItem::Const(own) if own.ident == "VERSION" => {
@@ -153,9 +150,7 @@ impl Source {
 
     fn members(&self, module: &[String], fields: &Fields, within: &[&str]) -> Vec<String> {
         let is_skipped = |options: String| options.split(['#', ',', ' ']).any(|one| one == "skip");
-        let stored = fields
-            .iter()
-            .filter(|field| !is_skipped(serde(&field.attrs)));
+        let stored = fields.iter().filter(|field| !is_skipped(serde(&field.attrs)));
         stored
             .map(|field| {
                 let name = field.ident.as_ref().map(|name| format!("{name}: "));

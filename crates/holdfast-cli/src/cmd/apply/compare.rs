@@ -71,10 +71,7 @@ fn items(value: &Json) -> Vec<String> {
     match value {
         Json::Array(items) => items.iter().map(text).collect(),
         Json::String(text) => {
-            let items = text
-                .split(',')
-                .map(str::trim)
-                .filter(|item| !item.is_empty());
+            let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
             items.map(str::to_owned).collect()
         }
         Json::Null => Vec::new(),
@@ -126,11 +123,7 @@ mod tests {
             ("token_policies", json!("b, a"), json!(["a", "b"])),
             ("token_policies", json!(["b", "a"]), json!(["a", "b"])),
             ("token_policies", json!(["Admins"]), json!(["admins"])),
-            (
-                "token_bound_cidrs",
-                json!("10.0.0.1/32"),
-                json!(["10.0.0.1"]),
-            ),
+            ("token_bound_cidrs", json!("10.0.0.1/32"), json!(["10.0.0.1"])),
             ("pem_keys", json!(["A\n"]), json!(["A"])),
             ("claim_mappings", json!({}), Json::Null),
             ("userattr", json!("sAMAccountName"), json!("samaccountname")),
@@ -138,17 +131,9 @@ mod tests {
             ("enabled", json!("true"), json!(true)),
             ("issuer", json!("https://a"), json!("https://a/v1/identity")),
             ("rate", json!(100), json!(100.0)),
-            (
-                "options",
-                json!({ "version": 2 }),
-                json!({ "version": "2" }),
-            ),
+            ("options", json!({ "version": 2 }), json!({ "version": "2" })),
             ("description", json!(""), Json::Null),
-            (
-                "creation_statements",
-                json!("GRANT a, b"),
-                json!(["GRANT a, b"]),
-            ),
+            ("creation_statements", json!("GRANT a, b"), json!(["GRANT a, b"])),
         ] {
             assert!(is_same(name, &wanted, &found, false), "{name}");
         }

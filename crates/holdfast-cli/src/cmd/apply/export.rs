@@ -14,15 +14,8 @@ use serde_json::{Map, Value as Json, json};
 use std::path::Path;
 
 /// Engines with data and no configuration, and what is always there.
-const NOT_EXPORTED: [&str; 7] = [
-    "cubbyhole",
-    "identity",
-    "kv",
-    "ns_token",
-    "system",
-    "token",
-    "totp",
-];
+const NOT_EXPORTED: [&str; 7] =
+    ["cubbyhole", "identity", "kv", "ns_token", "system", "token", "totp"];
 /// Lists below `sys` and `identity` that are configuration.
 const LISTS: [&str; 4] = [
     "identity/group/name",
@@ -43,29 +36,17 @@ pub(super) async fn export(session: &Session, dir: &Path) -> Result<(), Failure>
 
     let is_used = std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some());
     if is_used {
-        return Err(Failure::local(format!(
-            "{name} is not empty: choose a new directory"
-        )));
+        return Err(Failure::local(format!("{name} is not empty: choose a new directory")));
     }
     std::fs::create_dir_all(dir.join(POLICIES)).map_err(cannot("create", dir))?;
     // Makes the schema read the table of audit devices.
-    let audit = Object {
-        path: "sys/audit/x".to_owned(),
-        ..Object::default()
-    };
+    let audit = Object { path: "sys/audit/x".to_owned(), ..Object::default() };
     let schema = Schema::read(session, &[audit]).await?;
-    let mut export = Export {
-        session,
-        schema,
-        dir,
-        objects: 0,
-    };
+    let mut export = Export { session, schema, dir, objects: 0 };
     export.policies().await?;
     for table in TABLES {
         for (name, entry) in export.schema.table(table).clone() {
-            export
-                .mount(table, name.trim_end_matches('/'), entry)
-                .await?;
+            export.mount(table, name.trim_end_matches('/'), entry).await?;
         }
     }
     let mut text = String::new();
@@ -139,17 +120,9 @@ impl Export<'_> {
         self.objects += 1;
         let mut text = hcl::block(block, name, &fields);
         if table != "sys/audit" && !NOT_EXPORTED.contains(&kind.as_str()) {
-            let mount = if table == "sys/auth" {
-                format!("auth/{name}")
-            } else {
-                name.to_owned()
-            };
+            let mount = if table == "sys/auth" { format!("auth/{name}") } else { name.to_owned() };
             for (path, is_list) in self.schema.configuration(&mount) {
-                text += &if is_list {
-                    self.list(&path).await?
-                } else {
-                    self.object(&path).await?
-                };
+                text += &if is_list { self.list(&path).await? } else { self.object(&path).await? };
             }
         }
         self.write(&format!("{block}-{name}"), &text)
@@ -188,11 +161,7 @@ impl Export<'_> {
 
     /// The fields that can be written and contain no secret.
     fn writable(&self, path: &str, found: Map<String, Json>) -> Result<Map<String, Json>, Failure> {
-        let object = Object {
-            path: path.to_owned(),
-            place: path.to_owned(),
-            ..Object::default()
-        };
+        let object = Object { path: path.to_owned(), place: path.to_owned(), ..Object::default() };
         let schema = self.schema.fields(&object, &[])?;
         let is_empty =
             |value: &Json| [json!(null), json!(""), json!([]), json!({}), json!(0)].contains(value);
@@ -211,11 +180,7 @@ impl Export<'_> {
                 fields.insert(name, value);
             }
         }
-        let secrets = schema
-            .0
-            .into_iter()
-            .flatten()
-            .map(|(name, _)| name.as_str());
+        let secrets = schema.0.into_iter().flatten().map(|(name, _)| name.as_str());
         let missing = |name: &&str| {
             is_settable(name) && schema.is_secret(path, name) && !fields.contains_key(*name)
         };

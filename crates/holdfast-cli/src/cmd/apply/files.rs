@@ -18,12 +18,8 @@ use std::path::{Path, PathBuf};
 pub(super) const POLICIES: &str = "policies";
 const EXTENSIONS: [&str; 4] = ["hcl", "json", "yaml", "yml"];
 /// Kinds of blocks, with the API path that their name is relative to.
-const KINDS: [(&str, &str); 4] = [
-    ("secrets", "sys/mounts/"),
-    ("auth", "sys/auth/"),
-    ("audit", "sys/audit/"),
-    ("path", ""),
-];
+const KINDS: [(&str, &str); 4] =
+    [("secrets", "sys/mounts/"), ("auth", "sys/auth/"), ("audit", "sys/audit/"), ("path", "")];
 
 /// Paths of aliases, which end in the mount and the name here but not in the API, and whose aliases they are.
 pub(super) const ALIASES: [(&str, &str); 2] = [
@@ -88,27 +84,17 @@ impl Directory {
     pub(super) fn read(root: &Path, exclude: &Exclude) -> Result<(Self, Unread), Failure> {
         let mut unread = Unread::default();
         let files = unread.walk(root, &EXTENSIONS, exclude)?;
-        let contents: Vec<_> = files
-            .iter()
-            .map(|file| Content::read(root, file, &mut unread))
-            .collect();
-        let objects = contents
-            .iter()
-            .flatten()
-            .flat_map(|content| &content.objects);
+        let contents: Vec<_> =
+            files.iter().map(|file| Content::read(root, file, &mut unread)).collect();
+        let objects = contents.iter().flatten().flat_map(|content| &content.objects);
         let referenced = referenced_files(root, objects);
         // Such a file is the value of a field, whatever its extension.
-        let is_value = |file: &Path| {
-            file.canonicalize()
-                .is_ok_and(|real| referenced.contains(&real))
-        };
+        let is_value =
+            |file: &Path| file.canonicalize().is_ok_and(|real| referenced.contains(&real));
         unread.left_out.retain(|(file, _)| !is_value(file));
         unread.empty.retain(|file| !is_value(file));
-        let mut directory = Self {
-            root: root.to_owned(),
-            objects: Vec::new(),
-            complete: BTreeSet::new(),
-        };
+        let mut directory =
+            Self { root: root.to_owned(), objects: Vec::new(), complete: BTreeSet::new() };
         for (file, content) in files.iter().zip(contents) {
             // A policy has `path` blocks too, but they describe no objects.
             let describes_objects = || content.is_ok() && policy_text(file).is_err();
@@ -144,11 +130,7 @@ impl Directory {
 
 fn is_in_policies(root: &Path, file: &Path) -> bool {
     let folder = file.strip_prefix(root).ok().and_then(Path::parent);
-    folder.is_some_and(|folder| {
-        folder
-            .iter()
-            .any(|name| name.eq_ignore_ascii_case(POLICIES))
-    })
+    folder.is_some_and(|folder| folder.iter().any(|name| name.eq_ignore_ascii_case(POLICIES)))
 }
 
 /// What one file describes.
@@ -232,19 +214,13 @@ fn object(block: &Member, prefix: &str, file: &str) -> Result<Object, Failure> {
     if name.contains(char::is_control) {
         return Err(wrong(&place, "the name has a control character"));
     }
-    let mut object = Object {
-        path: format!("{prefix}{name}"),
-        place,
-        ..Object::default()
-    };
+    let mut object = Object { path: format!("{prefix}{name}"), place, ..Object::default() };
     let is_mount = !prefix.is_empty();
     for member in members {
         match &member.value {
             // The API has some settings of a mount in an object of their own, but accepts them here too.
             Value::Object(config) if is_mount && member.key == "config" => {
-                config
-                    .iter()
-                    .try_for_each(|setting| object.add_field(setting, file))?;
+                config.iter().try_for_each(|setting| object.add_field(setting, file))?;
             }
             value if is_mount && member.key == "config" && value.is_null() => {}
             _ => object.add_field(member, file)?,
@@ -275,10 +251,7 @@ fn set_type(fields: &mut Map<String, Json>, name: &str) -> Result<(), &'static s
 
 /// Takes `aliases = { MOUNT = "NAME" }` out of an entity or a group. The API has an object of its own for each of them.
 fn aliases(object: &mut Object) -> Result<Vec<Object>, Failure> {
-    let Some((kind, _)) = ALIASES
-        .iter()
-        .find(|(_, owner)| object.path.starts_with(owner))
-    else {
+    let Some((kind, _)) = ALIASES.iter().find(|(_, owner)| object.path.starts_with(owner)) else {
         return Ok(Vec::new());
     };
     let is_name = |name: &Json| name.is_string() || name.is_number() || name.is_boolean();
@@ -294,18 +267,10 @@ fn aliases(object: &mut Object) -> Result<Vec<Object>, Failure> {
     };
     let alias = |(mount, name): (String, Json)| {
         let mount = mount.trim_matches('/');
-        let name = name
-            .as_str()
-            .map_or_else(|| name.to_string(), str::to_owned);
+        let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
         let fields = Map::from_iter([
-            (
-                "canonical_id".to_owned(),
-                json!({ "path": format!("{}#id", object.path) }),
-            ),
-            (
-                "mount_accessor".to_owned(),
-                json!({ "path": format!("sys/auth/{mount}#accessor") }),
-            ),
+            ("canonical_id".to_owned(), json!({ "path": format!("{}#id", object.path) })),
+            ("mount_accessor".to_owned(), json!({ "path": format!("sys/auth/{mount}#accessor") })),
             ("name".to_owned(), name.as_str().into()),
         ]);
         Object {
@@ -401,9 +366,7 @@ mod tests {
             secrets: { kv: { type: kv-v2 } }\ncomplete: [auth/approle/role]";
         for file in [("a.hcl", hcl), ("a.yaml", yaml)] {
             let policy = "path \"a\" { policy = \"read\" }";
-            let read = directory(&[file, ("policies/web.hcl", policy)])
-                .ok()
-                .unwrap();
+            let read = directory(&[file, ("policies/web.hcl", policy)]).ok().unwrap();
             let shown: Vec<(&str, String)> = read
                 .objects
                 .iter()
@@ -422,19 +385,13 @@ mod tests {
     fn errors_name_the_place_but_no_value() {
         for (text, expected) in [
             ("\nmount \"a\" {}", "line 2: expected secrets"),
-            (
-                "path \"a\" {}\npath \"a/\" {}",
-                "line 2: a is declared twice",
-            ),
+            ("path \"a\" {}\npath \"a/\" {}", "line 2: a is declared twice"),
             ("path \"a\" { x = \"canary\" x = 1 }", "x is given twice"),
             ("path = \"canary\"", "expected a name"),
             ("path \"a\" { x = canary }", "line 1"),
         ] {
             let error = directory(&[("a.hcl", text)]).err().unwrap();
-            assert!(
-                error.contains(expected) && !error.contains("canary"),
-                "{error}"
-            );
+            assert!(error.contains(expected) && !error.contains("canary"), "{error}");
         }
     }
 }

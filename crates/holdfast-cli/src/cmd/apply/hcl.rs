@@ -28,11 +28,7 @@ pub(super) fn block(kind: &str, name: &str, fields: &Map<String, Json>) -> Strin
     let mut is_inside = false;
     let mut text = format!("{head} {{\n");
     for line in lines(fields).lines() {
-        let indentation = if is_inside || line.is_empty() {
-            ""
-        } else {
-            "  "
-        };
+        let indentation = if is_inside || line.is_empty() { "" } else { "  " };
         let _infallible = writeln!(text, "{indentation}{line}");
         is_inside = line.ends_with(&format!("<<{MARKER}")) || is_inside && line != MARKER;
     }
@@ -98,12 +94,8 @@ mod tests {
             list   = [\"a\", 1, true]\n  m      = { \"a/b\" = {} }\n}\n";
         assert_eq!(text, expected);
         let members = read_config(&text).unwrap();
-        let Node::Object(blocks) = &members[0].value else {
-            panic!("a block")
-        };
-        let Node::Object(read) = &blocks[0].value else {
-            panic!("an object")
-        };
+        let Node::Object(blocks) = &members[0].value else { panic!("a block") };
+        let Node::Object(read) = &blocks[0].value else { panic!("an object") };
         assert_eq!(read[0].value, Node::Text("x\"${y}".to_owned()));
         assert_eq!(read[1].value, Node::Text("l 1\n\n  l 2\n".to_owned()));
     }

@@ -97,34 +97,20 @@ async fn read(
 
 impl Diff {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let options = Options {
-            prune: self.prune,
-            force: false,
-        };
+        let options = Options { prune: self.prune, force: false };
         let out = session.out;
-        let (directory, schema, mut unread) = read(session, &self.dir, &self.exclude)
-            .await
-            .map_err(as_error)?;
-        let planner = Planner {
-            session,
-            schema: &schema,
-            directory: &directory,
-        };
+        let (directory, schema, mut unread) =
+            read(session, &self.dir, &self.exclude).await.map_err(as_error)?;
+        let planner = Planner { session, schema: &schema, directory: &directory };
         let plan = planner.plan(options, &mut unread).await.map_err(as_error)?;
         plan.report_unknown();
         if out.is_json() {
             out.json(&plan.as_json(&unread))?;
         } else {
-            plan.changes
-                .iter()
-                .try_for_each(|change| change.print(out))?;
+            plan.changes.iter().try_for_each(|change| change.print(out))?;
         }
         unread.check()?;
-        if plan.changes.is_empty() {
-            out.done("No differences.")
-        } else {
-            Err(found())
-        }
+        if plan.changes.is_empty() { out.done("No differences.") } else { Err(found()) }
     }
 }
 
@@ -146,21 +132,11 @@ impl Apply {
 
     async fn apply(self, session: &Session) -> Result<(Plan, Unread), Failure> {
         let (directory, schema, mut unread) = read(session, &self.dir, &self.exclude).await?;
-        let planner = Planner {
-            session,
-            schema: &schema,
-            directory: &directory,
-        };
-        let options = Options {
-            prune: self.prune,
-            force: self.force,
-        };
+        let planner = Planner { session, schema: &schema, directory: &directory };
+        let options = Options { prune: self.prune, force: self.force };
         let plan = planner.plan(options, &mut unread).await?;
         plan.report_unknown();
-        let deleted = plan
-            .changes
-            .iter()
-            .filter(|change| change.verb == Verb::Delete);
+        let deleted = plan.changes.iter().filter(|change| change.verb == Verb::Delete);
         let deleted: Vec<&str> = deleted.map(|change| change.path.as_str()).collect();
         if !deleted.is_empty() {
             let question = format!("Delete {}?", deleted.join(", "));
@@ -204,13 +180,11 @@ impl Planner<'_> {
 impl Plan {
     fn as_json(&self, unread: &Unread) -> Json {
         let changes = self.changes.iter();
-        let changes: Map<String, Json> = changes
-            .map(|change| (change.path.clone(), change.verb.name().into()))
-            .collect();
+        let changes: Map<String, Json> =
+            changes.map(|change| (change.path.clone(), change.verb.name().into())).collect();
         let not_compared = self.not_compared.iter().cloned();
-        let not_compared: Map<String, Json> = not_compared
-            .map(|(path, fields)| (path, fields.into()))
-            .collect();
+        let not_compared: Map<String, Json> =
+            not_compared.map(|(path, fields)| (path, fields.into())).collect();
         json!({ "changes": changes, "not_compared": not_compared, "left_out": unread.as_json() })
     }
 

@@ -54,11 +54,7 @@ impl Change {
     pub(super) fn print(&self, out: Output) -> Result<(), Failure> {
         out.heading(&printable(&format!("{} {}", self.verb.name(), self.path)))?;
         let lines = difference(&self.old, &self.new);
-        if lines.is_empty() {
-            Ok(())
-        } else {
-            out.line(&printable(&lines))
-        }
+        if lines.is_empty() { Ok(()) } else { out.line(&printable(&lines)) }
     }
 }
 
@@ -84,11 +80,7 @@ pub(super) struct Planner<'a> {
 
 impl<'a> Planner<'a> {
     const fn resolver(&self) -> Resolver<'a> {
-        Resolver {
-            session: self.session,
-            schema: self.schema,
-            directory: self.directory,
-        }
+        Resolver { session: self.session, schema: self.schema, directory: self.directory }
     }
 
     pub(super) async fn plan(
@@ -99,19 +91,14 @@ impl<'a> Planner<'a> {
         for object in &self.directory.objects {
             self.schema.check(object, &self.directory.objects)?;
         }
-        let mut plan = Plan {
-            changes: Vec::new(),
-            not_compared: Vec::new(),
-        };
+        let mut plan = Plan { changes: Vec::new(), not_compared: Vec::new() };
         let (mut known, mut resolved) = (Known::new(), Vec::new());
         for object in &self.directory.objects {
             resolved.push(self.resolver().resolve(object, &mut known).await?);
         }
         let objects = self.directory.objects.iter().zip(&resolved);
         let compared = objects.map(|(object, resolved)| self.compare(object, resolved));
-        let mut compared = futures::stream::iter(compared)
-            .buffered(AT_ONCE)
-            .enumerate();
+        let mut compared = futures::stream::iter(compared).buffered(AT_ONCE).enumerate();
         while let Some((at, compared)) = compared.next().await {
             let compared = compared?;
             let path = self.directory.objects[at].path.clone();
@@ -153,11 +140,7 @@ impl<'a> Planner<'a> {
         is_resolved: bool,
     ) -> Result<Option<Map<String, Json>>, Failure> {
         if api_path(&object.path) != object.path {
-            return if is_resolved {
-                self.alias(&object.path, fields).await
-            } else {
-                Ok(None)
-            };
+            return if is_resolved { self.alias(&object.path, fields).await } else { Ok(None) };
         }
         if let Some((table, name)) = in_table(&object.path) {
             let entry = self.schema.table(table).get(&format!("{name}/"));
@@ -188,27 +171,16 @@ impl<'a> Planner<'a> {
         path: &str,
         fields: &Map<String, Json>,
     ) -> Result<Option<Map<String, Json>>, Failure> {
-        let owner = if path.starts_with("identity/group") {
-            "group"
-        } else {
-            "entity"
-        };
+        let owner = if path.starts_with("identity/group") { "group" } else { "entity" };
         let wanted = json!({ "alias_name": fields.get("name"), "alias_mount_accessor": fields.get("mount_accessor") });
-        let found = self
-            .session
-            .client
-            .write(&format!("identity/lookup/{owner}"), wanted)
-            .await?;
+        let found = self.session.client.write(&format!("identity/lookup/{owner}"), wanted).await?;
         let found = found.and_then(|secret| secret.data);
         Ok(found.map(|mut owner| {
             let mut alias = fields.clone();
             if let Some(id) = owner.get("alias").and_then(|alias| alias.get("id")) {
                 alias.insert("id".to_owned(), id.clone());
             }
-            alias.insert(
-                "canonical_id".to_owned(),
-                owner.remove("id").unwrap_or_default(),
-            );
+            alias.insert("canonical_id".to_owned(), owner.remove("id").unwrap_or_default());
             alias
         }))
     }
@@ -243,11 +215,7 @@ impl<'a> Planner<'a> {
             }
             // The server leaves out settings of a mount that have their default.
             let is_default = is_mount && current.is_none() && found.is_some();
-            let current = if is_default {
-                Some(Json::Null)
-            } else {
-                current
-            };
+            let current = if is_default { Some(Json::Null) } else { current };
             let same = current.as_ref().map(|current| {
                 !later.contains(name) && is_same(name, wanted, current, schema.is_duration(name))
             });
@@ -347,9 +315,7 @@ impl<'a> Planner<'a> {
         if path.starts_with("sys/policies/acl/") {
             fields.insert("cas".to_owned(), json!(change.version));
         }
-        self.session
-            .call(Request::post(&path, Json::Object(fields)))
-            .await?;
+        self.session.call(Request::post(&path, Json::Object(fields))).await?;
         Ok(true)
     }
 }

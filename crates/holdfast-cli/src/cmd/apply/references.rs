@@ -21,9 +21,7 @@ fn reference(value: &Json) -> Option<(&str, &str)> {
     let object = value.as_object().filter(|object| object.len() == 1)?;
     let (kind, target) = object.iter().next()?;
     let target = target.as_str()?;
-    KINDS
-        .contains(&kind.as_str())
-        .then_some((kind.as_str(), target))
+    KINDS.contains(&kind.as_str()).then_some((kind.as_str(), target))
 }
 
 pub(super) fn is_reference(value: &Json) -> bool {
@@ -57,9 +55,7 @@ fn is_public_address(text: &str) -> bool {
     if text.contains(PASSWORD_TEMPLATE) {
         return true;
     }
-    let host = text
-        .split_once("://")
-        .map(|(_, rest)| rest.trim_end_matches('/'));
+    let host = text.split_once("://").map(|(_, rest)| rest.trim_end_matches('/'));
     host.is_some_and(|host| !host.is_empty() && !host.contains(['/', '?', '#', '@', ' ']))
 }
 
@@ -78,9 +74,7 @@ pub(super) async fn stored(
         return Ok(secret.data);
     }
     let lease = json!({ "lease_id": secret.lease_id });
-    session
-        .call(Request::post("sys/leases/revoke", lease))
-        .await?;
+    session.call(Request::post("sys/leases/revoke", lease)).await?;
     let text = "issues dynamic credentials, so it cannot be used here; the new secret was revoked";
     Err(wrong(place, &format!("{path} {text}")))
 }
@@ -152,10 +146,7 @@ impl Resolver<'_> {
         let value = found.and_then(|mut data| data.remove(key));
         let is_planned = |other: &Object| other.path == path;
         if value.is_none() && !planned.iter().any(is_planned) {
-            return Err(wrong(
-                &object.place,
-                &format!("there is no {target} on the server"),
-            ));
+            return Err(wrong(&object.place, &format!("there is no {target} on the server")));
         }
         Ok(value)
     }
@@ -217,9 +208,7 @@ fn collect(value: &Json, kind: &str, targets: &mut Vec<String>) {
         (Some((own, target)), _) if own == kind => targets.push(target.to_owned()),
         (None, Json::Array(items)) => items.iter().for_each(|item| collect(item, kind, targets)),
         (None, Json::Object(members)) => {
-            members
-                .values()
-                .for_each(|member| collect(member, kind, targets));
+            members.values().for_each(|member| collect(member, kind, targets));
         }
         _ => {}
     }

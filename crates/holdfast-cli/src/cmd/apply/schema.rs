@@ -27,10 +27,7 @@ pub(super) struct Schema {
 /// A field without the members that the server never returns.
 pub(super) fn comparable(path: &str, value: &Json) -> Json {
     let mut value = value.clone();
-    if let Some(options) = value
-        .as_object_mut()
-        .filter(|_| path.starts_with("sys/audit/"))
-    {
+    if let Some(options) = value.as_object_mut().filter(|_| path.starts_with("sys/audit/")) {
         options.retain(|name, _| !SECRET_OPTIONS.contains(&name.as_str()));
     }
     value
@@ -49,11 +46,7 @@ impl Schema {
     pub(super) async fn read(session: &Session, objects: &[Object]) -> Result<Self, Failure> {
         let document = session.call(Request::get("sys/internal/specs/openapi"));
         let paths = document.await?.body.and_then(|mut body| {
-            let at = if body.get("paths").is_some() {
-                "/paths"
-            } else {
-                "/data/paths"
-            };
+            let at = if body.get("paths").is_some() { "/paths" } else { "/data/paths" };
             match body.pointer_mut(at).map(Json::take) {
                 Some(Json::Object(paths)) => Some(paths),
                 _ => None,
@@ -159,9 +152,7 @@ impl Schema {
             .paths
             .iter()
             .filter_map(|(template, shown)| Some((literal_segments(template, &wanted)?, shown)));
-        scored
-            .max_by_key(|(score, _)| *score)
-            .map(|(_, shown)| shown)
+        scored.max_by_key(|(score, _)| *score).map(|(_, shown)| shown)
     }
 
     /// The fields that can be written to a path. Empty if it accepts any.
@@ -187,12 +178,8 @@ impl Schema {
         let known = self.fields(object, planned)?;
         for (name, value) in &object.fields {
             if known.schema(name).is_none() && !known.is_open() {
-                let names: Vec<&str> = known
-                    .0
-                    .into_iter()
-                    .flatten()
-                    .map(|(name, _)| name.as_str())
-                    .collect();
+                let names: Vec<&str> =
+                    known.0.into_iter().flatten().map(|(name, _)| name.as_str()).collect();
                 let names = names.join(", ");
                 let text = format!("{} has no field {name}; it has: {names}", object.path);
                 return Err(wrong(object.place_of(name), &text));
@@ -295,9 +282,6 @@ mod tests {
         let exact = "/auth/approle/role/{name}/secret-id";
         assert_eq!(literal_segments(exact, path), Some(5));
         assert_eq!(literal_segments("/auth/approle/login", path), None);
-        assert_eq!(
-            literal_segments("/{kv_v2_mount_path}/data/{path}", path),
-            None
-        );
+        assert_eq!(literal_segments("/{kv_v2_mount_path}/data/{path}", path), None);
     }
 }

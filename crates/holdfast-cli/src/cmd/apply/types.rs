@@ -7,13 +7,8 @@ use crate::failure::Failure;
 use serde_json::{Map, Number, Value as Json};
 
 /// Booleans inside `options` and `user_lockout_config`. OpenAPI does not describe their members.
-const NESTED_BOOLEANS: [&str; 5] = [
-    "elide_list_responses",
-    "hmac_accessor",
-    "lockout_disable",
-    "log_raw",
-    "skip_test",
-];
+const NESTED_BOOLEANS: [&str; 5] =
+    ["elide_list_responses", "hmac_accessor", "lockout_disable", "log_raw", "skip_test"];
 
 /// Whether a field is an object whose values are all texts.
 pub(super) fn is_text_map(name: &str) -> bool {
@@ -87,13 +82,8 @@ pub(super) fn declared(object: &Object, schema: Fields<'_>) -> Result<Map<String
         let Some(declared) = schema.schema(name).filter(|_| !schema.is_duration(name)) else {
             continue;
         };
-        let kind = declared["items"]["type"]
-            .as_str()
-            .or_else(|| declared["type"].as_str());
-        let is_null_word = object
-            .origins
-            .get(name)
-            .is_some_and(|origin| origin.is_null_word);
+        let kind = declared["items"]["type"].as_str().or_else(|| declared["type"].as_str());
+        let is_null_word = object.origins.get(name).is_some_and(|origin| origin.is_null_word);
         let convert: fn(&mut Json) = match kind {
             Some("string") if is_null_word => {
                 let text = format!(
@@ -138,10 +128,7 @@ fn to_integer(value: &mut Json) {
         Some(("0o", digits)) => i64::from_str_radix(digits, 8).ok(),
         Some(("0b", digits)) => i64::from_str_radix(digits, 2).ok(),
         // The text of a float such as `1e3` has only digits if it is whole.
-        _ => text
-            .parse()
-            .ok()
-            .or_else(|| text.parse::<f64>().ok()?.to_string().parse().ok()),
+        _ => text.parse().ok().or_else(|| text.parse::<f64>().ok()?.to_string().parse().ok()),
     };
     if let Some(number) = parsed {
         *value = Json::Number(Number::from(number));
@@ -160,31 +147,20 @@ mod tests {
         for word in words.split(' ') {
             let mut value = json(&Value::Bare(word.to_owned()), "f").ok().unwrap();
             to_text(&mut value);
-            assert!(
-                value == word || word == "true" && value == true,
-                "{word}: {value}"
-            );
+            assert!(value == word || word == "true" && value == true, "{word}: {value}");
         }
     }
 
     #[test]
     fn numbers_and_booleans_can_have_any_notation() {
-        for (word, number) in [
-            ("0x10", 16),
-            ("0o17", 15),
-            ("1_000", 1000),
-            ("1e3", 1000),
-            ("+5", 5),
-        ] {
+        for (word, number) in
+            [("0x10", 16), ("0o17", 15), ("1_000", 1000), ("1e3", 1000), ("+5", 5)]
+        {
             let mut value = json!(word);
             to_integer(&mut value);
             assert_eq!(value, json!(number));
         }
-        for (word, expected) in [
-            ("NO", json!(false)),
-            ("on", json!(true)),
-            ("1.5", json!("1.5")),
-        ] {
+        for (word, expected) in [("NO", json!(false)), ("on", json!(true)), ("1.5", json!("1.5"))] {
             let mut value = json!(word);
             to_boolean(&mut value);
             to_integer(&mut value);

@@ -157,15 +157,11 @@ async fn list(session: &Session, detailed: bool) -> Result<(), Failure> {
         row
     };
     let rows: Vec<Vec<String>> = response.data().into_iter().flatten().map(row).collect();
-    session
-        .out
-        .table(&["Path", "Type", "Options", "Description"], &rows)
+    session.out.table(&["Path", "Type", "Options", "Description"], &rows)
 }
 
 pub(super) fn open(path: &Path) -> Result<BufReader<File>, Failure> {
-    File::open(path)
-        .map(BufReader::new)
-        .map_err(cannot("read", path))
+    File::open(path).map(BufReader::new).map_err(cannot("read", path))
 }
 
 /// Reads the next line with its line break; false at the end.
@@ -178,11 +174,7 @@ pub(super) fn read_line(from: &mut dyn BufRead, line: &mut Vec<u8>) -> Result<bo
 impl Verify {
     async fn run(self, session: &Session) -> Result<(), Failure> {
         // Ask first: the files may grow while they are read.
-        let known = if self.offline {
-            Vec::new()
-        } else {
-            checkpoints(session).await?
-        };
+        let known = if self.offline { Vec::new() } else { checkpoints(session).await? };
         let mut verifier = Verifier::new(known);
         for path in &self.files {
             let mut file = open(path)?;

@@ -74,15 +74,8 @@ impl Search {
         if records.is_empty() {
             session.out.line("No matching requests.")?;
         } else {
-            let headings = [
-                "Time (UTC)",
-                "Node",
-                "Operation",
-                "Path",
-                "Caller",
-                "Address",
-                "Error",
-            ];
+            let headings =
+                ["Time (UTC)", "Node", "Operation", "Path", "Caller", "Address", "Error"];
             let rows: Vec<_> = records.iter().map(row).collect();
             session.out.table(&headings, &rows)?;
         }
@@ -100,13 +93,7 @@ impl Search {
 fn row(record: &Json) -> Vec<String> {
     let time = plain_text(&record["time"]);
     let mut row = vec![time.chars().take(19).collect(), plain_text(&record["node"])];
-    let columns = [
-        "operation",
-        "path",
-        "display_name",
-        "remote_address",
-        "error",
-    ];
+    let columns = ["operation", "path", "display_name", "remote_address", "error"];
     row.extend(columns.map(|name| plain_text(&record[name])));
     row
 }

@@ -29,12 +29,8 @@ pub(crate) struct HolderChannel<'a> {
 impl<'a> HolderChannel<'a> {
     pub(crate) async fn open(session: &'a Session, key: &Path) -> Result<Self, Failure> {
         require_names(session).await?;
-        let mut channel = Self {
-            session,
-            file: KeyFile::read(key)?,
-            cluster: String::new(),
-            status: Json::Null,
-        };
+        let mut channel =
+            Self { session, file: KeyFile::read(key)?, cluster: String::new(), status: Json::Null };
         channel.send(|_| json!({ "action": "status" })).await?;
         Ok(channel)
     }
@@ -73,11 +69,8 @@ impl<'a> HolderChannel<'a> {
 
     /// The holder's shares for a request: of the new set in a verification, and otherwise of every valid set.
     pub(super) fn shares(&self, verifies: bool) -> Result<Vec<Zeroizing<String>>, Failure> {
-        let has = |set: &&str| {
-            elements(&self.status["shares"])
-                .iter()
-                .any(|one| one["set"] == *set)
-        };
+        let has =
+            |set: &&str| elements(&self.status["shares"]).iter().any(|one| one["set"] == *set);
         if verifies && !has(&"next") {
             return Err(Failure::local(
                 "this key has no new share to verify. If you have enrolled again, use your new key",

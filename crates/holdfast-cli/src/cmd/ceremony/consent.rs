@@ -32,8 +32,7 @@ impl TypedFlags {
         parameter: &'static str,
         value: Option<impl Into<Json>>,
     ) -> Self {
-        self.0
-            .extend(value.map(|value| (flag, parameter, value.into())));
+        self.0.extend(value.map(|value| (flag, parameter, value.into())));
         self
     }
 
@@ -90,9 +89,7 @@ impl TypedFlags {
         );
         state["proposals"] == true
             && self.0.iter().all(|(_, name, _)| *name != "id")
-            && found
-                .iter()
-                .all(|one| one["by_holder"] == true && recipients.check(one).is_err())
+            && found.iter().all(|one| one["by_holder"] == true && recipients.check(one).is_err())
     }
 
     /// Like [`status`], which shows only one of several proposals.
@@ -145,11 +142,7 @@ impl TypedFlags {
         name_cluster(session, given).await?;
         let ceremony = &pending["ceremony"];
         // Scripts parse standard output.
-        print_stderr(&format!(
-            "{}\n{}",
-            title(&ceremony["kind"]),
-            explain(pending)
-        ));
+        print_stderr(&format!("{}\n{}", title(&ceremony["kind"]), explain(pending)));
         if ceremony["id"].is_null() {
             print_stderr("Your share starts this ceremony.");
         } else {
@@ -171,20 +164,13 @@ impl TypedFlags {
         given: Option<&str>,
     ) -> Result<(), Failure> {
         // Only then does the server compare the nonce.
-        let has_proposals = session
-            .get(STATE)
-            .await
-            .is_ok_and(|state| state["proposals"] == true);
+        let has_proposals = session.get(STATE).await.is_ok_and(|state| state["proposals"] == true);
         let mut body = json!({});
         if let Some(pending) = pending.filter(|_| has_proposals) {
             body["nonce"] = pending["ceremony"]["id"].clone();
         }
         if given.is_none() && pending.is_none_or(|pending| self.check(pending).is_ok()) {
-            match session
-                .client
-                .call(Request::delete(path).with_body(body.clone()))
-                .await
-            {
+            match session.client.call(Request::delete(path).with_body(body.clone())).await {
                 Err(error) if error.status() == Some(403) => {}
                 answer => return session.accept(answer?).map(drop),
             }
@@ -204,10 +190,7 @@ impl TypedFlags {
             input::secret(given, "Share (hidden): ")?
         };
         body["key"] = share.as_str().into();
-        session
-            .call(Request::delete(path).with_body(body))
-            .await
-            .map(drop)
+        session.call(Request::delete(path).with_body(body)).await.map(drop)
     }
 }
 
@@ -223,16 +206,9 @@ fn choices(found: &[&Json]) -> String {
             .as_str()
             .or((one["by_holder"] == true).then_some("a key holder"))
             .map_or_else(String::new, |name| format!(", proposed by {name}"));
-        one_line(&format!(
-            "{flag}  {}{by} ({})",
-            title(&ceremony["kind"]),
-            fingerprint(ceremony)
-        ))
+        one_line(&format!("{flag}  {}{by} ({})", title(&ceremony["kind"]), fingerprint(ceremony)))
     };
-    found
-        .iter()
-        .flat_map(|one| ["\n  ".to_owned(), line(one)])
-        .collect()
+    found.iter().flat_map(|one| ["\n  ".to_owned(), line(one)]).collect()
 }
 
 /// Lists all pending ceremonies if Vault's status cannot show them. Returns whether that status has nothing to add.
@@ -245,10 +221,7 @@ pub(crate) async fn list_several(session: &Session, status: &Json) -> Result<boo
     if all.len() < 2 || state["proposals"] != true {
         return Ok(false);
     }
-    session.out.line(&format!(
-        "Pending, for `holdfast ceremony`:{}",
-        choices(&all)
-    ))?;
+    session.out.line(&format!("Pending, for `holdfast ceremony`:{}", choices(&all)))?;
     Ok(status["started"] == true && status["nonce"] == "")
 }
 
@@ -307,9 +280,5 @@ async fn status(session: &Session, path: &str, nonce: Option<&str>) -> Result<Js
 pub(crate) async fn completed(session: &Session, pending: Json) -> Json {
     let state = session.get(STATE).await.unwrap_or_default();
     let is_same = |one: &&Json| one["ceremony"]["id"] == pending["ceremony"]["id"];
-    elements(&state["pending"])
-        .iter()
-        .find(is_same)
-        .cloned()
-        .unwrap_or(pending)
+    elements(&state["pending"]).iter().find(is_same).cloned().unwrap_or(pending)
 }

@@ -104,14 +104,8 @@ fn show(session: &Session, list: &Json) -> Result<(), Failure> {
     for (set, title) in [("holders", "Holder"), ("next", "New holder")] {
         let rows: Vec<_> = elements(&list[set]).iter().map(row).collect();
         if !rows.is_empty() {
-            let headings = [
-                "Share",
-                title,
-                "Last proof",
-                "With",
-                "Fingerprint",
-                "Recovery key proved",
-            ];
+            let headings =
+                ["Share", title, "Last proof", "With", "Fingerprint", "Recovery key proved"];
             session.out.records(&headings, &rows)?;
         }
     }
@@ -130,16 +124,14 @@ fn show(session: &Session, list: &Json) -> Result<(), Failure> {
     let Some(opens) = list["backup"]["opens"].as_bool() else {
         return Ok(());
     };
-    let obstacles: Vec<String> = elements(&list["backup"]["obstacles"])
-        .iter()
-        .map(plain_text)
-        .collect();
+    let obstacles: Vec<String> =
+        elements(&list["backup"]["obstacles"]).iter().map(plain_text).collect();
     let answer = if opens {
         "Yes, if its file is intact, which `holdfast operator check` tests up to 4 MiB, and a restore drill at any size".to_owned()
     } else {
         format!("NOT PROVEN: {}", obstacles.join("; "))
     };
-    session.out.line(&format!(
-        "Can these holders open the newest backup without passkeys? {answer}."
-    ))
+    session
+        .out
+        .line(&format!("Can these holders open the newest backup without passkeys? {answer}."))
 }

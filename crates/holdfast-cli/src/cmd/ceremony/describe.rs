@@ -83,9 +83,7 @@ fn seal_cause(pending: &Json) -> String {
         Some("restore") => {
             format!("Cause: A BACKUP WAS RESTORED{time}. Ask whether that was intended.\n")
         }
-        other => other.map_or_else(String::new, |cause| {
-            format!("Cause: {}.\n", one_line(cause))
-        }),
+        other => other.map_or_else(String::new, |cause| format!("Cause: {}.\n", one_line(cause))),
     }
 }
 
@@ -127,16 +125,11 @@ pub(super) fn outcome_line(one: &Json) -> String {
 
 /// How the latest ceremonies have ended, newest first.
 pub(super) fn show_outcomes(session: &Session, state: &Json) -> Result<(), Failure> {
-    let lines: Vec<String> = elements(&state["outcomes"])
-        .iter()
-        .map(outcome_line)
-        .collect();
+    let lines: Vec<String> = elements(&state["outcomes"]).iter().map(outcome_line).collect();
     if lines.is_empty() {
         return Ok(());
     }
-    session
-        .out
-        .done(&format!("Latest ceremonies:\n  {}\n", lines.join("\n  ")))
+    session.out.done(&format!("Latest ceremonies:\n  {}\n", lines.join("\n  ")))
 }
 
 /// All parameters of a rekey, one on each line.
@@ -161,10 +154,7 @@ fn new_shares(pending: &Json) -> String {
         .filter(|one| one["name"].is_string() && !recipients.contains(&one["fingerprint"]))
     {
         let [keys, name] = ["fingerprint", "name"].map(|at| plain_text(&one[at]));
-        lines.push(one_line(&format!(
-            "  Removed:       {}  {name}",
-            grouped(&keys)
-        )));
+        lines.push(one_line(&format!("  Removed:       {}  {name}", grouped(&keys))));
     }
     if recipients.is_empty() {
         let who = "nobody; the holder who submits the last share sees all in plaintext";
@@ -185,15 +175,10 @@ fn new_shares(pending: &Json) -> String {
         lines.push("warning: this supersedes the new shares that wait for verification".to_owned());
         let kept = current.iter().filter(|one| {
             recipients.contains(&one["fingerprint"])
-                && next
-                    .iter()
-                    .all(|new| new["fingerprint"] != one["fingerprint"])
+                && next.iter().all(|new| new["fingerprint"] != one["fingerprint"])
         });
         lines.extend(kept.map(|one| {
-            one_line(&format!(
-                "warning: it undoes the removal of the keys of {}",
-                one["name"]
-            ))
+            one_line(&format!("warning: it undoes the removal of the keys of {}", one["name"]))
         }));
     }
     lines.join("\n")
@@ -216,10 +201,8 @@ fn digest(text: &str) -> String {
 
 /// A warning for each recipient of several shares.
 pub(crate) fn repeated_recipients(ceremony: &Json) -> Vec<String> {
-    let mut recipients: Vec<String> = elements(&ceremony["recipients"])
-        .iter()
-        .map(plain_text)
-        .collect();
+    let mut recipients: Vec<String> =
+        elements(&ceremony["recipients"]).iter().map(plain_text).collect();
     recipients.sort_unstable();
     let threshold = &ceremony["threshold"];
     recipients
@@ -261,11 +244,7 @@ mod tests {
         let ceremony = json!({ "kind": "rekey", "shares": 5, "threshold": 3, "id": "a" });
         let own = fingerprint(&ceremony);
         assert_eq!((own.len(), own.split(' ').count()), (39, 8));
-        for (name, value) in [
-            ("shares", json!(6)),
-            ("threshold", json!(2)),
-            ("id", json!("b")),
-        ] {
+        for (name, value) in [("shares", json!(6)), ("threshold", json!(2)), ("id", json!("b"))] {
             let mut other = ceremony.clone();
             other[name] = value;
             assert_ne!(fingerprint(&other), own);

@@ -38,10 +38,8 @@ impl Enroll {
         let line = self.name.map(|name| format!("{}={recipient}", name.trim()));
         let holder = line.as_deref().map(NamedHolder::parse).transpose();
         let holder = holder.map_err(|why| Failure::local(format!("--name: the holder {why}")))?;
-        let mut text = Zeroizing::new(format!(
-            "# public key: {recipient}\n{}\n",
-            key.to_text().as_str()
-        ));
+        let mut text =
+            Zeroizing::new(format!("# public key: {recipient}\n{}\n", key.to_text().as_str()));
         if self.passphrase {
             let chosen = passphrase("New passphrase (hidden): ")?;
             if chosen != passphrase("Repeat the passphrase (hidden): ")? {

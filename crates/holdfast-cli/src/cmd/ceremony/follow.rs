@@ -79,10 +79,7 @@ pub(super) async fn follow(
         failures = 0;
 
         let is_same = |one: &Json| one["kind"] == ceremony["kind"] && one["id"] == ceremony["id"];
-        let ended = elements(&state["outcomes"])
-            .iter()
-            .find(|one| is_same(one))
-            .map(outcome_line);
+        let ended = elements(&state["outcomes"]).iter().find(|one| is_same(one)).map(outcome_line);
         as_joined(&mut state, joined);
         let state: CeremonyOverview = typed(STATE, &state)?;
         let mut pending = state.pending.iter();
@@ -137,11 +134,8 @@ fn as_joined(state: &mut Json, joined: &Json) {
     }
     for one in state["pending"].as_array_mut().into_iter().flatten() {
         if let (Some(all), Some(set)) = (one["all_participants"].as_array(), joined.get("set_id")) {
-            one["participants"] = all
-                .iter()
-                .filter(|given| given["set_id"] == *set)
-                .cloned()
-                .collect();
+            one["participants"] =
+                all.iter().filter(|given| given["set_id"] == *set).cloned().collect();
             one["required"] = joined["required"].clone();
         }
     }
@@ -152,10 +146,7 @@ fn outcome(
     ceremony: &Json,
     ended: Option<String>,
 ) -> Result<String, Failure> {
-    let text = match (
-        ceremony["kind"].as_str(),
-        state.unavailable_nodes.as_deref(),
-    ) {
+    let text = match (ceremony["kind"].as_str(), state.unavailable_nodes.as_deref()) {
         (Some("unseal"), Some([])) => "All nodes are unsealed.",
         (Some("unseal"), None) => "No node reports that it is sealed.",
         (Some("unseal"), Some(nodes)) => {
@@ -170,12 +161,8 @@ fn outcome(
             return Err(Failure::local(text));
         }
         _ if !state.completed.contains(&ceremony["id"]) => {
-            let why = ended
-                .as_deref()
-                .unwrap_or("it was canceled or restarted, or has expired");
-            return Err(Failure::local(format!(
-                "the ceremony did not complete: {why}"
-            )));
+            let why = ended.as_deref().unwrap_or("it was canceled or restarted, or has expired");
+            return Err(Failure::local(format!("the ceremony did not complete: {why}")));
         }
         _ if ceremony["verify"] == true => "The new shares wait for verification by their holders.",
         _ => {

@@ -20,13 +20,8 @@ use serde_json::{Value as Json, json};
 
 /// What waits for key holders. Anyone may ask for it.
 pub(crate) const STATE: &str = "sys/ceremonies";
-pub(super) const KINDS: [&str; 5] = [
-    "unseal",
-    "rekey",
-    "verify-shares",
-    "generate-root",
-    "recover",
-];
+pub(super) const KINDS: [&str; 5] =
+    ["unseal", "rekey", "verify-shares", "generate-root", "recover"];
 pub(super) const NOTHING: &str = "No ceremony is pending. Start one with `holdfast operator rekey` or `holdfast operator generate-root`.";
 
 /// Take part in the pending ceremony.
@@ -158,15 +153,11 @@ pub(super) fn introduce(
         recover::show(session, plan)?;
     }
     if let Some(name) = pending["proposed_by"].as_str() {
-        session
-            .out
-            .line(&one_line(&format!("Proposed by {name}.")))?;
+        session.out.line(&one_line(&format!("Proposed by {name}.")))?;
     }
     if !ceremony["id"].is_null() || ceremony["cause"].is_string() {
         let text = fingerprint(ceremony);
-        session
-            .out
-            .line(&format!("Fingerprint of this ceremony: {text}"))?;
+        session.out.line(&format!("Fingerprint of this ceremony: {text}"))?;
     }
     session.out.line(
         "Compare the fingerprints with another key holder, for example by phone. If they differ, stop.\n",
@@ -178,9 +169,7 @@ pub(super) fn offer_recovery(state: &mut Json, plan: &Json, kind: Option<&str>) 
     let Some(Json::Array(pending)) = state.get_mut("pending").filter(|_| plan.is_object()) else {
         return;
     };
-    let named = pending
-        .extract_if(.., |one| one["ceremony"]["kind"] == "recover")
-        .last();
+    let named = pending.extract_if(.., |one| one["ceremony"]["kind"] == "recover").last();
     if plan["approvals"].as_u64() > Some(0) || kind == Some("recover") {
         // Nothing else can be completed without a majority.
         pending.retain(|one| one["ceremony"]["kind"] == "unseal");

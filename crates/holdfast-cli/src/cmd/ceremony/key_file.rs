@@ -34,22 +34,14 @@ impl KeyFile {
         let text = decode(&bytes, LineEnds::Lf).map_err(cannot("read", path))?;
         let file = path.canonicalize().ok().filter(|file| file.is_file());
         let beside = file.as_ref().map(|at| at.with_added_extension("cluster"));
-        let more = beside
-            .as_deref()
-            .filter(|beside| beside.try_exists().unwrap_or(true));
+        let more = beside.as_deref().filter(|beside| beside.try_exists().unwrap_or(true));
         let more = more.map(input::file_text).transpose()?.unwrap_or_default();
         // The file may have lost its line breaks.
         let all = Zeroizing::new(
-            [text.as_str(), &more]
-                .concat()
-                .to_lowercase()
-                .replace(char::is_whitespace, ""),
+            [text.as_str(), &more].concat().to_lowercase().replace(char::is_whitespace, ""),
         );
         let id = |rest: &str| {
-            rest.chars()
-                .take_while(|c| c.is_ascii_hexdigit() || *c == '-')
-                .take(36)
-                .collect()
+            rest.chars().take_while(|c| c.is_ascii_hexdigit() || *c == '-').take(36).collect()
         };
         let is_plain = encrypted.is_none() && !bytes.contains(&0);
         let is_writable = path.metadata().is_ok_and(|at| !at.permissions().readonly());

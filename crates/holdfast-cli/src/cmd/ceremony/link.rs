@@ -35,9 +35,7 @@ impl Link {
 pub(super) async fn test_webhook(session: &Session) -> Result<(), Failure> {
     let (mut rows, mut has_failed) = (Vec::new(), false);
     for (address, client) in session.node_clients()? {
-        let answer = client
-            .call(Request::post("sys/ceremonies/test-webhook", json!({})))
-            .await;
+        let answer = client.call(Request::post("sys/ceremonies/test-webhook", json!({}))).await;
         has_failed |= answer.is_err();
         let node = answer.map(|answer| data_of(&answer)["node_id"].take());
         rows.push(vec![
@@ -47,19 +45,13 @@ pub(super) async fn test_webhook(session: &Session) -> Result<(), Failure> {
     }
     if session.out.is_json() {
         session.out.json(
-            &rows
-                .iter()
-                .map(|row| json!({ "address": row[0], "result": row[1] }))
-                .collect(),
+            &rows.iter().map(|row| json!({ "address": row[0], "result": row[1] })).collect(),
         )?;
     } else {
         session.out.records(&["Address", "Result"], &rows)?;
     }
     if has_failed {
-        return Err(Failure::new(
-            EXIT_REFUSED,
-            "not every node has sent its message",
-        ));
+        return Err(Failure::new(EXIT_REFUSED, "not every node has sent its message"));
     }
     Ok(())
 }
@@ -83,14 +75,9 @@ pub(crate) async fn identify(session: &Session, id: &Json) {
     if is_for_people(session)
         && let Ok(state) = session.get(STATE).await
     {
-        let mut open = elements(&state["pending"])
-            .iter()
-            .map(|one| &one["ceremony"]);
+        let mut open = elements(&state["pending"]).iter().map(|one| &one["ceremony"]);
         if let Some(own) = open.find(|one| one.get("id") == Some(id)) {
-            print_stderr(&format!(
-                "Fingerprint of this ceremony: {}",
-                fingerprint(own)
-            ));
+            print_stderr(&format!("Fingerprint of this ceremony: {}", fingerprint(own)));
         }
     }
 }
@@ -101,25 +88,16 @@ fn is_for_people(session: &Session) -> bool {
 
 /// The link at the holders' address, or else at the first one that answers, and whether the cluster has named holders.
 async fn find(session: &Session, kind: &str) -> Result<(String, bool), Failure> {
-    let query = if kind == "recover" {
-        "?ceremony=recover"
-    } else {
-        ""
-    };
+    let query = if kind == "recover" { "?ceremony=recover" } else { "" };
     let mut failure = Failure::local("no address was given");
     for node in session.at_each_address()? {
         let address = node.connection().addresses.concat();
         match node.get(STATE).await {
             Ok(state) => {
                 let address = one_line(
-                    state["holder_address"]
-                        .as_str()
-                        .unwrap_or(address.trim_end_matches('/')),
+                    state["holder_address"].as_str().unwrap_or(address.trim_end_matches('/')),
                 );
-                return Ok((
-                    format!("{address}/ui/key-holders{query}"),
-                    state["named"] == true,
-                ));
+                return Ok((format!("{address}/ui/key-holders{query}"), state["named"] == true));
             }
             Err(other) => failure = other,
         }

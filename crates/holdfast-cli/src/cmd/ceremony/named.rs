@@ -54,11 +54,7 @@ impl KeyFlags {
     pub(crate) fn intent<'a>(&self, kind: Option<&'a str>, cancels: bool) -> HolderIntent<'a> {
         HolderIntent {
             kind,
-            verb: if cancels {
-                HolderVerb::Cancel
-            } else {
-                HolderVerb::Approve
-            },
+            verb: if cancels { HolderVerb::Cancel } else { HolderVerb::Approve },
             yes: self.yes,
             ..HolderIntent::default()
         }
@@ -77,20 +73,15 @@ impl HolderIntent<'_> {
             return Ok(Some(("start", plan.clone())));
         }
         if self.verb == HolderVerb::Cancel
-            && found
-                .iter()
-                .any(|one| one["own"] == true && self.typed.check(one).is_ok())
+            && found.iter().any(|one| one["own"] == true && self.typed.check(one).is_ok())
         {
             found.retain(|one| one["own"] == true);
         }
         let Some(mut pending) = self.typed.pick(found)?.cloned() else {
             return Ok(None);
         };
-        pending["names"] = proposed_names(
-            pending
-                .get("proposed")
-                .unwrap_or(&state["holders"]["proposed"]),
-        );
+        pending["names"] =
+            proposed_names(pending.get("proposed").unwrap_or(&state["holders"]["proposed"]));
         let action = match self.verb {
             HolderVerb::Cancel if pending["ceremony"]["cause"].is_string() => "withdraw",
             HolderVerb::Cancel => "cancel",
@@ -131,9 +122,7 @@ impl HolderIntent<'_> {
             introduce(session, &pending, Some(&state["recovery"]))?;
             show_participants(session, &pending, &names)?;
         } else if !self.yes {
-            return Err(Failure::local(
-                "--json does not show the ceremony: pass --yes",
-            ));
+            return Err(Failure::local("--json does not show the ceremony: pass --yes"));
         }
         self.typed.check(&pending)?;
         let shares = channel.shares(kind == "verify-shares" && action == "approve")?;
@@ -209,16 +198,10 @@ fn show_withdrawal(
     if session.out.is_json() {
         return session.out.json(result);
     }
-    if elements(&pending["waiting_for"])
-        .iter()
-        .any(|name| name == you)
-    {
+    if elements(&pending["waiting_for"]).iter().any(|name| name == you) {
         print_stderr("warning: this node had no approval of yours for this ceremony");
     }
-    for node in elements(&result["nodes"])
-        .iter()
-        .filter(|node| node["error"].is_string())
-    {
+    for node in elements(&result["nodes"]).iter().filter(|node| node["error"].is_string()) {
         print_stderr(&format!(
             "warning: node {} did not answer, and may still count your approval; repeat this later",
             node["node_id"]

@@ -38,9 +38,7 @@ impl Open {
         let file = armored.or(file.ok()).ok_or_else(|| {
             Failure::local("the share is neither base64 nor hexadecimal: copy it as it was printed")
         })?;
-        let opened = key
-            .open(&file)
-            .map_err(|why| Failure::local(why.to_string()))?;
+        let opened = key.open(&file).map_err(|why| Failure::local(why.to_string()))?;
         let opened = std::str::from_utf8(&opened)
             .map_err(|_| Failure::local("the decrypted data is not a share or token"))?;
         if out.is_json() {

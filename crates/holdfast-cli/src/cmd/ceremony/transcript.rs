@@ -32,11 +32,7 @@ impl Transcript {
         let file = if let Some(key) = &self.key {
             let mut channel = HolderChannel::open(session, key).await?;
             let share = [channel.share(&["active", "next"])?.0.to_hex()];
-            plain_text(
-                &channel
-                    .act(json!({ "action": "transcripts" }), &share)
-                    .await?["file"],
-            )
+            plain_text(&channel.act(json!({ "action": "transcripts" }), &share).await?["file"])
         } else {
             match fetch(session, None).await {
                 Err(CallError::Refused(refusal)) if refusal.status == 403 => {
@@ -55,10 +51,7 @@ impl Transcript {
         };
         let written = NewFile::create(path)?.write(&file);
         written.map_err(cannot("write", path))?;
-        session.out.done(&format!(
-            "Saved. Next: holdfast ceremony verify {}",
-            path.display()
-        ))
+        session.out.done(&format!("Saved. Next: holdfast ceremony verify {}", path.display()))
     }
 }
 

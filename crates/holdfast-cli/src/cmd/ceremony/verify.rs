@@ -32,9 +32,8 @@ impl Verify {
             .map_err(|why| Failure::local(format!("{name}: {why}")))?;
         let is_known = self.compare(&signed, session.authority())?;
         let transcripts = lines.iter().map(|line| serde_json::from_str(line));
-        let transcripts: Vec<Json> = transcripts
-            .collect::<Result<_, _>>()
-            .map_err(cannot("read", &self.file))?;
+        let transcripts: Vec<Json> =
+            transcripts.collect::<Result<_, _>>().map_err(cannot("read", &self.file))?;
         if session.out.is_json() {
             return session.out.json(&json!({
                 "time": signed.time, "key": signed.key, "compared": is_known, "transcripts": transcripts,
@@ -149,10 +148,8 @@ fn show(session: &Session, transcript: &Json, later: &[Json]) -> Result<(), Fail
     let names = if transcript["share_sets_before"] == transcript["share_sets_after"] {
         &[("Valid shares", "share_sets_after")][..]
     } else {
-        &[
-            ("Valid shares before", "share_sets_before"),
-            ("Valid shares after", "share_sets_after"),
-        ][..]
+        &[("Valid shares before", "share_sets_before"), ("Valid shares after", "share_sets_after")]
+            [..]
     };
     for (label, name) in names {
         for set in transcript[name].as_array().into_iter().flatten() {
@@ -163,9 +160,7 @@ fn show(session: &Session, transcript: &Json, later: &[Json]) -> Result<(), Fail
         rows.push(row("Fingerprint", fingerprint(ceremony)));
     }
     let number = plain_text(&transcript["number"]);
-    session
-        .out
-        .table(&[number.as_str(), title(&ceremony["kind"])], &rows)?;
+    session.out.table(&[number.as_str(), title(&ceremony["kind"])], &rows)?;
     session.out.line("")
 }
 

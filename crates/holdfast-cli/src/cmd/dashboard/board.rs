@@ -91,10 +91,7 @@ fn rate(before: &Samples, now: &Samples, seconds: f64, outcomes: &[&str]) -> f64
     let total = |samples: &Samples| -> f64 {
         match outcomes {
             [] => samples.sum(name, &[]),
-            some => some
-                .iter()
-                .map(|outcome| samples.sum(name, &[("outcome", outcome)]))
-                .sum(),
+            some => some.iter().map(|outcome| samples.sum(name, &[("outcome", outcome)])).sum(),
         }
     };
     // After a restart, a node counts from zero.
@@ -122,9 +119,7 @@ impl Row {
             region: node.region.clone(),
             role,
             state,
-            lag: newest
-                .zip(node.last_index)
-                .map(|(newest, own)| newest - own),
+            lag: newest.zip(node.last_index).map(|(newest, own)| newest - own),
             disk_free_percent: free.zip(total).map(|(free, total)| 100.0 * free / total),
             memory_mib: memory.map(|bytes| bytes / 1024.0 / 1024.0),
             version: node.version.clone(),
@@ -161,10 +156,7 @@ fn alarms(node: &Node, row: &Row, before: Option<&Samples>) -> Vec<String> {
     };
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now_s = now.unwrap_or_default().as_secs_f64();
-    let expiries = samples.by(
-        "holdfast_certificate_expiry_timestamp_seconds",
-        "certificate",
-    );
+    let expiries = samples.by("holdfast_certificate_expiry_timestamp_seconds", "certificate");
     for (certificate, at) in expiries {
         let days = (at - now_s) / DAY_S;
         if days < CERTIFICATE_DAYS {
@@ -262,11 +254,7 @@ pub(super) mod tests {
         assert!(first.read_ms.unwrap() <= 10.0 && first.write_ms.is_none());
         assert_eq!(board.nodes[2].lag, Some(60));
         let has = |text: &str| board.alarms.iter().any(|alarm| alarm.contains(text));
-        for text in [
-            "Node 2 is sealed",
-            "Node 3 does not answer",
-            "did not reach node 3",
-        ] {
+        for text in ["Node 2 is sealed", "Node 3 does not answer", "did not reach node 3"] {
             assert!(has(text), "{text}: {:?}", board.alarms);
         }
         assert!(!has("No node leads"), "{:?}", board.alarms);

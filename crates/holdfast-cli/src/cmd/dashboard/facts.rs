@@ -62,11 +62,8 @@ impl Facts {
             Ok(nodes) => nodes,
             Err(why) => {
                 missing.insert(missing_part("the nodes", "sys/ha-status", &why));
-                let mut addresses: Vec<String> = session
-                    .node_clients()?
-                    .into_iter()
-                    .map(|(address, _)| address)
-                    .collect();
+                let mut addresses: Vec<String> =
+                    session.node_clients()?.into_iter().map(|(address, _)| address).collect();
                 // Anyone may ask who leads. Otherwise the cluster would seem to have no leader.
                 let leader = ask(&session.client, Request::get("sys/leader")).await;
                 let leader = leader.map(|leader| text(&leader["leader_address"]));
@@ -132,12 +129,7 @@ fn nodes_of(body: &Json) -> Result<Vec<Node>, String> {
             ..Node::default()
         }
     };
-    Ok(status
-        .nodes
-        .iter()
-        .zip(elements(&body["nodes"]))
-        .map(node)
-        .collect())
+    Ok(status.nodes.iter().zip(elements(&body["nodes"])).map(node).collect())
 }
 
 /// Adds what the node itself says. Also returns what it did not tell.

@@ -64,18 +64,12 @@ fn print(session: &Session, board: &Board) -> Result<(), Failure> {
     }
     out.line(&screen::summary(board))?;
     out.line("")?;
-    let rows: Vec<Vec<String>> = board
-        .nodes
-        .iter()
-        .map(|row| screen::cells(row).into())
-        .collect();
+    let rows: Vec<Vec<String>> = board.nodes.iter().map(|row| screen::cells(row).into()).collect();
     out.table(&screen::headings(), &rows)?;
     out.line("")?;
     match &board.alarms[..] {
         [] => out.line("No alarms.")?,
-        alarms => alarms
-            .iter()
-            .try_for_each(|alarm| out.line(&format!("Alarm: {alarm}")))?,
+        alarms => alarms.iter().try_for_each(|alarm| out.line(&format!("Alarm: {alarm}")))?,
     }
     let mut missing = board.missing.iter();
     missing.try_for_each(|text| out.line(&format!("Not shown: {text}")))

@@ -40,9 +40,7 @@ const NARROW_COLUMNS: usize = 9;
 
 /// The cells of a node, in the order of the headings.
 pub(super) fn cells(row: &Row) -> [String; 12] {
-    let free = row
-        .disk_free_percent
-        .map(|percent| format!("{percent:.0} %"));
+    let free = row.disk_free_percent.map(|percent| format!("{percent:.0} %"));
     let memory = row.memory_mib.map(|mib| format!("{mib:.0} MiB"));
     let dash = || "–".to_owned();
     [
@@ -117,11 +115,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, board: &Board, history: &[u64]) {
 }
 
 fn table(board: &Board, area: Rect) -> Table<'_> {
-    let columns = if area.width >= WIDE {
-        HEADINGS.len()
-    } else {
-        NARROW_COLUMNS
-    };
+    let columns = if area.width >= WIDE { HEADINGS.len() } else { NARROW_COLUMNS };
     let headings = headings().into_iter().take(columns);
     let rows = board.nodes.iter().map(|row| {
         let color = match (row.state, row.role) {
@@ -149,9 +143,7 @@ fn alarm_list(board: &Board) -> Paragraph<'_> {
     };
     let title = format!(" Alarms: {} ", board.alarms.len());
     let block = Block::bordered().title(title).border_style(color);
-    Paragraph::new(lines)
-        .wrap(Wrap { trim: false })
-        .block(block)
+    Paragraph::new(lines).wrap(Wrap { trim: false }).block(block)
 }
 
 #[cfg(test)]
@@ -164,9 +156,7 @@ mod tests {
     fn drawn(width: u16, height: u16) -> String {
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         let board = example();
-        terminal
-            .draw(|frame| draw(frame, &board, &[1, 5, 22]))
-            .unwrap();
+        terminal.draw(|frame| draw(frame, &board, &[1, 5, 22])).unwrap();
         terminal.backend().to_string()
     }
 

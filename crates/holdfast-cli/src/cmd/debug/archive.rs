@@ -108,18 +108,11 @@ mod tests {
         let path = dir.path().join("report");
         let other = ["hvs", "CAESIJ8kq3Zt7LwXn2Vb9RfYc4MdHs6Pe1Ug"].join(".");
         let files = vec![
-            (
-                "a/log".to_owned(),
-                format!("own canary-of-the-caller, other {other}\n"),
-            ),
+            ("a/log".to_owned(), format!("own canary-of-the-caller, other {other}\n")),
             ("b".to_owned(), "second\n".to_owned()),
         ];
         let archive = Archive::create(path.clone(), false).ok().unwrap();
-        assert!(
-            archive
-                .write(files, Some("canary-of-the-caller"), 0)
-                .is_ok()
-        );
+        assert!(archive.write(files, Some("canary-of-the-caller"), 0).is_ok());
         let read = |name: &str| std::fs::read_to_string(path.join(name)).unwrap();
         assert_eq!(read("a/log"), "own *****, other *****\n");
         assert_eq!(read("b"), "second\n");

@@ -94,18 +94,16 @@ impl Collector {
             }
             Target::Host => ("host_info.json", vec!["sys/host-info"]),
             Target::Jobs => ("jobs.json", vec!["sys/jobs"]),
-            Target::Members => (
-                "members.json",
-                vec!["sys/ha-status", "sys/storage/raft/autopilot/state"],
-            ),
+            Target::Members => {
+                ("members.json", vec!["sys/ha-status", "sys/storage/raft/autopilot/state"])
+            }
             Target::ReplicationStatus => {
                 ("replication_status.json", vec!["sys/replication/status"])
             }
             Target::Requests => ("requests.json", vec!["sys/in-flight-req"]),
-            Target::ServerStatus => (
-                "server_status.json",
-                vec!["sys/health", "sys/seal-status", "sys/leader"],
-            ),
+            Target::ServerStatus => {
+                ("server_status.json", vec!["sys/health", "sys/seal-status", "sys/leader"])
+            }
         };
         loop {
             let began = Instant::now();
@@ -129,24 +127,16 @@ impl Collector {
                 sample[*path] = data.or(response.body).unwrap_or_default();
             }
         }
-        self.samples
-            .borrow_mut()
-            .entry(file)
-            .or_default()
-            .push(sample);
+        self.samples.borrow_mut().entry(file).or_default().push(sample);
     }
 
     async fn metrics(&self, plan: &Plan) {
         loop {
-            let (began, time) = (
-                Instant::now(),
-                rfc3339(Date::from_unix_ms(now_ms())).replace(':', "-"),
-            );
+            let (began, time) =
+                (Instant::now(), rfc3339(Date::from_unix_ms(now_ms())).replace(':', "-"));
             if let Some(response) = self.read("sys/metrics").await {
                 let text = response.text.unwrap_or_default();
-                self.texts
-                    .borrow_mut()
-                    .insert(format!("metrics/{time}.txt"), text);
+                self.texts.borrow_mut().insert(format!("metrics/{time}.txt"), text);
             }
             if !wait(began + plan.metrics_interval, plan.end).await {
                 return;
@@ -181,10 +171,7 @@ impl Collector {
             }
             log.push_str(&lines);
         }
-        self.miss(
-            MONITOR,
-            "the stream ended early, so the log has a gap".to_owned(),
-        );
+        self.miss(MONITOR, "the stream ended early, so the log has a gap".to_owned());
         true
     }
 
@@ -216,19 +203,14 @@ impl Collector {
 
     /// The names and contents of the files, in a directory that is named after the address.
     pub(super) fn take_files(&self) -> Vec<(String, String)> {
-        let host = self
-            .address
-            .split_once("://")
-            .map_or(self.address(), |(_, host)| host);
+        let host = self.address.split_once("://").map_or(self.address(), |(_, host)| host);
         let is_unusual = |c: char| !c.is_ascii_alphanumeric() && c != '.' && c != '-';
         let directory = format!("node-{}", host.trim_matches('/').replace(is_unusual, "_"));
         let samples = self.samples.take().into_iter();
         let samples =
             samples.map(|(name, all)| (name.to_owned(), format!("{:#}\n", Json::Array(all))));
         let files = samples.chain(self.texts.take());
-        files
-            .map(|(name, text)| (format!("{directory}/{name}"), text))
-            .collect()
+        files.map(|(name, text)| (format!("{directory}/{name}"), text)).collect()
     }
 
     /// What could not be collected, for `index.json`.

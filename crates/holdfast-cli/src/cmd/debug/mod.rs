@@ -208,11 +208,7 @@ async fn show_progress(began: Instant, duration: Duration) {
         sleep(Duration::from_secs(1)).await;
         let text = match began.elapsed() {
             done if done > duration => "Waiting for the last responses".to_owned(),
-            done => format!(
-                "Collected for {} of {} s",
-                done.as_secs(),
-                duration.as_secs()
-            ),
+            done => format!("Collected for {} of {} s", done.as_secs(), duration.as_secs()),
         };
         if !overwrite_line(&text) && round.is_multiple_of(REPORT_SECONDS) {
             print_stderr(&text);
@@ -235,9 +231,7 @@ fn report(
     for entry in missing {
         let [node, what, why] =
             ["node", "path", "error"].map(|name| entry[name].as_str().unwrap_or_default());
-        print_stderr(&one_line(&format!(
-            "warning: not collected: {what} of {node}: {why}"
-        )));
+        print_stderr(&one_line(&format!("warning: not collected: {what} of {node}: {why}")));
     }
     if session.out.is_json() && !session.is_vault() {
         session.out.json(index)?;
@@ -247,9 +241,5 @@ fn report(
     }
     // Vault's CLI exits with 0 whatever is missing.
     let is_complete = missing.is_empty() || session.is_vault();
-    Ok(ExitCode::from(if is_complete {
-        0
-    } else {
-        EXIT_INCOMPLETE
-    }))
+    Ok(ExitCode::from(if is_complete { 0 } else { EXIT_INCOMPLETE }))
 }

@@ -46,10 +46,7 @@ fn rest(wanted: &[&Values], held: &[&Values], version: u64) -> Rest {
     let mut lengths = (0..=wanted.len().min(held.len())).rev();
     let is_held = |length: &usize| held.ends_with(wanted.get(..*length).unwrap_or_default());
     let done = lengths.find(is_held).unwrap_or(0);
-    Rest {
-        done,
-        is_other: done < wanted.len() && version > done as u64,
-    }
+    Rest { done, is_other: done < wanted.len() && version > done as u64 }
 }
 
 impl Copier<'_> {
@@ -80,10 +77,8 @@ impl Copier<'_> {
         if !secret.has_all_versions {
             return self.append(target, secret).await;
         }
-        let deleted = history
-            .versions
-            .iter()
-            .filter(|(_, version)| matches!(version, Version::Deleted));
+        let deleted =
+            history.versions.iter().filter(|(_, version)| matches!(version, Version::Deleted));
         secret.left_out.extend(deleted.map(|(number, _)| {
             format!("version {number} is deleted at the source, so its value cannot be read or undeleted here")
         }));
@@ -96,15 +91,13 @@ impl Copier<'_> {
                 .to_owned()
         };
         if history.is_deleted() {
-            return Err(refused(&format!(
-                "its latest version is deleted, and {why}"
-            )));
+            return Err(refused(&format!("its latest version is deleted, and {why}")));
         }
         let outcome = self.append(target, secret).await?;
         if outcome != Outcome::Different {
-            secret.left_out.push(format!(
-                "its versions have other numbers than at the source, because {why}"
-            ));
+            secret
+                .left_out
+                .push(format!("its versions have other numbers than at the source, because {why}"));
         }
         Ok(outcome)
     }
@@ -157,9 +150,7 @@ impl Copier<'_> {
         if target.is_versioned() {
             return History::read(&client.kv2(target.mount()), target.path(), count).await;
         }
-        Ok(History::of(
-            client.kv1(target.mount()).get(target.path()).await?,
-        ))
+        Ok(History::of(client.kv1(target.mount()).get(target.path()).await?))
     }
 
     /// Writes the version after `current`. Fails if somebody has changed the secret meanwhile.
@@ -203,10 +194,7 @@ impl Copier<'_> {
 /// when that is replaced; the target's other custom metadata stays.
 fn wanted_settings(secret: &Secret, present: &History, is_complete: bool) -> Values {
     let mut settings = secret.history.settings.clone();
-    let held = present
-        .settings
-        .get("custom_metadata")
-        .and_then(Json::as_object);
+    let held = present.settings.get("custom_metadata").and_then(Json::as_object);
     let mut custom = held.cloned().unwrap_or_default();
     let is_changed = if secret.base64_keys.is_empty() {
         !is_complete && custom.shift_remove(BASE64_KEYS).is_some()
@@ -215,9 +203,7 @@ fn wanted_settings(secret: &Secret, present: &History, is_complete: bool) -> Val
         true
     };
     if is_changed {
-        settings
-            .entry("custom_metadata")
-            .or_insert(Json::Object(custom));
+        settings.entry("custom_metadata").or_insert(Json::Object(custom));
     }
     settings
 }
@@ -257,11 +243,7 @@ mod tests {
             (&[9], 1, 0, true),
             (&[], 1, 0, true),
         ] {
-            let found = rest(
-                &Vec::from_iter(&wanted),
-                &Vec::from_iter(&values(held)),
-                version,
-            );
+            let found = rest(&Vec::from_iter(&wanted), &Vec::from_iter(&values(held)), version);
             assert_eq!(found, Rest { done, is_other }, "{held:?}");
         }
     }

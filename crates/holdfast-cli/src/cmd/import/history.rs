@@ -10,12 +10,8 @@ use time::format_description::well_known::Rfc3339;
 /// Maximum number of versions per imported secret.
 pub(super) const VERSIONS_MAX: usize = 1024;
 /// Settings of a secret that are copied.
-const SETTINGS: [&str; 4] = [
-    "cas_required",
-    "custom_metadata",
-    "delete_version_after",
-    "max_versions",
-];
+const SETTINGS: [&str; 4] =
+    ["cas_required", "custom_metadata", "delete_version_after", "max_versions"];
 
 pub(super) type Values = Map<String, Json>;
 
@@ -71,16 +67,10 @@ pub(super) fn settings(metadata: &Values) -> Values {
 impl History {
     /// A secret of a system without versions.
     pub(super) fn of(values: Option<Values>) -> Self {
-        let version = |values| Version::Live {
-            values,
-            expires_at: None,
-        };
+        let version = |values| Version::Live { values, expires_at: None };
         Self {
             exists: values.is_some(),
-            versions: values
-                .map(|values| (1, version(values)))
-                .into_iter()
-                .collect(),
+            versions: values.map(|values| (1, version(values))).into_iter().collect(),
             ..Self::default()
         }
     }
@@ -105,10 +95,7 @@ impl History {
                 let time = listed["deletion_time"].as_str().unwrap_or_default();
                 let expires_at = OffsetDateTime::parse(time, &Rfc3339).ok();
                 let values = found.and_then(|found| found.data);
-                values.map_or(Version::Deleted, |values| Version::Live {
-                    values,
-                    expires_at,
-                })
+                values.map_or(Version::Deleted, |values| Version::Live { values, expires_at })
             };
             count = count.saturating_sub(version.values().into_iter().count());
             versions.insert(number, version);

@@ -10,10 +10,8 @@ use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// As Go decodes it for the API server.
-const BASE64: GeneralPurpose = GeneralPurpose::new(
-    &base64::alphabet::STANDARD,
-    PAD.with_decode_allow_trailing_bits(true),
-);
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
 
 /// What a file contains.
 #[derive(Default)]
@@ -35,9 +33,7 @@ pub(super) fn parse(text: &str) -> Result<Manifests, String> {
         let of_items = kind.strip_suffix("List").unwrap_or_default();
         match document.get("items") {
             Some(Value::List(items)) => {
-                items
-                    .iter()
-                    .try_for_each(|item| found.add(item, of_items, *line))?;
+                items.iter().try_for_each(|item| found.add(item, of_items, *line))?;
             }
             _ => found.add(document, "", *line)?,
         }
@@ -71,11 +67,7 @@ fn at(line: usize, what: &str) -> String {
 
 /// What a Secret is, if it gives control of the Kubernetes cluster and is no secret of an application.
 fn credential(object: &Value, name: &str) -> Option<&'static str> {
-    let has_ca_key = || {
-        object
-            .get("data")
-            .is_some_and(|data| data.get("ca.key").is_some())
-    };
+    let has_ca_key = || object.get("data").is_some_and(|data| data.get("ca.key").is_some());
     match text_of(object, "type") {
         Some("kubernetes.io/service-account-token") => Some("the token of a service account"),
         Some("bootstrap.kubernetes.io/token") => Some("a bootstrap token"),
@@ -108,10 +100,7 @@ impl Manifests {
         let kind = text_of(object, "kind").unwrap_or(default_kind);
         let metadata = |key| text_of(object.get("metadata")?, key);
         if kind.is_empty() {
-            return Err(at(
-                line,
-                "this is not a Kubernetes object, because it has no kind",
-            ));
+            return Err(at(line, "this is not a Kubernetes object, because it has no kind"));
         }
         if kind != "Secret" {
             let name = metadata("name").unwrap_or("without a name");
@@ -135,10 +124,7 @@ impl Manifests {
 /// Values that are not text stay in base64. An error has its line.
 fn secret(object: &Value, line: usize) -> Result<Secret, (usize, String)> {
     if object.get("sops").is_some() {
-        return Err((
-            line,
-            "it is encrypted: pass the output of `sops decrypt`".to_owned(),
-        ));
+        return Err((line, "it is encrypted: pass the output of `sops decrypt`".to_owned()));
     }
     let members = |key: &str| match object.get(key).filter(|value| !value.is_null()) {
         None => Ok(&[][..]),
@@ -159,30 +145,16 @@ fn secret(object: &Value, line: usize) -> Result<Secret, (usize, String)> {
     for member in members("stringData")? {
         let text = match &member.value {
             Value::Null => "",
-            value => value
-                .text()
-                .ok_or_else(|| wrong(member, "is not a string"))?,
+            value => value.text().ok_or_else(|| wrong(member, "is not a string"))?,
         };
         binary.remove(&member.key);
         values.insert(member.key.clone(), text.into());
     }
-    let mut secret = Secret {
-        base64_keys: binary.into_iter().collect(),
-        ..Secret::from_values(values)
-    };
+    let mut secret =
+        Secret { base64_keys: binary.into_iter().collect(), ..Secret::from_values(values) };
     if let Value::Object(members) = object {
-        let known = [
-            "apiVersion",
-            "data",
-            "immutable",
-            "kind",
-            "metadata",
-            "stringData",
-            "type",
-        ];
-        let unknown = members
-            .iter()
-            .filter(|member| !known.contains(&&*member.key));
+        let known = ["apiVersion", "data", "immutable", "kind", "metadata", "stringData", "type"];
+        let unknown = members.iter().filter(|member| !known.contains(&&*member.key));
         let named = unknown.map(|member| format!("{} is not a field of a Secret", member.key));
         secret.left_out.extend(named);
     }
@@ -211,16 +183,9 @@ mod tests {
             "metadata": { "name": "db", "namespace": "prod" }, "data": { "password": "YQ\n==", "key": "/w==" }
         });
         let list = json!({ "kind": "SecretList", "items": [item] });
-        for text in [
-            list.to_string(),
-            format!("{list}\n{{\"items\": []}}"),
-            YAML.to_owned(),
-        ] {
+        for text in [list.to_string(), format!("{list}\n{{\"items\": []}}"), YAML.to_owned()] {
             let secret = &parse(&text).unwrap().secrets["prod/db"];
-            assert_eq!(
-                json!(secret.history.values()),
-                json!([{ "password": "a", "key": "/w==" }])
-            );
+            assert_eq!(json!(secret.history.values()), json!([{ "password": "a", "key": "/w==" }]));
             assert_eq!(secret.base64_keys, ["key"]);
         }
     }
@@ -258,26 +223,11 @@ mod tests {
     #[test]
     fn errors_have_the_line_but_no_value() {
         for (text, expected) in [
-            (
-                YAML.replace("YQ==", "1234"),
-                "line 4: prod/db: password is not base64",
-            ),
-            (
-                YAML.replace("YQ==", "canary"),
-                "line 4: prod/db: password is not base64",
-            ),
-            (
-                format!("{YAML}stringData: {{a: [canary]}}"),
-                "line 6: prod/db: a is not a string",
-            ),
-            (
-                format!("{YAML}---\n{YAML}"),
-                "line 7: prod/db: this Secret is given twice",
-            ),
-            (
-                "kind: ConfigMap".to_owned(),
-                "there is no Kubernetes Secret",
-            ),
+            (YAML.replace("YQ==", "1234"), "line 4: prod/db: password is not base64"),
+            (YAML.replace("YQ==", "canary"), "line 4: prod/db: password is not base64"),
+            (format!("{YAML}stringData: {{a: [canary]}}"), "line 6: prod/db: a is not a string"),
+            (format!("{YAML}---\n{YAML}"), "line 7: prod/db: this Secret is given twice"),
+            ("kind: ConfigMap".to_owned(), "there is no Kubernetes Secret"),
             (String::new(), "there is no Kubernetes Secret"),
         ] {
             assert_eq!(parse(&text).err().unwrap(), expected);

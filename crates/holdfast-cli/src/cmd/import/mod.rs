@@ -203,9 +203,7 @@ impl Source<'_> {
                 })?;
                 let binary =
                     || Secret::from_base64(value["SecretBinary"].as_str().unwrap_or_default());
-                Ok(value["SecretString"]
-                    .as_str()
-                    .map_or_else(binary, Secret::from_text))
+                Ok(value["SecretString"].as_str().map_or_else(binary, Secret::from_text))
             }
             Self::Google(project, _) => {
                 let found = only(project.latest(path).await)?;
@@ -245,21 +243,13 @@ impl Import {
                 let secrets = [(String::new(), Secret::from_values(found.values))];
                 (Source::Read(secrets.into()), target)
             }
-            Origin::Kubernetes {
-                file,
-                cluster_credentials,
-                target,
-            } => {
+            Origin::Kubernetes { file, cluster_credentials, target } => {
                 let found = parsed(&file, kubernetes::parse)?;
                 let secrets = found.select(cluster_credentials, &mut summary);
                 (Source::Read(secrets), target)
             }
             Origin::Aws { prefix, target } => (Source::Aws(aws(prefix)?), target),
-            Origin::Gcp {
-                prefix,
-                project,
-                target,
-            } => {
+            Origin::Gcp { prefix, project, target } => {
                 account = ServiceAccount {
                     // The variable of Google's own tools.
                     endpoint: self::address("CLOUDSDK_API_ENDPOINT_OVERRIDES_SECRETMANAGER")?,
@@ -268,11 +258,7 @@ impl Import {
                 let project = google(&account, project).await?;
                 (Source::Google(project, prefix), target)
             }
-            Origin::Azure {
-                vault,
-                prefix,
-                target,
-            } => {
+            Origin::Azure { vault, prefix, target } => {
                 (tenant, address) = (azure(&vault)?, vault);
                 let client = tenant.key_vault(&address).await;
                 let client = client.map_err(|why| Failure::caused_by("cannot log in", &why))?;
@@ -401,23 +387,12 @@ impl Target {
         let mounts = match source {
             Source::Vault(reader) => {
                 let settings = reader.mount_settings().await?;
-                Mounts::prepare(
-                    session,
-                    settings,
-                    reader.is_whole_mount(),
-                    &to,
-                    self.dry_run,
-                )
-                .await?
+                Mounts::prepare(session, settings, reader.is_whole_mount(), &to, self.dry_run)
+                    .await?
             }
             _ => Mounts::default(),
         };
-        let copier = Copier {
-            session,
-            mounts,
-            overwrite: self.overwrite,
-            dry_run: self.dry_run,
-        };
+        let copier = Copier { session, mounts, overwrite: self.overwrite, dry_run: self.dry_run };
         let (to, copier, size) = (&to, &copier, &AtomicU64::new(0));
         let copies = paths.into_iter().map(|(path, checked)| async move {
             let inner = [to.path(), path.trim_matches('/')];
@@ -465,11 +440,7 @@ mod tests {
         let engine = Location::versioned("secret");
         assert!(check_target(&engine).is_ok() && check_target(&engine.at("database")).is_ok());
         let failure = check_target(&engine.at("data/app")).err().unwrap();
-        assert!(
-            failure.text.ends_with("--to secret/app"),
-            "{}",
-            failure.text
-        );
+        assert!(failure.text.ends_with("--to secret/app"), "{}", failure.text);
     }
 
     #[test]

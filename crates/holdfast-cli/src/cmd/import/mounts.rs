@@ -25,10 +25,7 @@ pub(super) struct Mounts {
 }
 
 pub(super) fn max_versions(settings: &Values) -> u64 {
-    settings
-        .get("max_versions")
-        .and_then(Json::as_u64)
-        .unwrap_or(0)
+    settings.get("max_versions").and_then(Json::as_u64).unwrap_or(0)
 }
 
 /// `None` if it is not set, or is negative, which turns deletion off.
@@ -74,10 +71,7 @@ impl Mounts {
                 target = Some(source.clone());
             }
         }
-        Ok(Self {
-            source,
-            target: target.unwrap_or_default(),
-        })
+        Ok(Self { source, target: target.unwrap_or_default() })
     }
 
     /// How many versions the target keeps of a secret with these settings.
@@ -147,17 +141,10 @@ mod tests {
             json!({ "max_versions": 30, "cas_required": true, "delete_version_after": "5s" });
         for (target, own, expected) in [
             (json!({}), json!({ "max_versions": 3 }), source.clone()),
-            (
-                source.clone(),
-                json!({ "max_versions": 3 }),
-                json!({ "max_versions": 3 }),
-            ),
+            (source.clone(), json!({ "max_versions": 3 }), json!({ "max_versions": 3 })),
             (json!({}), stricter.clone(), stricter),
         ] {
-            let mounts = Mounts {
-                source: values(source.clone()),
-                target: values(target),
-            };
+            let mounts = Mounts { source: values(source.clone()), target: values(target) };
             let mut secret = Secret::default();
             secret.history.settings = values(own);
             mounts.inherit(&mut secret);

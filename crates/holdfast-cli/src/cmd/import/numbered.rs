@@ -51,11 +51,7 @@ fn fit(source: &History, present: &History) -> Fit {
         }
     }
     let has_values = present.versions.values().any(|held| real(held).is_some());
-    if is_stale || has_values && !has_match {
-        Fit::Stale
-    } else {
-        Fit::Prefix
-    }
+    if is_stale || has_values && !has_match { Fit::Stale } else { Fit::Prefix }
 }
 
 /// The numbers of the versions that are written but not yet in the state that they have at the source.
@@ -76,9 +72,9 @@ impl Unsettled {
             };
             match source.versions.get(&number) {
                 // It is older than the setting. Undeleting it removes its deletion time.
-                Some(Version::Live {
-                    expires_at: None, ..
-                }) if has_expiry && expires_at.is_some() => {
+                Some(Version::Live { expires_at: None, .. })
+                    if has_expiry && expires_at.is_some() =>
+                {
                     found.undelete.push(number);
                 }
                 Some(Version::Live { .. }) => {}
@@ -121,10 +117,7 @@ impl Copier<'_> {
         }
         let has_expiry = self.mounts.source_deletes_versions()
             || source.settings.contains_key(DELETE_AFTER)
-            || source
-                .versions
-                .values()
-                .any(|version| expiry(version).is_some());
+            || source.versions.values().any(|version| expiry(version).is_some());
         // The source can have more versions than its settings keep, if they were lowered.
         let count = source.versions.len() as u64;
         let needs_room = count > self.mounts.kept(&source.settings);
@@ -156,8 +149,7 @@ impl Copier<'_> {
             settings.insert("max_versions".to_owned(), count.into());
         }
         self.write_settings(target, settings).await?;
-        self.write_versions(target, source, present.current(), has_expiry)
-            .await?;
+        self.write_versions(target, source, present.current(), has_expiry).await?;
         let mut written = self.present(target, VERSIONS_MAX).await?;
         let (settings, rest) = (changed(&written), unsettled(&written));
         if !settings.is_empty() || !rest.is_empty() {
@@ -191,8 +183,7 @@ impl Copier<'_> {
             let seconds = version.and_then(expiry).map_or(0, left);
             if has_expiry && delete_after.replace(seconds) != Some(seconds) {
                 let setting = (DELETE_AFTER.to_owned(), format!("{seconds}s").into());
-                self.write_settings(target, Values::from_iter([setting]))
-                    .await?;
+                self.write_settings(target, Values::from_iter([setting])).await?;
             }
             let values = version.and_then(Version::values).unwrap_or(&placeholder);
             self.write(target, values, number - 1).await?;
@@ -207,15 +198,11 @@ impl Copier<'_> {
     }
 
     async fn settle(&self, target: &Location, rest: Unsettled) -> Result<(), Failure> {
-        let steps = [
-            ("undelete", rest.undelete),
-            ("delete", rest.delete),
-            ("destroy", rest.destroy),
-        ];
+        let steps =
+            [("undelete", rest.undelete), ("delete", rest.delete), ("destroy", rest.destroy)];
         for (route, numbers) in steps {
             if !numbers.is_empty() {
-                self.post(target, route, json!({ "versions": numbers }))
-                    .await?;
+                self.post(target, route, json!({ "versions": numbers })).await?;
             }
         }
         Ok(())
@@ -228,10 +215,7 @@ mod tests {
 
     /// A character for each number: `.` is not kept, `-` deleted, `!` destroyed, `?` a placeholder.
     fn history(versions: &str) -> History {
-        let live = |values| Version::Live {
-            values,
-            expires_at: None,
-        };
+        let live = |values| Version::Live { values, expires_at: None };
         let version = |(number, c): (u64, char)| match c {
             '.' => None,
             '-' => Some((number, Version::Deleted)),
@@ -258,11 +242,7 @@ mod tests {
             ("!-", Fit::Conflict),
             ("!a!!bc", Fit::Conflict),
         ] {
-            assert_eq!(
-                fit(&history(".a-!b"), &history(present)),
-                expected,
-                "{present}"
-            );
+            assert_eq!(fit(&history(".a-!b"), &history(present)), expected, "{present}");
         }
     }
 

@@ -17,10 +17,7 @@ pub(super) struct Secret {
 
 impl Secret {
     pub(super) fn from_values(values: Values) -> Self {
-        Self {
-            history: History::of(Some(values)),
-            ..Self::default()
-        }
+        Self { history: History::of(Some(values)), ..Self::default() }
     }
 
     /// A secret of a cloud: the members of a JSON object, otherwise one member `value`.
@@ -49,8 +46,7 @@ impl Secret {
             lost.push("the mark for binary values");
         }
         if !lost.is_empty() {
-            self.left_out
-                .push(format!("KV version 1 cannot store {}", lost.join(", ")));
+            self.left_out.push(format!("KV version 1 cannot store {}", lost.join(", ")));
         }
         self.has_all_versions = false;
         self.history = History::of(self.history.values().pop().cloned());
@@ -62,17 +58,14 @@ impl Secret {
             match value {
                 Json::String(text) => text.len(),
                 Json::Array(items) => items.iter().map(of).sum(),
-                Json::Object(members) => members
-                    .iter()
-                    .map(|(key, value)| key.len() + of(value))
-                    .sum(),
+                Json::Object(members) => {
+                    members.iter().map(|(key, value)| key.len() + of(value)).sum()
+                }
                 _ => size_of::<Json>(),
             }
         }
         let versions = self.history.versions.values();
-        let values = versions
-            .filter_map(|version| version.values())
-            .flat_map(Values::values);
+        let values = versions.filter_map(|version| version.values()).flat_map(Values::values);
         values.map(|value| of(value) as u64).sum()
     }
 }
@@ -86,10 +79,7 @@ mod tests {
         let numbers = r#"{"a":1.10,"b":123456789012345678901234567890}"#;
         for (text, expected) in [(numbers, numbers), ("012", r#"{"value":"012"}"#)] {
             let secret = Secret::from_text(text);
-            assert_eq!(
-                serde_json::to_string(secret.history.values()[0]).unwrap(),
-                expected
-            );
+            assert_eq!(serde_json::to_string(secret.history.values()[0]).unwrap(), expected);
         }
     }
 }

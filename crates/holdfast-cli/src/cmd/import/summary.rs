@@ -77,9 +77,7 @@ impl Summary {
             0 => "",
             _ => "Run the command again to continue: what was copied is skipped.",
         };
-        Err(failure
-            .map_text(|text| printable(&format!("{path}: {text}")))
-            .with_hint(hint))
+        Err(failure.map_text(|text| printable(&format!("{path}: {text}"))).with_hint(hint))
     }
 
     pub(super) const fn count(&self) -> usize {
@@ -101,11 +99,7 @@ impl Summary {
                 "left_out": self.left_out, "base64": self.base64,
             }));
         }
-        let copied = if is_dry_run {
-            "To copy"
-        } else {
-            "Copied and compared"
-        };
+        let copied = if is_dry_run { "To copy" } else { "Copied and compared" };
         let rows = [
             (copied, self.copied),
             ("Already there", self.equal),
@@ -124,9 +118,7 @@ impl Summary {
             return Err(Failure::local(text));
         }
         if !self.different.is_empty() {
-            return Err(Failure::local(
-                "some secrets differ; --overwrite replaces them",
-            ));
+            return Err(Failure::local("some secrets differ; --overwrite replaces them"));
         }
         if !self.left_out.is_empty() {
             return Err(Failure::new(

@@ -78,10 +78,7 @@ impl SourceAccess {
     }
 
     pub(crate) fn client(&self, address: &str) -> Result<Client, Failure> {
-        let namespace = self
-            .from_namespace
-            .clone()
-            .or_else(|| variable("NAMESPACE"));
+        let namespace = self.from_namespace.clone().or_else(|| variable("NAMESPACE"));
         let proxy = holdfast_client::HttpProxy::from_variables(
             &|name| std::env::var(name).ok(),
             &["VAULT_"],
@@ -129,9 +126,7 @@ impl Vault {
 }
 
 fn at_source(error: impl Into<Failure>) -> Failure {
-    error
-        .into()
-        .map_text(|text| printable(&format!("at the source: {text}")))
+    error.into().map_text(|text| printable(&format!("at the source: {text}")))
 }
 
 impl Reader {
@@ -244,9 +239,7 @@ impl Reader {
             secret.left_out.push(text);
         }
         if secret.history.needs_metadata_cas {
-            secret
-                .left_out
-                .push("the setting metadata_cas_required is not copied".to_owned());
+            secret.left_out.push("the setting metadata_cas_required is not copied".to_owned());
         }
         Ok(secret)
     }

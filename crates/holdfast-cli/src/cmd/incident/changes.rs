@@ -49,9 +49,7 @@ impl Changes<'_> {
             match done {
                 // It ended in the meantime.
                 Err(why) if !why.contains("invalid lease") => {
-                    self.session
-                        .out
-                        .done(&format!("Failed: lease {id}: {why}"))?;
+                    self.session.out.done(&format!("Failed: lease {id}: {why}"))?;
                     failed.insert(id, why);
                 }
                 _ => count += 1,
@@ -70,9 +68,8 @@ impl Changes<'_> {
     pub(super) async fn change_secrets(&mut self) -> Result<(), Failure> {
         for _ in 0..ROUNDS_MAX {
             let secrets = self.left().await?.secrets;
-            let (changed, left): (Vec<RotatedSecret>, Vec<RotatedSecret>) = secrets
-                .into_iter()
-                .partition(|secret| secret.changed == Some(true));
+            let (changed, left): (Vec<RotatedSecret>, Vec<RotatedSecret>) =
+                secrets.into_iter().partition(|secret| secret.changed == Some(true));
             self.secrets = changed.len();
             let is_failed = |secret: &RotatedSecret| self.failed.contains_key(&secret.path);
             let left: Vec<RotatedSecret> =
@@ -120,7 +117,6 @@ impl Changes<'_> {
 
     async fn send(&self, route: &str, body: Json) -> Result<(), String> {
         let done = self.session.client.call(Request::post(route, body)).await;
-        done.map(drop)
-            .map_err(|error| self.session.failure(error).first_line())
+        done.map(drop).map_err(|error| self.session.failure(error).first_line())
     }
 }

@@ -39,10 +39,7 @@ impl Contained {
         let by_hand = self.by_hand(&left);
         // A server up to 0.3.0 does not store that the plan is incomplete.
         let complete = left.complete
-            && self
-                .plan
-                .as_ref()
-                .is_none_or(|plan| plan.complete && !plan.is_filtered);
+            && self.plan.as_ref().is_none_or(|plan| plan.complete && !plan.is_filtered);
         // A plan for a path can be made again at any time.
         if self.is_path() || complete && changes.failed.is_empty() && by_hand.is_empty() {
             session.call(Request::delete(&self.route)).await?;
@@ -67,10 +64,7 @@ impl Contained {
             self.print_by_hand(session, &left, by_hand)?;
         }
         failures(&changes.failed)?;
-        let is_as_asked = self
-            .plan
-            .as_ref()
-            .is_some_and(|plan| plan.complete && plan.is_filtered);
+        let is_as_asked = self.plan.as_ref().is_some_and(|plan| plan.complete && plan.is_filtered);
         let text = match (complete || is_as_asked, self.is_path()) {
             (true, _) => return Ok(()),
             (false, true) => {
@@ -94,11 +88,7 @@ impl Contained {
     fn by_hand(&self, left: &OpenIncident) -> Vec<String> {
         let changed = left.by_hand.iter().filter(|one| one.changed == Some(true));
         let mut seen: BTreeSet<&String> = changed.map(|one| &one.path).collect();
-        let planned = self
-            .plan
-            .iter()
-            .flat_map(|plan| &plan.by_hand)
-            .map(|one| &one.path);
+        let planned = self.plan.iter().flat_map(|plan| &plan.by_hand).map(|one| &one.path);
         let all = planned.chain(left.by_hand.iter().map(|one| &one.path));
         all.filter(|path| seen.insert(path)).cloned().collect()
     }
@@ -118,11 +108,7 @@ impl Contained {
                 "\nRotate manually: {}. With --path, no incident stays open to track this.",
                 by_hand.len()
             ))?;
-            return print_some(
-                session,
-                &["Path"],
-                by_hand.into_iter().map(|path| vec![path]),
-            );
+            return print_some(session, &["Path"], by_hand.into_iter().map(|path| vec![path]));
         }
         let text = format!(
             "\nRotate manually: {}. Run the command again to see which are left. If you know that they are safe, run `holdfast incident close {}{}`.",
@@ -131,11 +117,8 @@ impl Contained {
             session.namespace_flag()
         );
         session.out.line(&text)?;
-        let states: BTreeMap<&str, &str> = left
-            .by_hand
-            .iter()
-            .map(|one| (&*one.path, &*one.state))
-            .collect();
+        let states: BTreeMap<&str, &str> =
+            left.by_hand.iter().map(|one| (&*one.path, &*one.state)).collect();
         let row = |path: String| {
             let state = match states.get(&*path).copied() {
                 Some("pending") => "not all values are replaced",

@@ -52,9 +52,7 @@ impl Incident {
             Self::Verify(verify) => verify.run(session),
             Self::Theft(theft) => theft.run(session).await,
             Self::Key => {
-                let response = session
-                    .call(Request::get("sys/incident/report-key"))
-                    .await?;
+                let response = session.call(Request::get("sys/incident/report-key")).await?;
                 let key = response.data().and_then(|data| data["key"].as_str());
                 match key {
                     Some(key) if !session.out.is_json() => session.out.line(key),
@@ -66,10 +64,7 @@ impl Incident {
                 let request = Request::list(OPEN).query("include_child_namespaces", "true");
                 match optional(session.client.call(request).await) {
                     Ok(all) => {
-                        for id in all
-                            .iter()
-                            .flat_map(Response::keys)
-                            .filter(|id| !ids.contains(id))
+                        for id in all.iter().flat_map(Response::keys).filter(|id| !ids.contains(id))
                         {
                             print_stderr(&format!("A child namespace has the open incident {id}"));
                         }
@@ -120,11 +115,7 @@ impl Leaked {
         }
         let missing =
             || Failure::local("one of --entity, --accessor and --leaked-token is required");
-        let given = self
-            .entity
-            .as_deref()
-            .filter(|name| !name.is_empty())
-            .ok_or_else(missing)?;
+        let given = self.entity.as_deref().filter(|name| !name.is_empty()).ok_or_else(missing)?;
         Ok(json!({ "entity": entity_id(session, given).await? }))
     }
 }
@@ -173,11 +164,7 @@ async fn logins(session: &Session, name: &str) -> Result<BTreeMap<String, String
     let (mut found, mut last) = (BTreeMap::new(), String::new());
     loop {
         let request = Request::list("identity/entity-alias/id").query("limit", PAGE);
-        let page = match session
-            .client
-            .call(request.query("after", last.as_str()))
-            .await
-        {
+        let page = match session.client.call(request.query("after", last.as_str())).await {
             Ok(page) => page,
             Err(CallError::Refused(refusal)) if refusal.status == 404 => return Ok(found),
             Err(error) => {
@@ -186,9 +173,7 @@ async fn logins(session: &Session, name: &str) -> Result<BTreeMap<String, String
                 return Err(Failure::from(error).with_hint(hint));
             }
         };
-        let aliases = page
-            .data()
-            .and_then(|data| data.get("key_info")?.as_object());
+        let aliases = page.data().and_then(|data| data.get("key_info")?.as_object());
         for alias in aliases.into_iter().flat_map(|aliases| aliases.values()) {
             if plain_text(&alias["name"]).to_lowercase() == name {
                 let why = format!("logs in with it at {}", plain_text(&alias["mount_path"]));

@@ -63,9 +63,8 @@ impl Plan {
             let text = "Its batch tokens cannot be revoked. They work again if you enable it before they expire.";
             plan.notes.push(text.to_owned());
         }
-        if let Some(mounts @ [_, ..]) = plan
-            .credential()
-            .and_then(|one| one.unknown_logins.as_deref())
+        if let Some(mounts @ [_, ..]) =
+            plan.credential().and_then(|one| one.unknown_logins.as_deref())
         {
             let text = "It has no token left that shows its policies from:";
             plan.notes.push(format!("{text} {}", mounts.join(", ")));
@@ -82,16 +81,9 @@ impl Plan {
             let text = "Only the value with a rotation is changed, so change the other values of:";
             plan.notes.push(format!("{text} {}", partly.join(", ")));
         }
-        if let Leak::Path {
-            by_hand,
-            leases_complete,
-        } = &plan.reach.leak
-        {
+        if let Leak::Path { by_hand, leases_complete } = &plan.reach.leak {
             plan.complete |= *leases_complete == Some(true);
-            let secret = |path| ReadableSecret {
-                path,
-                last_read: None,
-            };
+            let secret = |path| ReadableSecret { path, last_read: None };
             plan.by_hand = by_hand.iter().cloned().map(secret).collect();
         } else {
             plan.find_stored(session, fields, since_ms).await?;
@@ -127,8 +119,7 @@ impl Plan {
             unread += page.unread;
             hidden += page.hidden;
             for mount in page.not_listed {
-                self.notes
-                    .push(format!("Has too many secrets for a list: {mount}"));
+                self.notes.push(format!("Has too many secrets for a list: {mount}"));
             }
             match page.next {
                 Some(next) => fields["after"] = next.into(),
@@ -200,20 +191,10 @@ impl Plan {
         })?;
         out.line(&format!("Leases to revoke: {}", reach.leases.len()))?;
         out.line(&format!("Secrets to rotate: {}", reach.secrets.len()))?;
-        let rows = reach
-            .secrets
-            .iter()
-            .map(|one| vec![one.path.clone(), one.state.clone()]);
+        let rows = reach.secrets.iter().map(|one| vec![one.path.clone(), one.state.clone()]);
         print_some(session, &["Path", "State"], rows)?;
-        out.line(&format!(
-            "Secrets to rotate manually: {}",
-            self.by_hand.len()
-        ))?;
-        print_some(
-            session,
-            &["Path"],
-            self.by_hand.iter().map(|one| vec![one.path.clone()]),
-        )?;
+        out.line(&format!("Secrets to rotate manually: {}", self.by_hand.len()))?;
+        print_some(session, &["Path"], self.by_hand.iter().map(|one| vec![one.path.clone()]))?;
         for note in &self.notes {
             out.line(&one_line(&format!("Note: {note}")))?;
         }
@@ -238,9 +219,7 @@ pub(super) fn print_some(
     session.out.table(headings, &shown)?;
     if count > ROWS_MAX {
         let more = count - ROWS_MAX;
-        session
-            .out
-            .line(&format!("... and {more} more; --json shows all"))?;
+        session.out.line(&format!("... and {more} more; --json shows all"))?;
     }
     session.out.line("")
 }

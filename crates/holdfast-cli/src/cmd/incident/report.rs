@@ -54,11 +54,9 @@ impl Report {
                 let hashed = session.call(request).await?;
                 let hash = hashed.data().map(|data| plain_text(&data["hash"]));
                 timeline.hashes.extend(hash);
-                timeline.hashes.extend(
-                    elements(&data_of(&hashed)["retired_hashes"])
-                        .iter()
-                        .map(plain_text),
-                );
+                timeline
+                    .hashes
+                    .extend(elements(&data_of(&hashed)["retired_hashes"]).iter().map(plain_text));
             }
         }
         // Ask first: the files may grow while they are read.
@@ -66,9 +64,7 @@ impl Report {
         timeline.read(&self.files, &known)?;
         let mut notes = timeline.problems.clone();
         for node in timeline.missing_nodes(&known) {
-            notes.push(format!(
-                "there is no file of node {node}, so its requests are missing"
-            ));
+            notes.push(format!("there is no file of node {node}, so its requests are missing"));
         }
         let events = timeline.events();
         let report = if session.out.is_json() {

@@ -89,17 +89,8 @@ impl Revoke {
         let start = Instant::now();
         plan.store(session, &route, &fields).await?;
         let tokens = contain(session, &reach, &fields).await?;
-        let tokens = if self.path.is_some() {
-            0
-        } else {
-            tokens.max(reach.tokens.len())
-        };
-        let contained = Contained {
-            route,
-            start,
-            tokens,
-            plan: Some(plan),
-        };
+        let tokens = if self.path.is_some() { 0 } else { tokens.max(reach.tokens.len()) };
+        let contained = Contained { route, start, tokens, plan: Some(plan) };
         contained.finish(session).await
     }
 
@@ -124,12 +115,7 @@ impl Revoke {
         if !opened.contained || !reach.tokens.is_empty() {
             tokens = contain(session, reach, fields).await?;
         }
-        let contained = Contained {
-            route,
-            start,
-            tokens,
-            plan: None,
-        };
+        let contained = Contained { route, start, tokens, plan: None };
         contained.finish(session).await
     }
 

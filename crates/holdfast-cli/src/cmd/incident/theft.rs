@@ -84,10 +84,7 @@ impl Replaceable {
 
     fn effect(self) -> String {
         let value = self.to_possible_value().expect("no value is skipped");
-        value
-            .get_help()
-            .map(ToString::to_string)
-            .unwrap_or_default()
+        value.get_help().map(ToString::to_string).unwrap_or_default()
     }
 }
 
@@ -134,11 +131,9 @@ impl Theft {
                     false => Err(Failure::new(EXIT_FOUND, "")),
                 }
             }
-            Self::Replace {
-                kinds,
-                dry_run,
-                yes,
-            } => replace(session, &kinds.into_iter().collect(), dry_run, yes).await,
+            Self::Replace { kinds, dry_run, yes } => {
+                replace(session, &kinds.into_iter().collect(), dry_run, yes).await
+            }
             Self::Close { force } => {
                 if !force && let left @ 1.. = total(&status(session, None).await?) {
                     return Err(Failure::local(format!(
@@ -146,9 +141,7 @@ impl Theft {
                     )));
                 }
                 session.call(Request::delete(ROUTE)).await?;
-                session
-                    .out
-                    .done("Closed. Next: save a snapshot, and revoke your own token.")
+                session.out.done("Closed. Next: save a snapshot, and revoke your own token.")
             }
         }
     }
@@ -173,11 +166,7 @@ async fn status(session: &Session, kind: Option<StolenKind>) -> Result<TheftStat
 }
 
 async fn left_of(session: &Session, kind: StolenKind) -> Result<StolenItems, Failure> {
-    Ok(status(session, Some(kind))
-        .await?
-        .left
-        .remove(&kind)
-        .unwrap_or_default())
+    Ok(status(session, Some(kind)).await?.left.remove(&kind).unwrap_or_default())
 }
 
 fn show_items<'a>(
@@ -187,9 +176,7 @@ fn show_items<'a>(
 ) -> Result<(), Failure> {
     let mut shown = 0;
     for item in items {
-        session
-            .out
-            .line(format!("  {}  {}", item.path, item.note).trim_end())?;
+        session.out.line(format!("  {}  {}", item.path, item.note).trim_end())?;
         shown += 1;
     }
     match count.saturating_sub(shown) {
@@ -209,36 +196,23 @@ fn show(session: &Session, status: &TheftStatus, rows_max: usize) -> Result<(), 
                 true => advice(*kind).to_owned(),
                 false => format!("Run `holdfast incident theft replace {}`", name(*kind)),
             };
-            session
-                .out
-                .line(&format!("{}: {count}. {how}.", name(*kind)))?;
-            let items = left
-                .items
-                .iter()
-                .filter(|item| item.remedy.is_none() == is_manual);
+            session.out.line(&format!("{}: {count}. {how}.", name(*kind)))?;
+            let items = left.items.iter().filter(|item| item.remedy.is_none() == is_manual);
             show_items(session, items.take(rows_max), count)?;
         }
     }
     if status.left.is_empty() {
-        session
-            .out
-            .line("Nothing that was examined is still stolen.")?;
+        session.out.line("Nothing that was examined is still stolen.")?;
     } else if !status.cut_offs.contains_key(&TheftStage::Secrets) {
         session.out.line("\nKeep this order. Until `replace tokens` has ended, new tokens and new secrets count as stolen too.")?;
     }
-    session.out.line(&format!(
-        "\nNot examined: {}.",
-        status.not_examined.join("; ")
-    ))
+    session.out.line(&format!("\nNot examined: {}.", status.not_examined.join("; ")))
 }
 
 /// Begins the stages up to this one. Fails if something is left with which the thief gets the next stage's secrets again.
 async fn advance(session: &Session, begun: &mut TheftStage, to: TheftStage) -> Result<(), Failure> {
     let steps: [(_, &[_]); 2] = [
-        (
-            TheftStage::Tokens,
-            &[StolenKind::Passwords, StolenKind::SecretIds],
-        ),
+        (TheftStage::Tokens, &[StolenKind::Passwords, StolenKind::SecretIds]),
         (TheftStage::Secrets, &[StolenKind::Tokens]),
     ];
     for (stage, first) in steps {
@@ -265,37 +239,20 @@ async fn preview(
     dry_run: bool,
 ) -> Result<TheftStatus, Failure> {
     let mut preview = status(session, None).await?;
-    preview
-        .left
-        .retain(|kind, _| kinds.iter().any(|wanted| wanted.kind() == *kind));
+    preview.left.retain(|kind, _| kinds.iter().any(|wanted| wanted.kind() == *kind));
     // A purge cannot be undone, so the preview names them all.
     if let Some(left) = preview.left.get_mut(&StolenKind::DeletedMounts) {
         *left = left_of(session, StolenKind::DeletedMounts).await?;
     }
     if !session.out.is_json() {
         for wanted in kinds {
-            let left = preview
-                .left
-                .get(&wanted.kind())
-                .cloned()
-                .unwrap_or_default();
+            let left = preview.left.get(&wanted.kind()).cloned().unwrap_or_default();
             let count = left.count - left.manual;
-            session.out.line(&format!(
-                "{}: {count}. {}.",
-                name(wanted.kind()),
-                wanted.effect()
-            ))?;
-            let rows = if *wanted == Replaceable::DeletedMounts {
-                count
-            } else {
-                ROWS_MAX
-            };
+            session.out.line(&format!("{}: {count}. {}.", name(wanted.kind()), wanted.effect()))?;
+            let rows = if *wanted == Replaceable::DeletedMounts { count } else { ROWS_MAX };
             show_items(
                 session,
-                left.items
-                    .iter()
-                    .filter(|item| item.remedy.is_some())
-                    .take(rows),
+                left.items.iter().filter(|item| item.remedy.is_some()).take(rows),
                 count,
             )?;
         }
@@ -316,16 +273,8 @@ async fn replace(
         return Ok(());
     }
     input::confirm("Proceed?", yes)?;
-    let purged = preview
-        .left
-        .remove(&StolenKind::DeletedMounts)
-        .unwrap_or_default()
-        .items;
-    let mut begun = preview
-        .cut_offs
-        .into_keys()
-        .max()
-        .unwrap_or(TheftStage::Logins);
+    let purged = preview.left.remove(&StolenKind::DeletedMounts).unwrap_or_default().items;
+    let mut begun = preview.cut_offs.into_keys().max().unwrap_or(TheftStage::Logins);
     let (mut results, mut failed) = (BTreeMap::new(), BTreeMap::new());
     for kind in kinds.iter().map(|wanted| wanted.kind()) {
         if let Err(failure) = advance(session, &mut begun, kind.stage()).await {
@@ -347,22 +296,15 @@ async fn replace(
             advance(session, &mut begun, TheftStage::Secrets).await?;
         }
         if left.count > left.manual {
-            failed.insert(
-                name(kind),
-                format!("{} could not be replaced", left.count - left.manual),
-            );
+            failed
+                .insert(name(kind), format!("{} could not be replaced", left.count - left.manual));
         }
     }
     if session.out.is_json() {
-        session
-            .out
-            .json(&json!({ "kinds": results, "failed": failed }))?;
+        session.out.json(&json!({ "kinds": results, "failed": failed }))?;
     }
     if !failed.is_empty() {
-        let lines: String = failed
-            .iter()
-            .map(|(path, why)| format!("\n  {path}: {why}"))
-            .collect();
+        let lines: String = failed.iter().map(|(path, why)| format!("\n  {path}: {why}")).collect();
         return Err(Failure::local(format!(
             "not done:{lines}\nFix the cause, and run the command again."
         )));
@@ -380,38 +322,23 @@ async fn replace_kind(
     let mut left = left_of(session, kind).await?;
     let (before, mut idle, mut errors) = (left.count, 0, BTreeMap::new());
     let id = |item: &StolenItem| {
-        (
-            item.path.clone(),
-            item.remedy.as_ref().map(|remedy| remedy.fields.to_string()),
-        )
+        (item.path.clone(), item.remedy.as_ref().map(|remedy| remedy.fields.to_string()))
     };
     while idle < IDLE_ROUNDS_MAX {
-        let items = left
-            .items
-            .iter()
-            .filter(|item| !errors.contains_key(&id(item)))
-            .filter(|item| {
+        let items =
+            left.items.iter().filter(|item| !errors.contains_key(&id(item))).filter(|item| {
                 kind != StolenKind::DeletedMounts
                     || previewed.iter().any(|shown| id(shown) == id(item))
             });
-        let work: Vec<_> = items
-            .filter_map(|item| Some((item, item.remedy.as_ref()?)))
-            .collect();
+        let work: Vec<_> = items.filter_map(|item| Some((item, item.remedy.as_ref()?))).collect();
         if work.is_empty() {
             break;
         }
-        print_stderr(&format!(
-            "{}: {} to go.",
-            name(kind),
-            left.count - left.manual
-        ));
+        print_stderr(&format!("{}: {} to go.", name(kind), left.count - left.manual));
         let sent = work
             .into_iter()
             .map(|(item, remedy)| async move { (item, send(session, kind, remedy).await) });
-        let sent: Vec<_> = futures::stream::iter(sent)
-            .buffer_unordered(AT_ONCE)
-            .collect()
-            .await;
+        let sent: Vec<_> = futures::stream::iter(sent).buffer_unordered(AT_ONCE).collect().await;
         errors.extend(
             sent.into_iter()
                 .filter_map(|(item, result)| Some((id(item), result.err()?.first_line()))),
@@ -420,10 +347,8 @@ async fn replace_kind(
         idle = if now.count < left.count { 0 } else { idle + 1 };
         left = now;
     }
-    let remaining = left
-        .items
-        .iter()
-        .filter_map(|item| Some((item.path.clone(), errors.remove(&id(item))?)));
+    let remaining =
+        left.items.iter().filter_map(|item| Some((item.path.clone(), errors.remove(&id(item))?)));
     failed.extend(remaining.take(ROWS_MAX));
     Ok((before, left))
 }

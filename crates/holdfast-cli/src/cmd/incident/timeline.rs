@@ -56,10 +56,7 @@ pub(super) struct Timeline {
 
 impl Timeline {
     pub(super) fn since(since_ms: u64) -> Self {
-        Self {
-            since_ms,
-            ..Self::default()
-        }
+        Self { since_ms, ..Self::default() }
     }
 
     /// Reads files of any nodes. Those of one node must be in order, oldest first.
@@ -191,40 +188,24 @@ impl Timeline {
 
     /// Whether the credential sent a request, or got its token by it.
     fn is_own<'a>(&self, text: &impl Fn(&str) -> &'a str) -> bool {
-        let sent = [
-            "/auth/accessor",
-            "/auth/client_token",
-            "/request/client_token",
-        ];
-        if sent
-            .iter()
-            .any(|pointer| self.hashes.contains(text(pointer)))
-        {
+        let sent = ["/auth/accessor", "/auth/client_token", "/request/client_token"];
+        if sent.iter().any(|pointer| self.hashes.contains(text(pointer))) {
             return true;
         }
         // Others may renew a token of the entity.
         let is_login = text("/auth/accessor").is_empty();
-        let entity = if is_login {
-            text("/response/auth/entity_id")
-        } else {
-            text("/auth/entity_id")
-        };
+        let entity =
+            if is_login { text("/response/auth/entity_id") } else { text("/auth/entity_id") };
         !self.entity.is_empty() && entity == self.entity
     }
 
     /// All requests, by time.
     pub(super) fn events(&self) -> Vec<Event> {
         let node = |chain: &usize| {
-            let source = self
-                .chains
-                .get(*chain)
-                .and_then(|chain| chain.source.as_ref());
+            let source = self.chains.get(*chain).and_then(|chain| chain.source.as_ref());
             source.map_or(0, |(_, node, _)| *node)
         };
-        let event = |(chain, event): &(usize, Event)| Event {
-            node: node(chain),
-            ..event.clone()
-        };
+        let event = |(chain, event): &(usize, Event)| Event { node: node(chain), ..event.clone() };
         let mut events: Vec<Event> = self.events.values().map(event).collect();
         // As texts, times with different numbers of digits have another order.
         events.sort_by_cached_key(|event| {
@@ -237,11 +218,7 @@ impl Timeline {
     /// What the files contain.
     pub(super) fn sources(&self) -> Vec<String> {
         let source = |chain: &Verifier| {
-            let compared = if chain.is_known() {
-                ""
-            } else {
-                ", not compared with the cluster"
-            };
+            let compared = if chain.is_known() { "" } else { ", not compared with the cluster" };
             format!("{}{compared}", described(chain))
         };
         self.chains.iter().map(source).collect()
@@ -288,10 +265,8 @@ mod tests {
             "id": "r1", "path": "sys/kv/copy", "namespace": { "path": "team/" },
             "data": { "from": "kv/a", "to": "/kv/b" },
         });
-        let mut timeline = Timeline {
-            hashes: BTreeSet::from(["h1".to_owned()]),
-            ..Timeline::default()
-        };
+        let mut timeline =
+            Timeline { hashes: BTreeSet::from(["h1".to_owned()]), ..Timeline::default() };
         let record = json!({ "auth": { "accessor": "h1" }, "request": request });
         assert!(timeline.examine(0, &record).is_ok());
         let expected = "team/sys/kv/copy team/kv/a -> team/kv/b";
@@ -308,17 +283,12 @@ mod tests {
         std::fs::write(&one, used + &record(3, "response", "r2", "other", &none)).unwrap();
         let asked = record(1, "request", "r3", "h1", &none);
         std::fs::write(&other, asked + &record(2, "response", "r3", "h1", &created)).unwrap();
-        let mut timeline = Timeline {
-            hashes: BTreeSet::from(["h1".to_owned()]),
-            ..Timeline::default()
-        };
+        let mut timeline =
+            Timeline { hashes: BTreeSet::from(["h1".to_owned()]), ..Timeline::default() };
         let read = timeline.read(&[one, other], &[]);
         assert!(read.is_ok());
-        let results: Vec<String> = timeline
-            .events()
-            .into_iter()
-            .map(|event| event.result)
-            .collect();
+        let results: Vec<String> =
+            timeline.events().into_iter().map(|event| event.result).collect();
         assert_eq!(results, ["no response", "ok"]);
         assert!(!timeline.problems.is_empty(), "the chain is broken");
     }

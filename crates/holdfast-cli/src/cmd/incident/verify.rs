@@ -24,9 +24,7 @@ impl Verify {
         let report = std::fs::read(&self.file).map_err(cannot("read", &self.file))?;
         let signature = signature(&report);
         let signature = signature.ok_or_else(|| {
-            Failure::local(format!(
-                "{name} was changed after it was signed, or is not a report"
-            ))
+            Failure::local(format!("{name} was changed after it was signed, or is not a report"))
         })?;
         if self.key.as_ref().is_some_and(|key| *key != signature.key) {
             return Err(Failure::local("the report was signed with another key"));
@@ -39,9 +37,7 @@ impl Verify {
         }
         let signer = signature.signer.escape_debug();
         let time = signature.time.escape_debug();
-        session.out.line(&format!(
-            "Unchanged since {time}, when {signer} had it signed."
-        ))?;
+        session.out.line(&format!("Unchanged since {time}, when {signer} had it signed."))?;
         if compared {
             return Ok(());
         }

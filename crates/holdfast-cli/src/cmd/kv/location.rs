@@ -20,11 +20,7 @@ impl SecretPath {
     /// Asks the server for the mount of the path.
     pub(super) async fn locate(&self, session: &Session) -> Result<Location, Failure> {
         let full_path = match &self.mount {
-            Some(mount) => format!(
-                "{}/{}",
-                mount.trim_matches('/'),
-                self.path.trim_matches('/')
-            ),
+            Some(mount) => format!("{}/{}", mount.trim_matches('/'), self.path.trim_matches('/')),
             None => self.path.trim_matches('/').to_owned(),
         };
         let location = Location::find(session, &session.dialect().path(&full_path)).await?;
@@ -56,9 +52,7 @@ pub(crate) fn suggestion(mount: &Mount, path: &str, session: &Session) -> String
 pub(crate) async fn api_path(session: &Session, path: &str) -> String {
     let path = path.trim_matches('/');
     let mount = session.client.sys().mount_of(path).await;
-    let location = mount
-        .ok()
-        .and_then(|mount| Location::new(&mount, path, session.dialect()).ok());
+    let location = mount.ok().and_then(|mount| Location::new(&mount, path, session.dialect()).ok());
     match location {
         Some(own) if own.is_versioned() && !own.path.starts_with("data/") => own.route("data"),
         _ => path.to_owned(),
@@ -69,9 +63,7 @@ impl Location {
     /// Asks the server for the mount of a path that begins with it.
     pub(crate) async fn find(session: &Session, full_path: &str) -> Result<Self, Failure> {
         if full_path.trim_matches('/').is_empty() && !session.is_vault() {
-            return Err(Failure::local(
-                "the path must begin with a KV mount, such as secret/",
-            ));
+            return Err(Failure::local("the path must begin with a KV mount, such as secret/"));
         }
         let sys = session.client.sys();
         let mount = sys.mount_of(full_path.trim_matches('/')).await?;
@@ -85,11 +77,7 @@ impl Location {
 
     /// The root of an engine of KV version 2.
     pub(crate) fn versioned(mount: &str) -> Self {
-        Self {
-            mount: mount.trim_matches('/').to_owned(),
-            path: String::new(),
-            version: 2,
-        }
+        Self { mount: mount.trim_matches('/').to_owned(), path: String::new(), version: 2 }
     }
 
     /// The path of a key below this one, as people write it.
@@ -104,11 +92,7 @@ impl Location {
 
     /// Another path in the same mount.
     pub(crate) fn at(&self, path: &str) -> Self {
-        Self {
-            mount: self.mount.clone(),
-            path: path.to_owned(),
-            version: self.version,
-        }
+        Self { mount: self.mount.clone(), path: path.to_owned(), version: self.version }
     }
 
     /// The path as people write it.
@@ -142,10 +126,7 @@ impl Location {
         let root = mount.path.trim_matches('/');
         // Vault treats every other engine, such as the cubbyhole, as KV version 1.
         if mount.kind != "kv" && mount.kind != "generic" && !dialect.is_vault() {
-            return Err(Failure::local(format!(
-                "{root}/ has the type {}, not kv",
-                mount.kind
-            )));
+            return Err(Failure::local(format!("{root}/ has the type {}, not kv", mount.kind)));
         }
         let path = full_path.trim_matches('/').strip_prefix(root);
         let path = path.filter(|path| path.is_empty() || path.starts_with('/'));
@@ -171,10 +152,7 @@ impl Location {
         if self.is_versioned() {
             return Ok(());
         }
-        Err(Failure::local(format!(
-            "this needs KV version 2, but {}/ is KV version 1",
-            self.mount
-        )))
+        Err(Failure::local(format!("this needs KV version 2, but {}/ is KV version 1", self.mount)))
     }
 
     /// The API path of the secret. KV version 2 has `kind` (`data`, `metadata`, `destroy`, ...) after the mount.
@@ -184,11 +162,7 @@ impl Location {
         } else {
             vec![&*self.mount, &*self.path]
         };
-        parts
-            .into_iter()
-            .filter(|part| !part.is_empty())
-            .collect::<Vec<_>>()
-            .join("/")
+        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/")
     }
 }
 
@@ -205,22 +179,14 @@ mod tests {
     }
 
     fn route(mount: &Mount, path: &str, kind: &str) -> Option<String> {
-        Location::new(mount, path, Dialect::Holdfast)
-            .ok()
-            .map(|location| location.route(kind))
+        Location::new(mount, path, Dialect::Holdfast).ok().map(|location| location.route(kind))
     }
 
     #[test]
     fn route_depends_on_kv_version() {
         let two = mount("team/kv/", Some("2"));
-        assert_eq!(
-            route(&two, "team/kv/a/b", "data").unwrap(),
-            "team/kv/data/a/b"
-        );
-        assert_eq!(
-            route(&two, "/team/kv/", "metadata").unwrap(),
-            "team/kv/metadata"
-        );
+        assert_eq!(route(&two, "team/kv/a/b", "data").unwrap(), "team/kv/data/a/b");
+        assert_eq!(route(&two, "/team/kv/", "metadata").unwrap(), "team/kv/metadata");
         let one = mount("kv/", None);
         assert_eq!(route(&one, "kv/a/b", "data").unwrap(), "kv/a/b");
         assert_eq!(route(&one, "kv", "metadata").unwrap(), "kv");

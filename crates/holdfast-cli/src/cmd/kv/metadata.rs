@@ -57,13 +57,9 @@ impl Metadata {
             Self::Delete(path) => {
                 let location = path.locate(session).await?;
                 location.require_versions()?;
-                session
-                    .call(Request::delete(&location.route("metadata")))
-                    .await?;
-                let text = format!(
-                    "Deleted with all versions (if it existed): {}",
-                    location.shown()
-                );
+                session.call(Request::delete(&location.route("metadata"))).await?;
+                let text =
+                    format!("Deleted with all versions (if it existed): {}", location.shown());
                 confirm_delete(session, &text, &location.route("metadata"))
             }
         }
@@ -90,9 +86,7 @@ impl Settings {
         let body = self.body()?;
         let location = self.path.locate(session).await?;
         location.require_versions()?;
-        session
-            .call(request(&location.route("metadata"), Json::Object(body)))
-            .await?;
+        session.call(request(&location.route("metadata"), Json::Object(body))).await?;
         let text = format!("Written: {}", location.shown());
         confirm_write(session, &text, &location.route("metadata"))
     }
@@ -101,9 +95,7 @@ impl Settings {
 async fn get(session: &Session, path: &SecretPath) -> Result<(), Failure> {
     let location = path.locate(session).await?;
     location.require_versions()?;
-    let response = session
-        .read(Request::get(&location.route("metadata")))
-        .await?;
+    let response = session.read(Request::get(&location.route("metadata"))).await?;
     if session.out.is_json() || response.is_wrapped() {
         return print_response(session, &response, None);
     }
@@ -123,15 +115,9 @@ async fn get(session: &Session, path: &SecretPath) -> Result<(), Failure> {
     session.out.pairs(&fields)?;
     session.out.line("")?;
     session.out.heading("Versions")?;
-    let rows: Vec<Vec<String>> = versions
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(number, of)| row(number, of))
-        .collect();
-    session
-        .out
-        .table(&["Version", "Created", "Deleted", "Destroyed"], &rows)
+    let rows: Vec<Vec<String>> =
+        versions.as_object().into_iter().flatten().map(|(number, of)| row(number, of)).collect();
+    session.out.table(&["Version", "Created", "Deleted", "Destroyed"], &rows)
 }
 
 fn row(number: &str, of: &Json) -> Vec<String> {

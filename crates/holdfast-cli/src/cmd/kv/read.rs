@@ -93,19 +93,14 @@ impl Get {
         response: &Response,
     ) -> Result<(), Failure> {
         let (out, data, path) = (session.out, data_of(response), location.route("data"));
-        let fields = if location.is_versioned() {
-            &data["data"]
-        } else {
-            &data
-        };
+        let fields = if location.is_versioned() { &data["data"] } else { &data };
         match self.field.as_deref() {
             field if !location.is_versioned() && field.is_some() => {
                 secret::print(out, response, field)
             }
-            Some(_) if fields.is_null() => Err(Failure::new(
-                EXIT_REFUSED,
-                format!("No data found at {path}"),
-            )),
+            Some(_) if fields.is_null() => {
+                Err(Failure::new(EXIT_REFUSED, format!("No data found at {path}")))
+            }
             Some(name @ "data") => {
                 secret::print_field(out, name, fields.get(name).unwrap_or(fields))
             }
@@ -174,9 +169,7 @@ mod tests {
         let failure = |body| Failure::new(2, "the server answered 404").with_body(body);
         let location = Location::versioned("secret").at("app/db");
         let deleted = explain_deleted(
-            failure(body(
-                serde_json::json!({ "version": 3, "destroyed": false }),
-            )),
+            failure(body(serde_json::json!({ "version": 3, "destroyed": false }))),
             &location,
             " --namespace t",
         );
@@ -192,14 +185,7 @@ mod tests {
             &location,
             "",
         );
-        assert!(
-            destroyed.text.contains("is destroyed"),
-            "{}",
-            destroyed.text
-        );
-        assert_eq!(
-            explain_deleted(failure(None), &location, "").text,
-            "the server answered 404"
-        );
+        assert!(destroyed.text.contains("is destroyed"), "{}", destroyed.text);
+        assert_eq!(explain_deleted(failure(None), &location, "").text, "the server answered 404");
     }
 }

@@ -25,29 +25,20 @@ pub(crate) struct Rollback {
 impl Rollback {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let location = self.path.locate(session).await?;
-        location
-            .require_versions()
-            .map_err(vault::exits_with(EXIT_REFUSED))?;
+        location.require_versions().map_err(vault::exits_with(EXIT_REFUSED))?;
         let latest = stored_version(session, &location, None).await?;
         let earlier = stored_version(session, &location, Some(self.version)).await?;
         if earlier["data"].is_null() {
-            let state = if earlier["metadata"]["destroyed"] == true {
-                "destroyed"
-            } else {
-                "deleted"
-            };
-            let text = format!(
-                "cannot roll back to version {}, which has been {state}",
-                self.version
-            );
+            let state =
+                if earlier["metadata"]["destroyed"] == true { "destroyed" } else { "deleted" };
+            let text =
+                format!("cannot roll back to version {}, which has been {state}", self.version);
             return Err(Failure::new(EXIT_REFUSED, text));
         }
         // Check-and-set keeps a concurrent write from being overwritten.
         let body =
             json!({ "data": earlier["data"], "options": { "cas": latest["metadata"]["version"] } });
-        let response = session
-            .call(Request::post(&location.route("data"), body))
-            .await?;
+        let response = session.call(Request::post(&location.route("data"), body)).await?;
         if session.is_vault() {
             return print_response(session, &response, None);
         }

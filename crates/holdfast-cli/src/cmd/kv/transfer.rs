@@ -56,14 +56,8 @@ pub(super) struct Verb {
     past: &'static str,
 }
 
-pub(super) const MOVE: Verb = Verb {
-    present: "move",
-    past: "moved",
-};
-pub(super) const COPY: Verb = Verb {
-    present: "copy",
-    past: "copied",
-};
+pub(super) const MOVE: Verb = Verb { present: "move", past: "moved" };
+pub(super) const COPY: Verb = Verb { present: "copy", past: "copied" };
 
 /// What became of a secret.
 #[derive(Default, Serialize)]
@@ -79,19 +73,11 @@ struct Outcome {
 
 impl Outcome {
     fn new(from: String, to: String) -> Self {
-        Self {
-            from,
-            to,
-            ..Self::default()
-        }
+        Self { from, to, ..Self::default() }
     }
 
     fn refused(self, error: &str) -> Self {
-        Self {
-            status: REFUSED.to_owned(),
-            error: Some(error.to_owned()),
-            ..self
-        }
+        Self { status: REFUSED.to_owned(), error: Some(error.to_owned()), ..self }
     }
 }
 
@@ -105,17 +91,10 @@ struct Job<'a> {
 impl Transfer {
     pub(super) async fn run(self, session: &Session, verb: &Verb) -> Result<(), Failure> {
         let session = &session.without_wrapping()?;
-        let given = |path: &str| SecretPath {
-            path: path.to_owned(),
-            mount: self.mount.clone(),
-        };
+        let given = |path: &str| SecretPath { path: path.to_owned(), mount: self.mount.clone() };
         let from = given(&self.from).locate(session).await?;
         let to = given(&self.to).locate(session).await?;
-        let job = Job {
-            session,
-            verb,
-            options: &self,
-        };
+        let job = Job { session, verb, options: &self };
         if self.from.ends_with('/') || from.path().is_empty() {
             return job.folder(&from, &to).await;
         }
@@ -152,8 +131,7 @@ impl Job<'_> {
         check_apart(from, to, &names)?;
         let (dry_run, skips) = (self.options.dry_run, self.options.skip_refused);
         if !dry_run && !skips {
-            self.send_all((from, to), &names, true, &mut outcomes)
-                .await?;
+            self.send_all((from, to), &names, true, &mut outcomes).await?;
             outcomes.retain(|outcome| outcome.status == REFUSED);
             if !outcomes.is_empty() {
                 self.print(&outcomes)?;
@@ -161,9 +139,7 @@ impl Job<'_> {
                 return Err(self.nothing_done().with_hint(hint));
             }
         }
-        let mut sent = self
-            .send_all((from, to), &names, dry_run, &mut outcomes)
-            .await;
+        let mut sent = self.send_all((from, to), &names, dry_run, &mut outcomes).await;
         if sent.is_ok() && !dry_run && self.verb.past == MOVE.past {
             sent = self.add_remaining(from, to, &mut outcomes).await;
         }
@@ -173,11 +149,7 @@ impl Job<'_> {
         match count(&outcomes, REFUSED) {
             0 => Ok(()),
             refused => {
-                let code = if skips || !dry_run {
-                    EXIT_INCOMPLETE
-                } else {
-                    EXIT_REFUSED
-                };
+                let code = if skips || !dry_run { EXIT_INCOMPLETE } else { EXIT_REFUSED };
                 let text = format!("{refused} of {} paths were refused", outcomes.len());
                 Err(Failure::new(code, text))
             }
@@ -212,11 +184,7 @@ impl Job<'_> {
                 Err(error) => return Err(error.into()),
             };
             for key in keys {
-                let found = if key.ends_with('/') {
-                    &mut folders
-                } else {
-                    &mut names
-                };
+                let found = if key.ends_with('/') { &mut folders } else { &mut names };
                 found.push(format!("{folder}{key}"));
             }
             if names.len() + folders.len() > SECRETS_MAX {
@@ -260,9 +228,8 @@ impl Job<'_> {
     ) -> Result<(), Failure> {
         let what = if dry_run { "checked" } else { self.verb.past };
         let mut progress = Progress::new(what, Some(names.len()));
-        let requests = names
-            .iter()
-            .map(|name| self.send(from.below(name), to.below(name), dry_run));
+        let requests =
+            names.iter().map(|name| self.send(from.below(name), to.below(name), dry_run));
         let mut answers = futures::stream::iter(requests).buffered(AT_ONCE);
         while let Some(outcome) = answers.next().await {
             outcomes.push(outcome?);
@@ -327,9 +294,7 @@ impl Job<'_> {
         if dry_run {
             return out.line(&format!("Would {present} {secrets}. Nothing was changed."));
         }
-        out.line(&format!(
-            "{secrets} {past}. The policies of the new path apply."
-        ))
+        out.line(&format!("{secrets} {past}. The policies of the new path apply."))
     }
 }
 

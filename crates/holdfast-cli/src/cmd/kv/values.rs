@@ -70,9 +70,7 @@ pub(crate) async fn read_below(session: &Session, path: &str) -> Result<Below, F
         Ok(response) => response.keys(),
         Err(error) if error.status() == Some(404) => Vec::new(),
         Err(error) if error.status() == Some(403) && found => {
-            print_stderr(&format!(
-                "warning: your token cannot list what is below {path}"
-            ));
+            print_stderr(&format!("warning: your token cannot list what is below {path}"));
             Vec::new()
         }
         Err(error) => {
@@ -85,16 +83,12 @@ pub(crate) async fn read_below(session: &Session, path: &str) -> Result<Below, F
     let names = names.into_iter().filter(|name| !name.ends_with('/'));
     let places: Vec<Location> = names
         .map(|name| {
-            let parts = [top.path(), &name]
-                .into_iter()
-                .filter(|part| !part.is_empty());
+            let parts = [top.path(), &name].into_iter().filter(|part| !part.is_empty());
             top.at(&parts.collect::<Vec<_>>().join("/"))
         })
         .collect();
     let total = places.len();
-    let reads = places
-        .into_iter()
-        .map(|place| async move { (read(session, &place).await, place) });
+    let reads = places.into_iter().map(|place| async move { (read(session, &place).await, place) });
     let mut reads = futures::stream::iter(reads).buffered(AT_ONCE);
     while let Some((secret, place)) = reads.next().await {
         found |= add(&mut below, &place, secret)?;
@@ -104,9 +98,7 @@ pub(crate) async fn read_below(session: &Session, path: &str) -> Result<Below, F
         }
     }
     if !found && below.refused.is_empty() {
-        return Err(Failure::local(format!(
-            "there is no secret at or below {path}"
-        )));
+        return Err(Failure::local(format!("there is no secret at or below {path}")));
     }
     Ok(below)
 }
@@ -168,20 +160,8 @@ mod tests {
             owner: None,
             fields: fields.as_object().unwrap().clone(),
         };
-        let values: Vec<String> = secret
-            .values()
-            .iter()
-            .map(|(_, value)| value.to_string())
-            .collect();
-        assert_eq!(
-            values,
-            [
-                "5432",
-                "{\"private_key\": \"inner\"}",
-                "inner",
-                "one",
-                "two"
-            ]
-        );
+        let values: Vec<String> =
+            secret.values().iter().map(|(_, value)| value.to_string()).collect();
+        assert_eq!(values, ["5432", "{\"private_key\": \"inner\"}", "inner", "one", "two"]);
     }
 }

@@ -46,11 +46,7 @@ impl Versions {
         };
         // As in Vault, the server's answer does not say which versions it has skipped.
         let Some(stored) = stored_versions(session, &location).await else {
-            let unless = if skips_destroyed {
-                " or are destroyed"
-            } else {
-                ""
-            };
+            let unless = if skips_destroyed { " or are destroyed" } else { "" };
             return confirm(&format!(
                 "{done} versions {versions:?} of {shown}, unless they do not exist{unless}"
             ));
@@ -72,14 +68,8 @@ impl Versions {
             return Err(Failure::new(EXIT_REFUSED, text).with_hint(&hint));
         }
         // Deleting what is gone is no error, so that a script can run twice.
-        let or = if skips_destroyed {
-            ", or they are destroyed"
-        } else {
-            ""
-        };
-        print_stderr(&format!(
-            "warning: {shown} has no versions {skipped:?}{or}. {hint}"
-        ));
+        let or = if skips_destroyed { ", or they are destroyed" } else { "" };
+        print_stderr(&format!("warning: {shown} has no versions {skipped:?}{or}. {hint}"));
         Ok(())
     }
 }

@@ -85,14 +85,9 @@ impl Put {
         if self.cas.is_some() {
             location.require_versions()?;
         }
-        let body = if location.is_versioned() {
-            versioned(data, self.cas)
-        } else {
-            Json::Object(data)
-        };
-        let response = session
-            .call(Request::post(&location.route("data"), body))
-            .await?;
+        let body =
+            if location.is_versioned() { versioned(data, self.cas) } else { Json::Object(data) };
+        let response = session.call(Request::post(&location.route("data"), body)).await?;
         written(session, &location, &response, self.field.as_deref())
     }
 }
@@ -102,14 +97,10 @@ impl Patch {
         let mut data = input::object(&self.data, session.dialect())?;
         data.extend(self.remove.iter().map(|key| (key.clone(), Json::Null)));
         if data.is_empty() {
-            return Err(Failure::local(
-                "nothing to change: pass key=value or --remove-data KEY",
-            ));
+            return Err(Failure::local("nothing to change: pass key=value or --remove-data KEY"));
         }
         let location = self.path.locate(session).await?;
-        location
-            .require_versions()
-            .map_err(vault::exits_with(EXIT_REFUSED))?;
+        location.require_versions().map_err(vault::exits_with(EXIT_REFUSED))?;
         let request = Request::patch(&location.route("data"), versioned(data.clone(), self.cas));
         let response = match self.method {
             Some(Method::Rw) => self.read_and_write(session, &location, data).await?,

@@ -54,15 +54,10 @@ impl Differences {
     pub(super) fn of_first_writes(&self) -> Vec<Remark> {
         let is_affected = |(id, policy): &&(Id, Policy)| {
             self.switched.is_none()
-                || !self
-                    .mounted
-                    .affecting(&id.namespace, &id.key, policy)
-                    .is_empty()
+                || !self.mounted.affecting(&id.namespace, &id.key, policy).is_empty()
         };
         let affected = self.policies.iter().filter(is_affected);
-        affected
-            .map(|(id, _)| id.remark("policies", FIRST_WRITES))
-            .collect()
+        affected.map(|(id, _)| id.remark("policies", FIRST_WRITES)).collect()
     }
 
     pub(super) fn affecting(&mut self, id: &Id, item: &Item) -> Vec<Remark> {
@@ -78,12 +73,9 @@ impl Differences {
         let text = item.data["text"].as_str().filter(|_| id.import == "policy");
         let policy = text.and_then(|text| parse_policy(text).ok());
         if self.switched.as_ref().is_none_or(|all| !all.is_empty()) {
-            self.policies
-                .extend(policy.clone().map(|it| (id.clone(), it)));
+            self.policies.extend(policy.clone().map(|it| (id.clone(), it)));
         }
-        let acl = Acl::new(Vec::from_iter(
-            policy.map(|it| ("".into(), it.outline().into())),
-        ));
+        let acl = Acl::new(Vec::from_iter(policy.map(|it| ("".into(), it.outline().into()))));
         let holds = |name: &str, pattern: &str| {
             let has = |rule: &Rule, capability| rule.capabilities.names().contains(&capability);
             match name.split_once(':').unwrap_or((name, "")) {

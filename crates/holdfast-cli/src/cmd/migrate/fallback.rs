@@ -16,27 +16,14 @@ pub(super) const EVERYBODY: &str = "*";
 /// A line that the report does not count.
 pub(super) fn stand_in(namespace: &str, [mount, import, key]: [&str; 3], data: &Json) -> Line {
     let [namespace, mount, import, key] = [namespace, mount, import, key].map(str::to_owned);
-    let id = Id {
-        namespace,
-        mount,
-        import,
-        key,
-    };
-    Line::new(
-        id,
-        String::new(),
-        json!({ "digest": STAND_IN, "data": data }),
-    )
+    let id = Id { namespace, mount, import, key };
+    Line::new(id, String::new(), json!({ "digest": STAND_IN, "data": data }))
 }
 
 /// Identifies the logins that an alias applies to.
 pub(super) fn login_key(alias: &Json) -> String {
     let field = |name: &str| alias["fields"][name].as_str().unwrap_or_default();
-    format!(
-        "{}/{}",
-        field("mount_accessor"),
-        alias_digest(field("name"))
-    )
+    format!("{}/{}", field("mount_accessor"), alias_digest(field("name")))
 }
 
 /// The entity or group that a record of `identity/` may restrict.
@@ -72,13 +59,8 @@ pub(super) fn substitutes(line: &Line) -> Option<(Vec<Line>, String)> {
     };
     Some(match (id.import.as_str(), subject(id)) {
         _ if only_grants(line) => {
-            let removal = line
-                .is_known
-                .then(|| Line::removal(id.clone(), line.label.clone()));
-            (
-                Vec::from_iter(removal),
-                "clients that use it are refused".to_owned(),
-            )
+            let removal = line.is_known.then(|| Line::removal(id.clone(), line.label.clone()));
+            (Vec::from_iter(removal), "clients that use it are refused".to_owned())
         }
         ("policy", _) => {
             // Tokens and identities with an invalid name are refused themselves.
@@ -91,15 +73,9 @@ pub(super) fn substitutes(line: &Line) -> Option<(Vec<Line>, String)> {
         // The token store works also if it has not got the accessor of its aliases.
         ("entity-alias" | "group-alias", _) if data["mount"] != "auth/token/" => {
             let import = format!("blocked {}", id.import);
-            let block = stand_in(
-                &id.namespace,
-                ["identity/", &import, &login_key(&data)],
-                &json!({}),
-            );
-            (
-                vec![block],
-                "logins with its name are refused until you create it".to_owned(),
-            )
+            let block =
+                stand_in(&id.namespace, ["identity/", &import, &login_key(&data)], &json!({}));
+            (vec![block], "logins with its name are refused until you create it".to_owned())
         }
         (_, Some(("entity", key))) => (
             vec![owner("entity", key, json!({ "disabled": true }))],

@@ -114,9 +114,9 @@ impl Migrate {
         let has_flags =
             self.dry_run || self.overwrite || self.root_tokens || !self.keep_policy.is_empty();
         match &self.command {
-            Some(_) if has_files || has_flags => Err(Failure::local(
-                "a snapshot and its flags cannot be used with a subcommand",
-            )),
+            Some(_) if has_files || has_flags => {
+                Err(Failure::local("a snapshot and its flags cannot be used with a subcommand"))
+            }
             Some(Command::Config { file }) => translate(file, out).map(Some),
             _ => Ok(None),
         }
@@ -143,9 +143,7 @@ impl Migrate {
         let status = data_of(&checked.map_err(|failure| failure.with_hint(hint))?);
         let status = parse_status(&status)?;
         let (snapshot, index) = open::snapshot(&file, self.seal.as_deref()).await?;
-        let options = Options {
-            root_tokens: self.root_tokens,
-        };
+        let options = Options { root_tokens: self.root_tokens };
         let settings = json!({
             "source": snapshot.cluster_id(),
             "index": index,
@@ -161,16 +159,11 @@ impl Migrate {
         let (report, kept) = (&mut sender.report, &self.keep_policy);
         report.kept.extend(kept.iter().cloned());
         let was_interrupted = status.last_run.as_deref() == Some("begun");
-        let removals = plan
-            .compare(session, &snapshot, self.overwrite, was_interrupted, report)
-            .await?;
+        let removals =
+            plan.compare(session, &snapshot, self.overwrite, was_interrupted, report).await?;
         let mut exclusions = Vec::new();
         for (namespace, names) in &plan.policies {
-            exclusions.extend(
-                names
-                    .check(session, namespace, self.overwrite, kept, report)
-                    .await?,
-            );
+            exclusions.extend(names.check(session, namespace, self.overwrite, kept, report).await?);
         }
         if !report.conflicts.is_empty() && !self.dry_run {
             report.stopped = true;
@@ -237,9 +230,7 @@ async fn status(session: &Session) -> Result<ExitCode, Failure> {
     }
     for path in status["suspended"].as_array().into_iter().flatten() {
         let effect = fallback::suspension_effect(&one_line(&plain_text(path)));
-        session
-            .out
-            .line(&format!("Until a run resolves this, {effect}."))?;
+        session.out.line(&format!("Until a run resolves this, {effect}."))?;
     }
     Ok(ExitCode::SUCCESS)
 }

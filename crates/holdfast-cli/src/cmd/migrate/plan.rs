@@ -62,10 +62,7 @@ impl Plan {
             progress: Progress::new("items converted", None),
         };
         snapshot.convert(options, &mut digests).map_err(failed)?;
-        digests
-            .report
-            .affected
-            .extend(digests.differences.of_first_writes());
+        digests.report.affected.extend(digests.differences.of_first_writes());
         Ok(digests.without_collisions())
     }
 
@@ -106,9 +103,7 @@ impl Plan {
                 let is_written = id.import == "policy" && known.digest == STAND_IN && differs;
                 report.kept.extend(is_written.then(|| id.place() + &id.key));
                 // A mount must release its accessor before it can have another path.
-                let path = known
-                    .accessor
-                    .and_then(|accessor| self.mounts.get(&accessor));
+                let path = known.accessor.and_then(|accessor| self.mounts.get(&accessor));
                 let has_moved =
                     path.is_some_and(|path| Some(path) != id.described_mount().as_ref());
                 match self.items.get_mut(&hash) {
@@ -117,9 +112,7 @@ impl Plan {
                         item.is_known = true;
                         let stays = (differs && !item.is_changed).then_some(DIFFERS);
                         let changes = known.change.as_deref().into_iter().chain(stays);
-                        report
-                            .notes
-                            .extend(changes.map(|why| id.remark(&known.label, why)));
+                        report.notes.extend(changes.map(|why| id.remark(&known.label, why)));
                     }
                     _ => removals.push((known.order, Line::removal(id, known.label))),
                 }
@@ -128,15 +121,9 @@ impl Plan {
             after = next;
         }
         // The removal of a group's alias ends its memberships.
-        if was_interrupted
-            || removals
-                .iter()
-                .any(|(_, line)| line.id.import == "group-alias")
-        {
+        if was_interrupted || removals.iter().any(|(_, line)| line.id.import == "group-alias") {
             for hash in members {
-                self.items
-                    .entry(hash)
-                    .and_modify(|item| item.is_changed = true);
+                self.items.entry(hash).and_modify(|item| item.is_changed = true);
             }
         }
         removals.sort_unstable_by_key(|(order, _)| *order);
@@ -174,19 +161,13 @@ impl Digests<'_> {
                     import: "policy".to_owned(),
                     key: normal_name(name),
                 };
-                self.variants
-                    .entry(id.hash(self.snapshot))
-                    .or_default()
-                    .push(IdHash::default());
+                self.variants.entry(id.hash(self.snapshot)).or_default().push(IdHash::default());
             }
         }
         for (normal, mut same) in self.variants {
             same.extend(self.plan.items.contains_key(&normal).then_some(normal));
             for hash in same.iter().filter(|_| same.len() > 1) {
-                self.plan
-                    .items
-                    .entry(*hash)
-                    .and_modify(|item| item.refusal = Some(COLLISION));
+                self.plan.items.entry(*hash).and_modify(|item| item.refusal = Some(COLLISION));
             }
         }
         self.plan
@@ -206,11 +187,7 @@ impl Sink for Digests<'_> {
         self.plan.mounts.extend(accessor.zip(id.described_mount()));
         // A quota ends with its mount. If the source has made both again, only the mount's accessor shows that.
         if let ("quotas", Some(path)) = (item.label, item.data["path"].as_str()) {
-            let own = self
-                .plan
-                .mounts
-                .iter()
-                .filter(|(_, at)| path.starts_with(*at));
+            let own = self.plan.mounts.iter().filter(|(_, at)| path.starts_with(*at));
             data.extend(own.map(|(accessor, _)| accessor.as_str()));
         }
         match self.plan.items.entry(id.hash(self.snapshot)) {
@@ -242,11 +219,7 @@ impl Sink for Digests<'_> {
     }
 
     fn lose_restriction(&mut self, mount: &str) {
-        let path = if mount.ends_with("identity/") {
-            EVERYBODY
-        } else {
-            mount
-        };
+        let path = if mount.ends_with("identity/") { EVERYBODY } else { mount };
         self.report.suspended.insert(path.to_owned());
     }
 

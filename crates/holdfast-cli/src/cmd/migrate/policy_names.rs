@@ -14,13 +14,8 @@ use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The fields that name policies. `value` is that of GitHub's maps.
-const FIELDS: [&str; 5] = [
-    "policies",
-    "token_policies",
-    "allowed_policies",
-    "allowed_policies_glob",
-    "value",
-];
+const FIELDS: [&str; 5] =
+    ["policies", "token_policies", "allowed_policies", "allowed_policies_glob", "value"];
 const CREATE: &str = "auth/token/create/";
 const BUILT_IN: [&str; 4] = ["", "default", "root", "response-wrapping"];
 
@@ -44,11 +39,7 @@ impl PolicyNames {
         } else if id.mount.starts_with("auth/") || id.mount == "identity/" {
             let fields = item.data.get("fields").unwrap_or(&item.data);
             for value in FIELDS.map(|name| &fields[name]) {
-                let listed = value
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .filter_map(Json::as_str);
+                let listed = value.as_array().into_iter().flatten().filter_map(Json::as_str);
                 for name in
                     listed.chain(value.as_str().into_iter().flat_map(|text| text.split(',')))
                 {
@@ -97,10 +88,7 @@ impl PolicyNames {
             let why = format!(
                 "Vault has no such policy, but {record} names it, and would get one that you write under this name"
             );
-            report.notes.push(Remark {
-                what: what(name),
-                why,
-            });
+            report.notes.push(Remark { what: what(name), why });
         }
         let request = |_| Request::get("sys/migration/policies").query("of", namespace);
         let own = data_of(&retried(session, request).await?);
@@ -110,19 +98,13 @@ impl PolicyNames {
             if kept.contains(name) || may_replace && self.defined.contains(name) {
                 continue;
             }
-            let found = self
-                .named
-                .iter()
-                .find(|(glob, _)| may_match(&normal_name(glob), name));
+            let found = self.named.iter().find(|(glob, _)| may_match(&normal_name(glob), name));
             let record = found.map(|(_, record)| record.as_str());
             if let Some(record) = record.or((name == "default").then_some("every token")) {
                 let why = format!(
                     "{record} would get Holdfast's own policy of this name, so nothing moves; rename that policy, or grant it to them with --keep-policy {name}"
                 );
-                report.conflicts.push(Remark {
-                    what: what(name),
-                    why,
-                });
+                report.conflicts.push(Remark { what: what(name), why });
             } else {
                 lines.push(stand_in(
                     namespace,

@@ -66,10 +66,7 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn new(dry_run: bool) -> Self {
-        Self {
-            dry_run,
-            ..Self::default()
-        }
+        Self { dry_run, ..Self::default() }
     }
 
     pub(super) fn count(&mut self, label: &str) -> &mut Count {
@@ -80,10 +77,7 @@ impl Report {
     pub(super) fn put(&mut self, line: &Line, verdict: Verdict) {
         let count = self.count(&line.label);
         count.unchanged = count.unchanged.saturating_sub(1);
-        count.moved += usize::from(matches!(
-            verdict,
-            Verdict::Uncertain(_) | Verdict::Unchecked
-        ));
+        count.moved += usize::from(matches!(verdict, Verdict::Uncertain(_) | Verdict::Unchecked));
         self.add(line, verdict);
     }
 
@@ -157,8 +151,7 @@ impl Report {
 
     /// Returns the exit code.
     pub(super) fn print(mut self, out: Output) -> Result<ExitCode, Failure> {
-        self.counts
-            .retain(|label, _| !label.is_empty() && !self.stopped);
+        self.counts.retain(|label, _| !label.is_empty() && !self.stopped);
         for (what, count) in std::mem::take(&mut self.blocked) {
             let why = format!("the mount has not moved, so its records stay behind ({count})");
             self.omitted.push(Remark { what, why });
@@ -201,11 +194,9 @@ impl Report {
                 out.line(&format!("  {}", one_line(&remark.what)))?;
             }
         }
-        for (title, remarks) in [
-            ("Notes", &self.notes),
-            ("Conflicts", &self.conflicts),
-            ("Left out", &self.omitted),
-        ] {
+        for (title, remarks) in
+            [("Notes", &self.notes), ("Conflicts", &self.conflicts), ("Left out", &self.omitted)]
+        {
             if !remarks.is_empty() {
                 out.line(&format!("\n{title}:"))?;
             }
@@ -219,11 +210,7 @@ impl Report {
         for path in &self.suspended {
             out.line(&one_line(&format!(
                 "{}, {}.",
-                if self.dry_run {
-                    "After a real run"
-                } else {
-                    "Until a run resolves this"
-                },
+                if self.dry_run { "After a real run" } else { "Until a run resolves this" },
                 fallback::suspension_effect(path)
             )))?;
         }

@@ -72,10 +72,7 @@ impl Id {
 
     pub(super) fn remark(&self, label: &str, why: &str) -> Remark {
         let path = (self.described_folder()).unwrap_or_else(|| self.place() + &self.key);
-        Remark {
-            what: format!("{path} ({label})"),
-            why: why.to_owned(),
-        }
+        Remark { what: format!("{path} ({label})"), why: why.to_owned() }
     }
 
     /// The key in the form in which Holdfast compares it.
@@ -116,20 +113,11 @@ impl Line {
             fields[name] = Json::from(value.as_str());
         }
         let text = fields.to_string();
-        Self {
-            id,
-            label,
-            text,
-            is_known: false,
-            refusal: None,
-        }
+        Self { id, label, text, is_known: false, refusal: None }
     }
 
     pub(super) fn removal(id: Id, label: String) -> Self {
-        Self {
-            is_known: true,
-            ..Self::new(id, label, json!({ "remove": true }))
-        }
+        Self { is_known: true, ..Self::new(id, label, json!({ "remove": true })) }
     }
 
     pub(super) fn data(&self) -> Json {
@@ -150,22 +138,14 @@ pub(super) struct Sender<'a> {
 
 impl<'a> Sender<'a> {
     pub(super) const fn new(session: &'a Session, settings: Json, report: Report) -> Self {
-        Self {
-            session,
-            settings,
-            report,
-            mounts: BTreeMap::new(),
-            discarded: BTreeMap::new(),
-        }
+        Self { session, settings, report, mounts: BTreeMap::new(), discarded: BTreeMap::new() }
     }
 
     /// Fails if the server does not accept this snapshot.
     pub(super) async fn check(&self) -> Result<(), Failure> {
         let mut body = self.settings.clone();
         body["dry_run"] = Json::from(true);
-        retried(self.session, |_| import(body.clone()))
-            .await
-            .map(drop)
+        retried(self.session, |_| import(body.clone())).await.map(drop)
     }
 
     /// Suspends all of Vault's clients until [`Self::end`].
@@ -174,11 +154,7 @@ impl<'a> Sender<'a> {
     }
 
     pub(super) async fn end(&self) -> Result<(), Failure> {
-        let run = if self.report.is_complete() {
-            "complete"
-        } else {
-            "incomplete"
-        };
+        let run = if self.report.is_complete() { "complete" } else { "incomplete" };
         let paths: Vec<&str> = self.report.suspended.iter().map(String::as_str).collect();
         self.record(run, &paths.join("\n")).await
     }
@@ -186,9 +162,7 @@ impl<'a> Sender<'a> {
     async fn record(&self, run: &str, suspended: &str) -> Result<(), Failure> {
         let mut body = self.settings.clone();
         (body["run"], body["suspended"]) = (run.into(), suspended.into());
-        retried(self.session, |_| import(body.clone()))
-            .await
-            .map(drop)
+        retried(self.session, |_| import(body.clone())).await.map(drop)
     }
 
     pub(super) async fn put(&mut self, lines: &[Line]) -> Result<(), Failure> {
@@ -288,10 +262,7 @@ impl<'a> Sender<'a> {
                 verdicts.push(Verdict::Invalid(why.to_owned()));
                 continue;
             }
-            let sendable = rest
-                .iter()
-                .take(BATCH_ITEMS)
-                .take_while(|line| line.refusal.is_none());
+            let sendable = rest.iter().take(BATCH_ITEMS).take_while(|line| line.refusal.is_none());
             let batch = &rest[..sendable.count()];
             verdicts.extend(match self.report.dry_run {
                 true => self.try_out(batch).await?,
@@ -307,9 +278,7 @@ impl<'a> Sender<'a> {
         let own = |line: &Line| (!line.id.is_in_builtin_mount()).then(|| line.id.place());
         let mount = lines.first().and_then(own);
         let is_first = self.discarded.is_empty();
-        let same = lines
-            .iter()
-            .take_while(|&line| is_first || own(line) == mount);
+        let same = lines.iter().take_while(|&line| is_first || own(line) == mount);
         let lines = &lines[..same.count()];
         let mount_item = mount.as_ref().and_then(|path| self.mounts.get(path));
         let mut verdicts = self.request(mount_item, lines).await?;
@@ -335,10 +304,7 @@ impl<'a> Sender<'a> {
                 Verdict::Unchecked => is_certain = false,
                 _ => {}
             }
-            if matches!(
-                verdict,
-                Verdict::Moved(_) | Verdict::Removed | Verdict::Unchecked
-            ) {
+            if matches!(verdict, Verdict::Moved(_) | Verdict::Removed | Verdict::Unchecked) {
                 let has_removals = self.discarded.entry(line.id.place()).or_default();
                 *has_removals |= matches!(verdict, Verdict::Removed);
             }
@@ -368,10 +334,7 @@ impl<'a> Sender<'a> {
         let data = data_of(&retried(self.session, request).await?);
         let texts = data["verdicts"].as_str().unwrap_or_default().lines();
         let texts = texts.skip(usize::from(before.is_some()));
-        match texts
-            .map(serde_json::from_str)
-            .collect::<Result<Vec<Verdict>, _>>()
-        {
+        match texts.map(serde_json::from_str).collect::<Result<Vec<Verdict>, _>>() {
             Ok(verdicts) if (1..=lines.len()).contains(&verdicts.len()) => Ok(verdicts),
             _ => Err(Failure::local("the server's answer has an unknown form")),
         }
@@ -394,10 +357,8 @@ pub(super) async fn retried(
             Err(error) => error,
         };
         failures += 1;
-        let may_pass = matches!(
-            error,
-            CallError::Unreachable { .. } | CallError::NoAnswer { .. }
-        ) || matches!(error.status(), Some(413 | 429 | 502..=504));
+        let may_pass = matches!(error, CallError::Unreachable { .. } | CallError::NoAnswer { .. })
+            || matches!(error.status(), Some(413 | 429 | 502..=504));
         if !may_pass || failures == ATTEMPTS_MAX {
             return Err(error.into());
         }

@@ -61,8 +61,7 @@ impl Sink for Batches<'_> {
         };
         let digest = hex::encode(planned.digest);
         if let Some(path) = id.described_mount() {
-            self.mounts
-                .insert(path, (digest.clone(), planned.is_changed));
+            self.mounts.insert(path, (digest.clone(), planned.is_changed));
         }
         let mount = self.mounts.get(&id.place());
         // A mount that has changed may be a new one, or of another kind. The server skips the items that it has.

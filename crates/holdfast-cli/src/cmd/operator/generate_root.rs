@@ -80,9 +80,7 @@ impl GenerateRoot {
 
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let holder = self.pgp_key.as_deref().map(Holder::read).transpose()?;
-        let (key, recipient) = holder
-            .map(|holder| (holder.key, holder.fingerprint))
-            .unzip();
+        let (key, recipient) = holder.map(|holder| (holder.key, holder.fingerprint)).unzip();
         let ttl = self.ttl.as_deref().unwrap_or("1h");
         let ttl_s = holdfast_types::parse_duration(ttl)
             .map_err(|why| Failure::new(EXIT_REFUSED, format!("--ttl: {why}")))?
@@ -96,26 +94,17 @@ impl GenerateRoot {
             typed.warn_unused("--decode");
             let encoded = input::secret(Some(encoded), "Encoded token (hidden): ")?;
             let piped = (!std::io::stdin().is_terminal()).then_some("-");
-            let otp = input::secret(
-                self.otp.as_deref().or(piped),
-                "One-time password (hidden): ",
-            )?;
+            let otp = input::secret(self.otp.as_deref().or(piped), "One-time password (hidden): ")?;
             let token = decode(&encoded, &otp)?;
             if session.out.is_json() {
                 return session.out.json(&json!({ "token": token.as_str() }));
             }
             return session.out.value(&token);
         }
-        let typed = typed.with(
-            "--otp",
-            "recipient",
-            self.otp.is_some().then_some(Json::Null),
-        );
+        let typed = typed.with("--otp", "recipient", self.otp.is_some().then_some(Json::Null));
         let body = without_nulls(&json!({ "otp": self.otp, "pgp_key": key, "ttl": ttl })).into();
         if self.init && self.holder.key.is_none() {
-            TypedFlags::default()
-                .with("--nonce", "id", nonce)
-                .warn_unused("--init");
+            TypedFlags::default().with("--nonce", "id", nonce).warn_unused("--init");
             return send(session, Request::post(ATTEMPT, body)).await;
         }
         let plan = json!({ "kind": "generate-root", "ttl": ttl_s, "recipient": recipient });
@@ -126,9 +115,7 @@ impl GenerateRoot {
         if self.cancel && self.share.is_none() && session.is_vault() {
             typed.warn_unused("--cancel");
             session.call(Request::delete(ATTEMPT)).await?;
-            return session
-                .out
-                .success("", "Root token generation canceled (if it was started)");
+            return session.out.success("", "Root token generation canceled (if it was started)");
         }
         if self.generate_otp {
             typed.warn_unused("--generate-otp");
@@ -190,18 +177,14 @@ impl GenerateRoot {
                 !self.cancel,
             )
             .await?;
-        let recipient = status["pgp_fingerprint"]
-            .as_str()
-            .filter(|name| !name.is_empty());
+        let recipient = status["pgp_fingerprint"].as_str().filter(|name| !name.is_empty());
         let pending = json!({ "required": status["required"], "ceremony": {
             "kind": "generate-root", "recipient": recipient, "id": status["nonce"],
         } });
         let pending = consent::completed(session, pending).await;
         let is_started = status["started"] == true;
         if self.cancel {
-            typed
-                .cancel(session, ATTEMPT, is_started.then_some(&pending), given)
-                .await?;
+            typed.cancel(session, ATTEMPT, is_started.then_some(&pending), given).await?;
             return session.out.done("Canceled.");
         }
         if is_started {
@@ -209,10 +192,7 @@ impl GenerateRoot {
             return contribute(session, &status["nonce"], self.otp.as_deref(), &share).await;
         }
         if self.nonce.is_some() {
-            return Err(Failure::new(
-                EXIT_REFUSED,
-                "no root token generation is in progress",
-            ));
+            return Err(Failure::new(EXIT_REFUSED, "no root token generation is in progress"));
         }
         let plan = json!({ "required": status["required"], "ceremony": plan });
         body["key"] = json!(*typed.share_for(session, &plan, given).await?);
@@ -223,17 +203,13 @@ impl GenerateRoot {
 fn print_new_otp(session: &Session, status: &Json) -> Result<(), Failure> {
     let mut random = Zeroizing::new([0; 512]);
     getrandom::fill(&mut *random).map_err(|_| Failure::local("cannot get random numbers"))?;
-    let length = status["otp_length"]
-        .as_u64()
-        .and_then(|length| length.try_into().ok());
+    let length = status["otp_length"].as_u64().and_then(|length| length.try_into().ok());
     let otp: String = (BASE64_STANDARD_NO_PAD.encode(random.as_slice()).chars())
         .filter(char::is_ascii_alphanumeric)
         .take(length.unwrap_or_default())
         .collect();
     if session.out.is_json() {
-        return session
-            .out
-            .json(&json!({ "otp": otp, "otp_length": otp.len() }));
+        return session.out.json(&json!({ "otp": otp, "otp_length": otp.len() }));
     }
     session.out.value(&otp)
 }
@@ -328,9 +304,7 @@ fn decode(encoded: &str, otp: &str) -> Result<Zeroizing<String>, Failure> {
     let token = String::from_utf8(token.collect()).ok();
     let token = token.filter(|token| matches && token.bytes().all(|b| b.is_ascii_graphic()));
     let text = "the one-time password does not belong to this token";
-    token
-        .map(Zeroizing::new)
-        .ok_or_else(|| Failure::local(text))
+    token.map(Zeroizing::new).ok_or_else(|| Failure::local(text))
 }
 
 #[cfg(test)]
@@ -342,10 +316,7 @@ mod tests {
         let encoded = BASE64_STANDARD_NO_PAD.encode([b'h' ^ b'x', b'f' ^ b'y', b's' ^ b'z']);
         let decoded = |otp| decode(&encoded, otp).map(|token| token.to_string()).ok();
         assert_eq!(decoded("xyz").as_deref(), Some("hfs"));
-        assert_eq!(
-            [decoded("xy"), decoded(""), decoded("\u{1}\u{1}\u{1}")],
-            [None, None, None]
-        );
+        assert_eq!([decoded("xy"), decoded(""), decoded("\u{1}\u{1}\u{1}")], [None, None, None]);
         assert!(decode("?", "x").is_err());
     }
 }

@@ -59,15 +59,11 @@ async fn show_status(session: &Session) -> Result<(), Failure> {
 
 fn show_status_as_vault(session: &Session, is_initialized: bool) -> Result<(), Failure> {
     match (session.out.is_json(), is_initialized) {
-        (true, _) => session
-            .out
-            .json(&json!({ "Initialized": is_initialized }))?,
+        (true, _) => session.out.json(&json!({ "Initialized": is_initialized }))?,
         (false, true) => session.out.line("Vault is initialized")?,
         (false, false) => session.out.line("Vault is not initialized")?,
     }
-    is_initialized
-        .then_some(())
-        .ok_or_else(|| Failure::new(EXIT_REFUSED, ""))
+    is_initialized.then_some(()).ok_or_else(|| Failure::new(EXIT_REFUSED, ""))
 }
 
 impl Init {

@@ -152,17 +152,12 @@ pub(super) async fn list(session: &Session) -> Result<(), Failure> {
     headings.push("Can stop");
     let row = |member: &Map<String, Json>| {
         let holds = member.get("read_lease").and_then(Json::as_bool) == Some(true);
-        let facts = members
-            .iter()
-            .find(|one| member.get("node_id").is_some_and(|id| *id == one.node_id));
+        let facts =
+            members.iter().find(|one| member.get("node_id").is_some_and(|id| *id == one.node_id));
         let mut row = member_row(member, facts.map(|one| health.fault(one)));
         row.extend(has_leases.then(|| if holds { "yes" } else { "no" }.to_owned()));
         let can_stop = facts.map(|one| health.without(&[one.node_id]).can_stop);
-        row.push(
-            can_stop
-                .map_or("unknown", |can| if can { "yes" } else { "no" })
-                .to_owned(),
-        );
+        row.push(can_stop.map_or("unknown", |can| if can { "yes" } else { "no" }).to_owned());
         row
     };
     let rows: Vec<Vec<String>> = nodes.iter().filter_map(Json::as_object).map(row).collect();
@@ -197,21 +192,13 @@ fn verdicts(members: &[HaMember], health: &ClusterHealth<'_>) -> Vec<String> {
     }
     for id in members.iter().map(|one| one.node_id) {
         lines.extend(
-            health
-                .without(&[id])
-                .reason
-                .map(|why| format!("Node {id} cannot be stopped: {why}.")),
+            health.without(&[id]).reason.map(|why| format!("Node {id} cannot be stopped: {why}.")),
         );
     }
-    lines.extend(
-        health
-            .regions()
-            .into_iter()
-            .map(|(name, verdict)| match verdict.reason {
-                None => format!("Region {name} can be stopped."),
-                Some(why) => format!("Region {name} cannot be stopped: {why}."),
-            }),
-    );
+    lines.extend(health.regions().into_iter().map(|(name, verdict)| match verdict.reason {
+        None => format!("Region {name} can be stopped."),
+        Some(why) => format!("Region {name} cannot be stopped: {why}."),
+    }));
     lines
 }
 
@@ -233,12 +220,7 @@ fn free_disk(member: &Map<String, Json>) -> String {
 
 /// `fault` is `None` if it is not known.
 fn member_row(member: &Map<String, Json>, fault: Option<Option<NodeFault>>) -> Vec<String> {
-    let text = |name: &str| {
-        member
-            .get(name)
-            .filter(|value| !value.is_null())
-            .map(plain_text)
-    };
+    let text = |name: &str| member.get(name).filter(|value| !value.is_null()).map(plain_text);
     let is = |name: &str| member.get(name).and_then(Json::as_bool);
     let is_reachable = fault != Some(Some(NodeFault::Unreachable));
     let role = match (is("active_node"), is("voter")) {
@@ -246,13 +228,9 @@ fn member_row(member: &Map<String, Json>, fault: Option<Option<NodeFault>>) -> V
         (_, Some(false)) => "learner",
         _ => "follower",
     };
-    let state = fault.map_or("unknown", |fault| {
-        fault.map_or("unsealed", NodeFault::label)
-    });
+    let state = fault.map_or("unknown", |fault| fault.map_or("unsealed", NodeFault::label));
     vec![
-        text("node_id")
-            .or_else(|| text("hostname"))
-            .unwrap_or_default(),
+        text("node_id").or_else(|| text("hostname")).unwrap_or_default(),
         role.to_owned(),
         state.to_owned(),
         // The part before the plus sign is the version of the API.
@@ -264,9 +242,7 @@ fn member_row(member: &Map<String, Json>, fault: Option<Option<NodeFault>>) -> V
         text("region").unwrap_or_default(),
         free_disk(member),
         text("last_index").unwrap_or_default(),
-        text("last_contact_ms")
-            .map(|ms| format!("{ms} ms ago"))
-            .unwrap_or_default(),
+        text("last_contact_ms").map(|ms| format!("{ms} ms ago")).unwrap_or_default(),
         text("commit").unwrap_or_default(),
         text("newest_data_format").unwrap_or_default(),
     ]

@@ -49,9 +49,7 @@ pub(super) async fn until_all_serve(session: &Session) -> Result<(), Failure> {
             return Ok(());
         };
         if start.elapsed() > WAIT_MAX {
-            return Err(Failure::local(format!(
-                "still waiting after an hour: {reason}"
-            )));
+            return Err(Failure::local(format!("still waiting after an hour: {reason}")));
         }
         if start.elapsed() > SHOWN_AFTER && reason != shown {
             print_stderr(&format!("Waiting: {reason}"));
@@ -84,24 +82,14 @@ fn chosen(members: &[HaMember], nodes: &[u64], regions: &[String]) -> Result<Vec
     let unknown = |text| {
         Err(Failure::local(text).with_hint("`holdfast operator members` lists the members."))
     };
-    if let Some(id) = nodes
-        .iter()
-        .find(|id| members.iter().all(|one| one.node_id != **id))
-    {
+    if let Some(id) = nodes.iter().find(|id| members.iter().all(|one| one.node_id != **id)) {
         return unknown(format!("node {id} is not a member"));
     }
-    if let Some(name) = regions
-        .iter()
-        .find(|name| members.iter().all(|one| one.region != **name))
-    {
+    if let Some(name) = regions.iter().find(|name| members.iter().all(|one| one.region != **name)) {
         return unknown(format!("no member is in the region {name:?}"));
     }
     let is_chosen = |one: &&HaMember| nodes.contains(&one.node_id) || regions.contains(&one.region);
-    Ok(members
-        .iter()
-        .filter(is_chosen)
-        .map(|one| one.node_id)
-        .collect())
+    Ok(members.iter().filter(is_chosen).map(|one| one.node_id).collect())
 }
 
 /// Ends within twice [`SILENT_MS`], because older observations do not count as working.
@@ -114,10 +102,7 @@ pub(super) async fn can_stop(
     let (ids, StopVerdict { can_stop, reason }) = loop {
         let waited_ms = millis_since(start);
         let members = read_members(session, &session.get("sys/ha-status").await?).await?;
-        let (ids, health) = (
-            chosen(&members, nodes, regions)?,
-            ClusterHealth::of(&members),
-        );
+        let (ids, health) = (chosen(&members, nodes, regions)?, ClusterHealth::of(&members));
         let verdict = health.without(&ids);
         if health.is_observed_within(waited_ms) && (verdict.can_stop || waited_ms > NO_AFTER_MS) {
             break (ids, verdict);
@@ -127,26 +112,16 @@ pub(super) async fn can_stop(
         }
         tokio::time::sleep(PAUSE).await;
     };
-    let listed = ids
-        .iter()
-        .map(u64::to_string)
-        .collect::<Vec<_>>()
-        .join(", ");
+    let listed = ids.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
     let noun = if ids.len() == 1 { "Node" } else { "Nodes" };
     match &reason {
-        _ if session.out.is_json() => session
-            .out
-            .json(&json!({ "nodes": ids, "can_stop": can_stop, "reason": reason })),
-        None => session
-            .out
-            .line(&format!("{noun} {listed} can be stopped.")),
-        Some(reason) => session
-            .out
-            .line(&format!("{noun} {listed} cannot be stopped: {reason}.")),
+        _ if session.out.is_json() => {
+            session.out.json(&json!({ "nodes": ids, "can_stop": can_stop, "reason": reason }))
+        }
+        None => session.out.line(&format!("{noun} {listed} can be stopped.")),
+        Some(reason) => session.out.line(&format!("{noun} {listed} cannot be stopped: {reason}.")),
     }?;
-    can_stop
-        .then_some(())
-        .ok_or_else(|| Failure::new(EXIT_FOUND, ""))
+    can_stop.then_some(()).ok_or_else(|| Failure::new(EXIT_FOUND, ""))
 }
 
 #[cfg(test)]

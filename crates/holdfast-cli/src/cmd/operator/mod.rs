@@ -105,18 +105,14 @@ impl Operator {
             Self::Raft(command) => command.run(session).await,
             Self::KeyStatus => rotate::show_key(session).await,
             Self::StepDown(step_down) => {
-                let body = step_down
-                    .to
-                    .map_or_else(|| json!({}), |to| json!({ "node_id": to }));
+                let body = step_down.to.map_or_else(|| json!({}), |to| json!({ "node_id": to }));
                 session.call(Request::post("sys/step-down", body)).await?;
                 let text = match step_down.to {
                     Some(to) => format!("Node {to} is the leader."),
                     None => "The leader stepped down.".to_owned(),
                 };
                 let addresses = session.connection().addresses.join(",");
-                session
-                    .out
-                    .success(&text, &format!("Stepped down: {addresses}"))
+                session.out.success(&text, &format!("Stepped down: {addresses}"))
             }
         }
     }

@@ -102,9 +102,7 @@ impl Raft {
             Self::ListPeers => members::list(session).await,
             Self::RemovePeer { node } => {
                 let body = json!({ "server_id": node });
-                session
-                    .call(Request::post("sys/storage/raft/remove-peer", body))
-                    .await?;
+                session.call(Request::post("sys/storage/raft/remove-peer", body)).await?;
                 match session.is_vault() {
                     true => session.out.line("Peer removed successfully!"),
                     false => session.out.done(&format!("Node {node} is removed.")),
@@ -142,9 +140,7 @@ impl SetConfig {
             "min_quorum": self.min_quorum,
             "max_trailing_logs": self.max_trailing_logs,
         }));
-        session
-            .call(Request::post(CONFIGURATION, body.into()))
-            .await?;
+        session.call(Request::post(CONFIGURATION, body.into())).await?;
         if session.is_vault() {
             return Ok(());
         }
@@ -161,10 +157,7 @@ fn print_settings(out: Output, settings: &Json) -> Result<(), Failure> {
     if out.is_json() {
         return out.json(&sorted(settings));
     }
-    out.table(
-        &["Key", "Value"],
-        &SETTINGS.map(|label| row(label, labelled(settings, label))),
-    )
+    out.table(&["Key", "Value"], &SETTINGS.map(|label| row(label, labelled(settings, label))))
 }
 
 fn print_state(out: Output, state: &Json) -> Result<(), Failure> {

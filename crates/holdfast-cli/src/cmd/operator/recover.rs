@@ -130,13 +130,7 @@ pub(crate) async fn find_plan(session: &Session, reports: bool) -> Result<(Clien
 pub(crate) fn show(session: &Session, plan: &Json) -> Result<(), Failure> {
     let members = elements(&plan["members"]);
     let rows: Vec<Vec<String>> = members.iter().map(row).collect();
-    let headings = [
-        "Node",
-        "Region",
-        "Votes now",
-        "Afterwards",
-        "Last log entry",
-    ];
+    let headings = ["Node", "Region", "Votes now", "Afterwards", "Last log entry"];
     session.out.table(&headings, &rows)?;
     let last = plan["last_index"].as_u64().unwrap_or(0);
     session.out.line(&format!(
@@ -144,9 +138,7 @@ pub(crate) fn show(session: &Session, plan: &Json) -> Result<(), Failure> {
         plain_text(&plan["node_id"]),
         plain_text(&plan["last_time"])
     ))?;
-    let seen = members
-        .iter()
-        .filter_map(|member| member["last_index"].as_u64());
+    let seen = members.iter().filter_map(|member| member["last_index"].as_u64());
     let beyond = seen.max().unwrap_or(0).saturating_sub(last);
     session.out.line(&if beyond > 0 {
         format!(
@@ -168,10 +160,6 @@ fn row(member: &Json) -> Vec<String> {
         plain_text(&member["region"]),
         if is("voter") { "yes" } else { "no" }.to_owned(),
         if is("stays") { "member" } else { "shut out" }.to_owned(),
-        if last.is_null() {
-            "unknown".to_owned()
-        } else {
-            plain_text(last)
-        },
+        if last.is_null() { "unknown".to_owned() } else { plain_text(last) },
     ]
 }

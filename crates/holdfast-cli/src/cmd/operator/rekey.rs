@@ -123,11 +123,7 @@ impl Rekey {
 
     /// As the server's `replace`: those whom a threshold has last approved, and no earlier successor of the same person.
     fn staying<'a>(&self, list: &'a Json) -> Vec<&'a Json> {
-        let intended = if list["next"][0]["name"].is_string() {
-            "next"
-        } else {
-            "holders"
-        };
+        let intended = if list["next"][0]["name"].is_string() { "next" } else { "holders" };
         let is_in =
             |set: &str, name: &Json| elements(&list[set]).iter().any(|one| one["name"] == *name);
         let leaves = json!(self.replace);
@@ -152,14 +148,10 @@ impl Rekey {
     ) -> Result<TypedFlags, Failure> {
         let (current, staying) = (elements(&list["holders"]), self.staying(list));
         let find = |flag: &str, name: &str| {
-            let found = elements(&list["next"])
-                .iter()
-                .chain(current)
-                .find(|one| one["name"] == name);
+            let found =
+                elements(&list["next"]).iter().chain(current).find(|one| one["name"] == name);
             let text = format!("{flag} has a name that `holdfast ceremony holders` does not list");
-            found
-                .map(|one| plain_text(&one["fingerprint"]))
-                .ok_or(Failure::local(text))
+            found.map(|one| plain_text(&one["fingerprint"])).ok_or(Failure::local(text))
         };
         let (mut names, mut lines) = (Map::new(), Vec::new());
         let leaves = self.replace.as_ref().map(|name| find("--replace", name));
@@ -220,15 +212,7 @@ impl Rekey {
             kinds.iter().any(|kind| one["ceremony"]["kind"] == *kind)
                 && !(is_operator && one["by_holder"] == true)
         };
-        typed
-            .status(
-                session,
-                path,
-                self.nonce.as_deref(),
-                is_candidate,
-                may_start,
-            )
-            .await
+        typed.status(session, path, self.nonce.as_deref(), is_candidate, may_start).await
     }
 
     async fn submit(
@@ -241,9 +225,7 @@ impl Rekey {
     ) -> Result<(), Failure> {
         let nonce = self.nonce.as_deref();
         if self.init {
-            TypedFlags::default()
-                .with("--nonce", "id", nonce)
-                .warn_unused("--init");
+            TypedFlags::default().with("--nonce", "id", nonce).warn_unused("--init");
             warn_of_repeats(&plan["ceremony"]);
             return send(session, Request::post(INIT, body)).await;
         }
@@ -251,19 +233,15 @@ impl Rekey {
             typed.with("--nonce", "id", nonce).warn_unused("--cancel");
             let body = json!({ "nonce": nonce.unwrap_or_default() });
             session.call(Request::delete(INIT).with_body(body)).await?;
-            return session
-                .out
-                .success("", "Canceled rekeying (if it was started)");
+            return session.out.success("", "Canceled rekeying (if it was started)");
         }
         if self.status {
             typed.with("--nonce", "id", nonce).warn_unused("--status");
             return show_progress(session, &session.get(INIT).await?).await;
         }
         let status = self.status(session, &typed, given.is_some()).await?;
-        let is_verifying = self.verify
-            || status["verification_nonce"]
-                .as_str()
-                .is_some_and(|id| !id.is_empty());
+        let is_verifying =
+            self.verify || status["verification_nonce"].as_str().is_some_and(|id| !id.is_empty());
         let mut pending = consent::completed(session, described(&status, is_verifying)).await;
         pending["names"] = plan["names"].clone();
         let is_started = status["started"] == true;
@@ -275,9 +253,7 @@ impl Rekey {
                     format!("nothing was canceled. {TWO_SETS}"),
                 ));
             }
-            typed
-                .cancel(session, INIT, is_started.then_some(&pending), given)
-                .await?;
+            typed.cancel(session, INIT, is_started.then_some(&pending), given).await?;
             return session.out.done("Canceled. The current shares stay valid.");
         }
         if self.verify {
@@ -375,10 +351,7 @@ fn show_shares(session: &Session, answer: &Json) -> Result<(), Failure> {
         let share = plain_text(share);
         let holder = fingerprints.and_then(|all| all.get(at)).map(plain_text);
         let holder = holder.map_or_else(String::new, |name| format!(" for {name}, encrypted"));
-        session.out.line(&format!(
-            "New share{}{holder}: {share}",
-            share_number(&share)
-        ))?;
+        session.out.line(&format!("New share{}{holder}: {share}", share_number(&share)))?;
     }
     if answer["verification_required"] != true {
         let text = "\nThese are shown only once: give each to a different person.";

@@ -72,17 +72,10 @@ impl Resume {
                 self.yes || !std::io::stdin().is_terminal(),
             )?;
             // The warnings were shown with the plan.
-            body = root
-                .accept(root.client.call(request(false)).await?)?
-                .body
-                .unwrap_or_default();
+            body = root.accept(root.client.call(request(false)).await?)?.body.unwrap_or_default();
             out.done(&format!("Resumed: {mount}"))?;
         }
-        if out.is_json() {
-            out.json(&body)
-        } else {
-            Ok(())
-        }
+        if out.is_json() { out.json(&body) } else { Ok(()) }
     }
 
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {

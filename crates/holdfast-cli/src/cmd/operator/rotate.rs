@@ -58,11 +58,8 @@ impl Rotate {
             return session.out.done(done);
         }
         if self.audit_key {
-            let answer = data_of(
-                &session
-                    .call(Request::post("sys/rotate/audit-key", json!({})))
-                    .await?,
-            );
+            let answer =
+                data_of(&session.call(Request::post("sys/rotate/audit-key", json!({}))).await?);
             if session.out.is_json() {
                 return session.out.json(&answer);
             }
@@ -97,9 +94,7 @@ pub(super) async fn show_key(session: &Session) -> Result<(), Failure> {
 }
 
 async fn show_status(session: &Session) -> Result<(), Failure> {
-    let response = session
-        .call(Request::get("sys/rotate/keyring/status"))
-        .await?;
+    let response = session.call(Request::get("sys/rotate/keyring/status")).await?;
     if session.out.is_json() {
         return session.out.body(response.body.as_ref());
     }
@@ -112,25 +107,17 @@ async fn show_status(session: &Session) -> Result<(), Failure> {
         .flatten()
         .map(|term| {
             let number = text(term, "term");
-            let usage = if number == text(data, "term") {
-                "new records"
-            } else {
-                "older records"
-            };
+            let usage = if number == text(data, "term") { "new records" } else { "older records" };
             vec![number, text(term, "install_time"), usage.to_owned()]
         })
         .collect();
     session.out.table(&["Key", "Created", "Used for"], &rows)?;
     let count = |name: &str| data.get(name).and_then(Json::as_u64).unwrap_or(0);
     if let version @ 2.. = count("audit_key_version") {
-        session
-            .out
-            .line(&format!("\nVersion of the audit key: {version}"))?;
+        session.out.line(&format!("\nVersion of the audit key: {version}"))?;
     }
     if let kept @ 1.. = count("retired_root_keys") {
-        session.out.line(&format!(
-            "\nRetired root keys, kept for partial restore: {kept}"
-        ))?;
+        session.out.line(&format!("\nRetired root keys, kept for partial restore: {kept}"))?;
     }
     if data["retired_batch_keys_until"].is_string() {
         let until = text(data, "retired_batch_keys_until");

@@ -62,12 +62,8 @@ impl RotateCa {
             RotationStep::Finish { clients_updated } => ("finish", clients_updated),
             RotationStep::Rollback => ("rollback", false),
         };
-        let take = || {
-            Request::post(
-                ROUTE,
-                json!({ "step": step, "clients_updated": clients_updated }),
-            )
-        };
+        let take =
+            || Request::post(ROUTE, json!({ "step": step, "clients_updated": clients_updated }));
         let (started, mut shown) = (Instant::now(), String::new());
         let mut status = call(session, take()).await?;
         let phase = status.phase;
@@ -104,18 +100,12 @@ impl RotateCa {
 }
 
 async fn call(session: &Session, request: Request) -> Result<CaRotationStatus, Failure> {
-    typed(
-        ROUTE,
-        &session.call(request).await?.body.unwrap_or_default(),
-    )
+    typed(ROUTE, &session.call(request).await?.body.unwrap_or_default())
 }
 
 fn waiting(status: &CaRotationStatus) -> String {
-    let nodes: Vec<_> = status
-        .waiting_for
-        .iter()
-        .map(|(id, why)| format!("node {id} ({why})"))
-        .collect();
+    let nodes: Vec<_> =
+        status.waiting_for.iter().map(|(id, why)| format!("node {id} ({why})")).collect();
     one_line(&format!("Waiting for {}.", nodes.join(", ")))
 }
 
@@ -131,12 +121,7 @@ fn show(session: &Session, status: &CaRotationStatus) -> Result<(), Failure> {
             );
         }
         CaPhase::Prepared => ("prepared", "trust both CAs", both, Some("switch")),
-        CaPhase::Switched => (
-            "switched",
-            "have certificates of the new CA",
-            both,
-            Some("finish"),
-        ),
+        CaPhase::Switched => ("switched", "have certificates of the new CA", both, Some("finish")),
         CaPhase::Finished => (
             "finished",
             "distrust the old CA",
@@ -169,10 +154,9 @@ fn show(session: &Session, status: &CaRotationStatus) -> Result<(), Failure> {
             " There is no cross-certificate, so those with only the old CA refuse the new certificates."
         }
     };
-    let next = next.map_or_else(String::new, |step| {
-        format!("\nNext: holdfast operator rotate-ca {step}")
-    });
-    session.out.line(&format!(
-        "Phase: {phase}. All members {result}.\nClients: {clients}{others}{next}"
-    ))
+    let next =
+        next.map_or_else(String::new, |step| format!("\nNext: holdfast operator rotate-ca {step}"));
+    session
+        .out
+        .line(&format!("Phase: {phase}. All members {result}.\nClients: {clients}{others}{next}"))
 }

@@ -18,23 +18,13 @@ pub(super) struct Shamir {
     #[arg(long, visible_alias = "key-shares", short = 'n', value_name = "COUNT")]
     pub(super) shares: Option<u8>,
     /// Number of shares required to unseal. Defaults to 3, or all shares if there are fewer.
-    #[arg(
-        long,
-        visible_alias = "key-threshold",
-        short = 't',
-        value_name = "COUNT"
-    )]
+    #[arg(long, visible_alias = "key-threshold", short = 't', value_name = "COUNT")]
     pub(super) threshold: Option<u8>,
     /// PGP public key, age recipient, or file with one, to encrypt a share to. Repeat per share.
     #[arg(long = "recipient", value_name = "FILE_OR_KEY")]
     recipients: Vec<String>,
     /// Vault's name for --recipient, with commas between the files.
-    #[arg(
-        long,
-        hide = true,
-        value_delimiter = ',',
-        conflicts_with = "recipients"
-    )]
+    #[arg(long, hide = true, value_delimiter = ',', conflicts_with = "recipients")]
     pgp_keys: Vec<String>,
     /// Named key holder, whose encrypted share the cluster keeps. KEY is a public key or a file with
     /// one. Repeat per holder; a repeated name adds a key. In a rekey, NAME alone keeps a holder.
@@ -69,11 +59,7 @@ impl Shamir {
         self.threshold = choose(self.threshold, recovery.recovery_threshold);
         let has_own = !self.recipients.is_empty() || !self.pgp_keys.is_empty();
         if is_repeated || (has_own && !recovery.recovery_pgp_keys.is_empty()) {
-            let verb = if prefers_recovery {
-                "override"
-            } else {
-                "yield to"
-            };
+            let verb = if prefers_recovery { "override" } else { "yield to" };
             print_stderr(&format!(
                 "warning: the --recovery flags {verb} --shares, --threshold and --recipient"
             ));
@@ -95,11 +81,7 @@ impl Shamir {
 
     /// The body of the request, and the holders to whom the shares are encrypted.
     pub(super) fn request(&self) -> Result<(Json, Vec<Holder>), Failure> {
-        let holders = self
-            .recipients
-            .iter()
-            .chain(&self.pgp_keys)
-            .map(|given| Holder::read(given));
+        let holders = self.recipients.iter().chain(&self.pgp_keys).map(|given| Holder::read(given));
         let mut holders = holders.collect::<Result<Vec<_>, _>>()?;
         holders.extend(Holder::read_named(&self.named)?);
         let by_holders = u8::try_from(holders.len()).ok().filter(|count| *count > 0);
@@ -115,10 +97,7 @@ impl Shamir {
 }
 
 pub(super) fn fingerprints(holders: &[Holder]) -> Json {
-    holders
-        .iter()
-        .map(|holder| holder.fingerprint.as_str())
-        .collect()
+    holders.iter().map(|holder| holder.fingerprint.as_str()).collect()
 }
 
 /// Vault accepts a recipient twice, and some teams want it, so it is not refused.
@@ -136,9 +115,7 @@ pub(super) fn show_named(out: Output, answer: &Json) -> Result<(), Failure> {
         out.done(&format!("Key holder {fingerprint}  {name}"))?;
         if holder["needs_copy"] == true {
             let share = plain_text(&answer["keys_base64"][at]);
-            out.done(&format!(
-                "  Send {name} this share, for `base64 -d | gpg -d`: {share}"
-            ))?;
+            out.done(&format!("  Send {name} this share, for `base64 -d | gpg -d`: {share}"))?;
         }
     }
     Ok(())

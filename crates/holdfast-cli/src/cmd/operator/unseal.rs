@@ -89,10 +89,5 @@ fn row(node: &Json) -> Vec<String> {
         }
     };
     let node = text("node_id").unwrap_or_default();
-    vec![
-        node,
-        text("api_address").unwrap_or_default(),
-        sealed,
-        shares,
-    ]
+    vec![node, text("api_address").unwrap_or_default(), sealed, shares]
 }

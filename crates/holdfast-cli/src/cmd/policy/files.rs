@@ -156,10 +156,7 @@ impl Lint {
             });
             match found {
                 Ok(more) => findings.extend(more.into_iter().map(|finding| {
-                    (
-                        name.clone(),
-                        format!("line {}: {}", finding.line, finding.text),
-                    )
+                    (name.clone(), format!("line {}: {}", finding.line, finding.text))
                 })),
                 Err(why) => findings.push((name, why.to_string())),
             }
@@ -175,11 +172,7 @@ impl Lint {
             out.done(&format!("{} files, {count} findings", files.len()))?;
         }
         unread.check()?;
-        if findings.is_empty() {
-            Ok(())
-        } else {
-            Err(found())
-        }
+        if findings.is_empty() { Ok(()) } else { Err(found()) }
     }
 }
 
@@ -252,17 +245,12 @@ impl Change {
 
 /// The policies on the server by name, with their versions.
 pub(crate) async fn stored(session: &Session) -> Result<BTreeMap<String, (String, u64)>, Failure> {
-    let response = session
-        .call(Request::list("sys/policies/detailed/acl"))
-        .await?;
+    let response = session.call(Request::list("sys/policies/detailed/acl")).await?;
     let details = response.data().and_then(|data| data.get("key_info"));
     let details = details.and_then(Json::as_object);
     let entry = |(name, policy): (&String, &Json)| {
         let text = policy["policy"].as_str().unwrap_or_default().to_owned();
-        (
-            name.clone(),
-            (text, policy["version"].as_u64().unwrap_or(0)),
-        )
+        (name.clone(), (text, policy["version"].as_u64().unwrap_or(0)))
     };
     Ok(details.into_iter().flatten().map(entry).collect())
 }
@@ -298,11 +286,7 @@ async fn changes(
     let mut is_removable =
         |name: &String| prune && !is_built_in(name) && unread.allows_deleting(name);
     let extra = stored.into_iter().filter(|(name, _)| is_removable(name));
-    changes.extend(extra.map(|(name, old)| Change {
-        name,
-        old: Some(old),
-        new: None,
-    }));
+    changes.extend(extra.map(|(name, old)| Change { name, old: Some(old), new: None }));
     Ok((changes, unread))
 }
 
@@ -325,11 +309,7 @@ impl Diff {
             changes.iter().try_for_each(|change| change.print(out))?;
         }
         unread.check()?;
-        if changes.is_empty() {
-            out.done("No differences.")
-        } else {
-            Err(found())
-        }
+        if changes.is_empty() { out.done("No differences.") } else { Err(found()) }
     }
 }
 
@@ -348,11 +328,7 @@ impl Apply {
                 ));
                 return Err(as_error(failure));
             }
-            session.out.done(&format!(
-                "{number}/{total} {} {}",
-                change.verb(),
-                change.name
-            ))?;
+            session.out.done(&format!("{number}/{total} {} {}", change.verb(), change.name))?;
         }
         if session.out.is_json() {
             session.out.json(&as_json(&changes, &unread))?;

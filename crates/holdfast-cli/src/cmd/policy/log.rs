@@ -56,11 +56,7 @@ struct Utf16Reader {
 
 impl Utf16Reader {
     fn boxed(input: Box<dyn BufRead>, unit: fn([u8; 2]) -> u16) -> Box<dyn BufRead> {
-        Box::new(BufReader::new(Self {
-            input,
-            unit,
-            decoded: VecDeque::new(),
-        }))
+        Box::new(BufReader::new(Self { input, unit, decoded: VecDeque::new() }))
     }
 }
 
@@ -108,11 +104,7 @@ impl AuditLog {
             [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => Utf16Reader::boxed(input, u16::from_be_bytes),
             _ => input,
         };
-        Ok(Self {
-            input,
-            line: 0,
-            first_damaged: None,
-        })
+        Ok(Self { input, line: 0, first_damaged: None })
     }
 
     /// The next record, which is empty if its line cannot be read.
@@ -122,11 +114,7 @@ impl AuditLog {
             let record = self.parse(&line, !line.ends_with(b"\n"));
             let Some((name, part)) = record.request.is_none().then(|| unwrapped(&line)).flatten()
             else {
-                return Ok(Some(if inner.is_empty() {
-                    record
-                } else {
-                    self.parse(&inner, false)
-                }));
+                return Ok(Some(if inner.is_empty() { record } else { self.parse(&inner, false) }));
             };
             inner.extend_from_slice(&part);
             // A character that is cut in two becomes replacement characters.
@@ -181,9 +169,7 @@ fn without_prefix(line: &[u8]) -> &[u8] {
 /// The member of an envelope that has the original line, and that line.
 fn unwrapped(line: &[u8]) -> Option<(&'static str, Vec<u8>)> {
     let mut envelope: Json = serde_json::from_slice(without_prefix(line)).ok()?;
-    let name = ENVELOPES
-        .into_iter()
-        .find(|name| envelope.get(name).is_some())?;
+    let name = ENVELOPES.into_iter().find(|name| envelope.get(name).is_some())?;
     let mut content = envelope[name].take();
     // Google's agent puts a line that it has not parsed there.
     if let Some(message) = content.get_mut("message") {

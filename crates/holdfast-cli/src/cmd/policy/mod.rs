@@ -77,10 +77,7 @@ impl Policy {
                     input::file_text(&file).map_err(vault::exits_with(EXIT_REFUSED))?
                 };
                 session
-                    .call(Request::post(
-                        &route(&name),
-                        json!({ "policy": text.as_str() }),
-                    ))
+                    .call(Request::post(&route(&name), json!({ "policy": text.as_str() })))
                     .await?;
                 session.out.success(
                     &format!("Written: policy {name}"),

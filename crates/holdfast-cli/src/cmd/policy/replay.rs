@@ -59,18 +59,10 @@ pub(super) async fn replay(
         let text = format!(
             "{name}: line {line} is the first that is not JSON in UTF-8; such lines are left out"
         );
-        let code = if denied.is_empty() {
-            EXIT_INCOMPLETE
-        } else {
-            found().code
-        };
+        let code = if denied.is_empty() { EXIT_INCOMPLETE } else { found().code };
         return Err(Failure::new(code, text));
     }
-    if denied.is_empty() {
-        Ok(())
-    } else {
-        Err(found())
-    }
+    if denied.is_empty() { Ok(()) } else { Err(found()) }
 }
 
 impl Policies {
@@ -130,10 +122,7 @@ impl Policies {
                         let policy = Arc::clone(policy.or(self.before.get(name))?);
                         Some((name.as_str().into(), policy))
                     };
-                    let identity = Identity {
-                        id: entity.to_owned(),
-                        ..Identity::default()
-                    };
+                    let identity = Identity { id: entity.to_owned(), ..Identity::default() };
                     let policies = policies.iter().filter_map(policy).collect();
                     Acl::of_caller(policies, Some(&identity), self.now_ms)
                 };
@@ -157,14 +146,12 @@ fn print(session: &Session, read: u64, denied: &Denied) -> Result<(), Failure> {
             json!({ "operation": operation, "path": path, "policies": policies, "count": count })
         };
         let denied: Vec<Json> = rows.into_iter().map(shown).collect();
-        return session
-            .out
-            .json(&json!({ "requests": read, "denied": denied }));
+        return session.out.json(&json!({ "requests": read, "denied": denied }));
     }
     let total: u64 = denied.values().sum();
-    session.out.line(&format!(
-        "{total} of {read} requests would be denied that are currently allowed."
-    ))?;
+    session
+        .out
+        .line(&format!("{total} of {read} requests would be denied that are currently allowed."))?;
     if rows.is_empty() {
         return Ok(());
     }
@@ -178,9 +165,7 @@ fn print(session: &Session, read: u64, denied: &Denied) -> Result<(), Failure> {
     session.out.table(&headings, &shown)?;
     if rows.len() > ROWS_MAX {
         let more = rows.len() - ROWS_MAX;
-        session
-            .out
-            .line(&format!("... and {more} more; --json shows all"))?;
+        session.out.line(&format!("... and {more} more; --json shows all"))?;
     }
     Ok(())
 }

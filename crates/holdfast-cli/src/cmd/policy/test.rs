@@ -68,11 +68,7 @@ impl Test {
         } else {
             print(session.out, &data)?;
         }
-        if data["allowed"] == true {
-            Ok(())
-        } else {
-            Err(found())
-        }
+        if data["allowed"] == true { Ok(()) } else { Err(found()) }
     }
 }
 
@@ -80,17 +76,11 @@ fn print(out: Output, data: &Json) -> Result<(), Failure> {
     let is_allowed = data["allowed"] == true;
     let result = if is_allowed { "Allowed" } else { "Denied" };
     let operation = plain_text(&data["operation"]);
-    out.line(&format!(
-        "{result}: {operation} {}",
-        plain_text(&data["path"])
-    ))?;
+    out.line(&format!("{result}: {operation} {}", plain_text(&data["path"])))?;
     if let Some(missing) = data["missing"].as_str() {
         out.line(&format!("Reason: {missing}"))?;
     }
-    if let Some(needed) = data["needs_approval"]
-        .as_str()
-        .filter(|text| !text.is_empty())
-    {
+    if let Some(needed) = data["needs_approval"].as_str().filter(|text| !text.is_empty()) {
         out.line(&format!("Waits for: {needed}"))?;
     }
     if data["needs_policy"] == false {
@@ -103,19 +93,13 @@ fn print(out: Output, data: &Json) -> Result<(), Failure> {
         return out.line(&format!("Policies: {}", plain_text(&data["policies"])));
     }
     out.line("")?;
-    out.table(
-        &["Deciding rule", "Path", "Capabilities"],
-        &rows(&data["rules"]),
-    )?;
+    out.table(&["Deciding rule", "Path", "Capabilities"], &rows(&data["rules"]))?;
     if elements(&data["rules"]).iter().any(is_unresolved) {
         out.line("\nThe caller has no usable value for the template, so the rule denies every path that it could mean.")?;
     }
     if data["overridden"] != json!([]) {
         out.line("\nThese rules grant it, but the rule above is more specific:\n")?;
-        out.table(
-            &["Rule", "Path", "Capabilities"],
-            &rows(&data["overridden"]),
-        )?;
+        out.table(&["Rule", "Path", "Capabilities"], &rows(&data["overridden"]))?;
     }
     Ok(())
 }

@@ -101,12 +101,8 @@ fn add(builder: &mut IndexBuilder, secret: &SecretValues, rotated: &BTreeSet<Str
         } else {
             format!("holdfast kv put {shown} {field}{flag}")
         };
-        let owned = Owned {
-            path: path.clone(),
-            key: key.to_owned(),
-            owner: secret.owner.clone(),
-            rotate,
-        };
+        let owned =
+            Owned { path: path.clone(), key: key.to_owned(), owner: secret.owner.clone(), rotate };
         builder.add(&value, &owned);
     }
 }

@@ -88,11 +88,7 @@ impl Scan {
         let report = Report::new(Allowed::read(&self.path)?);
         let shown = || {
             let (files, bytes) = report.progress();
-            format!(
-                "{files} files, {} MB, {} secrets",
-                bytes >> 20,
-                report.count()
-            )
+            format!("{files} files, {} MB, {} secrets", bytes >> 20, report.count())
         };
         progress::with_progress(shown, || self.scan(&scanner, &report))?;
         let findings = report.findings();
@@ -162,10 +158,8 @@ impl Scan {
         };
         let mut headings = vec!["Rule", "File", "Line", "Value", "Fingerprint"];
         headings.extend(origin);
-        let rows: Vec<Vec<String>> = findings
-            .iter()
-            .map(|finding| row(finding, origin.is_some()))
-            .collect();
+        let rows: Vec<Vec<String>> =
+            findings.iter().map(|finding| row(finding, origin.is_some())).collect();
         out.table(&headings, &rows)?;
         for finding in findings {
             for secret in &finding.secrets {

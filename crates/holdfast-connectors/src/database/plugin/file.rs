@@ -118,10 +118,7 @@ mod tests {
         let directory = parent.path().join("plugins");
         fs::create_dir(&directory).unwrap();
         let binary = install(parent.path(), "outside", BINARY, 0o755);
-        let named = |command: &str| Program {
-            command: command.to_owned(),
-            ..binary.clone()
-        };
+        let named = |command: &str| Program { command: command.to_owned(), ..binary.clone() };
         install(&directory, "inside", BINARY, 0o755);
         symlink("inside", directory.join("near")).unwrap();
         symlink("../outside", directory.join("far")).unwrap();

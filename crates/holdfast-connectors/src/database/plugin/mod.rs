@@ -312,34 +312,21 @@ impl Instance {
             Action::Check => {}
             Action::Create => return self.create(task, new).await,
             Action::Renew => {
-                let expiration = ChangeExpiration {
-                    new_expiration: Some(expiration(task)),
-                    statements,
-                };
-                let request = UpdateUserRequest {
-                    username,
-                    password: None,
-                    expiration: Some(expiration),
-                };
+                let expiration =
+                    ChangeExpiration { new_expiration: Some(expiration(task)), statements };
+                let request =
+                    UpdateUserRequest { username, password: None, expiration: Some(expiration) };
                 self.call(UPDATE_USER, request).await?;
             }
             Action::SetPassword => {
-                let password = ChangePassword {
-                    new_password: String::clone(&task.password),
-                    statements,
-                };
-                let request = UpdateUserRequest {
-                    username,
-                    password: Some(password),
-                    expiration: None,
-                };
+                let password =
+                    ChangePassword { new_password: String::clone(&task.password), statements };
+                let request =
+                    UpdateUserRequest { username, password: Some(password), expiration: None };
                 self.call(UPDATE_USER, request).await?;
             }
             Action::Remove => {
-                let request = DeleteUserRequest {
-                    username,
-                    statements,
-                };
+                let request = DeleteUserRequest { username, statements };
                 self.call(DELETE_USER, request).await?;
             }
         }
@@ -393,9 +380,7 @@ async fn close(process: Arc<Process>, id: String, _permit: Option<OwnedSemaphore
 }
 
 fn listed(statements: &[String]) -> Statements {
-    Statements {
-        commands: statements.to_vec(),
-    }
+    Statements { commands: statements.to_vec() }
 }
 
 fn expiration(task: &Task) -> Timestamp {
@@ -406,8 +391,5 @@ fn expiration(task: &Task) -> Timestamp {
 
 /// Plugins put names into statements without escaping them.
 fn plain(name: &str) -> String {
-    name.replace(
-        |c: char| !c.is_ascii_alphanumeric() && !"-_.@".contains(c),
-        "_",
-    )
+    name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.@".contains(c), "_")
 }

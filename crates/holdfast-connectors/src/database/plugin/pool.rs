@@ -31,12 +31,7 @@ impl Plugins {
         directory: Option<PathBuf>,
         is_sealed: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Self {
-        Self {
-            node,
-            directory,
-            is_sealed: Arc::new(is_sealed),
-            shared: Mutex::default(),
-        }
+        Self { node, directory, is_sealed: Arc::new(is_sealed), shared: Mutex::default() }
     }
 
     /// Runs work that may use plugins. Tasks that it spawns are outside the scope.
@@ -82,11 +77,7 @@ impl Plugins {
     fn failed(&self, program: &Program, why: &str) -> Error {
         let why = redaction::apply(why, &program.secrets());
         tracing::warn!(plugin = %program.name, error = %why, "cannot start a database plugin");
-        Error::Start {
-            node: self.node,
-            plugin: program.name.clone(),
-            why,
-        }
+        Error::Start { node: self.node, plugin: program.name.clone(), why }
     }
 }
 

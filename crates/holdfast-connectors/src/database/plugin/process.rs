@@ -197,11 +197,7 @@ impl Running {
             .kill_on_drop(true);
         let failed = |error: io::Error| format!("cannot execute it: {error}");
         holdfast_memory::confine_child(command.as_std_mut()).map_err(failed)?;
-        Ok(Self {
-            child: command.spawn().map_err(failed)?,
-            home,
-            _thread: thread,
-        })
+        Ok(Self { child: command.spawn().map_err(failed)?, home, _thread: thread })
     }
 
     /// Reads the first line of the output. Returns the socket, and whether the plugin multiplexes.

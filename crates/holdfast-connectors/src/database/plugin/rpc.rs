@@ -94,12 +94,8 @@ impl Channel {
 }
 
 pub(super) fn to_struct(members: &Map<String, Json>) -> Struct {
-    let fields = members
-        .iter()
-        .map(|(name, json)| (name.clone(), to_value(json)));
-    Struct {
-        fields: fields.collect(),
-    }
+    let fields = members.iter().map(|(name, json)| (name.clone(), to_value(json)));
+    Struct { fields: fields.collect() }
 }
 
 fn to_value(json: &Json) -> Value {
@@ -111,9 +107,9 @@ fn to_value(json: &Json) -> Value {
             None => Kind::StringValue(number.to_string()),
         },
         Json::String(text) => Kind::StringValue(text.clone()),
-        Json::Array(items) => Kind::ListValue(ListValue {
-            values: items.iter().map(to_value).collect(),
-        }),
+        Json::Array(items) => {
+            Kind::ListValue(ListValue { values: items.iter().map(to_value).collect() })
+        }
         Json::Object(members) => Kind::StructValue(to_struct(members)),
     };
     Value { kind: Some(kind) }

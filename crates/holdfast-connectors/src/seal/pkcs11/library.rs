@@ -23,10 +23,7 @@ use zeroize::Zeroizing;
 const TAG_BITS: std::ffi::c_ulong = 128;
 /// The DER form of the curves' names.
 const CURVES: [(KeyType, &[u8]); 3] = [
-    (
-        KeyType::EcdsaP256,
-        &[6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7],
-    ),
+    (KeyType::EcdsaP256, &[6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7]),
     (KeyType::EcdsaP384, &[6, 5, 0x2b, 0x81, 4, 0, 0x22]),
     (KeyType::EcdsaP521, &[6, 5, 0x2b, 0x81, 4, 0, 0x23]),
 ];
@@ -44,12 +41,7 @@ pub(super) struct Open {
 #[derive(Serialize, Deserialize)]
 pub(super) enum Question {
     /// Encrypts or decrypts the key of a cluster with an AES key.
-    Wrap {
-        label: String,
-        cluster: String,
-        encrypt: bool,
-        data: Vec<u8>,
-    },
+    Wrap { label: String, cluster: String, encrypt: bool, data: Vec<u8> },
     /// Uses a key pair. These tasks never reach secret keys, such as the one that unseals the cluster.
     Pair { label: String, task: ModuleTask },
 }
@@ -157,21 +149,14 @@ impl Token {
         let session = library.open_ro_session(slot).map_err(failed)?;
         let pin = AuthPin::new(open.pin.as_str().into());
         session.login(UserType::User, Some(&pin)).map_err(failed)?;
-        Ok(Self {
-            library,
-            slot,
-            session,
-        })
+        Ok(Self { library, slot, session })
     }
 
     fn answer(&self, question: &Question) -> Result<Vec<u8>, Answer> {
         match question {
-            Question::Wrap {
-                label,
-                cluster,
-                encrypt,
-                data,
-            } => self.wrap(label, cluster, *encrypt, data),
+            Question::Wrap { label, cluster, encrypt, data } => {
+                self.wrap(label, cluster, *encrypt, data)
+            }
             Question::Pair { label, task } => match task {
                 ModuleTask::PublicKey => self.public_key(label),
                 ModuleTask::Generate(key_type) => {
@@ -181,21 +166,16 @@ impl Token {
                     }
                     self.public_key(label)
                 }
-                ModuleTask::Sign {
-                    key_type,
-                    scheme,
-                    digest,
-                } => self.sign(label, *key_type, *scheme, digest),
+                ModuleTask::Sign { key_type, scheme, digest } => {
+                    self.sign(label, *key_type, *scheme, digest)
+                }
                 ModuleTask::Decrypt { hash, ciphertext } => self.decrypt(label, *hash, ciphertext),
             },
         }
     }
 
     fn find(&self, class: ObjectClass, label: &str) -> Result<Vec<ObjectHandle>, Answer> {
-        let wanted = [
-            Attribute::Class(class),
-            Attribute::Label(label.as_bytes().to_vec()),
-        ];
+        let wanted = [Attribute::Class(class), Attribute::Label(label.as_bytes().to_vec())];
         Ok(self.session.find_objects(&wanted)?)
     }
 
@@ -312,11 +292,7 @@ impl Token {
             }
             RsaPadding::Pss { salt_length } => {
                 let salt = salt_length.unwrap_or_else(|| scheme.hash.length());
-                let parameters = PkcsPssParams {
-                    hash_alg,
-                    mgf,
-                    s_len: salt.try_into()?,
-                };
+                let parameters = PkcsPssParams { hash_alg, mgf, s_len: salt.try_into()? };
                 let mechanism = Mechanism::RsaPkcsPss(parameters);
                 self.session.sign(&mechanism, key, digest)
             }
@@ -366,9 +342,7 @@ impl Token {
             return refused("the stored key is damaged");
         };
         let mut stored = *stored;
-        Ok(self
-            .session
-            .decrypt(&gcm(&mut stored, cluster)?, key, data)?)
+        Ok(self.session.decrypt(&gcm(&mut stored, cluster)?, key, data)?)
     }
 }
 

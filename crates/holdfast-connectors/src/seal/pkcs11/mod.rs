@@ -88,10 +88,7 @@ struct Process {
 
 impl Default for Worker {
     fn default() -> Self {
-        Self {
-            state: Arc::default(),
-            open: Arc::new(Semaphore::new(OPEN_MAX)),
-        }
+        Self { state: Arc::default(), open: Arc::new(Semaphore::new(OPEN_MAX)) }
     }
 }
 
@@ -161,10 +158,7 @@ impl Pkcs11 {
         let label = self.key_label.clone();
         let question = Question::Pair {
             label: label.ok_or_else(|| Error::refused("key_label is not set"))?,
-            task: ModuleTask::Decrypt {
-                hash,
-                ciphertext: encrypted.bytes.to_vec(),
-            },
+            task: ModuleTask::Decrypt { hash, ciphertext: encrypted.bytes.to_vec() },
         };
         self.bytes(&question).await
     }
@@ -182,10 +176,8 @@ impl Pkcs11 {
     async fn ask(&self, question: &Question, limit: Duration) -> Result<Answer, Error> {
         let answer = timeout(limit, self.ask_in_turn(question)).await;
         answer.unwrap_or_else(|_| {
-            let text = format!(
-                "the hardware security module did not answer within {} s",
-                limit.as_secs()
-            );
+            let text =
+                format!("the hardware security module did not answer within {} s", limit.as_secs());
             Err(Error::Refused(text))
         })
     }
@@ -228,11 +220,7 @@ impl Pkcs11 {
         let (Some(input), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
             return Err(Error::refused("the process has no input or output"));
         };
-        let mut process = Process {
-            input,
-            output: BufReader::new(output),
-            _child: child,
-        };
+        let mut process = Process { input, output: BufReader::new(output), _child: child };
         let open = Open {
             library: self.library.clone(),
             token_label: self.token_label.clone(),
@@ -308,10 +296,8 @@ impl KeyModules for Modules {
                 ModuleTask::Generate(_) => GENERATE_TIME,
                 _ => ANSWER_TIME,
             };
-            let question = Question::Pair {
-                label: request.label.clone(),
-                task: request.task.clone(),
-            };
+            let question =
+                Question::Pair { label: request.label.clone(), task: request.task.clone() };
             let failed = |why: String| {
                 let text = format!("hardware security module {}: {why}", module.name);
                 ModuleError::Unavailable(text)

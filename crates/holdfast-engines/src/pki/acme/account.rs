@@ -85,20 +85,15 @@ pub(super) fn account_id(
     directory: &str,
     thumbprint: &str,
 ) -> Result<String, Refusal> {
-    Ok(
-        match ctx.txn.get(&imported_id(ctx, directory, thumbprint))? {
-            Some(id) => String::from_utf8_lossy(&id).into_owned(),
-            None => derived_id(directory, thumbprint),
-        },
-    )
+    Ok(match ctx.txn.get(&imported_id(ctx, directory, thumbprint))? {
+        Some(id) => String::from_utf8_lossy(&id).into_owned(),
+        None => derived_id(directory, thumbprint),
+    })
 }
 
 pub(super) fn load(ctx: &mut Context<'_>, id: &str) -> Result<Option<Account>, Refusal> {
     let name = records(ctx, "account").with(id);
-    Ok(ctx
-        .txn
-        .load::<Account>(&name)?
-        .map(|found| (*found).clone()))
+    Ok(ctx.txn.load::<Account>(&name)?.map(|found| (*found).clone()))
 }
 
 pub(super) fn store(ctx: &mut Context<'_>, account: &Account) -> Result<(), Refusal> {
@@ -160,17 +155,10 @@ fn contacts(payload: &Object) -> Result<Vec<String>, Failure> {
     let Some(list) = payload.get("contact") else {
         return Ok(Vec::new());
     };
-    let list = list
-        .as_array()
-        .filter(|list| list.len() <= CONTACTS_MAX)
-        .ok_or_else(wrong)?;
+    let list = list.as_array().filter(|list| list.len() <= CONTACTS_MAX).ok_or_else(wrong)?;
     let text = |contact: &Json| {
-        let contact = contact
-            .as_str()
-            .filter(|text| text.len() <= CONTACT_BYTES_MAX);
-        contact
-            .map(str::to_owned)
-            .ok_or_else(|| Failure::from(wrong()))
+        let contact = contact.as_str().filter(|text| text.len() <= CONTACT_BYTES_MAX);
+        contact.map(str::to_owned).ok_or_else(|| Failure::from(wrong()))
     };
     list.iter().map(text).collect()
 }
@@ -333,18 +321,13 @@ pub(in crate::pki) fn tidy_accounts(
     limit: usize,
 ) -> Result<(usize, u64), Refusal> {
     let below = records(ctx, "account");
-    let accounts = ctx
-        .txn
-        .read_below::<Account>(&below, cursor, limit, ScanGuard::Repeated)?;
+    let accounts = ctx.txn.read_below::<Account>(&below, cursor, limit, ScanGuard::Repeated)?;
     let now_ms = ctx.now_ms();
     let mut deleted = 0;
     for (id, account) in &accounts {
         // A start with a wrong clock ages it in cluster time only.
-        let by_date = ctx
-            .txn
-            .date(now_ms)
-            .unix_ms()
-            .saturating_sub(ctx.txn.date(account.used_ms).unix_ms());
+        let by_date =
+            ctx.txn.date(now_ms).unix_ms().saturating_sub(ctx.txn.date(account.used_ms).unix_ms());
         if now_ms.saturating_sub(account.used_ms).min(by_date) > keep_s * 1000 {
             limits::delete_account(ctx, id)?;
             deleted += 1;

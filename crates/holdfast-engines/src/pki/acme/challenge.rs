@@ -67,11 +67,7 @@ const fn kinds(authorization: &Authorization, is_ip: bool) -> &'static [&'static
 
 fn one(directory: &Directory, id: &str, kind: &str, authorization: &Authorization) -> Json {
     let tried = authorization.challenge == kind;
-    let status = if tried {
-        authorization.status
-    } else {
-        Status::Pending
-    };
+    let status = if tried { authorization.status } else { Status::Pending };
     let mut shown = json!({
         "type": kind,
         "url": directory.at(&format!("challenge/{id}/{kind}")),
@@ -91,9 +87,7 @@ fn one(directory: &Directory, id: &str, kind: &str, authorization: &Authorizatio
 /// The challenges of an authorization.
 pub(super) fn shown(directory: &Directory, id: &str, authorization: &Authorization) -> Vec<Json> {
     let kinds = kinds(authorization, authorization.kind == "ip").iter();
-    kinds
-        .map(|kind| one(directory, id, kind, authorization))
-        .collect()
+    kinds.map(|kind| one(directory, id, kind, authorization)).collect()
 }
 
 /// Checks the answer to a challenge.

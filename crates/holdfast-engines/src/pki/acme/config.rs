@@ -77,11 +77,7 @@ impl Stored for Config {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
         format: FormatGate::ACME_LIMITS,
-        members: &[
-            "max_ttl",
-            "challenge_permitted_ip_ranges",
-            "challenge_excluded_ip_ranges",
-        ],
+        members: &["max_ttl", "challenge_permitted_ip_ranges", "challenge_excluded_ip_ranges"],
     }];
 }
 
@@ -113,11 +109,7 @@ pub(super) fn resolver(text: &str) -> Option<SocketAddr> {
 impl Config {
     /// The longest validity of a certificate, in seconds.
     pub(super) const fn max_ttl_s(&self) -> u64 {
-        if self.max_ttl == 0 {
-            MAX_TTL_S
-        } else {
-            self.max_ttl
-        }
+        if self.max_ttl == 0 { MAX_TTL_S } else { self.max_ttl }
     }
 
     /// Whether the validation of a challenge may connect to an address.
@@ -136,18 +128,10 @@ impl Config {
     }
 
     fn check(&self) -> Result<(), Refusal> {
-        check_networks(
-            "challenge_permitted_ip_ranges",
-            &self.challenge_permitted_ip_ranges,
-        )?;
-        check_networks(
-            "challenge_excluded_ip_ranges",
-            &self.challenge_excluded_ip_ranges,
-        )?;
+        check_networks("challenge_permitted_ip_ranges", &self.challenge_permitted_ip_ranges)?;
+        check_networks("challenge_excluded_ip_ranges", &self.challenge_excluded_ip_ranges)?;
         let policy = self.default_directory_policy.as_str();
-        let is_role = policy
-            .strip_prefix("role:")
-            .is_some_and(|name| !name.is_empty());
+        let is_role = policy.strip_prefix("role:").is_some_and(|name| !name.is_empty());
         if !is_role && !["sign-verbatim", "forbid"].contains(&policy) {
             let text = "must be sign-verbatim, forbid or role:NAME";
             return Err(Refusal::field("default_directory_policy", text));
@@ -174,14 +158,8 @@ pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
 fn shown(config: &Config) -> Result<Reply, Refusal> {
     Ok(Reply::data(to_object(config)?)
         .with("max_ttl", config.max_ttl_s())
-        .with(
-            "challenge_permitted_ip_ranges",
-            list_or_null(&config.challenge_permitted_ip_ranges),
-        )
-        .with(
-            "challenge_excluded_ip_ranges",
-            list_or_null(&config.challenge_excluded_ip_ranges),
-        ))
+        .with("challenge_permitted_ip_ranges", list_or_null(&config.challenge_permitted_ip_ranges))
+        .with("challenge_excluded_ip_ranges", list_or_null(&config.challenge_excluded_ip_ranges)))
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {

@@ -18,12 +18,7 @@ use zeroize::Zeroizing;
 const TEXT_BYTES_MAX: usize = 1024;
 
 pub(in crate::pki) static IMPORTS: &[Import] = &[
-    Import {
-        name: "acme-account",
-        state: account_state,
-        put: put_account,
-        remove: remove_account,
-    },
+    Import { name: "acme-account", state: account_state, put: put_account, remove: remove_account },
     Import {
         name: "acme-certificate",
         state: owner_state,
@@ -44,10 +39,7 @@ fn delete(ctx: &mut Context<'_>, kind: &str, id: &str) -> Result<(), Refusal> {
 
 fn check_directory(path: &str) -> Result<(), Refusal> {
     if path.rsplit('/').next() != Some("acme") {
-        return Err(Refusal::field(
-            "directory",
-            "must be a path such as roles/web/acme",
-        ));
+        return Err(Refusal::field("directory", "must be a path such as roles/web/acme"));
     }
     check_length("directory", path, TEXT_BYTES_MAX)
 }
@@ -89,10 +81,7 @@ fn put_account(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refus
     let jwk = Jwk::parse(&given.jwk).ok_or_else(|| Refusal::field("jwk", what))?;
     let known = account::account_id(ctx, &given.directory, &jwk.thumbprint)?;
     if known != id && account::load(ctx, &known)?.is_some() {
-        return Err(Refusal::field(
-            "jwk",
-            "has another account in this directory",
-        ));
+        return Err(Refusal::field("jwk", "has another account in this directory"));
     }
     forget_id(ctx, id)?;
     let name = account::imported_id(ctx, &given.directory, &jwk.thumbprint);
@@ -143,19 +132,10 @@ fn put_owner(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusa
     check_id("account", &account)?;
     let serial = serial(key)?;
     let stored = CERTIFICATES.load(ctx, &serial)?;
-    let expires_ms = stored.map_or(0, |stored| {
-        ctx.txn
-            .calendar()
-            .time_ms(Date::from_unix_s(stored.not_after_s))
-    });
+    let expires_ms = stored
+        .map_or(0, |stored| ctx.txn.calendar().time_ms(Date::from_unix_s(stored.not_after_s)));
     let name = records(ctx, "issued").with(serial);
-    Ok(ctx.txn.store(
-        &name,
-        &IssuedTo {
-            account,
-            expires_ms,
-        },
-    )?)
+    Ok(ctx.txn.store(&name, &IssuedTo { account, expires_ms })?)
 }
 
 #[derive(Deserialize)]
@@ -174,11 +154,7 @@ fn eab_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
 
 fn put_eab(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
     check_id("key", id)?;
-    let GivenEab {
-        key,
-        directory,
-        created_ms,
-    } = described_with_dates(ctx.txn.calendar(), data)?;
+    let GivenEab { key, directory, created_ms } = described_with_dates(ctx.txn.calendar(), data)?;
     check_directory(&directory)?;
     check_time("created_ms", created_ms)?;
     let key = BASE64.decode(key.as_bytes()).unwrap_or_default();
@@ -186,12 +162,5 @@ fn put_eab(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> 
         return Err(Refusal::field("key", "must be 32 to 64 bytes in base64"));
     }
     let name = records(ctx, "eab").with(id);
-    Ok(ctx.txn.store(
-        &name,
-        &Eab {
-            key,
-            directory,
-            created_ms,
-        },
-    )?)
+    Ok(ctx.txn.store(&name, &Eab { key, directory, created_ms })?)
 }

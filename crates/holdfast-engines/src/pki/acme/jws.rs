@@ -119,11 +119,7 @@ impl Message {
 
     /// Checks the signature. The algorithm must be the one of the key.
     pub(super) fn check(&self, key: &PublicKey) -> Result<(), Failure> {
-        let scheme = |hash| Scheme {
-            hash,
-            prehashed: false,
-            padding: RsaPadding::Pkcs1v15,
-        };
+        let scheme = |hash| Scheme { hash, prehashed: false, padding: RsaPadding::Pkcs1v15 };
         let (expected, scheme) = match key.key_type() {
             KeyType::Rsa2048 | KeyType::Rsa3072 | KeyType::Rsa4096 => {
                 ("RS256", scheme(Hash::Sha256))
@@ -246,20 +242,10 @@ pub(super) fn new_nonce(ctx: &Context<'_>) -> String {
 
 /// Checks a nonce, and notes that the account used it.
 fn use_nonce(ctx: &mut Context<'_>, account: Option<&str>, nonce: &str) -> Result<(), Failure> {
-    let bad = || {
-        Problem::new(
-            400,
-            "badNonce",
-            "the nonce is not valid or was already used",
-        )
-    };
-    let bytes = decode(nonce)
-        .filter(|bytes| bytes.len() == 36)
-        .ok_or_else(bad)?;
+    let bad = || Problem::new(400, "badNonce", "the nonce is not valid or was already used");
+    let bytes = decode(nonce).filter(|bytes| bytes.len() == 36).ok_or_else(bad)?;
     let (start, hash) = bytes.split_at(20);
-    let made_ms = start[..8]
-        .iter()
-        .fold(0u64, |sum, byte| sum << 8 | u64::from(*byte));
+    let made_ms = start[..8].iter().fold(0u64, |sum, byte| sum << 8 | u64::from(*byte));
     let now_ms = ctx.stamp_ms();
     if nonce_hash(ctx, start) != *hash || made_ms.saturating_add(NONCE_MS) < now_ms {
         return Err(bad().into());

@@ -104,14 +104,7 @@ pub(super) fn add_account(ctx: &mut Context<'_>, account: &str) -> Result<(), Re
         delete_account(ctx, &replaced)?;
     }
     let group = Some(number);
-    store_usage(
-        ctx,
-        account,
-        &Usage {
-            group,
-            orders: Vec::new(),
-        },
-    )
+    store_usage(ctx, account, &Usage { group, orders: Vec::new() })
 }
 
 /// Deletes an account with its open orders and nonces.
@@ -142,11 +135,7 @@ pub(super) fn add_order(
     names: usize,
 ) -> Result<(), Refusal> {
     let mut usage = usage(ctx, account)?;
-    let max = if usage.group.is_some() {
-        NEW_NAMES_MAX
-    } else {
-        NAMES_MAX
-    };
+    let max = if usage.group.is_some() { NEW_NAMES_MAX } else { NAMES_MAX };
     usage.orders.push((order.to_owned(), names));
     let total = |usage: &Usage| usage.orders.iter().map(|(_, names)| names).sum::<usize>();
     while total(&usage) > max && usage.orders.len() > 1 {
@@ -246,10 +235,7 @@ mod tests {
         }
         assert_eq!(nonces.used.len(), NONCES_MAX);
         for made_ms in 100_u64..200 {
-            assert!(
-                !nonces.add(made_ms, &made_ms.to_be_bytes(), 50),
-                "{made_ms}"
-            );
+            assert!(!nonces.add(made_ms, &made_ms.to_be_bytes(), 50), "{made_ms}");
         }
         assert!(nonces.add(5000, b"new", 4000));
         assert_eq!(nonces.used.len(), 1);

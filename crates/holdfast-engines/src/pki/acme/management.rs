@@ -26,10 +26,7 @@ pub(super) const ACCOUNT: Route = Route::new(
     "An ACME account and its orders.",
     &[
         in_path("keyid", "ID of the account, the last segment of its URL."),
-        text(
-            "status",
-            "`revoked` refuses the account's requests, `valid` accepts them again.",
-        ),
+        text("status", "`revoked` refuses the account's requests, `valid` accepts them again."),
     ],
     &[Method::read(read), Method::write(write)],
 );
@@ -75,8 +72,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (mut orders, mut cursor, mut read) = (Vec::new(), Vec::new(), PAGE);
     while read == PAGE {
         let page =
-            ctx.txn
-                .read_below::<Order>(&below, &mut cursor, PAGE, ScanGuard::PointInTime)?;
+            ctx.txn.read_below::<Order>(&below, &mut cursor, PAGE, ScanGuard::PointInTime)?;
         read = page.len();
         for (_, order) in page.iter().filter(|(_, order)| order.account == account.id) {
             orders.push(order.summary(ctx)?);

@@ -66,21 +66,12 @@ pub(super) static ROUTES: &[Route] = &[
     new_eab("issuer/{issuer_ref}/roles/{role}/acme/new-eab", &BOTH),
     directory("acme/{path*}", &JWS),
     directory("roles/{role}/acme/{path*}", &join::<1, 4, 5>([ROLE], JWS)),
-    directory(
-        "issuer/{issuer_ref}/acme/{path*}",
-        &join::<1, 4, 5>([ISSUER], JWS),
-    ),
-    directory(
-        "issuer/{issuer_ref}/roles/{role}/acme/{path*}",
-        &join::<2, 4, 6>(BOTH, JWS),
-    ),
+    directory("issuer/{issuer_ref}/acme/{path*}", &join::<1, 4, 5>([ISSUER], JWS)),
+    directory("issuer/{issuer_ref}/roles/{role}/acme/{path*}", &join::<2, 4, 6>(BOTH, JWS)),
     Route::new(
         "eab",
         "Lists the unused EAB keys.",
-        &[
-            crate::support::listing::AFTER,
-            crate::support::listing::LIMIT,
-        ],
+        &[crate::support::listing::AFTER, crate::support::listing::LIMIT],
         &[Method::list(account::list_eab)],
     ),
     Route::new(
@@ -130,20 +121,14 @@ impl Directory {
         let allowed =
             |list: &[String], name: &str| list.iter().any(|other| other == "*" || other == name);
         let named = match call.param("role") {
-            "" => config
-                .default_directory_policy
-                .strip_prefix("role:")
-                .unwrap_or_default(),
+            "" => config.default_directory_policy.strip_prefix("role:").unwrap_or_default(),
             name => name,
         };
         let role = if named.is_empty() {
             if config.default_directory_policy != "sign-verbatim" {
                 return Err(Refusal::NotFound);
             }
-            Role {
-                server_flag: true,
-                ..Role::unrestricted()
-            }
+            Role { server_flag: true, ..Role::unrestricted() }
         } else {
             let role = Role::ALL.load(ctx, named)?;
             let role = role.filter(|role| allowed(&config.allowed_roles, named) && !role.no_store);

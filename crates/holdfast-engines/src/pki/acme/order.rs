@@ -107,11 +107,7 @@ impl Order {
         let all = |status| self.authorizations.iter().all(|it| it.status == status);
         if !self.serial.is_empty() {
             "valid"
-        } else if self
-            .authorizations
-            .iter()
-            .any(|it| it.status == Status::Invalid)
-        {
+        } else if self.authorizations.iter().any(|it| it.status == Status::Invalid) {
             "invalid"
         } else if all(Status::Valid) {
             "ready"
@@ -169,9 +165,7 @@ impl Order {
     fn reply(&self, calendar: &Calendar, directory: &Directory, status: u16) -> Reply {
         let mut reply = document(&self.shown(calendar, directory));
         reply.status = Some(status);
-        reply
-            .headers
-            .push(("location", directory.at(&format!("order/{}", self.id))));
+        reply.headers.push(("location", directory.at(&format!("order/{}", self.id))));
         reply
     }
 }
@@ -190,19 +184,8 @@ pub(super) fn store(ctx: &mut Context<'_>, order: &Order) -> Result<(), Refusal>
 
 /// Reads a name that a client wants.
 fn wanted(ctx: &Context<'_>, identifier: &Json) -> Result<Authorization, Failure> {
-    let text = |name: &str| {
-        identifier
-            .get(name)
-            .and_then(Json::as_str)
-            .unwrap_or_default()
-    };
-    let wrong = || {
-        Problem::new(
-            400,
-            "rejectedIdentifier",
-            "an identifier is not a valid name",
-        )
-    };
+    let text = |name: &str| identifier.get(name).and_then(Json::as_str).unwrap_or_default();
+    let wrong = || Problem::new(400, "rejectedIdentifier", "an identifier is not a valid name");
     let (value, wildcard) = match text("type") {
         "dns" => {
             let name = host(text("value"), true).ok_or_else(wrong)?;
@@ -248,10 +231,8 @@ pub(super) fn create(
     if payload.contains_key("notBefore") || payload.contains_key("notAfter") {
         return Err(Problem::malformed("the validity cannot be chosen").into());
     }
-    let authorizations: Result<Vec<Authorization>, Failure> = identifiers
-        .iter()
-        .map(|identifier| wanted(ctx, identifier))
-        .collect();
+    let authorizations: Result<Vec<Authorization>, Failure> =
+        identifiers.iter().map(|identifier| wanted(ctx, identifier)).collect();
     let order = Order {
         id: new_id(ctx),
         account: account.id.clone(),
@@ -259,10 +240,7 @@ pub(super) fn create(
         expires_ms: ctx.stamp_ms() + ORDER_MS,
         serial: String::new(),
     };
-    if Rules::new(ctx, &directory.role)
-        .check(&order.names()?)
-        .is_err()
-    {
+    if Rules::new(ctx, &directory.role).check(&order.names()?).is_err() {
         let text = "the role does not allow one of the identifiers";
         return Err(Problem::new(400, "rejectedIdentifier", text).into());
     }
@@ -306,11 +284,7 @@ pub(super) fn authorization(
     let expires_ms = order.expires_ms;
     let found = order.authorizations.get_mut(at).ok_or_else(missing)?;
     let payload = message.payload.as_ref();
-    if payload
-        .and_then(|it| it.get("status"))
-        .and_then(Json::as_str)
-        == Some("deactivated")
-    {
+    if payload.and_then(|it| it.get("status")).and_then(Json::as_str) == Some("deactivated") {
         found.status = Status::Invalid;
         store(ctx, &order)?;
     }
@@ -346,9 +320,7 @@ pub(super) fn finalize(
     let role = directory.role.clone();
     check_key(&role, &csr.public_key).map_err(|why| bad(why.to_string()))?;
     if csr.public_key == account.public_key()? {
-        return Err(
-            bad("the key of the account cannot be that of a certificate".to_owned()).into(),
-        );
+        return Err(bad("the key of the account cannot be that of a certificate".to_owned()).into());
     }
     let names = order.names()?;
     let common_name = requested_name(&csr, &names).map_err(|why| bad(why.to_string()))?;
@@ -372,19 +344,13 @@ pub(super) fn finalize(
         public_key: csr.public_key,
     };
     let issued = certify(ctx, &role, &ca, content, &validity)?;
-    order.expires_ms = order.expires_ms.max(
-        ctx.txn
-            .calendar()
-            .time_ms(Date::from_unix_s(issued.not_after_s)),
-    );
+    order.expires_ms =
+        order.expires_ms.max(ctx.txn.calendar().time_ms(Date::from_unix_s(issued.not_after_s)));
     order.serial.clone_from(&issued.serial);
     store(ctx, &order)?;
     limits::complete_order(ctx, &account.id, &order.id)?;
     let name = records(ctx, "issued").with(&issued.serial);
-    let issued_to = IssuedTo {
-        account: account.id.clone(),
-        expires_ms: order.expires_ms,
-    };
+    let issued_to = IssuedTo { account: account.id.clone(), expires_ms: order.expires_ms };
     ctx.txn.store(&name, &issued_to)?;
     Ok(order.reply(ctx.txn.calendar(), directory, 200))
 }
@@ -414,10 +380,7 @@ fn requested_name(csr: &Csr, names: &Names) -> Result<String, Refusal> {
         names
     };
     if sorted(&requested) != sorted(names) {
-        return Err(Refusal::field(
-            "csr",
-            "must contain exactly the names of the order",
-        ));
+        return Err(Refusal::field("csr", "must contain exactly the names of the order"));
     }
     Ok(common_name)
 }
@@ -470,14 +433,10 @@ pub(super) fn revoke(
     }
     let done = revoke_certificate(ctx, &der, &certificate)?;
     // A repeated request succeeds if the first one has not reached the CRL.
-    if done.follow_up.is_none()
-        && done
-            .warnings
-            .iter()
-            .any(|text| text.contains("already revoked"))
+    if done.follow_up.is_none() && done.warnings.iter().any(|text| text.contains("already revoked"))
     {
         return Err(
-            Problem::new(400, "alreadyRevoked", "the certificate is already revoked").into(),
+            Problem::new(400, "alreadyRevoked", "the certificate is already revoked").into()
         );
     }
     let mut reply = Reply::none();
@@ -504,18 +463,14 @@ pub(in crate::pki) fn maintain(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
         return Ok(false);
     }
     let name = records(ctx, "sweep");
-    let mut sweep = ctx
-        .txn
-        .load::<Sweep>(&name)?
-        .map_or_else(Sweep::default, |it| (*it).clone());
+    let mut sweep = ctx.txn.load::<Sweep>(&name)?.map_or_else(Sweep::default, |it| (*it).clone());
     let now_ms = ctx.now_ms();
     if sweep.next_ms > now_ms {
         return Ok(false);
     }
     let below = records(ctx, "order");
     let orders =
-        ctx.txn
-            .read_below::<Order>(&below, &mut sweep.cursor, STEP, ScanGuard::Repeated)?;
+        ctx.txn.read_below::<Order>(&below, &mut sweep.cursor, STEP, ScanGuard::Repeated)?;
     for (id, order) in orders.iter().filter(|(_, order)| order.expires_ms < now_ms) {
         // After a start with a wrong clock, its account may still need to revoke the certificate.
         if !order.serial.is_empty()
@@ -533,10 +488,7 @@ pub(in crate::pki) fn maintain(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
     }
     let more = orders.len() == STEP;
     if !more {
-        sweep = Sweep {
-            cursor: Vec::new(),
-            next_ms: now_ms + 3600 * 1000,
-        };
+        sweep = Sweep { cursor: Vec::new(), next_ms: now_ms + 3600 * 1000 };
     }
     ctx.txn.store(&name, &sweep)?;
     Ok(more)

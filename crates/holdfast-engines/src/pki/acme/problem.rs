@@ -14,11 +14,7 @@ pub(super) struct Problem {
 impl Problem {
     pub(super) fn new(status: u16, kind: &'static str, detail: impl Into<String>) -> Self {
         let detail = detail.into();
-        Self {
-            status,
-            kind,
-            detail,
-        }
+        Self { status, kind, detail }
     }
 
     pub(super) fn malformed(detail: impl Into<String>) -> Self {

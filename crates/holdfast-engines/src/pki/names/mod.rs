@@ -107,11 +107,7 @@ pub(super) fn email(text: &str) -> Option<String> {
 
 /// The form of a valid name in a certificate: as written, unless it needs its ASCII form.
 pub(super) fn as_written(text: &str, normal: String) -> String {
-    if text.is_ascii() {
-        text.to_owned()
-    } else {
-        normal
-    }
+    if text.is_ascii() { text.to_owned() } else { normal }
 }
 
 /// Checks a URI. It must be in its normal form, so that all clients read the same host.
@@ -170,10 +166,7 @@ impl Names {
             return Ok(());
         }
         let name = without_final_dot(text);
-        let what = match name
-            .bytes()
-            .all(|byte| byte.is_ascii_digit() || byte == b'.')
-        {
+        let what = match name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
             true => {
                 "a host name is not valid; unlike Vault, Holdfast refuses a number, which clients can take for an address: write the address in full"
             }
@@ -266,11 +259,7 @@ impl Names {
         for name in BTreeSet::from_iter(&self.emails) {
             names.push(GeneralName::Rfc822Name(text(name)?));
         }
-        names.extend(
-            self.ips
-                .iter()
-                .map(|ip| GeneralName::from(ip.to_canonical())),
-        );
+        names.extend(self.ips.iter().map(|ip| GeneralName::from(ip.to_canonical())));
         for name in &self.uris {
             names.push(GeneralName::UniformResourceIdentifier(text(name)?));
         }
@@ -311,11 +300,7 @@ impl<'a> Rules<'a> {
         let normal = |text: String| text.trim_end_matches('.').to_lowercase();
         Self {
             role,
-            domains: domains
-                .into_iter()
-                .map(normal)
-                .filter(|text| !text.is_empty())
-                .collect(),
+            domains: domains.into_iter().map(normal).filter(|text| !text.is_empty()).collect(),
             uris: filled(&role.allowed_uri_sans, role.allowed_uri_sans_template),
         }
     }
@@ -429,10 +414,7 @@ impl<'a> Rules<'a> {
         let role = self.role;
         let validations = |kind: &str| role.cn_validations.iter().any(|known| known == kind);
         let mut own = Names::default();
-        if own
-            .add_text("common_name", text, role.enforce_hostnames)
-            .is_err()
-        {
+        if own.add_text("common_name", text, role.enforce_hostnames).is_err() {
             own = Names::default();
             // A device number is well-formed, but clients would read it as an address in a SAN.
             let is_formed =
@@ -442,11 +424,7 @@ impl<'a> Rules<'a> {
             let has_other_wildcard = text.split_once('*').is_some_and(|(before, after)| {
                 !role.allow_wildcard_certificates || before.contains('.') || after.contains('*')
             });
-            let kind = if text.contains('@') {
-                "email"
-            } else {
-                "hostname"
-            };
+            let kind = if text.contains('@') { "email" } else { "hostname" };
             let is_any = role.allow_any_name && validations(kind) && !has_other_wildcard;
             let is_allowed = is_formed && (is_any || is_listed);
             if !validations("disabled") && !is_allowed {
@@ -464,12 +442,8 @@ impl<'a> Rules<'a> {
             }
         }
         if add_it {
-            own.dns
-                .into_iter()
-                .for_each(|name| add(&mut names.dns, name));
-            own.emails
-                .into_iter()
-                .for_each(|name| add(&mut names.emails, name));
+            own.dns.into_iter().for_each(|name| add(&mut names.dns, name));
+            own.emails.into_iter().for_each(|name| add(&mut names.emails, name));
             own.ips.into_iter().for_each(|ip| add(&mut names.ips, ip));
         }
         Ok(())
@@ -481,9 +455,7 @@ pub(super) fn alternative_names(
     extensions: &[x509_cert::ext::Extension],
 ) -> Result<Option<SubjectAltName>, Refusal> {
     let oid = x509_cert::ext::pkix::ID_CE_SUBJECT_ALT_NAME;
-    let mut found = extensions
-        .iter()
-        .filter(|extension| extension.extn_id == oid);
+    let mut found = extensions.iter().filter(|extension| extension.extn_id == oid);
     let Some(first) = found.next() else {
         return Ok(None);
     };

@@ -11,11 +11,7 @@ fn role(domains: &[&str]) -> Role {
 }
 
 fn rules(role: &Role) -> Rules<'_> {
-    Rules {
-        role,
-        domains: role.allowed_domains.clone(),
-        uris: role.allowed_uri_sans.clone(),
-    }
+    Rules { role, domains: role.allowed_domains.clone(), uris: role.allowed_uri_sans.clone() }
 }
 
 fn allows(role: &Role, name: &str) -> bool {
@@ -25,10 +21,7 @@ fn allows(role: &Role, name: &str) -> bool {
 
 #[test]
 fn subdomains_are_not_confused_with_similar_names() {
-    let role = Role {
-        allow_subdomains: true,
-        ..role(&["example.com"])
-    };
+    let role = Role { allow_subdomains: true, ..role(&["example.com"]) };
     for name in [
         "a.example.com",
         "A.Example.COM",
@@ -67,19 +60,14 @@ fn subdomains_are_not_confused_with_similar_names() {
     ] {
         assert!(!allows(&role, name), "{name}");
     }
-    let without = Role {
-        allow_wildcard_certificates: false,
-        ..role.clone()
-    };
+    let without = Role { allow_wildcard_certificates: false, ..role.clone() };
     assert!(!allows(&without, "*.example.com") && allows(&without, "a.example.com"));
 }
 
 #[test]
 fn bare_domains_and_globs_are_separate() {
-    let bare = Role {
-        allow_bare_domains: true,
-        ..role(&["example.com", "*.wild.org", "me@mail.org"])
-    };
+    let bare =
+        Role { allow_bare_domains: true, ..role(&["example.com", "*.wild.org", "me@mail.org"]) };
     assert!(
         allows(&bare, "example.com") && allows(&bare, "*.wild.org") && allows(&bare, "me@mail.org")
     );
@@ -88,10 +76,7 @@ fn bare_domains_and_globs_are_separate() {
             && !allows(&bare, "a.wild.org")
             && !allows(&bare, "you@mail.org")
     );
-    let glob = Role {
-        allow_glob_domains: true,
-        ..role(&["ftp*.example.com", "example.org"])
-    };
+    let glob = Role { allow_glob_domains: true, ..role(&["ftp*.example.com", "example.org"]) };
     assert!(allows(&glob, "ftp1.example.com"));
     assert!(!allows(&glob, "example.org") && !allows(&glob, "www.example.com"));
 }
@@ -103,28 +88,17 @@ fn uri_patterns_do_not_cross_the_host() {
         ("spiffe://a/*", "spiffe://a/b/c", true),
         ("spiffe://a/*", "spiffe://b/a/c", false),
         ("https://*.example.com/*", "https://a.example.com/x", true),
-        (
-            "https://*.example.com/*",
-            "https://evil.org/.example.com/x",
-            false,
-        ),
-        (
-            "https://*.example.com/*",
-            "https://evil.org?.example.com/x",
-            false,
-        ),
+        ("https://*.example.com/*", "https://evil.org/.example.com/x", false),
+        ("https://*.example.com/*", "https://evil.org?.example.com/x", false),
         ("urn:uuid:*", "urn:uuid:1", true),
         ("*", "https://a/b", true),
     ] {
         let found = uri(text).is_some_and(|uri| uri_matches(pattern, &uri));
         assert_eq!(found, expected, "{pattern} {text}");
     }
-    for text in [
-        "https://a.example.com@evil.org/",
-        "https:\\\\a\\b",
-        "https://A.example.com/",
-        "no uri",
-    ] {
+    for text in
+        ["https://a.example.com@evil.org/", "https:\\\\a\\b", "https://A.example.com/", "no uri"]
+    {
         assert_eq!(uri(text), None, "{text}");
     }
 }
@@ -135,18 +109,10 @@ fn common_name_follows_the_same_rules() {
     role.allow_subdomains = true;
     let add = |role: &Role, text: &str| {
         let mut names = Names::default();
-        rules(role)
-            .common_name(&mut names, text, true)
-            .map(|()| names)
+        rules(role).common_name(&mut names, text, true).map(|()| names)
     };
     assert_eq!(add(&role, "A.example.com").unwrap().dns, ["A.example.com"]);
-    for text in [
-        "evil.org",
-        "10.0.0.1",
-        "My service",
-        "u@evil.org",
-        "a.example.com\n",
-    ] {
+    for text in ["evil.org", "10.0.0.1", "My service", "u@evil.org", "a.example.com\n"] {
         assert!(add(&role, text).is_err(), "{text}");
     }
     role.cn_validations = vec!["email".to_owned()];
@@ -169,27 +135,14 @@ fn role_lists_names_that_are_not_host_names() {
         ..role(&["system:node:*", "my name", "*@mail.org", "10.0.0.1", "4711"])
     };
     let accepts = |role: &Role, text: &str| {
-        rules(role)
-            .common_name(&mut Names::default(), text, true)
-            .is_ok()
+        rules(role).common_name(&mut Names::default(), text, true).is_ok()
     };
-    for text in [
-        "system:node:a",
-        "My Name",
-        "ann@mail.org",
-        "10.0.0.1",
-        "4711",
-    ] {
+    for text in ["system:node:a", "My Name", "ann@mail.org", "10.0.0.1", "4711"] {
         assert!(accepts(&role, text), "{text}");
     }
-    for text in [
-        "system:admin",
-        "system:node:*",
-        "system:node:a@b@c",
-        "ann@evil.org",
-        "10.0.0.2",
-        "4712",
-    ] {
+    for text in
+        ["system:admin", "system:node:*", "system:node:a@b@c", "ann@evil.org", "10.0.0.2", "4712"]
+    {
         assert!(!accepts(&role, text), "{text}");
     }
     role.enforce_hostnames = true;

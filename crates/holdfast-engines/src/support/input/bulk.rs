@@ -41,11 +41,7 @@ fn check_size(name: &str, value: &Value) -> Result<(), Refusal> {
         }
         Value::TextMap(map) => {
             let sizes = map.iter().map(|(key, value)| key.len() + value.len());
-            (
-                sizes.clone().max().unwrap_or_default(),
-                sizes.sum(),
-                map.len(),
-            )
+            (sizes.clone().max().unwrap_or_default(), sizes.sum(), map.len())
         }
         _ => return Ok(()),
     };

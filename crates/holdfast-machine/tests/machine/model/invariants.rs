@@ -23,10 +23,7 @@ pub(crate) fn outcomes_agree(run: &Run) -> Result<(), String> {
     if run.outcomes == run.expected {
         Ok(())
     } else {
-        Err(format!(
-            "found {:?}, expected {:?}",
-            run.outcomes, run.expected
-        ))
+        Err(format!("found {:?}, expected {:?}", run.outcomes, run.expected))
     }
 }
 
@@ -36,10 +33,7 @@ pub(crate) fn digest_equals_full_scan(run: &Run) -> Result<(), String> {
     if scanned == *run.machine.digest() {
         Ok(())
     } else {
-        Err(format!(
-            "found {}, expected {scanned}",
-            run.machine.digest()
-        ))
+        Err(format!("found {}, expected {scanned}", run.machine.digest()))
     }
 }
 
@@ -47,11 +41,7 @@ pub(crate) fn clock_is_highest_proposed_time(run: &Run) -> Result<(), String> {
     if run.machine.time_ms() == run.oracle.time_ms {
         Ok(())
     } else {
-        Err(format!(
-            "found {}, expected {}",
-            run.machine.time_ms(),
-            run.oracle.time_ms
-        ))
+        Err(format!("found {}, expected {}", run.machine.time_ms(), run.oracle.time_ms))
     }
 }
 

@@ -43,23 +43,12 @@ proptest! {
 fn busy_run() -> Run {
     use proptest::strategy::ValueTree as _;
     let mut runner = proptest::test_runner::TestRunner::deterministic();
-    let plan = plans(400)
-        .new_tree(&mut runner)
-        .expect("the strategy has no filters")
-        .current();
+    let plan = plans(400).new_tree(&mut runner).expect("the strategy has no filters").current();
     let run = apply_all(&Plan::to_log(&plan), &[7], |_| Ok(())).expect("no row is corrupt");
     let applied = |outcome: &&Outcome| matches!(outcome, Outcome::Applied { .. });
     assert!(run.outcomes.iter().filter(applied).count() > 10);
-    assert!(
-        run.outcomes
-            .iter()
-            .any(|outcome| matches!(outcome, Outcome::Conflict { .. }))
-    );
-    assert!(
-        run.outcomes
-            .iter()
-            .any(|outcome| matches!(outcome, Outcome::Malformed(_)))
-    );
+    assert!(run.outcomes.iter().any(|outcome| matches!(outcome, Outcome::Conflict { .. })));
+    assert!(run.outcomes.iter().any(|outcome| matches!(outcome, Outcome::Malformed(_))));
     run
 }
 
@@ -167,10 +156,7 @@ fn last_eight_checkpoints_are_kept() {
             seen.push((index, machine.summary()));
         }
     }
-    let kept: Vec<_> = machine
-        .checkpoints()
-        .iter()
-        .map(|mark| (mark.index, mark.summary))
-        .collect();
+    let kept: Vec<_> =
+        machine.checkpoints().iter().map(|mark| (mark.index, mark.summary)).collect();
     assert_eq!(kept, seen[4..]);
 }

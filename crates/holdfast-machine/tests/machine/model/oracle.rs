@@ -53,18 +53,13 @@ impl Oracle {
             return Outcome::OutsideWindow;
         }
         let asserts = txn.asserts.iter().map(|(key, at)| (key.as_slice(), *at));
-        let writes = txn
-            .writes
-            .iter()
-            .map(|write| (write.key(), write.replaces()));
+        let writes = txn.writes.iter().map(|write| (write.key(), write.replaces()));
         if let Some((key, _)) = asserts.chain(writes).find(|(key, seen)| at(key) != *seen) {
             return Outcome::Conflict { key: key.to_vec() };
         }
         for write in &txn.writes {
             match write {
-                Write::Put(put) => self
-                    .rows
-                    .insert(put.key.clone(), (index, put.value.clone())),
+                Write::Put(put) => self.rows.insert(put.key.clone(), (index, put.value.clone())),
                 Write::Delete(delete) => self.rows.remove(&delete.key),
             };
         }
@@ -75,7 +70,5 @@ impl Oracle {
 /// Whether the transaction may write records of a snapshot.
 pub(crate) fn restores(txn: &Transaction) -> bool {
     let marker = SystemKey::Restore.to_bytes();
-    txn.asserts
-        .iter()
-        .any(|(key, at)| *key == marker && *at > 0)
+    txn.asserts.iter().any(|(key, at)| *key == marker && *at > 0)
 }

@@ -52,22 +52,12 @@ pub(crate) fn plans(count: usize) -> impl Strategy<Value = Vec<Plan>> {
         4 => Just(Action::Put),
         1 => Just(Action::Delete)
     ];
-    let step =
-        (0..ROWS, action, 0u8..16, any::<u8>()).prop_map(|(row, action, error, fill)| Step {
-            row,
-            action,
-            error,
-            fill,
-        });
+    let step = (0..ROWS, action, 0u8..16, any::<u8>())
+        .prop_map(|(row, action, error, fill)| Step { row, action, error, fill });
     let steps = proptest::collection::vec(step, 0..4);
     let transaction =
         (0u8..120, 0u8..20, 0u64..1000, steps).prop_map(|(id, view_age, time_ms, steps)| {
-            Plan::Transaction {
-                id,
-                view_age,
-                time_ms,
-                steps,
-            }
+            Plan::Transaction { id, view_age, time_ms, steps }
         });
     let plan = prop_oneof![
         12 => transaction,
@@ -101,22 +91,13 @@ impl Plan {
 
     fn to_command(&self, index: u64, past: &mut Past) -> Command {
         match self {
-            Self::Tick(time) => Command::Tick {
-                proposed_at_ms: *time,
-            },
-            Self::Checkpoint(time) => Command::Checkpoint {
-                proposed_at_ms: *time,
-            },
+            Self::Tick(time) => Command::Tick { proposed_at_ms: *time },
+            Self::Checkpoint(time) => Command::Checkpoint { proposed_at_ms: *time },
             Self::Repeat(number) => match past.log.len() {
                 0 => Command::Tick { proposed_at_ms: 0 },
                 len => past.log[number % len].clone(),
             },
-            Self::Transaction {
-                id,
-                view_age,
-                time_ms,
-                steps,
-            } => {
+            Self::Transaction { id, view_age, time_ms, steps } => {
                 let view_index = index.saturating_sub(u64::from(*view_age));
                 let txn_id = past.ids.entry(*id);
                 let txn_id = *txn_id.or_insert_with(|| TxnId::new(view_index, [*id; 8]));
@@ -127,12 +108,8 @@ impl Plan {
 }
 
 fn transaction(txn_id: TxnId, time_ms: u64, steps: &[Step], past: &mut Past) -> Transaction {
-    let mut txn = Transaction {
-        txn_id,
-        proposed_at_ms: time_ms,
-        asserts: Vec::new(),
-        writes: Vec::new(),
-    };
+    let mut txn =
+        Transaction { txn_id, proposed_at_ms: time_ms, asserts: Vec::new(), writes: Vec::new() };
     let mut by_key = BTreeMap::new();
     for step in steps {
         if by_key.insert(key(step.row), step).is_none() {
@@ -158,15 +135,12 @@ impl Step {
         }
         match self.action {
             Action::Assert => txn.asserts.push((key, seen)),
-            Action::Delete if seen > 0 => txn.writes.push(Write::Delete(Delete {
-                key,
-                replaces: seen,
-            })),
-            Action::Delete | Action::Put => txn.writes.push(Write::Put(Put {
-                key,
-                replaces: seen,
-                value: Vec::new(),
-            })),
+            Action::Delete if seen > 0 => {
+                txn.writes.push(Write::Delete(Delete { key, replaces: seen }))
+            }
+            Action::Delete | Action::Put => {
+                txn.writes.push(Write::Put(Put { key, replaces: seen, value: Vec::new() }))
+            }
         }
     }
 
@@ -191,21 +165,12 @@ pub(crate) fn key(row: u8) -> Key {
         2 => return SystemKey::SealEpoch.to_bytes(),
         _ => {}
     }
-    let space = if row < ROWS / 2 {
-        Space::Record
-    } else {
-        Space::System
-    };
+    let space = if row < ROWS / 2 { Space::Record } else { Space::System };
     vec![space as u8, row, row]
 }
 
 fn record(txn: TxnHash, fill: u8) -> Vec<u8> {
-    let header = RecordHeader {
-        suite: Suite::XChaCha20Poly1305,
-        term: 1,
-        txn,
-        nonce: [fill; 24],
-    };
+    let header = RecordHeader { suite: Suite::XChaCha20Poly1305, term: 1, txn, nonce: [fill; 24] };
     let mut out = header.to_bytes().to_vec();
     out.resize(RECORD_OVERHEAD + usize::from(fill % 5), fill);
     out

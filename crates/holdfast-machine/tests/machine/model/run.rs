@@ -50,8 +50,7 @@ pub(crate) fn apply_all(
         for command in now {
             let index = run.log.len() as u64 + 1;
             let outcome = run.machine.apply(&run.table, &mut batch, index, command);
-            run.outcomes
-                .push(outcome.map_err(|fault| fault.to_string())?);
+            run.outcomes.push(outcome.map_err(|fault| fault.to_string())?);
             run.expected.push(run.oracle.apply(index, command));
             run.log.push(command.clone());
         }

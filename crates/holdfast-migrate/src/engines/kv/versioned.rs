@@ -86,11 +86,8 @@ fn not_upgraded(
         operation: "upgrade".to_owned(),
         ..Author::default()
     });
-    let version = Version {
-        created: upgrade.started,
-        created_by: author.clone(),
-        ..Version::default()
-    };
+    let version =
+        Version { created: upgrade.started, created_by: author.clone(), ..Version::default() };
     let secret = Metadata {
         path: path.to_owned(),
         versions: BTreeMap::from([(1, version)]),
@@ -161,10 +158,10 @@ fn fill_gaps(secret: &mut Metadata, out: &mut Out<'_>) -> Result<(), Error> {
         secret.versions = secret.versions.split_off(&kept);
     }
     for number in kept..=secret.current {
-        secret.versions.entry(number).or_insert_with(|| Version {
-            destroyed: true,
-            ..Version::default()
-        });
+        secret
+            .versions
+            .entry(number)
+            .or_insert_with(|| Version { destroyed: true, ..Version::default() });
     }
     Ok(())
 }
@@ -185,11 +182,7 @@ fn value(view: &View<'_>, salt: &[u8], path: &str, number: u64) -> Result<String
 /// Ranges end at fixed numbers, so that most stay the same when the secret gets new versions.
 fn send_ranges(path: &str, values: &[(u64, String)], out: &mut Out<'_>) -> Result<(), Error> {
     for range in values.chunk_by(|(a, _), (b, _)| b - a == 1 && !a.is_multiple_of(RANGE_MAX)) {
-        let key = format!(
-            "{path}?versions={}-{}",
-            range[0].0,
-            range[range.len() - 1].0
-        );
+        let key = format!("{path}?versions={}-{}", range[0].0, range[range.len() - 1].0);
         let texts: Vec<&str> = range.iter().map(|(_, text)| text.as_str()).collect();
         let data = json!({ "values": texts });
         out.import("KV version ranges", "values", &key, data)?;

@@ -72,10 +72,7 @@ fn config(mut record: Record) -> Result<Json, Error> {
         "max_ttl/ns",
     ];
     record.copy(&mut body, &names)?;
-    for name in [
-        "challenge_permitted_ip_ranges",
-        "challenge_excluded_ip_ranges",
-    ] {
+    for name in ["challenge_permitted_ip_ranges", "challenge_excluded_ip_ranges"] {
         body[name] = record.get::<Vec<String>>(name)?.into();
     }
     record.finish()?;
@@ -88,27 +85,17 @@ fn directory(record: &mut Record) -> Result<String, Error> {
 
 fn account(mut record: Record) -> Result<Json, Error> {
     record.ignore(&["terms-of-service-agreed"]);
-    let jwk = BASE64
-        .decode(record.text("jwk")?.as_bytes())
-        .unwrap_or_default();
+    let jwk = BASE64.decode(record.text("jwk")?.as_bytes()).unwrap_or_default();
     let jwk: Json = serde_json::from_slice(&jwk)
         .map_err(|_| Error::Record("its key is not a JWK".to_owned()))?;
     // OpenBao and older versions of Vault keep the binding without its ID.
     let binding = record.take("eab");
     let id = binding["key-id"].as_str().filter(|id| !id.is_empty());
-    let eab = if binding.is_null() {
-        ""
-    } else {
-        id.unwrap_or("unknown")
-    };
+    let eab = if binding.is_null() { "" } else { id.unwrap_or("unknown") };
     let status = record.text("status")?;
     // In Holdfast, this time distinguishes a revoked account from a deactivated one.
     let revoked_ms = record.time_ms("account-revoked-date")?;
-    let revoked_ms = if status == "revoked" {
-        revoked_ms.max(1)
-    } else {
-        0
-    };
+    let revoked_ms = if status == "revoked" { revoked_ms.max(1) } else { 0 };
     let data = json!({
         "jwk": jwk,
         "directory": directory(&mut record)?,

@@ -15,11 +15,8 @@ const BUNDLE: &str = "config/ca_bundle";
 const NOT_AFTER: [&str; 4] = ["err", "truncate", "permit", "always_enforce_err"];
 const CRL_SIGNING: u64 = 4;
 const OCSP_SIGNING: u64 = 8;
-const USAGES: [(u64, &str); 3] = [
-    (2, "issuing-certificates"),
-    (CRL_SIGNING, "crl-signing"),
-    (OCSP_SIGNING, "ocsp-signing"),
-];
+const USAGES: [(u64, &str); 3] =
+    [(2, "issuing-certificates"), (CRL_SIGNING, "crl-signing"), (OCSP_SIGNING, "ocsp-signing")];
 /// Go's numbers of signature algorithms.
 const ALGORITHMS: [(u64, &str); 11] = [
     (0, ""),
@@ -47,9 +44,7 @@ pub(super) fn convert(view: &View<'_>, out: &mut Out<'_>) -> Result<Issuers, Err
     let mut issuers = Issuers::default();
     let order = Order::of(view, out);
     for id in order.keys {
-        with_record(view, &format!("config/key/{id}"), out, |record, out| {
-            key(id, record, out)
-        })?;
+        with_record(view, &format!("config/key/{id}"), out, |record, out| key(id, record, out))?;
     }
     for id in order.issuers {
         with_record(view, &format!("config/issuer/{id}"), out, |record, out| {
@@ -96,9 +91,8 @@ fn key(id: &str, mut record: Record, out: &mut Out<'_>) -> Result<(), Error> {
 fn settings(record: &mut Record) -> Result<Json, Error> {
     let unsupported = |field: &str| Error::Record(format!("Holdfast does not support its {field}"));
     let mut settings = urls(&mut record.nested("aia_uris")?)?;
-    let templating = settings
-        .as_object_mut()
-        .and_then(|fields| fields.shift_remove("enable_templating"));
+    let templating =
+        settings.as_object_mut().and_then(|fields| fields.shift_remove("enable_templating"));
     settings["enable_aia_url_templating"] = templating.into();
     settings["manual_chain"] = record.get::<Vec<String>>("manual_chain")?.into();
     let behavior = NOT_AFTER.get(record.get::<usize>("not_after_behavior")?);
@@ -114,10 +108,7 @@ fn settings(record: &mut Record) -> Result<Json, Error> {
         usage |= OCSP_SIGNING;
     }
     let allowed = USAGES.iter().filter(|(bit, _)| usage & bit != 0);
-    settings["usage"] = allowed
-        .map(|(_, name)| *name)
-        .chain(["read-only"])
-        .collect();
+    settings["usage"] = allowed.map(|(_, name)| *name).chain(["read-only"]).collect();
     Ok(settings)
 }
 
@@ -148,8 +139,7 @@ impl Issuers {
         if is_revoked {
             let lines = certificate.lines().filter(|line| !line.starts_with('-'));
             let der: String = lines.map(str::trim).collect();
-            self.revoked
-                .insert(number, json!({ "certificate": der, "revoked_ms": at_ms }));
+            self.revoked.insert(number, json!({ "certificate": der, "revoked_ms": at_ms }));
         }
         self.ids.push(id.to_owned());
         out.import("PKI issuers", "issuer", id, data)
@@ -183,11 +173,7 @@ impl Issuers {
             let id = derived_id(&pem);
             if !pem.is_empty() && !self.ids.contains(&id) {
                 let usage: u64 = USAGES.iter().map(|(bit, _)| bit).sum();
-                self.add(
-                    &id,
-                    Record::of(json!({ "certificate": pem, "usage": usage }))?,
-                    out,
-                )?;
+                self.add(&id, Record::of(json!({ "certificate": pem, "usage": usage }))?, out)?;
             }
         }
         Ok(Some(ids))

@@ -156,11 +156,7 @@ fn crl(record: &mut Record) -> Result<Json, Error> {
         ("delta_rebuild_interval", "15m"),
     ] {
         let text = record.text(name)?;
-        body[name] = if text.is_empty() {
-            default.into()
-        } else {
-            text.into()
-        };
+        body[name] = if text.is_empty() { default.into() } else { text.into() };
     }
     Ok(body)
 }
@@ -233,12 +229,7 @@ fn crls(view: &View<'_>, issuers: &[String], digest: &str, out: &mut Out<'_>) ->
     for id in issuers {
         let next = lists.get(id).and_then(|list| next.get(list));
         let last = next.map_or(0, |next| next.saturating_sub(1));
-        out.import(
-            "PKI CRLs",
-            "crl",
-            id,
-            json!({ "last_number": last, "digest": digest }),
-        )?;
+        out.import("PKI CRLs", "crl", id, json!({ "last_number": last, "digest": digest }))?;
     }
     Ok(())
 }
@@ -254,10 +245,7 @@ mod tests {
 
     impl Storage for Records {
         fn get(&self, key: &str) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
-            Ok(self
-                .0
-                .get(key)
-                .map(|text| Zeroizing::new(text.as_bytes().to_vec())))
+            Ok(self.0.get(key).map(|text| Zeroizing::new(text.as_bytes().to_vec())))
         }
 
         fn keys<'a>(&'a self, prefix: &str) -> Box<dyn Iterator<Item = &'a str> + 'a> {
@@ -304,10 +292,7 @@ mod tests {
                 "certificate": format!("pem-{at}\n"), "ca_chain": [format!("pem-{at}"), "pem-30"],
             });
             let key = r#"{"private_key_type":"ec"}"#;
-            records.insert(
-                format!("config/issuer/i{at}").leak(),
-                issuer.to_string().leak(),
-            );
+            records.insert(format!("config/issuer/i{at}").leak(), issuer.to_string().leak());
             records.insert(format!("config/key/k{at}").leak(), key);
         }
         let (records, mut items) = (Records(records), Items::default());
@@ -328,10 +313,7 @@ mod tests {
             ("certs/0a-01", "new"),
             ("certs/0a:01", "old"),
             ("certs/0b:02", "old"),
-            (
-                "revoked/0b:02",
-                r#"{"certificate_bytes":"b2xk","revocation_time":7}"#,
-            ),
+            ("revoked/0b:02", r#"{"certificate_bytes":"b2xk","revocation_time":7}"#),
         ]));
         let mount = Mount {
             path: "pki/".to_owned(),

@@ -27,10 +27,7 @@ fn text(record: &mut Record, name: &str) -> String {
 fn references(view: &View<'_>) -> Vec<String> {
     let mut found = vec![text(&mut record(view, "config/issuers"), "default")];
     for name in view.names("role/") {
-        found.push(text(
-            &mut record(view, &format!("role/{name}")),
-            "issuer_ref",
-        ));
+        found.push(text(&mut record(view, &format!("role/{name}")), "issuer_ref"));
     }
     let allowed = record(view, "config/acme").get::<Vec<String>>("allowed_issuers");
     found.extend(allowed.unwrap_or_default());
@@ -78,9 +75,7 @@ impl<'a> Order<'a> {
             out.note("issuers", &why);
         }
         let issuers = distinct(issuers.into_iter().chain(details.keys().copied()));
-        let rest = keys_of(&issuers)
-            .into_iter()
-            .chain(all_keys.iter().copied());
+        let rest = keys_of(&issuers).into_iter().chain(all_keys.iter().copied());
         let keys = distinct(keys.into_iter().chain(rest));
         Self { issuers, keys }
     }

@@ -76,9 +76,7 @@ fn upgrade(record: &mut Record, body: &mut Json) -> Result<(), Error> {
     for (name, oldest) in [("ttl", "lease"), ("max_ttl", "lease_max")] {
         let texts = [record.text(name)?, record.text(oldest)?];
         let seconds = record.seconds(&format!("{name}_duration"))?;
-        let text = texts
-            .into_iter()
-            .find(|text| seconds == 0 && !text.is_empty());
+        let text = texts.into_iter().find(|text| seconds == 0 && !text.is_empty());
         body[name] = text.map_or_else(|| Json::from(seconds), Json::from);
     }
     let base = record.text("allowed_base_domain")?;
@@ -136,10 +134,7 @@ mod tests {
             json!({ "not_after_bound": "forbid" }),
             json!({ "not_before": "2030-01-01T00:00:00Z" }),
         ] {
-            assert!(matches!(
-                role(Record::of(stored).unwrap()),
-                Err(Error::Record(_))
-            ));
+            assert!(matches!(role(Record::of(stored).unwrap()), Err(Error::Record(_))));
         }
     }
 }

@@ -49,10 +49,7 @@ pub(super) fn meaning(name: &str) -> Meaning {
         return Meaning::Unrelated;
     };
     let mut path = Vec::new();
-    let found = Config::deserialize(Probe {
-        rest: &rest.to_ascii_lowercase(),
-        path: &mut path,
-    });
+    let found = Config::deserialize(Probe { rest: &rest.to_ascii_lowercase(), path: &mut path });
     match found {
         _ if path.is_empty() => Meaning::Unrelated,
         // A section has no variable of its own, and scripts use names such as HOLDFAST_NODE.
@@ -95,11 +92,7 @@ struct Probe<'a> {
 
 impl Probe<'_> {
     const fn found(&self, shape: Shape) -> Found {
-        if self.rest.is_empty() {
-            Found::Key(shape)
-        } else {
-            Found::Nothing
-        }
+        if self.rest.is_empty() { Found::Key(shape) } else { Found::Nothing }
     }
 }
 
@@ -161,9 +154,7 @@ impl<'de> de::Deserializer<'de> for Probe<'_> {
         if rest.is_empty() {
             return Err(Found::Key(Shape::Table));
         }
-        let matches = fields
-            .iter()
-            .filter_map(|field| Some((*field, after(rest, field)?)));
+        let matches = fields.iter().filter_map(|field| Some((*field, after(rest, field)?)));
         // The longest, so that `members_file` is not a key within `members`.
         let longest = matches.max_by_key(|(field, _)| field.len());
         let (field, rest) = longest.ok_or(Found::NoField(fields))?;
@@ -204,10 +195,7 @@ impl<'de> de::MapAccess<'de> for OneField<'_> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Found> {
-        let probe = Probe {
-            rest: self.rest,
-            path: &mut *self.path,
-        };
+        let probe = Probe { rest: self.rest, path: &mut *self.path };
         // Never a value, or the table would ask for its next key for ever.
         seed.deserialize(probe).and(Err(Found::Nothing))
     }

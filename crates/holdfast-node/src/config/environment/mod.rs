@@ -16,12 +16,8 @@ use toml::{Table, Value};
 /// Vault's variables. Each applies unless the one with `HOLDFAST_` in its place is set.
 const OF_VAULT: [&str; 2] = ["VAULT_LOG_FORMAT", "VAULT_LOG_LEVEL"];
 /// Vault's log formats and levels that have another name here.
-const WORDS_OF_VAULT: [(&str, &str); 4] = [
-    ("standard", "text"),
-    ("notice", "info"),
-    ("warning", "warn"),
-    ("err", "error"),
-];
+const WORDS_OF_VAULT: [(&str, &str); 4] =
+    [("standard", "text"), ("notice", "info"), ("warning", "warn"), ("err", "error")];
 /// Variables of other commands that begin as those of a section do.
 const OF_OTHER_COMMANDS: [&str; 1] = ["HOLDFAST_LOG_FILE"];
 
@@ -71,10 +67,7 @@ pub(super) struct Environment {
 impl Environment {
     pub(super) fn of_process() -> Self {
         Self::new(std::env::vars_os().filter_map(|(name, text)| {
-            Some((
-                name.into_string().ok()?,
-                text.to_string_lossy().into_owned(),
-            ))
+            Some((name.into_string().ok()?, text.to_string_lossy().into_owned()))
         }))
     }
 
@@ -148,10 +141,7 @@ impl Environment {
             let with_line = with_line.filter(|found| found.contains(message));
             in_file(with_line.unwrap_or_else(|| format!("{key}: {message}")))
         })?;
-        Ok(Config {
-            ignored_variables,
-            ..config
-        })
+        Ok(Config { ignored_variables, ..config })
     }
 
     /// Adds the name of the variable to the error about a key that it sets.
@@ -169,10 +159,7 @@ impl Environment {
 
 impl Setting {
     fn error(&self, message: String) -> ConfigError {
-        ConfigError::Variable {
-            name: self.name.clone(),
-            message,
-        }
+        ConfigError::Variable { name: self.name.clone(), message }
     }
 
     /// The value in the type of its key, or what it must be.
@@ -182,12 +169,7 @@ impl Setting {
             return Err("must be UTF-8".to_owned());
         }
         let is_structured = text.starts_with(['[', '{']);
-        let boolean = || {
-            text.to_ascii_lowercase()
-                .parse::<bool>()
-                .ok()
-                .map(Value::Boolean)
-        };
+        let boolean = || text.to_ascii_lowercase().parse::<bool>().ok().map(Value::Boolean);
         let integer = || text.parse::<i64>().ok().map(Value::Integer);
         let (value, expected) = match self.key.shape {
             Shape::List | Shape::Any if is_structured => (structured(text), "valid JSON or TOML"),
@@ -200,10 +182,7 @@ impl Setting {
             Shape::Integer => (integer(), "an integer"),
             Shape::Number => (text.parse::<f64>().ok().map(Value::Float), "a number"),
             Shape::List => {
-                let items = text
-                    .split(',')
-                    .map(str::trim)
-                    .filter(|item| !item.is_empty());
+                let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
                 (Some(Value::Array(items.map(Value::from).collect())), "")
             }
             Shape::Word(words) => {
@@ -216,12 +195,7 @@ impl Setting {
 }
 
 fn word(text: &str, words: &[&'static str]) -> Option<&'static str> {
-    let find = |text: &str| {
-        words
-            .iter()
-            .copied()
-            .find(|word| word.eq_ignore_ascii_case(text))
-    };
+    let find = |text: &str| words.iter().copied().find(|word| word.eq_ignore_ascii_case(text));
     let mut renamed = WORDS_OF_VAULT.into_iter();
     let renamed = renamed.find(|(of_vault, _)| of_vault.eq_ignore_ascii_case(text));
     find(text).or_else(|| find(renamed?.1))
@@ -291,9 +265,7 @@ fn names_variable(value: &Value, name: &str) -> bool {
 /// Keeps the part of one of serde's messages that comes from the type. The rest can repeat the value.
 fn without_value(key: &str, message: &str) -> String {
     let invalid = format!("is not valid for {key}");
-    let expected = message
-        .rsplit_once(", expected ")
-        .map(|(_, expected)| expected);
+    let expected = message.rsplit_once(", expected ").map(|(_, expected)| expected);
     let is_of_value = ["invalid type:", "invalid value:", "unknown variant `"]
         .iter()
         .any(|start| message.starts_with(start));

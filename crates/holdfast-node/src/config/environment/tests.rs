@@ -23,10 +23,7 @@ const FILE: &str = r#"
 fn load(file: &str, variables: &[(&str, &str)]) -> Result<Config, String> {
     let owned = |(name, text): &(&str, &str)| ((*name).to_owned(), (*text).to_owned());
     let environment = Environment::new(variables.iter().map(owned));
-    let in_file = |message| ConfigError::Syntax {
-        path: PathBuf::from("file"),
-        message,
-    };
+    let in_file = |message| ConfigError::Syntax { path: PathBuf::from("file"), message };
     let config = environment.parse(file, in_file);
     let config = config.map_err(|error| error.to_string())?;
     let checked = config.check().map_err(|error| environment.attribute(error));
@@ -101,10 +98,7 @@ fn variables_of_vault_apply_unless_ours_are_set() {
     let of_vault = [("VAULT_LOG_LEVEL", "Warning"), ("VAULT_LOG_FORMAT", "json")];
     let log = load(FILE, &of_vault).unwrap().log;
     assert_eq!((log.level, log.format), (Level::Warn, LogFormat::Json));
-    let own = [
-        ("HOLDFAST_LOG_LEVEL", ""),
-        ("HOLDFAST_LOG_FORMAT", "standard"),
-    ];
+    let own = [("HOLDFAST_LOG_LEVEL", ""), ("HOLDFAST_LOG_FORMAT", "standard")];
     let log = load(FILE, &[of_vault, own].concat()).unwrap().log;
     assert_eq!((log.level, log.format), (Level::Warn, LogFormat::Text));
 }
@@ -115,19 +109,10 @@ fn variables_of_commands_kubernetes_and_seals_are_not_keys() {
         key_name = \"k\"\ntoken_env = \"HOLDFAST_SEAL_TOKEN\"";
     let file = format!("{FILE}\n{seal}");
     let mut variables = Vec::new();
-    for name in [
-        "ADDR",
-        "NAMESPACE",
-        "TOKEN",
-        "LOG_FILE",
-        "NODE",
-        "SEAL_TOKEN",
-    ] {
+    for name in ["ADDR", "NAMESPACE", "TOKEN", "LOG_FILE", "NODE", "SEAL_TOKEN"] {
         variables.push((format!("HOLDFAST_{name}"), "a"));
     }
-    for service in [
-        "", "_API", "_API_TLS", "_PEER", "_WEBHOOK", "_NODE_0", "_SEAL",
-    ] {
+    for service in ["", "_API", "_API_TLS", "_PEER", "_WEBHOOK", "_NODE_0", "_SEAL"] {
         for (name, text) in [
             ("SERVICE_HOST", "10.0.0.1"),
             ("SERVICE_PORT", "8200"),
@@ -141,10 +126,8 @@ fn variables_of_commands_kubernetes_and_seals_are_not_keys() {
             variables.push((format!("HOLDFAST{service}_{name}"), text));
         }
     }
-    let variables: Vec<(&str, &str)> = variables
-        .iter()
-        .map(|(name, text)| (name.as_str(), *text))
-        .collect();
+    let variables: Vec<(&str, &str)> =
+        variables.iter().map(|(name, text)| (name.as_str(), *text)).collect();
     let expected = Config::parse(&file).unwrap().to_toml();
     assert_eq!(load(&file, &variables).unwrap().to_toml(), expected);
 }
@@ -162,32 +145,17 @@ fn errors_name_the_variable_and_not_its_value() {
         ("HOLDFAST_API_TLS", "canary", "api.tls"),
         ("HOLDFAST_API_TLS_CRET_FILE", "canary", "api.tls"),
         ("HOLDFAST_PEER_KEY_FILE", "-----BEGIN\ncanary", "one line"),
-        (
-            "HOLDFAST_OUTBOUND_DENY",
-            r#"["a, expected canary"]"#,
-            "outbound.deny",
-        ),
+        ("HOLDFAST_OUTBOUND_DENY", r#"["a, expected canary"]"#, "outbound.deny"),
         ("HOLDFAST_CLUSTER_NAME", "canary!", "1 to 63 characters"),
         ("HOLDFAST_SEAL", "[{canary", "JSON or TOML"),
         ("HOLDFAST_SEAL", "canary", "for seal"),
         ("HOLDFAST_SEAL", r#"[{"type": "canary"}]"#, "`key-file`"),
-        (
-            "HOLDFAST_SEAL",
-            r#"[{"type": "key-file", "canary": 1}]"#,
-            "unknown key",
-        ),
-        (
-            "HOLDFAST_SEAL",
-            r#"[{"type": "key-file", "path": "canary"}]"#,
-            "`name`",
-        ),
+        ("HOLDFAST_SEAL", r#"[{"type": "key-file", "canary": 1}]"#, "unknown key"),
+        ("HOLDFAST_SEAL", r#"[{"type": "key-file", "path": "canary"}]"#, "`name`"),
     ] {
         let error = load(FILE, &[(name, text)]).unwrap_err();
         assert!(error.starts_with(&format!("{name}: ")), "{error}");
-        assert!(
-            error.contains(expected) && !error.contains("canary"),
-            "{error}"
-        );
+        assert!(error.contains(expected) && !error.contains("canary"), "{error}");
     }
 }
 
@@ -204,8 +172,5 @@ fn name_in_place_of_a_node_id_is_only_a_warning() {
 fn fault_of_the_file_keeps_its_line_beside_variables() {
     let file = FILE.replace("data_dir", "dta_dir");
     let error = load(&file, &[("HOLDFAST_NODE_ID", "1")]).unwrap_err();
-    assert!(
-        error.starts_with("file: ") && error.contains("line 4"),
-        "{error}"
-    );
+    assert!(error.starts_with("file: ") && error.contains("line 4"), "{error}");
 }

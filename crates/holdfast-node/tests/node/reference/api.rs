@@ -18,11 +18,7 @@ fn names(kind: &Kind) -> (String, String, String) {
         (Class::Auth, _) | (_, "token") => ("auth method", "auth-", format!("auth/{}", kind.name)),
         _ => ("secrets engine", "secrets-", kind.name.to_owned()),
     };
-    (
-        format!("`{name}` {class}"),
-        format!("{prefix}{name}.md"),
-        mount,
-    )
+    (format!("`{name}` {class}"), format!("{prefix}{name}.md"), mount)
 }
 
 /// The routes of a kind with their paths.
@@ -135,17 +131,15 @@ async fn openapi_reference_is_current() {
 fn deliberate_differences() -> String {
     let list: toml::Table = page::read("vault-differences.toml").parse().unwrap();
     let entries = list["difference"].as_array().unwrap();
-    let areas = entries
-        .chunk_by(|a, b| a["area"] == b["area"])
-        .map(|entries| {
-            let row = |entry: &toml::Value| {
-                ["vault", "holdfast", "reason"]
-                    .map(|key| cell(entry[key].as_str().unwrap()))
-                    .join(" | ")
-            };
-            let rows = table("Vault | Holdfast | Reason", entries.iter().map(row));
-            format!("### {}\n{rows}", entries[0]["area"].as_str().unwrap())
-        });
+    let areas = entries.chunk_by(|a, b| a["area"] == b["area"]).map(|entries| {
+        let row = |entry: &toml::Value| {
+            ["vault", "holdfast", "reason"]
+                .map(|key| cell(entry[key].as_str().unwrap()))
+                .join(" | ")
+        };
+        let rows = table("Vault | Holdfast | Reason", entries.iter().map(row));
+        format!("### {}\n{rows}", entries[0]["area"].as_str().unwrap())
+    });
     format!("\n\n{}", areas.collect::<String>())
 }
 

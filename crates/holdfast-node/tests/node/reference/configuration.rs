@@ -58,12 +58,8 @@ impl Schema {
             enums: Vec::new(),
             example: toml::from_str(&example.replace("\n#", "\n")).unwrap(),
         };
-        let crates = [
-            "holdfast-node",
-            "holdfast-connectors",
-            "holdfast-contract",
-            "holdfast-request",
-        ];
+        let crates =
+            ["holdfast-node", "holdfast-connectors", "holdfast-contract", "holdfast-request"];
         let modules = crates.into_iter().flat_map(source::modules);
         let is_read =
             |attrs: &[Attribute]| attrs.iter().any(|one| text(one).contains("Deserialize"));
@@ -88,12 +84,10 @@ impl Schema {
     }
 
     fn type_name(&self, kind: &str) -> String {
-        let choices = self
-            .variants(inner(kind))
-            .map(|variant| match &variant.fields {
-                syn::Fields::Unit => format!("`\"{}\"`", word(variant)),
-                fields => self.type_name(&text(fields)),
-            });
+        let choices = self.variants(inner(kind)).map(|variant| match &variant.fields {
+            syn::Fields::Unit => format!("`\"{}\"`", word(variant)),
+            fields => self.type_name(&text(fields)),
+        });
         let mut choices: Vec<String> = choices.collect();
         choices.dedup();
         let name = match inner(kind) {
@@ -108,11 +102,7 @@ impl Schema {
             name if choices.is_empty() => panic!("give the type {name} a name here"),
             _ => &choices.join(" or "),
         };
-        if kind.starts_with("Vec <") {
-            format!("array of {name}s")
-        } else {
-            name.to_owned()
-        }
+        if kind.starts_with("Vec <") { format!("array of {name}s") } else { name.to_owned() }
     }
 
     /// The default of a key in the table that a JSON pointer names in the example.
@@ -145,19 +135,11 @@ impl Schema {
         let (mut rows, mut below) = (Vec::new(), String::new());
         // One variable sets a whole array of tables.
         let is_in_array = pointer.split('/').any(|part| part.parse::<usize>().is_ok());
-        for field in item
-            .fields
-            .iter()
-            .filter(|field| serde(&field.attrs, "skip").is_none())
-        {
+        for field in item.fields.iter().filter(|field| serde(&field.attrs, "skip").is_none()) {
             let key = serde(&field.attrs, "rename").unwrap_or_else(|| text(&field.ident));
             let (kind, about) = (text(&field.ty), cell(&doc(&field.attrs)));
             assert!(!about.is_empty(), "{path}{key} has no doc comment");
-            let keys = code_list(
-                [key.clone()]
-                    .into_iter()
-                    .chain(serde(&field.attrs, "alias")),
-            );
+            let keys = code_list([key.clone()].into_iter().chain(serde(&field.attrs, "alias")));
             let (name, default) = (self.type_name(&kind), self.default(pointer, &key));
             let mut row = format!("{keys} | {name} | {default} | {about}");
             if !is_in_array {
@@ -175,15 +157,10 @@ impl Schema {
         let section = |name: &str, heading: String, pointer: &str| {
             let item = self.table_type(inner(name))?;
             let keys = self.describe(item, &format!("{path}."), pointer);
-            Some(format!(
-                "### {heading}\n\n{}\n{keys}",
-                cell(&doc(&item.attrs))
-            ))
+            Some(format!("### {heading}\n\n{}\n{keys}", cell(&doc(&item.attrs))))
         };
         let Some(entries) = self.example.pointer(pointer).and_then(Json::as_array) else {
-            let variants = self
-                .variants(inner(kind))
-                .map(|variant| text(&variant.fields));
+            let variants = self.variants(inner(kind)).map(|variant| text(&variant.fields));
             let names = variants.chain([kind.to_owned()]);
             return names
                 .filter_map(|name| section(&name, format!("`[{path}]`"), pointer))
@@ -196,22 +173,14 @@ impl Schema {
             let heading = format!("`[[{path}]]` with `type = \"{word}\"`");
             section(&text(&variant.fields), heading, &format!("{pointer}/{at}"))
         });
-        tagged
-            .chain(section(
-                kind,
-                format!("`[[{path}]]`"),
-                &format!("{pointer}/0"),
-            ))
-            .collect()
+        tagged.chain(section(kind, format!("`[[{path}]]`"), &format!("{pointer}/0"))).collect()
     }
 }
 
 /// The TOML block in a section of the page, which must be a valid configuration.
 fn example(heading: &str) -> String {
     let written = page::read(PAGE);
-    let (_, block) = page::section(&written, heading)
-        .split_once("```toml")
-        .unwrap();
+    let (_, block) = page::section(&written, heading).split_once("```toml").unwrap();
     let (example, _) = block.split_once("```").unwrap();
     Config::parse(example).unwrap().check().unwrap();
     example.to_owned()
@@ -234,29 +203,17 @@ fn check_agent_keys(agent: &str) {
         module.path.get(1).is_some_and(|name| name == "config")
             && !module.file.ends_with("block.rs")
     });
-    let code: String = parser
-        .flat_map(|module| module.items)
-        .map(|item| text(&item))
-        .collect();
+    let code: String = parser.flat_map(|module| module.items).map(|item| text(&item)).collect();
     let is_word = |word: &&str| {
-        word.len() > 1
-            && word
-                .bytes()
-                .all(|byte| byte.is_ascii_lowercase() || byte == b'_')
+        word.len() > 1 && word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
     };
     let known: BTreeSet<&str> = code.split('"').filter(is_word).collect();
-    let words = |text| {
-        code_spans(text)
-            .flat_map(|span| span.split(['.', '"', ' ']))
-            .filter(is_word)
-    };
+    let words =
+        |text| code_spans(text).flat_map(|span| span.split(['.', '"', ' '])).filter(is_word);
     let written: BTreeSet<&str> = words(agent).collect();
     let missing: Vec<_> = known.difference(&written).collect();
     assert!(missing.is_empty(), "describe {missing:?} in {PAGE}");
-    let keys = agent
-        .lines()
-        .filter_map(|row| row.split('|').nth(1))
-        .flat_map(words);
+    let keys = agent.lines().filter_map(|row| row.split('|').nth(1)).flat_map(words);
     let unknown: Vec<&str> = keys.filter(|key| !known.contains(key)).collect();
     assert!(unknown.is_empty(), "the agent has no keys {unknown:?}");
 }

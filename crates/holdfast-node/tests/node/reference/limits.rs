@@ -15,13 +15,8 @@ const TIMES: [(u128, &str); 6] = [
     (1_000_000, " ms"),
     (1, " ns"),
 ];
-const SIZES: [(u128, &str); 5] = [
-    (1 << 40, " TiB"),
-    (1 << 30, " GiB"),
-    (1 << 20, " MiB"),
-    (1 << 10, " KiB"),
-    (1, " bytes"),
-];
+const SIZES: [(u128, &str); 5] =
+    [(1 << 40, " TiB"), (1 << 30, " GiB"), (1 << 20, " MiB"), (1 << 10, " KiB"), (1, " bytes")];
 
 struct Constant<'a> {
     module: &'a Module,
@@ -60,11 +55,9 @@ fn members(item: &ImplItem) -> Vec<(String, &Expr)> {
     match item {
         ImplItem::Const(item) => vec![(item.ident.to_string(), &item.expr)],
         ImplItem::Fn(item) if item.sig.ident == "default" => match item.block.stmts.last() {
-            Some(Stmt::Expr(Expr::Struct(literal), None)) => literal
-                .fields
-                .iter()
-                .map(|field| (text(&field.member), &field.expr))
-                .collect(),
+            Some(Stmt::Expr(Expr::Struct(literal), None)) => {
+                literal.fields.iter().map(|field| (text(&field.member), &field.expr)).collect()
+            }
             _ => Vec::new(),
         },
         _ => Vec::new(),
@@ -104,9 +97,8 @@ fn evaluate(expr: &Expr, module: &Module, all: &[Constant<'_>]) -> Option<u128> 
         Expr::Path(path) => {
             // Imports are not resolved: the name must be local, or one of the shared limits.
             let name = &path.path.segments.last()?.ident;
-            let mut named = all
-                .iter()
-                .filter(|one| *name == one.name && !std::ptr::eq(one.expr, expr));
+            let mut named =
+                all.iter().filter(|one| *name == one.name && !std::ptr::eq(one.expr, expr));
             let found = named
                 .clone()
                 .find(|one| one.module.file == module.file)
@@ -131,10 +123,7 @@ fn show(constant: &Constant<'_>, value: u128) -> String {
     ];
     let (_, scale, units) = scales.into_iter().find(|(fits, ..)| *fits).unwrap();
     let value = value * scale;
-    let (size, unit) = units
-        .iter()
-        .find(|(size, _)| value.is_multiple_of(*size))
-        .unwrap();
+    let (size, unit) = units.iter().find(|(size, _)| value.is_multiple_of(*size)).unwrap();
     let mut digits = (value / size).to_string();
     for at in (1..digits.len()).rev().skip(2).step_by(3) {
         digits.insert(at, ',');
@@ -146,10 +135,7 @@ fn show(constant: &Constant<'_>, value: u128) -> String {
 fn limits_reference_is_current() {
     let mut crates = BTreeSet::new();
     source::linked("holdfast", &mut crates);
-    let modules: Vec<Module> = crates
-        .iter()
-        .flat_map(|name| source::modules(name))
-        .collect();
+    let modules: Vec<Module> = crates.iter().flat_map(|name| source::modules(name)).collect();
     let all: Vec<Constant<'_>> = modules.iter().flat_map(constants).collect();
     let path = |one: &Constant<'_>| format!("::{}::{}", one.module.path.join("::"), one.name);
     let paths: Vec<_> = all.iter().map(|one| (path(one), one)).collect();

@@ -54,11 +54,7 @@ fn load(file: PathBuf, path: Vec<String>) -> Vec<Module> {
             found.extend(load(child, [&path[..], &[name]].concat()));
         }
     }
-    let module = Module {
-        path,
-        file,
-        items: parsed.items,
-    };
+    let module = Module { path, file, items: parsed.items };
     found.insert(0, module);
     found
 }
@@ -72,10 +68,7 @@ fn is_for_tests(attrs: &[Attribute]) -> bool {
 pub(crate) fn doc(attrs: &[Attribute]) -> String {
     let docs = attrs.iter().filter(|attr| attr.path().is_ident("doc"));
     let lines = docs.filter_map(|attr| match &attr.meta.require_name_value().ok()?.value {
-        Expr::Lit(ExprLit {
-            lit: Lit::Str(line),
-            ..
-        }) => Some(line.value()),
+        Expr::Lit(ExprLit { lit: Lit::Str(line), .. }) => Some(line.value()),
         _ => None,
     });
     lines.collect::<Vec<_>>().join("\n")

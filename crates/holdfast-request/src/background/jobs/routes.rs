@@ -29,16 +29,8 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if has_children && !acl_of_caller(ctx.txn, caller, ctx.namespace_path)?.has_sudo("sys/jobs") {
         return Err(Refusal::Denied);
     }
-    let SysContext {
-        client,
-        kinds,
-        modules,
-        new_host,
-        settings,
-        denies,
-        namespace_path,
-        ..
-    } = *ctx;
+    let SysContext { client, kinds, modules, new_host, settings, denies, namespace_path, .. } =
+        *ctx;
     let visit = |at: MountVisit<'_>, found: &mut JobProblems| {
         let Some(kind) = at.mount.kind(kinds).filter(|_| !at.is_removed) else {
             return Ok(());

@@ -55,11 +55,7 @@ impl LanePermits {
     /// Permits that one source can take all of while nobody else wants them.
     #[must_use]
     pub const fn shared(total: usize) -> Self {
-        Self {
-            total,
-            per_source: total,
-            has_reserve: true,
-        }
+        Self { total, per_source: total, has_reserve: true }
     }
 }
 
@@ -88,17 +84,8 @@ impl UsedWeight {
 
     fn is_within(&self, capacity: usize, share: QueueShare) -> bool {
         // Preferred shares fill their own part of the reserve first.
-        let apart = if share.is_preferred() {
-            0
-        } else {
-            self.preferred.min(capacity.div_ceil(4))
-        };
-        fits(
-            capacity,
-            self.total - apart,
-            self.of(share),
-            share.is_preferred(),
-        )
+        let apart = if share.is_preferred() { 0 } else { self.preferred.min(capacity.div_ceil(4)) };
+        fits(capacity, self.total - apart, self.of(share), share.is_preferred())
     }
 
     fn add(&mut self, share: QueueShare, weight: usize) {
@@ -147,21 +134,15 @@ struct LaneWaiter {
 
 impl LaneState {
     fn share(&mut self, share: QueueShare) -> &mut ShareLane {
-        self.shares.entry(share).or_insert_with(|| ShareLane {
-            turn: self.grants,
-            ..ShareLane::default()
-        })
+        self.shares
+            .entry(share)
+            .or_insert_with(|| ShareLane { turn: self.grants, ..ShareLane::default() })
     }
 
     fn has_permit(&self, share: QueueShare, own: &ShareLane) -> bool {
         self.running < self.permits.total
             || (self.permits.has_reserve
-                && fits(
-                    self.permits.total,
-                    self.running + 1,
-                    own.running + 1,
-                    share.is_root(),
-                ))
+                && fits(self.permits.total, self.running + 1, own.running + 1, share.is_root()))
     }
 
     fn start(&mut self, share: QueueShare, source: Source) {
@@ -190,15 +171,10 @@ impl LaneState {
     }
 
     fn next(&self) -> Option<(QueueShare, LanePosition)> {
-        let able = self
-            .shares
-            .iter()
-            .filter(|(share, own)| self.has_permit(**share, own));
+        let able = self.shares.iter().filter(|(share, own)| self.has_permit(**share, own));
         let firsts = able.filter_map(|(share, own)| {
-            let (position, _) = own
-                .waiting
-                .iter()
-                .find(|(_, next)| own.may_run(next.source, self.permits))?;
+            let (position, _) =
+                own.waiting.iter().find(|(_, next)| own.may_run(next.source, self.permits))?;
             // Of two with one turn, the one that got it by being served has waited less.
             Some(((own.running, own.turn, own.round), *share, *position))
         });
@@ -212,9 +188,7 @@ impl LaneState {
             let next = own.remove(position).expect("it was just found");
             own.round = own.round.max(position.0);
             self.start(share, next.source);
-            next.granted
-                .send(())
-                .expect("a ticket leaves its lane before it is dropped");
+            next.granted.send(()).expect("a ticket leaves its lane before it is dropped");
             used.subtract(share, next.weight);
         }
     }
@@ -222,16 +196,12 @@ impl LaneState {
 
 impl ShareLane {
     fn may_run(&self, source: Source, permits: LanePermits) -> bool {
-        self.running_by_source
-            .get(&source)
-            .is_none_or(|own| *own < permits.per_source)
+        self.running_by_source.get(&source).is_none_or(|own| *own < permits.per_source)
     }
 
     /// The round of a source's last waiting request.
     fn last_round(&self, source: Source) -> Option<u64> {
-        let mut own = self
-            .rounds_by_source
-            .range((source, 0)..=(source, u64::MAX));
+        let mut own = self.rounds_by_source.range((source, 0)..=(source, u64::MAX));
         own.next_back().map(|own| own.1)
     }
 
@@ -241,8 +211,7 @@ impl ShareLane {
 
     fn sheds(&mut self, source: Source, burst: BurstAllowance) -> bool {
         let Some((&(last_round, _), _)) = self.waiting.last_key_value() else {
-            self.shedding
-                .take_if(|it| it.recent_refusals(Instant::now()).is_none());
+            self.shedding.take_if(|it| it.recent_refusals(Instant::now()).is_none());
             return false;
         };
         // A request that would overtake others is not of the busiest source.
@@ -272,8 +241,7 @@ impl ShareLane {
     /// Refuses the last request, and returns its weight.
     fn remove_last(&mut self) -> usize {
         let last = self.waiting.last_key_value().map(|(position, _)| *position);
-        last.and_then(|last| self.remove(last))
-            .map_or(0, |last| last.weight)
+        last.and_then(|last| self.remove(last)).map_or(0, |last| last.weight)
     }
 }
 
@@ -322,9 +290,7 @@ impl<L: Ord + Copy> FairQueue<L> {
     /// Whether to refuse a request without queueing it, because its share has overloaded the lane.
     pub fn sheds(&self, name: L, share: QueueShare, source: Source, burst: BurstAllowance) -> bool {
         let lanes = &mut self.0.lock().lanes;
-        let own = lanes
-            .get_mut(&name)
-            .and_then(|lane| lane.shares.get_mut(&share));
+        let own = lanes.get_mut(&name).and_then(|lane| lane.shares.get_mut(&share));
         own.is_some_and(|own| own.sheds(source, burst))
     }
 
@@ -350,25 +316,12 @@ impl<L: Ord + Copy> FairQueue<L> {
         } else {
             let ((granted, grant), own) = (oneshot::channel(), lane.share(share));
             table.arrivals += 1;
-            let position = own.add(
-                LaneWaiter {
-                    source,
-                    weight,
-                    granted,
-                },
-                table.arrivals,
-            );
+            let position = own.add(LaneWaiter { source, weight, granted }, table.arrivals);
             table.used.add(share, weight);
             table.make_room(share);
             LaneTicketState::Waiting(position, grant)
         };
-        LaneTicket {
-            table: Arc::clone(&self.0),
-            name,
-            share,
-            source,
-            state,
-        }
+        LaneTicket { table: Arc::clone(&self.0), name, share, source, state }
     }
 
     /// Takes capacity for a request that can no longer be displaced. `None` if such requests have all that it could get.
@@ -430,9 +383,7 @@ impl<L: Ord> LaneTicket<L> {
             && let Some(own) = lane.shares.get_mut(&self.share)
         {
             let now = Instant::now();
-            own.shedding
-                .get_or_insert(LoadShedding::new(now))
-                .note_refusal(now);
+            own.shedding.get_or_insert(LoadShedding::new(now)).note_refusal(now);
         }
     }
 }
@@ -455,11 +406,7 @@ impl<L: Ord> Drop for LaneTicket<L> {
             }
             LaneTicketState::Refused => {}
         }
-        if lane
-            .shares
-            .get(&share)
-            .is_some_and(|own| own.running == 0 && own.waiting.is_empty())
-        {
+        if lane.shares.get(&share).is_some_and(|own| own.running == 0 && own.waiting.is_empty()) {
             lane.shares.remove(&share);
         }
         if lane.shares.is_empty() {

@@ -54,10 +54,7 @@ impl SteadyLane {
         Self(
             FairQueue::new(1000),
             Vec::new(),
-            BurstAllowance {
-                length: 200,
-                delay: Duration::from_secs(11),
-            },
+            BurstAllowance { length: 200, delay: Duration::from_secs(11) },
         )
     }
 
@@ -65,10 +62,7 @@ impl SteadyLane {
     fn offer(&mut self, source: u8, count: usize) -> usize {
         let before = self.1.len();
         for _ in 0..count {
-            if !self
-                .0
-                .sheds('a', ROOT, Some([10, 0, 0, source].into()), self.2)
-            {
+            if !self.0.sheds('a', ROOT, Some([10, 0, 0, source].into()), self.2) {
                 let mut ticket = join(&self.0, 'a', ONE, source);
                 match tokio::task::unconstrained(ticket.is_granted()).now_or_never() {
                     Some(false) => ticket.give_up(),
@@ -122,20 +116,13 @@ async fn overload_from_many_addresses_queues_one_second() {
     lane.offer(1, 1);
     lane.run(20, 3).await;
     lane.1.truncate(1);
-    assert_eq!(
-        (0..250).map(|source| lane.offer(source, 1)).sum::<usize>(),
-        150
-    );
+    assert_eq!((0..250).map(|source| lane.offer(source, 1)).sum::<usize>(), 150);
 }
 
 #[test]
 fn source_at_its_limit_leaves_permits_to_others() {
     let queue = FairQueue::new(10);
-    let permits = LanePermits {
-        total: 2,
-        per_source: 1,
-        has_reserve: false,
-    };
+    let permits = LanePermits { total: 2, per_source: 1, has_reserve: false };
     let mut tickets = Vec::from([1, 1, 2, 3].map(|from| join(&queue, 'a', permits, from)));
     assert_eq!(states(&mut tickets), "gwgw");
     drop(tickets.remove(2));
@@ -168,18 +155,12 @@ fn hung_tenants_leave_seats_to_others() {
         seats.extend(std::iter::from_fn(|| queue.seat(share, 1)));
         seats.len() - before
     };
-    let taken: Vec<_> = (0..100)
-        .map(|name| hang(QueueShare::General(Tenant::at(&name.to_string()))))
-        .collect();
+    let taken: Vec<_> =
+        (0..100).map(|name| hang(QueueShare::General(Tenant::at(&name.to_string())))).collect();
     assert_eq!(taken[..3], [256, 32, 16]);
     let first = Tenant::at("0");
     assert_eq!(
-        [
-            ROOT,
-            QueueShare::Computation(first),
-            QueueShare::Revocation(first)
-        ]
-        .map(hang),
+        [ROOT, QueueShare::Computation(first), QueueShare::Revocation(first)].map(hang),
         [32, 16, 8]
     );
 }
@@ -187,18 +168,10 @@ fn hung_tenants_leave_seats_to_others() {
 #[test]
 fn all_shares_of_one_tenant_leave_seats_to_another() {
     let (queue, noisy) = (FairQueue::<char>::new(256), Tenant::at("a"));
-    let shares = [
-        QueueShare::General,
-        QueueShare::Revocation,
-        QueueShare::Computation,
-    ];
+    let shares = [QueueShare::General, QueueShare::Revocation, QueueShare::Computation];
     let _seats =
         shares.map(|share| std::iter::from_fn(|| queue.seat(share(noisy), 1)).collect::<Vec<_>>());
-    assert!(
-        queue
-            .seat(QueueShare::General(Tenant::at("b")), 16)
-            .is_some()
-    );
+    assert!(queue.seat(QueueShare::General(Tenant::at("b")), 16).is_some());
 }
 
 #[test]

@@ -80,10 +80,7 @@ async fn ask_all(
 ) -> InjectorStates {
     let members = base.barrier.replica().status().members;
     let asked = members.into_iter().map(|one| async move {
-        Some((
-            one.id.0,
-            (injector.ask(one.id, message).await?, Instant::now()),
-        ))
+        Some((one.id.0, (injector.ask(one.id, message).await?, Instant::now())))
     });
     join_all(asked).await.into_iter().flatten().collect()
 }
@@ -92,10 +89,7 @@ pub(crate) async fn list(base: &Base, injector: &Arc<FaultInjector>) -> Result<R
     super::require_format(&mut base.begin_local()?)?;
     let (mut allowed, mut faults) = (Vec::new(), BTreeMap::<_, Vec<u64>>::new());
     let states = ask_all(base, injector, &FaultMessage::Show).await;
-    let attempts: Option<u64> = states
-        .values()
-        .map(|(state, _)| state.blocked_attempts)
-        .sum();
+    let attempts: Option<u64> = states.values().map(|(state, _)| state.blocked_attempts).sum();
     for (node, (state, _)) in states {
         allowed.extend(state.is_allowed.then_some(node));
         for order in state.orders {
@@ -139,9 +133,7 @@ impl FaultRequest {
         let nodes = fields.integers("nodes").filter(|ids| !ids.is_empty());
         let nodes = nodes.and_then(|ids| ids.iter().map(known).collect());
         let allowed = Duration::from_secs(1)..=FAULT_TIME_MAX;
-        let duration = fields
-            .duration("duration")
-            .filter(|time| allowed.contains(time));
+        let duration = fields.duration("duration").filter(|time| allowed.contains(time));
         Ok(Self {
             nodes: nodes.ok_or_else(|| Refusal::field("nodes", "must list IDs of members"))?,
             duration: duration.ok_or_else(|| Refusal::field("duration", "must be 1s to 2h5m"))?,
@@ -230,9 +222,7 @@ fn check_quorum(
         return Err(Refusal::Invalid(text.to_owned()));
     }
     match ClusterHealth::of(&members).without(&lost).reason {
-        Some(reason) => Err(Refusal::Invalid(format!(
-            "the fault would stop writes: {reason}"
-        ))),
+        Some(reason) => Err(Refusal::Invalid(format!("the fault would stop writes: {reason}"))),
         None => Ok(()),
     }
 }
@@ -279,9 +269,7 @@ pub(crate) async fn begin(
     // The views are a ping old, so they may still show the previous fault.
     let is_safe = || {
         let members = member_facts(&base.barrier, &base.barrier.replica().status());
-        ClusterHealth::of(&members)
-            .without(&Vec::from_iter(request.nodes.iter().copied()))
-            .can_stop
+        ClusterHealth::of(&members).without(&Vec::from_iter(request.nodes.iter().copied())).can_stop
     };
     let deadline = Instant::now() + VIEWS_WAIT;
     while request.address.is_none() && !is_safe() && Instant::now() < deadline {
@@ -289,10 +277,7 @@ pub(crate) async fn begin(
     }
     let tell = |order: FaultOrder| async move {
         let (to, text) = (NodeId(order.node), serde_json::to_vec(&order).ok()?);
-        let text = base
-            .begin_local()
-            .ok()?
-            .encrypt_for_node(status.node, to, &text);
+        let text = base.begin_local().ok()?.encrypt_for_node(status.node, to, &text);
         let state = injector.ask(to, &FaultMessage::Begin(text.ok()?)).await?;
         state.orders.contains(&order).then_some(())
     };

@@ -215,11 +215,7 @@ impl FaultInjector {
 
     fn end(&self, own: &mut OwnFaults, ends: impl FnMut(&mut FaultOrder) -> bool) {
         for FaultOrder { fault, .. } in own.orders.extract_if(.., ends) {
-            tracing::warn!(
-                kind = fault.kind(),
-                address = fault.address,
-                "game day fault ended"
-            );
+            tracing::warn!(kind = fault.kind(), address = fault.address, "game day fault ended");
         }
         own.block();
         if own.orders.iter().all(|order| order.fault.address.is_some()) {

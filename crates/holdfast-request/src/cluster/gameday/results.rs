@@ -27,31 +27,13 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         )
         .one_of(REHEARSED)
         .public(),
-        Field::new(
-            "verdict",
-            FieldKind::Text,
-            "`passed`, `failed` or `inconclusive`.",
-        )
-        .one_of(VERDICTS)
-        .public(),
-        Field::new(
-            "rto_ms",
-            FieldKind::Integer,
-            "The measured RTO in milliseconds.",
-        )
-        .public(),
-        Field::new(
-            "rpo_ms",
-            FieldKind::Integer,
-            "The measured RPO in milliseconds.",
-        )
-        .public(),
-        Field::new(
-            "report_sha256",
-            FieldKind::Text,
-            "SHA-256 of the report, in hexadecimal.",
-        )
-        .public(),
+        Field::new("verdict", FieldKind::Text, "`passed`, `failed` or `inconclusive`.")
+            .one_of(VERDICTS)
+            .public(),
+        Field::new("rto_ms", FieldKind::Integer, "The measured RTO in milliseconds.").public(),
+        Field::new("rpo_ms", FieldKind::Integer, "The measured RPO in milliseconds.").public(),
+        Field::new("report_sha256", FieldKind::Text, "SHA-256 of the report, in hexadecimal.")
+            .public(),
     ],
     &[SysMethod::read(list), SysMethod::write(record)],
 )];
@@ -102,11 +84,7 @@ fn record(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     };
     let is_hash = |hash: &str| hash.len() == 64 && hash.bytes().all(|b| b.is_ascii_hexdigit());
     let result = RehearsalResult {
-        plan: text(
-            "plan",
-            &format!("1 to {PLAN_CHARS_MAX} printable characters"),
-            &is_name,
-        )?,
+        plan: text("plan", &format!("1 to {PLAN_CHARS_MAX} printable characters"), &is_name)?,
         rehearsed: choice("rehearsed", REHEARSED)?,
         verdict: choice("verdict", VERDICTS)?,
         rto_ms: time("rto_ms")?,
@@ -118,10 +96,7 @@ fn record(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     results.insert(0, result);
     if results.len() > RESULTS_MAX {
         // `operator check` needs the newest result of each kind and verdict.
-        let kinds: Vec<_> = results
-            .iter()
-            .map(|one| (&one.rehearsed, &one.verdict))
-            .collect();
+        let kinds: Vec<_> = results.iter().map(|one| (&one.rehearsed, &one.verdict)).collect();
         let oldest = (0..kinds.len()).rfind(|at| kinds[..*at].contains(&kinds[*at]));
         results.remove(oldest.expect("there are more results than kinds"));
     }

@@ -154,9 +154,7 @@ pub(crate) fn certify_node(
     };
     let request = CertificateRequest::parse(request_pem).map_err(refused)?;
     // The local state may be old. The caller has compared this node's clock with its peers', if it can reach any.
-    let issued = authority
-        .open(txn.wall_date())?
-        .certify_node(&request, node, names, validity);
+    let issued = authority.open(txn.wall_date())?.certify_node(&request, node, names, validity);
     let chain = restored_ca::chain(&mut txn)?;
     Ok(Some(issued.map_err(refused)? + &chain))
 }

@@ -49,10 +49,8 @@ impl Default for Settings {
 
 impl Stored for Settings {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::INERT_FIELDS,
-        members: &["disable_upgrade_migration"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::INERT_FIELDS, members: &["disable_upgrade_migration"] }];
 }
 
 fn name() -> Name {
@@ -84,13 +82,10 @@ pub(super) struct Observations(BTreeMap<NodeId, Seen>);
 impl Observations {
     /// Takes in the current status.
     pub(super) fn update(&mut self, status: &ReplicaStatus, settings: &Settings, now: Instant) {
-        self.0
-            .retain(|id, _| status.members.iter().any(|member| member.id == *id));
+        self.0.retain(|id, _| status.members.iter().any(|member| member.id == *id));
         for member in &status.members {
-            let seen = self.0.entry(member.id).or_insert(Seen {
-                healthy_since: None,
-                alive_at: now,
-            });
+            let seen =
+                self.0.entry(member.id).or_insert(Seen { healthy_since: None, alive_at: now });
             if let Some(ms) = member.last_contact_ms
                 && !member.quarantined
                 && let Some(at) = now.checked_sub(Duration::from_millis(ms))
@@ -113,9 +108,7 @@ impl Observations {
 }
 
 fn is_healthy(status: &ReplicaStatus, member: &MemberStatus, settings: &Settings) -> bool {
-    let answers = member
-        .last_contact_ms
-        .is_some_and(|ms| ms <= settings.contact_ms);
+    let answers = member.last_contact_ms.is_some_and(|ms| ms <= settings.contact_ms);
     let last = member.last_index.unwrap_or(0);
     answers
         && !member.quarantined
@@ -148,12 +141,8 @@ pub(super) fn next(
         .iter()
         .filter(|member| (member.voter || plans.of(member.id.0).standby) && is_stable(member));
     let replaced = in_place.filter_map(|member| plans.of(member.id.0).replaces);
-    let replaced = replaced
-        .map(NodeId)
-        .find(|id| member(status, *id).is_some());
-    replaced
-        .or_else(|| dead(status, seen, settings, now))
-        .map(MemberChange::Remove)
+    let replaced = replaced.map(NodeId).find(|id| member(status, *id).is_some());
+    replaced.or_else(|| dead(status, seen, settings, now)).map(MemberChange::Remove)
 }
 
 /// A node that has been dead for long enough and is not needed for the quorum.
@@ -169,17 +158,13 @@ fn dead(
     let dead_after = Duration::from_millis(settings.dead_after_ms);
     let voters = status.members.iter().filter(|member| member.voter);
     let voters: Vec<NodeId> = voters.map(|member| member.id).collect();
-    let healthy = voters
-        .iter()
-        .filter(|id| seen.healthy_for(**id, now).is_some())
-        .count();
+    let healthy = voters.iter().filter(|id| seen.healthy_for(**id, now).is_some()).count();
     let rest = voters.len().saturating_sub(1);
     let min_quorum = settings.min_quorum.max(MIN_QUORUM);
     let may_lose_a_voter = rest as u64 >= min_quorum && healthy > rest / 2;
     let is_dead = |member: &&MemberStatus| {
-        let silent_for = seen
-            .of(member.id)
-            .map(|seen| now.saturating_duration_since(seen.alive_at));
+        let silent_for =
+            seen.of(member.id).map(|seen| now.saturating_duration_since(seen.alive_at));
         member.id != status.node && silent_for.is_some_and(|time| time >= dead_after)
     };
     let mut members = status.members.iter();
@@ -276,10 +261,7 @@ mod tests {
         assert_eq!(leader.after(SECOND, &behind), None, "it lacks entries");
         assert_eq!(leader.after(SECOND, &grown), None, "the time starts again");
         assert_eq!(leader.after(3 * SECOND, &grown), promote);
-        let plan = Plan {
-            standby: true,
-            replaces: None,
-        };
+        let plan = Plan { standby: true, replaces: None };
         leader.plans.set(4, plan);
         assert_eq!(leader.after(SECOND, &grown), None);
     }
@@ -287,10 +269,7 @@ mod tests {
     #[test]
     fn node_is_removed_after_its_replacement_has_a_vote() {
         let mut leader = Leader::new();
-        let plan = Plan {
-            standby: false,
-            replaces: Some(2),
-        };
+        let plan = Plan { standby: false, replaces: Some(2) };
         leader.plans.set(4, plan);
         leader.after(SECOND, &status(3, true));
         let due = leader.after(3 * SECOND, &status(3, true));
@@ -326,11 +305,7 @@ mod tests {
         assert_eq!(due(&settings, 4, &[4]), remove(4));
         assert_eq!(due(&settings, 3, &[3]), None);
         assert_eq!(due(&settings, 5, &[4, 5]), remove(4));
-        assert_eq!(
-            due(&settings, 5, &[3, 4, 5]),
-            None,
-            "no quorum would be left"
-        );
+        assert_eq!(due(&settings, 5, &[3, 4, 5]), None, "no quorum would be left");
         settings.min_quorum = 4;
         assert_eq!(due(&settings, 4, &[4]), None);
         let mut quarantined = status(5, false);

@@ -40,10 +40,8 @@ fn due(mut txn: Txn, node: u64, files: &dyn NodeTrust) -> Result<Option<CaRotati
         return Ok(None);
     };
     let pem = &issuer.cert_pem;
-    Ok(
-        (rotation.waits_for(node) || files.trusts(pem) && !files.is_issued_by(pem))
-            .then_some(rotation),
-    )
+    Ok((rotation.waits_for(node) || files.trusts(pem) && !files.is_issued_by(pem))
+        .then_some(rotation))
 }
 
 async fn change_files(
@@ -68,11 +66,7 @@ pub(crate) async fn follow(base: &Base, files: &mut dyn NodeTrust) -> Result<(),
     if base.barrier.is_sealed() || due(base.begin_local()?, node, files)?.is_none() {
         return Ok(());
     }
-    let Some(rotation) = due(
-        base.begin(Freshness::Linearizable, DEADLINE).await?,
-        node,
-        files,
-    )?
+    let Some(rotation) = due(base.begin(Freshness::Linearizable, DEADLINE).await?, node, files)?
     else {
         return Ok(());
     };

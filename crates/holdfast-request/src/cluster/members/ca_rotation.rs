@@ -81,9 +81,8 @@ pub(super) fn check_idle(txn: &mut Txn) -> Result<(), Refusal> {
 
 impl CaRotation {
     pub(crate) fn load(txn: &mut Txn) -> Result<Self, TxnError> {
-        let stored = txn
-            .load::<Self>(&name())?
-            .filter(|stored| stored.after_restore == txn.restore_id());
+        let stored =
+            txn.load::<Self>(&name())?.filter(|stored| stored.after_restore == txn.restore_id());
         Ok(stored.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
@@ -110,36 +109,23 @@ impl CaRotation {
             && stored.other.as_ref().is_some_and(&is_trusted)
             && authority::find(txn)?.as_deref().is_some_and(&is_trusted)
         {
-            Self {
-                reports: BTreeMap::new(),
-                ..Arc::unwrap_or_clone(stored)
-            }
-            .put_back(txn)?;
+            Self { reports: BTreeMap::new(), ..Arc::unwrap_or_clone(stored) }.put_back(txn)?;
         }
         Ok(())
     }
 
     pub(crate) const fn is_active(&self) -> bool {
-        matches!(
-            self.phase,
-            CaPhase::Prepared | CaPhase::Switched | CaPhase::RollingBack
-        )
+        matches!(self.phase, CaPhase::Prepared | CaPhase::Switched | CaPhase::RollingBack)
     }
 
     /// Some may have been removed since.
     pub(crate) fn unconfirmed(&self) -> Vec<u64> {
-        self.reports
-            .keys()
-            .copied()
-            .filter(|id| self.waits_for(*id))
-            .collect()
+        self.reports.keys().copied().filter(|id| self.waits_for(*id)).collect()
     }
 
     /// A node that joins after the last step has only the surviving CA.
     pub(super) fn waits_for(&self, node: u64) -> bool {
-        self.reports
-            .get(&node)
-            .map_or(self.is_active(), |why| !why.is_empty())
+        self.reports.get(&node).map_or(self.is_active(), |why| !why.is_empty())
     }
 
     fn waiting(&self, status: &ReplicaStatus) -> BTreeMap<u64, String> {
@@ -155,9 +141,7 @@ impl CaRotation {
                 } else if one.sealed == Some(true) {
                     "it is sealed; unseal it"
                 } else {
-                    self.reports
-                        .get(&one.id.0)
-                        .map_or(UNCONFIRMED, String::as_str)
+                    self.reports.get(&one.id.0).map_or(UNCONFIRMED, String::as_str)
                 };
                 (one.id.0, why.to_owned())
             })
@@ -165,28 +149,18 @@ impl CaRotation {
     }
 
     fn check_confirmed(&self, status: &ReplicaStatus) -> Result<(), Refusal> {
-        let waiting: Vec<_> = self
-            .waiting(status)
-            .iter()
-            .map(|(id, why)| format!("node {id} ({why})"))
-            .collect();
+        let waiting: Vec<_> =
+            self.waiting(status).iter().map(|(id, why)| format!("node {id} ({why})")).collect();
         if waiting.is_empty() {
             return Ok(());
         }
-        refuse(&format!(
-            "the previous step waits for {}",
-            waiting.join(", ")
-        ))
+        refuse(&format!("the previous step waits for {}", waiting.join(", ")))
     }
 
     fn prepare(&mut self, txn: &mut Txn, own_state: &OwnState) -> Result<(), Refusal> {
         check_may_rotate(txn)?;
         // The rotation could only be rolled back, and would block joins until then. Other members report it themselves.
-        if own_state
-            .settings
-            .get()
-            .is_some_and(|own| own.has_manual_certificate)
-        {
+        if own_state.settings.get().is_some_and(|own| own.has_manual_certificate) {
             return refuse(
                 "this node does not renew its own certificate; set peer.certificate_lifetime on all nodes, or follow \"Rotating your own CA\" in docs/operations/tls.md",
             );
@@ -230,68 +204,60 @@ impl CaRotation {
         fields: &Fields,
     ) -> Result<CaPhase, Refusal> {
         use CaPhase::{Finished, Prepared, RolledBack, RollingBack, Switched};
-        Ok(
-            match (fields.text("step").unwrap_or_default(), self.phase) {
-                ("prepare", Prepared)
-                | ("switch", Switched)
-                | ("finish", Finished)
-                | ("rollback", RolledBack) => self.phase,
-                ("prepare", _) if !self.is_active() => {
+        Ok(match (fields.text("step").unwrap_or_default(), self.phase) {
+            ("prepare", Prepared)
+            | ("switch", Switched)
+            | ("finish", Finished)
+            | ("rollback", RolledBack) => self.phase,
+            ("prepare", _) if !self.is_active() => {
+                self.check_confirmed(status)?;
+                self.prepare(txn, own_state)?;
+                Prepared
+            }
+            ("switch", Prepared | RollingBack) => {
+                if self.phase == Prepared {
                     self.check_confirmed(status)?;
-                    self.prepare(txn, own_state)?;
-                    Prepared
                 }
-                ("switch", Prepared | RollingBack) => {
-                    if self.phase == Prepared {
-                        self.check_confirmed(status)?;
-                    }
-                    if !self.is_cross_signed && fields.boolean("clients_updated") != Some(true) {
-                        return refuse(
-                            "the old CA cannot cross-sign, so clients that lack the new one would fail; give them a node's ca.pem, and then pass --clients-updated (clients_updated=true)",
-                        );
-                    }
-                    self.swap(txn)?;
-                    check_issuer_is_valid(txn)?;
-                    Switched
+                if !self.is_cross_signed && fields.boolean("clients_updated") != Some(true) {
+                    return refuse(
+                        "the old CA cannot cross-sign, so clients that lack the new one would fail; give them a node's ca.pem, and then pass --clients-updated (clients_updated=true)",
+                    );
                 }
-                ("finish", Switched) => {
-                    self.check_confirmed(status)?;
-                    check_issuer_is_valid(txn)?;
-                    invitations::void_all(txn)?;
-                    schedule::run_all(txn)?;
-                    txn.change_key_history(|history| history.exposes_ca &= !self.ends_exposure)?;
-                    Finished
-                }
-                ("rollback", Switched) => {
-                    self.swap(txn)?;
-                    RollingBack
-                }
-                ("rollback", RollingBack) if !self.waiting(status).is_empty() => RollingBack,
-                ("rollback", Prepared | RollingBack) => RolledBack,
-                ("prepare" | "switch" | "finish" | "rollback", phase) => {
-                    return refuse(&format!(
-                        "this step is not possible in the phase {}; the order is prepare, switch, finish, and a rollback is possible before finish",
-                        json!(phase)
-                    ));
-                }
-                _ => {
-                    return Err(Refusal::field(
-                        "step",
-                        "must be prepare, switch, finish or rollback",
-                    ));
-                }
-            },
-        )
+                self.swap(txn)?;
+                check_issuer_is_valid(txn)?;
+                Switched
+            }
+            ("finish", Switched) => {
+                self.check_confirmed(status)?;
+                check_issuer_is_valid(txn)?;
+                invitations::void_all(txn)?;
+                schedule::run_all(txn)?;
+                txn.change_key_history(|history| history.exposes_ca &= !self.ends_exposure)?;
+                Finished
+            }
+            ("rollback", Switched) => {
+                self.swap(txn)?;
+                RollingBack
+            }
+            ("rollback", RollingBack) if !self.waiting(status).is_empty() => RollingBack,
+            ("rollback", Prepared | RollingBack) => RolledBack,
+            ("prepare" | "switch" | "finish" | "rollback", phase) => {
+                return refuse(&format!(
+                    "this step is not possible in the phase {}; the order is prepare, switch, finish, and a rollback is possible before finish",
+                    json!(phase)
+                ));
+            }
+            _ => {
+                return Err(Refusal::field("step", "must be prepare, switch, finish or rollback"));
+            }
+        })
     }
 
     fn enter(&mut self, phase: CaPhase, status: &ReplicaStatus) {
         if phase != self.phase {
             (self.phase, self.step) = (phase, self.step + 1);
-            self.reports = status
-                .members
-                .iter()
-                .map(|one| (one.id.0, UNCONFIRMED.to_owned()))
-                .collect();
+            self.reports =
+                status.members.iter().map(|one| (one.id.0, UNCONFIRMED.to_owned())).collect();
         }
         if !self.is_active()
             && let Some(retired) = &mut self.other

@@ -79,11 +79,8 @@ pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
     let mut bytes =
         Zeroizing::new(postcard::to_vec(&carried).expect("plain data that postcard can encode"));
     if txn.supports(FormatGate::TRUST_ROTATION)? {
-        let keys: CarriedKeys = (
-            CaRotation::load(txn)?,
-            restored_ca::stored_chain(txn)?,
-            txn.keys_before_restore()?,
-        );
+        let keys: CarriedKeys =
+            (CaRotation::load(txn)?, restored_ca::stored_chain(txn)?, txn.keys_before_restore()?);
         bytes.extend(
             postcard::to_vec(&(KEYS_FOLLOW, keys)).expect("plain data that postcard can encode"),
         );
@@ -124,10 +121,7 @@ pub(crate) async fn restore_members(
     if !base.barrier.begin_local().is_ok_and(waits) {
         return Ok(());
     }
-    let pending = base
-        .begin(Freshness::Linearizable, DEADLINE)
-        .await?
-        .peek_carried()?;
+    let pending = base.begin(Freshness::Linearizable, DEADLINE).await?.peek_carried()?;
     let row = pending.as_ref().and_then(|bytes| CarriedRow::parse(bytes));
     if let Some((.., facts)) = row.and_then(|row| row.promises) {
         match Box::pin(facts.apply(base)).await {
@@ -142,22 +136,14 @@ pub(crate) async fn restore_members(
     let taken = txn.take_carried()?;
     let row = taken.as_ref().and_then(|bytes| CarriedRow::parse(bytes));
     let is_trusted = |ca: &Authority| ClusterAuthority::is_among(&ca.cert_pem, trusted_pem);
-    if let Some(CarriedRow {
-        members: carried,
-        keys,
-        promises,
-        comparison,
-    }) = row
-    {
+    if let Some(CarriedRow { members: carried, keys, promises, comparison }) = row {
         if let Some((cluster, Some(schedules), _)) = promises {
             let is_own = cluster == txn.cluster_fingerprint()?;
             schedules.store(&mut txn, is_own)?;
         }
         // Nodes would trust the rotation's CA, so its writer must have had the key of a trusted one.
-        let is_genuine = carried
-            .authority
-            .as_ref()
-            .is_some_and(|ca| is_trusted(ca) && ca.check().is_ok());
+        let is_genuine =
+            carried.authority.as_ref().is_some_and(|ca| is_trusted(ca) && ca.check().is_ok());
         CarriedComparison::store(&mut txn, comparison)?;
         invitations::continue_at(&mut txn, carried.next_id)?;
         plans::store(&mut txn, &carried.plans)?;
@@ -199,11 +185,8 @@ struct CarriedWait(OnceLock<Instant>);
 /// Whether a request had better wait for [`restore_members`], which runs within a second of the unseal.
 pub(crate) fn is_awaited(txn: &Txn) -> bool {
     txn.was_restored_since(0) && {
-        let until = *txn
-            .unseal()
-            .memory::<CarriedWait>()
-            .0
-            .get_or_init(|| Instant::now() + WAIT_TIME);
+        let until =
+            *txn.unseal().memory::<CarriedWait>().0.get_or_init(|| Instant::now() + WAIT_TIME);
         Instant::now() < until && txn.has_carried() == Ok(true)
     }
 }

@@ -72,10 +72,8 @@ impl Guest {
 
 impl Stored for Invitations {
     const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::INVITATION_TLS_NAMES,
-        members: &["tls_names"],
-    }];
+    const APPENDED: &'static [Appended] =
+        &[Appended { format: FormatGate::INVITATION_TLS_NAMES, members: &["tls_names"] }];
 }
 
 fn name() -> Name {
@@ -100,10 +98,7 @@ pub(super) fn continue_at(txn: &mut Txn, next_id: u64) -> Result<(), TxnError> {
 }
 
 pub(super) fn void_all(txn: &mut Txn) -> Result<(), TxnError> {
-    let none = Invitations {
-        next_id: next_id(txn)?,
-        ..Invitations::default()
-    };
+    let none = Invitations { next_id: next_id(txn)?, ..Invitations::default() };
     txn.store(&name(), &none)
 }
 
@@ -118,10 +113,7 @@ fn proof(txn: &Txn, id: &[u8; 16]) -> [u8; 16] {
 pub(super) fn is_genuine(txn: &Txn, token: &Invitation) -> bool {
     let own = proof(txn, &token.id);
     // All bytes are compared, so that the time does not depend on how many are right.
-    own.iter()
-        .zip(&token.proof)
-        .fold(0, |wrong, (own, given)| wrong | (own ^ given))
-        == 0
+    own.iter().zip(&token.proof).fold(0, |wrong, (own, given)| wrong | (own ^ given)) == 0
 }
 
 /// `sys/cluster/invite`.
@@ -133,9 +125,8 @@ pub(crate) fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
         return Err(Refusal::field("ttl", "must be 1 minute to 7 days"));
     }
     let replaces = call.fields.integer("replaces").map(u64::try_from);
-    let replaces = replaces
-        .transpose()
-        .map_err(|_| Refusal::field("replaces", "must be a node id"))?;
+    let replaces =
+        replaces.transpose().map_err(|_| Refusal::field("replaces", "must be a node id"))?;
     // A replacement takes the role of its predecessor, so that the quorum stays as it was planned.
     let standby = match (call.fields.boolean("standby"), replaces) {
         (None, Some(node)) => plans::load(ctx.txn)?.of(node).standby,
@@ -150,19 +141,14 @@ pub(crate) fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
     let now_ms = ctx.now_ms();
     let mut all = load(ctx.txn)?;
     all.open.retain(|open| open.expires_ms > now_ms);
-    all.tls_names
-        .retain(|(id, _)| all.open.iter().any(|open| open.id == *id));
+    all.tls_names.retain(|(id, _)| all.open.iter().any(|open| open.id == *id));
     if all.open.len() >= INVITATIONS_MAX {
         let text = format!("there are {INVITATIONS_MAX} invitations; wait until some have expired");
         return Err(Refusal::Invalid(text));
     }
     let mut id = [0; 16];
     ctx.txn.fill_random(&mut id);
-    let token = Invitation {
-        id,
-        proof: proof(ctx.txn, &id),
-        authority: fingerprint,
-    };
+    let token = Invitation { id, proof: proof(ctx.txn, &id), authority: fingerprint };
     let expires_ms = (ctx.stamp_ms() / 1000 + ttl.as_secs()) * 1000;
     all.open.push(Open {
         id,
@@ -229,8 +215,7 @@ pub(super) fn guest(txn: &mut Txn, token: &Invitation) -> Result<Guest, Refusal>
     let now_ms = txn.now_ms();
     let mut all = load(txn)?;
     let open = find(&mut all, token, now_ms);
-    open.and_then(|open| open.used.clone())
-        .ok_or(Refusal::Denied)
+    open.and_then(|open| open.used.clone()).ok_or(Refusal::Denied)
 }
 
 /// The further names that the creator of an invitation has granted. The new machine cannot ask for any.

@@ -75,11 +75,8 @@ pub(crate) async fn act_on_members(
             .await
         }
         MembersAction::Demote => {
-            change_member(base, fields, MemberChange::Demote, |plan| Plan {
-                standby: true,
-                ..plan
-            })
-            .await
+            change_member(base, fields, MemberChange::Demote, |plan| Plan { standby: true, ..plan })
+                .await
         }
         MembersAction::Remove => {
             change_member(base, fields, MemberChange::Remove, |_| Plan::default()).await
@@ -114,9 +111,7 @@ async fn change_member(
     .await?;
     let replica = base.barrier.replica();
     let changed = replica.change_members(change, CHANGE_TIME).await;
-    changed
-        .map(|()| Reply::none())
-        .map_err(|why| not_changed(&why))
+    changed.map(|()| Reply::none()).map_err(|why| not_changed(&why))
 }
 
 /// `sys/cluster/join`. A new machine first gets its identity. When it runs with it, it names its node id and becomes a member.
@@ -128,10 +123,7 @@ async fn join(base: &Base, own_state: &OwnState, fields: &Fields) -> Result<Repl
         return Err(Refusal::Denied);
     }
     drop(txn);
-    match (
-        fields.text("certificate_request"),
-        fields.integer("node_id"),
-    ) {
+    match (fields.text("certificate_request"), fields.integer("node_id")) {
         (Some(request), None) => identify(base, own_state, &token, request, fields).await,
         (request, node) => admit(base, &token, request, node).await,
     }
@@ -287,9 +279,7 @@ fn certify_guest(
     }
     let host = api_host(&guest.api_addr).unwrap_or("localhost");
     let members = base.barrier.replica().status().members;
-    let hosts = members
-        .iter()
-        .filter_map(|member| api_host(&member.api_addr));
+    let hosts = members.iter().filter_map(|member| api_host(&member.api_addr));
     let names = names::guest_names(host, invited, &hosts.collect::<Vec<_>>());
     let node = NodeId(guest.node);
     let issued = authority::certify_node(base, request, node, &names, CERTIFICATE_LIFETIME);
@@ -384,9 +374,7 @@ fn highest_id(view: &dyn View, status: &ReplicaStatus) -> Result<u64, StorageFau
     let keys = view.scan_keys(&prefix, &prefix, NODES_MAX * 64)?;
     let recorded = keys.last().and_then(|key| key.last_chunk().copied());
     let members = status.members.iter().map(|member| member.id.0).max();
-    Ok(recorded
-        .map_or(0, u64::from_be_bytes)
-        .max(members.unwrap_or(0)))
+    Ok(recorded.map_or(0, u64::from_be_bytes).max(members.unwrap_or(0)))
 }
 
 /// The port of an address, HOST:PORT.
@@ -396,9 +384,7 @@ fn port(address: &str) -> Option<u16> {
 
 /// The host in the URL of a node's API.
 fn api_host(url: &str) -> Option<&str> {
-    let address = url
-        .strip_prefix("https://")
-        .filter(|rest| port(rest).is_some())?;
+    let address = url.strip_prefix("https://").filter(|rest| port(rest).is_some())?;
     // No wildcard: the certificate is for one machine.
     let is_name = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
     let host = address.rsplit_once(':')?.0;
@@ -437,9 +423,7 @@ fn read_guest(request: &CertificateRequest, fields: &Fields) -> Result<Guest, Re
 /// The cluster's certificate authority, if the cluster has its key.
 pub(crate) fn authority(txn: &mut Txn) -> Result<Option<ClusterAuthority>, Refusal> {
     let stored = authority::load(txn)?;
-    stored
-        .map(|stored| stored.open(txn.date(txn.rough_stamp_ms())))
-        .transpose()
+    stored.map(|stored| stored.open(txn.date(txn.rough_stamp_ms()))).transpose()
 }
 
 /// The certificates of the stored CAs that the members trust.

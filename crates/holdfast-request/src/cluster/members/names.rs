@@ -20,14 +20,8 @@ pub fn check_tls_names(names: &[String], cluster: &str) -> Result<(), String> {
         let name = normal_name(name).ok_or_else(|| {
             format!("name {number} must be a DNS name or an IP address, without a port, brackets or a wildcard")
         })?;
-        if cluster
-            .as_ref()
-            .and_then(|own| own.node_of(&name))
-            .is_some()
-        {
-            return Err(format!(
-                "name {number} identifies a node to its peers; choose another"
-            ));
+        if cluster.as_ref().and_then(|own| own.node_of(&name)).is_some() {
+            return Err(format!("name {number} identifies a node to its peers; choose another"));
         }
     }
     Ok(())

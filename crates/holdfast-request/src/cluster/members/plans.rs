@@ -34,10 +34,7 @@ impl Plans {
     /// Autopilot does not promote these nodes, unless an operator has invited or promoted them as voters.
     pub(super) fn keep_without_vote(&mut self, nodes: &[u64]) {
         for node in nodes {
-            self.0.entry(*node).or_insert(Plan {
-                standby: true,
-                replaces: None,
-            });
+            self.0.entry(*node).or_insert(Plan { standby: true, replaces: None });
         }
     }
 
@@ -51,9 +48,7 @@ fn name(txn: &Txn) -> Name {
     let hash = txn.hmac(HmacPurpose::MEMBER_PLANS, &[]);
     let mut era = [0; 16];
     era.copy_from_slice(&hash[..16]);
-    Name::new(NamespaceId::ROOT, Class::Config)
-        .with("plans of nodes")
-        .with(TxnId(era).to_string())
+    Name::new(NamespaceId::ROOT, Class::Config).with("plans of nodes").with(TxnId(era).to_string())
 }
 
 pub(super) fn load(txn: &mut Txn) -> Result<Plans, TxnError> {

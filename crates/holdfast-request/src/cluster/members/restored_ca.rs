@@ -59,10 +59,7 @@ pub(super) fn cross_sign(txn: &mut Txn, own: &Authority, discard: bool) -> Resul
         }
     }
     chain.truncate(PREDECESSORS_MAX);
-    let record = CrossCertificates {
-        chain,
-        considered_ms: txn.now_ms() + 1,
-    };
+    let record = CrossCertificates { chain, considered_ms: txn.now_ms() + 1 };
     txn.store(&name(), &record)?;
     Ok(is_restored)
 }
@@ -78,10 +75,7 @@ pub(super) fn chain_of_successor(
         Err(AuthorityError::CrossSign) => return Ok(Vec::new()),
         signed => signed.map_err(authority::refused)?,
     };
-    Ok(std::iter::once(signed)
-        .chain(stored_chain(txn)?)
-        .take(PREDECESSORS_MAX)
-        .collect())
+    Ok(std::iter::once(signed).chain(stored_chain(txn)?).take(PREDECESSORS_MAX).collect())
 }
 
 /// Exchanges the stored cross-certificates for others.
@@ -105,9 +99,7 @@ pub(super) fn chain(txn: &mut Txn) -> Result<String, Refusal> {
 }
 
 pub(super) fn stored_chain(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
-    Ok(txn
-        .load::<CrossCertificates>(&name())?
-        .map_or_else(Vec::new, |stored| stored.chain.clone()))
+    Ok(txn.load::<CrossCertificates>(&name())?.map_or_else(Vec::new, |stored| stored.chain.clone()))
 }
 
 /// [`chain`] in the local state, also without a leader.

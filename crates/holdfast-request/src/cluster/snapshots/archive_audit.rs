@@ -71,10 +71,7 @@ impl From<String> for AuditFailure {
 }
 
 fn damage(time: &str, text: String) -> AuditFailure {
-    AuditFailure::Damage(ArchiveDamage {
-        time: time.to_owned(),
-        text,
-    })
+    AuditFailure::Damage(ArchiveDamage { time: time.to_owned(), text })
 }
 
 impl ArchiveAudit {
@@ -99,9 +96,7 @@ impl ArchiveAudit {
             return Ok(false);
         };
         audit.accepted_until = format!("{}{LAST_NAME}", damage.time);
-        audit
-            .chains
-            .retain(|_, chain| chain.first_base > damage.time);
+        audit.chains.retain(|_, chain| chain.first_base > damage.time);
         txn.store(&Self::name(schedule), &audit).map(|()| true)
     }
 }
@@ -141,10 +136,7 @@ pub(super) async fn run(
             Ok(()) => {}
             Err(AuditFailure::Damage(found)) if Some(&found.time) == examined.as_ref() => {
                 // The text of an error can vary, which is no reason for a write.
-                next.damage = next
-                    .damage
-                    .filter(|known| known.time == found.time)
-                    .or(Some(found));
+                next.damage = next.damage.filter(|known| known.time == found.time).or(Some(found));
             }
             Err(AuditFailure::Damage(found)) => (suspect, pause) = (Some(found.time), SHORT_PAUSE),
             Err(AuditFailure::Incomplete(error)) => {
@@ -193,9 +185,7 @@ impl<'a> AuditPass<'a> {
     }
 
     fn url(&self, name: &SegmentName) -> String {
-        self.saver
-            .destination
-            .url(&format!("{}{name}", self.folder))
+        self.saver.destination.url(&format!("{}{name}", self.folder))
     }
 
     async fn list(&self, slice: Range<&str>) -> Result<Vec<SegmentName>, String> {
@@ -216,9 +206,7 @@ impl<'a> AuditPass<'a> {
         let prefix = format!("{}-", self.saver.schedule.prefix());
         let bases = self.saver.destination.paths(&prefix, ""..LAST_NAME).await?;
         let bases = BTreeSet::from_iter(bases);
-        let times = bases
-            .iter()
-            .filter_map(|path| path[prefix.len()..].split('-').next());
+        let times = bases.iter().filter_map(|path| path[prefix.len()..].split('-').next());
         let owned = self.promise.owns_after().0;
         let mut slices = time_slices(self.floor().max(&owned), times, LAST_NAME);
         let mut walk = ChainWalk::default();
@@ -229,10 +217,8 @@ impl<'a> AuditPass<'a> {
         }
         self.compare(&walk.chains)?;
         // This comes first, because a leader may never get to the end of a long pass.
-        (next.folder, next.chains) = (
-            self.saver.destination.url(self.folder),
-            walk.remembered(&self.anchor),
-        );
+        (next.folder, next.chains) =
+            (self.saver.destination.url(self.folder), walk.remembered(&self.anchor));
         let stored = self.store(next).await;
         stored.map_err(|why| why.to_string())?;
         // For the same reason, each pass begins somewhere else.
@@ -245,9 +231,7 @@ impl<'a> AuditPass<'a> {
                 if chain.is_some_and(|chain| chain.first_base <= name.time)
                     && only.is_none_or(|time| time == name.time)
                 {
-                    self.read(&name, &bases)
-                        .await
-                        .map_err(|why| damage(&name.time, why))?;
+                    self.read(&name, &bases).await.map_err(|why| damage(&name.time, why))?;
                     sleep(FILE_PAUSE).await;
                 }
             }
@@ -310,10 +294,7 @@ impl<'a> AuditPass<'a> {
                 ),
             )
         };
-        for (id, then) in known
-            .iter()
-            .filter(|(_, then)| then.last_base.as_str() >= floor)
-        {
+        for (id, then) in known.iter().filter(|(_, then)| then.last_base.as_str() >= floor) {
             match found.get(id) {
                 None => return Err(missing(&then.last_base)),
                 Some(now)
@@ -349,28 +330,16 @@ impl<'a> AuditPass<'a> {
         let destination = &self.saver.destination;
         let unreadable = |path: &str, why| format!("cannot read {}: {why}", destination.url(path));
         let path = format!("{}{name}", self.folder);
-        let file = destination
-            .get_segment(&path)
-            .await
-            .map_err(|why| unreadable(&path, why))?;
+        let file = destination.get_segment(&path).await.map_err(|why| unreadable(&path, why))?;
         let segment = Segment::parse_named(name, &file)
             .map_err(|fault| format!("{} {fault}", self.url(name)))?;
-        let Some(base) = name
-            .base_path(self.folder)
-            .filter(|base| bases.contains(base))
-        else {
+        let Some(base) = name.base_path(self.folder).filter(|base| bases.contains(base)) else {
             return Ok(());
         };
-        let snapshot = destination
-            .read_back(&base)
-            .await
-            .map_err(|why| unreadable(&base, why))?;
+        let snapshot = destination.read_back(&base).await.map_err(|why| unreadable(&base, why))?;
         match segment.is_anchor_of(&[snapshot.end.digest, [0; 32]].concat()) {
             true => Ok(()),
-            false => Err(format!(
-                "{} was replaced by another snapshot",
-                destination.url(&base)
-            )),
+            false => Err(format!("{} was replaced by another snapshot", destination.url(&base))),
         }
     }
 
@@ -380,10 +349,7 @@ impl<'a> AuditPass<'a> {
         if ArchiveAudit::load(&mut base.begin_local()?, name)? == *next {
             return Ok(());
         }
-        let new_damage = next
-            .damage
-            .as_ref()
-            .filter(|_| next.damage != self.last.damage);
+        let new_damage = next.damage.as_ref().filter(|_| next.damage != self.last.damage);
         let stored = base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
             if !self.saver.is_current(txn)?
                 || ArchiveAudit::load(txn, name)?.accepted_until != next.accepted_until
@@ -398,11 +364,7 @@ impl<'a> AuditPass<'a> {
         });
         Box::pin(stored).await?;
         if let Some(damage) = new_damage {
-            tracing::error!(
-                schedule = name,
-                error = damage.text,
-                "continuous backup is damaged"
-            );
+            tracing::error!(schedule = name, error = damage.text, "continuous backup is damaged");
         }
         Ok(())
     }

@@ -38,10 +38,7 @@ impl SavedArchive {
             )
         })?;
         let folder = sibling.at(status.folder);
-        let mut names = folder
-            .segments_from(&anchor.time)
-            .await
-            .map_err(Refusal::Unavailable)?;
+        let mut names = folder.segments_from(&anchor.time).await.map_err(Refusal::Unavailable)?;
         names.retain(|name| name.chain == anchor.chain && (!name.is_anchor() || *name == anchor));
         if !names.contains(&anchor) {
             return Err(Refusal::Invalid(format!("{anchor} is missing")));
@@ -51,10 +48,7 @@ impl SavedArchive {
             .map(|name| format!("{}{name}", folder.url))
             .chain(anchor.base_path(&folder.url));
         let plan = ArchiveCatalog::new(&paths.collect(), None).plan(RestorePoint::Latest);
-        Ok(Self {
-            folder,
-            plan: plan.map_err(|why| Refusal::Invalid(why.to_string()))?,
-        })
+        Ok(Self { folder, plan: plan.map_err(|why| Refusal::Invalid(why.to_string()))? })
     }
 
     fn file(&self, name: &SegmentName) -> SavedFile {
@@ -86,26 +80,15 @@ impl SavedArchive {
         let list = || Self::list(base, schedule, sibling);
         let archive = list().or_else(|_| list()).await?;
         archive.check_base().await.map_err(Refusal::Invalid)?;
-        let last = archive
-            .plan
-            .objects
-            .iter()
-            .max()
-            .expect("a plan has an anchor");
-        let file = archive
-            .file(last)
-            .segment()
-            .await
-            .map_err(Refusal::Unavailable)?;
+        let last = archive.plan.objects.iter().max().expect("a plan has an anchor");
+        let file = archive.file(last).segment().await.map_err(Refusal::Unavailable)?;
         let segment = Segment::parse_named(last, &file)
             .map_err(|fault| Refusal::Invalid(format!("{last} {fault}")))?;
         let mut txn = base.begin(Freshness::Linearizable, READ_TIME).await?;
         let mut archived_ms = txn.calendar().time_ms(last.date());
         if let Some(mut later) = txn.resume_chain(&segment)? {
             while later.changed_ms().is_none()
-                && later
-                    .read(&**base.barrier.replica())
-                    .map_err(|fault| base.fault(&fault))?
+                && later.read(&**base.barrier.replica()).map_err(|fault| base.fault(&fault))?
                     == LogProgress::Behind
             {}
             archived_ms = later.changed_ms().unwrap_or(later.time_ms());
@@ -119,10 +102,8 @@ impl SavedArchive {
 
     /// The segments are not checked here, because a response that has begun cannot name a damaged one. The restore does.
     pub(super) fn bundle(self) -> BoxStream<'static, Result<Vec<u8>, String>> {
-        let (start, base) = (
-            BundleWriter::new(&self.plan).start(),
-            self.folder.at(self.plan.base.clone()),
-        );
+        let (start, base) =
+            (BundleWriter::new(&self.plan).start(), self.folder.at(self.plan.base.clone()));
         let segments = stream::iter(self.plan.objects.clone()).map(move |name| {
             let file = self.file(&name);
             async move { Ok(BundleWriter::frame(&name, &file.segment().await?)) }

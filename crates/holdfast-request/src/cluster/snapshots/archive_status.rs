@@ -33,11 +33,7 @@ impl ArchiveStatus {
     }
 
     pub(super) fn load(txn: &mut Txn, schedule: &str) -> Result<Self, TxnError> {
-        Ok(txn
-            .load::<Self>(&Self::name(schedule))?
-            .as_deref()
-            .cloned()
-            .unwrap_or_default())
+        Ok(txn.load::<Self>(&Self::name(schedule))?.as_deref().cloned().unwrap_or_default())
     }
 
     pub(super) fn anchor(&self) -> Option<SegmentName> {

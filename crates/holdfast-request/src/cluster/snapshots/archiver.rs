@@ -95,14 +95,11 @@ struct Archiver<'a> {
 impl<'a> Archiver<'a> {
     fn new(saver: ScheduleSaver<'a>, txn: &mut Txn) -> Result<Self, TxnError> {
         let failure = ArchiveStatus::load(txn, &saver.name)?.failure;
-        let archived_ms = Arc::new(AtomicU64::new(
-            failure.map_or(txn.now_ms(), |(_, since_ms)| since_ms),
-        ));
+        let archived_ms =
+            Arc::new(AtomicU64::new(failure.map_or(txn.now_ms(), |(_, since_ms)| since_ms)));
         let all = txn.unseal().memory::<ArchivedUntil>();
         all.0.lock().retain(|_, known| known.strong_count() > 0);
-        all.0
-            .lock()
-            .insert(saver.name.clone(), Arc::downgrade(&archived_ms));
+        all.0.lock().insert(saver.name.clone(), Arc::downgrade(&archived_ms));
         Ok(Self {
             folder: saver.schedule.segment_folder(txn)?,
             unseal: txn.unseal().number(),
@@ -150,16 +147,9 @@ impl<'a> Archiver<'a> {
     async fn archive(&self) {
         let mut is_first = true;
         while !self.must_stop.load(Relaxed) {
-            let resumed = if is_first {
-                self.resume().await
-            } else {
-                Ok(None)
-            };
+            let resumed = if is_first { self.resume().await } else { Ok(None) };
             let has_base = AtomicBool::new(matches!(resumed, Ok(Some(_))));
-            match resumed
-                .transpose()
-                .unwrap_or_else(|| Ok(self.begin()?.begin_chain()?))
-            {
+            match resumed.transpose().unwrap_or_else(|| Ok(self.begin()?.begin_chain()?)) {
                 Ok(collector) => {
                     self.note_uploaded(collector.chain().id(), 0);
                     let active = ActiveChain {
@@ -192,10 +182,7 @@ impl<'a> Archiver<'a> {
         };
         let times_ms = [txn.now_ms(), txn.calendar().time_ms(anchor.date())];
         drop(txn);
-        let file = self
-            .last_segment(&anchor, times_ms)
-            .await
-            .map_err(Refusal::Unavailable)?;
+        let file = self.last_segment(&anchor, times_ms).await.map_err(Refusal::Unavailable)?;
         let collector = match file.as_deref().map(Segment::parse) {
             Some(Ok(last)) if last.name().chain == anchor.chain => {
                 self.note_uploaded(anchor.chain, last.name().upto);
@@ -204,8 +191,7 @@ impl<'a> Archiver<'a> {
             _ => None,
         };
         let Some(collector) = collector else {
-            self.record_gap("the destination lacks the end of the chain")
-                .await;
+            self.record_gap("the destination lacks the end of the chain").await;
             return Ok(None);
         };
         self.archived_ms.store(collector.time_ms(), Relaxed);
@@ -217,16 +203,8 @@ impl<'a> Archiver<'a> {
 
     async fn is_base_present(&self, anchor: &SegmentName) -> Result<bool, String> {
         let (destination, folder) = (&self.saver.destination, &self.folder);
-        for path in anchor
-            .base_path(folder)
-            .into_iter()
-            .chain([format!("{folder}{anchor}")])
-        {
-            if !destination
-                .paths(&path, ""..LAST_NAME)
-                .await?
-                .contains(&path)
-            {
+        for path in anchor.base_path(folder).into_iter().chain([format!("{folder}{anchor}")]) {
+            if !destination.paths(&path, ""..LAST_NAME).await?.contains(&path) {
                 return Ok(false);
             }
         }
@@ -276,9 +254,8 @@ impl<'a> Archiver<'a> {
             let from = time_text(time_ms.saturating_sub(2000 * IDLE_INTERVAL.as_secs()));
             let paths = destination.paths(folder, from.as_str()..LAST_NAME).await?;
             let names = paths.iter().filter_map(|path| SegmentName::parse(path));
-            if let Some(last) = names
-                .filter(|name| name.chain == anchor.chain && !name.is_anchor())
-                .max()
+            if let Some(last) =
+                names.filter(|name| name.chain == anchor.chain && !name.is_anchor()).max()
             {
                 // One unreadable file must not stop all later backups.
                 let file = destination.get_segment(&format!("{folder}{last}")).await;
@@ -309,17 +286,12 @@ impl<'a> Archiver<'a> {
         let mut reported = None;
         loop {
             sleep(SEGMENT_INTERVAL).await;
-            let Some(result) = self
-                .result
-                .lock()
-                .clone()
-                .filter(|result| Some(result.is_ok()) != reported)
+            let Some(result) =
+                self.result.lock().clone().filter(|result| Some(result.is_ok()) != reported)
             else {
                 continue;
             };
-            let failure = result
-                .err()
-                .map(|error| (error, self.archived_ms.load(Relaxed)));
+            let failure = result.err().map(|error| (error, self.archived_ms.load(Relaxed)));
             if let Some((error, _)) = &failure {
                 tracing::error!(
                     schedule = self.saver.name,
@@ -327,9 +299,7 @@ impl<'a> Archiver<'a> {
                     "continuous backup fails, will retry"
                 );
             }
-            let stored = self
-                .change_status(|status| status.failure.clone_from(&failure))
-                .await;
+            let stored = self.change_status(|status| status.failure.clone_from(&failure)).await;
             reported = stored.is_ok().then_some(failure.is_none());
         }
     }
@@ -339,30 +309,25 @@ impl<'a> Archiver<'a> {
         change: impl Fn(&mut ArchiveStatus) + Sync,
     ) -> Result<(), Refusal> {
         let ScheduleSaver { base, name, .. } = &self.saver;
-        Box::pin(
-            base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
-                self.check_current(txn)?;
-                let before = ArchiveStatus::load(txn, name)?;
-                let mut status = before.clone();
-                change(&mut status);
-                // Only an upload ends a failure. Storing it again gives the leader of an idle cluster something to upload.
-                let must_store = status != before || status.failure.is_some();
-                // The status belongs to the next leader.
-                if must_store && !self.must_stop.load(Relaxed) {
-                    txn.store(&ArchiveStatus::name(name), &status)?;
-                }
-                Ok(())
-            }),
-        )
+        Box::pin(base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+            self.check_current(txn)?;
+            let before = ArchiveStatus::load(txn, name)?;
+            let mut status = before.clone();
+            change(&mut status);
+            // Only an upload ends a failure. Storing it again gives the leader of an idle cluster something to upload.
+            let must_store = status != before || status.failure.is_some();
+            // The status belongs to the next leader.
+            if must_store && !self.must_stop.load(Relaxed) {
+                txn.store(&ArchiveStatus::name(name), &status)?;
+            }
+            Ok(())
+        }))
         .await
     }
 
     async fn put(&self, segment: &NewSegment) -> Result<(), String> {
         let path = format!("{}{}", self.folder, segment.name);
-        self.saver
-            .destination
-            .put_segment(&path, &segment.bytes)
-            .await
+        self.saver.destination.put_segment(&path, &segment.bytes).await
     }
 }
 
@@ -389,9 +354,7 @@ impl ActiveChain<'_> {
     }
 
     fn enqueue(&self, collector: &mut SegmentCollector) {
-        let segment = collector
-            .cut()
-            .map(|segment| (Arc::new(segment), collector.time_ms()));
+        let segment = collector.cut().map(|segment| (Arc::new(segment), collector.time_ms()));
         self.queue.lock().extend(segment);
     }
 
@@ -400,12 +363,8 @@ impl ActiveChain<'_> {
         // The first change does not wait, because an election may have delayed it already.
         let mut interval = Duration::ZERO;
         let gap = loop {
-            let queued: usize = self
-                .queue
-                .lock()
-                .iter()
-                .map(|(segment, _)| segment.bytes.len())
-                .sum();
+            let queued: usize =
+                self.queue.lock().iter().map(|(segment, _)| segment.bytes.len()).sum();
             if queued >= QUEUED_BYTES_MAX {
                 // From here on only the log has the changes, until it is purged.
                 sleep(POLL_INTERVAL).await;
@@ -458,8 +417,7 @@ impl ActiveChain<'_> {
                 if matches!(before, Some(Err(_))) {
                     *self.audit_at.lock() = Instant::now();
                 }
-                self.archiver
-                    .note_uploaded(self.chain.id(), segment.name.upto);
+                self.archiver.note_uploaded(self.chain.id(), segment.name.upto);
                 self.queue.lock().pop_front();
                 self.note_archived(until_ms);
             } else {
@@ -502,9 +460,8 @@ impl ActiveChain<'_> {
 
     fn needs_base(&self) -> Result<bool, Refusal> {
         let (mut txn, name) = (self.archiver.begin()?, &self.archiver.saver.name);
-        let anchor = ArchiveStatus::load(&mut txn, name)?
-            .anchor()
-            .filter(|_| self.has_base.load(Relaxed));
+        let anchor =
+            ArchiveStatus::load(&mut txn, name)?.anchor().filter(|_| self.has_base.load(Relaxed));
         Ok(anchor.is_none_or(|anchor| anchor.chain != self.chain.id())
             || schedule::load_status(&mut txn, name)?.due_ms(&mut txn)? <= txn.now_ms())
     }
@@ -543,10 +500,7 @@ impl ActiveChain<'_> {
             status.folder = archiver.saver.destination.url(&archiver.folder);
             (status.anchor, status.is_broken) = (anchor.name.to_string(), false);
         };
-        archiver
-            .change_status(change)
-            .await
-            .map_err(|why| why.to_string())?;
+        archiver.change_status(change).await.map_err(|why| why.to_string())?;
         let mut uploaded = archiver.uploaded.lock();
         uploaded.retain(|chain, _| *chain == self.chain.id());
         Ok(())

@@ -70,9 +70,7 @@ impl BackupDestination for Bucket {
     }
 
     fn get_segment<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Vec<u8>> {
-        self.read(path, None, 0, SEGMENT_BYTES_MAX)
-            .map_err(text)
-            .boxed()
+        self.read(path, None, 0, SEGMENT_BYTES_MAX).map_err(text).boxed()
     }
 
     fn paths<'a>(
@@ -122,10 +120,7 @@ impl NodeDirectory {
         let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
         let (url, name) = (self.url(folder), name.to_owned());
         Box::pin(async move {
-            let directory = self
-                .path
-                .clone()
-                .ok_or("this node has no directory for snapshots")?;
+            let directory = self.path.clone().ok_or("this node has no directory for snapshots")?;
             blocking(move || work(directory, name).map_err(text))
                 .await
                 .map_err(text)?
@@ -162,9 +157,7 @@ impl BackupDestination for NodeDirectory {
 
     fn put_segment<'a>(&'a self, path: &'a str, file: &'a [u8]) -> DestinationResult<'a, ()> {
         let file = file.to_vec();
-        self.run(path, move |directory, name| {
-            files::write_segment(&directory.join(name), &file)
-        })
+        self.run(path, move |directory, name| files::write_segment(&directory.join(name), &file))
     }
 
     fn get_segment<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Vec<u8>> {
@@ -191,9 +184,7 @@ impl BackupDestination for NodeDirectory {
     }
 
     fn remove<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Option<Lock>> {
-        self.run(path, |directory, name| {
-            files::remove(&directory.join(name)).map(|()| None)
-        })
+        self.run(path, |directory, name| files::remove(&directory.join(name)).map(|()| None))
     }
 }
 
@@ -254,8 +245,6 @@ async fn read_back(bucket: &Bucket, path: &str) -> Result<Snapshot, String> {
         }
     }
     drop(sender);
-    let checked = checked
-        .await
-        .map_err(|_| "the task ended early".to_owned())?;
+    let checked = checked.await.map_err(|_| "the task ended early".to_owned())?;
     checked.map_err(|why| why.to_string())
 }

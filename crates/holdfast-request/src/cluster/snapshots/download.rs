@@ -79,9 +79,8 @@ impl SavedFile {
             .map_err(|why| why.to_string())?;
         let config = base.barrier.config().map_err(|why| why.to_string())?;
         let cluster = config.map(|config| config.cluster);
-        let read = base
-            .asker(NamespaceId::ROOT, Purpose::Other)
-            .scope(self.checked_header(reads_tail));
+        let read =
+            base.asker(NamespaceId::ROOT, Purpose::Other).scope(self.checked_header(reads_tail));
         let why = match tokio::time::timeout(PROBE_TIME, Box::pin(read)).await {
             Ok(Ok(found)) if found.time_ms >= time_ms && Some(found.cluster) == cluster => {
                 return Ok(());
@@ -94,10 +93,7 @@ impl SavedFile {
     }
 
     pub(super) fn at(&self, url: String) -> Self {
-        Self {
-            url,
-            ..self.clone()
-        }
+        Self { url, ..self.clone() }
     }
 
     fn path_in(&self, bucket: &Bucket) -> Result<&str, &'static str> {
@@ -107,10 +103,8 @@ impl SavedFile {
     /// The whole file, in parts that are not empty.
     pub(super) fn parts(self) -> BoxStream<'static, Result<Vec<u8>, String>> {
         Box::pin(stream::try_unfold((self, 0), async |(file, from)| {
-            let part = file
-                .part(from)
-                .await
-                .map_err(|why| format!("cannot read {}: {why}", file.url))?;
+            let part =
+                file.part(from).await.map_err(|why| format!("cannot read {}: {why}", file.url))?;
             let next = from + part.len() as u64;
             Ok((next > from).then_some((part, (file, next))))
         }))
@@ -119,12 +113,7 @@ impl SavedFile {
     pub(super) async fn segment(self) -> Result<Vec<u8>, String> {
         match &self.bucket {
             Some(bucket) => bucket.get_segment(self.path_in(bucket)?).await,
-            None => {
-                self.parts()
-                    .take(SEGMENT_BYTES_MAX / PART_BYTES)
-                    .try_concat()
-                    .await
-            }
+            None => self.parts().take(SEGMENT_BYTES_MAX / PART_BYTES).try_concat().await,
         }
     }
 
@@ -141,28 +130,14 @@ impl SavedFile {
     pub(super) async fn segments_from(&self, time: &str) -> Result<Vec<SegmentName>, String> {
         if let Some(bucket) = &self.bucket {
             let paths = bucket.paths(self.path_in(bucket)?, time..LAST_NAME).await?;
-            return Ok(paths
-                .iter()
-                .filter_map(|path| SegmentName::parse(path))
-                .collect());
+            return Ok(paths.iter().filter_map(|path| SegmentName::parse(path)).collect());
         }
         let mut names = Vec::new();
         loop {
-            let (known, after) = (
-                names.len(),
-                names
-                    .last()
-                    .map_or_else(|| time.to_owned(), SegmentName::to_string),
-            );
-            let page = self
-                .at(format!("{}{LIST_AFTER}{after}", self.url))
-                .part(0)
-                .await?;
-            names.extend(
-                String::from_utf8_lossy(&page)
-                    .lines()
-                    .filter_map(SegmentName::parse),
-            );
+            let (known, after) =
+                (names.len(), names.last().map_or_else(|| time.to_owned(), SegmentName::to_string));
+            let page = self.at(format!("{}{LIST_AFTER}{after}", self.url)).part(0).await?;
+            names.extend(String::from_utf8_lossy(&page).lines().filter_map(SegmentName::parse));
             if names.len() - known < NAMES_AT_ONCE {
                 return Ok(names);
             }
@@ -199,10 +174,7 @@ pub(crate) async fn file_part(directory: Option<PathBuf>, question: Vec<u8>) -> 
         let path = Path::new(folder.unwrap_or(text));
         directory
             .and_then(|directory| path.strip_prefix(directory).ok())
-            .filter(|name| {
-                name.components()
-                    .all(|it| matches!(it, Component::Normal(_)))
-            })
+            .filter(|name| name.components().all(|it| matches!(it, Component::Normal(_))))
             .filter(|name| {
                 after.is_some()
                     || SegmentName::parse(text).is_some()
@@ -260,10 +232,8 @@ impl Snapshots {
                 )
                 .unwrap_or_else(|error| ArchiveProbe::Failed { error })
         });
-        let (mut probed, archive) = tokio::join!(
-            file.probe(base, time_ms),
-            futures::future::OptionFuture::from(archive)
-        );
+        let (mut probed, archive) =
+            tokio::join!(file.probe(base, time_ms), futures::future::OptionFuture::from(archive));
         // Retention deletes a snapshot before its successor is recorded.
         if probed.is_err() && !running.is_empty() {
             file.url = running;
@@ -283,26 +253,20 @@ impl Snapshots {
         let (file, ..) = self.saved(base, name)?;
         let asker = base.asker(NamespaceId::ROOT, Purpose::Other);
         let mut source = match fields.boolean("archive") == Some(true) {
-            true => asker
-                .clone()
-                .scope(Box::pin(SavedArchive::list(base, name, &file)))
-                .await?
-                .bundle(),
+            true => {
+                asker.clone().scope(Box::pin(SavedArchive::list(base, name, &file))).await?.bundle()
+            }
             false => file.parts(),
         };
-        let mut part = asker
-            .clone()
-            .scope(source.try_next())
-            .await
-            .map_err(Refusal::Unavailable)?;
+        let mut part =
+            asker.clone().scope(source.try_next()).await.map_err(Refusal::Unavailable)?;
         let (sender, parts) = mpsc::channel(1);
         tokio::spawn(asker.scope(async move {
             let _turn = turn;
             loop {
                 let is_last = part.is_none();
-                let sent = sender
-                    .send_timeout(Bytes::from(part.unwrap_or_default()), PART_TIME)
-                    .await;
+                let sent =
+                    sender.send_timeout(Bytes::from(part.unwrap_or_default()), PART_TIME).await;
                 if sent.is_err() || is_last {
                     return;
                 }

@@ -213,11 +213,7 @@ pub(crate) struct Arriving {
 
 impl Arriving {
     pub(crate) const fn new(beginning: Bytes, parts: Parts) -> Self {
-        Self {
-            parts,
-            rest: beginning,
-            ended: false,
-        }
+        Self { parts, rest: beginning, ended: false }
     }
 }
 
@@ -269,12 +265,8 @@ pub(crate) fn receive(
     }
     file.rewind()?;
     let mut folded = create_unnamed(path)?;
-    let snapshot = fold_bundle(
-        BufReader::new(file),
-        &folded,
-        &|| create_unnamed(path),
-        Some(barrier),
-    )?;
+    let snapshot =
+        fold_bundle(BufReader::new(file), &folded, &|| create_unnamed(path), Some(barrier))?;
     folded.rewind()?;
     Ok((snapshot, folded))
 }

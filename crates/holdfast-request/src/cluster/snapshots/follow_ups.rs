@@ -43,17 +43,11 @@ impl Stored for FollowUps {
 
 impl FollowUps {
     fn load(txn: &mut Txn) -> Result<Self, TxnError> {
-        Ok(txn
-            .load(&name())?
-            .map(Arc::unwrap_or_clone)
-            .unwrap_or_default())
+        Ok(txn.load(&name())?.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
     fn parsed(&self) -> Option<Vec<RestoreDifference>> {
-        self.differences
-            .iter()
-            .map(|text| serde_json::from_str(text).ok())
-            .collect()
+        self.differences.iter().map(|text| serde_json::from_str(text).ok()).collect()
     }
 
     /// Returns whether all fit.
@@ -95,9 +89,7 @@ impl CarriedComparison {
 
     async fn make(base: &Base, file: &File) -> Result<(Vec<u8>, OutlivingFacts), Refusal> {
         let copy = file.try_clone();
-        let file = blocking(|| Ok(OpenSnapshot::new(copy?)?))
-            .await?
-            .map_err(not_received)?;
+        let file = blocking(|| Ok(OpenSnapshot::new(copy?)?)).await?.map_err(not_received)?;
         let mut before = base.begin_local()?;
         // What an earlier restore has lost is in neither of the two states.
         let mut list = FollowUps::load(&mut before)?;
@@ -120,16 +112,13 @@ impl CarriedComparison {
 
     /// Stores what was carried. If it does not parse, [`note_loss`] reports the changes as unknown.
     pub(crate) fn store(txn: &mut Txn, carried: &[u8]) -> Result<(), TxnError> {
-        let (Ok((carried, unknown_after_ms)), Some(loss)) = (
-            postcard::from_bytes::<(FollowUps, Option<u64>)>(carried),
-            txn.history_loss(),
-        ) else {
+        let (Ok((carried, unknown_after_ms)), Some(loss)) =
+            (postcard::from_bytes::<(FollowUps, Option<u64>)>(carried), txn.history_loss())
+        else {
             return Ok(());
         };
         let mut list = FollowUps::load(txn)?;
-        let is_all = carried
-            .parsed()
-            .is_some_and(|differences| list.extend(&differences));
+        let is_all = carried.parsed().is_some_and(|differences| list.extend(&differences));
         list.losses.extend(carried.losses);
         if is_all && txn.was_restored_since(loss.at_ms) {
             list.losses.insert(loss.at_ms, unknown_after_ms);

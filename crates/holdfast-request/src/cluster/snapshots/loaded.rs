@@ -92,23 +92,14 @@ impl Snapshots {
             let text = "only a retired audit key authenticates this snapshot, so a thief of that key could have written it; if you trust its origin, use --force (sys/storage/raft/snapshot-load-force)";
             return Err(Refusal::Invalid(text.to_owned()));
         }
-        let mut loaded = Loaded {
-            id: id.clone(),
-            until: Instant::now() + LOADED_TIME,
-            snapshot,
-        };
+        let mut loaded = Loaded { id: id.clone(), until: Instant::now() + LOADED_TIME, snapshot };
         let shown = loaded.show();
         let all = Arc::clone(&self.loaded);
         {
             let mut all = all.lock();
             // Interrupted commands leave theirs loaded, which must not prevent the next attempt.
-            let same = all
-                .iter()
-                .find(|other| other.snapshot.end() == loaded.snapshot.end());
-            let files: BTreeSet<_> = all
-                .iter()
-                .map(|other| other.snapshot.end().digest)
-                .collect();
+            let same = all.iter().find(|other| other.snapshot.end() == loaded.snapshot.end());
+            let files: BTreeSet<_> = all.iter().map(|other| other.snapshot.end().digest).collect();
             if let Some(same) = same.filter(|_| all.len() < LOADS_MAX) {
                 loaded.snapshot = same.snapshot.clone();
             } else if files.len() >= LOADED_MAX || all.len() >= LOADS_MAX {
@@ -182,9 +173,7 @@ impl Snapshots {
         }
         let kind = ctx.mount.kind(ctx.kinds);
         if method.effect != Effect::Read || kind.is_none_or(|kind| kind.stored.is_none()) {
-            return Err(refuse(
-                "is only for reading secrets that clients have stored",
-            ));
+            return Err(refuse("is only for reading secrets that clients have stored"));
         }
         let mut txn = begin()?;
         let (namespace, mount) = find_mount(ctx, &mut txn)?;
@@ -217,18 +206,13 @@ fn find_namespace(ctx: &SysContext<'_>, snapshot: &mut Txn) -> Result<NamespaceI
         return Ok(ctx.namespace);
     }
     // An earlier namespace at this path may have been another tenant's.
-    if ctx
-        .caller
-        .is_none_or(|caller| caller.home.id != NamespaceId::ROOT)
-    {
+    if ctx.caller.is_none_or(|caller| caller.home.id != NamespaceId::ROOT) {
         return Err(refuse(
             "this namespace was created after the snapshot; only a token of the root namespace can read an earlier one with its path",
         ));
     }
     let found = namespaces::at(snapshot, ctx.namespace_path)?;
-    Ok(found
-        .ok_or_else(|| refuse("the snapshot has no namespace with this path"))?
-        .id)
+    Ok(found.ok_or_else(|| refuse("the snapshot has no namespace with this path"))?.id)
 }
 
 /// The mount of a live context with its namespace, as a snapshot has them.

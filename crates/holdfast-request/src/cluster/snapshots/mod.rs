@@ -138,9 +138,7 @@ impl Snapshots {
             Restorer::Anyone => None,
         };
         let directory = self.directory()?;
-        let (snapshot, file) = self
-            .receive_snapshot(&base.barrier, client, turn.is_none())
-            .await?;
+        let (snapshot, file) = self.receive_snapshot(&base.barrier, client, turn.is_none()).await?;
         let _turn = match turn {
             Some(turn) => turn,
             None => restoring.acquire().await.map_err(|_| busy())?,
@@ -163,10 +161,7 @@ impl Snapshots {
             forget_old_states(&directory).map_err(|why| why.to_string())?;
             Ok(written)
         });
-        let restored = base
-            .barrier
-            .restore(&snapshot, BufReader::new(file), restorer, keep)
-            .await;
+        let restored = base.barrier.restore(&snapshot, BufReader::new(file), restorer, keep).await;
         if restored.is_err() && matches!(restorer, Restorer::Operator { .. }) {
             outliving::give_notice(base, restore_notice::withdraw).await;
         }
@@ -273,10 +268,7 @@ pub(crate) async fn has_no_tokens(base: &Base) -> Result<bool, Refusal> {
         let config = base.barrier.config().map_err(|why| base.fault(&why))?;
         Ok::<_, Refusal>(
             config.is_none()
-                || base
-                    .barrier
-                    .has_rejected_restore()
-                    .map_err(|why| base.fault(&why))?,
+                || base.barrier.has_rejected_restore().map_err(|why| base.fault(&why))?,
         )
     };
     if !missing()? {

@@ -87,12 +87,7 @@ pub(super) fn renewed(
             let is_active = then.state == LeaseState::Active;
             if times_ms[0] > live.now_ms() && (times_ms[0] > saved_end_ms || !is_active) {
                 let (hash, times_ms) = (hash(now), is_active.then_some(times_ms));
-                found.push(RenewedLease {
-                    saved_end_ms,
-                    mount,
-                    hash,
-                    times_ms,
-                });
+                found.push(RenewedLease { saved_end_ms, mount, hash, times_ms });
             }
         }
     }
@@ -101,10 +96,7 @@ pub(super) fn renewed(
 
 impl OutlivingFacts {
     pub(super) fn new(now_ms: u64) -> Self {
-        Self {
-            now_ms,
-            ..Self::default()
-        }
+        Self { now_ms, ..Self::default() }
     }
 
     /// Returns whether the lease can be carried.
@@ -112,15 +104,8 @@ impl OutlivingFacts {
         let Some([expires_ms, last_ms]) = lease.times_ms else {
             return false;
         };
-        let times = [
-            expires_ms - self.now_ms,
-            last_ms.saturating_sub(expires_ms) / 1000,
-        ];
-        self.mounts
-            .entry(lease.mount)
-            .or_default()
-            .leases
-            .insert(lease.hash, times);
+        let times = [expires_ms - self.now_ms, last_ms.saturating_sub(expires_ms) / 1000];
+        self.mounts.entry(lease.mount).or_default().leases.insert(lease.hash, times);
         true
     }
 
@@ -193,10 +178,7 @@ impl OutlivingFacts {
             let is_pending = txn.has_carried()? && txn.has_namespace(namespace)?;
             for (id, [expires_ms, last_s]) in carried.iter().filter(|_| is_pending) {
                 let expires_ms = self.now_ms.saturating_add(*expires_ms);
-                let times_ms = [
-                    expires_ms,
-                    expires_ms.saturating_add(last_s.saturating_mul(1000)),
-                ];
+                let times_ms = [expires_ms, expires_ms.saturating_add(last_s.saturating_mul(1000))];
                 if let Some(lease) = leases::load(txn, namespace, id)?
                     && lease.state == LeaseState::Active
                     && lease.expires_ms.min(token_end_ms(txn, &lease)?)

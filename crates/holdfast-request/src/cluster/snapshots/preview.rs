@@ -32,9 +32,7 @@ impl Snapshots {
         let file = self.receive_open(&base.barrier, client).await?;
         let (mut preview, _) = compare(base, &file).await?;
         let mut saved = base.barrier.begin_in_whole(&file).map_err(not_opened)?;
-        preview
-            .differences
-            .extend(limited_roles(base, &mut saved, false).await?);
+        preview.differences.extend(limited_roles(base, &mut saved, false).await?);
         preview.differences.sort_by_key(|one| one.topic);
         Ok(Reply::json(json!(preview)))
     }
@@ -101,16 +99,10 @@ pub(super) async fn compare(
                 renewed_leases += 1;
             } else {
                 let path = &comparison.paths[&lease.mount];
-                comparison
-                    .found
-                    .add(RecordTopic::Leases, Reverted, path, &[]);
+                comparison.found.add(RecordTopic::Leases, Reverted, path, &[]);
             }
         }
-        let Differences {
-            listed,
-            partial,
-            only_full,
-        } = comparison.found;
+        let Differences { listed, partial, only_full } = comparison.found;
         let preview = RestorePreview {
             renewed_leases: can_carry.then_some(renewed_leases),
             complete: comparison.budget > 0
@@ -147,10 +139,7 @@ impl Differences {
             count: 0,
             names: Vec::new(),
         };
-        let known = self
-            .listed
-            .entry((topic, effect, path.to_owned()))
-            .or_insert_with(new);
+        let known = self.listed.entry((topic, effect, path.to_owned())).or_insert_with(new);
         // A revoked intermediate CA is also a revoked certificate, whose serial number begins its name.
         let serial = segments
             .first()
@@ -198,9 +187,9 @@ fn paired<T, K: Ord>(
     let mut live: BTreeMap<K, T> = live.into_iter().map(|item| (id(&item), item)).collect();
     let mut all = Vec::new();
     for then in saved {
-        let effect = live.remove(&id(&then)).map_or(Some(Revived), |now| {
-            (!is_same(&now, &then)).then_some(Reverted)
-        });
+        let effect = live
+            .remove(&id(&then))
+            .map_or(Some(Revived), |now| (!is_same(&now, &then)).then_some(Reverted));
         all.push((then, effect));
     }
     all.extend(live.into_values().map(|now| (now, Some(Discarded))));
@@ -222,10 +211,8 @@ struct StateComparison {
 
 impl StateComparison {
     fn namespaces(&mut self) -> Result<(), Refusal> {
-        let (live, saved) = (
-            namespaces::with_root(&mut self.live)?,
-            namespaces::with_root(&mut self.saved)?,
-        );
+        let (live, saved) =
+            (namespaces::with_root(&mut self.live)?, namespaces::with_root(&mut self.saved)?);
         for (namespace, effect) in paired(live, saved, |one| one.id, |a, b| a.lock == b.lock) {
             if let Some(effect) = effect {
                 self.found.add(
@@ -255,10 +242,7 @@ impl StateComparison {
         let (id, path) = (namespace.id, &namespace.path);
         for (topic, name) in [
             (RecordTopic::Policies, Name::new(id, Class::Policy)),
-            (
-                RecordTopic::Incidents,
-                Name::new(id, Class::Config).with("incident"),
-            ),
+            (RecordTopic::Incidents, Name::new(id, Class::Config).with("incident")),
         ] {
             self.live.compare_with(
                 &mut self.saved,
@@ -267,9 +251,7 @@ impl StateComparison {
                 |difference, segments| {
                     self.found.add(topic, effect_of(difference), path, segments);
                     if topic == RecordTopic::Policies && difference != RecordDifference::OnlyLive {
-                        self.found
-                            .partial
-                            .insert(format!("policy {path}{}", segments.concat()));
+                        self.found.partial.insert(format!("policy {path}{}", segments.concat()));
                     }
                 },
             )?;
@@ -282,12 +264,7 @@ impl StateComparison {
             enabled(&mut self.live)?,
             enabled(&mut self.saved)?,
             |one| one.id,
-            |a, b| {
-                *b == MountEntry {
-                    generation: b.generation,
-                    ..a.clone()
-                }
-            },
+            |a, b| *b == MountEntry { generation: b.generation, ..a.clone() },
         ) {
             if ![mounts::SYSTEM, mounts::CUBBYHOLE].contains(&mount.id) {
                 self.mount(
@@ -306,12 +283,11 @@ impl StateComparison {
             return Ok(());
         }
         for mount in mounts::removed(&mut self.live, namespace.id)? {
-            let then = Txn::unverified(&mut self.saved, |txn| {
-                match txn.has_namespace(namespace.id)? {
+            let then =
+                Txn::unverified(&mut self.saved, |txn| match txn.has_namespace(namespace.id)? {
                     true => mounts::by_id(txn, namespace.id, mount.id),
                     false => Ok(None),
-                }
-            })?;
+                })?;
             if self.is_retained(namespace, &mount)? && !matches!(then, Some((_, false))) {
                 self.mount(namespace, &mount, then.is_none().then_some(Discarded))?;
             }
@@ -363,10 +339,7 @@ impl StateComparison {
                     return;
                 }
                 has_older_records |= effect != Discarded;
-                match meanings
-                    .iter()
-                    .find(|(known, _)| known == folder && effect == Reverted)
-                {
+                match meanings.iter().find(|(known, _)| known == folder && effect == Reverted) {
                     Some((_, meaning)) => changed.push((*meaning, segments.to_vec())),
                     None => self.found.add(topic, effect, path, rest),
                 }
@@ -396,23 +369,16 @@ impl StateComparison {
         path: &str,
     ) -> Result<(), Refusal> {
         let leases = Name::new(namespace, Class::Lease).with(mount.to_string());
-        self.live.compare_with(
-            &mut self.saved,
-            &leases,
-            &mut self.budget,
-            |difference, _| {
-                // Only an earlier expiry matters of a change, and a token can cause it too.
-                if difference != RecordDifference::Changed {
-                    self.found
-                        .add(RecordTopic::Leases, effect_of(difference), path, &[]);
-                }
-            },
-        )?;
+        self.live.compare_with(&mut self.saved, &leases, &mut self.budget, |difference, _| {
+            // Only an earlier expiry matters of a change, and a token can cause it too.
+            if difference != RecordDifference::Changed {
+                self.found.add(RecordTopic::Leases, effect_of(difference), path, &[]);
+            }
+        })?;
         if self.live.has_namespace(namespace)? && self.saved.has_namespace(namespace)? {
             let renewed =
                 outliving::renewed(&mut self.live, &mut self.saved, place, &mut self.budget)?;
-            self.paths
-                .extend(renewed.first().map(|_| (place, path.to_owned())));
+            self.paths.extend(renewed.first().map(|_| (place, path.to_owned())));
             self.renewed.extend(renewed);
         }
         Ok(())
@@ -429,20 +395,12 @@ impl StateComparison {
             path.push_str(" (a restored copy; its original may have these too)");
         }
         let place = (namespace.id, mount.id);
-        let has_older_records = self.records(
-            place,
-            mount.kind(&self.kinds),
-            &path,
-            effect != Some(Discarded),
-        )?;
+        let has_older_records =
+            self.records(place, mount.kind(&self.kinds), &path, effect != Some(Discarded))?;
         self.leases(place, &path)?;
         if let Some(effect) = effect {
             self.found.add(
-                if mount.is_auth() {
-                    RecordTopic::AuthMethods
-                } else {
-                    RecordTopic::Mounts
-                },
+                if mount.is_auth() { RecordTopic::AuthMethods } else { RecordTopic::Mounts },
                 effect,
                 &namespace.path,
                 std::slice::from_ref(&mount.path),

@@ -50,10 +50,7 @@ impl ScheduleSaver<'_> {
         for (other, theirs) in schedule::namesakes(txn, &self.name, &self.schedule)? {
             // Two endpoints can be names of one server.
             let status = schedule::load_status(txn, &other)?;
-            let urls = [
-                status.saved.map(|saved| saved.url),
-                Some(status.running_url),
-            ];
+            let urls = [status.saved.map(|saved| saved.url), Some(status.running_url)];
             let is_listed = |url: &String| {
                 let file = url.rsplit('/').next();
                 listed.iter().any(|path| path.rsplit('/').next() == file)
@@ -77,10 +74,7 @@ impl ScheduleSaver<'_> {
         now_ms: u64,
         chain: Option<&ActiveChain<'_>>,
     ) -> Result<(), String> {
-        let names = self
-            .destination
-            .paths(&series.prefix, ""..LAST_NAME)
-            .await?;
+        let names = self.destination.paths(&series.prefix, ""..LAST_NAME).await?;
         if !names.contains(&series.newest) {
             return Err("the listing of the destination lacks the newest snapshot".to_owned());
         }
@@ -91,20 +85,15 @@ impl ScheduleSaver<'_> {
         let series = match &terms {
             PruningTerms::Shared(other) => return Err(schedule::shared_with(other)),
             // An archive is held as a whole, so that it gets no gap.
-            PruningTerms::Open {
-                owns_after,
-                held_ms,
-                jumped_ms,
-            } if *owns_after == series.owns_after && held_ms.and(chain).is_none() => {
+            PruningTerms::Open { owns_after, held_ms, jumped_ms }
+                if *owns_after == series.owns_after && held_ms.and(chain).is_none() =>
+            {
                 series.keeping_until(*held_ms.max(jumped_ms))
             }
             _ => return Ok(()),
         };
-        let mut own = Vec::from_iter(
-            names
-                .iter()
-                .filter_map(|name| Some((series.order(name)?.0, name))),
-        );
+        let mut own =
+            Vec::from_iter(names.iter().filter_map(|name| Some((series.order(name)?.0, name))));
         own.sort_unstable();
         let keep = match chain {
             Some(_) => {
@@ -115,9 +104,8 @@ impl ScheduleSaver<'_> {
             None => usize::try_from(self.schedule.retain).unwrap_or(usize::MAX),
         };
         let outdated = series.outdated(&names, keep);
-        let (gone, kept): (Vec<_>, Vec<_>) = own
-            .into_iter()
-            .partition(|(_, name)| outdated.contains(name));
+        let (gone, kept): (Vec<_>, Vec<_>) =
+            own.into_iter().partition(|(_, name)| outdated.contains(name));
         let is_later = |(time, _): &&(&str, _)| gone.last().is_none_or(|(last, _)| time >= last);
         let (Some((oldest, _)), Some(floor)) = (kept.first(), kept.iter().find(is_later)) else {
             return Ok(());
@@ -125,21 +113,14 @@ impl ScheduleSaver<'_> {
         // The floor also passes files that are lost, but only when retention has passed them.
         let has_passed = !gone.is_empty()
             || floor.0 < time_text(now_ms.saturating_sub(self.schedule.window_ms())).as_str();
-        if !self
-            .commit(&terms, &names, has_passed.then_some(*floor))
-            .await?
-        {
+        if !self.commit(&terms, &names, has_passed.then_some(*floor)).await? {
             return Ok(());
         }
         let locked = self.delete(&outdated, chain).await?;
         let warning = locked.map(|(left, why)| {
             format!("Object Lock keeps {left} more than the {keep} snapshots to retain: {why}")
         });
-        let slices = time_slices(
-            &series.owns_after.0,
-            gone.iter().map(|(time, _)| *time),
-            oldest,
-        );
+        let slices = time_slices(&series.owns_after.0, gone.iter().map(|(time, _)| *time), oldest);
         let segments = self.delete_segments(&folder, slices, &series, chain).await;
         warning.map_or(segments, Err)
     }
@@ -175,9 +156,8 @@ impl ScheduleSaver<'_> {
         for (time, path) in oldest_first.iter().rev().filter(|(time, _)| *time < before) {
             let end = format!("{time}{LAST_NAME}");
             let found = self.destination.paths(folder, time..&end).await?;
-            let mut bases = found
-                .iter()
-                .filter_map(|name| SegmentName::parse(name)?.base_path(folder));
+            let mut bases =
+                found.iter().filter_map(|name| SegmentName::parse(name)?.base_path(folder));
             if bases.any(|base| base == **path) {
                 return Ok(time);
             }
@@ -193,22 +173,19 @@ impl ScheduleSaver<'_> {
         floor: Option<(&str, &String)>,
     ) -> Result<bool, String> {
         let mut still_hold = false;
-        let committed = self
-            .base
-            .until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
-                still_hold = self.terms(txn, listed)? == *terms;
-                let mut promise = RetentionPromise::load(txn, &self.name)?;
-                // A leader of an earlier version deletes without moving the floor.
-                if let Some((time, path)) =
-                    floor.filter(|(time, _)| still_hold && *time > promise.floor.as_str())
-                    && txn.supports(FormatGate::CARRIED_PROMISES)?
-                {
-                    (promise.floor, promise.floor_url) =
-                        (time.to_owned(), self.destination.url(path));
-                    promise.store(txn, &self.name)?;
-                }
-                Ok(())
-            });
+        let committed = self.base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+            still_hold = self.terms(txn, listed)? == *terms;
+            let mut promise = RetentionPromise::load(txn, &self.name)?;
+            // A leader of an earlier version deletes without moving the floor.
+            if let Some((time, path)) =
+                floor.filter(|(time, _)| still_hold && *time > promise.floor.as_str())
+                && txn.supports(FormatGate::CARRIED_PROMISES)?
+            {
+                (promise.floor, promise.floor_url) = (time.to_owned(), self.destination.url(path));
+                promise.store(txn, &self.name)?;
+            }
+            Ok(())
+        });
         Box::pin(committed).await.map_err(text)?;
         Ok(still_hold)
     }
@@ -222,13 +199,10 @@ impl ScheduleSaver<'_> {
         let (mut left, mut reason) = (oldest_first.len(), None);
         for name in oldest_first {
             // An operator may raise the retention to save what is left.
-            let is_current = self
-                .base
-                .begin_local()
-                .and_then(|mut txn| self.is_current(&mut txn));
+            let is_current = self.base.begin_local().and_then(|mut txn| self.is_current(&mut txn));
             if chain.is_some_and(ActiveChain::has_ended) || !is_current.map_err(text)? {
                 return Err(
-                    "the deletion was interrupted, and goes on after the next snapshot".to_owned(),
+                    "the deletion was interrupted, and goes on after the next snapshot".to_owned()
                 );
             }
             match self.destination.remove(name).await? {

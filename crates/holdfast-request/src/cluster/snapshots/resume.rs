@@ -22,9 +22,7 @@ pub(crate) static ROUTES: &[Route] = &[
 
 fn resume(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    Ok(Reply::json(
-        json!({ "was_paused": ctx.txn.resume_outbound()? }),
-    ))
+    Ok(Reply::json(json!({ "was_paused": ctx.txn.resume_outbound()? })))
 }
 
 /// A cluster that was made from a snapshot does not know which secret IDs were destroyed after it.

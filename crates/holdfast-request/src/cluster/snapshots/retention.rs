@@ -42,10 +42,7 @@ impl Series {
 
     /// Keeps the snapshots up to this time, in addition to the latest ones.
     pub(super) fn keeping_until(self, time_ms: Option<u64>) -> Self {
-        Self {
-            kept_until: time_ms.map(|ms| time_text(ms + 1)),
-            ..self
-        }
+        Self { kept_until: time_ms.map(|ms| time_text(ms + 1)), ..self }
     }
 
     /// Time and index in the name of a snapshot of this series. The first release wrote no index.

@@ -25,11 +25,9 @@ pub(super) async fn delete_all(base: &Base) -> Result<(), Refusal> {
             if !txn.has_namespace(namespace)? {
                 continue;
             }
-            let all = [
-                mounts::committed(&mut txn, namespace)?,
-                mounts::removed(&mut txn, namespace)?,
-            ]
-            .concat();
+            let all =
+                [mounts::committed(&mut txn, namespace)?, mounts::removed(&mut txn, namespace)?]
+                    .concat();
             drop(txn);
             for mount in &all {
                 Box::pin(delete_in(base, namespace, mount)).await?;
@@ -48,10 +46,7 @@ fn unswept(base: &Base) -> Result<Option<[u8; 32]>, Refusal> {
     let Some(id) = txn.denials_id()? else {
         return Ok(None);
     };
-    Ok(txn
-        .get(&swept())?
-        .is_none_or(|last| *last != id)
-        .then_some(id))
+    Ok(txn.get(&swept())?.is_none_or(|last| *last != id).then_some(id))
 }
 
 async fn delete_in(base: &Base, namespace: NamespaceId, mount: &MountEntry) -> Result<(), Refusal> {

@@ -31,17 +31,12 @@ impl Snapshots {
             }
         };
         let both = futures::future::join(Box::pin(periodic), self.run_archives(base, &leads));
-        base.asker(NamespaceId::ROOT, Purpose::Other)
-            .scope(both)
-            .await;
+        base.asker(NamespaceId::ROOT, Purpose::Other).scope(both).await;
     }
 
     /// Saves a snapshot that is due, if there is one.
     async fn save_due(&self, base: &Base) -> Result<(), Refusal> {
-        let due = base
-            .barrier
-            .begin_local()
-            .map_or(Ok(None), |mut txn| schedule::due(&mut txn))?;
+        let due = base.barrier.begin_local().map_or(Ok(None), |mut txn| schedule::due(&mut txn))?;
         if let Some((name, schedule)) = due {
             self.saver(base, name, schedule).save(None).await?;
         }
@@ -63,12 +58,7 @@ impl Snapshots {
                 leaves_room: schedule.continuous,
             }),
         };
-        ScheduleSaver {
-            base,
-            name,
-            schedule,
-            destination,
-        }
+        ScheduleSaver { base, name, schedule, destination }
     }
 }
 
@@ -83,12 +73,7 @@ pub(super) struct ScheduleSaver<'a> {
 impl ScheduleSaver<'_> {
     /// Saves a snapshot, makes it a base of the chain, and deletes older backups. The status gets the result.
     pub(super) async fn save(&self, chain: Option<&ActiveChain<'_>>) -> Result<(), Refusal> {
-        let Self {
-            base,
-            name,
-            schedule,
-            destination,
-        } = self;
+        let Self { base, name, schedule, destination } = self;
         let snapshot = snapshot(base).await?;
         let mut txn = base.begin_local()?;
         if let Some(active) = chain
@@ -124,11 +109,7 @@ impl ScheduleSaver<'_> {
             Ok((saved, warning)) => {
                 tracing::info!(schedule = name, url = saved.url, "snapshot saved");
                 if let Some(warning) = warning {
-                    tracing::warn!(
-                        schedule = name,
-                        warning,
-                        "cannot delete all older snapshots"
-                    );
+                    tracing::warn!(schedule = name, warning, "cannot delete all older snapshots");
                 }
             }
             Err(error) => {
@@ -136,10 +117,7 @@ impl ScheduleSaver<'_> {
             }
         }
         let end_ms = base.begin_local()?.stamp_ms();
-        change_status(base, name, |status| {
-            status.end(schedule, end_ms, result.clone())
-        })
-        .await
+        change_status(base, name, |status| status.end(schedule, end_ms, result.clone())).await
     }
 }
 

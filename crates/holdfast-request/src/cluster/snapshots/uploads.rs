@@ -46,10 +46,7 @@ impl Uploads {
         if taken.len() >= PLACES || !taken.insert(network) {
             return None;
         }
-        Some(Place {
-            uploads: self,
-            network,
-        })
+        Some(Place { uploads: self, network })
     }
 }
 

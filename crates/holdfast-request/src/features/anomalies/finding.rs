@@ -105,11 +105,7 @@ impl Finding {
     }
 
     const fn is_over(&self, now_ms: u64) -> bool {
-        let since_ms = if self.expected_ms > 0 {
-            self.expected_ms
-        } else {
-            self.last_ms
-        };
+        let since_ms = if self.expected_ms > 0 { self.expected_ms } else { self.last_ms };
         now_ms >= since_ms + FADE_DAYS * DAY_MS
     }
 
@@ -223,9 +219,7 @@ impl Report<'_> {
 
     /// The id of a finding with this cause. `number` counts those that are expected.
     fn id(&self, txn: &Txn, number: usize) -> String {
-        let Read {
-            caller, network, ..
-        } = &*self.seen.read;
+        let Read { caller, network, .. } = &*self.seen.read;
         // Several callers can come from a new network.
         let cause = match self.reason {
             Reason::Network => network.map_or_else(String::new, network_text),
@@ -324,12 +318,8 @@ fn has_room(
 }
 
 /// Events of the mount `sys/`. They name no secret: whoever gets one asks for the finding, and sees what its policies allow.
-pub(crate) static EVENTS: Events = Events {
-    prefix: "unusual-access",
-    operations: &["found"],
-    describe,
-    response: |_, _| None,
-};
+pub(crate) static EVENTS: Events =
+    Events { prefix: "unusual-access", operations: &["found"], describe, response: |_, _| None };
 
 fn describe(changed: &[MountChange<'_>]) -> Vec<MountEvent> {
     let described = |record: &MountChange<'_>| {
@@ -348,10 +338,7 @@ fn describe(changed: &[MountChange<'_>]) -> Vec<MountEvent> {
             path: FINDINGS.to_owned(),
             data_path: FINDINGS.to_owned(),
             secret: FINDINGS.to_owned(),
-            metadata: vec![
-                ("id", id.clone()),
-                ("reason", finding.reason.as_str().to_owned()),
-            ],
+            metadata: vec![("id", id.clone()), ("reason", finding.reason.as_str().to_owned())],
         })
     };
     changed.iter().filter_map(described).collect()

@@ -65,14 +65,8 @@ struct State {
 impl Default for AccessQueue {
     fn default() -> Self {
         let (queue, receiver) = mpsc::channel(QUEUED_MAX);
-        let state = State {
-            queue: receiver,
-            recent: Recent::default(),
-        };
-        Self {
-            queue,
-            state: Mutex::new(state),
-        }
+        let state = State { queue: receiver, recent: Recent::default() };
+        Self { queue, state: Mutex::new(state) }
     }
 }
 
@@ -185,9 +179,7 @@ impl Stored for Settings {
 
 impl Settings {
     /// Two weeks contain each weekly job twice.
-    const DEFAULT: Self = Self {
-        learning_s: 14 * 24 * 60 * 60,
-    };
+    const DEFAULT: Self = Self { learning_s: 14 * 24 * 60 * 60 };
 
     fn name() -> Name {
         Name::new(NamespaceId::ROOT, Class::Config).with("unusual-access")
@@ -241,12 +233,7 @@ fn compare_all(txn: &mut Txn, batch: &[Seen]) -> Result<(), TxnError> {
             continue;
         };
         if let Some(reason) = known.unusual((read, seen.reads), now, learning_ms) {
-            let report = Report {
-                seen,
-                reason,
-                known: &known,
-                now,
-            };
+            let report = Report { seen, reason, known: &known, now };
             if !report.is_expected(txn, &mut counts)? {
                 continue;
             }

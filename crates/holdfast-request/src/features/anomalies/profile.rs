@@ -66,11 +66,7 @@ pub(super) struct Moment {
 
 impl Moment {
     pub(super) fn new(calendar: &Calendar, ms: u64) -> Self {
-        Self {
-            ms,
-            day: ms / DAY_MS,
-            hour: calendar.date(ms).unix_ms() % DAY_MS / HOUR_MS,
-        }
+        Self { ms, day: ms / DAY_MS, hour: calendar.date(ms).unix_ms() % DAY_MS / HOUR_MS }
     }
 }
 
@@ -172,11 +168,8 @@ impl Profile {
         {
             return Some(Reason::Hour);
         }
-        let usual = if self.day == now.day {
-            self.reads
-        } else {
-            self.reads.max(self.reads_last_day)
-        };
+        let usual =
+            if self.day == now.day { self.reads } else { self.reads.max(self.reads_last_day) };
         (reads >= RATE_FACTOR * usual.max(RATE_MIN)).then_some(Reason::Rate)
     }
 
@@ -238,10 +231,7 @@ pub(super) fn forget_unused(
 ) -> Result<bool, TxnError> {
     let all = profiles(namespace);
     let found = txn.read_paths_below::<Profile>(&all, cursor, limit, ScanGuard::Repeated)?;
-    let today = txn
-        .unconfirmed_jump()
-        .map_or(txn.now_ms(), |jump| jump.from_ms)
-        / DAY_MS;
+    let today = txn.unconfirmed_jump().map_or(txn.now_ms(), |jump| jump.from_ms) / DAY_MS;
     let more = found.len() == limit;
     for (path, profile) in found {
         if profile.day + KEPT_DAYS < today {
@@ -266,11 +256,8 @@ impl Counts {
         let (directory, name) = read.path.rsplit_once('/').unwrap_or(("", &read.path));
         let mount = profiles_of_mount(read.namespace, read.mount);
         let directory = mount.clone().with(directory);
-        let wider = [
-            directory.clone().with(name),
-            directory.clone().with(ALL),
-            mount.with(ALL).with(ALL),
-        ];
+        let wider =
+            [directory.clone().with(name), directory.clone().with(ALL), mount.with(ALL).with(ALL)];
         for name in &wider {
             if let Some(known) = txn.load::<Profile>(name)? {
                 return Ok(Some((name.clone(), Profile::clone(&known))));
@@ -335,10 +322,7 @@ mod tests {
             namespace: NamespaceId::ROOT,
             mount: MountId([1; 16]),
             path: "a".to_owned(),
-            caller: Reader {
-                entity_id: String::new(),
-                name: caller.to_owned(),
-            },
+            caller: Reader { entity_id: String::new(), name: caller.to_owned() },
             network: Some(network.parse().unwrap()),
         }
     }

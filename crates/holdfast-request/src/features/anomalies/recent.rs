@@ -44,10 +44,7 @@ impl Access {
                 namespace,
                 mount: mount.id,
                 path: path.as_str().to_owned(),
-                caller: Reader {
-                    entity_id: caller.entity_id.clone(),
-                    name: caller_name(caller),
-                },
+                caller: Reader { entity_id: caller.entity_id.clone(), name: caller_name(caller) },
                 network: address.map(network),
             },
             mount: Arc::clone(mount),
@@ -217,11 +214,8 @@ fn caller_name(caller: &Caller) -> String {
         Some(identity) => {
             // The display name of an AppRole login is only the path of the auth method.
             if let [alias] = &*identity.aliases
-                && let Some((_, role)) = alias
-                    .metadata
-                    .unverified()
-                    .iter()
-                    .find(|(key, _)| key == "role_name")
+                && let Some((_, role)) =
+                    alias.metadata.unverified().iter().find(|(key, _)| key == "role_name")
             {
                 name.push('/');
                 name.push_str(role);

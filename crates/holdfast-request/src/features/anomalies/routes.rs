@@ -21,9 +21,7 @@ const SHOWN_MAX: usize = 1_000;
 /// mistake could turn off all findings.
 const LEARNING_S_MAX: u64 = 90 * 24 * 60 * 60;
 
-const ID: Field = Field::new("id", FieldKind::Text, "ID of the anomaly.")
-    .public()
-    .in_path();
+const ID: Field = Field::new("id", FieldKind::Text, "ID of the anomaly.").public().in_path();
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -143,9 +141,7 @@ fn show(
     secrets: &[&Secret],
 ) -> Json {
     let paths = secrets.iter();
-    let paths: Vec<String> = paths
-        .map(|secret| format!("{below}{}", secret.path))
-        .collect();
+    let paths: Vec<String> = paths.map(|secret| format!("{below}{}", secret.path)).collect();
     json!({
         "id": id,
         "namespace": below,

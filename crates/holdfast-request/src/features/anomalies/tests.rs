@@ -39,9 +39,7 @@ fn add(core: &Core, access: Access) {
 }
 
 async fn post(core: &Core, token: &str, path: &str, body: Json) -> Json {
-    let Json::Object(body) = body else {
-        panic!("a body is an object")
-    };
+    let Json::Object(body) = body else { panic!("a body is an object") };
     let incoming = Incoming {
         request_id: String::new(),
         operation: Operation::Write,
@@ -67,10 +65,7 @@ async fn node() -> (Core, Arc<MountEntry>) {
         audit_directory: None,
         snapshot_directory: None,
     };
-    let core = Core::new(
-        Arc::new(Barrier::new(replica, Arc::new(SystemEnvironment))),
-        info,
-    );
+    let core = Core::new(Arc::new(Barrier::new(replica, Arc::new(SystemEnvironment))), info);
     let keys = json!({ "secret_shares": 1, "secret_threshold": 1 });
     let made = post(&core, "", "sys/init", keys).await;
     post(&core, "", "sys/unseal", json!({ "key": made["keys"][0] })).await;

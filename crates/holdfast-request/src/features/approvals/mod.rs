@@ -111,9 +111,7 @@ pub(crate) fn name(home: NamespaceId, accessor: &str) -> Name {
 
 /// The entry in the expiry index, which makes the leader delete what was not carried out.
 fn entry(accessor: &str) -> Expiring {
-    Expiring::Records {
-        id: format!("{}/approval/{accessor}", mounts::SYSTEM),
-    }
+    Expiring::Records { id: format!("{}/approval/{accessor}", mounts::SYSTEM) }
 }
 
 fn invalid_token() -> Refusal {
@@ -150,10 +148,7 @@ pub(crate) fn hold(
     if missing.is_empty() {
         return Ok(None);
     }
-    let text = format!(
-        "the request needs further authorization: {}",
-        list(&missing)
-    );
+    let text = format!("the request needs further authorization: {}", list(&missing));
     Err(Refusal::Invalid(text))
 }
 
@@ -225,12 +220,7 @@ fn ask(
         entity_name: identity.name.clone(),
         display_name: caller.display_name.clone(),
         operation: call.operation,
-        path: [
-            above.unwrap_or_default(),
-            &ctx.mount.path,
-            call.path.as_str(),
-        ]
-        .concat(),
+        path: [above.unwrap_or_default(), &ctx.mount.path, call.path.as_str()].concat(),
         data: shown(matched, call)?,
         factors: needed.factors,
         approved_by: Vec::new(),
@@ -308,9 +298,7 @@ fn requester<'a>(
     // The messages of gRPC have no wrapping token, so the client would take the request as done.
     let body_type = request.client.headers.get("content-type");
     if body_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
-        return Err(invalid(
-            "which is not possible with this gRPC method; use Api.Call",
-        ));
+        return Err(invalid("which is not possible with this gRPC method; use Api.Call"));
     }
     if request.client.is_head {
         return Err(invalid("which is not possible with HEAD; use GET"));
@@ -426,29 +414,20 @@ pub(crate) fn resume(
     let content = Content::of(&held)?;
     let path = CanonPath::parse(&content.path);
     let path = path.map_err(|_| Refusal::Internal("stored request"))?;
-    let mut client = Client {
-        wrap_ttl: ctx.client.wrap_ttl.or(content.wrap_ttl),
-        ..ctx.client.clone()
-    };
+    let mut client =
+        Client { wrap_ttl: ctx.client.wrap_ttl.or(content.wrap_ttl), ..ctx.client.clone() };
     // It belongs to the request that unwraps.
     client.headers.remove("idempotency-key");
     Ok(Request {
         operation: content.operation,
-        path: if content.is_directory {
-            path.into_directory()
-        } else {
-            path
-        },
+        path: if content.is_directory { path.into_directory() } else { path },
         namespace: content.namespace,
         token: Some(caller.token.expose(ctx.txn).to_string()),
         body: content.body,
         query: content.query,
         client,
         freshness: Freshness::Linearizable,
-        approved: Some(Approved {
-            token,
-            by: waiting.approved_by.clone(),
-        }),
+        approved: Some(Approved { token, by: waiting.approved_by.clone() }),
     })
 }
 
@@ -476,14 +455,10 @@ impl Waiting {
             approvers.remove(&requester.id);
         }
         let missing = |factor: &Factor| {
-            let given = approvers
-                .values()
-                .filter(|approver| factor.admits(approver));
+            let given = approvers.values().filter(|approver| factor.admits(approver));
             let given = u64::try_from(given.count()).unwrap_or(u64::MAX);
-            (given < factor.approvals).then(|| Factor {
-                approvals: factor.approvals - given,
-                ..factor.clone()
-            })
+            (given < factor.approvals)
+                .then(|| Factor { approvals: factor.approvals - given, ..factor.clone() })
         };
         Ok(self.factors.iter().filter_map(missing).collect())
     }
@@ -516,10 +491,7 @@ impl Waiting {
             serde_json::json!({ "id": self.entity_id, "name": self.entity_name }),
         );
         put("requested_by", self.display_name.as_str().into());
-        put(
-            "creation_time",
-            rfc3339(calendar.date(self.created_ms)).into(),
-        );
+        put("creation_time", rfc3339(calendar.date(self.created_ms)).into());
         put("expire_time", rfc3339(calendar.date(self.ends_ms)).into());
         shown
     }

@@ -30,11 +30,8 @@ const QUOTED_CHARS_MAX: usize = 1_000;
 const RETRY: Duration = Duration::from_secs(30);
 
 /// The job runs when a request begins to wait. The interval only finds what was left.
-pub(crate) static JOBS: &[Job] = &[Job {
-    name: ANNOUNCE,
-    every: Duration::from_secs(24 * 3600),
-    run: JobFn::Sys(announce),
-}];
+pub(crate) static JOBS: &[Job] =
+    &[Job { name: ANNOUNCE, every: Duration::from_secs(24 * 3600), run: JobFn::Sys(announce) }];
 
 /// The settings of a namespace.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -115,12 +112,7 @@ fn announce(ctx: &mut SysContext<'_>) -> Result<Option<Duration>, Refusal> {
         if tokens::key_of_accessor(ctx.txn, home, &accessor)?.is_none() {
             continue;
         }
-        match ctx.lookup(&Message::new(
-            ctx.txn.calendar(),
-            &settings,
-            &accessor,
-            &waiting,
-        )) {
+        match ctx.lookup(&Message::new(ctx.txn.calendar(), &settings, &accessor, &waiting)) {
             Ok(_) => {
                 let mut waiting = (*waiting).clone();
                 waiting.is_announced = true;
@@ -135,8 +127,7 @@ fn announce(ctx: &mut SysContext<'_>) -> Result<Option<Duration>, Refusal> {
     if let Some(error) = failure {
         tracing::warn!(%error, "control group webhook failed, will retry");
         let at_ms = ctx.txn.now_ms();
-        ctx.txn
-            .store(&Trouble::name(home), &Trouble { error, at_ms })?;
+        ctx.txn.store(&Trouble::name(home), &Trouble { error, at_ms })?;
         wait = Some(RETRY);
     } else if is_received {
         ctx.txn.delete(&Trouble::name(home))?;

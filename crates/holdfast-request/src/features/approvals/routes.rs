@@ -16,12 +16,8 @@ const LISTED_MAX: usize = 100;
 /// Minimum size in bytes of the signing key of the control group webhook.
 const KEY_BYTES_MIN: usize = 16;
 
-const ACCESSOR: &[Field] = &[Field::new(
-    "accessor",
-    FieldKind::Text,
-    "The accessor of the wrapping token.",
-)
-.required()];
+const ACCESSOR: &[Field] =
+    &[Field::new("accessor", FieldKind::Text, "The accessor of the wrapping token.").required()];
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -62,12 +58,7 @@ pub(crate) static ROUTES: &[Route] = &[
 ];
 
 const SETTINGS: &[Field] = &[
-    Field::new(
-        "max_ttl",
-        FieldKind::Duration,
-        "Maximum TTL of a control group request.",
-    )
-    .public(),
+    Field::new("max_ttl", FieldKind::Duration, "Maximum TTL of a control group request.").public(),
     Field::new(
         "webhook_url",
         FieldKind::Text,
@@ -194,9 +185,7 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     }
     let mut reply = Reply::keys(keys)?;
     if is_cut {
-        reply = reply.warn(format!(
-            "More requests wait. These are the oldest {LISTED_MAX}."
-        ));
+        reply = reply.warn(format!("More requests wait. These are the oldest {LISTED_MAX}."));
     }
     if let Some(data) = &mut reply.data {
         data.insert("key_info".to_owned(), details.into());
@@ -213,11 +202,7 @@ fn authorize(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "nobody can approve a request of their own";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    if !waiting
-        .factors
-        .iter()
-        .any(|factor| factor.admits(&approver))
-    {
+    if !waiting.factors.iter().any(|factor| factor.admits(&approver)) {
         return Err(Refusal::Denied);
     }
     let mut waiting = (*waiting).clone();

@@ -21,10 +21,8 @@ pub(super) fn is_word(text: &str) -> bool {
 /// Such as `policies=["admin"] ttl=1h0m0s`. The shortest come first, so that a long value cannot
 /// push others out of sight.
 pub(super) fn parameters(path: &str, data: &Object) -> String {
-    let mut shown: Vec<String> = data
-        .iter()
-        .map(|(name, value)| format!("{name}={}", text(name, value)))
-        .collect();
+    let mut shown: Vec<String> =
+        data.iter().map(|(name, value)| format!("{name}={}", text(name, value))).collect();
     shown.sort_by_key(String::len);
     if path.contains("auth/token/create") {
         // Leaving these out asks for the most.

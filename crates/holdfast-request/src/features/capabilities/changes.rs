@@ -28,10 +28,8 @@ pub(super) fn between(
         if CanonPath::parse(pattern.as_str()).is_err() {
             continue;
         }
-        let common: BTreeSet<String> = patterns
-            .iter()
-            .filter_map(|other| overlap(pattern.as_str(), other))
-            .collect();
+        let common: BTreeSet<String> =
+            patterns.iter().filter_map(|other| overlap(pattern.as_str(), other)).collect();
         let paths: Vec<CanonPath> = common.iter().flat_map(|text| samples(text)).collect();
         *steps_left = steps_left.checked_sub(count.saturating_mul(paths.len() + 1))?;
         changes.extend(change((before, after), pattern, &paths));
@@ -113,9 +111,7 @@ fn samples(pattern: &str) -> Vec<CanonPath> {
 fn overlap(one: &str, other: &str) -> Option<String> {
     let ((first, rest), (other_first, other_rest)) = (split(one), split(other));
     let start = first.strip_suffix('*').filter(|_| rest.is_none());
-    let other_start = other_first
-        .strip_suffix('*')
-        .filter(|_| other_rest.is_none());
+    let other_start = other_first.strip_suffix('*').filter(|_| other_rest.is_none());
     match (start, other_start) {
         (Some(start), Some(other_start)) if start.starts_with(other_start) => Some(one.to_owned()),
         (Some(start), None) if other_first == "+" => Some(format!("{start}{other}")),

@@ -78,11 +78,7 @@ pub(crate) fn policies_of(
     ctx: &mut SysContext<'_>,
     alias: &Alias,
 ) -> Result<Option<Vec<String>>, Refusal> {
-    let role = alias
-        .metadata
-        .get()
-        .iter()
-        .find(|(key, _)| key == "role_name");
+    let role = alias.metadata.get().iter().find(|(key, _)| key == "role_name");
     let path = match (ctx.mount.kind.as_str(), role) {
         ("userpass", _) => format!("users/{}", alias.name),
         ("approle", Some((_, role))) => format!("role/{role}"),
@@ -96,12 +92,7 @@ pub(crate) fn policies_of(
     };
     let default =
         (entry.get("token_no_default_policy") != Some(&Json::Bool(true))).then_some("default");
-    Ok(Some(
-        texts(&entry, "token_policies")
-            .chain(default)
-            .map(normal_name)
-            .collect(),
-    ))
+    Ok(Some(texts(&entry, "token_policies").chain(default).map(normal_name).collect()))
 }
 
 struct Search<'a> {
@@ -195,10 +186,7 @@ impl Search<'_> {
             .filter_map(|group| self.groups.get(group))
             .flatten()
             .collect();
-        let mapped = entry
-            .get("value")
-            .and_then(Json::as_str)
-            .unwrap_or_default();
+        let mapped = entry.get("value").and_then(Json::as_str).unwrap_or_default();
         let adds_default = entry.get("token_no_default_policy") == Some(&Json::Bool(false));
         let is_granted = |policy: &&String| {
             // Policies are read back as they were written.
@@ -240,12 +228,7 @@ pub(super) fn call_route(
     };
     let (fields, _) = decode(matched.route, &matched.params, &[], Object::new())?;
     let acl = acl.clone().with_names(&matched.names(&mount.path));
-    let call = Call {
-        operation,
-        path: matched.path,
-        params: matched.params,
-        fields,
-    };
+    let call = Call { operation, path: matched.path, params: matched.params, fields };
     // Before the check, because an empty list leaves no gap for a caller who may not see it.
     let mut data = handler.handle(ctx, &call)?.data.unwrap_or_default();
     let capability = match operation {

@@ -79,13 +79,10 @@ pub(crate) static ROUTES: &[Route] = &[
 
 const TEST: &str = "policies/test";
 
-const PATH_LIST: Field = Field::new(
-    "paths",
-    FieldKind::TextList,
-    "Full paths, including the mount path.",
-)
-.formerly(&["path"])
-.public();
+const PATH_LIST: Field =
+    Field::new("paths", FieldKind::TextList, "Full paths, including the mount path.")
+        .formerly(&["path"])
+        .public();
 const PATHS: &[Field] = &[
     PATH_LIST,
     holdfast_access::OWN_TOKEN,
@@ -97,51 +94,26 @@ const PATHS: &[Field] = &[
     )
     .public(),
 ];
-const TOKEN_PATHS: &[Field] = &[
-    PATH_LIST,
-    Field::new("token", FieldKind::Text, "The token.").required(),
-];
-const ACCESSOR_PATHS: &[Field] = &[
-    PATH_LIST,
-    Field::new("accessor", FieldKind::Text, "The token's accessor.").required(),
-];
+const TOKEN_PATHS: &[Field] =
+    &[PATH_LIST, Field::new("token", FieldKind::Text, "The token.").required()];
+const ACCESSOR_PATHS: &[Field] =
+    &[PATH_LIST, Field::new("accessor", FieldKind::Text, "The token's accessor.").required()];
 const TEST_FIELDS: &[Field] = &[
-    Field::new(
-        "path",
-        FieldKind::Text,
-        "The full path, including the mount path.",
-    )
-    .public()
-    .required(),
+    Field::new("path", FieldKind::Text, "The full path, including the mount path.")
+        .public()
+        .required(),
     Field::new(
         "operation",
         FieldKind::Text,
         "create, read (default), update, patch, delete, list or scan.",
     )
     .public(),
-    Field::new(
-        "parameters",
-        FieldKind::Object,
-        "The parameters of the request.",
-    ),
-    Field::new(
-        "wrap_ttl",
-        FieldKind::Duration,
-        "Response wrapping TTL of the request, if any.",
-    )
-    .public(),
-    Field::new(
-        "accessor",
-        FieldKind::Text,
-        "Test the token with this accessor.",
-    ),
+    Field::new("parameters", FieldKind::Object, "The parameters of the request."),
+    Field::new("wrap_ttl", FieldKind::Duration, "Response wrapping TTL of the request, if any.")
+        .public(),
+    Field::new("accessor", FieldKind::Text, "Test the token with this accessor."),
     Field::new("entity", FieldKind::Text, "Test the entity with this ID.").public(),
-    Field::new(
-        "policies",
-        FieldKind::NameList,
-        "Test a token with these policies.",
-    )
-    .public(),
+    Field::new("policies", FieldKind::NameList, "Test a token with these policies.").public(),
     Field::new(
         "policy",
         FieldKind::Text,
@@ -175,11 +147,7 @@ impl Subject {
 
     fn token(ctx: &mut SysContext<'_>, record: &TokenRecord) -> Result<Self, Refusal> {
         let home = namespaces::by_id(ctx.txn, record.namespace)?.ok_or(Refusal::Denied)?;
-        let nobody = Self {
-            home: Arc::clone(&home),
-            policies: Vec::new(),
-            identity: None,
-        };
+        let nobody = Self { home: Arc::clone(&home), policies: Vec::new(), identity: None };
         let mut subject = match Self::entity(ctx, home, &record.entity_id) {
             // The entity is disabled, so the token cannot be used.
             Err(Refusal::Denied) => return Ok(nobody),
@@ -197,17 +165,10 @@ impl Subject {
 
     /// An entity without a token. An empty id stands for no entity.
     fn entity(ctx: &mut SysContext<'_>, home: Arc<Namespace>, id: &str) -> Result<Self, Refusal> {
-        let identity = if id.is_empty() {
-            None
-        } else {
-            holdfast_identity::load(ctx.txn, home.id, id)?
-        };
+        let identity =
+            if id.is_empty() { None } else { holdfast_identity::load(ctx.txn, home.id, id)? };
         let policies = identity.as_ref().map(|identity| identity.policies.clone());
-        Ok(Self {
-            home,
-            policies: policies.unwrap_or_default(),
-            identity,
-        })
+        Ok(Self { home, policies: policies.unwrap_or_default(), identity })
     }
 
     /// The namespace to which paths are relative: the request's, or the own one if that is below it.
@@ -239,10 +200,7 @@ fn of_caller(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn of_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let token = call.fields.text("token").unwrap_or_default();
     // The calling token is not validated again, because this request may be its last allowed use.
-    if ctx
-        .caller
-        .is_some_and(|caller| caller.token.expose(ctx.txn) == token)
-    {
+    if ctx.caller.is_some_and(|caller| caller.token.expose(ctx.txn) == token) {
         return of_caller(ctx, call);
     }
     let found = tokens::find(ctx, token)?;
@@ -282,12 +240,7 @@ fn capabilities(
     }
     let acl = subject.acl(ctx, None)?;
     let scope = subject.scope(ctx)?;
-    let any = [
-        Operation::Read,
-        Operation::Write,
-        Operation::List,
-        Operation::Delete,
-    ];
+    let any = [Operation::Read, Operation::Write, Operation::List, Operation::Delete];
     let mut data = Object::new();
     for text in paths {
         let path = parse_path("paths", text)?;
@@ -295,8 +248,7 @@ fn capabilities(
         let acl = acl.clone().with_names(&names(&path, matched.as_ref()));
         let granted = Json::from(acl.capabilities(&path));
         // Older clients request a single path and expect this key.
-        data.entry("capabilities")
-            .or_insert_with(|| granted.clone());
+        data.entry("capabilities").or_insert_with(|| granted.clone());
         data.insert(text.clone(), granted);
     }
     Ok(Reply::doubled(Json::Object(data)))
@@ -320,11 +272,7 @@ pub(super) fn full_path(
     let full = format!("{below}{}{}", mount.path, path.as_str());
     let full = CanonPath::parse(full.trim_end_matches('/'))
         .map_err(|why| Refusal::field("path", &why.to_string()))?;
-    Ok(if path.is_directory() {
-        full.into_directory()
-    } else {
-        full
-    })
+    Ok(if path.is_directory() { full.into_directory() } else { full })
 }
 
 /// The path on which a request is authorised, with normalised names, and its route for the first supported operation.
@@ -354,11 +302,7 @@ fn routed(
     };
     let full = full_path(below, &mount, &matched.path)?;
     // The path of the mount itself has no rest that could be a directory.
-    let full = if path.is_directory() {
-        full.into_directory()
-    } else {
-        full
-    };
+    let full = if path.is_directory() { full.into_directory() } else { full };
     Ok((full, Some(matched)))
 }
 
@@ -390,11 +334,7 @@ fn test(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         Ok(parameters) => (parameters, None),
         Err(refusal) => (Fields::default(), Some(refusal)),
     };
-    let inputs = Inputs {
-        route,
-        fields: &parameters,
-        wrap_ttl: fields.duration("wrap_ttl"),
-    };
+    let inputs = Inputs { route, fields: &parameters, wrap_ttl: fields.duration("wrap_ttl") };
     let explained = acl.explain(&path, capability, &inputs);
     let needs_sudo = matches!(route.guard, Guard::Sudo | Guard::KeyHolder);
     let needs_policy = route.guard.needs_policy();
@@ -448,10 +388,7 @@ fn parameters(
         (Some(matched), None) => (matched.route, Ok(Fields::default())),
         (Some(matched), Some(mut body)) => {
             let mut query = Vec::new();
-            let has_body = matches!(
-                matched.method.operation,
-                Operation::Write | Operation::Patch
-            );
+            let has_body = matches!(matched.method.operation, Operation::Write | Operation::Patch);
             let fields = matched.route.fields.iter();
             for field in fields.filter(|field| field.place == Place::Query && !has_body) {
                 let values = match body.shift_remove(field.name) {
@@ -561,10 +498,7 @@ fn test_subject(ctx: &mut SysContext<'_>, fields: &Fields) -> Result<Subject, Re
             PolicyName::parse(name).map_err(|why| Refusal::field("policies", &why.to_string()))?;
         let given = fields.text("policy_name") == Some(name);
         if !given && name != "root" && policies::load(ctx.txn, ctx.namespace, &parsed)?.is_none() {
-            return Err(Refusal::field(
-                "policies",
-                "contains a policy that does not exist",
-            ));
+            return Err(Refusal::field("policies", "contains a policy that does not exist"));
         }
     }
     add_policies(&mut subject.policies, named);
@@ -618,12 +552,9 @@ fn access(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         ControlFlow::Continue(again) => return Ok(again),
     };
     let applying = data["policies"].as_array().into_iter().flatten();
-    let applying: Vec<String> = applying
-        .filter_map(|policy| policy["policy"].as_str().map(str::to_owned))
-        .collect();
-    let policies_read = policies::list(ctx.txn, ctx.namespace)?
-        .len()
-        .min(POLICIES_MAX);
+    let applying: Vec<String> =
+        applying.filter_map(|policy| policy["policy"].as_str().map(str::to_owned)).collect();
+    let policies_read = policies::list(ctx.txn, ctx.namespace)?.len().min(POLICIES_MAX);
     let reads_left = READS_MAX.saturating_sub(policies_read);
     let mut logins = logins::holders(ctx, &applying, reads_left)?;
     if data["complete"] == false {
@@ -682,11 +613,7 @@ pub(crate) fn who(
     let holders = holders.into_iter().take(SHOWN_MAX).map(|holder| {
         json!({ "type": holder.kind, "id": holder.id, "name": holder.name, "policies": holder.policies })
     });
-    let facts = PathAccess {
-        tokens,
-        tokens_complete: Some(all_tokens),
-        complete,
-    };
+    let facts = PathAccess { tokens, tokens_complete: Some(all_tokens), complete };
     let displayed = json!({ "path": path.to_string(), "policies": shown, "identities": holders.collect::<Json>() });
     let reply = Reply::json(response(&facts, displayed));
     Ok(ControlFlow::Break(reply.data.unwrap_or_default()))

@@ -87,11 +87,7 @@ impl Feed {
         let own = state.by_token.get(&token).copied().unwrap_or(0);
         let of_tenant = state.by_tenant.get(&tenant).copied().unwrap_or(0);
         // Connections limit them too, so the reserve is inside the maximum: a tenant leaves an eighth of what it finds.
-        let reserve = if tenant == Tenant::ROOT {
-            0
-        } else {
-            of_tenant / 7
-        };
+        let reserve = if tenant == Tenant::ROOT { 0 } else { of_tenant / 7 };
         if state.subscribers + reserve >= SUBSCRIBERS_MAX || own >= SUBSCRIBERS_PER_TOKEN_MAX {
             let text = "too many subscriptions on this node; end some, or use another node";
             return Err(Refusal::RateLimited(text.to_owned()));
@@ -106,11 +102,7 @@ impl Feed {
             tokio::spawn(Arc::clone(self).run());
         }
         drop(state);
-        Ok(Place {
-            feed: Arc::clone(self),
-            token,
-            tenant,
-        })
+        Ok(Place { feed: Arc::clone(self), token, tenant })
     }
 
     /// The index up to which this node has applied the log.
@@ -185,9 +177,7 @@ impl Feed {
                 let id = record.segments.first().cloned();
                 (record.name.namespace(), id)
             };
-            let by_mount = transaction
-                .records
-                .chunk_by(|one, next| mount(one) == mount(next));
+            let by_mount = transaction.records.chunk_by(|one, next| mount(one) == mount(next));
             let first = events.len();
             for records in by_mount {
                 for event in self.describe(&mut txn, records, transaction.at_ms)? {
@@ -301,8 +291,7 @@ impl Feed {
     }
 
     fn announce(&self) {
-        self.news
-            .send_modify(|count| *count = count.wrapping_add(1));
+        self.news.send_modify(|count| *count = count.wrapping_add(1));
     }
 }
 

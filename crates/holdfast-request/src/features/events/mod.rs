@@ -27,10 +27,7 @@ pub(crate) fn subscribe(
 ) -> Result<Box<dyn Notices>, Refusal> {
     let token = request.token.clone().ok_or(Refusal::Denied)?;
     let place = feed.join(&token, Tenant::at(&namespace.path))?;
-    let wanted = Wanted {
-        subscription,
-        namespace: Arc::clone(namespace),
-    };
+    let wanted = Wanted { subscription, namespace: Arc::clone(namespace) };
     let client = (token.into(), request.client.ip());
     Ok(Box::new(Subscriber::new(place, wanted, client)))
 }

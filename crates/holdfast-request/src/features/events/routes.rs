@@ -89,17 +89,12 @@ fn subscribe(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         after: after(ctx, call)?,
     };
     let namespaces = subscription.namespaces.iter();
-    let bytes: usize = namespaces
-        .map(|name| name.len() + size_of::<String>())
-        .sum();
+    let bytes: usize = namespaces.map(|name| name.len() + size_of::<String>()).sum();
     if bytes + subscription.event_type.len() + subscription.path.len() > BYTES_MAX {
         return invalid("the type, path and namespaces of a subscription are too long");
     }
     check_type(ctx, event_type)?;
-    Ok(Reply {
-        follow_up: Some(FollowUp::Subscribe(subscription)),
-        ..Reply::none()
-    })
+    Ok(Reply { follow_up: Some(FollowUp::Subscribe(subscription)), ..Reply::none() })
 }
 
 /// A subscriber would take silence for the absence of changes, and a WebSocket cannot carry a warning.
@@ -112,9 +107,7 @@ fn check_type(ctx: &SysContext<'_>, wanted: &str) -> Result<(), Refusal> {
     if types.any(|sent| pattern::matches(wanted, &sent)) {
         return Ok(());
     }
-    let sent: Vec<String> = sources()
-        .map(|events| format!("{}/*", events.prefix))
-        .collect();
+    let sent: Vec<String> = sources().map(|events| format!("{}/*", events.prefix)).collect();
     let text = format!(
         "matches no event that is ever sent; unlike Vault, Holdfast sends only {}, so poll for other changes",
         sent.join(", ")

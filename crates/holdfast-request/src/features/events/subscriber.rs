@@ -41,12 +41,7 @@ pub(super) struct Wanted {
 
 impl Wanted {
     fn includes(&self, event: &Event) -> bool {
-        let Subscription {
-            event_type,
-            path,
-            namespaces,
-            ..
-        } = &self.subscription;
+        let Subscription { event_type, path, namespaces, .. } = &self.subscription;
         let Some(below) = event.namespace.strip_prefix(&*self.namespace.path) else {
             return false;
         };
@@ -127,11 +122,7 @@ impl Subscriber {
         let is_due = self.checked.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL);
         if !self.ready.is_empty() {
             // A client that receives slowly must not get these after its token was revoked or this node was sealed.
-            return if is_due {
-                self.check().map(drop)
-            } else {
-                Ok(())
-            };
+            return if is_due { self.check().map(drop) } else { Ok(()) };
         }
         let part = match self.seen {
             Some(seen) => self.place.feed.after(seen)?,
@@ -181,10 +172,7 @@ impl Subscriber {
         let is_first = self.checked.is_none();
         let (mut txn, caller, acl) = self.check()?;
         let history = txn.history()?;
-        let notice = |at, news| Notice {
-            index: index::encode_in(at, history),
-            news,
-        };
+        let notice = |at, news| Notice { index: index::encode_in(at, history), news };
         let Some(mut events) = events else {
             self.ready.push_back(notice(upto, News::Compacted));
             return Ok(());
@@ -207,18 +195,11 @@ impl Subscriber {
 
     /// The caller's rights in the namespace of the subscription, if it may still subscribe.
     fn check_subscription(&self, txn: &mut Txn, caller: &Caller) -> Result<Acl, Refusal> {
-        let Wanted {
-            subscription,
-            namespace,
-        } = &self.wanted;
+        let Wanted { subscription, namespace } = &self.wanted;
         let current = namespaces::by_id(txn, namespace.id)?.ok_or(Refusal::Denied)?;
         namespaces::check_lock(txn, &current)?;
         let acl = acl_of_caller(txn, caller, &current.path)?;
-        if may_subscribe(&acl, &subscription.event_type) {
-            Ok(acl)
-        } else {
-            Err(Refusal::Denied)
-        }
+        if may_subscribe(&acl, &subscription.event_type) { Ok(acl) } else { Err(Refusal::Denied) }
     }
 }
 

@@ -106,10 +106,7 @@ impl Engine {
 
 impl Selected {
     const fn open(id: String) -> Self {
-        Self::Open {
-            id,
-            tokens: Vec::new(),
-        }
+        Self::Open { id, tokens: Vec::new() }
     }
 
     pub(super) fn find(ctx: &mut SysContext<'_>, fields: &Fields) -> Result<Self, Refusal> {
@@ -146,9 +143,7 @@ fn with_text(ctx: &mut SysContext<'_>, token: &str) -> Result<Selected, Refusal>
     let Some(record) = tokens::find(ctx, token)? else {
         let open = super::open::of_token(ctx, &key)?;
         let text = "is not valid in this namespace";
-        return open
-            .map(Selected::open)
-            .ok_or_else(|| Refusal::field("token", text));
+        return open.map(Selected::open).ok_or_else(|| Refusal::field("token", text));
     };
     let text = if record.is_batch() {
         "is a batch token, which cannot be revoked alone; revoke its entity, or the token that created it"
@@ -198,10 +193,7 @@ fn of_entity(ctx: &mut SysContext<'_>, id: &str) -> Result<Selected, Refusal> {
     // The rights of tokens that are already revoked are known only to the plan that was made before.
     if disabled && super::open::load(ctx, id)?.is_some() {
         let tokens = own.values().map(|record| record.accessor.clone());
-        return Ok(Selected::Open {
-            id: id.clone(),
-            tokens: tokens.collect(),
-        });
+        return Ok(Selected::Open { id: id.clone(), tokens: tokens.collect() });
     }
     let keys = own.into_keys().collect();
     let aliases = identity.aliases.iter();
@@ -255,10 +247,7 @@ impl Credential {
                 (record.issuer.as_ref())
                     .map_or(mount.is_builtin(), |issuer| issuer.mount == mount.id)
             };
-            for alias in aliases
-                .iter()
-                .filter(|one| one.mount_accessor == mount.accessor)
-            {
+            for alias in aliases.iter().filter(|one| one.mount_accessor == mount.accessor) {
                 match logins::policies_of(&mut ctx.on_mount(&mount), alias)? {
                     Some(policies) => self.add_rights(ctx, ctx.namespace, &id, &policies)?,
                     None if self.tokens.values().any(is_from_it) => {}
@@ -297,10 +286,7 @@ impl Credential {
         self.unlimited |=
             acl.is_root() || names.iter().any(changes) || GRANTING.iter().any(creates);
         let below = home.below(ctx.namespace_path).unwrap_or_default();
-        self.rights.push(Rights {
-            below: below.to_owned(),
-            acl,
-        });
+        self.rights.push(Rights { below: below.to_owned(), acl });
         Ok(())
     }
 
@@ -345,11 +331,7 @@ impl Credential {
                 examined += 1;
                 let path = format!("{below}{}", mount.path);
                 if !mount.is_auth() && !mount.is_builtin() && self.reaches(&path) {
-                    engines.push(Engine {
-                        namespace: Arc::clone(&namespace),
-                        mount,
-                        path,
-                    });
+                    engines.push(Engine { namespace: Arc::clone(&namespace), mount, path });
                 }
             }
         }

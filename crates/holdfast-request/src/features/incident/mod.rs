@@ -74,18 +74,11 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
 ];
 
-const ACCESSOR: Field = Field::new(
-    "accessor",
-    FieldKind::Text,
-    "The accessor of a leaked token.",
-);
+const ACCESSOR: Field = Field::new("accessor", FieldKind::Text, "The accessor of a leaked token.");
 const TOKEN: Field = Field::new("token", FieldKind::Text, "The leaked token.");
-const ENTITY: Field = Field::new(
-    "entity",
-    FieldKind::Text,
-    "The ID of the entity whose credentials leaked.",
-)
-.public();
+const ENTITY: Field =
+    Field::new("entity", FieldKind::Text, "The ID of the entity whose credentials leaked.")
+        .public();
 const PATH: Field = Field::new("path", FieldKind::Text, "The path of a leaked secret.").public();
 const AFTER: Field = Field::new(
     "after",
@@ -105,20 +98,13 @@ const ID: Field = Field::new(
     "The token accessor, the entity ID or the path of the secret.",
 )
 .in_path();
-const SECRETS: Field = Field::new(
-    "secrets",
-    FieldKind::StatementList,
-    "The secrets to rotate automatically.",
-)
-.public();
+const SECRETS: Field =
+    Field::new("secrets", FieldKind::StatementList, "The secrets to rotate automatically.")
+        .public();
 const LEASES: Field =
     Field::new("leases", FieldKind::StatementList, "The leases to revoke.").public();
-const BY_HAND: Field = Field::new(
-    "by_hand",
-    FieldKind::StatementList,
-    "The secrets to rotate manually.",
-)
-.public();
+const BY_HAND: Field =
+    Field::new("by_hand", FieldKind::StatementList, "The secrets to rotate manually.").public();
 const COMPLETE: Field = Field::new(
     "complete",
     FieldKind::Boolean,

@@ -61,9 +61,7 @@ pub(super) fn load(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Arc<Inci
 /// The id of the incident that was opened with a token's text.
 pub(super) fn of_token(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<String>, Refusal> {
     let all = all(ctx);
-    let found = ctx
-        .txn
-        .read_all_below::<Incident>(&all, ScanGuard::PointInTime)?;
+    let found = ctx.txn.read_all_below::<Incident>(&all, ScanGuard::PointInTime)?;
     let mut found = found.into_iter();
     let found = found.find(|(_, incident)| incident.token_key == key);
     Ok(found.map(|(id, _)| id))
@@ -83,11 +81,7 @@ pub(super) fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
             };
             let below = namespace.below(ctx.namespace_path).unwrap_or_default();
             let found = ctx.txn.list(&of_namespace(id), ScanGuard::PointInTime)?;
-            keys.extend(
-                found
-                    .iter()
-                    .map(|child| format!("{below}{}", child.segment)),
-            );
+            keys.extend(found.iter().map(|child| format!("{below}{}", child.segment)));
             Ok(())
         })?;
     }
@@ -133,9 +127,8 @@ pub(super) fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refu
         let earlier = known.unwrap_or_default();
         let token = fields.text("token").filter(|token| !token.is_empty());
         let mut incident = Incident {
-            token_key: token.map_or_else(String::new, |token| {
-                holdfast_access::tokens::key(ctx.txn, token)
-            }),
+            token_key: token
+                .map_or_else(String::new, |token| holdfast_access::tokens::key(ctx.txn, token)),
             opened_ms: ctx.stamp_ms(),
             truncated: fields.boolean("complete") == Some(false) || earlier.truncated,
             ..Incident::default()
@@ -143,9 +136,7 @@ pub(super) fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refu
         let mut left = PATHS_BYTES_MAX;
         let mut take = |field: &str, earlier: &[String], limit: usize| {
             let mut seen = BTreeSet::new();
-            let given = earlier
-                .iter()
-                .chain(fields.texts(field).unwrap_or_default());
+            let given = earlier.iter().chain(fields.texts(field).unwrap_or_default());
             let given: Vec<&String> = given.filter(|path| seen.insert(*path)).collect();
             let fits = |path: &&String| {
                 left = left.saturating_sub(path.len());
@@ -159,12 +150,7 @@ pub(super) fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refu
         let secrets = take("secrets", &earlier.secrets, SECRETS_MAX);
         let leases = take("leases", &earlier.leases, LEASES_MAX);
         let by_hand = take("by_hand", &earlier.by_hand, INCIDENT_MANUAL_SECRETS_MAX);
-        Incident {
-            secrets,
-            leases,
-            by_hand,
-            ..incident
-        }
+        Incident { secrets, leases, by_hand, ..incident }
     };
     let name = all(ctx).with(id);
     ctx.txn.store(&name, &incident)?;
@@ -220,16 +206,10 @@ pub(super) fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
         contained_ms => contained_ms,
     };
     for path in &incident.by_hand {
-        by_hand.push(show_stored(
-            path,
-            ctx.unverified(|ctx| replacement(ctx, path, leaked_ms))?,
-        ));
+        by_hand.push(show_stored(path, ctx.unverified(|ctx| replacement(ctx, path, leaked_ms))?));
     }
     // Removing a rotation or moving its mount leaves the leaked value valid.
-    let lost = incident
-        .secrets
-        .iter()
-        .filter(|path| !rotated.contains_key(*path));
+    let lost = incident.secrets.iter().filter(|path| !rotated.contains_key(*path));
     by_hand.extend(lost.map(|path| show_stored(path, Replacement::Missing)));
     let open = OpenIncident {
         id: id.to_owned(),
@@ -253,16 +233,12 @@ fn lease(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<LeakedLease>, Refu
     let namespace = namespaces::find_mount(ctx.txn, own, &path)?
         .map_or_else(|last| last, |(namespace, ..)| namespace);
     let below = namespace.below(ctx.namespace_path).unwrap_or_default();
-    let path = path
-        .strip_prefix(below.trim_end_matches('/'))
-        .unwrap_or(path);
-    Ok(
-        ids::find(ctx.txn, namespace.id, &path)?.map(|(mount, lease)| {
-            let mut shown = show_lease(below, &format!("{}{}", mount.path, lease.path));
-            shown.error = Some(lease.error.clone());
-            shown
-        }),
-    )
+    let path = path.strip_prefix(below.trim_end_matches('/')).unwrap_or(path);
+    Ok(ids::find(ctx.txn, namespace.id, &path)?.map(|(mount, lease)| {
+        let mut shown = show_lease(below, &format!("{}{}", mount.path, lease.path));
+        shown.error = Some(lease.error.clone());
+        shown
+    }))
 }
 
 fn show_stored(path: &str, replacement: Replacement) -> ManualRotation {
@@ -272,11 +248,7 @@ fn show_stored(path: &str, replacement: Replacement) -> ManualRotation {
         Replacement::Unknown => (None, "unknown"),
         Replacement::Missing => (None, "missing"),
     };
-    ManualRotation {
-        path: path.to_owned(),
-        changed,
-        state: state.to_owned(),
-    }
+    ManualRotation { path: path.to_owned(), changed, state: state.to_owned() }
 }
 
 fn replacement(

@@ -28,13 +28,8 @@ const STORED_PAGE: usize = 10_000;
 pub(super) fn reach(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     match Selected::find(ctx, &call.fields)? {
         Selected::Open { id, tokens } => {
-            let tokens = tokens
-                .into_iter()
-                .map(|accessor| LeakedToken {
-                    accessor,
-                    child: None,
-                })
-                .collect();
+            let tokens =
+                tokens.into_iter().map(|accessor| LeakedToken { accessor, child: None }).collect();
             let open = Some(true);
             Ok(Reply::json(json!(LeakedTokens { id, open, tokens })))
         }
@@ -113,10 +108,7 @@ pub(super) fn rotations(
     engine: &Engine,
 ) -> Result<Vec<RotationStatus>, Refusal> {
     let list = engine.mount.kind(ctx.kinds).and_then(|kind| kind.rotations);
-    list.map_or_else(
-        || Ok(Vec::new()),
-        |list| engine.context(ctx).confined().unverified(list),
-    )
+    list.map_or_else(|| Ok(Vec::new()), |list| engine.context(ctx).confined().unverified(list))
 }
 
 pub(super) fn show_rotation(mount: &str, status: &RotationStatus) -> RotatedSecret {
@@ -132,11 +124,7 @@ pub(super) fn show_rotation(mount: &str, status: &RotationStatus) -> RotatedSecr
 
 /// A lease with the path of its namespace within the request's: revoking it needs both.
 pub(super) fn show_lease(below: &str, id: &str) -> LeakedLease {
-    LeakedLease {
-        namespace: below.to_owned(),
-        lease_id: id.to_owned(),
-        error: None,
-    }
+    LeakedLease { namespace: below.to_owned(), lease_id: id.to_owned(), error: None }
 }
 
 fn leases_of(
@@ -194,10 +182,8 @@ fn of_path(ctx: &mut SysContext<'_>, path: &str) -> Result<Reply, Refusal> {
     };
     let statuses = rotations(ctx, &engine)?.into_iter();
     let same = |status: &RotationStatus| status.read_path == rest;
-    let secrets: Vec<_> = statuses
-        .filter(same)
-        .map(|status| planned(ctx, &engine, &status))
-        .collect();
+    let secrets: Vec<_> =
+        statuses.filter(same).map(|status| planned(ctx, &engine, &status)).collect();
     let (namespace, mount) = (engine.namespace.id, engine.mount.id);
     let mut all_leases = true;
     let found = leases::first_below(ctx.txn, namespace, mount, &rest, LEASES_MAX)?
@@ -246,11 +232,7 @@ pub(super) fn find_engine(
     let below = namespace.below(ctx.namespace_path).unwrap_or_default();
     let path = format!("{below}{}", mount.path);
     let mount = Arc::unwrap_or_clone(mount);
-    let engine = Engine {
-        namespace,
-        mount,
-        path,
-    };
+    let engine = Engine { namespace, mount, path };
     Ok(Some((engine, rest.as_str().to_owned())))
 }
 
@@ -261,10 +243,8 @@ pub(super) fn stored(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
         _ => return Err(Refusal::Invalid("the credential is not valid".to_owned())),
     };
     let since_s = call.fields.integer("since").unwrap_or_default();
-    let since_ms = ctx
-        .txn
-        .calendar()
-        .time_ms(Date::from_unix_s(since_s.try_into().unwrap_or_default()));
+    let since_ms =
+        ctx.txn.calendar().time_ms(Date::from_unix_s(since_s.try_into().unwrap_or_default()));
     let after = call.fields.text("after").unwrap_or_default();
     let mut complete = credential.complete;
     let engines = credential.engines(ctx)?.reported(&mut complete);
@@ -276,10 +256,7 @@ pub(super) fn stored(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
         complete,
         next: None,
     };
-    let mut left = engines
-        .iter()
-        .filter(|engine| engine.path.as_str() > after)
-        .peekable();
+    let mut left = engines.iter().filter(|engine| engine.path.as_str() > after).peekable();
     while let Some(engine) = left.next() {
         ctx.unverified(|ctx| add_stored(ctx, &mut page, &credential, engine, since_ms))?;
         if page.secrets.len() >= STORED_PAGE {
@@ -320,9 +297,8 @@ fn add_stored(
         } else if read_ms.is_some_and(|read_ms| read_ms < since_ms) {
             page.unread += 1;
         } else {
-            let last_read = read_ms
-                .filter(|read_ms| *read_ms > 0)
-                .map(|ms| rfc3339(ctx.txn.date(ms)));
+            let last_read =
+                read_ms.filter(|read_ms| *read_ms > 0).map(|ms| rfc3339(ctx.txn.date(ms)));
             page.secrets.push(ReadableSecret { path, last_read });
         }
     }

@@ -5,9 +5,7 @@ use serde_json::json;
 
 pub(super) fn key(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let key = holdfast_audit::report_key(ctx.txn.audit_key());
-    let retired = ctx
-        .txn
-        .with_retired_audit_keys(holdfast_audit::report_key)?;
+    let retired = ctx.txn.with_retired_audit_keys(holdfast_audit::report_key)?;
     Ok(Reply::json(json!({ "key": key, "retired_keys": retired })))
 }
 

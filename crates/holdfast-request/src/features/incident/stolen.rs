@@ -62,11 +62,7 @@ impl StolenWalk {
     pub(super) fn new(txn: &mut Txn, sources: Sources) -> Result<Self, Refusal> {
         let mut all = Vec::new();
         if sources.leases || sources.mounts.is_some() {
-            all.extend(
-                namespaces::with_root(txn)?
-                    .iter()
-                    .map(|namespace| namespace.id),
-            );
+            all.extend(namespaces::with_root(txn)?.iter().map(|namespace| namespace.id));
         }
         Ok(Self {
             sources,
@@ -87,20 +83,13 @@ impl StolenWalk {
         ctx: &mut SysContext<'_>,
     ) -> Result<(Vec<Visited>, bool), Refusal> {
         ctx.unverified(|ctx| {
-            let own = |secret| Visited {
-                secret,
-                deleted: None,
-                place: String::new(),
-            };
+            let own = |secret| Visited { secret, deleted: None, place: String::new() };
             if !std::mem::replace(&mut self.has_begun, true) && self.sources.mounts.is_some() {
                 return Ok((cluster_keys(ctx.txn)?.into_iter().map(own).collect(), false));
             }
             if let Some(until_ms) = self.sources.tokens {
                 return Ok((
-                    self.next_tokens(ctx, until_ms)?
-                        .into_iter()
-                        .map(own)
-                        .collect(),
+                    self.next_tokens(ctx, until_ms)?.into_iter().map(own).collect(),
                     false,
                 ));
             }
@@ -109,14 +98,7 @@ impl StolenWalk {
             let (new_host, settings, denies) = (ctx.new_host, ctx.settings, ctx.denies);
             self.mounts.found.pages = 0;
             let is_last = self.mounts.step(ctx.txn, |at, position| {
-                let MountVisit {
-                    txn,
-                    namespace,
-                    namespace_path,
-                    mount,
-                    is_removed,
-                    cursor,
-                } = at;
+                let MountVisit { txn, namespace, namespace_path, mount, is_removed, cursor } = at;
                 let lookups = &mut Lookups::default();
                 let mut ctx = SysContext {
                     txn,
@@ -151,10 +133,8 @@ impl StolenWalk {
         for _ in 0..PAGES_AT_ONCE {
             let (page, is_last) = all.next_tokens(ctx.txn, &mut self.token_cursor, until_ms)?;
             for token in page.iter().filter(|token| token.key != caller.token_key) {
-                let (record, home) = (
-                    &token.record,
-                    namespaces::by_id(ctx.txn, token.record.namespace)?,
-                );
+                let (record, home) =
+                    (&token.record, namespaces::by_id(ctx.txn, token.record.namespace)?);
                 let home = home.as_ref().map_or("", |home| &home.path);
                 let path = record.path.strip_prefix(home).unwrap_or(&record.path);
                 let held = HeldSecret::since(
@@ -264,9 +244,7 @@ fn next_leases(ctx: &mut SysContext<'_>, scan: &mut HeldScan) -> Result<Vec<Held
     }
     let route = format!("{}sys/leases/revoke", ctx.namespace_path);
     // The secret of such a lease never reached a client, and has been removed once.
-    let page = page
-        .iter()
-        .filter(|lease| lease.state != LeaseState::Repeating);
+    let page = page.iter().filter(|lease| lease.state != LeaseState::Repeating);
     let describe = |lease: &Lease| {
         let body = json!({ "lease_id": format!("{}{}", ctx.mount.path, lease.path) });
         HeldSecret::since(StolenKind::Leases, &lease.path, lease.issued_ms)
@@ -294,11 +272,7 @@ fn cluster_keys(txn: &mut Txn) -> Result<Vec<HeldSecret>, Refusal> {
         ));
     }
     for set in config.seals() {
-        found.push(key(
-            "the key shares",
-            &set.shares.set_id(),
-            "holdfast operator rekey",
-        ));
+        found.push(key("the key shares", &set.shares.set_id(), "holdfast operator rekey"));
         for holder in &set.holders {
             let keys = holder.keys.iter().map(|key| &key.recipient);
             found.push(
@@ -329,10 +303,6 @@ fn cluster_keys(txn: &mut Txn) -> Result<Vec<HeldSecret>, Refusal> {
             .note("holdfast operator rotate-ca"),
     );
     let version = format!("audit key {}", txn.with_retired_audit_keys(|_| ())?.len());
-    found.push(key(
-        "the audit key",
-        version.as_bytes(),
-        "holdfast operator rotate --audit-key",
-    ));
+    found.push(key("the audit key", version.as_bytes(), "holdfast operator rotate --audit-key"));
     Ok(found)
 }

@@ -31,12 +31,8 @@ pub(super) const STAGE: Field = Field::new(
 )
 .one_of(&["logins", "tokens", "secrets"])
 .public();
-pub(super) const KIND: Field = Field::new(
-    "kind",
-    FieldKind::Text,
-    "List only this kind, and more of it.",
-)
-.public();
+pub(super) const KIND: Field =
+    Field::new("kind", FieldKind::Text, "List only this kind, and more of it.").public();
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Theft {
@@ -61,10 +57,7 @@ impl Theft {
     }
 
     pub(super) fn cut_off_ms(&self, stage: TheftStage) -> u64 {
-        self.cut_offs_ms
-            .get(stage as usize)
-            .copied()
-            .unwrap_or(u64::MAX)
+        self.cut_offs_ms.get(stage as usize).copied().unwrap_or(u64::MAX)
     }
 
     pub(super) fn mark(&self, stage: TheftStage, value: &[u8]) -> Name {
@@ -98,10 +91,7 @@ impl Theft {
 
 /// The name of a secret's record in [`Theft::places`].
 pub(super) fn place_id(place: &str) -> u128 {
-    Sha256::digest(place)
-        .iter()
-        .take(16)
-        .fold(0, |id, byte| id << 8 | u128::from(*byte))
+    Sha256::digest(place).iter().take(16).fold(0, |id, byte| id << 8 | u128::from(*byte))
 }
 
 /// Skips what is there already, so that a request that has run out of time gets further when it is repeated.
@@ -161,13 +151,7 @@ pub(super) fn begin_stage(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply
     let Some(theft) = known else {
         let mut salt = [0; 32];
         ctx.txn.fill_random(&mut salt);
-        ctx.txn.store(
-            &name("theft"),
-            &Theft {
-                salt,
-                cut_offs_ms: Vec::new(),
-            },
-        )?;
+        ctx.txn.store(&name("theft"), &Theft { salt, cut_offs_ms: Vec::new() })?;
         return Ok(Reply::again());
     };
     // If the tracking was closed and opened meanwhile, the earlier marks are gone.
@@ -175,13 +159,7 @@ pub(super) fn begin_stage(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply
         Some((salt, walk)) if salt == theft.salt => walk,
         _ => {
             let mounts = (stage != TheftStage::Tokens).then_some(u64::MAX);
-            StolenWalk::new(
-                ctx.txn,
-                Sources {
-                    mounts,
-                    ..Sources::default()
-                },
-            )?
+            StolenWalk::new(ctx.txn, Sources { mounts, ..Sources::default() })?
         }
     };
     // A part that writes nothing would move past a secret that older state lacks.
@@ -207,14 +185,7 @@ pub(super) fn close(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal
         }
         ctx.txn.delete(&name("theft"))?;
     }
-    let deleted = ctx.txn.delete_below(
-        &name("stolen"),
-        DELETED_AT_ONCE,
-        ScanGuard::Row(&name("theft")),
-    )?;
-    Ok(if deleted == DELETED_AT_ONCE {
-        Reply::again_with(())
-    } else {
-        Reply::none()
-    })
+    let deleted =
+        ctx.txn.delete_below(&name("stolen"), DELETED_AT_ONCE, ScanGuard::Row(&name("theft")))?;
+    Ok(if deleted == DELETED_AT_ONCE { Reply::again_with(()) } else { Reply::none() })
 }

@@ -93,8 +93,7 @@ impl Listing {
     ) -> Result<(), Refusal> {
         let (found, is_last) = self.walk.step(ctx)?;
         let places = found.iter().filter(|one| !one.place.is_empty());
-        self.seen
-            .push(Arc::new(places.map(|one| place_id(&one.place)).collect()));
+        self.seen.push(Arc::new(places.map(|one| place_id(&one.place)).collect()));
         for one in found {
             if self.theft.is_stolen(ctx.txn, &one.secret)? {
                 self.add_found(ctx, one, only);
@@ -123,31 +122,16 @@ impl Listing {
             return Ok(true);
         }
         let (places, corrupt) = (self.theft.places(), || TxnError::Corrupt("stolen secret"));
-        let page = ctx.txn.next_below(
-            &places,
-            &mut cursor,
-            COMPARED_AT_ONCE,
-            ScanGuard::PointInTime,
-        )?;
+        let page =
+            ctx.txn.next_below(&places, &mut cursor, COMPARED_AT_ONCE, ScanGuard::PointInTime)?;
         for id in page.iter().flatten() {
             if !seen.contains(&id.parse().ok().ok_or_else(corrupt)?) {
                 let text = ctx.txn.peek(&places.clone().with(id))?;
-                let (kind, path) = text
-                    .and_then(|text| serde_json::from_slice(&text).ok())
-                    .ok_or_else(corrupt)?;
+                let (kind, path) =
+                    text.and_then(|text| serde_json::from_slice(&text).ok()).ok_or_else(corrupt)?;
                 let note =
                     "was deleted or moved, which does not end it in its own system".to_owned();
-                self.add(
-                    ctx,
-                    kind,
-                    StolenItem {
-                        path,
-                        note,
-                        remedy: None,
-                    },
-                    None,
-                    only,
-                );
+                self.add(ctx, kind, StolenItem { path, note, remedy: None }, None, only);
             }
         }
         self.comparison = Some((seen, cursor));
@@ -157,32 +141,21 @@ impl Listing {
     fn add_found(
         &mut self,
         ctx: &SysContext<'_>,
-        Visited {
-            secret, deleted, ..
-        }: Visited,
+        Visited { secret, deleted, .. }: Visited,
         only: Option<StolenKind>,
     ) {
         let mark = match &secret.since {
-            HeldSince::Values(values) if secret.kind == StolenKind::Connections => values
-                .first()
-                .map(|value| self.theft.mark(TheftStage::Secrets, value)),
+            HeldSince::Values(values) if secret.kind == StolenKind::Connections => {
+                values.first().map(|value| self.theft.mark(TheftStage::Secrets, value))
+            }
             _ => None,
         };
-        let HeldSecret {
-            kind,
-            path,
-            note,
-            remedy,
-            ..
-        } = secret;
+        let HeldSecret { kind, path, note, remedy, .. } = secret;
         let mut item = StolenItem { path, note, remedy };
         if let Some((purge, path)) = deleted {
             let mount = self.deleted.entry(purge.fields.to_string());
-            let mount = mount.or_insert(StolenItem {
-                path,
-                note: String::new(),
-                remedy: Some(purge),
-            });
+            let mount =
+                mount.or_insert(StolenItem { path, note: String::new(), remedy: Some(purge) });
             // A purge would end neither, and would destroy the means to replace them.
             if !kind.outlives_deletion() && kind != StolenKind::CaKeys {
                 return;
@@ -212,11 +185,7 @@ impl Listing {
         *manual += usize::from(item.remedy.is_none());
         let limit = only.map_or(OVERVIEW_ITEMS_MAX, |_| KIND_ITEMS_MAX);
         // Those without a remedy have room of their own, or they could hide all others.
-        let same = if item.remedy.is_none() {
-            *manual
-        } else {
-            *count - *manual
-        };
+        let same = if item.remedy.is_none() { *manual } else { *count - *manual };
         if same <= limit && !(ctx.denies)(&item.path) {
             self.items.push(Arc::new((kind, item, mark)));
         }
@@ -224,26 +193,14 @@ impl Listing {
 
     fn status(&self, txn: &Txn) -> TheftStatus {
         let stages = [TheftStage::Logins, TheftStage::Tokens, TheftStage::Secrets].into_iter();
-        let unknown = self
-            .walk
-            .unknown_kinds()
-            .iter()
-            .map(|kind| format!("mounts of the type {kind}"));
+        let unknown =
+            self.walk.unknown_kinds().iter().map(|kind| format!("mounts of the type {kind}"));
         let mut status = TheftStatus {
             cut_offs: stages
-                .zip(
-                    self.theft
-                        .cut_offs_ms
-                        .iter()
-                        .map(|at_ms| rfc3339(txn.date(*at_ms))),
-                )
+                .zip(self.theft.cut_offs_ms.iter().map(|at_ms| rfc3339(txn.date(*at_ms))))
                 .collect(),
             left: BTreeMap::new(),
-            not_examined: NOT_EXAMINED
-                .map(str::to_owned)
-                .into_iter()
-                .chain(unknown)
-                .collect(),
+            not_examined: NOT_EXAMINED.map(str::to_owned).into_iter().chain(unknown).collect(),
         };
         for (kind, counts) in &self.counts {
             let left = status.left.entry(*kind).or_default();

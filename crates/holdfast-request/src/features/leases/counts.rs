@@ -41,11 +41,7 @@ pub(crate) fn count_irrevocable(
     mut at: MountVisit<'_>,
     counts: &mut LeaseCounts,
 ) -> Result<(), Refusal> {
-    add(
-        counts,
-        at.mount.accessor.clone(),
-        next_irrevocable(&mut at)?.len(),
-    );
+    add(counts, at.mount.accessor.clone(), next_irrevocable(&mut at)?.len());
     Ok(())
 }
 

@@ -24,10 +24,7 @@ pub(super) fn parse(id: &str) -> Result<CanonPath, Refusal> {
 pub(super) fn given(call: &Call) -> Result<&str, Refusal> {
     let in_body = call.fields.text("lease_id").unwrap_or_default();
     match (call.param("id"), in_body.trim_end_matches(['\r', '\n'])) {
-        ("", "") => Err(Refusal::field(
-            "lease_id",
-            "is required: lease_id must be specified",
-        )),
+        ("", "") => Err(Refusal::field("lease_id", "is required: lease_id must be specified")),
         ("", id) | (id, "") => Ok(id.trim_matches('/')),
         (id, in_body) if id == in_body => Ok(id),
         // Policies were checked on the path.
@@ -44,10 +41,7 @@ pub(crate) fn find(
     id: &CanonPath,
 ) -> Result<Option<MountedLease>, TxnError> {
     let load = |txn: &mut Txn, mount: &MountEntry, path: &str| {
-        let id = LeaseId {
-            mount: mount.id,
-            path: path.to_owned(),
-        };
+        let id = LeaseId { mount: mount.id, path: path.to_owned() };
         leases::load(txn, namespace, &id)
     };
     if let Some((mount, path)) = mounts::find(txn, namespace, id)?
@@ -81,9 +75,7 @@ fn present(
     id: &CanonPath,
 ) -> Result<Option<String>, TxnError> {
     if tokens::is_of_tokens(id.as_str()) {
-        return Ok(TokenLeases::of(txn, namespace)?
-            .find(txn, id.as_str())?
-            .map(|lease| lease.id));
+        return Ok(TokenLeases::of(txn, namespace)?.find(txn, id.as_str())?.map(|lease| lease.id));
     }
     Ok(find(txn, namespace, id)?.map(|(mount, lease)| format!("{}{}", mount.path, lease.path)))
 }
@@ -95,12 +87,7 @@ pub(crate) fn follow_move(
     matched: &Matched,
     call: &mut Call,
 ) -> Result<(), Refusal> {
-    if !matched
-        .route
-        .fields
-        .iter()
-        .any(|field| field.name == "lease_id")
-    {
+    if !matched.route.fields.iter().any(|field| field.name == "lease_id") {
         return Ok(());
     }
     // The handler reports a malformed ID, after the policy check.
@@ -110,10 +97,8 @@ pub(crate) fn follow_move(
     let Some(now) = present(txn, namespace, &id)?.filter(|now| now != id.as_str()) else {
         return Ok(());
     };
-    if let Some((_, in_path)) = call
-        .params
-        .iter_mut()
-        .find(|(name, id)| *name == "id" && !id.is_empty())
+    if let Some((_, in_path)) =
+        call.params.iter_mut().find(|(name, id)| *name == "id" && !id.is_empty())
     {
         call.path = parse(&matched.route.pattern.replace("{id*}", &now))?;
         in_path.clone_from(&now);
@@ -126,8 +111,7 @@ pub(crate) fn follow_move(
 /// A path as a child namespace would have it: the client may have put that namespace in front.
 pub(super) fn within(child: &str, own: &str, path: &CanonPath) -> CanonPath {
     let below = child.strip_prefix(own).unwrap_or_default();
-    path.strip_prefix(below.trim_end_matches('/'))
-        .unwrap_or_else(|| path.clone())
+    path.strip_prefix(below.trim_end_matches('/')).unwrap_or_else(|| path.clone())
 }
 
 /// Fails if the lease is in another namespace.

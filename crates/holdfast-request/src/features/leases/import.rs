@@ -18,15 +18,8 @@ use std::sync::Arc;
 /// In place of the keyed hash of a token that stays in Vault. An empty one means that the lease has ended with its token.
 const NO_TOKEN: &str = "no token";
 
-pub(crate) static IMPORTS: &[SysImport] = &[
-    SysImport {
-        name: "lease",
-        state: no_state,
-        put,
-        remove,
-    },
-    wrapping::import::RESPONSE,
-];
+pub(crate) static IMPORTS: &[SysImport] =
+    &[SysImport { name: "lease", state: no_state, put, remove }, wrapping::import::RESPONSE];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -56,10 +49,7 @@ fn locate(
     let path = CanonPath::parse(key).map_err(|why| Refusal::field("key", &why.to_string()))?;
     let found = mounts::find(ctx.txn, ctx.namespace, &path)?;
     Ok(found.map(|(mount, rest)| {
-        let id = LeaseId {
-            mount: mount.id,
-            path: rest.as_str().to_owned(),
-        };
+        let id = LeaseId { mount: mount.id, path: rest.as_str().to_owned() };
         (mount, id)
     }))
 }

@@ -32,11 +32,7 @@ pub(crate) fn lease(
     let handlers = handlers.ok_or(Refusal::Internal("mount kind without leases"))?;
     let mut random = [0; 16];
     ctx.txn.fill_random(&mut random);
-    let path = format!(
-        "{}/{:032x}",
-        call.path.as_str(),
-        u128::from_be_bytes(random)
-    );
+    let path = format!("{}/{:032x}", call.path.as_str(), u128::from_be_bytes(random));
     let counted = Counted::Lease(ctx.mount.id, &path);
     if !limits::take(ctx.txn, ctx.namespace, counted)? {
         let text = "lease count quota exceeded; revoke leases that are not needed";
@@ -49,16 +45,9 @@ pub(crate) fn lease(
     let now_ms = ctx.stamp_ms();
     let renewable = new.renewable;
     let secret = String::clone(&new.secret);
-    let mut lease = Lease::new(
-        ctx.mount.id,
-        path,
-        caller.lease_owner.clone(),
-        new.into_data(),
-    );
+    let mut lease = Lease::new(ctx.mount.id, path, caller.lease_owner.clone(), new.into_data());
     lease.issued_ms = now_ms;
-    lease.last_ms = now_ms
-        .saturating_add(max_s.saturating_mul(1000))
-        .min(caller.leases_end_ms);
+    lease.last_ms = now_ms.saturating_add(max_s.saturating_mul(1000)).min(caller.leases_end_ms);
     lease.ttl_s = ttl_s;
     lease.renewable = renewable;
     lease.secret = secret;
@@ -77,9 +66,7 @@ pub(crate) fn lease(
 pub(crate) fn activate(lease: &mut Lease, now_ms: u64) {
     lease.secret.clear();
     lease.state = LeaseState::Active;
-    lease.expires_ms = now_ms
-        .saturating_add(lease.ttl_s.saturating_mul(1000))
-        .min(lease.last_ms);
+    lease.expires_ms = now_ms.saturating_add(lease.ttl_s.saturating_mul(1000)).min(lease.last_ms);
 }
 
 /// The `lease_*` fields of a response.

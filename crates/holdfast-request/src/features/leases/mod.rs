@@ -68,12 +68,8 @@ pub(crate) async fn create_lease(
     let mut done = Reply::none();
     let (mut answers, mut new_data) = (0, None);
     let client = &request.client;
-    let created = base.until_committed_for(
-        client,
-        Priority::Normal,
-        namespace,
-        id.mount,
-        |txn, lookups| {
+    let created =
+        base.until_committed_for(client, Priority::Normal, namespace, id.mount, |txn, lookups| {
             done = Reply::none();
             answers = lookups.count();
             new_data = lookups.lease_data();
@@ -98,8 +94,7 @@ pub(crate) async fn create_lease(
                 }
                 None => Ok(()),
             }
-        },
-    );
+        });
     let refusal = match created.await {
         Ok(()) => {
             *reply = done;
@@ -170,9 +165,8 @@ fn try_create(
         return Err(Refusal::Denied);
     }
     let (mount, handlers) = issuer(base, txn, namespace, id.mount)?.ok_or(Refusal::Denied)?;
-    let create = handlers.create.ok_or(Refusal::Internal(
-        "mount kind does not create leased secrets",
-    ))?;
+    let create =
+        handlers.create.ok_or(Refusal::Internal("mount kind does not create leased secrets"))?;
     lookups.pauses = true;
     let mut ctx = base.context(txn, lookups, namespace, &mount);
     let created = create(&mut ctx.confined(), &lease);
@@ -207,10 +201,7 @@ pub(crate) async fn revoke_now(
 ) -> Result<(), Refusal> {
     let (mut first, mut failed_roles, mut waited) = (None, BTreeSet::new(), Duration::ZERO);
     for (mount, path) in ended {
-        let role = (
-            mount,
-            path.rsplit_once('/').map(|(role, _)| role.to_owned()),
-        );
+        let role = (mount, path.rsplit_once('/').map(|(role, _)| role.to_owned()));
         if failed_roles.contains(&role) {
             continue;
         }
@@ -242,10 +233,8 @@ pub(crate) async fn revoke_by_id(
     let path = CanonPath::parse(lease_id).map_err(|why| Refusal::Invalid(why.to_string()))?;
     let mut ended = None;
     base.until_committed(namespace, mounts::SYSTEM, |txn, _| {
-        ended = mounts::find(txn, namespace, &path)?.map(|(mount, rest)| LeaseId {
-            mount: mount.id,
-            path: rest.as_str().to_owned(),
-        });
+        ended = mounts::find(txn, namespace, &path)?
+            .map(|(mount, rest)| LeaseId { mount: mount.id, path: rest.as_str().to_owned() });
         match &ended {
             Some(id) => Ok(leases::end(txn, namespace, id)?),
             None => Ok(()),
@@ -253,9 +242,7 @@ pub(crate) async fn revoke_by_id(
     })
     .await?;
     match ended {
-        Some(id) => revoke_lease(base, &base.own_client, namespace, &id)
-            .await
-            .map(drop),
+        Some(id) => revoke_lease(base, &base.own_client, namespace, &id).await.map(drop),
         None => Ok(()),
     }
 }
@@ -286,16 +273,11 @@ pub(crate) fn find_correctable(
         let Some(rest) = path.strip_prefix(mount.path.trim_end_matches('/')) else {
             continue;
         };
-        let is_setting = rest
-            .segments()
-            .next()
-            .is_some_and(|first| SETTINGS.contains(&first))
+        let is_setting = rest.segments().next().is_some_and(|first| SETTINGS.contains(&first))
             && rest.as_str() != "config/rotate-root";
         // The commit verifies that a lease is left, so nothing is written after the deletion of the mount's data has begun.
         if is_setting
-            && let Some(id) = leases::first_below(txn, namespace, mount.id, "", 1)?
-                .batch()
-                .pop()
+            && let Some(id) = leases::first_below(txn, namespace, mount.id, "", 1)?.batch().pop()
             && leases::load(txn, namespace, &id)?.is_some()
         {
             return Ok(mounts::by_id(txn, namespace, mount.id)?.map(|(mount, _)| (mount, rest)));
@@ -311,10 +293,7 @@ pub(crate) fn give_up_command(
     mount: &MountEntry,
 ) -> Result<String, Refusal> {
     let word = |path: &str| shell_word(path.trim_end_matches('/'));
-    let command = format!(
-        "holdfast lease revoke --force --removed --prefix {}",
-        word(&mount.path)
-    );
+    let command = format!("holdfast lease revoke --force --removed --prefix {}", word(&mount.path));
     match namespaces::by_id(txn, namespace)? {
         Some(_) if namespace == NamespaceId::ROOT => Ok(command),
         Some(own) => Ok(format!("{command} --namespace {}", word(&own.path))),
@@ -334,11 +313,7 @@ async fn left_by_removed(
     };
     let count = leases::count(&mut txn, namespace, mount.id)?;
     let path = mount.path.trim_end_matches('/').to_owned();
-    Ok(Some((
-        path,
-        count,
-        give_up_command(&mut txn, namespace, &mount)?,
-    )))
+    Ok(Some((path, count, give_up_command(&mut txn, namespace, &mount)?)))
 }
 
 /// Removes the secret of a revoked lease, then deletes the lease. A failure is stored, and the leader retries
@@ -393,8 +368,7 @@ async fn commit_revocation(
             other => other,
         }
     };
-    base.until_committed_for(client, Priority::Revocation, namespace, id.mount, revoke)
-        .await?;
+    base.until_committed_for(client, Priority::Revocation, namespace, id.mount, revoke).await?;
     if let Some(revocation) = revocation.filter(|_| step.is_none()) {
         base.metrics.revocation(revocation);
     }
@@ -477,9 +451,7 @@ pub(crate) fn postpone(
     let mut lease = (*lease).clone();
     lease.attempts += 1;
     lease.error = why.to_string();
-    let wait_ms = RETRY_MS
-        .saturating_mul(1 << lease.attempts.min(16))
-        .min(RETRY_MS_MAX);
+    let wait_ms = RETRY_MS.saturating_mul(1 << lease.attempts.min(16)).min(RETRY_MS_MAX);
     let mount = mounts::by_id(txn, namespace, id.mount)?;
     let is_removed = mount.is_some_and(|(_, removed)| removed);
     let is_repeated = is_removed || lease.attempts < ATTEMPTS_MAX;

@@ -90,27 +90,16 @@ fn check_misplaced(ctx: &mut SysContext<'_>, prefix: &str) -> Result<Option<Stri
             && (mount.is_auth()
                 || leases::exist(ctx.txn, ctx.namespace, mount.id, ScanGuard::PointInTime)?)
         {
-            let acl = acl_of_caller(
-                ctx.txn,
-                ctx.caller.ok_or(Refusal::Denied)?,
-                ctx.namespace_path,
-            )?;
+            let acl =
+                acl_of_caller(ctx.txn, ctx.caller.ok_or(Refusal::Denied)?, ctx.namespace_path)?;
             let is_visible = acl.grants_below(&mount.path)
                 || acl.grants_below(&format!("sys/leases/revoke-prefix/{}", mount.path));
-            let now = if is_visible {
-                &mount.path
-            } else {
-                "another path"
-            };
+            let now = if is_visible { &mount.path } else { "another path" };
             let text = format!(
                 "{} has moved to {now} with its leases, so this prefix does not revoke them",
                 mount.moved_from
             );
-            return if has_mount {
-                Ok(Some(text))
-            } else {
-                Err(Refusal::Invalid(text))
-            };
+            return if has_mount { Ok(Some(text)) } else { Err(Refusal::Invalid(text)) };
         }
     }
     if !has_mount {
@@ -203,14 +192,8 @@ fn revoke_next(
     while ids.is_empty()
         && let Some((mount, path)) = places.get(place)
     {
-        let next = leases::next_below(
-            ctx.txn,
-            ctx.namespace,
-            *mount,
-            path,
-            &mut cursor,
-            REVOKED_AT_ONCE,
-        )?;
+        let next =
+            leases::next_below(ctx.txn, ctx.namespace, *mount, path, &mut cursor, REVOKED_AT_ONCE)?;
         if next.is_empty() {
             (place, cursor) = (place + 1, Vec::new());
         }
@@ -221,9 +204,7 @@ fn revoke_next(
                     || lease.attempts > 0
             };
             ids.extend(
-                leases::load(ctx.txn, ctx.namespace, &id)?
-                    .is_some_and(remains)
-                    .then_some(id),
+                leases::load(ctx.txn, ctx.namespace, &id)?.is_some_and(remains).then_some(id),
             );
         }
     }

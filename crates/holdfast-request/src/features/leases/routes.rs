@@ -18,21 +18,16 @@ use serde_json::{Value as Json, json};
 const REVOKED: &str = "lease_count";
 
 const ID: Field = Field::new("lease_id", FieldKind::Text, "Lease ID.").public();
-const ID_IN_PATH: Field = Field::new("id", FieldKind::Text, "Lease ID.")
-    .public()
-    .in_path();
+const ID_IN_PATH: Field = Field::new("id", FieldKind::Text, "Lease ID.").public().in_path();
 const INCREMENT: Field = Field::new(
     "increment",
     FieldKind::Duration,
     "Requested TTL from now; the initial TTL by default.",
 )
 .public();
-const SYNC: Field = Field::new(
-    "sync",
-    FieldKind::Boolean,
-    "Wait until the secret is revoked; true by default.",
-)
-.public();
+const SYNC: Field =
+    Field::new("sync", FieldKind::Boolean, "Wait until the secret is revoked; true by default.")
+        .public();
 const PREFIX: Field = Field::new(
     "prefix",
     FieldKind::Text,
@@ -55,18 +50,11 @@ const COUNT: Field = Field::new(
 .public();
 const TYPE: Field = Field::new("type", FieldKind::Text, "Must be `irrevocable`.").public();
 
-const RENEW: Route = Route::new(
-    "leases/renew",
-    "Renews a lease.",
-    &[ID, INCREMENT],
-    &[SysMethod::write(renew)],
-)
-.repeatable();
-const RENEW_IN_PATH: Route = Route {
-    pattern: "leases/renew/{id*}",
-    fields: &[ID_IN_PATH, ID, INCREMENT],
-    ..RENEW
-};
+const RENEW: Route =
+    Route::new("leases/renew", "Renews a lease.", &[ID, INCREMENT], &[SysMethod::write(renew)])
+        .repeatable();
+const RENEW_IN_PATH: Route =
+    Route { pattern: "leases/renew/{id*}", fields: &[ID_IN_PATH, ID, INCREMENT], ..RENEW };
 const REVOKE: Route = Route::new(
     "leases/revoke",
     "Revokes a lease, if it exists.",
@@ -74,11 +62,8 @@ const REVOKE: Route = Route::new(
     &[SysMethod::write(revoke)],
 )
 .repeatable();
-const REVOKE_IN_PATH: Route = Route {
-    pattern: "leases/revoke/{id*}",
-    fields: &[ID_IN_PATH, ID, SYNC, COUNT],
-    ..REVOKE
-};
+const REVOKE_IN_PATH: Route =
+    Route { pattern: "leases/revoke/{id*}", fields: &[ID_IN_PATH, ID, SYNC, COUNT], ..REVOKE };
 const REVOKE_PREFIX: Route = Route::new(
     "leases/revoke-prefix/{prefix*}",
     "Revokes all leases under a prefix; below `auth/`, all tokens.",
@@ -117,13 +102,8 @@ pub(super) fn check_older(ctx: &SysContext<'_>, call: &Call) -> Result<(), Refus
 }
 
 pub(crate) static ROUTES: &[Route] = &[
-    Route::new(
-        "leases/lookup",
-        "Shows a lease.",
-        &[ID],
-        &[SysMethod::query(lookup)],
-    )
-    .follows_token(),
+    Route::new("leases/lookup", "Shows a lease.", &[ID], &[SysMethod::query(lookup)])
+        .follows_token(),
     Route::new(
         "leases/lookup/{prefix*}",
         "Lists the leases under a prefix.",
@@ -189,9 +169,7 @@ fn check_lookup(ctx: &mut SysContext<'_>, owners: &str) -> Result<(), Refusal> {
     }
     let acl = acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
     let granted = acl.capabilities(&ids::parse("sys/leases/lookup")?);
-    (acl.is_root() || granted.contains(&"update"))
-        .then_some(())
-        .ok_or(Refusal::Denied)
+    (acl.is_root() || granted.contains(&"update")).then_some(()).ok_or(Refusal::Denied)
 }
 
 fn lookup(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -202,9 +180,7 @@ fn lookup(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         ms => Json::from(holdfast_types::rfc3339(calendar.date(ms))),
     };
     if tokens::is_of_tokens(id) {
-        let token = tokens::find(ctx, id)?
-            .ok_or_else(|| invalid("invalid lease"))?
-            .record;
+        let token = tokens::find(ctx, id)?.ok_or_else(|| invalid("invalid lease"))?.record;
         check_lookup(ctx, "")?;
         return Ok(Reply::json(json!({
             "id": id,
@@ -280,16 +256,10 @@ fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     let requested = call.fields.duration("increment");
     let requested_s = requested.map_or(0, |requested| requested.as_secs());
-    let ttl_s = if requested_s == 0 {
-        lease.ttl_s
-    } else {
-        requested_s
-    };
+    let ttl_s = if requested_s == 0 { lease.ttl_s } else { requested_s };
     // All evaluations get the same, because the other system gets the time that is left.
     let begun_ms = *ctx.confined().once("renewal", |txn| txn.stamp_ms());
-    let end_ms = begun_ms
-        .saturating_add(ttl_s.saturating_mul(1000))
-        .min(lease.last_ms);
+    let end_ms = begun_ms.saturating_add(ttl_s.saturating_mul(1000)).min(lease.last_ms);
     if end_ms <= now_ms {
         return Err(invalid("past the max TTL, cannot renew"));
     }
@@ -303,10 +273,7 @@ fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     lease.expires_ms = end_ms;
     lease.renewed_ms = now_ms;
     leases::store(ctx.txn, ctx.namespace, &mut lease, Some(end_ms))?;
-    let mut reply = Reply {
-        lease: Some(issue::shown(&mount, &lease, now_ms)),
-        ..Reply::none()
-    };
+    let mut reply = Reply { lease: Some(issue::shown(&mount, &lease, now_ms)), ..Reply::none() };
     if left_s < ttl_s {
         reply = reply.warn(format!(
             "TTL of \"{ttl_s}\" exceeded the effective max_ttl; it is reduced to {left_s} seconds"
@@ -352,9 +319,6 @@ pub(super) fn counted(call: &Call, mut reply: Reply, count: usize) -> Reply {
 
 #[expect(clippy::unnecessary_wraps, reason = "the signature of every handler")]
 fn tidy(_: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let reply = Reply {
-        status: Some(202),
-        ..Reply::none()
-    };
+    let reply = Reply { status: Some(202), ..Reply::none() };
     Ok(reply.warn("Nothing to do: expired leases are deleted automatically."))
 }

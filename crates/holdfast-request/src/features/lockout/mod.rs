@@ -30,16 +30,11 @@ impl Stored for Failures {
 }
 
 fn failures(namespace: NamespaceId, mount: MountId, alias: &str) -> Name {
-    Name::new(namespace, Class::Auth)
-        .with(mount.to_string())
-        .with("failed")
-        .with(alias)
+    Name::new(namespace, Class::Auth).with(mount.to_string()).with("failed").with(alias)
 }
 
 fn entry(mount: MountId, alias: &str) -> Expiring {
-    Expiring::Lockout {
-        id: format!("{mount}/{alias}"),
-    }
+    Expiring::Lockout { id: format!("{mount}/{alias}") }
 }
 
 /// Forgets the failures of a user after a successful login.
@@ -137,10 +132,7 @@ pub(crate) fn expire(
             return txn.delete(&Lockout::names(namespace, mount).with(alias));
         }
         reschedule(txn, namespace, Some(due_ms), Some(end_ms), &what)?;
-        let later = Failures {
-            due_ms: end_ms,
-            ..(*known).clone()
-        };
+        let later = Failures { due_ms: end_ms, ..(*known).clone() };
         return txn.store(&failed, &later);
     }
     Ok(())
@@ -154,10 +146,7 @@ pub(crate) fn count_failed_login(
     mount: Option<&MountEntry>,
     refusal: &mut Refusal,
 ) -> Result<(), Refusal> {
-    if let Refusal::WrongCode {
-        entity: Some((home, entity)),
-    } = &*refusal
-    {
+    if let Refusal::WrongCode { entity: Some((home, entity)) } = &*refusal {
         let settings = holdfast_identity::mfa_lockout(txn, *home, entity)?;
         count_failure(txn, *home, mounts::IDENTITY, &settings, entity)?;
     }
@@ -166,10 +155,8 @@ pub(crate) fn count_failed_login(
     {
         *refusal = Refusal::Denied;
     }
-    let of_nobody = matches!(
-        refusal,
-        Refusal::LoginFailed { .. } | Refusal::WrongCode { entity: None }
-    );
+    let of_nobody =
+        matches!(refusal, Refusal::LoginFailed { .. } | Refusal::WrongCode { entity: None });
     if of_nobody && namespace != NamespaceId::ROOT {
         *refusal = Refusal::Denied;
     }

@@ -11,15 +11,10 @@ use holdfast_types::NamespaceId;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 
-const MOUNT: Field = Field::new(
-    "mount_accessor",
-    FieldKind::Text,
-    "Accessor of the auth method.",
-)
-.public();
-const USER: Field = Field::new("alias_identifier", FieldKind::Name, "Name of the user.")
-    .public()
-    .in_path();
+const MOUNT: Field =
+    Field::new("mount_accessor", FieldKind::Text, "Accessor of the auth method.").public();
+const USER: Field =
+    Field::new("alias_identifier", FieldKind::Name, "Name of the user.").public().in_path();
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -59,9 +54,7 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
             return Ok(());
         }
         let names = Lockout::names(at.namespace, mount.id);
-        let stored = at
-            .txn
-            .read_all_below::<Lockout>(&names, ScanGuard::PointInTime)?;
+        let stored = at.txn.read_all_below::<Lockout>(&names, ScanGuard::PointInTime)?;
         let mut users: Vec<String> = stored
             .into_iter()
             .filter(|(_, lockout)| lockout.until_ms > at.txn.now_ms())
@@ -69,9 +62,8 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
             .collect();
         users.sort_unstable();
         if !users.is_empty() {
-            let (count, shown) = found
-                .entry((at.namespace_path.to_owned(), at.namespace))
-                .or_default();
+            let (count, shown) =
+                found.entry((at.namespace_path.to_owned(), at.namespace)).or_default();
             *count += users.len();
             shown.push(json!({
                 "mount_accessor": mount.accessor,
@@ -85,11 +77,7 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         Some(walk) => walk,
         None => MountWalk::new(
             "",
-            [
-                namespaces::all_below(ctx.txn, ctx.namespace)?,
-                vec![ctx.namespace],
-            ]
-            .concat(),
+            [namespaces::all_below(ctx.txn, ctx.namespace)?, vec![ctx.namespace]].concat(),
         ),
     };
     if !walk.step(ctx.txn, visit)? {
@@ -100,17 +88,13 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         let id = if id == NamespaceId::ROOT { "root".to_owned() } else { id.to_string() };
         json!({ "namespace_id": id, "namespace_path": path, "counts": count, "mount_accessors": shown })
     }).collect();
-    Ok(Reply::json(
-        json!({ "total": total, "by_namespace": by_namespace }),
-    ))
+    Ok(Reply::json(json!({ "total": total, "by_namespace": by_namespace })))
 }
 
 fn unlock(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let accessor = call.param("mount_accessor");
     let all = mounts::all(ctx.txn, ctx.namespace)?;
-    let mount = all
-        .iter()
-        .find(|mount| has_lockouts(mount) && mount.accessor == accessor);
+    let mount = all.iter().find(|mount| has_lockouts(mount) && mount.accessor == accessor);
     // As in Vault: nobody is locked out of a mount that does not exist.
     let Some(mount) = mount else {
         // The list includes the users of child namespaces.
@@ -121,11 +105,6 @@ fn unlock(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
         return Ok(Reply::none());
     };
-    lockout::unlock(
-        ctx.txn,
-        ctx.namespace,
-        mount.id,
-        call.param("alias_identifier"),
-    )?;
+    lockout::unlock(ctx.txn, ctx.namespace, mount.id, call.param("alias_identifier"))?;
     Ok(Reply::none())
 }

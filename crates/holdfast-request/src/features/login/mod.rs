@@ -39,19 +39,13 @@ pub(crate) fn token(
     let identity = holdfast_identity::login(ctx, &login)?;
     suspension::check_login(ctx, &login, identity.as_deref())?;
     let mfa = holdfast_identity::check_factors(ctx, &login, identity.as_deref(), path, codes)?;
-    let entity_id = identity
-        .as_ref()
-        .map_or_else(String::new, |found| found.id.clone());
+    let entity_id = identity.as_ref().map_or_else(String::new, |found| found.id.clone());
     if mfa.is_some() && ctx.client.inline_auth == InlineAuth::Login {
         let text = "the login needs MFA codes, which is not possible with inline authentication";
         return Err(Refusal::Invalid(text.to_owned()));
     }
     if mfa.is_some() {
-        reply.auth = Some(Box::new(AuthReply {
-            entity_id,
-            mfa,
-            ..AuthReply::default()
-        }));
+        reply.auth = Some(Box::new(AuthReply { entity_id, mfa, ..AuthReply::default() }));
         return Ok(());
     }
     let path = path.as_str().to_owned();
@@ -72,10 +66,7 @@ pub(crate) fn token(
 
 /// The settings of a token that is used for one request and not stored.
 fn inline_login(mount: &MountEntry, mut login: Login) -> (Cow<'_, MountEntry>, Login) {
-    let mount = MountEntry {
-        token_type: MountTokenType::Batch,
-        ..mount.clone()
-    };
+    let mount = MountEntry { token_type: MountTokenType::Batch, ..mount.clone() };
     let settings = &mut login.settings;
     settings.token_type = TokenType::Batch;
     settings.ttl_s = INLINE_TTL_S;
@@ -90,10 +81,7 @@ pub(crate) fn identified(
     then: Identified,
     reply: &mut Reply,
 ) -> Result<(), Refusal> {
-    let login = Login {
-        alias,
-        ..Login::default()
-    };
+    let login = Login { alias, ..Login::default() };
     let identity = holdfast_identity::login(ctx, &login)?.ok_or(Refusal::Denied)?;
     let mut completed = then(ctx.txn, identity.id.clone())?;
     if let Some(auth) = &mut completed.auth {

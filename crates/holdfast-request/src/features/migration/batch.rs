@@ -53,10 +53,7 @@ pub(super) fn import(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
             ctx.txn.store(&migration::name(), &run.migration)?;
         }
         if progress.verdicts.len() < lines.len() {
-            return Ok(Reply {
-                progress: Some(Arc::new(progress)),
-                ..Reply::again()
-            });
+            return Ok(Reply { progress: Some(Arc::new(progress)), ..Reply::again() });
         }
     }
     let verdicts = progress.verdicts.iter();

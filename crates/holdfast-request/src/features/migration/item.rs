@@ -63,10 +63,7 @@ pub(super) fn apply(
     item: &Item,
     line: usize,
 ) -> Result<Verdict, Refusal> {
-    let name = ledger::name(
-        ctx.txn,
-        [&item.namespace, &item.mount, &item.import, &item.key],
-    );
+    let name = ledger::name(ctx.txn, [&item.namespace, &item.mount, &item.import, &item.key]);
     let Some((namespace, mount)) = target::locate(ctx.txn, &item.namespace, &item.mount)? else {
         return match item.remove {
             true => forget(ctx.txn, &name),
@@ -128,9 +125,7 @@ fn remove(
     let target = Target::of(ctx, &item.import, &item.key)?;
     let state = target.state(ctx)?;
     if !run.overwrite && state.is_some() && hash(ctx.txn, state.as_ref()) != entry.state {
-        return Ok(Verdict::Conflict(
-            "the source has deleted it, but it was changed in Holdfast",
-        ));
+        return Ok(Verdict::Conflict("the source has deleted it, but it was changed in Holdfast"));
     }
     if !run.overwrite && deletes_own_data(ctx, item)? {
         return Ok(Verdict::Conflict(OWN_DATA));
@@ -179,10 +174,7 @@ fn deletes_own_data(ctx: &mut SysContext<'_>, item: &Item) -> Result<bool, Refus
 /// later run sends it again, and makes it renewable once the method has moved.
 fn ledger_digest(ctx: &mut SysContext<'_>, item: &Item) -> Result<String, Refusal> {
     let login = &item.data["login"];
-    if let Some(path) = login["mount_path"]
-        .as_str()
-        .filter(|_| item.import == TOKEN)
-    {
+    if let Some(path) = login["mount_path"].as_str().filter(|_| item.import == TOKEN) {
         let method = mounts::at(ctx.txn, ctx.namespace, path)?;
         if method.is_none_or(|method| login["mount_accessor"] != method.accessor) {
             return Ok(format!("{} without login", item.digest));
@@ -230,10 +222,7 @@ impl Put<'_> {
             false => None,
         };
         let existed = self.entry.is_none() && before.is_some();
-        if let Some(old) = old_mount
-            .as_ref()
-            .filter(|old| existed && !old.is_builtin())
-        {
+        if let Some(old) = old_mount.as_ref().filter(|old| existed && !old.is_builtin()) {
             let own = migration::own_data_name(old.id);
             ctx.txn.put(&own, Zeroizing::default())?;
         }
@@ -342,11 +331,8 @@ fn mark_mount(
         true => (ctx.txn.load::<Migrated>(&name)?).and_then(|known| known.created_by),
         false => Some(run.migration.index),
     };
-    let migrated = Migrated {
-        digest: item.digest.clone(),
-        version: mount.version.clone(),
-        created_by,
-    };
+    let migrated =
+        Migrated { digest: item.digest.clone(), version: mount.version.clone(), created_by };
     outbound::restrict(&mut ctx.on_mount(&mount))?;
     Ok(ctx.txn.store(&name, &migrated)?)
 }

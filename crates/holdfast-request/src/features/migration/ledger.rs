@@ -68,11 +68,7 @@ fn entries() -> Name {
 /// The name of an item's entry, by namespace, mount, import and key. It is a hash, because keys can be long.
 pub(super) fn name(txn: &Txn, [namespace, mount, import, key]: [&str; 4]) -> Name {
     // A listing of policies has only this form of their names.
-    let key = if import == "policy" {
-        CanonPath::normalise(key)
-    } else {
-        key.into()
-    };
+    let key = if import == "policy" { CanonPath::normalise(key) } else { key.into() };
     let id = json!([namespace, mount, import, key]);
     let hash = txn.hmac(HmacPurpose::MIGRATION_ITEM, &[id.to_string().as_bytes()]);
     entries().with(hex::encode(&hash[..16]))
@@ -86,8 +82,7 @@ pub(super) fn page(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
     // The states of the records must fit into the read set.
     let limit = PAGE_ENTRIES_MAX / if with_changes { 2 } else { 1 };
     let found =
-        ctx.txn
-            .read_below::<Entry>(&entries(), &mut cursor, limit, ScanGuard::PointInTime)?;
+        ctx.txn.read_below::<Entry>(&entries(), &mut cursor, limit, ScanGuard::PointInTime)?;
     let mut places = BTreeMap::new();
     let mut lines = String::new();
     for (_, entry) in &found {

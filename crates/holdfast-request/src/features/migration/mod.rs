@@ -31,12 +31,8 @@ const SOURCE_BYTES_MAX: usize = 256;
 const SUSPENDED_BYTES_MAX: usize = 16 * 1024;
 
 const IMPORT_FIELDS: [Field; 7] = [
-    Field::new("source", FieldKind::Text, "Cluster ID of the source.")
-        .public()
-        .required(),
-    Field::new("index", FieldKind::Integer, "Raft index of its snapshot.")
-        .public()
-        .required(),
+    Field::new("source", FieldKind::Text, "Cluster ID of the source.").public().required(),
+    Field::new("index", FieldKind::Integer, "Raft index of its snapshot.").public().required(),
     Field::new(
         "items",
         FieldKind::Text,
@@ -169,33 +165,22 @@ fn record_run(ctx: &mut SysContext<'_>, call: &Call) -> Result<(), Refusal> {
         return Err(Refusal::Invalid(text.to_owned()));
     }
     if !["begun", "complete", "incomplete"].contains(&outcome) {
-        return Err(Refusal::field(
-            "run",
-            "must be begun, complete or incomplete",
-        ));
+        return Err(Refusal::field("run", "must be begun, complete or incomplete"));
     }
     let suspended = call.fields.text("suspended").unwrap_or_default();
-    let suspended = if suspended.len() > SUSPENDED_BYTES_MAX {
-        "*"
-    } else {
-        suspended
-    };
+    let suspended = if suspended.len() > SUSPENDED_BYTES_MAX { "*" } else { suspended };
     let operator = [&caller.accessor, &caller.entity_id].into_iter();
     let run = json!(LastRun {
         outcome: outcome.to_owned(),
         suspended: suspended.lines().map(str::to_owned).collect(),
         operator: operator.filter(|id| !id.is_empty()).cloned().collect(),
     });
-    Ok(ctx
-        .txn
-        .put(&suspension::name(), run.to_string().into_bytes().into())?)
+    Ok(ctx.txn.put(&suspension::name(), run.to_string().into_bytes().into())?)
 }
 
 /// An empty record that says that the migration from a source was finished.
 fn finished_name(source: &str) -> Name {
-    Name::new(NamespaceId::ROOT, Class::Config)
-        .with("finished migration")
-        .with(source)
+    Name::new(NamespaceId::ROOT, Class::Config).with("finished migration").with(source)
 }
 
 fn status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -203,17 +188,12 @@ fn status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let (state, shown) = match migration::load(ctx.txn)? {
         None => ("none", json!({})),
         Some(known) => (
-            if known.is_finishing {
-                "finishing"
-            } else {
-                "running"
-            },
+            if known.is_finishing { "finishing" } else { "running" },
             json!({ "source": known.source, "index": known.index, "start_time": rfc3339(ctx.txn.date(known.started_ms)) }),
         ),
     };
-    let (last_run, suspended) = suspension::last_run(ctx.txn)?
-        .map(|run| (run.outcome, run.suspended))
-        .unzip();
+    let (last_run, suspended) =
+        suspension::last_run(ctx.txn)?.map(|run| (run.outcome, run.suspended)).unzip();
     let facts = MigrationStatus {
         state: state.to_owned(),
         last_run,
@@ -240,14 +220,10 @@ fn finish(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
             }
             ctx.txn.delete(&suspension::name())?;
         }
-        let finishing = Migration {
-            is_finishing: true,
-            ..Migration::clone(&known)
-        };
+        let finishing = Migration { is_finishing: true, ..Migration::clone(&known) };
         ctx.txn.store(&migration::name(), &finishing)?;
         holdfast_access::tokens::close_batch_keys(ctx.txn)?;
-        ctx.txn
-            .put(&finished_name(&known.source), Zeroizing::default())?;
+        ctx.txn.put(&finished_name(&known.source), Zeroizing::default())?;
         return Ok(Reply::again());
     }
     if ctx.txn.delete_below(

@@ -23,10 +23,7 @@ pub(super) fn own_policies(ctx: &mut SysContext<'_>, call: &Call) -> Result<Repl
             };
             let entry = ledger::name(ctx.txn, [path, "sys/", "policy", &key]);
             if !is_initial && ctx.txn.peek(&entry)?.is_none() {
-                own.insert(
-                    key.clone(),
-                    (path.is_empty() && has_policy(ctx, &key)).into(),
-                );
+                own.insert(key.clone(), (path.is_empty() && has_policy(ctx, &key)).into());
             }
         }
     }
@@ -35,9 +32,7 @@ pub(super) fn own_policies(ctx: &mut SysContext<'_>, call: &Call) -> Result<Repl
 
 pub(super) fn has_policy(ctx: &SysContext<'_>, name: &str) -> bool {
     name != "default"
-        && ctx
-            .caller
-            .is_some_and(|caller| caller.policies.iter().any(|own| own == name))
+        && ctx.caller.is_some_and(|caller| caller.policies.iter().any(|own| own == name))
 }
 
 /// Refuses an item after whose writes the caller could not go on.

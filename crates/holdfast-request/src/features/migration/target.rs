@@ -116,10 +116,7 @@ impl<'a> Target<'a> {
         // All records of a mount are below its ID.
         let mut id = [0; 16];
         ctx.txn.fill_random(&mut id);
-        let empty = MountEntry {
-            id: MountId(id),
-            ..ctx.mount.clone()
-        };
+        let empty = MountEntry { id: MountId(id), ..ctx.mount.clone() };
         Ok(self.state(&mut ctx.on_mount(&empty))?.as_ref() == Some(state))
     }
 
@@ -198,7 +195,5 @@ fn run(ctx: &mut SysContext<'_>, matched: &Matched, body: Object) -> Result<Repl
             return Ok(reply);
         }
     }
-    Err(invalid(
-        "it cannot be changed in one transaction; make this change by hand",
-    ))
+    Err(invalid("it cannot be changed in one transaction; make this change by hand"))
 }

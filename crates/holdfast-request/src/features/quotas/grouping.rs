@@ -37,9 +37,7 @@ impl Grouping {
 
     /// The value of `group_by`.
     pub(crate) fn mode(self) -> &'static str {
-        let found = MODES
-            .iter()
-            .find(|(_, mode)| *mode == (self.by_entity, self.shared));
+        let found = MODES.iter().find(|(_, mode)| *mode == (self.by_entity, self.shared));
         found.map_or("ip", |(name, _)| name)
     }
 
@@ -54,11 +52,7 @@ impl Grouping {
             return (Client::Entity(entity), rate);
         }
         let address = address.filter(|_| !self.shared).map(network);
-        let rate = if self.secondary_rate > 0.0 {
-            self.secondary_rate
-        } else {
-            rate
-        };
+        let rate = if self.secondary_rate > 0.0 { self.secondary_rate } else { rate };
         (address.map_or(Client::Shared, Client::Address), rate)
     }
 }

@@ -83,14 +83,8 @@ pub(crate) struct Quotas {
 impl Stored for Quotas {
     const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::QUOTA_GROUPING,
-            members: &["group_by", "absolute_exempt"],
-        },
-        Appended {
-            format: FormatGate::WRITTEN_FORMS,
-            members: &["exempt_written"],
-        },
+        Appended { format: FormatGate::QUOTA_GROUPING, members: &["group_by", "absolute_exempt"] },
+        Appended { format: FormatGate::WRITTEN_FORMS, members: &["exempt_written"] },
     ];
 
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
@@ -219,9 +213,7 @@ pub(crate) fn forget_namespace(txn: &mut Txn, namespace: &Namespace) -> Result<(
                     quota.namespace = None;
                 }
             }
-            quotas
-                .leases
-                .retain(|quota| quota.namespace != namespace.id);
+            quotas.leases.retain(|quota| quota.namespace != namespace.id);
         })?;
     }
     Ok(())
@@ -236,9 +228,7 @@ fn change(
     let known = load(txn, namespace)?;
     let mut quotas = (*known).clone();
     edit(&mut quotas);
-    quotas
-        .group_by
-        .retain(|name, _| quotas.rates.iter().any(|quota| quota.name == *name));
+    quotas.group_by.retain(|name, _| quotas.rates.iter().any(|quota| quota.name == *name));
     if quotas == *known {
         return Ok(());
     }
@@ -300,10 +290,7 @@ impl Quotas {
 
     /// All settings of a rate limit.
     fn rate(&self, name: &str) -> Option<(&RateQuota, Grouping)> {
-        let at = self
-            .rates
-            .binary_search_by(|quota| (*quota.name).cmp(name))
-            .ok()?;
+        let at = self.rates.binary_search_by(|quota| (*quota.name).cmp(name)).ok()?;
         Some((&self.rates[at], self.grouping(name)))
     }
 }
@@ -384,9 +371,7 @@ impl Limiter {
             return Ok(());
         }
         let home = home_of(&base.barrier, request);
-        let at_home = home
-            .as_ref()
-            .map(|home| format!("{}{}", home.path, request.path.as_str()));
+        let at_home = home.as_ref().map(|home| format!("{}{}", home.path, request.path.as_str()));
         let full = at_home.as_deref().unwrap_or(full);
         let global = quotas.get("").map(|(_, quotas)| quotas);
         if global.is_some_and(|global| {
@@ -414,9 +399,8 @@ impl Limiter {
             );
             for quota in found {
                 let grouping = set_there.grouping(&quota.name);
-                let (client, rate) = grouping.client(quota.rate, request.client.ip(), || {
-                    entity_of(&base.barrier, request)
-                });
+                let (client, rate) = grouping
+                    .client(quota.rate, request.client.ip(), || entity_of(&base.barrier, request));
                 let counted = (*id, Arc::clone(&quota.name), client);
                 let mut counters = self.counters.lock();
                 let (state, allowed) =
@@ -465,10 +449,7 @@ impl Limiter {
         let unseal = barrier.current_unseal().map_or(0, |unseal| unseal.number());
         let mut known = self.known.lock();
         if unseal > known.unseal {
-            *known = Known {
-                unseal,
-                ..Known::default()
-            };
+            *known = Known { unseal, ..Known::default() };
             *self.counters.lock() = Counters::default();
         }
         let thousands = u32::try_from(known.quotas.len() / 1000).unwrap_or(u32::MAX);
@@ -513,9 +494,7 @@ fn home_of(barrier: &Barrier, request: &Request) -> Option<Arc<Namespace>> {
     }
     let mut txn = barrier.begin_local().ok()?;
     let caller = authenticate(&mut txn, request).ok()?;
-    own_token::runs_at_home(&mut txn, request, &caller)
-        .ok()?
-        .then_some(caller.home)
+    own_token::runs_at_home(&mut txn, request, &caller).ok()?.then_some(caller.home)
 }
 
 /// Reads the quotas of all namespaces that have rate limits. Uses a transaction for each, because the size of one is
@@ -607,19 +586,13 @@ mod tests {
             inheritable: false,
             namespace: None,
         };
-        Quotas {
-            rates: paths.iter().map(quota).collect(),
-            ..Quotas::default()
-        }
+        Quotas { rates: paths.iter().map(quota).collect(), ..Quotas::default() }
     }
 
     #[test]
     fn quotas_of_version_1_apply_as_before() {
         let old = (
-            vec![
-                ("all", "", "", 1.0, 1_u64, 0_u64, false),
-                ("kv", "kv/", "", 1.0, 1, 0, true),
-            ],
+            vec![("all", "", "", 1.0, 1_u64, 0_u64, false), ("kv", "kv/", "", 1.0, 1, 0, true)],
             vec![("leases", None::<MountId>)],
             vec!["sys/exempt"],
             true,
@@ -648,11 +621,7 @@ mod tests {
         ]);
         let found = |path: &str, role: Option<&str>| {
             let found = quotas.rates_for(path, || role.map(str::to_owned), || None);
-            found
-                .iter()
-                .map(|quota| &*quota.name)
-                .collect::<Vec<_>>()
-                .join(" ")
+            found.iter().map(|quota| &*quota.name).collect::<Vec<_>>().join(" ")
         };
         for (path, role, expected) in [
             ("sys/mounts", None, "|"),

@@ -54,9 +54,8 @@ pub(crate) fn hide(
                 let grouping = quotas.group_by.remove(&quota.name).unwrap_or_default();
                 hidden.rates.push((quota, grouping));
             }
-            let leases = quotas
-                .leases
-                .extract_if(.., |quota| quota.scope.mount() == Some(mount.id));
+            let leases =
+                quotas.leases.extract_if(.., |quota| quota.scope.mount() == Some(mount.id));
             hidden.leases.extend(leases.map(|quota| (owner.id, quota)));
         })?;
     }

@@ -72,12 +72,7 @@ impl Counters {
         if !self.clients.contains_key(&key) && !self.has_room(now) {
             key.2 = Client::Shared;
         }
-        let fresh = Counter {
-            rate,
-            until: now + rate.interval,
-            used: 0,
-            blocked: false,
-        };
+        let fresh = Counter { rate, until: now + rate.interval, used: 0, blocked: false };
         let counter = self.clients.entry(key).or_insert(fresh);
         if counter.until <= now || counter.rate != rate {
             *counter = fresh;
@@ -124,18 +119,10 @@ mod tests {
 
     fn client(number: usize) -> Counted {
         let address = Ipv4Addr::from_bits(u32::try_from(number).unwrap());
-        (
-            NamespaceId::ROOT,
-            "a".into(),
-            Client::Address(address.into()),
-        )
+        (NamespaceId::ROOT, "a".into(), Client::Address(address.into()))
     }
 
-    const RATE: Rate = Rate {
-        limit: 2,
-        interval: Duration::from_secs(10),
-        block: Duration::ZERO,
-    };
+    const RATE: Rate = Rate { limit: 2, interval: Duration::from_secs(10), block: Duration::ZERO };
 
     #[test]
     fn each_client_has_its_own_limit() {
@@ -154,11 +141,7 @@ mod tests {
     #[test]
     fn blocked_clients_wait_longer_than_the_interval() {
         let (mut counters, now) = (Counters::default(), Instant::now());
-        let rate = Rate {
-            limit: 1,
-            block: Duration::from_secs(60),
-            ..RATE
-        };
+        let rate = Rate { limit: 1, block: Duration::from_secs(60), ..RATE };
         let mut allowed = |after_s| {
             let at = now + Duration::from_secs(after_s);
             counters.take(client(1), rate, at).1

@@ -97,11 +97,7 @@ const LEASES: [Field; 5] = [
         FieldKind::Text,
         "Limit only tokens of logins with this role. The path must be an auth method.",
     ),
-    public(
-        "max_leases",
-        FieldKind::Integer,
-        "Maximum number of leases.",
-    ),
+    public("max_leases", FieldKind::Integer, "Maximum number of leases."),
     INHERITABLE,
 ];
 const CONFIG: [Field; 4] = [
@@ -144,11 +140,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "quotas/rate-limit/{name}",
         "Manages a rate limit quota.",
         &RATE,
-        &[
-            SysMethod::read(read_rate),
-            SysMethod::write(write_rate),
-            SysMethod::delete(delete_rate),
-        ],
+        &[SysMethod::read(read_rate), SysMethod::write(write_rate), SysMethod::delete(delete_rate)],
     )
     .merges(),
     Route::new(
@@ -174,11 +166,7 @@ fn load(ctx: &mut SysContext<'_>) -> Result<Quotas, Refusal> {
 }
 
 pub(super) fn quotas_max(namespace: NamespaceId) -> usize {
-    if namespace == NamespaceId::ROOT {
-        QUOTAS_MAX
-    } else {
-        NAMESPACE_QUOTAS_MAX
-    }
+    if namespace == NamespaceId::ROOT { QUOTAS_MAX } else { NAMESPACE_QUOTAS_MAX }
 }
 
 fn store(ctx: &mut SysContext<'_>, quotas: &Quotas) -> Result<Reply, Refusal> {
@@ -226,11 +214,7 @@ fn target(ctx: &mut SysContext<'_>, given: &str) -> Result<Target, Refusal> {
     let own = namespaces::at(ctx.txn, ctx.namespace_path)?.ok_or(Refusal::NotFound)?;
     let path = given.trim().trim_start_matches('/');
     if path.is_empty() {
-        return Ok(Target {
-            path: String::new(),
-            namespace: own,
-            mount: None,
-        });
+        return Ok(Target { path: String::new(), namespace: own, mount: None });
     }
     let fixed = path.trim_end_matches('*').trim_end_matches('/');
     let canon = CanonPath::parse(fixed).map_err(|why| Refusal::field("path", &why.to_string()))?;
@@ -254,11 +238,7 @@ fn target(ctx: &mut SysContext<'_>, given: &str) -> Result<Target, Refusal> {
         (false, true) => whole,
         (false, false) => canon.as_str().to_owned(),
     };
-    Ok(Target {
-        path,
-        namespace,
-        mount,
-    })
+    Ok(Target { path, namespace, mount })
 }
 
 /// Whether a quota also limits the namespaces below its own. `before` is what an existing quota for a namespace did.
@@ -297,10 +277,7 @@ fn write_config(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
     let mut quotas = load(ctx)?;
     for (name, exempt) in [
         ("rate_limit_exempt_paths", &mut quotas.exempt),
-        (
-            "absolute_rate_limit_exempt_paths",
-            &mut quotas.absolute_exempt,
-        ),
+        ("absolute_rate_limit_exempt_paths", &mut quotas.absolute_exempt),
     ] {
         let paths = call.fields.texts(name).unwrap_or_default();
         if paths.iter().any(|path| path.trim_matches('/').is_empty()) {
@@ -319,13 +296,7 @@ fn write_config(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
 
 fn list_rates(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let quotas = load(ctx)?;
-    Reply::keys(
-        quotas
-            .rates
-            .iter()
-            .map(|quota| quota.name.to_string())
-            .collect(),
-    )
+    Reply::keys(quotas.rates.iter().map(|quota| quota.name.to_string()).collect())
 }
 
 fn read_rate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -431,9 +402,7 @@ fn rate(call: &Call, name: &str) -> Result<Option<f64>, Refusal> {
 fn grouping(call: &Call, mut grouping: Grouping) -> Result<Grouping, Refusal> {
     if let Some(mode) = call.fields.text("group_by").filter(|mode| !mode.is_empty()) {
         let text = "must be ip, none, entity_then_ip or entity_then_none";
-        grouping = grouping
-            .with_mode(mode)
-            .ok_or_else(|| Refusal::field("group_by", text))?;
+        grouping = grouping.with_mode(mode).ok_or_else(|| Refusal::field("group_by", text))?;
     }
     grouping.secondary_rate = rate(call, "secondary_rate")?.unwrap_or(grouping.secondary_rate);
     if grouping.secondary_rate > 0.0 && !grouping.by_entity {
@@ -446,9 +415,7 @@ fn grouping(call: &Call, mut grouping: Grouping) -> Result<Grouping, Refusal> {
 fn delete_rate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut quotas = load(ctx)?;
     quotas.group_by.remove(call.param("name"));
-    quotas
-        .rates
-        .retain(|quota| *quota.name != *call.param("name"));
+    quotas.rates.retain(|quota| *quota.name != *call.param("name"));
     store(ctx, &quotas)
 }
 
@@ -502,11 +469,7 @@ fn lease_target(
         if role.is_some() {
             return Err(not_a_role());
         }
-        let scope = if inheritable {
-            Scope::Tree
-        } else {
-            Scope::Namespace
-        };
+        let scope = if inheritable { Scope::Tree } else { Scope::Namespace };
         return Ok((target.namespace.id, scope));
     };
     let below = target.namespace.below(ctx.namespace_path);
@@ -559,25 +522,16 @@ fn write_leases(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
     if quotas.leases.iter().any(same) {
         return Err(Refusal::field("path", "has a lease count quota already"));
     }
-    let max = call
-        .fields
-        .integer("max_leases")
-        .and_then(|max| u64::try_from(max).ok());
+    let max = call.fields.integer("max_leases").and_then(|max| u64::try_from(max).ok());
     let max = max.filter(|max| *max > 0);
     let max = max.ok_or_else(|| Refusal::field("max_leases", "must be a positive number"))?;
     if let Some(known) = known.filter(|known| !same(known)) {
         limits::remove(ctx.txn, ctx.namespace, known.namespace, &known.scope)?;
     }
     let limited = (namespace, &scope);
-    limits::set(ctx.txn, ctx.namespace, limited, max, |txn| {
-        count(txn, limited)
-    })?;
+    limits::set(ctx.txn, ctx.namespace, limited, max, |txn| count(txn, limited))?;
     let warning = scope.mount().is_none().then(|| TOKENS_UNCOUNTED.to_owned());
-    quotas.leases.push(LeaseQuota {
-        name: name.to_owned(),
-        namespace,
-        scope,
-    });
+    quotas.leases.push(LeaseQuota { name: name.to_owned(), namespace, scope });
     quotas.leases.sort_by(|a, b| a.name.cmp(&b.name));
     let mut reply = store(ctx, &quotas)?;
     reply.warnings.extend(warning);
@@ -586,10 +540,7 @@ fn write_leases(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
 
 fn delete_leases(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut quotas = load(ctx)?;
-    let found = quotas
-        .leases
-        .iter()
-        .position(|quota| quota.name == call.param("name"));
+    let found = quotas.leases.iter().position(|quota| quota.name == call.param("name"));
     let Some(found) = found else {
         return Ok(Reply::none());
     };

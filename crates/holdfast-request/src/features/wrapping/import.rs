@@ -10,12 +10,8 @@ use holdfast_contract::{
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-pub(crate) const RESPONSE: SysImport = SysImport {
-    name: "wrapped response",
-    state: no_state,
-    put,
-    remove,
-};
+pub(crate) const RESPONSE: SysImport =
+    SysImport { name: "wrapped response", state: no_state, put, remove };
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -83,10 +83,7 @@ pub(crate) fn wrap(
     let ttl_s = ttl.as_secs().max(1);
     let id = jwt::requested(txn, client, ttl_s)?;
     let created = create_wrapping_token(txn, namespace.id, id, None, ttl_s, path.to_owned())?;
-    txn.store(
-        &wrapped_name(namespace.id, &created.key),
-        &Wrapped { content: text },
-    )?;
+    txn.store(&wrapped_name(namespace.id, &created.key), &Wrapped { content: text })?;
     reply.wrapped_auth = content.auth.map(Box::new);
     reply.reads = whole.reads;
     reply.wrap = Some(Box::new(WrapReply {
@@ -107,9 +104,6 @@ fn accessor_in(reply: &Reply) -> Option<String> {
         return Some(auth.accessor.clone());
     }
     let is_approle = reply.mount_type.as_deref() == Some("approle");
-    let data = reply
-        .data
-        .as_ref()
-        .filter(|data| is_approle && data.contains_key("secret_id"))?;
+    let data = reply.data.as_ref().filter(|data| is_approle && data.contains_key("secret_id"))?;
     Some(data.get("secret_id_accessor")?.as_str()?.to_owned())
 }

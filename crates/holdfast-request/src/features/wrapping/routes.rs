@@ -13,11 +13,8 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
-const TOKEN: &[Field] = &[Field::new(
-    "token",
-    FieldKind::Text,
-    "The wrapping token; by default the calling token.",
-)];
+const TOKEN: &[Field] =
+    &[Field::new("token", FieldKind::Text, "The wrapping token; by default the calling token.")];
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -99,12 +96,7 @@ fn find(ctx: &mut SysContext<'_>, call: &Call) -> Result<Found, Refusal> {
     if content.is_none() && !ctx.txn.contains(&waiting)? {
         return Err(invalid());
     }
-    Ok(Found {
-        token,
-        record,
-        home,
-        content,
-    })
+    Ok(Found { token, record, home, content })
 }
 
 /// Whether the token's holder may know the namespace in the path of the request. Requests without one work everywhere.
@@ -166,13 +158,6 @@ fn rewrap(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     revoke_token(ctx.txn, &found.token)?;
     let mut reply = content.reply()?;
     let ttl = Duration::from_secs(found.record.ttl_s);
-    wrap_reply(
-        ctx.txn,
-        &found.home,
-        ctx.client,
-        ttl,
-        &found.record.path,
-        &mut reply,
-    )?;
+    wrap_reply(ctx.txn, &found.home, ctx.client, ttl, &found.record.path, &mut reply)?;
     Ok(reply)
 }

@@ -88,10 +88,7 @@ pub(crate) async fn automatic_seals(base: &Base) -> Result<Reply, Refusal> {
     let reports = reports.map_err(|why| base.fault(&why))?;
     let node_id = base.barrier.replica().status().node.0;
     let calendar = base.clock_status()?.calendar;
-    let seals = reports
-        .iter()
-        .map(|report| shown_report(&calendar, report))
-        .collect();
+    let seals = reports.iter().map(|report| shown_report(&calendar, report)).collect();
     Ok(Reply::json(json!(AutoSeals { node_id, seals })))
 }
 

@@ -5,12 +5,8 @@ use holdfast_contract::{Field, FieldKind, Guard, Method, NodeAction, Operation, 
 pub(crate) static ROUTES: &[Route] = &[Route::new(
     "auto-unseal",
     "Lists, adds or removes auto-unseal seals.",
-    &[Field::new(
-        "name",
-        FieldKind::Text,
-        "Name of the seal in the configuration of the nodes.",
-    )
-    .public()],
+    &[Field::new("name", FieldKind::Text, "Name of the seal in the configuration of the nodes.")
+        .public()],
     &[
         Method::node(Operation::Read, NodeAction::AutomaticSeals),
         Method::node(Operation::Write, NodeAction::AddAutomaticSeal),

@@ -29,10 +29,7 @@ const TTL_S_MAX: u64 = 24 * 60 * 60;
 
 pub(super) fn root_status(base: &Base) -> Result<Reply, Refusal> {
     let open = Ceremony::open(&mut base.begin_local()?, KIND)?;
-    Ok(Reply::doubled(with_others(
-        shown_root(&base.barrier, in_status(&open, false)),
-        &open,
-    )))
+    Ok(Reply::doubled(with_others(shown_root(&base.barrier, in_status(&open, false)), &open)))
 }
 
 fn shown_root(barrier: &Barrier, open: Option<&Ceremony>) -> Json {
@@ -73,9 +70,7 @@ pub(super) async fn start_root(
         let what = format!("must have {TOKEN_LEN} characters");
         return Err(Refusal::field("otp", &what));
     }
-    let ttl_s = fields
-        .duration("ttl")
-        .map_or(TTL_S_DEFAULT, |ttl| ttl.as_secs());
+    let ttl_s = fields.duration("ttl").map_or(TTL_S_DEFAULT, |ttl| ttl.as_secs());
     if !(1..=TTL_S_MAX).contains(&ttl_s) {
         return Err(Refusal::field("ttl", "must be at least 1s and at most 24h"));
     }
@@ -86,11 +81,7 @@ pub(super) async fn start_root(
         if given.is_empty() && recipient.is_empty() {
             *made = random_text(txn);
         }
-        let otp = if given.is_empty() {
-            made.as_str()
-        } else {
-            given
-        };
+        let otp = if given.is_empty() { made.as_str() } else { given };
         let task = Task::GenerateRoot {
             otp: otp.to_owned(),
             recipient: recipient.to_owned(),
@@ -132,9 +123,7 @@ pub(super) async fn update_root(
 /// The nonce ensures that the share then goes to the ceremony that was checked.
 async fn check_otp(base: &Base, nonce: &str, given: &str) -> Result<(), Refusal> {
     let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
-    let open = Ceremony::open(&mut txn, KIND)?
-        .into_iter()
-        .find(|open| open.nonce() == nonce);
+    let open = Ceremony::open(&mut txn, KIND)?.into_iter().find(|open| open.nonce() == nonce);
     let open = open.ok_or_else(|| Refusal::field("nonce", "is not that of a pending attempt"))?;
     match &open.task {
         Task::GenerateRoot { otp, .. } if otp.as_bytes().ct_eq(given.as_bytes()).into() => Ok(()),
@@ -149,13 +138,7 @@ async fn check_otp(base: &Base, nonce: &str, given: &str) -> Result<(), Refusal>
 async fn after_root_share(base: &Base, contribution: Contribution) -> Result<Json, Refusal> {
     let ceremony = &*contribution.ceremony;
     let mut shown = shown_root(&base.barrier, Some(ceremony));
-    let Task::GenerateRoot {
-        otp,
-        recipient,
-        ttl_s,
-        ..
-    } = &ceremony.task
-    else {
+    let Task::GenerateRoot { otp, recipient, ttl_s, .. } = &ceremony.task else {
         return Err(Refusal::Internal("ceremony of another kind"));
     };
     if !contribution.is_complete() {
@@ -199,11 +182,7 @@ fn keep_for_holder(
     token: &str,
     ttl_s: u64,
 ) -> Result<bool, Refusal> {
-    let (config, recipient, id) = (
-        txn.trusted_seal_config()?,
-        to.fingerprint(),
-        ceremony.nonce(),
-    );
+    let (config, recipient, id) = (txn.trusted_seal_config()?, to.fingerprint(), ceremony.nonce());
     let key = config.held_with(&recipient).next().and(to.x25519());
     let context = HolderContext::token(&config.cluster.to_string(), &id);
     let Some(encrypted) =
@@ -212,12 +191,7 @@ fn keep_for_holder(
         return Ok(false);
     };
     let expires_ms = txn.stamp_ms() + ttl_s * 1000;
-    txn.key_admin().keep_token(KeptToken {
-        recipient,
-        id,
-        encrypted,
-        expires_ms,
-    })?;
+    txn.key_admin().keep_token(KeptToken { recipient, id, encrypted, expires_ms })?;
     Ok(true)
 }
 

@@ -75,9 +75,7 @@ fn has_first_share(base: &Base, fields: &Fields) -> Result<bool, Refusal> {
         return Ok(false);
     }
     let checked = base.barrier.check_share(share);
-    checked
-        .map(|()| true)
-        .map_err(|why| refused_share(base, why))
+    checked.map(|()| true).map_err(|why| refused_share(base, why))
 }
 
 /// Adds the share in `key` to the ceremony with this nonce, or to any if it is empty.
@@ -119,8 +117,7 @@ pub(crate) async fn commit_ceremony(
     base: &Base,
     mut work: impl FnMut(&mut Txn) -> Result<(), Refusal>,
 ) -> Result<(), Refusal> {
-    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| work(txn))
-        .await
+    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| work(txn)).await
 }
 
 fn cannot_encrypt(field: &str, why: EncryptError) -> Refusal {

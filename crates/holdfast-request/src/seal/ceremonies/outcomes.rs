@@ -23,26 +23,18 @@ pub(crate) struct CeremonyOutcome {
 impl CeremonyOutcome {
     /// Newest first.
     pub(crate) fn latest(txn: &mut Txn) -> Result<Vec<Self>, TxnError> {
-        let mut all: Vec<Self> = txn
-            .transcripts()?
-            .iter()
-            .rev()
-            .filter_map(Self::of)
-            .collect();
+        let mut all: Vec<Self> = txn.transcripts()?.iter().rev().filter_map(Self::of).collect();
         for kind in CeremonyKind::ALL {
             let stored = Ceremony::stored(txn, kind)?;
-            all.extend(
-                stored
-                    .iter()
-                    .filter(|one| one.expires_ms <= txn.now_ms())
-                    .map(|one| Self {
-                        ceremony: describe(one),
-                        outcome: "expired".to_owned(),
-                        date: txn.date(one.expires_ms),
-                        by: Vec::new(),
-                        is_mere_proposal: true,
-                    }),
-            );
+            all.extend(stored.iter().filter(|one| one.expires_ms <= txn.now_ms()).map(|one| {
+                Self {
+                    ceremony: describe(one),
+                    outcome: "expired".to_owned(),
+                    date: txn.date(one.expires_ms),
+                    by: Vec::new(),
+                    is_mere_proposal: true,
+                }
+            }));
         }
         all.sort_by_key(|one| Reverse(one.date));
         let mut counts = [0; 2];
@@ -68,9 +60,7 @@ impl CeremonyOutcome {
                 .as_str()
                 .map_or_else(|| format!("share {}", one.share), str::to_owned)
         });
-        let operator = result["by"]
-            .as_str()
-            .map(|name| format!("the operator {name}"));
+        let operator = result["by"].as_str().map(|name| format!("the operator {name}"));
         ceremony.get("id").map(|_| Self {
             is_mere_proposal: described["kind"] == "cancel"
                 && ceremony["kind"] != "verify-shares"

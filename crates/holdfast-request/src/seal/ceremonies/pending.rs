@@ -54,10 +54,8 @@ fn pending_unseal(
         SealCause::Restore(date) => ("restore", Some(date)),
     };
     // An approval also covers the members that are still starting, or whose seal this node has not heard of yet.
-    let (replica, unavailable) = (
-        base.barrier.replica().status(),
-        unavailable_nodes(&base.barrier),
-    );
+    let (replica, unavailable) =
+        (base.barrier.replica().status(), unavailable_nodes(&base.barrier));
     let covered = replica.members.iter().filter(|one| {
         sealed.contains(&one.id.0)
             || one.id != replica.node
@@ -166,11 +164,7 @@ fn add_open(barrier: &Barrier, txn: &mut Txn, pending: &mut Vec<Json>) -> Result
                 "expires": rfc3339(txn.date(open.expires_ms)),
                 "by_holder": open.proposer.is_some(),
             });
-            pending.push(with_progress(
-                shown,
-                &config,
-                &barrier.ceremony_participants(&open),
-            ));
+            pending.push(with_progress(shown, &config, &barrier.ceremony_participants(&open)));
         }
     }
     let verification = Verification::find(txn)?;

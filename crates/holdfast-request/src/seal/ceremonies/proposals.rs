@@ -41,10 +41,7 @@ impl CeremonyActor {
         fields: &Fields,
         request: &Request,
     ) -> Result<Self, Refusal> {
-        let mut actor = Self {
-            has_proposals: has_proposals(txn)?,
-            ..Self::default()
-        };
+        let mut actor = Self { has_proposals: has_proposals(txn)?, ..Self::default() };
         match fields
             .text("key")
             .filter(|key| !key.is_empty())
@@ -59,10 +56,7 @@ impl CeremonyActor {
                 }
                 actor.has_proposals |= actor.holder.is_some();
                 // Ending a ceremony is no proof of custody.
-                actor.share = Some(Participant {
-                    custody_key: None,
-                    ..share
-                });
+                actor.share = Some(Participant { custody_key: None, ..share });
             }
             // It may have been retired since the guard accepted it, and must not count as `sudo` then.
             Some(Err(why)) if actor.has_proposals => return Err(refused_share(base, why)),
@@ -94,17 +88,11 @@ impl CeremonyActor {
         };
         let custody = txn.custody()?;
         let is_of_another = |one: &Participant| {
-            let known = one
-                .set
-                .and_then(|set| custody.of(set, one.share)?.holder.as_ref());
+            let known = one.set.and_then(|set| custody.of(set, one.share)?.holder.as_ref());
             known.is_none_or(|(other, _)| !own.is_proposal_of(other))
         };
         if !new.fingerprints.contains(&holder.fingerprint)
-            && base
-                .barrier
-                .ceremony_participants(own)
-                .iter()
-                .any(is_of_another)
+            && base.barrier.ceremony_participants(own).iter().any(is_of_another)
         {
             let text = "this rekey removes your keys, and another holder has approved it, so only a token with sudo can cancel it. You can still withdraw your approval";
             return Err(Refusal::Invalid(text.to_owned()));
@@ -113,10 +101,7 @@ impl CeremonyActor {
     }
 
     pub(super) fn start(self, txn: &mut Txn, ceremony: Ceremony) -> Result<Ceremony, Refusal> {
-        let ceremony = Ceremony {
-            proposer: self.holder,
-            ..ceremony
-        };
+        let ceremony = Ceremony { proposer: self.holder, ..ceremony };
         if ceremony.in_same_record(txn)?.is_some() {
             let text = match ceremony.proposer {
                 Some(_) => {
@@ -196,10 +181,7 @@ pub(super) async fn cancel(
         let pending = open.len() + usize::from(verification.is_some());
         open.retain(|one| {
             !actor.is_single_key()
-                || actor
-                    .holder
-                    .as_ref()
-                    .is_some_and(|holder| one.is_proposal_of(holder))
+                || actor.holder.as_ref().is_some_and(|holder| one.is_proposal_of(holder))
         });
         for one in &open {
             actor.check_not_a_veto(base, txn, one)?;
@@ -236,17 +218,13 @@ pub(super) async fn withdraw(
     let unreached = nodes.iter().filter_map(|one| {
         Some(json!({ "node_id": one.node.0, "error": one.state.as_ref().err()? }))
     });
-    Ok(Reply::bare(
-        json!({ "withdrawn": true, "nodes": unreached.collect::<Json>() }),
-    ))
+    Ok(Reply::bare(json!({ "withdrawn": true, "nodes": unreached.collect::<Json>() })))
 }
 
 /// The ceremony in Vault's status. Clients send shares to its nonce, so a holder's proposal is shown only if nothing else is pending.
 pub(super) fn in_status(open: &[Arc<Ceremony>], is_verifying: bool) -> Option<&Ceremony> {
     let found = open.iter().find(|one| one.proposer.is_none());
-    found
-        .or(open.first().filter(|_| open.len() == 1 && !is_verifying))
-        .map(AsRef::as_ref)
+    found.or(open.first().filter(|_| open.len() == 1 && !is_verifying)).map(AsRef::as_ref)
 }
 
 /// Several proposals are shown as started, without a nonce.

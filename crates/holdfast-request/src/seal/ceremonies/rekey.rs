@@ -25,10 +25,7 @@ pub(super) fn rekey_status(base: &Base) -> Result<Reply, Refusal> {
     let open = Ceremony::open(&mut txn, KIND)?;
     let verification = Verification::find(&mut txn)?;
     let shown = in_status(&open, verification.as_ref().is_some_and(|one| one.required));
-    Ok(Reply::bare(with_others(
-        shown_rekey(&base.barrier, shown, verification.as_deref()),
-        &open,
-    )))
+    Ok(Reply::bare(with_others(shown_rekey(&base.barrier, shown, verification.as_deref()), &open)))
 }
 
 fn shown_rekey(
@@ -75,10 +72,8 @@ pub(super) async fn start_rekey(
     let has_share = has_first_share(base, fields)?;
     let mut started = None;
     commit_ceremony(base, |txn| {
-        let (ceremony, actor) = (
-            requested(txn, fields)?,
-            CeremonyActor::of(base, txn, fields, request)?,
-        );
+        let (ceremony, actor) =
+            (requested(txn, fields)?, CeremonyActor::of(base, txn, fields, request)?);
         if !actor.has_proposals && Verification::find(txn)?.is_some_and(|open| open.required) {
             return Err(Refusal::Invalid(UNVERIFIED.to_owned()));
         }
@@ -90,11 +85,7 @@ pub(super) async fn start_rekey(
     if has_share && let Some(started) = &started {
         return update_rekey(base, &started.nonce(), fields, request.client.ip()).await;
     }
-    Ok(Reply::bare(shown_rekey(
-        &base.barrier,
-        started.as_ref(),
-        None,
-    )))
+    Ok(Reply::bare(shown_rekey(&base.barrier, started.as_ref(), None)))
 }
 
 pub(super) async fn update_rekey(
@@ -192,11 +183,7 @@ pub(super) async fn restart_verify(
         let verification = Verification::find(txn)?.ok_or_else(no_verification)?;
         let actor = CeremonyActor::of(base, txn, fields, request)?;
         actor.check_may_undo_others()?;
-        actor.record_end(
-            txn,
-            &transcripts::describe_verification(&verification),
-            "reset",
-        )?;
+        actor.record_end(txn, &transcripts::describe_verification(&verification), "reset")?;
         shown = shown_verification(&verification.restart(txn)?);
         Ok(())
     })
@@ -207,9 +194,7 @@ pub(super) async fn restart_verify(
 pub(super) async fn update_verify(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
     let share = fields.text("key").unwrap_or_default();
     // Anyone can call this, so it must not cost a quorum round without a valid share.
-    base.barrier
-        .check_share(share)
-        .map_err(|why| unseal::refused_share(base, why))?;
+    base.barrier.check_share(share).map_err(|why| unseal::refused_share(base, why))?;
     let nonce = fields.text("nonce").unwrap_or_default();
     let mut shown = Json::Null;
     commit_ceremony(base, |txn| {
@@ -227,11 +212,8 @@ pub(super) async fn update_verify(base: &Base, fields: &Fields) -> Result<Reply,
             }
             Ok(Shown::Counted(verification)) => shown_verification(&verification),
             Ok(Shown::Complete(verification)) => {
-                let staying = txn
-                    .trusted_seal_config()?
-                    .next
-                    .map(|next| next.holders)
-                    .unwrap_or_default();
+                let staying =
+                    txn.trusted_seal_config()?.next.map(|next| next.holders).unwrap_or_default();
                 supersede(txn, |open| {
                     open.proposer.is_some() && !staying.iter().any(|one| open.is_proposal_of(one))
                 })?;
@@ -261,10 +243,7 @@ fn requested(txn: &mut Txn, fields: &Fields) -> Result<Ceremony, Refusal> {
     let count = named.count(fields, "secret_shares", "pgp_keys")?;
     let verify = fields.boolean("require_verification").unwrap_or(is_named);
     if is_named && !verify {
-        return Err(Refusal::field(
-            "require_verification",
-            "must be true with holders",
-        ));
+        return Err(Refusal::field("require_verification", "must be true with holders"));
     }
     let recipients = recipients::of_shares(fields, "pgp_keys", count)?;
     let backup = fields.boolean("backup") == Some(true);
@@ -288,10 +267,7 @@ fn requested(txn: &mut Txn, fields: &Fields) -> Result<Ceremony, Refusal> {
     };
     let is_same = |next: &ShareSeal| {
         (next.shares.threshold(), next.holders.len()) == (threshold, named.0.len())
-            && next
-                .holders
-                .iter()
-                .all(|one| new.fingerprints.contains(&one.fingerprint))
+            && next.holders.iter().all(|one| new.fingerprints.contains(&one.fingerprint))
     };
     // Its approval would only restart the verification.
     if is_named && config.next.as_ref().is_some_and(is_same) {

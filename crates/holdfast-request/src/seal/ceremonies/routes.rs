@@ -17,11 +17,7 @@ const fn action(operation: Operation, action: CeremonyAction) -> Method {
     Method::node(operation, NodeAction::Ceremony(action))
 }
 
-const KEY: Field = Field::new(
-    "key",
-    FieldKind::Text,
-    "A key share, in hexadecimal or base64.",
-);
+const KEY: Field = Field::new("key", FieldKind::Text, "A key share, in hexadecimal or base64.");
 const NONCE: Field = Field::new("nonce", FieldKind::Text, "The nonce of the attempt.").public();
 const WITHDRAW: Field = Field::new(
     "withdraw",
@@ -263,22 +259,12 @@ fn read_backup(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
         let bytes = hex::decode(share).map_err(|_| Refusal::Internal("backup of shares"))?;
         let base64 = Json::from(BASE64_STANDARD.encode(bytes));
         // One person can have several shares.
-        for (list, share) in [
-            (&mut keys, Json::from(share.as_str())),
-            (&mut keys_base64, base64),
-        ] {
-            let shares = list
-                .entry(fingerprint.as_str())
-                .or_insert_with(|| json!([]));
-            shares
-                .as_array_mut()
-                .into_iter()
-                .for_each(|shares| shares.push(share.clone()));
+        for (list, share) in [(&mut keys, Json::from(share.as_str())), (&mut keys_base64, base64)] {
+            let shares = list.entry(fingerprint.as_str()).or_insert_with(|| json!([]));
+            shares.as_array_mut().into_iter().for_each(|shares| shares.push(share.clone()));
         }
     }
-    Ok(Reply::doubled(
-        json!({ "nonce": backup.nonce, "keys": keys, "keys_base64": keys_base64 }),
-    ))
+    Ok(Reply::doubled(json!({ "nonce": backup.nonce, "keys": keys, "keys_base64": keys_base64 })))
 }
 
 fn delete_backup(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -292,9 +278,8 @@ fn decode_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
     ctx.require_root_namespace()?;
     let text = |name| call.fields.text(name).unwrap_or_default();
     let (encoded, otp) = (text("encoded_token"), text("otp"));
-    let decoded = BASE64_STANDARD_NO_PAD
-        .decode(encoded)
-        .or_else(|_| BASE64_STANDARD.decode(encoded));
+    let decoded =
+        BASE64_STANDARD_NO_PAD.decode(encoded).or_else(|_| BASE64_STANDARD.decode(encoded));
     let decoded = decoded.map_err(|_| Refusal::field("encoded_token", "must be base64"))?;
     if decoded.len() != otp.len() {
         return Err(Refusal::field("otp", "has another length than the token"));

@@ -15,12 +15,7 @@ use serde_json::{Value as Json, json};
 /// contains it, so it must stay the same until the ceremony ends.
 pub(super) fn describe(ceremony: &Ceremony) -> Json {
     let mut shown = match &ceremony.task {
-        Task::GenerateRoot {
-            recipient,
-            fingerprint,
-            ttl_s,
-            ..
-        } => {
+        Task::GenerateRoot { recipient, fingerprint, ttl_s, .. } => {
             let recipient = (!recipient.is_empty()).then_some(fingerprint);
             json!({ "kind": "generate-root", "ttl": ttl_s, "recipient": recipient })
         }
@@ -121,15 +116,10 @@ fn line(transcript: &Transcript) -> Result<String, Refusal> {
     };
     let fingerprints = |sets: &[[u8; 16]]| sets.iter().map(hex::encode).collect::<Vec<_>>();
     let mut result = parse(&transcript.result)?;
-    let names = result
-        .as_object_mut()
-        .and_then(|result| result.remove("names"));
+    let names = result.as_object_mut().and_then(|result| result.remove("names"));
     let mut participants = shown_participants(&transcript.participants);
     for one in participants.as_array_mut().into_iter().flatten() {
-        if let Some(name) = names
-            .as_ref()
-            .and_then(|names| names.get(one["share"].to_string()))
-        {
+        if let Some(name) = names.as_ref().and_then(|names| names.get(one["share"].to_string())) {
             one["name"] = name.clone();
         }
     }

@@ -22,12 +22,7 @@ pub(super) struct HolderCall {
 }
 
 fn listed(ids: &Json) -> String {
-    ids.as_array()
-        .into_iter()
-        .flatten()
-        .map(Json::to_string)
-        .collect::<Vec<_>>()
-        .join(", ")
+    ids.as_array().into_iter().flatten().map(Json::to_string).collect::<Vec<_>>().join(", ")
 }
 
 fn subject(kind: &Json, id: &Json) -> String {
@@ -52,20 +47,12 @@ fn progress(pending: &Json) -> String {
     let deadline = pending["expires"]
         .as_str()
         .map_or_else(String::new, |time| format!(" It expires at {time}."));
-    format!(
-        "{given} of {} approvals.{deadline}",
-        pending["required"].as_u64().unwrap_or_default()
-    )
+    format!("{given} of {} approvals.{deadline}", pending["required"].as_u64().unwrap_or_default())
 }
 
 impl HolderCall {
     fn new(key: String, text: String) -> Self {
-        Self {
-            key,
-            text,
-            delay: DEBOUNCE,
-            repeat: Duration::from_hours(24),
-        }
+        Self { key, text, delay: DEBOUNCE, repeat: Duration::from_hours(24) }
     }
 
     pub(super) fn test(node: u64) -> Self {
@@ -82,19 +69,14 @@ impl HolderCall {
         is_outage: bool,
         is_automatic: bool,
     ) -> Self {
-        let time = pending["sealed_at"]
-            .as_str()
-            .map_or_else(String::new, |time| format!(" at {time}"));
+        let time =
+            pending["sealed_at"].as_str().map_or_else(String::new, |time| format!(" at {time}"));
         let cause = match pending["cause"].as_str() {
             Some("seal") => "an operator sealed the cluster",
             Some("restore") => "a backup was restored",
             _ => "they have started, restarted or joined",
         };
-        let outage = if is_outage {
-            "No node is known to serve requests. "
-        } else {
-            ""
-        };
+        let outage = if is_outage { "No node is known to serve requests. " } else { "" };
         let text = format!(
             "{outage}Sealed nodes need key holders: {}. Cause: {cause}{time}. {}",
             listed(&pending["sealed_nodes"]),
@@ -121,19 +103,13 @@ impl HolderCall {
     pub(super) fn pending(kind: &Json, id: &Json, pending: &Json) -> Self {
         Self::new(
             format!("pending/{id}"),
-            format!(
-                "{} waits for key holders: {}",
-                subject(kind, id),
-                progress(pending)
-            ),
+            format!("{} waits for key holders: {}", subject(kind, id), progress(pending)),
         )
     }
 
     /// `None` for an approved rekey, whose verification is the news.
     pub(super) fn ended(one: &Json) -> Option<Self> {
-        let outcome = one["outcome"]
-            .as_str()
-            .filter(|outcome| *outcome != "approved")?;
+        let outcome = one["outcome"].as_str().filter(|outcome| *outcome != "approved")?;
         let effect = match (one["kind"].as_str()?, outcome) {
             ("verify-shares", "completed") => " The previous shares are no longer valid.",
             ("verify-shares", "cancelled") => " No key was revoked.",
@@ -141,19 +117,13 @@ impl HolderCall {
         };
         Some(Self::new(
             format!("ended/{}", one["id"]),
-            format!(
-                "{} has ended: {outcome}.{effect}",
-                subject(&one["kind"], &one["id"])
-            ),
+            format!("{} has ended: {outcome}.{effect}", subject(&one["kind"], &one["id"])),
         ))
     }
 
     pub(super) fn proofs(roster: &Roster) -> Option<Self> {
         let count = u64::from(roster.config.active.shares.count());
-        let (any, recovery) = (
-            count - roster.proven().0,
-            count - roster.proven_without_passkey(),
-        );
+        let (any, recovery) = (count - roster.proven().0, count - roster.proven_without_passkey());
         let text = format!(
             "Of {count} key holders, {any} must prove custody, and {recovery} must do so with their recovery key or key file."
         );

@@ -50,9 +50,7 @@ impl Roster {
                 Ceremony::open(txn, CeremonyKind::GenerateRoot)?,
             ]
             .concat(),
-            now_ms: txn
-                .now_ms()
-                .max(txn.calendar().indicated_ms(txn.wall_date())),
+            now_ms: txn.now_ms().max(txn.calendar().indicated_ms(txn.wall_date())),
             calendar: txn.calendar().clone(),
         })
     }
@@ -93,14 +91,9 @@ impl Roster {
         let keys = seal.holder(share).map_or(&[][..], |holder| &holder.keys);
         let counts = |with: &String| {
             keys.iter().all(|key| key.kind != "passkey")
-                || keys
-                    .iter()
-                    .any(|key| key.kind != "passkey" && key.recipient == *with)
+                || keys.iter().any(|key| key.kind != "passkey" && key.recipient == *with)
         };
-        self.proofs(seal, share)
-            .iter()
-            .rfind(|(with, _)| counts(with))
-            .map(|(_, time_ms)| *time_ms)
+        self.proofs(seal, share).iter().rfind(|(with, _)| counts(with)).map(|(_, time_ms)| *time_ms)
     }
 
     fn has_recovery_proof(&self, seal: &ShareSeal, share: u8) -> bool {
@@ -110,10 +103,7 @@ impl Roster {
 
     pub(super) fn proven_without_passkey(&self) -> u64 {
         let seal = &self.config.active;
-        seal.shares
-            .indexes()
-            .filter(|share| self.has_recovery_proof(seal, *share))
-            .count() as u64
+        seal.shares.indexes().filter(|share| self.has_recovery_proof(seal, *share)).count() as u64
     }
 
     pub(crate) fn missing_recovery_proofs(&self) -> u64 {
@@ -122,21 +112,12 @@ impl Roster {
     }
 
     fn backup_access(&self) -> BackupAccess {
-        let (recovery_keys, threshold) = (
-            self.proven_without_passkey(),
-            self.config.active.shares.threshold().into(),
-        );
+        let (recovery_keys, threshold) =
+            (self.proven_without_passkey(), self.config.active.shares.threshold().into());
         let few = (recovery_keys < threshold).then(|| format!("{recovery_keys} of the holders proved their recovery key or key file in the last {RECOVERY_PROOF_DAYS_MAX} days, but a restore at another address takes {threshold}"));
-        let obstacles: Vec<String> = few
-            .into_iter()
-            .chain(self.backup_obstacle.map(str::to_owned))
-            .collect();
-        BackupAccess {
-            opens: obstacles.is_empty(),
-            recovery_keys,
-            threshold,
-            obstacles,
-        }
+        let obstacles: Vec<String> =
+            few.into_iter().chain(self.backup_obstacle.map(str::to_owned)).collect();
+        BackupAccess { opens: obstacles.is_empty(), recovery_keys, threshold, obstacles }
     }
 
     /// How many holders have a recent proof, and how many should.
@@ -186,10 +167,7 @@ impl Roster {
         let holders = |seal: &ShareSeal| -> Json {
             let mut shares: Vec<u8> = seal.shares.indexes().collect();
             shares.sort_by_key(|share| seal.holder(*share).map(|one| one.name.to_lowercase()));
-            shares
-                .iter()
-                .map(|share| self.shown_holder(seal, *share))
-                .collect()
+            shares.iter().map(|share| self.shown_holder(seal, *share)).collect()
         };
         let (set, (recent, wanted)) = (&self.config.active.shares, self.proven());
         let mut shown = json!({
@@ -203,11 +181,7 @@ impl Roster {
             "revived": self.revived,
         });
         // A PGP key can expire during a rekey. That fails the rekey, and must not keep holders from cancelling it.
-        if let Some(Ok(proposed)) = self
-            .open
-            .first()
-            .map(|open| NewHolders::parse(&open.holders))
-        {
+        if let Some(Ok(proposed)) = self.open.first().map(|open| NewHolders::parse(&open.holders)) {
             proposed.show(&mut shown, "proposed");
         }
         let counts = CustodyCounts {
@@ -243,11 +217,7 @@ pub(crate) async fn prove(
         }
         let share = crate::seal::count(fields, "share")?;
         let by = verify(base, challenge, text("set_id"), share, text("signature"))?;
-        check_challenge(
-            base,
-            challenge,
-            Some(&format!("{} {share}", text("set_id"))),
-        )?;
+        check_challenge(base, challenge, Some(&format!("{} {share}", text("set_id"))))?;
         by
     };
     record(base, by, "share", "share").await?;
@@ -279,12 +249,7 @@ pub(super) fn verify(
         let why = "was not made with this share for this challenge";
         return Err(Refusal::field("signature", why));
     }
-    Ok(Participant {
-        share,
-        given: None,
-        set: Some(set.set_id()),
-        custody_key: Some(key),
-    })
+    Ok(Participant { share, given: None, set: Some(set.set_id()), custody_key: Some(key) })
 }
 
 /// Records a verified proof, made with a key of this kind.
@@ -295,10 +260,7 @@ pub(super) async fn record(
     kind: &str,
 ) -> Result<(), Refusal> {
     let barrier: &Barrier = &base.barrier;
-    by.given = Some((
-        barrier.replica().status().node,
-        barrier.environment().wall_ms(),
-    ));
+    by.given = Some((barrier.replica().status().node, barrier.environment().wall_ms()));
     commit_ceremony(base, |txn| {
         if !txn.supports(FormatGate::KEY_HOLDERS)? {
             return Err(Refusal::Invalid(format!("a proof {NEEDS_FORMAT}")));
@@ -309,10 +271,7 @@ pub(super) async fn record(
             result: json!({ "key": kind }).to_string(),
             required: 1,
             // It is noted with its key already.
-            participants: vec![Participant {
-                custody_key: None,
-                ..by
-            }],
+            participants: vec![Participant { custody_key: None, ..by }],
         })?)
     })
     .await

@@ -15,11 +15,8 @@ use holdfast_contract::{
 };
 
 /// The routes without a token. They have a rate limit of their own, in place of quotas.
-pub(crate) const OPEN_PATHS: [&str; 3] = [
-    "sys/ceremonies/challenge",
-    "sys/ceremonies/holder",
-    "sys/ceremonies/prove",
-];
+pub(crate) const OPEN_PATHS: [&str; 3] =
+    ["sys/ceremonies/challenge", "sys/ceremonies/holder", "sys/ceremonies/prove"];
 
 const CHALLENGE: Field = secret("challenge", "A challenge from any node.").public();
 

@@ -25,11 +25,7 @@ fn refused(at: usize, why: impl std::fmt::Display) -> Refusal {
 
 /// The set that a threshold has last approved. A rekey that changes it must not bring back whom it removes.
 pub(crate) fn intended_set(config: &SealConfig) -> &ShareSeal {
-    config
-        .next
-        .as_ref()
-        .filter(|next| !next.holders.is_empty())
-        .unwrap_or(&config.active)
+    config.next.as_ref().filter(|next| !next.holders.is_empty()).unwrap_or(&config.active)
 }
 
 impl NewHolders {
@@ -104,10 +100,7 @@ impl NewHolders {
         if fields.texts(pgp_keys).is_some_and(|keys| !keys.is_empty()) {
             return Err(Refusal::field(pgp_keys, "cannot be used with holders"));
         }
-        if fields
-            .integer(shares)
-            .is_some_and(|given| given != i64::from(count))
-        {
+        if fields.integer(shares).is_some_and(|given| given != i64::from(count)) {
             let why = format!("must be {count}, the number of holders");
             return Err(Refusal::field(shares, &why));
         }
@@ -126,9 +119,7 @@ impl NewHolders {
     /// What stands for each recipient in public.
     pub(crate) fn fingerprints(&self, unnamed: &[Recipient]) -> Vec<String> {
         let named = self.0.iter().map(|(holder, _)| holder.fingerprint());
-        named
-            .chain(unnamed.iter().map(Recipient::fingerprint))
-            .collect()
+        named.chain(unnamed.iter().map(Recipient::fingerprint)).collect()
     }
 
     /// Lets the cluster keep each share, encrypted to all keys of its holder.

@@ -91,9 +91,7 @@ pub(crate) async fn to_node(
         node.ok_or_else(|| Refusal::field(field, "is not that of a node of this cluster"))?;
     let path = request.path.as_str().trim_end_matches('/').to_owned();
     let question = RelayedQuestion::Post(path, request.body.clone(), request.client.address);
-    Ok(Some(Reply::bare(
-        ask(base, node, &question, RELAY_TIME_MAX).await?,
-    )))
+    Ok(Some(Reply::bare(ask(base, node, &question, RELAY_TIME_MAX).await?)))
 }
 
 /// The reply of the node that has issued a challenge; `None` if that is this one, and the challenge is valid.
@@ -122,10 +120,7 @@ impl PeerProgress {
             let others = status.members.iter().filter(|one| one.id != status.node);
             let asked =
                 others.map(|one| ask(base, one.id, &RelayedQuestion::Progress, PROGRESS_WAIT));
-            *round = (
-                Some(started),
-                join_all(asked).await.into_iter().flatten().collect(),
-            );
+            *round = (Some(started), join_all(asked).await.into_iter().flatten().collect());
         }
         round.1.clone()
     }
@@ -173,10 +168,7 @@ pub(super) async fn call(
         token: None,
         body,
         query: Vec::new(),
-        client: Client {
-            address,
-            ..Client::default()
-        },
+        client: Client { address, ..Client::default() },
         freshness: Freshness::Linearizable,
     };
     Ok(host.process(incoming).await?.data.into())

@@ -85,9 +85,7 @@ pub(crate) async fn answer(
     let cluster = roster.config.cluster.to_string();
     let context = HolderContext::request(&cluster, challenge);
     // Only the owner of a key learns whether it is a holder's.
-    let opened = base
-        .barrier
-        .decrypt_holder_request(&context, &key, &message);
+    let opened = base.barrier.decrypt_holder_request(&context, &key, &message);
     let opened = opened.map_err(|why| Refusal::field("message", &why.to_string()))?;
     let stranger = "this key belongs to no key holder of this cluster: no rekey has added it yet, or one has replaced it";
     let (_, holder, held) = (roster.config.held_with(recipient).next())
@@ -115,13 +113,9 @@ pub(crate) async fn answer(
     status["you"] = json!({ "name": holder.name, "kind": held.kind });
     let reply = json!({ "status": status, "result": result }).to_string();
     let context = HolderContext::reply(&cluster, challenge);
-    let reply = base
-        .barrier
-        .encrypt_holder_reply(&context, &key, reply.as_bytes());
+    let reply = base.barrier.encrypt_holder_reply(&context, &key, reply.as_bytes());
     let reply = reply.map_err(|_| Refusal::Internal("reply to a key holder"))?;
-    Ok(Reply::bare(
-        json!({ "reply": BASE64_STANDARD.encode(reply) }),
-    ))
+    Ok(Reply::bare(json!({ "reply": BASE64_STANDARD.encode(reply) })))
 }
 
 /// The route that takes plain shares for an action, and its field for the ceremony's ID.
@@ -158,23 +152,15 @@ fn bound_fields(
     asked: &HolderRequest,
     id_field: Option<&str>,
 ) -> Result<Map<String, Json>, Refusal> {
-    let seen = status["pending"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .find_map(|one| {
-            let mut ceremony = one["ceremony"].clone();
-            // Nodes can differ on who is sealed. The approval covers those that the holder saw.
-            if let Some(nodes) = ceremony
-                .get_mut("nodes")
-                .filter(|_| !asked.nodes.is_empty())
-            {
-                *nodes = json!(asked.nodes);
-            }
-            let digest = holdfast_audit::report_digest(ceremony.to_string().as_bytes());
-            (ceremony["kind"] == asked.kind && digest[..32] == asked.fingerprint)
-                .then_some(ceremony)
-        });
+    let seen = status["pending"].as_array().into_iter().flatten().find_map(|one| {
+        let mut ceremony = one["ceremony"].clone();
+        // Nodes can differ on who is sealed. The approval covers those that the holder saw.
+        if let Some(nodes) = ceremony.get_mut("nodes").filter(|_| !asked.nodes.is_empty()) {
+            *nodes = json!(asked.nodes);
+        }
+        let digest = holdfast_audit::report_digest(ceremony.to_string().as_bytes());
+        (ceremony["kind"] == asked.kind && digest[..32] == asked.fingerprint).then_some(ceremony)
+    });
     let changed = "the ceremony that you saw has changed or ended, so your share was not used; look at it again";
     let seen = seen.ok_or_else(|| Refusal::Invalid(changed.to_owned()))?;
     let more = match (asked.action.as_str(), asked.kind.as_str()) {
@@ -185,11 +171,7 @@ fn bound_fields(
         _ => None,
     };
     let id = id_field.map(|field| (field, seen["id"].clone()));
-    Ok(id
-        .into_iter()
-        .chain(more)
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect())
+    Ok(id.into_iter().chain(more).map(|(name, value)| (name.to_owned(), value)).collect())
 }
 
 /// Gives the holder's share of each valid set to the route that takes plain ones.
@@ -201,20 +183,14 @@ async fn use_shares(
 ) -> Result<Json, Refusal> {
     let (operation, mut path, id_field) = route(&asked.action, &asked.kind)?;
     for share in std::iter::once(&asked.share).chain(&asked.other_share) {
-        host.base()
-            .barrier
-            .check_share(share)
-            .map_err(|why| refused_share(host.base(), why))?;
+        host.base().barrier.check_share(share).map_err(|why| refused_share(host.base(), why))?;
     }
     let last_seal = host.base().barrier.last_seal();
     let mut body = match asked.action.as_str() {
         "start" | "transcripts" => asked.parameters,
         _ => bound_fields(&status(host, recipient).await?, &asked, id_field)?,
     };
-    let has = |name| {
-        body.get(name)
-            .is_some_and(|given| !given.is_null() && given != "")
-    };
+    let has = |name| body.get(name).is_some_and(|given| !given.is_null() && given != "");
     if asked.action == "start" && asked.kind == "generate-root" && !has("otp") && !has("pgp_key") {
         body.insert("pgp_key".to_owned(), recipient.into());
     }

@@ -14,11 +14,7 @@ use serde_json::{Value as Json, json};
 pub(super) async fn status(host: &dyn CeremonyHost, recipient: &str) -> Result<Json, Refusal> {
     let mut status = pending(host).await?;
     let roster = Roster::local(host.base())?;
-    let last_seal = host
-        .base()
-        .barrier
-        .last_seal()
-        .map_err(|why| host.base().fault(&why))?;
+    let last_seal = host.base().barrier.last_seal().map_err(|why| host.base().fault(&why))?;
     let format = host
         .base()
         .barrier
@@ -55,18 +51,15 @@ pub(super) async fn status(host: &dyn CeremonyHost, recipient: &str) -> Result<J
         let outcomes = CeremonyOutcome::latest(&mut host.base().begin_local()?)?;
         status["outcomes"] = outcomes.iter().map(|one| one.shown(true)).collect();
     }
-    let shares = roster
-        .config
-        .held_with(recipient)
-        .map(|(seal, holder, key)| {
-            let is_active = seal.shares == roster.config.active.shares;
-            json!({
-                "set": if is_active { "active" } else { "next" },
-                "set_id": hex::encode(seal.shares.set_id()),
-                "share": holder.share,
-                "encrypted": BASE64_STANDARD.encode(&key.encrypted),
-            })
-        });
+    let shares = roster.config.held_with(recipient).map(|(seal, holder, key)| {
+        let is_active = seal.shares == roster.config.active.shares;
+        json!({
+            "set": if is_active { "active" } else { "next" },
+            "set_id": hex::encode(seal.shares.set_id()),
+            "share": holder.share,
+            "encrypted": BASE64_STANDARD.encode(&key.encrypted),
+        })
+    });
     status["shares"] = shares.collect();
     status["holders"] = roster.shown();
     let mut tokens = roster.custody.iter().flat_map(|custody| &custody.tokens);
@@ -94,9 +87,7 @@ fn show_own_set<'a>(config: &'a SealConfig, key: &str, pending: &mut Json) -> &'
         .cloned()
         .unwrap_or_default();
     let given = |seal: &ShareSeal| -> Vec<&Json> {
-        all.iter()
-            .filter(|one| one["set_id"] == hex::encode(seal.shares.set_id()))
-            .collect()
+        all.iter().filter(|one| one["set_id"] == hex::encode(seal.shares.set_id())).collect()
     };
     let own = config
         .held_with(key)
@@ -117,22 +108,11 @@ fn add_names(roster: &Roster, key: &str, pending: &mut Json) {
     let config = &roster.config;
     let seal = show_own_set(config, key, pending);
     pending["set_id"] = hex::encode(seal.shares.set_id()).into();
-    pending["set"] = if seal.shares == config.active.shares {
-        "active"
-    } else {
-        "next"
-    }
-    .into();
-    if let Some(open) = roster
-        .open
-        .iter()
-        .find(|open| pending["ceremony"]["id"] == open.nonce())
-    {
+    pending["set"] = if seal.shares == config.active.shares { "active" } else { "next" }.into();
+    if let Some(open) = roster.open.iter().find(|open| pending["ceremony"]["id"] == open.nonce()) {
         pending["proposed_by"] = json!(open.proposer.as_ref().map(|holder| &holder.name));
-        pending["own"] = config
-            .held_with(key)
-            .any(|(_, holder, _)| open.is_proposal_of(holder))
-            .into();
+        pending["own"] =
+            config.held_with(key).any(|(_, holder, _)| open.is_proposal_of(holder)).into();
         if let Ok(proposed) = NewHolders::parse(&open.holders) {
             proposed.show(pending, "proposed");
         }
@@ -146,14 +126,7 @@ fn add_names(roster: &Roster, key: &str, pending: &mut Json) {
         }
     }
     pending["waiting_for"] = json!(waiting);
-    let recipient = pending["ceremony"]["recipient"]
-        .as_str()
-        .unwrap_or_default();
-    let name = json!(
-        config
-            .held_with(recipient)
-            .next()
-            .map(|(_, holder, _)| &holder.name)
-    );
+    let recipient = pending["ceremony"]["recipient"].as_str().unwrap_or_default();
+    let name = json!(config.held_with(recipient).next().map(|(_, holder, _)| &holder.name));
     pending["recipient_name"] = name;
 }

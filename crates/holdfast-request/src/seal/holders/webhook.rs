@@ -49,32 +49,20 @@ impl HolderSettings {
             holdfast_text::read(file)
                 .map_err(|why| format!("cannot read {}: {why}", file.display()))
         };
-        let url = read(
-            self.webhook_url_file
-                .as_deref()
-                .ok_or("holders.webhook_url_file is not set")?,
-        )?;
+        let url =
+            read(self.webhook_url_file.as_deref().ok_or("holders.webhook_url_file is not set")?)?;
         if !is_protected(url.trim()) || url.trim().contains(char::is_whitespace) {
-            return Err(
-                "holders.webhook_url_file must contain one URL that begins with https://"
-                    .to_owned(),
-            );
+            return Err("holders.webhook_url_file must contain one URL that begins with https://"
+                .to_owned());
         }
-        let ca = self
-            .webhook_ca_file
-            .as_deref()
-            .map(read)
-            .transpose()?
-            .unwrap_or_default();
+        let ca = self.webhook_ca_file.as_deref().map(read).transpose()?.unwrap_or_default();
         Ok(Request::post(url.trim()).trust(&ca))
     }
 
     /// What is wrong with the files of the webhook, if there is one.
     #[must_use]
     pub fn webhook_problem(&self) -> Option<String> {
-        self.webhook_url_file
-            .as_ref()
-            .and_then(|_| self.request().err())
+        self.webhook_url_file.as_ref().and_then(|_| self.request().err())
     }
 }
 
@@ -92,20 +80,12 @@ pub(crate) struct HolderWebhook {
 impl HolderWebhook {
     /// For peers: the age of each message in seconds.
     pub(super) fn ages(&self) -> Json {
-        self.sent
-            .lock()
-            .iter()
-            .map(|(key, at)| (key, at.elapsed().as_secs()))
-            .collect()
+        self.sent.lock().iter().map(|(key, at)| (key, at.elapsed().as_secs())).collect()
     }
 
     fn remember(&self, key: &str, at: Instant) {
         let mut sent = self.sent.lock();
-        let oldest = sent
-            .values()
-            .min()
-            .copied()
-            .filter(|_| sent.len() >= SENT_MAX);
+        let oldest = sent.values().min().copied().filter(|_| sent.len() >= SENT_MAX);
         sent.retain(|_, at| at.elapsed() < WEEK && Some(*at) != oldest);
         sent.insert(key.to_owned(), at);
     }
@@ -118,17 +98,11 @@ impl HolderWebhook {
         let mut answer = sent.map_err(|_| late)?;
         // Some chats, such as Google's, refuse members that they do not know.
         if answer.as_ref().is_ok_and(|answer| answer.status == 400) {
-            request = self
-                .settings
-                .request()?
-                .json(&serde_json::json!({ "text": body["text"] }));
+            request = self.settings.request()?.json(&serde_json::json!({ "text": body["text"] }));
             let sent = tokio::time::timeout(SEND_TIME_MAX, request.send()).await;
             answer = sent.map_err(|_| late)?;
         }
-        answer
-            .and_then(|answer| answer.successful())
-            .map(drop)
-            .map_err(|why| why.to_string())
+        answer.and_then(|answer| answer.successful()).map(drop).map_err(|why| why.to_string())
     }
 }
 
@@ -139,10 +113,8 @@ async fn send(host: &dyn CeremonyHost, call: &HolderCall) -> Result<(), String> 
         config.as_ref().map_or("", |config| &config.cluster_name),
         host.holder_address().as_deref(),
     );
-    let sent = base
-        .asker(NamespaceId::ROOT, Purpose::Other)
-        .scope(Box::pin(webhook.post(&body)))
-        .await;
+    let sent =
+        base.asker(NamespaceId::ROOT, Purpose::Other).scope(Box::pin(webhook.post(&body))).await;
     *webhook.error.lock() = sent.clone().err();
     sent
 }
@@ -155,9 +127,7 @@ pub(crate) async fn test(host: &dyn CeremonyHost) -> Result<Reply, Refusal> {
             "node {node} has no webhook: set holders.webhook_url_file in its configuration, and restart it"
         )));
     }
-    send(host, &HolderCall::test(node))
-        .await
-        .map_err(Refusal::Upstream)?;
+    send(host, &HolderCall::test(node)).await.map_err(Refusal::Upstream)?;
     Ok(Reply::json(json!({ "node_id": node })))
 }
 
@@ -199,18 +169,13 @@ impl HolderCaller<'_> {
         let replica = self.host.base().barrier.replica();
         let status = replica.status();
         if replica.is_removed()
-            || status
-                .members
-                .iter()
-                .any(|one| one.id == status.node && one.quarantined)
+            || status.members.iter().any(|one| one.id == status.node && one.quarantined)
         {
             return Ok(());
         }
         let state = pending(self.host).await?;
-        let mut calls = self.calls(
-            &state,
-            status.members.iter().filter(|one| !one.quarantined).count(),
-        )?;
+        let mut calls =
+            self.calls(&state, status.members.iter().filter(|one| !one.quarantined).count())?;
         calls.retain(|call| {
             self.host
                 .webhook()
@@ -219,19 +184,11 @@ impl HolderCaller<'_> {
                 .get(&call.key)
                 .is_none_or(|at| at.elapsed() >= call.repeat)
         });
-        self.due
-            .retain(|key, _| calls.iter().any(|call| call.key == *key));
-        let turn: Duration = status
-            .members
-            .iter()
-            .filter(|one| one.id < status.node)
-            .map(|_| TURN)
-            .sum();
+        self.due.retain(|key, _| calls.iter().any(|call| call.key == *key));
+        let turn: Duration =
+            status.members.iter().filter(|one| one.id < status.node).map(|_| TURN).sum();
         for call in calls {
-            if *self
-                .due
-                .entry(call.key.clone())
-                .or_insert(Instant::now() + call.delay + turn)
+            if *self.due.entry(call.key.clone()).or_insert(Instant::now() + call.delay + turn)
                 <= Instant::now()
             {
                 let wait = self.deliver(&call).await;
@@ -244,11 +201,7 @@ impl HolderCaller<'_> {
     fn calls(&mut self, state: &Json, members: usize) -> Result<Vec<HolderCall>, Refusal> {
         let (base, webhook) = (self.host.base(), self.host.webhook());
         let list = |name: &str| state[name].as_array().into_iter().flatten();
-        let since_ms = base
-            .barrier
-            .environment()
-            .wall_ms()
-            .saturating_sub(OUTCOME_AGE_MS_MAX);
+        let since_ms = base.barrier.environment().wall_ms().saturating_sub(OUTCOME_AGE_MS_MAX);
         let since = rfc3339(Date::from_unix_ms(since_ms.max(self.started_ms)));
         let mut calls: Vec<_> = list("outcomes")
             .rev()
@@ -257,10 +210,7 @@ impl HolderCaller<'_> {
             .filter(|one| {
                 one["outcome"] == "completed"
                     || one["kind"] == "verify-shares"
-                    || webhook
-                        .sent
-                        .lock()
-                        .contains_key(&format!("pending/{}", one["id"]))
+                    || webhook.sent.lock().contains_key(&format!("pending/{}", one["id"]))
             })
             .filter_map(HolderCall::ended)
             .collect();
@@ -277,9 +227,7 @@ impl HolderCaller<'_> {
         }
         if let Some(one) = unseal.first() {
             let last_seal = base.barrier.last_seal().map_err(|why| base.fault(&why))?;
-            let is_outage = one["nodes"]
-                .as_array()
-                .is_some_and(|nodes| nodes.len() >= members);
+            let is_outage = one["nodes"].as_array().is_some_and(|nodes| nodes.len() >= members);
             calls.push(HolderCall::sealed(
                 one,
                 last_seal,
@@ -289,14 +237,11 @@ impl HolderCaller<'_> {
             webhook.sent.lock().remove(UNSEALED);
         } else if state["sealed"] == false {
             let mut sent = webhook.sent.lock();
-            self.owes_all_clear |= sent
-                .extract_if(.., |key, _| key.starts_with(SEALED))
-                .count()
-                > 0;
+            self.owes_all_clear |=
+                sent.extract_if(.., |key, _| key.starts_with(SEALED)).count() > 0;
             self.owes_all_clear &= !sent.contains_key(UNSEALED);
             calls.extend(
-                self.owes_all_clear
-                    .then(|| HolderCall::unsealed(&state["unavailable_nodes"])),
+                self.owes_all_clear.then(|| HolderCall::unsealed(&state["unavailable_nodes"])),
             );
         }
         if state["sealed"] == false {
@@ -307,18 +252,10 @@ impl HolderCaller<'_> {
 
     /// Returns how long to wait if the message is still unsent.
     async fn deliver(&self, call: &HolderCall) -> Duration {
-        let (peers, webhook) = (
-            self.host.peer_progress().get(self.host.base()).await,
-            self.host.webhook(),
-        );
-        let ages = peers
-            .iter()
-            .filter_map(|peer| peer["called"][&call.key].as_u64());
-        if let Some(age) = ages
-            .map(Duration::from_secs)
-            .min()
-            .filter(|age| *age < call.repeat)
-        {
+        let (peers, webhook) =
+            (self.host.peer_progress().get(self.host.base()).await, self.host.webhook());
+        let ages = peers.iter().filter_map(|peer| peer["called"][&call.key].as_u64());
+        if let Some(age) = ages.map(Duration::from_secs).min().filter(|age| *age < call.repeat) {
             // Until then, the peer's request can still fail.
             if age > SEND_TIME_MAX {
                 webhook.remember(

@@ -170,10 +170,7 @@ async fn keyring_step(barrier: &Barrier, walk: &mut Walk) -> Result<Then, Refusa
     let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
     // A restore brings back records of old terms, and the numbers of terms can then repeat.
     if walk.unseal != txn.unseal().number() {
-        *walk = Walk {
-            unseal: txn.unseal().number(),
-            ..Walk::default()
-        };
+        *walk = Walk { unseal: txn.unseal().number(), ..Walk::default() };
     }
     let terms = txn.key_terms();
     let active = terms.last().ok_or(Refusal::Internal("key ring"))?;
@@ -226,12 +223,7 @@ async fn keyring_step(barrier: &Barrier, walk: &mut Walk) -> Result<Then, Refusa
 
 async fn new_walk(barrier: &Barrier, term: u32, started_ms: u64) -> Result<Progress, Refusal> {
     let total = barrier.count_records().await;
-    Ok(Progress {
-        term,
-        total: total.map_err(TxnError::from)?,
-        started_ms,
-        ..Progress::default()
-    })
+    Ok(Progress { term, total: total.map_err(TxnError::from)?, started_ms, ..Progress::default() })
 }
 
 /// Commits; false after a conflict.
@@ -265,11 +257,7 @@ fn walk_on(txn: &mut Txn, walk: &Walk) -> Result<(Walk, Then), TxnError> {
         txn.store(&Progress::name(), &progress)?;
         unstored = 0;
     }
-    let next = Walk {
-        progress,
-        unstored,
-        ..*walk
-    };
+    let next = Walk { progress, unstored, ..*walk };
     Ok((next, then))
 }
 

@@ -11,12 +11,7 @@ use serde_json::{Value as Json, json};
 use std::time::Duration;
 
 const CONFIG: &[Field] = &[
-    Field::new(
-        "enabled",
-        FieldKind::Boolean,
-        "Rotate the encryption key automatically.",
-    )
-    .public(),
+    Field::new("enabled", FieldKind::Boolean, "Rotate the encryption key automatically.").public(),
     Field::new(
         "interval",
         FieldKind::Duration,
@@ -31,10 +26,7 @@ const CONFIG: &[Field] = &[
     )
     .public(),
 ];
-const CONFIG_METHODS: &[Method] = &[
-    SysMethod::read(show_schedule),
-    SysMethod::write(set_schedule),
-];
+const CONFIG_METHODS: &[Method] = &[SysMethod::read(show_schedule), SysMethod::write(set_schedule)];
 const CONFIG_HELP: &str = "Configures automatic rotation of the encryption key.";
 const ROTATE_HELP: &str = "Rotates the encryption key: a new key in the keyring encrypts all new records. Older records are re-encrypted in the background.";
 
@@ -171,10 +163,7 @@ fn set_schedule(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
     if let Some(interval) = call.fields.duration("interval") {
         schedule.interval_s = interval.as_secs();
         if !interval.is_zero() && schedule.interval_s < Schedule::INTERVAL_S_MIN {
-            return Err(Refusal::field(
-                "interval",
-                "must be at least 24 hours, or 0",
-            ));
+            return Err(Refusal::field("interval", "must be at least 24 hours, or 0"));
         }
     }
     schedule.store(ctx.txn)?;
@@ -191,11 +180,7 @@ fn status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let active = terms.last().map_or(0, |term| term.term);
     let progress = Progress::load(ctx.txn)?;
     let progress = progress.filter(|progress| progress.term == active);
-    let state = if in_use.len() == 1 {
-        "complete"
-    } else {
-        "running"
-    };
+    let state = if in_use.len() == 1 { "complete" } else { "running" };
     let time = |at_ms: u64| (at_ms > 0).then(|| rfc3339(ctx.txn.date(at_ms)));
     let progress = progress.as_deref().cloned().unwrap_or_default();
     let retired = ctx.txn.batch_key_retired_ms();

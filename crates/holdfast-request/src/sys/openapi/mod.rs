@@ -25,10 +25,7 @@ pub(crate) fn document(kinds: &Kinds, fields: &Fields) -> Json {
             }
             (Class::Auth, name) => (format!("/auth/{name}"), "auth"),
             (_, name) if kind.version.is_empty() => (format!("/{name}"), "secrets"),
-            (_, name) => (
-                format!("/{{{name}_v{}_mount_path}}", kind.version),
-                "secrets",
-            ),
+            (_, name) => (format!("/{{{name}_v{}_mount_path}}", kind.version), "secrets"),
         };
         add(&mut paths, &mut schemas, &mount, tag, kind);
         let class = if tag == "auth" { "auth/" } else { "" };
@@ -188,15 +185,10 @@ fn operation(route: &'static Route, tag: &str, operation: Operation) -> Json {
     }
     if has_body {
         if !inputs.is_empty() || route.body == Body::Payload {
-            let properties: Map<String, Json> = inputs
-                .iter()
-                .map(|field| (field.name.to_owned(), schema(field)))
-                .collect();
-            let required: Vec<&str> = inputs
-                .iter()
-                .filter(|field| field.required)
-                .map(|field| field.name)
-                .collect();
+            let properties: Map<String, Json> =
+                inputs.iter().map(|field| (field.name.to_owned(), schema(field))).collect();
+            let required: Vec<&str> =
+                inputs.iter().filter(|field| field.required).map(|field| field.name).collect();
             let mut body = json!({ "type": "object", "properties": properties });
             if !required.is_empty() {
                 body["required"] = Json::from(required);
@@ -217,11 +209,7 @@ fn operation(route: &'static Route, tag: &str, operation: Operation) -> Json {
         .map(|field| json!({ "name": field.name, "in": "query", "description": field.help, "schema": schema(field) }))
         .collect();
     if matches!(operation, Operation::List | Operation::Scan) {
-        let name = if operation == Operation::List {
-            "list"
-        } else {
-            "scan"
-        };
+        let name = if operation == Operation::List { "list" } else { "scan" };
         parameters.push(json!({ "name": name, "in": "query", "required": true, "schema": { "type": "string", "enum": ["true"] } }));
     }
     if !parameters.is_empty() {

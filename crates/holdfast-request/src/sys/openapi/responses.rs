@@ -30,25 +30,18 @@ static OBJECTS: LazyLock<BTreeMap<&str, Vec<&str>>> = LazyLock::new(|| {
     for line in lines(include_str!("schemas.txt")) {
         let members;
         (name, members) = line.split_once(" =").unwrap_or((name, line));
-        objects
-            .entry(name)
-            .or_default()
-            .extend(members.split_whitespace());
+        objects.entry(name).or_default().extend(members.split_whitespace());
     }
     objects
 });
 
 fn lines(text: &str) -> impl Iterator<Item = &str> {
-    text.lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+    text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
 impl DeclaredOperation {
     pub(super) fn of(method: &str, route: &str) -> Self {
-        OPERATIONS
-            .get(&(method, route))
-            .copied()
-            .unwrap_or_default()
+        OPERATIONS.get(&(method, route)).copied().unwrap_or_default()
     }
 }
 

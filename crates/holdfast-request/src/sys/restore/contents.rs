@@ -32,17 +32,10 @@ pub(crate) async fn list(
 }
 
 fn show(file: &OpenSnapshot, txn: &mut Txn, namespace: &Namespace) -> Result<Json, Refusal> {
-    let enabled = mounts::all(txn, namespace.id)?
-        .into_iter()
-        .map(|mount| (mount, false));
-    let deleted = retained::deleted(txn, namespace.id)?
-        .into_iter()
-        .map(|(mount, _)| (mount, true));
+    let enabled = mounts::all(txn, namespace.id)?.into_iter().map(|mount| (mount, false));
+    let deleted = retained::deleted(txn, namespace.id)?.into_iter().map(|(mount, _)| (mount, true));
     let mut shown = Vec::new();
-    for (mount, is_deleted) in enabled
-        .chain(deleted)
-        .filter(|(mount, _)| !mount.is_builtin())
-    {
+    for (mount, is_deleted) in enabled.chain(deleted).filter(|(mount, _)| !mount.is_builtin()) {
         shown.push(json!({
             "path": mount.path,
             "id": mount.id.to_string(),

@@ -15,11 +15,8 @@ use holdfast_contract::{
 };
 use std::sync::Arc;
 
-const SNAPSHOT: Field = text(
-    "read_snapshot_id",
-    "ID of a snapshot that this node has loaded.",
-)
-.in_query();
+const SNAPSHOT: Field =
+    text("read_snapshot_id", "ID of a snapshot that this node has loaded.").in_query();
 const DRY_RUN: Field = flag("dry_run", "Check everything, and write nothing.");
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -60,9 +57,7 @@ pub(crate) static ROUTES: &[Route] = &[
 /// A misspelled `dry_run` must not change anything.
 fn is_dry_run(call: &Call) -> Result<bool, Refusal> {
     if !call.fields.payload().is_empty() {
-        return Err(Refusal::Invalid(
-            "unknown field; nothing was changed".to_owned(),
-        ));
+        return Err(Refusal::Invalid("unknown field; nothing was changed".to_owned()));
     }
     Ok(call.fields.boolean(DRY_RUN.name) == Some(true))
 }
@@ -113,14 +108,8 @@ fn check_unlocked(txn: &mut Txn, namespace: &Namespace) -> Result<(), Refusal> {
 }
 
 fn check_denial(ctx: &SysContext<'_>, namespace: &Namespace, path: &str) -> Result<(), Refusal> {
-    if (ctx.denies)(&format!(
-        "{}sys/mounts/{}",
-        namespace.path,
-        path.trim_end_matches('/')
-    )) {
-        return Err(Refusal::DeniedWith(
-            "a policy denies this path of sys/mounts",
-        ));
+    if (ctx.denies)(&format!("{}sys/mounts/{}", namespace.path, path.trim_end_matches('/'))) {
+        return Err(Refusal::DeniedWith("a policy denies this path of sys/mounts"));
     }
     Ok(())
 }

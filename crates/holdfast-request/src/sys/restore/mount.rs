@@ -60,13 +60,7 @@ impl SavedMount {
         let kind = entry
             .kind(ctx.kinds)
             .ok_or_else(|| Refusal::field("mount", "has a type that this version does not know"))?;
-        Ok(Self {
-            file,
-            txn,
-            namespace: namespace.id,
-            entry,
-            kind,
-        })
+        Ok(Self { file, txn, namespace: namespace.id, entry, kind })
     }
 
     /// The entry of a copy, and its position.
@@ -77,10 +71,7 @@ impl SavedMount {
             path: new.path,
             accessor: new.accessor,
             moved_from: String::new(),
-            original: self
-                .entry
-                .original
-                .or(Some((self.namespace, self.entry.id))),
+            original: self.entry.original.or(Some((self.namespace, self.entry.id))),
             is_paused: true,
             ..(*self.entry).clone()
         };
@@ -112,14 +103,10 @@ impl SavedMount {
         }
         let position =
             retained::load(ctx.txn, namespace, id)?.and_then(|retained| retained.copy.clone());
-        let mut position = position
-            .filter(|position| position.source == start.source)
-            .ok_or_else(unknown_copy)?;
+        let mut position =
+            position.filter(|position| position.source == start.source).ok_or_else(unknown_copy)?;
         check_target(ctx.txn, namespace, path, false)?;
-        let from = (
-            &mut self.txn,
-            &mounts::prefix(self.namespace, self.entry.id),
-        );
+        let from = (&mut self.txn, &mounts::prefix(self.namespace, self.entry.id));
         let count = ctx.txn.copy_from(
             from,
             &mounts::prefix(namespace, id),
@@ -141,19 +128,13 @@ impl SavedMount {
         };
         let mut entry = Arc::unwrap_or_clone(entry);
         mount_copies::pause(ctx.txn, namespace, &mut entry, saved_ms)?;
-        outbound::restrict(&mut SysContext {
-            namespace,
-            ..ctx.on_mount(&entry)
-        })?;
+        outbound::restrict(&mut SysContext { namespace, ..ctx.on_mount(&entry) })?;
         removal::undo(ctx, namespace, &entry)?;
         Ok(None)
     }
 
     fn total(&mut self) -> Result<usize, Refusal> {
-        Ok(self.file.count_below(
-            &mut self.txn,
-            &mounts::prefix(self.namespace, self.entry.id),
-        )?)
+        Ok(self.file.count_below(&mut self.txn, &mounts::prefix(self.namespace, self.entry.id))?)
     }
 }
 
@@ -185,11 +166,7 @@ pub(super) fn step(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
     let (namespace, path) = split_target(ctx.txn, &mut saved.txn, &full)?;
     check_denial(ctx, &namespace, path)?;
     let mut shown = MountRestore {
-        id: call
-            .fields
-            .text("id")
-            .filter(|_| !is_dry_run)
-            .map(str::to_owned),
+        id: call.fields.text("id").filter(|_| !is_dry_run).map(str::to_owned),
         namespace: namespace.path.clone(),
         path: format!("{path}/"),
         kind: saved.entry.kind.clone(),
@@ -198,12 +175,8 @@ pub(super) fn step(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
         complete: false,
     };
     if let Some(id) = &shown.id {
-        let copied = saved.advance(
-            ctx,
-            namespace.id,
-            id.parse().ok().ok_or_else(unknown_copy)?,
-            path,
-        )?;
+        let copied =
+            saved.advance(ctx, namespace.id, id.parse().ok().ok_or_else(unknown_copy)?, path)?;
         (shown.copied, shown.complete) = (copied.unwrap_or(shown.records), copied.is_none());
         return Ok(Reply::json(json!(shown)));
     }

@@ -31,9 +31,8 @@ pub(super) fn resume(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
     }
     let saved_ms = mount_copies::saved_ms(ctx.txn, &entry)?;
     let saved = rfc3339(ctx.txn.date(saved_ms));
-    let (topics, meanings) = entry
-        .kind(ctx.kinds)
-        .map_or((&[][..], &[][..]), |kind| (kind.topics, kind.meanings));
+    let (topics, meanings) =
+        entry.kind(ctx.kinds).map_or((&[][..], &[][..]), |kind| (kind.topics, kind.meanings));
     let (plan, has_original) = compare(ctx.txn, namespace.id, &entry, topics, meanings)?;
     if !is_dry_run {
         migration::check(ctx.txn, entry.original.map_or(entry.id, |(_, id)| id))?;
@@ -56,17 +55,10 @@ pub(super) fn resume(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
         jobs::run_now(ctx, namespace.id, &entry)?;
     }
     let mut reply = Reply::json(json!(plan));
-    if !has_original
-        && topics
-            .iter()
-            .any(|(_, topic)| *topic == RecordTopic::Revocations)
-    {
+    if !has_original && topics.iter().any(|(_, topic)| *topic == RecordTopic::Revocations) {
         reply = reply.warn(format!("The original is gone, so its revocations after {saved} are unknown. Find them in its last CRL or in the audit log, and repeat them."));
     }
-    if topics
-        .iter()
-        .any(|(_, topic)| *topic == RecordTopic::Connections)
-    {
+    if topics.iter().any(|(_, topic)| *topic == RecordTopic::Connections) {
         reply = reply.warn(format!(
             "If the mount's own credential was rotated after {saved}, configure it again."
         ));
@@ -86,16 +78,10 @@ fn skip_numbers(
     if !txn.supports(FormatGate::CARRIED_PROMISES)? {
         return Ok(());
     }
-    let (own, mut highest) = (
-        mounts::prefix(namespace, entry.id),
-        BTreeMap::<String, u32>::new(),
-    );
+    let (own, mut highest) = (mounts::prefix(namespace, entry.id), BTreeMap::<String, u32>::new());
     for other in mount_copies::relatives(txn, entry)? {
         for folder in [folder, lost] {
-            let roots = [
-                mounts::prefix(other.namespace.id, other.entry.id),
-                own.clone(),
-            ];
+            let roots = [mounts::prefix(other.namespace.id, other.entry.id), own.clone()];
             visit_different(txn, &roots.map(|root| root.with(folder)), |path, own, _| {
                 if let ([name, number], None) = (path, own) {
                     let known = highest.entry(name.clone()).or_default();
@@ -106,10 +92,7 @@ fn skip_numbers(
         }
     }
     highest.into_iter().try_for_each(|(name, number)| {
-        txn.put(
-            &own.clone().with(lost).with(name).with(number.to_string()),
-            Vec::new().into(),
-        )
+        txn.put(&own.clone().with(lost).with(name).with(number.to_string()), Vec::new().into())
     })
 }
 
@@ -145,11 +128,8 @@ fn compare(
                 }
                 RecordTopic::KeyVersions | RecordTopic::Keys | RecordTopic::TotpKeys => {
                     visit_different(txn, &folders(folder), |path, own, _| {
-                        let name = if path.is_empty() {
-                            (*folder).to_owned()
-                        } else {
-                            path.join(" v")
-                        };
+                        let name =
+                            if path.is_empty() { (*folder).to_owned() } else { path.join(" v") };
                         keys.extend((own.is_none() || !has_meaning).then_some(name));
                         Ok(())
                     })?

@@ -50,10 +50,7 @@ async fn login_returns_token_with_role_and_metadata() {
     let auth = reply.auth.unwrap();
     assert_eq!(auth.policies, ["default", "dev"]);
     assert_eq!((auth.lease_duration_s, auth.renewable), (1200, true));
-    let own = cluster
-        .node
-        .data(&auth.client_token, "auth/token/lookup-self")
-        .await;
+    let own = cluster.node.data(&auth.client_token, "auth/token/lookup-self").await;
     assert_eq!(own["meta"], json!({ "team": "a", "role_name": "web" }));
     assert_eq!(own["display_name"], json!("approle"));
     // Names of roles ignore case.
@@ -69,9 +66,7 @@ async fn ids_from_files_log_in_whether_or_not_the_line_break_was_stored() {
     for stored in ["id", "id\n"] {
         cluster.post(ROLE, json!({ "role_id": stored })).await;
         let custom = json!({ "secret_id": stored, "metadata": "YT1i" });
-        cluster
-            .post(&format!("{ROLE}/custom-secret-id"), custom)
-            .await;
+        cluster.post(&format!("{ROLE}/custom-secret-id"), custom).await;
         let auth = expect_ok(login(&cluster.node, "id\n", "id\n").await).auth;
         assert_eq!(auth.unwrap().metadata.unwrap()[0], ("a".into(), "b".into()));
         let destroy = format!("{ROLE}/secret-id/destroy");
@@ -96,15 +91,8 @@ async fn failed_logins_look_alike_and_lock_nobody_out() {
         ] {
             let refusal = expect_refusal(login(&cluster.node, role, secret).await);
             assert!(matches!(refusal, Refusal::LoginFailed { .. }));
-            let missing = if secret.is_empty() {
-                ": missing secret_id"
-            } else {
-                ""
-            };
-            assert_eq!(
-                refusal.to_string(),
-                format!("invalid role or secret ID{missing}")
-            );
+            let missing = if secret.is_empty() { ": missing secret_id" } else { "" };
+            assert_eq!(refusal.to_string(), format!("invalid role or secret ID{missing}"));
         }
     }
     assert_eq!(cluster.records(), before, "strangers cannot store records");
@@ -158,11 +146,7 @@ async fn deleted_role_ends_secret_ids_and_renewals() {
     let (secret, _) = secret_id(&cluster, json!({})).await;
     let auth = expect_ok(login(&cluster.other, "web-id", &secret).await).auth;
     let token = auth.unwrap().client_token;
-    let renew = || {
-        cluster
-            .node
-            .write(&token, "auth/token/renew-self", json!({}))
-    };
+    let renew = || cluster.node.write(&token, "auth/token/renew-self", json!({}));
     expect_ok(renew().await);
     let before = cluster.records();
     expect_ok(cluster.delete(ROLE).await);
@@ -186,24 +170,9 @@ async fn single_settings_are_shown_changed_and_reset() {
         ("token-num-uses", "token_num_uses", json!(3), json!(0)),
         ("period", "token_period", json!(30), json!(0)),
         ("secret-id-ttl", "secret_id_ttl", json!(60), json!(0)),
-        (
-            "secret-id-num-uses",
-            "secret_id_num_uses",
-            json!(4),
-            json!(0),
-        ),
-        (
-            "token-bound-cidrs",
-            "token_bound_cidrs",
-            json!(["10.0.0.0/8"]),
-            Json::Null,
-        ),
-        (
-            "bound-cidr-list",
-            "bound_cidr_list",
-            json!(["10.0.0.0/8"]),
-            Json::Null,
-        ),
+        ("secret-id-num-uses", "secret_id_num_uses", json!(4), json!(0)),
+        ("token-bound-cidrs", "token_bound_cidrs", json!(["10.0.0.0/8"]), Json::Null),
+        ("bound-cidr-list", "bound_cidr_list", json!(["10.0.0.0/8"]), Json::Null),
         ("bind-secret-id", "bind_secret_id", json!(true), json!(true)),
     ] {
         let path = format!("{ROLE}/{segment}");
@@ -228,19 +197,11 @@ async fn secret_ids_cannot_exceed_their_role() {
         ("/secret-id", json!({ "ttl": 61 }), "ttl"),
         ("/secret-id", json!({ "ttl": 0 }), "ttl"),
         ("/secret-id", json!({ "num_uses": 0 }), "num_uses"),
-        (
-            "/secret-id",
-            json!({ "cidr_list": "11.0.0.1" }),
-            "cidr_list",
-        ),
+        ("/secret-id", json!({ "cidr_list": "11.0.0.1" }), "cidr_list"),
         ("/secret-id", json!({ "metadata": "canary" }), "metadata"),
         ("/custom-secret-id", json!({}), "secret_id"),
         ("", json!({ "local_secret_ids": true }), "local_secret_ids"),
-        (
-            "",
-            json!({ "bind_secret_id": false, "secret_id_bound_cidrs": [] }),
-            "bind_secret_id",
-        ),
+        ("", json!({ "bind_secret_id": false, "secret_id_bound_cidrs": [] }), "bind_secret_id"),
     ] {
         let path = format!("{ROLE}{path}");
         let refused = cluster.write(&path, body).await;
@@ -272,8 +233,7 @@ pub(crate) async fn restore(cluster: &TestCluster, node: &Node, snapshot: Vec<u8
     });
     expect_ok(answer.await.result);
     drop(is_wanted);
-    node.post("", "sys/unseal", json!({ "key": cluster.share }))
-        .await;
+    node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
 }
 
 /// A new cluster from a snapshot.
@@ -281,8 +241,7 @@ pub(crate) async fn replacement(cluster: &TestCluster, snapshot: &[u8]) -> Node 
     let dir = tempfile::tempdir().unwrap();
     let node = snapshots::node(&Arc::new(MemoryReplica::new()), &dir);
     expect_ok(snapshots::restore(&node, "", "10.0.0.1", snapshot, true).await);
-    node.post("", "sys/unseal", json!({ "key": cluster.share }))
-        .await;
+    node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
     node
 }
 
@@ -309,23 +268,15 @@ async fn later_snapshots_keep_secret_ids_destroyed() {
     let (used, _) = secret_id(&cluster, json!({ "num_uses": 1 })).await;
     // More than one transaction examines, in a child namespace.
     cluster.post("sys/namespaces/team", json!({})).await;
-    cluster
-        .post("team/sys/auth/approle", json!({ "type": "approle" }))
-        .await;
-    cluster
-        .post(&format!("team/{ROLE}"), json!({ "role_id": "r" }))
-        .await;
+    cluster.post("team/sys/auth/approle", json!({ "type": "approle" })).await;
+    cluster.post(&format!("team/{ROLE}"), json!({ "role_id": "r" })).await;
     let logins = (0..210).map(|at| json!({ "role_id": "r", "secret_id": at.to_string() }));
     for body in logins.clone() {
-        cluster
-            .post(&format!("team/{ROLE}/custom-secret-id"), body)
-            .await;
+        cluster.post(&format!("team/{ROLE}/custom-secret-id"), body).await;
     }
     let first = snapshots::save(&node);
     let body = json!({ "secret_id": destroyed });
-    cluster
-        .post(&format!("{ROLE}/secret-id/destroy"), body)
-        .await;
+    cluster.post(&format!("{ROLE}/secret-id/destroy"), body).await;
     expect_ok(login(&node, &id, &used).await);
     restore(&cluster, &node, first.clone()).await;
 

@@ -37,22 +37,15 @@ fn mac(key: &[u8], text: &str) -> Vec<u8> {
 
 /// AWS's signature, version 4.
 fn signature(key: &str, headers: &BTreeMap<String, String>, signed: &str, body: &str) -> String {
-    let lines = signed
-        .split(';')
-        .map(|name| format!("{name}:{}\n", headers[name]));
+    let lines = signed.split(';').map(|name| format!("{name}:{}\n", headers[name]));
     let lines: String = lines.collect();
     let body = hex(&Sha256::digest(body));
     let request = format!("POST\n/\n\n{lines}\n{signed}\n{body}");
     let scope = "20260101/us-east-1/sts/aws4_request";
     let digest = hex(&Sha256::digest(request));
-    let text = format!(
-        "AWS4-HMAC-SHA256\n{}\n{scope}\n{digest}",
-        headers["x-amz-date"]
-    );
+    let text = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{digest}", headers["x-amz-date"]);
     let parts = scope.split('/');
-    let key = parts.fold(format!("AWS4{key}").into_bytes(), |key, part| {
-        mac(&key, part)
-    });
+    let key = parts.fold(format!("AWS4{key}").into_bytes(), |key, part| mac(&key, part));
     hex(&mac(&key, &text))
 }
 
@@ -66,17 +59,10 @@ async fn answer(mut stream: TcpStream) {
         text += str::from_utf8(&buffer[..length]).unwrap();
     }
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
-    let lines = head
-        .lines()
-        .skip(1)
-        .map(|line| line.split_once(": ").unwrap());
-    let headers: BTreeMap<String, String> = lines
-        .map(|(name, value)| (name.to_lowercase(), value.to_owned()))
-        .collect();
-    assert_eq!(
-        (body, headers["accept"].as_str()),
-        (BODY, "application/json")
-    );
+    let lines = head.lines().skip(1).map(|line| line.split_once(": ").unwrap());
+    let headers: BTreeMap<String, String> =
+        lines.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
+    assert_eq!((body, headers["accept"].as_str()), (BODY, "application/json"));
     let given = &headers["authorization"];
     let signed = given.split_once("SignedHeaders=").unwrap().1;
     let signed = signed.split_once(',').unwrap().0;
@@ -91,10 +77,7 @@ async fn answer(mut stream: TcpStream) {
         _ if given.contains("Credential=KEYBUSY/") => ("400 Bad Request", error("Throttling")),
         Some((key, arn)) => {
             let found = json!({ "Account": "123456789012", "Arn": arn, "UserId": format!("AROA{key}:i-1") });
-            (
-                "200 OK",
-                json!({ "GetCallerIdentityResponse": { "GetCallerIdentityResult": found } }),
-            )
+            ("200 OK", json!({ "GetCallerIdentityResponse": { "GetCallerIdentityResult": found } }))
         }
         None => ("403 Forbidden", error("InvalidClientTokenId")),
     };
@@ -133,11 +116,7 @@ impl Aws {
         post("auth/aws/role/web", web).await;
         let people = json!({ "bound_iam_principal_arn": "arn:aws:iam::123456789012:user/dev/*" });
         post("auth/aws/role/people", people).await;
-        Self {
-            cluster,
-            host,
-            requests,
-        }
+        Self { cluster, host, requests }
     }
 
     /// A login with a valid request.
@@ -165,10 +144,7 @@ impl Aws {
     }
 
     async fn login(&self, request: Json) -> Result<Reply, Refusal> {
-        self.cluster
-            .other
-            .write("", "auth/aws/login", request)
-            .await
+        self.cluster.other.write("", "auth/aws/login", request).await
     }
 }
 
@@ -181,15 +157,8 @@ async fn principals_log_in_to_their_roles_only() {
     let auth = expect_ok(aws.login(request.clone()).await).auth.unwrap();
     assert_eq!(auth.policies, ["default", "web"]);
     let renew = "auth/token/renew-self";
-    aws.cluster
-        .node
-        .post(&auth.client_token, renew, json!({}))
-        .await;
-    let own = aws
-        .cluster
-        .node
-        .data(&auth.client_token, "auth/token/lookup-self")
-        .await;
+    aws.cluster.node.post(&auth.client_token, renew, json!({})).await;
+    let own = aws.cluster.node.data(&auth.client_token, "auth/token/lookup-self").await;
     let role_id = &aws.cluster.data("auth/aws/role/web").await["role_id"];
     assert_eq!(
         own["meta"],
@@ -200,19 +169,13 @@ async fn principals_log_in_to_their_roles_only() {
     let mut ann = aws.request("KEYANN");
     ann["role"] = json!("people");
     expect_ok(aws.login(ann).await);
-    for (key, role) in [
-        ("KEYWEB", "people"),
-        ("KEYANN", "web"),
-        ("KEYOTHER", "web"),
-        ("KEYWEB", "unknown"),
-    ] {
+    for (key, role) in
+        [("KEYWEB", "people"), ("KEYANN", "web"), ("KEYOTHER", "web"), ("KEYWEB", "unknown")]
+    {
         let mut request = aws.request(key);
         request["role"] = json!(role);
         let refusal = expect_refusal(aws.login(request).await).to_string();
-        assert!(
-            refusal.contains("does not exist, or is not for"),
-            "{key} {role}: {refusal}"
-        );
+        assert!(refusal.contains("does not exist, or is not for"), "{key} {role}: {refusal}");
     }
     let refusal = expect_refusal(aws.login(aws.request("KEYUNKNOWN")).await);
     assert_eq!(
@@ -241,11 +204,9 @@ async fn private_endpoint_gets_requests_that_are_signed_for_a_public_one() {
 #[tokio::test]
 async fn signature_may_cover_the_headers_of_http_clients() {
     let aws = Aws::open().await;
-    for (name, value) in [
-        ("accept-encoding", "identity"),
-        ("accept-encoding", ""),
-        ("accept", "application/json"),
-    ] {
+    for (name, value) in
+        [("accept-encoding", "identity"), ("accept-encoding", ""), ("accept", "application/json")]
+    {
         let headers = [
             (name, value),
             ("host", &aws.host),
@@ -286,9 +247,7 @@ async fn other_requests_are_never_sent() {
         headers[name] = json!(value);
         headers
     };
-    let authorization = valid["iam_request_headers"]["Authorization"]
-        .as_str()
-        .unwrap();
+    let authorization = valid["iam_request_headers"]["Authorization"].as_str().unwrap();
     let unsigned = authorization.replace(";x-vault-aws-iam-server-id", "");
     let more = authorization.replace("SignedHeaders=", "SignedHeaders=accept;");
     let mut accept = headers("Accept", "text/html");
@@ -297,29 +256,14 @@ async fn other_requests_are_never_sent() {
     for (field, value) in [
         ("iam_http_request_method", json!("GET")),
         ("iam_request_url", encoded("http://127.0.0.1:1/")),
-        (
-            "iam_request_url",
-            encoded(&format!("http://{host}@127.0.0.1:1/")),
-        ),
-        (
-            "iam_request_url",
-            encoded(&format!("http://{host}/?Action=AssumeRole")),
-        ),
+        ("iam_request_url", encoded(&format!("http://{host}@127.0.0.1:1/"))),
+        ("iam_request_url", encoded(&format!("http://{host}/?Action=AssumeRole"))),
         ("iam_request_url", encoded(&format!("http://{host}/other"))),
-        (
-            "iam_request_body",
-            encoded(&format!("{BODY}&Action=AssumeRole")),
-        ),
-        (
-            "iam_request_body",
-            encoded("Action=GetSessionToken&Version=2011-06-15"),
-        ),
+        ("iam_request_body", encoded(&format!("{BODY}&Action=AssumeRole"))),
+        ("iam_request_body", encoded("Action=GetSessionToken&Version=2011-06-15")),
         ("iam_request_headers", headers(ID, "elsewhere")),
         ("iam_request_headers", headers("Authorization", &unsigned)),
-        (
-            "iam_request_headers",
-            headers("authorization", authorization),
-        ),
+        ("iam_request_headers", headers("authorization", authorization)),
         ("iam_request_headers", accept),
     ] {
         let mut request = valid.clone();
@@ -353,10 +297,7 @@ async fn principal_that_was_created_again_is_refused_until_the_role_is_written()
     let write = |body: Json| aws.cluster.post("auth/aws/role/web", body);
     expect_ok(aws.login(aws.request("KEYWEB")).await);
     let refusal = expect_refusal(aws.login(aws.request("KEYNEW")).await);
-    assert!(
-        refusal.to_string().contains("resolve_aws_unique_ids"),
-        "{refusal}"
-    );
+    assert!(refusal.to_string().contains("resolve_aws_unique_ids"), "{refusal}");
     write(json!({ "bound_iam_principal_arn": "arn:aws:iam::123456789012:role/Web" })).await;
     expect_ok(aws.login(aws.request("KEYNEW")).await);
     expect_refusal(aws.login(aws.request("KEYWEB")).await);
@@ -368,10 +309,7 @@ async fn principal_that_was_created_again_is_refused_until_the_role_is_written()
 async fn endpoint_with_plain_http_is_stored_but_not_asked() {
     let aws = Aws::open().await;
     let endpoint = "http://sts.invalid/sts";
-    let stored = aws.cluster.post(
-        "auth/aws/config/client",
-        json!({ "sts_endpoint": endpoint }),
-    );
+    let stored = aws.cluster.post("auth/aws/config/client", json!({ "sts_endpoint": endpoint }));
     assert!(stored.await.warnings[0].contains("logins will be refused"));
     let mut request = aws.request("KEYWEB");
     request["iam_request_url"] = json!(STANDARD.encode(endpoint));
@@ -407,10 +345,7 @@ async fn rotate_root_replaces_the_only_key_of_the_user() {
     let refusal = expect_refusal(cluster.write(rotate, json!({})).await).to_string();
     assert!(refusal.contains("second access key"), "{refusal}");
     assert_eq!(keys.lock().unwrap().pop(), Some("OTHER"));
-    assert_eq!(
-        cluster.post(rotate, json!({})).await.data.unwrap()["access_key"],
-        "NEW"
-    );
+    assert_eq!(cluster.post(rotate, json!({})).await.data.unwrap()["access_key"], "NEW");
     assert_eq!(cluster.data(client).await["access_key"], "NEW");
     assert_eq!(*keys.lock().unwrap(), ["NEW"]);
 }
@@ -448,16 +383,8 @@ async fn logins_and_renewals_compare_the_path_of_a_role() {
         ("sandbox/Web", true),
     ] {
         bind(&aws, bound).await;
-        let renewed = aws
-            .cluster
-            .node
-            .write(&token, "auth/token/renew-self", json!({}))
-            .await;
-        assert_eq!(
-            [renewed.is_ok(), login().await.is_ok()],
-            [admits; 2],
-            "{bound}"
-        );
+        let renewed = aws.cluster.node.write(&token, "auth/token/renew-self", json!({})).await;
+        assert_eq!([renewed.is_ok(), login().await.is_ok()], [admits; 2], "{bound}");
     }
     // The cached path is not that of a role that was created again.
     expect_refusal(aws.login(aws.request("KEYNEW")).await);
@@ -493,10 +420,7 @@ async fn presigned_url_of_another_account_logs_in_and_can_ask_nothing_else() {
         } else if head.contains("Credential=ASSUMED/") {
             "<Arn>arn:aws:iam::123456789012:role/a/Web</Arn><RoleId>AROA</RoleId>".to_owned()
         } else {
-            assert!(
-                head.starts_with(&expected) && head.contains("attempt=1"),
-                "{head}"
-            );
+            assert!(head.starts_with(&expected) && head.contains("attempt=1"), "{head}");
             let found =
                 json!({ "Account": "123456789012", "Arn": KEYS[0].1, "UserId": "AROA:i-1" });
             json!({ "GetCallerIdentityResponse": { "GetCallerIdentityResult": found } }).to_string()
@@ -510,14 +434,9 @@ async fn presigned_url_of_another_account_logs_in_and_can_ask_nothing_else() {
             json!({ "access_key": "OWN", "secret_key": "s", "iam_endpoint": url, "sts_endpoint": url }),
         ),
         ("identity", json!({ "iam_metadata": "client_user_id" })),
-        (
-            "sts/123456789012",
-            json!({ "sts_role": "reader", "external_id": "outer" }),
-        ),
+        ("sts/123456789012", json!({ "sts_role": "reader", "external_id": "outer" })),
     ] {
-        aws.cluster
-            .post(&format!("auth/aws/config/{path}"), body)
-            .await;
+        aws.cluster.post(&format!("auth/aws/config/{path}"), body).await;
     }
     bind(&aws, "a/*").await;
     let login = |query: &str, header: &str| {
@@ -527,29 +446,15 @@ async fn presigned_url_of_another_account_logs_in_and_can_ask_nothing_else() {
             "iam_request_headers": { ID: "here", header: "attempt=1" },
         }))
     };
-    let auth = expect_ok(login(&query, "Amz-Sdk-Request").await)
-        .auth
-        .unwrap();
-    let own = aws
-        .cluster
-        .node
-        .data(&auth.client_token, "auth/token/lookup-self")
-        .await;
+    let auth = expect_ok(login(&query, "Amz-Sdk-Request").await).auth.unwrap();
+    let own = aws.cluster.node.data(&auth.client_token, "auth/token/lookup-self").await;
     assert_eq!(own["meta"]["client_user_id"], "AROA");
     for (query, header, error) in [
         (format!("Action=AssumeRole&{query}"), "A", "each once"),
         (format!("{query}&RoleArn=a"), "A", "each once"),
-        (
-            query.replace("CallerIdentity", "SessionToken"),
-            "A",
-            "each once",
-        ),
+        (query.replace("CallerIdentity", "SessionToken"), "A", "each once"),
         (query.replace("x-vault", "x"), "A", "be signed"),
-        (
-            format!("{query}%3Bx-k8s-aws-id"),
-            "X-K8s-Aws-Id",
-            "x-k8s-aws-id",
-        ),
+        (format!("{query}%3Bx-k8s-aws-id"), "X-K8s-Aws-Id", "x-k8s-aws-id"),
         (query.clone(), "Authorization", "no Authorization"),
     ] {
         let refusal = expect_refusal(login(&query, header).await).to_string();

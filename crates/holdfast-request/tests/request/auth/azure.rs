@@ -42,10 +42,7 @@ fn resources() -> Vec<(String, Json)> {
         (machine("prod", "web-2"), resource("eastus", "")),
         (machine("prod-2", "web"), resource("westeurope", "")),
         (machine("prod", "bare"), json!({ "location": "westeurope" })),
-        (
-            machine("prod", "flex_1"),
-            resource("westeurope", &scale_set("flex")),
-        ),
+        (machine("prod", "flex_1"), resource("westeurope", &scale_set("flex"))),
         (machine("prod", "flex_alone"), resource("westeurope", "")),
         (scale_set("pool"), resource("westeurope", "")),
         (scale_set("pool-2"), resource("westeurope", "")),
@@ -54,10 +51,7 @@ fn resources() -> Vec<(String, Json)> {
             "/subscriptions/sub/providers/Microsoft.Web".to_owned(),
             json!({ "resourceTypes": [sites] }),
         ),
-        (
-            id("ids", "ManagedIdentity/userAssignedIdentities"),
-            identities,
-        ),
+        (id("ids", "ManagedIdentity/userAssignedIdentities"), identities),
     ]
 }
 
@@ -70,9 +64,7 @@ async fn open() -> (TestCluster, Shared) {
     config["resource"] = json!(AUDIENCE);
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(NOW_S * 1000).await;
-    cluster
-        .post("sys/auth/azure", json!({ "type": "azure" }))
-        .await;
+    cluster.post("sys/auth/azure", json!({ "type": "azure" })).await;
     cluster.post(CONFIG, config).await;
     (cluster, microsoft)
 }
@@ -93,10 +85,7 @@ async fn set_role(cluster: &TestCluster, fields: &Json) -> Reply {
 async fn login(cluster: &TestCluster, claims: &Json, fields: &Json) -> Result<Reply, Refusal> {
     let jwt = entra::sign(&merged(json!({ "oid": SHARED, "appid": "client" }), claims));
     let body = json!({ "role": "App", "jwt": jwt, "subscription_id": "sub", "resource_group_name": "prod" });
-    cluster
-        .other
-        .write("", "auth/azure/login", merged(body, fields))
-        .await
+    cluster.other.write("", "auth/azure/login", merged(body, fields)).await
 }
 
 /// The claims of the shared identity on a resource.
@@ -110,10 +99,7 @@ fn check(result: Result<Reply, Refusal>, expected: &str, case: &str) {
         Ok(reply) => assert!(expected.is_empty() && reply.auth.is_some(), "{case}"),
         Err(why) => {
             let text = why.to_string();
-            assert!(
-                !expected.is_empty() && text.contains(expected),
-                "{case}: {text}"
-            );
+            assert!(!expected.is_empty() && text.contains(expected), "{case}: {text}");
         }
     }
 }
@@ -212,11 +198,7 @@ async fn only_members_of_a_scale_set_pass_its_binding() {
         (machine("prod", "flex_1"), "flex", ""),
         (uniform("pool-2"), "pool", "does not match"),
         (uniform("pool-2"), "pool-2", "scale set not authorized"),
-        (
-            machine("prod", "flex_alone"),
-            "flex",
-            "is not the scale set",
-        ),
+        (machine("prod", "flex_alone"), "flex", "is not the scale set"),
         (machine("prod", "flex_1"), "pool", "is not the scale set"),
         (machine("prod", "web"), "", "scale set not authorized"),
     ] {
@@ -228,10 +210,7 @@ async fn only_members_of_a_scale_set_pass_its_binding() {
 #[tokio::test]
 async fn workload_identity_must_be_in_a_bound_resource_group() {
     let (cluster, _) = open().await;
-    let (shop, pod) = (
-        id("prod", "Web/sites/shop"),
-        json!({ "xms_mirid": identity() }),
-    );
+    let (shop, pod) = (id("prod", "Web/sites/shop"), json!({ "xms_mirid": identity() }));
     let cases = json!([
         ["none,ids", {}, {}, ""],
         ["ids", pod, { "resource_id": identity() }, ""],
@@ -257,23 +236,14 @@ async fn metadata_has_only_what_the_token_confirms() {
     let true_one = json!({ "subscription_id": "sub", "resource_group_name": "prod", "vm_name": "web", "app_id": "client" });
     let false_one =
         json!({ "subscription_id": "sub", "resource_group_name": "", "app_id": "client" });
-    for (host, expected) in [
-        (machine("prod", "web"), true_one),
-        (machine("prod-2", "web-2"), false_one),
-    ] {
-        let auth = expect_ok(login(&cluster, &on(&host), &fields).await)
-            .auth
-            .unwrap();
+    for (host, expected) in
+        [(machine("prod", "web"), true_one), (machine("prod-2", "web-2"), false_one)]
+    {
+        let auth = expect_ok(login(&cluster, &on(&host), &fields).await).auth.unwrap();
         assert_eq!(auth.token_policies, ["app", "default"]);
-        let own = cluster
-            .node
-            .data(&auth.client_token, "auth/token/lookup-self")
-            .await;
+        let own = cluster.node.data(&auth.client_token, "auth/token/lookup-self").await;
         let alias = alias_of(&cluster, own["entity_id"].as_str().unwrap()).await;
-        assert_eq!(
-            (&alias["name"], &alias["metadata"]),
-            (&json!(SHARED), &expected)
-        );
+        assert_eq!((&alias["name"], &alias["metadata"]), (&json!(SHARED), &expected));
         assert_eq!(own["meta"], merged(expected, &json!({ "role": "app" })));
         assert_eq!(own["display_name"], "azure-principal");
     }
@@ -291,11 +261,7 @@ async fn groups_of_the_token_are_group_aliases_and_renewal_needs_the_role() {
     let reply = expect_ok(login(&cluster, &json!({ "groups": ["ops"] }), &json!({})).await);
     let auth = reply.auth.unwrap();
     assert_eq!(auth.identity_policies, ["ops"]);
-    let renew = || {
-        cluster
-            .node
-            .write(&auth.client_token, "auth/token/renew-self", json!({}))
-    };
+    let renew = || cluster.node.write(&auth.client_token, "auth/token/renew-self", json!({}));
     expect_ok(renew().await);
     set_role(&cluster, &json!({ "bound_service_principal_ids": "other" })).await;
     check(renew().await, "not for this service principal", "renewal");
@@ -325,9 +291,7 @@ async fn settings_are_read_back_as_in_vault_and_checked() {
         [ROLE, { "bound_service_principal_ids": "" }, "at least one bound constraint"],
     ]);
     for case in cases.as_array().unwrap() {
-        let result = cluster
-            .write(case[0].as_str().unwrap(), case[1].clone())
-            .await;
+        let result = cluster.write(case[0].as_str().unwrap(), case[1].clone()).await;
         check(result, case[2].as_str().unwrap(), &case.to_string());
     }
     expect_ok(cluster.delete(CONFIG).await);
@@ -346,10 +310,7 @@ async fn client_secret_is_replaced_after_interrupted_rotation() {
     assert_eq!(microsoft.lock().unwrap().secrets("root").len(), 3);
     cluster.other.post(&cluster.root, rotate, json!({})).await;
     let left = microsoft.lock().unwrap().secrets("root");
-    assert!(
-        left.len() == 2 && left[1].starts_with("canary-secret"),
-        "{left:?}"
-    );
+    assert!(left.len() == 2 && left[1].starts_with("canary-secret"), "{left:?}");
     assert!(cluster.data(CONFIG).await["root_password_expiration_date"].is_string());
     set_role(&cluster, &json!({ "bound_resource_groups": "ids" })).await;
     expect_ok(login(&cluster, &json!({}), &json!({})).await);

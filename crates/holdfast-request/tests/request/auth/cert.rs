@@ -25,9 +25,7 @@ type Authority = CertifiedIssuer<'static, KeyPair>;
 
 fn params(common_name: &str, serial: u64) -> CertificateParams {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
-    params
-        .distinguished_name
-        .push(DnType::CommonName, common_name);
+    params.distinguished_name.push(DnType::CommonName, common_name);
     params.serial_number = Some(SerialNumber::from(serial));
     params.use_authority_key_identifier_extension = true;
     params
@@ -45,9 +43,7 @@ fn authority(name: &str) -> Authority {
 }
 
 fn issue(authority: &Authority, params: &CertificateParams) -> rcgen::Certificate {
-    params
-        .signed_by(&KeyPair::generate().unwrap(), authority)
-        .unwrap()
+    params.signed_by(&KeyPair::generate().unwrap(), authority).unwrap()
 }
 
 fn der(certificates: &[&rcgen::Certificate]) -> Vec<Vec<u8>> {
@@ -115,10 +111,7 @@ async fn login_returns_token_of_matching_role() {
     let chain = der(&[&client, between.as_ref()]);
     let auth = expect_ok(login(&cluster, &chain, "").await).auth.unwrap();
     assert_eq!(auth.policies, ["default", "web"]);
-    let own = cluster
-        .node
-        .data(&auth.client_token, "auth/token/lookup-self")
-        .await;
+    let own = cluster.node.data(&auth.client_token, "auth/token/lookup-self").await;
     assert_eq!(own["display_name"], json!("cert-w"));
     let meta = own["meta"].as_object().unwrap();
     assert_eq!(meta["cert_name"], json!("web"));
@@ -168,17 +161,11 @@ async fn renewal_requires_same_certificate() {
     expect_ok(send(&cluster.node, &first, token, path, json!({})).await);
     for other in [&second[..], &[]] {
         let refusal = expect_refusal(send(&cluster.node, other, token, path, json!({})).await);
-        assert!(
-            refusal.to_string().contains("only with the certificate"),
-            "{refusal}"
-        );
+        assert!(refusal.to_string().contains("only with the certificate"), "{refusal}");
     }
     revoke(&cluster, &root, 7).await;
     let refusal = expect_refusal(send(&cluster.node, &first, token, path, json!({})).await);
-    assert!(
-        refusal.to_string().contains("no longer accepts"),
-        "{refusal}"
-    );
+    assert!(refusal.to_string().contains("no longer accepts"), "{refusal}");
     let body = json!({ "disable_binding": true });
     cluster.post("auth/cert/config", body).await;
     expect_ok(send(&cluster.node, &[], token, path, json!({})).await);
@@ -272,10 +259,7 @@ async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
                 return bytes[end + 4..whole].to_vec();
             }
         }
-        assert!(
-            stream.read_buf(&mut bytes).await.unwrap() > 0,
-            "the request ended early"
-        );
+        assert!(stream.read_buf(&mut bytes).await.unwrap() > 0, "the request ended early");
     }
 }
 
@@ -283,12 +267,9 @@ async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
 async fn issued(cluster: &TestCluster) -> (Vec<u8>, Json, String) {
     let (node, root) = (&cluster.node, &cluster.root);
     let text = |reply: &Reply, name: &str| reply.data.as_ref().unwrap()[name].clone();
-    node.post(root, "sys/mounts/pki", json!({ "type": "pki" }))
-        .await;
+    node.post(root, "sys/mounts/pki", json!({ "type": "pki" })).await;
     let authority = json!({ "common_name": "Root", "key_type": "ec", "ttl": "700h" });
-    let authority = node
-        .post(root, "pki/root/generate/internal", authority)
-        .await;
+    let authority = node.post(root, "pki/root/generate/internal", authority).await;
     let role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" });
     node.post(root, "pki/roles/any", role).await;
     let body = json!({ "common_name": "client.example.com" });
@@ -313,13 +294,7 @@ async fn ocsp_server_can_refuse_certificates() {
     server.forges.store(true, Ordering::SeqCst);
     let text = expect_refusal(login(&cluster, &chain, "").await).to_string();
     assert!(text.contains("no OCSP server confirms"), "{text}");
-    role(
-        &cluster,
-        "web",
-        json!({ "ocsp_fail_open": true }),
-        &authority,
-    )
-    .await;
+    role(&cluster, "web", json!({ "ocsp_fail_open": true }), &authority).await;
     expect_ok(login(&cluster, &chain, "").await);
 
     server.forges.store(false, Ordering::SeqCst);
@@ -398,9 +373,7 @@ async fn role_restricts_organizations_and_alias_metadata_can_be_turned_off() {
     let of = |organization: Option<&str>| {
         let mut params = params("web", 2);
         if let Some(name) = organization {
-            params
-                .distinguished_name
-                .push(DnType::OrganizationName, name);
+            params.distinguished_name.push(DnType::OrganizationName, name);
         }
         der(&[&issue(&root, &params)])
     };
@@ -409,9 +382,7 @@ async fn role_restricts_organizations_and_alias_metadata_can_be_turned_off() {
     for enabled in [true, false] {
         let config = json!({ "enable_identity_alias_metadata": enabled });
         cluster.post("auth/cert/config", config).await;
-        let auth = expect_ok(login(&cluster, &of(Some("Acme Inc")), "").await)
-            .auth
-            .unwrap();
+        let auth = expect_ok(login(&cluster, &of(Some("Acme Inc")), "").await).auth.unwrap();
         assert_eq!(auth.lease_duration_s, 600);
         let alias = crate::auth::fields::alias_of(&cluster, &auth.entity_id).await;
         assert_eq!(alias["metadata"]["common_name"] == "web", enabled);
@@ -433,10 +404,7 @@ async fn uri_constraints_and_any_usage_are_evaluated() {
         let mut client = params("web", 3);
         client.subject_alt_names = vec![rcgen::SanType::URI(uri.try_into().unwrap())];
         client.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
-        vec![
-            issue(&between, &client).der().to_vec(),
-            between.der().to_vec(),
-        ]
+        vec![issue(&between, &client).der().to_vec(), between.der().to_vec()]
     };
     expect_ok(login(&cluster, &chain("spiffe://a.test/web"), "").await);
     expect_rejected(login(&cluster, &chain("spiffe://b.test/web"), "").await);

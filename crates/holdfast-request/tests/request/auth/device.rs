@@ -117,16 +117,8 @@ async fn revoked_device_loses_tokens_and_leases_everywhere() {
     let listed = cluster.node.list(&cluster.root, "auth/device/devices");
     let listed = expect_ok(listed.await).data.unwrap();
     let shown = &listed["key_info"]["laptop-anna"];
-    assert_eq!(
-        (&shown["owner"], &shown["state"]),
-        (&json!("anna"), &json!("enrolled"))
-    );
-    assert!(
-        shown["last_login"]
-            .as_str()
-            .unwrap()
-            .starts_with("2026-01-01T")
-    );
+    assert_eq!((&shown["owner"], &shown["state"]), (&json!("anna"), &json!("enrolled")));
+    assert!(shown["last_login"].as_str().unwrap().starts_with("2026-01-01T"));
 
     expect_ok(cluster.delete(DEVICE).await);
     for token in [&token, &other] {
@@ -218,11 +210,7 @@ async fn wrong_codes_are_refused_and_change_nothing() {
     let before = cluster.records();
     let device = Shown::new();
     let middle = code.len() / 2;
-    let guess = if &code[middle..=middle] == "A" {
-        "B"
-    } else {
-        "A"
-    };
+    let guess = if &code[middle..=middle] == "A" { "B" } else { "A" };
     let guess = format!("{}{guess}{}", &code[..middle], &code[middle + 1..]);
     for wrong in ["", "hfd.", "hfd.AAAA", &replaced, &guess] {
         expect_text(device.enroll(&cluster.node, wrong).await, "code");
@@ -240,16 +228,10 @@ async fn one_of_two_racing_enrolments_wins() {
     for _ in 0..4 {
         let code = invite(&cluster, json!({})).await;
         let (one, other) = (Shown::new(), Shown::new());
-        let results = tokio::join!(
-            one.enroll(&cluster.node, &code),
-            other.enroll(&cluster.other, &code)
-        );
+        let results =
+            tokio::join!(one.enroll(&cluster.node, &code), other.enroll(&cluster.other, &code));
         assert!(results.0.is_ok() != results.1.is_ok());
-        let (winner, loser) = if results.0.is_ok() {
-            (one, other)
-        } else {
-            (other, one)
-        };
+        let (winner, loser) = if results.0.is_ok() { (one, other) } else { (other, one) };
         winner.log_in(&cluster.node).await.unwrap();
         expect_text(loser.log_in(&cluster.node).await, "not enrolled");
         expect_ok(cluster.delete(DEVICE).await);
@@ -263,24 +245,12 @@ async fn only_the_key_renews_certificate_and_token() {
     let token = device.log_in(&cluster.node).await.unwrap();
     let thief = Shown::new();
     let renewal = "auth/token/renew-self";
-    expect_ok(
-        device
-            .with_token(&cluster.node, &token, renewal, json!({}))
-            .await,
-    );
-    expect_refusal(
-        thief
-            .with_token(&cluster.node, &token, renewal, json!({}))
-            .await,
-    );
+    expect_ok(device.with_token(&cluster.node, &token, renewal, json!({})).await);
+    expect_refusal(thief.with_token(&cluster.node, &token, renewal, json!({})).await);
     expect_refusal(cluster.node.write(&token, renewal, json!({})).await);
 
     cluster.set_time_ms(NOW_MS + 20 * DAY_MS).await;
-    expect_refusal(
-        thief
-            .send(&cluster.node, "auth/device/renew", json!({}))
-            .await,
-    );
+    expect_refusal(thief.send(&cluster.node, "auth/device/renew", json!({})).await);
     let renewed = device.send(&cluster.node, "auth/device/renew", json!({}));
     let renewed = expect_ok(renewed.await).data.unwrap();
     let expires = renewed["expire_time"].as_str().unwrap();
@@ -289,11 +259,7 @@ async fn only_the_key_renews_certificate_and_token() {
     device.log_in(&cluster.node).await.unwrap();
     cluster.set_time_ms(NOW_MS + 51 * DAY_MS).await;
     expect_text(device.log_in(&cluster.node).await, "has expired");
-    expect_refusal(
-        device
-            .send(&cluster.node, "auth/device/renew", json!({}))
-            .await,
-    );
+    expect_refusal(device.send(&cluster.node, "auth/device/renew", json!({})).await);
 }
 
 /// The auth method `cert` checks certificates as other services do.
@@ -303,19 +269,14 @@ async fn other_services_can_verify_certificates() {
     let (node, root) = (&cluster.node, cluster.root.as_str());
     let code = invite(&cluster, json!({})).await;
     let key = KeyPair::generate().unwrap();
-    let made = Shown::by(&key, "anything")
-        .enroll(node, &code)
-        .await
-        .unwrap();
+    let made = Shown::by(&key, "anything").enroll(node, &code).await.unwrap();
     let certificate = made["certificate"].as_str().unwrap();
     let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
-    node.post(root, "sys/auth/cert", json!({ "type": "cert" }))
-        .await;
+    node.post(root, "sys/auth/cert", json!({ "type": "cert" })).await;
     let authority = node.data("", "auth/device/ca").await;
     let role =
         json!({ "certificate": authority["certificate"], "allowed_dns_sans": "laptop-anna" });
-    node.post(root, "auth/cert/certs/devices", role.clone())
-        .await;
+    node.post(root, "auth/cert/certs/devices", role.clone()).await;
     let device = Shown(certificate.to_vec());
     expect_ok(device.send(node, "auth/cert/login", json!({})).await);
     device.log_in(node).await.unwrap();
@@ -327,9 +288,7 @@ async fn other_services_can_verify_certificates() {
     node.post(root, "auth/cert/certs/devices", role).await;
     expect_refusal(device.send(node, "auth/cert/login", json!({})).await);
     let claim = json!({ "code": code, "tpm_secret": "00".repeat(32) });
-    let claim = Shown::by(&key, "x")
-        .send(node, "auth/device/enroll", claim)
-        .await;
+    let claim = Shown::by(&key, "x").send(node, "auth/device/enroll", claim).await;
     expect_text(claim, "tpm_secret");
 }
 

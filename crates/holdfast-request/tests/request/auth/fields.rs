@@ -10,12 +10,7 @@ async fn cluster_with(methods: &[&str]) -> TestCluster {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(START_MS).await;
     for kind in methods {
-        post(
-            &cluster,
-            &format!("sys/auth/{kind}"),
-            json!({ "type": kind }),
-        )
-        .await;
+        post(&cluster, &format!("sys/auth/{kind}"), json!({ "type": kind })).await;
     }
     cluster
 }
@@ -42,10 +37,7 @@ async fn tokens_get_the_ttl_of_lease_and_of_their_role() {
     let cluster = cluster_with(&[]).await;
     for (name, role) in [
         ("short", json!({ "token_ttl": 600, "token_max_ttl": 900 })),
-        (
-            "batch",
-            json!({ "token_max_ttl": 900, "token_type": "batch" }),
-        ),
+        ("batch", json!({ "token_max_ttl": 900, "token_type": "batch" })),
         ("periodic", json!({ "token_period": 600 })),
     ] {
         post(&cluster, &format!("auth/token/roles/{name}"), role).await;
@@ -69,17 +61,10 @@ async fn tokens_get_the_ttl_of_lease_and_of_their_role() {
 async fn renewal_follows_a_shorter_period_of_the_role() {
     let cluster = cluster_with(&["approle"]).await;
     let role = "auth/approle/role/r";
-    post(
-        &cluster,
-        role,
-        json!({ "role_id": "r", "token_period": "10h" }),
-    )
-    .await;
+    post(&cluster, role, json!({ "role_id": "r", "token_period": "10h" })).await;
     let secret = post(&cluster, &format!("{role}/secret-id"), json!({})).await;
     let login = json!({ "role_id": "r", "secret_id": secret["secret_id"] });
-    let token = auth(&cluster, "", "auth/approle/login", login)
-        .await
-        .client_token;
+    let token = auth(&cluster, "", "auth/approle/login", login).await.client_token;
     for (change, at_most) in [
         (json!({ "token_period": 600 }), 600),
         (json!({ "token_period": 0, "token_max_ttl": 300 }), 300),
@@ -97,9 +82,7 @@ async fn renewal_follows_the_token_role_and_ends_with_it() {
     let (role, renew) = ("auth/token/roles/r", "auth/token/renew-self");
     post(&cluster, role, json!({ "token_period": "10h" })).await;
     let body = json!({ "policies": ["default"] });
-    let token = auth(&cluster, root, "auth/token/create/r", body)
-        .await
-        .client_token;
+    let token = auth(&cluster, root, "auth/token/create/r", body).await.client_token;
     for (change, at_most) in [
         (json!({ "token_period": 900 }), 900),
         (json!({ "token_period": 0, "token_max_ttl": 600 }), 600),
@@ -117,18 +100,8 @@ async fn renewal_follows_the_token_role_and_ends_with_it() {
 #[tokio::test]
 async fn secret_id_ttl_is_limited_by_the_mount() {
     let cluster = cluster_with(&["approle"]).await;
-    post(
-        &cluster,
-        "sys/auth/approle/tune",
-        json!({ "max_lease_ttl": 600 }),
-    )
-    .await;
-    post(
-        &cluster,
-        "auth/approle/role/r",
-        json!({ "secret_id_ttl": "1h" }),
-    )
-    .await;
+    post(&cluster, "sys/auth/approle/tune", json!({ "max_lease_ttl": 600 })).await;
+    post(&cluster, "auth/approle/role/r", json!({ "secret_id_ttl": "1h" })).await;
     let path = "auth/approle/role/r/secret-id";
     let reply = cluster.post(path, json!({})).await;
     assert!(reply.warnings[0].contains("max_lease_ttl"));
@@ -141,13 +114,7 @@ async fn first_login_gives_the_alias_the_custom_metadata() {
     for team in ["a", "b"] {
         let user = json!({ "password": "p", "alias_metadata": { "team": team } });
         post(&cluster, "auth/userpass/users/u", user).await;
-        let made = auth(
-            &cluster,
-            "",
-            "auth/userpass/login/u",
-            json!({ "password": "p" }),
-        )
-        .await;
+        let made = auth(&cluster, "", "auth/userpass/login/u", json!({ "password": "p" })).await;
         let alias = alias_of(&cluster, &made.entity_id).await;
         assert_eq!(alias["custom_metadata"], json!({ "team": "a" }));
     }
@@ -206,17 +173,9 @@ async fn unsupported_settings_are_refused_by_name() {
     let cluster = cluster_with(&["aws", "cert", "jwt", "ldap"]).await;
     for (path, name, value) in [
         ("auth/aws/role/r", "disallow_reauthentication", json!(true)),
-        (
-            "auth/aws/config/client",
-            "rotation_schedule",
-            json!("0 * * * *"),
-        ),
+        ("auth/aws/config/client", "rotation_schedule", json!("0 * * * *")),
         ("auth/cert/crls/c", "url", json!("https://crl")),
-        (
-            "auth/jwt/config",
-            "unsupported_critical_cert_extensions",
-            json!(["1.2.3"]),
-        ),
+        ("auth/jwt/config", "unsupported_critical_cert_extensions", json!(["1.2.3"])),
         ("auth/ldap/config", "rotation_period", json!("24h")),
         ("identity/entity/name/e", "id", json!("other")),
         ("identity/group/name/g", "id", json!("other")),
@@ -242,10 +201,7 @@ async fn inert_fields_of_an_alias_follow_it_to_another_entity() {
     let merge = json!({ "from_entity_ids": [second["id"]], "to_entity_id": third["id"] });
     post(&cluster, "identity/entity/merge", merge).await;
     let shown = alias_of(&cluster, third["id"].as_str().unwrap()).await;
-    assert_eq!(
-        (&shown["issuer"], &shown["external_id"]),
-        (&json!("i"), &json!("x"))
-    );
+    assert_eq!((&shown["issuer"], &shown["external_id"]), (&json!("i"), &json!("x")));
 }
 
 #[tokio::test]
@@ -258,12 +214,7 @@ async fn providers_show_their_issuer_url_and_are_listed_by_client() {
         assert_eq!(cluster.post(path, body).await.warnings.len(), 1);
         assert_eq!(cluster.data(path).await["issuer"], url);
     }
-    post(
-        &cluster,
-        "identity/oidc/provider/b",
-        json!({ "allowed_client_ids": "two" }),
-    )
-    .await;
+    post(&cluster, "identity/oidc/provider/b", json!({ "allowed_client_ids": "two" })).await;
     let path = "identity/oidc/provider?allowed_client_id=two";
     let listed = expect_ok(cluster.node.list(&cluster.root, path).await);
     assert_eq!(listed.data.unwrap()["keys"], json!(["b", "default"]));

@@ -56,30 +56,19 @@ async fn login(cluster: &TestCluster, jwt: &str) -> Result<Reply, Refusal> {
 /// `expected` is a part of the refusal, or empty for success.
 fn check(result: Result<Reply, Refusal>, expected: &str, case: &Json) {
     let text = result.err().map(|why| why.to_string()).unwrap_or_default();
-    assert!(
-        text.contains(expected) && text.is_empty() == expected.is_empty(),
-        "{case}: {text}"
-    );
+    assert!(text.contains(expected) && text.is_empty() == expected.is_empty(), "{case}: {text}");
 }
 
 #[tokio::test]
 async fn service_account_needs_a_fresh_jwt_of_its_own_for_the_role() {
     let (cluster, _double) = open().await;
-    cluster
-        .post(
-            ROLE,
-            json!({ "type": "iam", "bound_service_accounts": APP }),
-        )
-        .await;
+    cluster.post(ROLE, json!({ "type": "iam", "bound_service_accounts": APP })).await;
     for (changes, expected) in [
         (json!({}), ""),
         (json!({ "sub": "123", "aud": ["vault/app"] }), ""),
         (json!({ "sub": ROOT }), "has signed"),
         (json!({ "sub": "../certs" }), "has signed"),
-        (
-            json!({ "iss": "https://accounts.google.com" }),
-            "has signed",
-        ),
+        (json!({ "iss": "https://accounts.google.com" }), "has signed"),
         (json!({ "exp": NOW_S - 61 }), "expired"),
         (json!({ "exp": null }), "expired"),
         (json!({ "exp": NOW_S + 1000 }), "max_jwt_exp"),
@@ -87,16 +76,9 @@ async fn service_account_needs_a_fresh_jwt_of_its_own_for_the_role() {
         (json!({ "aud": null }), "'aud'"),
         (json!({ "aud": [] }), "'aud'"),
         (json!({ "aud": "vault/other-app" }), "'aud'"),
-        (
-            json!({ "aud": [AUDIENCE, "https://other.example"] }),
-            "'aud'",
-        ),
+        (json!({ "aud": [AUDIENCE, "https://other.example"] }), "'aud'"),
     ] {
-        check(
-            login(&cluster, &of_account(&changes)).await,
-            expected,
-            &changes,
-        );
+        check(login(&cluster, &of_account(&changes)).await, expected, &changes);
     }
 }
 
@@ -106,26 +88,14 @@ async fn bindings_of_an_iam_role_are_enforced() {
     let (own, identity) = (of_account(&json!({})), of_instance());
     for (changes, jwt, expected) in [
         (json!({ "bound_service_accounts": "123" }), &own, ""),
-        (
-            json!({ "bound_service_accounts": ROOT }),
-            &own,
-            "not authorized",
-        ),
+        (json!({ "bound_service_accounts": ROOT }), &own, "not authorized"),
         (json!({ "bound_projects": "other,proj" }), &own, ""),
         (json!({ "project_id": "other" }), &own, "bound projects"),
-        (
-            json!({ "token_bound_cidrs": "192.0.2.0/24" }),
-            &own,
-            "not for this address",
-        ),
+        (json!({ "token_bound_cidrs": "192.0.2.0/24" }), &own, "not for this address"),
         (json!({ "allow_gce_inference": false }), &own, ""),
         (json!({}), &identity, "max_jwt_exp"),
         (json!({ "max_jwt_exp": "1h" }), &identity, ""),
-        (
-            json!({ "max_jwt_exp": "1h", "allow_gce_inference": false }),
-            &identity,
-            "GCE inference",
-        ),
+        (json!({ "max_jwt_exp": "1h", "allow_gce_inference": false }), &identity, "GCE inference"),
     ] {
         let role = json!({ "type": "iam", "bound_service_accounts": "*" });
         replace_role(&cluster, with(role, &changes)).await;
@@ -150,10 +120,7 @@ async fn bindings_of_a_gce_role_are_enforced() {
         (json!({ "bound_service_accounts": ROOT }), "not authorized"),
         (json!({ "bound_labels": "env:prod,team:a" }), "label"),
         (json!({ "bound_labels": "env:dev" }), "label"),
-        (
-            json!({ "bound_zones": "europe-west1-c", "bound_regions": "europe-west1" }),
-            "zones",
-        ),
+        (json!({ "bound_zones": "europe-west1-c", "bound_regions": "europe-west1" }), "zones"),
         (json!({ "bound_region": "europe-west10" }), "regions"),
         (in_zone("absent,zonal"), ""),
         (in_zone("other,regional"), "instance groups"),
@@ -167,11 +134,7 @@ async fn bindings_of_a_gce_role_are_enforced() {
     // The account claims to be the instance.
     replace_role(&cluster, json!({ "type": "gce" })).await;
     let claims = with(identity_claims(AUDIENCE, NOW_S), &json!({ "iss": APP }));
-    check(
-        login(&cluster, &signed_by_app(&claims)).await,
-        "GCE metadata",
-        &claims,
-    );
+    check(login(&cluster, &signed_by_app(&claims)).await, "GCE metadata", &claims);
 }
 
 #[tokio::test]
@@ -185,28 +148,15 @@ async fn login_has_the_alias_metadata_and_groups_of_the_settings() {
     cluster.post("identity/group-alias", alias).await;
     let config = json!({ "gce_alias": "instance_id", "gce_metadata": "zone,project_number" });
     cluster.post(CONFIG, config).await;
-    cluster
-        .post(ROLE, json!({ "type": "gce", "add_group_aliases": true }))
-        .await;
-    let auth = expect_ok(login(&cluster, &of_instance()).await)
-        .auth
-        .unwrap();
+    cluster.post(ROLE, json!({ "type": "gce", "add_group_aliases": true })).await;
+    let auth = expect_ok(login(&cluster, &of_instance()).await).auth.unwrap();
     assert_eq!(auth.identity_policies, ["of-folder"]);
     let alias = alias_of(&cluster, &auth.entity_id).await;
     assert_eq!(alias["name"], "gce-777");
-    assert_eq!(
-        alias["metadata"],
-        json!({ "project_number": "42", "zone": "europe-west1-b" })
-    );
+    assert_eq!(alias["metadata"], json!({ "project_number": "42", "zone": "europe-west1-b" }));
 
-    replace_role(
-        &cluster,
-        json!({ "type": "iam", "bound_service_accounts": APP }),
-    )
-    .await;
-    let auth = expect_ok(login(&cluster, &of_account(&json!({}))).await)
-        .auth
-        .unwrap();
+    replace_role(&cluster, json!({ "type": "iam", "bound_service_accounts": APP })).await;
+    let auth = expect_ok(login(&cluster, &of_account(&json!({}))).await).auth.unwrap();
     assert!(auth.identity_policies.is_empty());
     let alias = alias_of(&cluster, &auth.entity_id).await;
     assert_eq!(alias["name"], cluster.data(ROLE).await["role_id"]);
@@ -218,26 +168,14 @@ async fn login_has_the_alias_metadata_and_groups_of_the_settings() {
 async fn renewal_follows_the_instance_its_account_and_the_role() {
     let (cluster, double) = open().await;
     cluster
-        .post(
-            ROLE,
-            json!({ "type": "gce", "bound_labels": "env:prod", "token_ttl": "1h" }),
-        )
+        .post(ROLE, json!({ "type": "gce", "bound_labels": "env:prod", "token_ttl": "1h" }))
         .await;
-    let auth = expect_ok(login(&cluster, &of_instance()).await)
-        .auth
-        .unwrap();
-    let renew = || {
-        cluster
-            .node
-            .write(&auth.client_token, "auth/token/renew-self", json!({}))
-    };
+    let auth = expect_ok(login(&cluster, &of_instance()).await).auth.unwrap();
+    let renew = || cluster.node.write(&auth.client_token, "auth/token/renew-self", json!({}));
     let running = double.google.lock().unwrap().instance.clone();
     for (instance, expected) in [
         (Json::Null, "deleted"),
-        (
-            with(running.clone(), &json!({ "status": "TERMINATED" })),
-            "stopped",
-        ),
+        (with(running.clone(), &json!({ "status": "TERMINATED" })), "stopped"),
         (with(running.clone(), &json!({ "id": "778" })), "replaced"),
         (with(running.clone(), &json!({ "labels": null })), "label"),
         (running, ""),
@@ -261,12 +199,7 @@ async fn renewal_follows_the_instance_its_account_and_the_role() {
 #[tokio::test]
 async fn settings_that_would_not_work_are_refused() {
     let (cluster, double) = open().await;
-    cluster
-        .post(
-            ROLE,
-            json!({ "type": "iam", "bound_service_accounts": APP }),
-        )
-        .await;
+    cluster.post(ROLE, json!({ "type": "iam", "bound_service_accounts": APP })).await;
     let moved = format!("{}/other", double.url);
     let cases = json!([
         ["role/new", {}, "cannot be empty"],
@@ -309,14 +242,8 @@ async fn key_is_replaced_after_interrupted_rotation() {
     assert_eq!(reply.data.unwrap()["private_key_id"], "uploaded1");
     assert_eq!(double.google.lock().unwrap().keys.len(), 1);
     let shown = Json::from(cluster.data(CONFIG).await).to_string();
-    assert!(
-        shown.contains("uploaded1") && !shown.contains("PRIVATE"),
-        "{shown}"
-    );
+    assert!(shown.contains("uploaded1") && !shown.contains("PRIVATE"), "{shown}");
     cluster.post(CONFIG, json!({ "credentials": "" })).await;
     let refusal = expect_refusal(cluster.write(rotate, json!({})).await);
-    assert!(
-        refusal.to_string().contains("no key to rotate"),
-        "{refusal}"
-    );
+    assert!(refusal.to_string().contains("no key to rotate"), "{refusal}");
 }

@@ -42,15 +42,9 @@ async fn cluster_with_github() -> (TestCluster, Arc<AtomicBool>) {
     for (path, body) in [
         ("sys/auth/github", json!({ "type": "github" })),
         (CONFIG, config),
-        (
-            "auth/github/map/teams/Dev-Ops",
-            json!({ "value": "ops, Dev" }),
-        ),
+        ("auth/github/map/teams/Dev-Ops", json!({ "value": "ops, Dev" })),
         ("auth/github/map/teams/admins", json!({ "value": "admin" })),
-        (
-            "auth/github/map/teams/default",
-            json!({ "value": "member" }),
-        ),
+        ("auth/github/map/teams/default", json!({ "value": "member" })),
         ("auth/github/map/users/ann", json!({ "value": "own" })),
     ] {
         cluster.post(path, body).await;
@@ -74,18 +68,10 @@ async fn member_gets_the_policies_and_groups_of_teams_in_the_organization() {
             json!({ "name": name, "canonical_id": group["id"], "mount_accessor": accessor });
         cluster.post("identity/group-alias", alias).await;
     }
-    let auth = expect_ok(login(&cluster, "canary-pat\n").await)
-        .auth
-        .unwrap();
-    assert_eq!(
-        auth.token_policies,
-        ["all", "default", "dev", "member", "ops", "own"]
-    );
+    let auth = expect_ok(login(&cluster, "canary-pat\n").await).auth.unwrap();
+    assert_eq!(auth.token_policies, ["all", "default", "dev", "member", "ops", "own"]);
     assert_eq!(auth.identity_policies, ["devops"]);
-    let own = cluster
-        .node
-        .data(&auth.client_token, "auth/token/lookup-self")
-        .await;
+    let own = cluster.node.data(&auth.client_token, "auth/token/lookup-self").await;
     assert_eq!(own["meta"], json!({ "org": "acme", "username": "Ann" }));
     assert_eq!(own["display_name"], "github-Ann");
     assert!(!Json::from(own).to_string().contains("canary"));
@@ -96,15 +82,8 @@ async fn member_gets_the_policies_and_groups_of_teams_in_the_organization() {
 #[tokio::test]
 async fn renewal_requires_membership_and_the_same_policies() {
     let (cluster, is_member) = cluster_with_github().await;
-    let token = expect_ok(login(&cluster, "canary-pat").await)
-        .auth
-        .unwrap()
-        .client_token;
-    let renew = || {
-        cluster
-            .node
-            .write(&token, "auth/token/renew-self", json!({}))
-    };
+    let token = expect_ok(login(&cluster, "canary-pat").await).auth.unwrap().client_token;
+    let renew = || cluster.node.write(&token, "auth/token/renew-self", json!({}));
     expect_ok(renew().await);
     is_member.store(false, Ordering::SeqCst);
     for result in [renew().await, login(&cluster, "canary-pat").await] {
@@ -128,10 +107,7 @@ async fn settings_are_read_back_as_in_vault_and_checked() {
     assert_eq!(config["organization_id"], 7);
     assert!(config["base_url"].as_str().unwrap().ends_with("/api/v3/"));
     for (path, expected) in [
-        (
-            "teams/dev-ops",
-            json!({ "key": "Dev-Ops", "value": "ops, Dev" }),
-        ),
+        ("teams/dev-ops", json!({ "key": "Dev-Ops", "value": "ops, Dev" })),
         ("teams", json!({ "keys": ["admins", "default", "dev-ops"] })),
     ] {
         let shown = cluster.data(&format!("auth/github/map/{path}")).await;
@@ -141,21 +117,9 @@ async fn settings_are_read_back_as_in_vault_and_checked() {
     assert_eq!((absent.status, absent.data), (Some(200), None));
     for (path, body, text) in [
         (CONFIG, json!({ "organization": "" }), "required parameter"),
-        (
-            CONFIG,
-            json!({ "organization": "absent", "organization_id": 0 }),
-            "unable to fetch",
-        ),
-        (
-            CONFIG,
-            json!({ "base_url": "http://github.invalid/" }),
-            "base_url",
-        ),
-        (
-            "auth/github/map/users/ann",
-            json!({ "value": "a, ROOT" }),
-            "root",
-        ),
+        (CONFIG, json!({ "organization": "absent", "organization_id": 0 }), "unable to fetch"),
+        (CONFIG, json!({ "base_url": "http://github.invalid/" }), "base_url"),
+        ("auth/github/map/users/ann", json!({ "value": "a, ROOT" }), "root"),
     ] {
         let refusal = expect_refusal(cluster.write(path, body).await).to_string();
         assert!(refusal.contains(text), "{refusal}");

@@ -54,11 +54,7 @@ async fn cluster() -> (TestCluster, String) {
 
 async fn log_in(node: &Node, name: &str, groups: &[&str]) -> AuthReply {
     let body = json!({ "name": name, "groups": groups });
-    *node
-        .post("", "auth/directory/login", body)
-        .await
-        .auth
-        .unwrap()
+    *node.post("", "auth/directory/login", body).await.auth.unwrap()
 }
 
 impl TestCluster {
@@ -92,22 +88,12 @@ async fn concurrent_first_logins_create_one_entity() {
     let entities = cluster.node.list(&cluster.root, "identity/entity/id").await;
     let keys = &expect_ok(entities).data.unwrap()["keys"];
     assert_eq!(*keys, json!([first.entity_id]));
-    let before = cluster
-        .read_identity(&format!("entity/id/{}", first.entity_id))
-        .await;
+    let before = cluster.read_identity(&format!("entity/id/{}", first.entity_id)).await;
     cluster.set_time_ms(60_000).await;
-    assert_eq!(
-        log_in(&cluster.other, "ann", &[]).await.entity_id,
-        first.entity_id
-    );
-    let after = cluster
-        .read_identity(&format!("entity/id/{}", first.entity_id))
-        .await;
+    assert_eq!(log_in(&cluster.other, "ann", &[]).await.entity_id, first.entity_id);
+    let after = cluster.read_identity(&format!("entity/id/{}", first.entity_id)).await;
     assert_eq!(before, after, "a repeated login writes nothing");
-    assert_ne!(
-        log_in(&cluster.node, "Ann", &[]).await.entity_id,
-        first.entity_id
-    );
+    assert_ne!(log_in(&cluster.node, "Ann", &[]).await.entity_id, first.entity_id);
 }
 
 #[tokio::test]
@@ -116,15 +102,11 @@ async fn disabled_and_deleted_entities_are_refused() {
     let auth = log_in(&cluster.node, "ann", &[]).await;
     let path = format!("entity/id/{}", auth.entity_id);
     let own = "auth/token/lookup-self";
-    cluster
-        .write_identity(&path, json!({ "disabled": true }))
-        .await;
+    cluster.write_identity(&path, json!({ "disabled": true })).await;
     expect_denied(cluster.other.read(&auth.client_token, own).await);
     let body = json!({ "name": "ann" });
     expect_denied(cluster.other.write("", "auth/directory/login", body).await);
-    cluster
-        .write_identity(&path, json!({ "disabled": false }))
-        .await;
+    cluster.write_identity(&path, json!({ "disabled": false })).await;
     expect_ok(cluster.other.read(&auth.client_token, own).await);
     let path = format!("identity/{path}");
     expect_ok(cluster.delete(&path).await);
@@ -147,16 +129,9 @@ async fn members_get_policies_of_group_and_its_parents() {
     assert_eq!(own["identity_policies"], json!(["one", "two"]));
     assert_eq!(own["external_namespace_policies"], json!({}));
     assert_eq!(own["policies"], json!(["default"]));
-    let renewed = cluster
-        .other
-        .post(token, "auth/token/renew-self", json!({}));
-    assert_eq!(
-        renewed.await.auth.unwrap().identity_policies,
-        ["one", "two"]
-    );
-    let entity = cluster
-        .read_identity(&format!("entity/id/{}", auth.entity_id))
-        .await;
+    let renewed = cluster.other.post(token, "auth/token/renew-self", json!({}));
+    assert_eq!(renewed.await.auth.unwrap().identity_policies, ["one", "two"]);
+    let entity = cluster.read_identity(&format!("entity/id/{}", auth.entity_id)).await;
     assert_eq!(entity["direct_group_ids"], json!([inner]));
     assert_eq!(entity["inherited_group_ids"], json!([outer]));
 
@@ -186,10 +161,7 @@ async fn external_groups_follow_login_and_renewal() {
     assert_eq!(log_in(&["cn=staff"]).await.identity_policies, ["one"]);
 
     let renew = "auth/token/renew-self";
-    cluster
-        .other
-        .post(&auth.client_token, renew, json!({}))
-        .await;
+    cluster.other.post(&auth.client_token, renew, json!({})).await;
     let own = "auth/token/lookup-self";
     let own = cluster.node.data(&auth.client_token, own).await;
     assert_eq!(own["identity_policies"], json!([]));
@@ -197,12 +169,8 @@ async fn external_groups_follow_login_and_renewal() {
     // Who was in the old group of the directory is not in the new one.
     assert_eq!(log_in(&["cn=staff"]).await.identity_policies, ["one"]);
     let path = format!("group-alias/id/{}", alias.as_str().unwrap());
-    cluster
-        .write_identity(&path, json!({ "name": "cn=admins" }))
-        .await;
-    let own = cluster
-        .other
-        .data(&auth.client_token, "auth/token/lookup-self");
+    cluster.write_identity(&path, json!({ "name": "cn=admins" })).await;
+    let own = cluster.other.data(&auth.client_token, "auth/token/lookup-self");
     assert_eq!(own.await["identity_policies"], json!([]));
 }
 
@@ -220,10 +188,7 @@ async fn identities_never_get_root_policy() {
 #[tokio::test]
 async fn names_that_differ_in_case_are_one_entity() {
     let (cluster, _) = cluster().await;
-    let id = cluster
-        .write_identity("entity", json!({ "name": "Jos\u{e9}" }))
-        .await["id"]
-        .clone();
+    let id = cluster.write_identity("entity", json!({ "name": "Jos\u{e9}" })).await["id"].clone();
     let again = json!({ "name": " jose\u{301}", "policies": "one" });
     assert!(cluster.write_identity("entity", again).await.is_empty());
     let found = cluster.read_identity("entity/name/JOS\u{c9}").await;
@@ -234,10 +199,9 @@ async fn names_that_differ_in_case_are_one_entity() {
 async fn alias_moves_and_ends_with_its_mount() {
     let (cluster, accessor) = cluster().await;
     let first = log_in(&cluster.node, "ann", &[]).await;
-    let id = cluster
-        .write_identity("entity", json!({ "name": "a", "policies": "two" }))
-        .await["id"]
-        .clone();
+    let id =
+        cluster.write_identity("entity", json!({ "name": "a", "policies": "two" })).await["id"]
+            .clone();
     let alias = json!({ "name": "ann", "mount_accessor": accessor, "canonical_id": id });
     cluster.write_identity("entity-alias", alias.clone()).await;
     let auth = log_in(&cluster.other, "ann", &[]).await;
@@ -256,8 +220,5 @@ async fn alias_moves_and_ends_with_its_mount() {
     while cluster.other.0.leader_round().await.unwrap() {}
     let entity = cluster.read_identity("entity/name/a").await;
     assert_eq!(entity["aliases"], json!([]));
-    assert_eq!(
-        cluster.refused("entity-alias", alias).await,
-        "invalid mount accessor"
-    );
+    assert_eq!(cluster.refused("entity-alias", alias).await, "invalid mount accessor");
 }

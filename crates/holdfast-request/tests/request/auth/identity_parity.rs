@@ -14,9 +14,7 @@ async fn create(cluster: &TestCluster, path: &str, body: Json) -> Json {
 }
 
 async fn accessor(cluster: &TestCluster) -> Json {
-    cluster
-        .post("sys/auth/directory", json!({ "type": "directory" }))
-        .await;
+    cluster.post("sys/auth/directory", json!({ "type": "directory" })).await;
     cluster.data("sys/auth").await["directory/"]["accessor"].clone()
 }
 
@@ -27,9 +25,7 @@ async fn names_and_policies_are_read_back_as_written() {
         let path = format!("{kind}/name/Acme/R&D: a@b");
         create(&cluster, &path, json!({ "policies": ["b", "Admin"] })).await;
         create(&cluster, kind, json!({ "name": "Zoe" })).await;
-        let found = cluster
-            .data(&format!("identity/{}", path.to_lowercase()))
-            .await;
+        let found = cluster.data(&format!("identity/{}", path.to_lowercase())).await;
         assert_eq!(found["policies"], json!(["Admin", "b"]));
         let list = format!("identity/{kind}/name");
         assert_eq!(keys(&cluster, &list).await, json!(["Acme/R&D: a@b", "Zoe"]));
@@ -69,15 +65,10 @@ async fn updates_have_the_responses_of_vault() {
         assert!(reply.data.is_none(), "{path}");
         assert_eq!(reply.lease.is_none(), is_204, "{path}");
     }
-    let taken = cluster
-        .write("identity/group-alias", alias("old", &group))
-        .await;
+    let taken = cluster.write("identity/group-alias", alias("old", &group)).await;
     assert!(expect_refusal(taken).to_string().contains("already in use"));
     let new = create(&cluster, "group-alias", alias("new", &group)).await;
-    assert_eq!(
-        keys(&cluster, "identity/group-alias/id").await,
-        json!([new])
-    );
+    assert_eq!(keys(&cluster, "identity/group-alias/id").await, json!([new]));
 
     let path = "identity/group/name/staff";
     assert_eq!(cluster.data(path).await["policies"], Json::Null);
@@ -94,11 +85,7 @@ async fn group_takes_more_members_than_one_transaction() {
     }
     ids.sort_by_key(Json::to_string);
     let unknown = [&ids[..], &[json!("unknown")]].concat();
-    expect_refusal(
-        cluster
-            .write("identity/group", json!({ "member_entity_ids": unknown }))
-            .await,
-    );
+    expect_refusal(cluster.write("identity/group", json!({ "member_entity_ids": unknown })).await);
     let id = create(&cluster, "group", json!({ "member_entity_ids": ids })).await;
     assert_eq!(keys(&cluster, "identity/group/id").await, json!([id]));
     let path = format!("identity/group/id/{}", id.as_str().unwrap());
@@ -161,33 +148,18 @@ async fn oidc_objects_keep_their_references_valid() {
     let assignment = cluster.data("identity/oidc/assignment/a").await;
     assert_eq!(assignment["entity_ids"], json!(["a", "b"]));
     for (path, body, text) in [
-        (
-            "key/z",
-            json!({ "algorithm": "RS123" }),
-            "unknown signing algorithm \"RS123\"",
-        ),
+        ("key/z", json!({ "algorithm": "RS123" }), "unknown signing algorithm \"RS123\""),
         ("key/z/rotate", json!({}), "no named key found"),
-        (
-            "key/k",
-            json!({ "verification_ttl": "1h" }),
-            "these clients: c",
-        ),
+        ("key/k", json!({ "verification_ttl": "1h" }), "these clients: c"),
         ("role/r", json!({ "key": "z" }), "cannot find key \"z\""),
-        (
-            "client/c",
-            json!({ "assignments": "z" }),
-            "assignment \"z\" does not exist",
-        ),
+        ("client/c", json!({ "assignments": "z" }), "assignment \"z\" does not exist"),
     ] {
         let refusal = expect_refusal(cluster.write(&format!("identity/oidc/{path}"), body).await);
         assert!(refusal.to_string().contains(text), "{refusal}");
     }
     for path in ["key/k", "assignment/a", "scope/s"] {
         let refusal = expect_refusal(cluster.delete(&format!("identity/oidc/{path}")).await);
-        assert!(
-            refusal.to_string().contains("currently referenced"),
-            "{refusal}"
-        );
+        assert!(refusal.to_string().contains("currently referenced"), "{refusal}");
     }
 }
 
@@ -195,39 +167,20 @@ async fn oidc_objects_keep_their_references_valid() {
 async fn mfa_method_is_replaced_and_enforcements_name_what_exists() {
     let cluster = TestCluster::open().await;
     let path = "identity/mfa/method/totp";
-    let made = cluster
-        .post(
-            path,
-            json!({ "issuer": "A: b", "method_name": "m", "digits": 8 }),
-        )
-        .await;
-    let again = cluster
-        .post(path, json!({ "issuer": "B", "method_name": "m" }))
-        .await;
+    let made =
+        cluster.post(path, json!({ "issuer": "A: b", "method_name": "m", "digits": 8 })).await;
+    let again = cluster.post(path, json!({ "issuer": "B", "method_name": "m" })).await;
     assert_eq!(made.data, again.data);
     let path = format!("{path}/m");
-    assert!(
-        cluster
-            .post(&path, json!({ "issuer": "C" }))
-            .await
-            .data
-            .is_none()
-    );
+    assert!(cluster.post(&path, json!({ "issuer": "C" })).await.data.is_none());
     let method = cluster.data(&path).await;
     let shown = json!([method["name"], method["digits"], method["namespace_id"]]);
     assert_eq!(shown, json!(["m", 6, "root"]));
-    for field in [
-        "auth_method_accessors",
-        "auth_method_types",
-        "identity_group_ids",
-        "identity_entity_ids",
-    ] {
+    for field in
+        ["auth_method_accessors", "auth_method_types", "identity_group_ids", "identity_entity_ids"]
+    {
         let body = json!({ "mfa_method_ids": "m", field: "typo" });
-        let refusal = expect_refusal(
-            cluster
-                .write("identity/mfa/login-enforcement/e", body)
-                .await,
-        );
+        let refusal = expect_refusal(cluster.write("identity/mfa/login-enforcement/e", body).await);
         assert!(refusal.to_string().contains(field), "{refusal}");
     }
 }

@@ -30,14 +30,8 @@ async fn fixture() -> Fixture {
     let auth = node.post("", "auth/directory/login", body).await.auth;
     let auth = auth.unwrap();
     let settings = [
-        (
-            "key/main",
-            json!({ "algorithm": "ES256", "allowed_client_ids": "*" }),
-        ),
-        (
-            "scope/user",
-            json!({ "template": "{\"username\": {{identity.entity.name}} }" }),
-        ),
+        ("key/main", json!({ "algorithm": "ES256", "allowed_client_ids": "*" })),
+        ("scope/user", json!({ "template": "{\"username\": {{identity.entity.name}} }" })),
         ("assignment/ann", json!({ "entity_ids": [auth.entity_id] })),
         (
             "client/app",
@@ -54,12 +48,7 @@ async fn fixture() -> Fixture {
         node.post(root, &path, body).await;
     }
     let client = cluster.other.data(root, "identity/oidc/client/app").await;
-    Fixture {
-        client,
-        token: auth.client_token,
-        entity: auth.entity_id,
-        cluster,
-    }
+    Fixture { client, token: auth.client_token, entity: auth.entity_id, cluster }
 }
 
 impl Fixture {
@@ -84,10 +73,7 @@ impl Fixture {
     async fn exchange(&self, node: &Node, code: &str, verifier: &str) -> (u16, Map<String, Json>) {
         let text = |name: &str| self.client[name].as_str().unwrap();
         let pair = format!("{}:{}", text("client_id"), text("client_secret"));
-        let path = format!(
-            "{PROVIDER}/token?:authorization=Basic {}",
-            STANDARD.encode(pair)
-        );
+        let path = format!("{PROVIDER}/token?:authorization=Basic {}", STANDARD.encode(pair));
         let body = json!({
             "grant_type": "authorization_code", "code": code, "redirect_uri": "https://app/back",
             "code_verifier": verifier,
@@ -114,19 +100,11 @@ fn claims(token: &Json) -> Json {
 async fn client_learns_who_user_is() {
     let fixture = fixture().await;
     let code = fixture.code().await;
-    let (status, tokens) = fixture
-        .exchange(&fixture.cluster.other, &code, VERIFIER)
-        .await;
+    let (status, tokens) = fixture.exchange(&fixture.cluster.other, &code, VERIFIER).await;
     assert_eq!(status, 200, "{tokens:?}");
     let id = claims(&tokens["id_token"]);
-    assert_eq!(
-        id["iss"],
-        json!("https://id/v1/identity/oidc/provider/main")
-    );
-    assert_eq!(
-        (&id["aud"], &id["nonce"]),
-        (&fixture.client["client_id"], &json!("n"))
-    );
+    assert_eq!(id["iss"], json!("https://id/v1/identity/oidc/provider/main"));
+    assert_eq!((&id["aud"], &id["nonce"]), (&fixture.client["client_id"], &json!("n")));
     let (status, user) = fixture.user_info(&tokens["access_token"]).await;
     assert_eq!((status, &user["sub"]), (200, &json!(fixture.entity)));
     assert_eq!(user["username"], id["username"]);
@@ -188,8 +166,7 @@ async fn client_without_assignment_is_refused() {
     let (node, root) = (&fixture.cluster.node, &fixture.cluster.root);
     let code = fixture.code().await;
     let nobody = json!({ "entity_ids": [] });
-    node.post(root, "identity/oidc/assignment/ann", nobody)
-        .await;
+    node.post(root, "identity/oidc/assignment/ann", nobody).await;
     assert_eq!(fixture.exchange(node, &code, VERIFIER).await.0, 400);
 }
 
@@ -210,18 +187,13 @@ async fn identity_token_verifies_until_its_key_is_retired() {
     assert_eq!(introspect().await, json!(true));
     let published = node.data("", "identity/oidc/.well-known/keys").await;
     let rotate = "identity/oidc/key/main/rotate";
-    node.post(root, rotate, json!({ "verification_ttl": "1h" }))
-        .await;
+    node.post(root, rotate, json!({ "verification_ttl": "1h" })).await;
     let keys = node.data("", "identity/oidc/.well-known/keys").await;
     let ids = |keys: &Map<String, Json>| -> Vec<String> {
         let keys = keys["keys"].as_array().unwrap().iter();
         keys.map(|key| key["kid"].to_string()).collect()
     };
-    assert_eq!(
-        ids(&keys)[0],
-        ids(&published)[1],
-        "the next key was published before"
-    );
+    assert_eq!(ids(&keys)[0], ids(&published)[1], "the next key was published before");
     assert_eq!((ids(&keys).len(), introspect().await), (3, json!(true)));
     fixture.cluster.set_time_ms(1_000_000 + 3_600_000).await;
     assert_eq!(introspect().await, json!(false));
@@ -242,15 +214,11 @@ async fn issuer_does_not_depend_on_host_header() {
         }
     };
     let path = "identity/oidc/client/app";
-    let made = cluster
-        .node
-        .adjusted(&cluster.root, Write, path, json!({}), sent_to("id:8200"));
+    let made = cluster.node.adjusted(&cluster.root, Write, path, json!({}), sent_to("id:8200"));
     assert_eq!(expect_ok(made.await.result).warnings.len(), 1);
     for path in [".well-known", "provider/default/.well-known"] {
         let path = format!("identity/oidc/{path}/openid-configuration");
-        let read = cluster
-            .other
-            .adjusted("", Read, &path, json!({}), sent_to("attacker"));
+        let read = cluster.other.adjusted("", Read, &path, json!({}), sent_to("attacker"));
         let found = expect_ok(read.await.result).data.unwrap();
         let issuer = found["issuer"].as_str().unwrap();
         assert!(issuer.starts_with("http://id:8200/v1/"), "{issuer}");

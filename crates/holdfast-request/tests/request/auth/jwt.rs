@@ -22,9 +22,7 @@ struct Signer(Arc<KeyPair>);
 
 impl Signer {
     fn new() -> Self {
-        Self(Arc::new(
-            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
-        ))
+        Self(Arc::new(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()))
     }
 
     fn sign(&self, claims: &Json) -> String {
@@ -56,12 +54,9 @@ async fn cluster_with(kind: &str, config: Json, role: Json) -> TestCluster {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(NOW_S * 1000).await;
     let (root, node) = (&cluster.root, &cluster.node);
-    node.post(root, &format!("sys/auth/{kind}"), json!({ "type": kind }))
-        .await;
-    node.post(root, &format!("auth/{kind}/config"), config)
-        .await;
-    node.post(root, &format!("auth/{kind}/role/dev"), role)
-        .await;
+    node.post(root, &format!("sys/auth/{kind}"), json!({ "type": kind })).await;
+    node.post(root, &format!("auth/{kind}/config"), config).await;
+    node.post(root, &format!("auth/{kind}/role/dev"), role).await;
     cluster
 }
 
@@ -84,19 +79,13 @@ async fn signed_token_logs_in_until_the_role_is_deleted() {
     let config = json!({ "jwt_validation_pubkeys": signer.0.public_key_pem() });
     let cluster = cluster_with("jwt", config, jwt_role()).await;
     let token = signer.sign(&claims("alice"));
-    let auth = expect_ok(login(&cluster, "dev", &token).await)
-        .auth
-        .unwrap();
+    let auth = expect_ok(login(&cluster, "dev", &token).await).auth.unwrap();
     assert_eq!(auth.token_policies, ["default", "dev"]);
     let metadata = auth.metadata.unwrap();
     assert!(metadata.contains(&("env".to_owned(), "prod".to_owned())));
     assert!(metadata.contains(&("role".to_owned(), "dev".to_owned())));
     let token = auth.client_token;
-    let renew = || {
-        cluster
-            .node
-            .write(&token, "auth/token/renew-self", json!({}))
-    };
+    let renew = || cluster.node.write(&token, "auth/token/renew-self", json!({}));
     expect_ok(renew().await);
     let role = "auth/jwt/role/dev";
     expect_ok(cluster.delete(role).await);
@@ -141,17 +130,11 @@ async fn expired_token_is_told_so_whether_or_not_the_role_exists() {
     let config = json!({ "jwt_validation_pubkeys": signer.0.public_key_pem() });
     let cluster = cluster_with("jwt", config, jwt_role()).await;
     cluster.set_time_ms((NOW_S + 661) * 1000).await;
-    for (role, signer, is_told) in [
-        ("dev", &signer, true),
-        ("none", &signer, true),
-        ("dev", &Signer::new(), false),
-    ] {
+    for (role, signer, is_told) in
+        [("dev", &signer, true), ("none", &signer, true), ("dev", &Signer::new(), false)]
+    {
         let refusal = expect_refusal(login(&cluster, role, &signer.sign(&claims("alice"))).await);
-        assert_eq!(
-            refusal.to_string().contains("token is expired"),
-            is_told,
-            "{role}"
-        );
+        assert_eq!(refusal.to_string().contains("token is expired"), is_told, "{role}");
     }
 }
 
@@ -166,10 +149,7 @@ async fn any_key_set_of_jwks_pairs_admits_a_token_with_many_groups() {
     let mut role = jwt_role();
     role["claim_mappings"] = json!({ "/not/sent": "absent" });
     let cluster = cluster_with("jwt", json!({ "jwks_pairs": pairs }), role).await;
-    assert_eq!(
-        cluster.data("auth/jwt/config").await["jwks_pairs"],
-        json!(pairs)
-    );
+    assert_eq!(cluster.data("auth/jwt/config").await["jwks_pairs"], json!(pairs));
     let with_groups = |signer: &Signer, count: u32, width: usize| {
         let mut claims = claims("alice");
         claims["groups"] = (0..count).map(|at| format!("{at:0width$}")).collect();
@@ -199,11 +179,9 @@ async fn provider_config_finds_groups_that_are_joined_or_distributed() {
     let accessor = &cluster.data("sys/auth/jwt").await["accessor"];
     let alias = json!({ "name": "dev", "canonical_id": group["id"], "mount_accessor": accessor });
     cluster.post("identity/group-alias", alias).await;
-    for (provider, groups) in [
-        ("secureauth", Some("a,dev")),
-        ("ibmisam", Some("a dev")),
-        ("azure", None),
-    ] {
+    for (provider, groups) in
+        [("secureauth", Some("a,dev")), ("ibmisam", Some("a dev")), ("azure", None)]
+    {
         config["provider_config"] = json!({ "provider": provider });
         cluster.post("auth/jwt/config", config.clone()).await;
         let mut claims = claims(provider);
@@ -243,17 +221,12 @@ async fn provider(signer: &Signer) -> Double {
         }
         "POST /token" => {
             let form: BTreeMap<String, String> =
-                url::form_urlencoded::parse(received.body.as_bytes())
-                    .into_owned()
-                    .collect();
+                url::form_urlencoded::parse(received.body.as_bytes()).into_owned().collect();
             let secret = URL_SAFE_NO_PAD.encode("id:secret");
             if !received.headers.contains(&secret) {
                 return (401, json!({ "error": "invalid_client" }));
             }
-            let code = form
-                .get("code")
-                .or_else(|| form.get("device_code"))
-                .unwrap();
+            let code = form.get("code").or_else(|| form.get("device_code")).unwrap();
             let mut used = used.lock().unwrap();
             used.push(code.clone());
             let count = used.iter().filter(|other| *other == code).count();
@@ -271,10 +244,7 @@ async fn provider(signer: &Signer) -> Double {
                     claims["nonce"] = json!(nonce);
                 }
             }
-            (
-                200,
-                json!({ "id_token": signer.sign(&claims), "access_token": "access" }),
-            )
+            (200, json!({ "id_token": signer.sign(&claims), "access_token": "access" }))
         }
         line => panic!("{line}"),
     })
@@ -298,10 +268,7 @@ async fn cluster_with_oidc(mode: &str) -> TestCluster {
 async fn start(node: &Node) -> String {
     let body = json!({ "redirect_uri": CALLBACK, "client_nonce": "own" });
     let started = node.post("", "auth/oidc/oidc/auth_url", body).await;
-    let url = started.data.unwrap()["auth_url"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let url = started.data.unwrap()["auth_url"].as_str().unwrap().to_owned();
     let url = Url::parse(&url).unwrap();
     let query: BTreeMap<String, String> = url.query_pairs().into_owned().collect();
     assert_eq!(query["redirect_uri"], CALLBACK);
@@ -318,11 +285,7 @@ async fn browser_login_works_once_and_only_for_its_client() {
         let path = format!("{path}{nonce}");
         let cluster = &cluster;
         async move {
-            let node = if node == "other" {
-                &*cluster.other
-            } else {
-                &cluster.node
-            };
+            let node = if node == "other" { &*cluster.other } else { &cluster.node };
             node.read("", &path).await
         }
     };
@@ -421,9 +384,7 @@ async fn google_workspace_adds_nested_groups_and_attributes() {
     for depth in [0, 1] {
         config["provider_config"]["groups_recurse_max_depth"] = json!(depth);
         cluster.post("auth/jwt/config", config.clone()).await;
-        let auth = expect_ok(login(&cluster, "dev", &token).await)
-            .auth
-            .unwrap();
+        let auth = expect_ok(login(&cluster, "dev", &token).await).auth.unwrap();
         assert_eq!(auth.identity_policies.len(), depth);
         let site = ("site".to_owned(), "x".to_owned());
         assert!(auth.metadata.unwrap().contains(&site));
@@ -437,17 +398,11 @@ async fn unknown_roles_and_addresses_get_no_login_page() {
     let before = cluster.records();
     for (role, uri) in [("none", CALLBACK), ("dev", "https://canary/oidc/callback")] {
         let body = json!({ "role": role, "redirect_uri": uri });
-        let started = cluster
-            .other
-            .post("", "auth/oidc/oidc/auth_url", body)
-            .await;
+        let started = cluster.other.post("", "auth/oidc/oidc/auth_url", body).await;
         assert_eq!(started.data.unwrap()["auth_url"], json!(""));
     }
     let port = json!({ "redirect_uri": CALLBACK.replace("8250", "9999") });
-    let started = cluster
-        .other
-        .post("", "auth/oidc/oidc/auth_url", port)
-        .await;
+    let started = cluster.other.post("", "auth/oidc/oidc/auth_url", port).await;
     assert_ne!(started.data.unwrap()["auth_url"], json!(""));
     assert_eq!(cluster.records(), before, "strangers store nothing");
 }
@@ -462,14 +417,8 @@ async fn direct_login_needs_a_confirmation() {
     let path = format!("auth/oidc/oidc/callback?{back}");
     let page = cluster.other.data("", &path).await;
     assert!(page["text"].as_str().unwrap().contains("confirm=true"));
-    assert_eq!(
-        expect_refusal(poll().await).to_string(),
-        "authorization_pending"
-    );
-    cluster
-        .other
-        .data("", &format!("{path}&confirm=true"))
-        .await;
+    assert_eq!(expect_refusal(poll().await).to_string(), "authorization_pending");
+    cluster.other.data("", &format!("{path}&confirm=true")).await;
     let auth = expect_ok(poll().await).auth.unwrap();
     assert_eq!(auth.token_policies, ["default", "dev"]);
     expect_refusal(poll().await);
@@ -478,26 +427,14 @@ async fn direct_login_needs_a_confirmation() {
 #[tokio::test]
 async fn device_login_waits_for_the_user() {
     let cluster = cluster_with_oidc("device").await;
-    let started = cluster
-        .node
-        .post("", "auth/oidc/oidc/auth_url", json!({}))
-        .await;
+    let started = cluster.node.post("", "auth/oidc/oidc/auth_url", json!({})).await;
     let started = started.data.unwrap();
     assert_eq!(started["user_code"], json!("ABC"));
     assert!(started["auth_url"].as_str().unwrap().starts_with("https:"));
     let body = json!({ "state": started["state"] });
     let poll = || cluster.other.write("", "auth/oidc/oidc/poll", body.clone());
-    assert_eq!(
-        expect_refusal(poll().await).to_string(),
-        "authorization_pending"
-    );
-    assert!(
-        !expect_ok(poll().await)
-            .auth
-            .unwrap()
-            .client_token
-            .is_empty()
-    );
+    assert_eq!(expect_refusal(poll().await).to_string(), "authorization_pending");
+    assert!(!expect_ok(poll().await).auth.unwrap().client_token.is_empty());
     expect_refusal(poll().await);
 }
 

@@ -19,25 +19,15 @@ fn api(_: &str, received: &Received) -> (u16, Json) {
     }
     if let Some((_, account)) = received.line.split_once("/serviceaccounts/") {
         let key = format!("vault.hashicorp.com/alias-metadata-{account}");
-        return (
-            200,
-            json!({ "metadata": { "annotations": { key: "x", "other": "y" } } }),
-        );
+        return (200, json!({ "metadata": { "annotations": { key: "x", "other": "y" } } }));
     }
     if let Some(namespace) = received.line.strip_prefix("GET /api/v1/namespaces/") {
         let labels = json!({ "stage": namespace });
         return (200, json!({ "metadata": { "labels": labels } }));
     }
-    assert_eq!(
-        received.line,
-        "POST /apis/authentication.k8s.io/v1/tokenreviews"
-    );
+    assert_eq!(received.line, "POST /apis/authentication.k8s.io/v1/tokenreviews");
     let review: Json = serde_json::from_str(&received.body).unwrap();
-    let parts: Vec<&str> = review["spec"]["token"]
-        .as_str()
-        .unwrap()
-        .split('.')
-        .collect();
+    let parts: Vec<&str> = review["spec"]["token"].as_str().unwrap().split('.').collect();
     let claims: Json = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(parts[1]).unwrap()).unwrap();
     let meant = review["spec"]["audiences"] == claims["aud"];
     let user = json!({ "username": claims["sub"], "uid": "uid-1" });
@@ -54,8 +44,7 @@ async fn cluster_with_kubernetes() -> TestCluster {
     let cluster = TestCluster::open().await;
     let (root, node) = (&cluster.root, &cluster.node);
     let api = serve(api).await;
-    node.post(root, "sys/auth/kubernetes", json!({ "type": "kubernetes" }))
-        .await;
+    node.post(root, "sys/auth/kubernetes", json!({ "type": "kubernetes" })).await;
     let config = json!({
         "kubernetes_host": api.url, "kubernetes_ca_cert": api.ca_pem, "token_reviewer_jwt": "reviewer",
         "use_annotations_as_alias_metadata": true,
@@ -94,17 +83,10 @@ async fn service_account_logs_in_until_its_role_is_deleted() {
         ("service_account_namespace", "prod"),
         ("service_account_uid", "uid-1"),
     ] {
-        assert!(
-            metadata.contains(&(key.to_owned(), value.to_owned())),
-            "{key}"
-        );
+        assert!(metadata.contains(&(key.to_owned(), value.to_owned())), "{key}");
     }
     let token = auth.client_token;
-    let renew = || {
-        cluster
-            .node
-            .write(&token, "auth/token/renew-self", json!({}))
-    };
+    let renew = || cluster.node.write(&token, "auth/token/renew-self", json!({}));
     expect_ok(renew().await);
     let role = "auth/kubernetes/role/app";
     expect_ok(cluster.delete(role).await);
@@ -128,10 +110,7 @@ async fn refused_service_accounts_all_get_the_same_answer() {
         let refusal = expect_refusal(login(&cluster, role, &token).await);
         assert!(matches!(refusal, Refusal::Denied), "{role} {account}");
     }
-    assert!(matches!(
-        expect_refusal(login(&cluster, "app", "canary").await),
-        Refusal::Denied
-    ));
+    assert!(matches!(expect_refusal(login(&cluster, "app", "canary").await), Refusal::Denied));
 }
 
 #[tokio::test]
@@ -145,22 +124,11 @@ async fn namespace_selector_admits_labelled_namespaces() {
 #[tokio::test]
 async fn annotations_become_alias_metadata_but_replace_none() {
     let cluster = cluster_with_kubernetes().await;
-    let of = |account: &str| {
-        token(
-            &format!("system:serviceaccount:test:{account}"),
-            "x",
-            "valid",
-        )
-    };
-    let auth = expect_ok(login(&cluster, "staged", &of("team")).await)
-        .auth
-        .unwrap();
+    let of = |account: &str| token(&format!("system:serviceaccount:test:{account}"), "x", "valid");
+    let auth = expect_ok(login(&cluster, "staged", &of("team")).await).auth.unwrap();
     assert!(auth.metadata.unwrap().iter().all(|(key, _)| key != "team"));
     let metadata = &crate::auth::fields::alias_of(&cluster, &auth.entity_id).await["metadata"];
-    assert_eq!(
-        (&metadata["team"], &metadata["other"]),
-        (&json!("x"), &Json::Null)
-    );
+    assert_eq!((&metadata["team"], &metadata["other"]), (&json!("x"), &Json::Null));
     let refusal = expect_refusal(login(&cluster, "staged", &of("role")).await);
     assert!(refusal.to_string().contains("reserved"), "{refusal}");
 }

@@ -20,10 +20,7 @@ fn searching(directory: &Directory) -> Json {
 async fn open(settings: Json) -> TestCluster {
     let cluster = TestCluster::open().await;
     let root = &cluster.root;
-    cluster
-        .node
-        .post(root, "sys/auth/ldap", json!({ "type": "ldap" }))
-        .await;
+    cluster.node.post(root, "sys/auth/ldap", json!({ "type": "ldap" })).await;
     cluster.node.post(root, "auth/ldap/config", settings).await;
     let ops = json!({ "policies": "ops" });
     cluster.node.post(root, "auth/ldap/groups/OPS", ops).await;
@@ -46,48 +43,28 @@ async fn login_returns_policies_of_directorys_groups() {
     let own = json!({ "policies": "own", "groups": "extra" });
     cluster.node.post(root, "auth/ldap/users/alice", own).await;
     let extra = json!({ "policies": "more" });
-    cluster
-        .node
-        .post(root, "auth/ldap/groups/extra", extra)
-        .await;
+    cluster.node.post(root, "auth/ldap/groups/extra", extra).await;
     let mounts = cluster.node.data(root, "sys/auth").await;
     let staff = json!({ "name": "staff", "type": "external", "policies": "staff" });
-    let staff = cluster
-        .node
-        .post(root, "identity/group", staff)
-        .await
-        .data
-        .unwrap();
+    let staff = cluster.node.post(root, "identity/group", staff).await.data.unwrap();
     let alias = json!({ "name": "Ops", "canonical_id": staff["id"],
         "mount_accessor": mounts["ldap/"]["accessor"] });
     cluster.node.post(root, "identity/group-alias", alias).await;
 
-    let auth = expect_ok(login(&cluster, "ALICE", "correct").await)
-        .auth
-        .unwrap();
+    let auth = expect_ok(login(&cluster, "ALICE", "correct").await).auth.unwrap();
     assert_eq!(auth.token_policies, ["default", "more", "ops", "own"]);
     assert_eq!(auth.identity_policies, ["staff"]);
-    let auth = expect_ok(login(&cluster, "lee, bo", "correct").await)
-        .auth
-        .unwrap();
+    let auth = expect_ok(login(&cluster, "lee, bo", "correct").await).auth.unwrap();
     assert_eq!(auth.policies, ["default"]);
 
     let nested = json!({ "use_token_groups": true });
     cluster.node.post(root, "auth/ldap/config", nested).await;
     let nested = json!({ "policies": "nested" });
-    cluster
-        .node
-        .post(root, "auth/ldap/groups/nested", nested)
-        .await;
-    let auth = expect_ok(login(&cluster, "alice", "correct").await)
-        .auth
-        .unwrap();
+    cluster.node.post(root, "auth/ldap/groups/nested", nested).await;
+    let auth = expect_ok(login(&cluster, "alice", "correct").await).auth.unwrap();
     assert_eq!(auth.token_policies, ["default", "more", "nested", "own"]);
     let shown = Json::from(cluster.node.data(root, "auth/ldap/config").await).to_string();
-    assert!(
-        shown.contains("cn=search") && !shown.contains("canary"),
-        "{shown}"
-    );
+    assert!(shown.contains("cn=search") && !shown.contains("canary"), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,10 +88,7 @@ async fn all_wrong_credentials_get_the_same_answer() {
             ("alice,ou=people", "correct"),
         ] {
             let refusal = expect_refusal(login(&cluster, user, password).await);
-            assert!(
-                matches!(refusal, Refusal::LoginFailed { .. }),
-                "{user}: {refusal}"
-            );
+            assert!(matches!(refusal, Refusal::LoginFailed { .. }), "{user}: {refusal}");
         }
         // Directories answer a bind without a password with success.
         let refusal = expect_refusal(login(&cluster, "alice", "").await);
@@ -133,10 +107,7 @@ async fn renewal_requires_user_and_same_policies() {
         return;
     };
     let cluster = open(searching(&directory)).await;
-    let token = expect_ok(login(&cluster, "alice", "correct").await)
-        .auth
-        .unwrap()
-        .client_token;
+    let token = expect_ok(login(&cluster, "alice", "correct").await).auth.unwrap().client_token;
     let renew = async |path: &str, change: Json| {
         cluster.post(path, change).await;
         let path = "auth/token/renew-self";
@@ -145,18 +116,10 @@ async fn renewal_requires_user_and_same_policies() {
     let config = "auth/ldap/config";
     expect_ok(renew(config, json!({})).await);
     let gone = renew(config, json!({ "userdn": "ou=groups,dc=example" })).await;
-    assert!(
-        expect_refusal(gone)
-            .to_string()
-            .contains("does not have the user")
-    );
+    assert!(expect_refusal(gone).to_string().contains("does not have the user"));
     expect_ok(renew(config, json!({ "userdn": "ou=people,dc=example" })).await);
     let changed = renew("auth/ldap/groups/ops", json!({ "policies": "more" })).await;
-    assert!(
-        expect_refusal(changed)
-            .to_string()
-            .contains("policies have changed")
-    );
+    assert!(expect_refusal(changed).to_string().contains("policies have changed"));
 }
 
 #[tokio::test]
@@ -183,10 +146,7 @@ async fn untrusted_directory_gets_no_password() {
     let refusal = expect_refusal(login(&cluster, "alice", "correct").await);
     let text = refusal.to_string();
     assert!(matches!(refusal, Refusal::Upstream(_)), "{text}");
-    assert!(
-        text.contains("certificate") && !text.contains("localhost"),
-        "{text}"
-    );
+    assert!(text.contains("certificate") && !text.contains("localhost"), "{text}");
 }
 
 /// OpenLDAP binds only by DN, so the name and the domain are chosen to form one: `cn=ann@corp,ou=people,dc=example`.
@@ -200,15 +160,9 @@ async fn user_of_upndomain_needs_an_entry_below_userdn() {
         json!({ "url": directory.url, "userdn": dn, "upndomain": "corp,ou=people,dc=example" });
     let cluster = open(settings).await;
     let refusal = expect_refusal(login(&cluster, "cn=ann", "correct").await);
-    assert!(
-        refusal.to_string().contains("allow_missing_user_entry"),
-        "{refusal}"
-    );
+    assert!(refusal.to_string().contains("allow_missing_user_entry"), "{refusal}");
     let refusal = expect_refusal(login(&cluster, "cn=ann", "wrong").await);
-    assert_eq!(
-        refusal.to_string(),
-        "invalid credentials: invalid username or password"
-    );
+    assert_eq!(refusal.to_string(), "invalid credentials: invalid username or password");
     for setting in ["enable_samaccountname_login", "allow_missing_user_entry"] {
         let set = |on: bool| cluster.post("auth/ldap/config", json!({ setting: on }));
         set(true).await;
@@ -229,31 +183,20 @@ async fn case_sensitive_names_match_only_their_own_spelling() {
         let path = format!("auth/ldap/{path}");
         cluster.post(&path, json!({ "policies": policy })).await;
     }
-    for (user, expected) in [
-        ("Alice", &["default", "exact", "own"][..]),
-        ("alice", &["default", "exact"]),
-    ] {
-        let auth = expect_ok(login(&cluster, user, "correct").await)
-            .auth
-            .unwrap();
+    for (user, expected) in
+        [("Alice", &["default", "exact", "own"][..]), ("alice", &["default", "exact"])]
+    {
+        let auth = expect_ok(login(&cluster, user, "correct").await).auth.unwrap();
         assert_eq!(auth.token_policies, expected);
         assert_eq!(auth.metadata.unwrap(), [("username".into(), user.into())]);
         let renew = "auth/token/renew-self";
-        cluster
-            .node
-            .post(&auth.client_token, renew, json!({}))
-            .await;
+        cluster.node.post(&auth.client_token, renew, json!({})).await;
     }
     let rules = r#"path "auth/ldap/*" { capabilities = ["read"] }
         path "auth/ldap/groups/Ops" { capabilities = ["deny"] }"#;
     let token = cluster.token_with(rules).await;
     for name in ["Ops", "OPS"] {
-        expect_denied(
-            cluster
-                .node
-                .read(&token, &format!("auth/ldap/groups/{name}"))
-                .await,
-        );
+        expect_denied(cluster.node.read(&token, &format!("auth/ldap/groups/{name}")).await);
     }
 }
 
@@ -273,20 +216,12 @@ async fn rotate_root_replaces_the_password_or_keeps_one_that_works() {
         assert_eq!(cluster.post(rotate, json!({})).await.status, None);
         expect_ok(login(&cluster, "alice", "correct").await);
     }
-    cluster
-        .post(config, json!({ "rotation_url": directory.url }))
-        .await;
+    cluster.post(config, json!({ "rotation_url": directory.url })).await;
     let moved = expect_refusal(cluster.write(rotate, json!({})).await);
-    assert!(
-        moved.to_string().contains("together with bindpass"),
-        "{moved}"
-    );
+    assert!(moved.to_string().contains("together with bindpass"), "{moved}");
     cluster.post(config, manager).await;
     let old = expect_refusal(login(&cluster, "alice", "correct").await);
-    assert!(
-        old.to_string().contains("does not accept the account"),
-        "{old}"
-    );
+    assert!(old.to_string().contains("does not accept the account"), "{old}");
 }
 
 async fn add_entry(directory: &Directory, dn: &str, attributes: &[(&str, &[&str])]) {
@@ -300,20 +235,10 @@ async fn add_entry(directory: &Directory, dn: &str, attributes: &[(&str, &[&str]
         name: (*name).to_owned(),
         values: values.iter().map(|one| one.as_bytes().to_vec()).collect(),
     };
-    let add = Change::Add {
-        dn: dn.to_owned(),
-        attributes: attributes.iter().map(attribute).collect(),
-    };
-    let mut connection = Asker::process()
-        .scope(Connection::open(&server))
-        .await
-        .unwrap();
-    assert!(
-        connection
-            .bind("cn=manager,dc=example", "canary-manager")
-            .await
-            .unwrap()
-    );
+    let add =
+        Change::Add { dn: dn.to_owned(), attributes: attributes.iter().map(attribute).collect() };
+    let mut connection = Asker::process().scope(Connection::open(&server)).await.unwrap();
+    assert!(connection.bind("cn=manager,dc=example", "canary-manager").await.unwrap());
     connection.change(&add).await.unwrap();
 }
 
@@ -325,21 +250,12 @@ async fn add_person(directory: &Directory, name: &str, uids: &[&str]) {
         ("uid", uids),
         ("userPassword", &["correct"]),
     ];
-    add_entry(
-        directory,
-        &format!("cn={name},ou=people,dc=example"),
-        &attributes,
-    )
-    .await;
+    add_entry(directory, &format!("cn={name},ou=people,dc=example"), &attributes).await;
 }
 
 /// Creates an entity as the login of an earlier release did.
 async fn add_entity(cluster: &TestCluster, alias: &str) -> String {
-    let entity = cluster
-        .post("identity/entity", json!({}))
-        .await
-        .data
-        .unwrap();
+    let entity = cluster.post("identity/entity", json!({})).await.data.unwrap();
     let accessor = &cluster.data("sys/auth").await["ldap/"]["accessor"];
     let alias = json!({ "name": alias, "canonical_id": entity["id"], "mount_accessor": accessor });
     cluster.post("identity/entity-alias", alias).await;
@@ -352,60 +268,33 @@ async fn groups_are_found_by_the_directorys_spelling() {
         return;
     };
     add_person(&directory, "one", &["J.Doe", "J.Smith"]).await;
-    for (group, member) in [
-        ("a", "J.Doe"),
-        ("b", "j.doe"),
-        ("c", "J.Smith"),
-        ("d", "J.DOE"),
-    ] {
+    for (group, member) in [("a", "J.Doe"), ("b", "j.doe"), ("c", "J.Smith"), ("d", "J.DOE")] {
         let attributes: [(&str, &[&str]); 4] = [
             ("objectClass", &["groupOfNames"]),
             ("cn", &[group]),
             ("member", &["cn=none"]),
             ("description", &[member]),
         ];
-        add_entry(
-            &directory,
-            &format!("cn={group},ou=groups,dc=example"),
-            &attributes,
-        )
-        .await;
+        add_entry(&directory, &format!("cn={group},ou=groups,dc=example"), &attributes).await;
     }
     let mut settings = searching(&directory);
     // It compares as `memberUid` does, and has the double parentheses that Vault accepts.
     settings["groupfilter"] = json!("((description:caseExactMatch:={{.Username}}))");
     let cluster = open(settings).await;
     for group in ["a", "b", "c", "d"] {
-        cluster
-            .post(
-                &format!("auth/ldap/groups/{group}"),
-                json!({ "policies": group }),
-            )
-            .await;
+        cluster.post(&format!("auth/ldap/groups/{group}"), json!({ "policies": group })).await;
     }
     for name in ["J.Doe", "J.DOE", "j.smith"] {
-        let auth = expect_ok(login(&cluster, name, "correct").await)
-            .auth
-            .unwrap();
+        let auth = expect_ok(login(&cluster, name, "correct").await).auth.unwrap();
         assert_eq!(auth.policies, ["a", "b", "c", "default"], "{name}");
-        cluster
-            .other
-            .post(&auth.client_token, "auth/token/renew-self", json!({}))
-            .await;
+        cluster.other.post(&auth.client_token, "auth/token/renew-self", json!({})).await;
     }
     let by_other_attribute = json!({ "userattr": "cn", "userfilter": "(uid={{.Username}})" });
     cluster.post("auth/ldap/config", by_other_attribute).await;
-    let auth = expect_ok(login(&cluster, "J.Doe", "correct").await)
-        .auth
-        .unwrap();
+    let auth = expect_ok(login(&cluster, "J.Doe", "correct").await).auth.unwrap();
     assert_eq!(auth.policies, ["a", "b", "default"]);
-    cluster
-        .other
-        .post(&auth.client_token, "auth/token/renew-self", json!({}))
-        .await;
-    let broken = cluster
-        .post("auth/ldap/config", json!({ "groupfilter": "(cn=a" }))
-        .await;
+    cluster.other.post(&auth.client_token, "auth/token/renew-self", json!({})).await;
+    let broken = cluster.post("auth/ldap/config", json!({ "groupfilter": "(cn=a" })).await;
     assert!(broken.warnings.is_empty());
     crate::fixture::expect_text(login(&cluster, "J.Doe", "correct").await, "groupfilter");
 }
@@ -416,27 +305,13 @@ async fn entry_with_several_names_is_one_user() {
         return;
     };
     for name in ["new", "old", "both"] {
-        add_person(
-            &directory,
-            name,
-            &[&format!("{name}1"), &format!("{name}2")],
-        )
-        .await;
+        add_person(&directory, name, &[&format!("{name}1"), &format!("{name}2")]).await;
     }
     add_person(&directory, "thief", &["alice", "thief"]).await;
     let cluster = open(searching(&directory)).await;
-    let auth = async |name: &str| {
-        expect_ok(login(&cluster, name, "correct").await)
-            .auth
-            .unwrap()
-    };
+    let auth = async |name: &str| expect_ok(login(&cluster, name, "correct").await).auth.unwrap();
     let disable = async |id: &str| {
-        cluster
-            .post(
-                &format!("identity/entity/id/{id}"),
-                json!({ "disabled": true }),
-            )
-            .await;
+        cluster.post(&format!("identity/entity/id/{id}"), json!({ "disabled": true })).await;
     };
 
     let new = auth("new2").await.entity_id;
@@ -445,9 +320,7 @@ async fn entry_with_several_names_is_one_user() {
     expect_denied(login(&cluster, "new2", "correct").await);
 
     let old = add_entity(&cluster, "old2").await;
-    cluster
-        .post("auth/ldap/users/old2", json!({ "policies": "own" }))
-        .await;
+    cluster.post("auth/ldap/users/old2", json!({ "policies": "own" })).await;
     assert_eq!(auth("old1").await.entity_id, old);
     assert_eq!(auth("old2").await.policies, ["default", "own"]);
     for name in ["old1", "old2", "old1", "old2", "old1"] {
@@ -455,20 +328,15 @@ async fn entry_with_several_names_is_one_user() {
     }
     expect_denied(login(&cluster, "old2", "correct").await);
 
-    let (first, second) = (
-        add_entity(&cluster, "both1").await,
-        add_entity(&cluster, "both2").await,
-    );
+    let (first, second) =
+        (add_entity(&cluster, "both1").await, add_entity(&cluster, "both2").await);
     assert_eq!(auth("both1").await.entity_id, first);
     let kept = auth("both2").await;
     assert_eq!(kept.entity_id, second);
     disable(&first).await;
     expect_denied(login(&cluster, "both2", "correct").await);
     expect_denied(
-        cluster
-            .other
-            .write(&kept.client_token, "auth/token/renew-self", json!({}))
-            .await,
+        cluster.other.write(&kept.client_token, "auth/token/renew-self", json!({})).await,
     );
     let wrong = expect_refusal(login(&cluster, "both2", "wrong").await);
     assert!(matches!(wrong, Refusal::LoginFailed { .. }), "{wrong}");
@@ -490,15 +358,8 @@ async fn token_of_an_entry_with_several_names_is_renewed_without_a_search_accoun
     ];
     // Anybody can search below this entry.
     let public = "ou=public,dc=example";
-    add_entry(
-        &directory,
-        public,
-        &[
-            ("objectClass", &["organizationalUnit"]),
-            ("ou", &["public"]),
-        ],
-    )
-    .await;
+    add_entry(&directory, public, &[("objectClass", &["organizationalUnit"]), ("ou", &["public"])])
+        .await;
     add_entry(&directory, &format!("cn=first,{public}"), &person).await;
     let group: [(&str, &[&str]); 4] = [
         ("objectClass", &["groupOfNames"]),
@@ -519,14 +380,7 @@ async fn token_of_an_entry_with_several_names_is_renewed_without_a_search_accoun
         settings[field] = json!(value);
     }
     let cluster = open(settings).await;
-    cluster
-        .post("auth/ldap/groups/a", json!({ "policies": "a" }))
-        .await;
-    let auth = expect_ok(login(&cluster, "first", "correct").await)
-        .auth
-        .unwrap();
-    cluster
-        .other
-        .post(&auth.client_token, "auth/token/renew-self", json!({}))
-        .await;
+    cluster.post("auth/ldap/groups/a", json!({ "policies": "a" })).await;
+    let auth = expect_ok(login(&cluster, "first", "correct").await).auth.unwrap();
+    cluster.other.post(&auth.client_token, "auth/token/renew-self", json!({})).await;
 }

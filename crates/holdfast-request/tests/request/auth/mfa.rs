@@ -23,10 +23,7 @@ impl Fixture {
         let cluster = TestCluster::open().await;
         cluster.set_time_ms(START_MS).await;
         let (node, root) = (&cluster.node, &cluster.root);
-        for (path, kind) in [
-            ("sys/auth/userpass", "userpass"),
-            ("sys/mounts/totp", "totp"),
-        ] {
+        for (path, kind) in [("sys/auth/userpass", "userpass"), ("sys/mounts/totp", "totp")] {
             node.post(root, path, json!({ "type": kind })).await;
         }
         let user = json!({ "password": "correct", "token_policies": "dev", "token_ttl": "1h" });
@@ -43,25 +40,15 @@ impl Fixture {
         let auth = expect_ok(login(node, "alice", &[]).await).auth.unwrap();
         let body = json!({ "method_id": method });
         let path = "identity/mfa/method/totp/generate";
-        let key = node
-            .post(&auth.client_token, path, body.clone())
-            .await
-            .data
-            .unwrap();
+        let key = node.post(&auth.client_token, path, body.clone()).await.data.unwrap();
         assert!(key["barcode"].as_str().unwrap().starts_with("iVBOR"));
         let again = node.post(&auth.client_token, path, body).await;
         assert!(again.data.is_none() && again.warnings.len() == 1);
         // A phone that knows the key.
-        node.post(root, "totp/keys/phone", json!({ "url": key["url"] }))
-            .await;
+        node.post(root, "totp/keys/phone", json!({ "url": key["url"] })).await;
         let rule = json!({ "mfa_method_ids": [method], "auth_method_types": ["userpass"] });
-        node.post(root, "identity/mfa/login-enforcement/all", rule)
-            .await;
-        Self {
-            cluster,
-            method,
-            entity: auth.entity_id,
-        }
+        node.post(root, "identity/mfa/login-enforcement/all", rule).await;
+        Self { cluster, method, entity: auth.entity_id }
     }
 
     async fn code(&self) -> String {
@@ -71,9 +58,7 @@ impl Fixture {
 
     /// Sets the clock to a time step after the start.
     async fn wait_until(&self, period: u64) {
-        self.cluster
-            .set_time_ms(START_MS + period * PERIOD_MS)
-            .await;
+        self.cluster.set_time_ms(START_MS + period * PERIOD_MS).await;
     }
 
     /// Logs in without a code and returns the id of the pending login.
@@ -124,10 +109,7 @@ async fn token_is_created_only_after_the_code() {
     let fixture = Fixture::open().await;
     let (node, other) = (&fixture.cluster.node, &fixture.cluster.other);
     let auth = expect_ok(login(other, "alice", &[]).await).auth.unwrap();
-    assert_eq!(
-        (auth.client_token.as_str(), &auth.entity_id),
-        ("", &fixture.entity)
-    );
+    assert_eq!((auth.client_token.as_str(), &auth.entity_id), ("", &fixture.entity));
     let mfa = auth.mfa.unwrap();
     let (name, factors) = &mfa.constraints[0];
     assert_eq!((name.as_str(), &factors[0].id), ("all", &fixture.method));
@@ -137,17 +119,8 @@ async fn token_is_created_only_after_the_code() {
     assert!(matches!(expect_refusal(missing), Refusal::Invalid(_)));
     let code = fixture.code().await;
     let done = expect_ok(fixture.validate(node, &mfa.request_id, &code).await);
-    let AuthReply {
-        client_token,
-        policies,
-        lease_duration_s,
-        entity_id,
-        ..
-    } = *done.auth.unwrap();
-    assert_eq!(
-        (policies.join(" "), lease_duration_s),
-        ("default dev".to_owned(), 3600)
-    );
+    let AuthReply { client_token, policies, lease_duration_s, entity_id, .. } = *done.auth.unwrap();
+    assert_eq!((policies.join(" "), lease_duration_s), ("default dev".to_owned(), 3600));
     assert_eq!(entity_id, fixture.entity);
     let own = other.data(&client_token, "auth/token/lookup-self").await;
     assert_eq!(own["path"], json!(LOGIN));
@@ -165,13 +138,7 @@ async fn code_is_accepted_once_in_any_spelling() {
     let (node, other) = (&fixture.cluster.node, &fixture.cluster.other);
     let code = fixture.code().await;
     let in_header = format!("{}:{code}", fixture.method);
-    assert!(
-        expect_ok(login(node, "alice", &[&in_header]).await)
-            .auth
-            .unwrap()
-            .mfa
-            .is_none()
-    );
+    assert!(expect_ok(login(node, "alice", &[&in_header]).await).auth.unwrap().mfa.is_none());
     expect_wrong_code(login(other, "ALICE", &[&in_header]).await);
     let spaced = format!("{} {}", &code[..3], &code[3..]);
     for spelling in [format!(" {code}\n"), format!("passcode={code}"), spaced] {
@@ -184,10 +151,8 @@ async fn code_is_accepted_once_in_any_spelling() {
 async fn one_of_two_concurrent_logins_gets_the_code() {
     let fixture = Fixture::open().await;
     let cluster = &fixture.cluster;
-    let (mine, theirs) = (
-        fixture.pending(&cluster.node).await,
-        fixture.pending(&cluster.other).await,
-    );
+    let (mine, theirs) =
+        (fixture.pending(&cluster.node).await, fixture.pending(&cluster.other).await);
     let code = fixture.code().await;
     let body = json!({ "mfa_request_id": theirs, "mfa_payload": { &fixture.method: [&code] } });
     let other = Arc::clone(&cluster.other);
@@ -209,14 +174,8 @@ async fn wrong_codes_lock_the_entity_out() {
     expect_wrong_code(login(other, "ALICE", &["phone:000"]).await);
     expect_wrong_code(login(node, " Alice", &["phone:000"]).await);
     let id = fixture.pending(other).await;
-    assert_eq!(
-        expect_wrong_code(fixture.validate(other, &id, "000").await),
-        text
-    );
-    assert_eq!(
-        expect_wrong_code(fixture.validate(node, &id, "000").await),
-        text
-    );
+    assert_eq!(expect_wrong_code(fixture.validate(other, &id, "000").await), text);
+    assert_eq!(expect_wrong_code(fixture.validate(node, &id, "000").await), text);
     let code = fixture.code().await;
     for node in [node, &**other] {
         expect_denied(fixture.validate(node, &id, &code).await);
@@ -246,9 +205,7 @@ async fn pending_login_ends_with_time_and_mount() {
     assert_eq!(fixture.cluster.records(), before);
 
     let id = fixture.pending(node).await;
-    let removed = node
-        .call(root, Operation::Delete, "sys/auth/userpass", json!({}))
-        .await;
+    let removed = node.call(root, Operation::Delete, "sys/auth/userpass", json!({})).await;
     expect_ok(removed);
     expect_denied(fixture.validate(node, &id, &code).await);
 }
@@ -258,24 +215,12 @@ async fn policy_demands_fresh_code_for_a_path() {
     let fixture = Fixture::open().await;
     let (node, other) = (&fixture.cluster.node, &fixture.cluster.other);
     let header = format!("phone:{}", fixture.code().await);
-    let token = expect_ok(login(node, "alice", &[&header]).await)
-        .auth
-        .unwrap()
-        .client_token;
+    let token = expect_ok(login(node, "alice", &[&header]).await).auth.unwrap().client_token;
     let body = json!({ "a": 1 });
     node.post(&token, "kv/open", body.clone()).await;
     let missing = expect_refusal(node.write(&token, "kv/guarded", body.clone()).await);
     assert!(missing.to_string().contains("phone:CODE"), "{missing}");
-    expect_wrong_code(
-        send(
-            node,
-            &token,
-            (Write, "kv/guarded"),
-            body.clone(),
-            &[&header],
-        )
-        .await,
-    );
+    expect_wrong_code(send(node, &token, (Write, "kv/guarded"), body.clone(), &[&header]).await);
     fixture.wait_until(1).await;
     let header = format!("phone:{}", fixture.code().await);
     expect_ok(send(node, &token, (Write, "kv/guarded"), body, &[&header]).await);
@@ -309,13 +254,7 @@ async fn keys_and_methods_can_be_removed() {
     expect_ok(delete("identity/mfa/login-enforcement/all").await);
     expect_ok(delete(&path).await);
     expect_not_found(node.read(root, &path).await);
-    assert!(
-        expect_ok(login(node, "alice", &[]).await)
-            .auth
-            .unwrap()
-            .mfa
-            .is_none()
-    );
+    assert!(expect_ok(login(node, "alice", &[]).await).auth.unwrap().mfa.is_none());
 }
 
 #[tokio::test]
@@ -343,8 +282,7 @@ async fn merge_keeps_enforcement_for_an_entity() {
     let fixture = Fixture::open().await;
     let (node, root) = (&fixture.cluster.node, &fixture.cluster.root);
     let rule = json!({ "auth_method_types": [], "identity_entity_ids": [fixture.entity] });
-    node.post(root, "identity/mfa/login-enforcement/all", rule)
-        .await;
+    node.post(root, "identity/mfa/login-enforcement/all", rule).await;
     let other = node.post(root, "identity/entity", json!({ "name": "other" }));
     let other = other.await.data.unwrap()["id"].clone();
     let merge = json!({ "from_entity_ids": [fixture.entity], "to_entity_id": other });
@@ -370,14 +308,9 @@ async fn pending_login_ends_with_its_password() {
     fixture.wait_until(2).await;
     let pending = fixture.pending(node).await;
     let path = "auth/userpass/users/alice/password";
-    node.post(root, path, json!({ "password": "changed" }))
-        .await;
+    node.post(root, path, json!({ "password": "changed" })).await;
     let code = fixture.code().await;
-    expect_denied(
-        fixture
-            .validate(&fixture.cluster.other, &pending, &code)
-            .await,
-    );
+    expect_denied(fixture.validate(&fixture.cluster.other, &pending, &code).await);
 }
 
 #[tokio::test]
@@ -399,15 +332,9 @@ async fn max_validation_attempts_decides_when_an_entity_is_locked_out() {
 async fn merge_drops_a_key_only_with_force() {
     let fixture = Fixture::open().await;
     let (node, root) = (&fixture.cluster.node, &fixture.cluster.root);
-    let other = node
-        .post(root, "identity/entity", json!({}))
-        .await
-        .data
-        .unwrap()["id"]
-        .clone();
+    let other = node.post(root, "identity/entity", json!({})).await.data.unwrap()["id"].clone();
     let key = json!({ "method_id": fixture.method, "entity_id": other });
-    node.post(root, "identity/mfa/method/totp/admin-generate", key)
-        .await;
+    node.post(root, "identity/mfa/method/totp/admin-generate", key).await;
     let mut merge = json!({ "from_entity_ids": [fixture.entity], "to_entity_id": other });
     let path = "identity/entity/merge";
     let refusal = expect_refusal(node.write(root, path, merge.clone()).await);

@@ -22,11 +22,7 @@ async fn check(cluster: &TestCluster, path: &str, body: &Json, expected: &Json) 
     cluster.post(&path, body.clone()).await;
     let shown = cluster.data(&path).await;
     for (name, value) in expected.as_object().unwrap() {
-        assert_eq!(
-            shown.get(name).unwrap_or(&json!(ABSENT)),
-            value,
-            "{path} {name}"
-        );
+        assert_eq!(shown.get(name).unwrap_or(&json!(ABSENT)), value, "{path} {name}");
     }
 }
 
@@ -41,9 +37,8 @@ async fn token_fields_keep_their_written_form_and_deprecated_names() {
         "jwt/role/r": { "role_type": "jwt", "user_claim": "sub", "bound_subject": "a" },
         "kubernetes/role/r": { "bound_service_account_names": "a", "bound_service_account_namespaces": "a" },
     });
-    let many: Vec<String> = (0..300)
-        .map(|at| format!("10.{}.{}.0/24", at / 256, at % 256))
-        .collect();
+    let many: Vec<String> =
+        (0..300).map(|at| format!("10.{}.{}.0/24", at / 256, at % 256)).collect();
     let steps = json!([
         [
             { "token_policies": ["b", "A", "b"], "token_bound_cidrs": "127.0.0.1/32,10.1.2.3/8,2001:DB8::1/128" },

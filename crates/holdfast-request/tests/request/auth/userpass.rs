@@ -7,15 +7,9 @@ use serde_json::json;
 async fn cluster_with_userpass() -> TestCluster {
     let cluster = TestCluster::open().await;
     let root = &cluster.root;
-    cluster
-        .node
-        .post(root, "sys/auth/userpass", json!({ "type": "userpass" }))
-        .await;
+    cluster.node.post(root, "sys/auth/userpass", json!({ "type": "userpass" })).await;
     let user = json!({ "password": "correct", "token_policies": "Dev", "token_ttl": "1h" });
-    cluster
-        .node
-        .post(root, "auth/userpass/users/Alice", user)
-        .await;
+    cluster.node.post(root, "auth/userpass/users/Alice", user).await;
     let policy = "path \"kv/*\" { capabilities = [\"read\", \"create\", \"update\"] }
         path \"auth/token/create\" { capabilities = [\"update\"] }";
     cluster.policy(&cluster.node, "dev", policy).await;
@@ -31,9 +25,7 @@ async fn login(cluster: &TestCluster, user: &str, password: &str) -> Result<Repl
 #[tokio::test]
 async fn login_returns_token_with_users_policies() {
     let cluster = cluster_with_userpass().await;
-    let auth = expect_ok(login(&cluster, "ALICE", "correct").await)
-        .auth
-        .unwrap();
+    let auth = expect_ok(login(&cluster, "ALICE", "correct").await).auth.unwrap();
     assert_eq!(auth.policies, ["default", "dev"]);
     assert_eq!((auth.lease_duration_s, auth.orphan), (3600, true));
     let token = auth.client_token;
@@ -75,11 +67,8 @@ async fn failed_logins_lock_user_out_on_all_nodes() {
         expect_denied(login(&cluster, name, "wrong").await);
         expect_denied(login(&cluster, name, "correct").await);
     }
-    let node = cluster.node.write(
-        "",
-        "auth/userpass/login/alice",
-        json!({ "password": "correct" }),
-    );
+    let node =
+        cluster.node.write("", "auth/userpass/login/alice", json!({ "password": "correct" }));
     expect_denied(node.await);
     let before = cluster.records();
     cluster.set_time_ms(60_000 + 16 * 60_000).await;
@@ -121,9 +110,7 @@ async fn locked_user_can_be_unlocked() {
 async fn unlock_in_the_wrong_namespace_warns() {
     let cluster = cluster_with_userpass().await;
     cluster.post("sys/namespaces/team", json!({})).await;
-    cluster
-        .post("team/sys/auth/userpass", json!({ "type": "userpass" }))
-        .await;
+    cluster.post("team/sys/auth/userpass", json!({ "type": "userpass" })).await;
     let methods = cluster.node.data(&cluster.root, "team/sys/auth").await;
     let accessor = methods["userpass/"]["accessor"].as_str().unwrap();
     cluster.post("sys/namespaces/other", json!({})).await;
@@ -149,23 +136,12 @@ async fn policies_route_changes_only_policies() {
 #[tokio::test]
 async fn renewal_fails_after_policies_of_user_changed() {
     let cluster = cluster_with_userpass().await;
-    let token = expect_ok(login(&cluster, "alice", "correct").await)
-        .auth
-        .unwrap()
-        .client_token;
-    let renew = || {
-        cluster
-            .node
-            .write(&token, "auth/token/renew-self", json!({}))
-    };
+    let token = expect_ok(login(&cluster, "alice", "correct").await).auth.unwrap().client_token;
+    let renew = || cluster.node.write(&token, "auth/token/renew-self", json!({}));
     expect_ok(renew().await);
     let path = "auth/userpass/users/alice/policies";
     cluster.post(path, json!({ "token_policies": "ops" })).await;
-    assert!(
-        expect_refusal(renew().await)
-            .to_string()
-            .contains("policies have changed")
-    );
+    assert!(expect_refusal(renew().await).to_string().contains("policies have changed"));
 }
 
 #[tokio::test]
@@ -173,14 +149,8 @@ async fn disabling_auth_method_revokes_its_tokens() {
     let cluster = cluster_with_userpass().await;
     cluster.retain_no_mounts().await;
     let before = cluster.records();
-    let token = expect_ok(login(&cluster, "alice", "correct").await)
-        .auth
-        .unwrap()
-        .client_token;
-    let child = cluster
-        .node
-        .post(&token, "auth/token/create", json!({}))
-        .await;
+    let token = expect_ok(login(&cluster, "alice", "correct").await).auth.unwrap().client_token;
+    let child = cluster.node.post(&token, "auth/token/create", json!({})).await;
     let child = child.auth.unwrap().client_token;
     expect_ok(cluster.delete("sys/auth/userpass").await);
     for token in [&token, &child] {
@@ -197,19 +167,11 @@ async fn bound_networks_apply_and_root_policy_is_rejected() {
     let cluster = cluster_with_userpass().await;
     let root = &cluster.root;
     let bound = json!({ "password": "correct", "token_bound_cidrs": "10.0.0.0/8" });
-    cluster
-        .node
-        .post(root, "auth/userpass/users/bob", bound)
-        .await;
+    cluster.node.post(root, "auth/userpass/users/bob", bound).await;
     let elsewhere = expect_refusal(login(&cluster, "bob", "correct").await);
     assert_eq!(elsewhere.to_string(), "invalid username or password");
     let body = json!({ "password": "x", "policies": ["ROOT"] });
-    let refusal = expect_refusal(
-        cluster
-            .node
-            .write(root, "auth/userpass/users/eve", body)
-            .await,
-    );
+    let refusal = expect_refusal(cluster.node.write(root, "auth/userpass/users/eve", body).await);
     assert!(refusal.to_string().contains("root"), "{refusal}");
     let users = expect_ok(cluster.node.list(root, "auth/userpass/users").await);
     assert_eq!(users.data.unwrap()["keys"], json!(["alice", "bob"]));

@@ -48,11 +48,7 @@ pub(crate) static ACCOUNTS: Kind = Kind::new(
     )
     .repeatable()]],
 )
-.leases(&LeaseHandlers {
-    create: Some(create),
-    renew,
-    revoke,
-});
+.leases(&LeaseHandlers { create: Some(create), renew, revoke });
 
 #[derive(Serialize, Deserialize)]
 struct Account {
@@ -111,10 +107,7 @@ fn credentials(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut random = [0; 4];
     ctx.txn.fill_random(&mut random);
     let name = format!("v-{:08x}", u32::from_be_bytes(random));
-    Ok(Reply::leased(
-        Object::new(),
-        NewLease::new(&Account { name }),
-    ))
+    Ok(Reply::leased(Object::new(), NewLease::new(&Account { name })))
 }
 
 fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {

@@ -33,10 +33,7 @@ fn header(reply: &Reply, name: &str) -> String {
 }
 
 fn body(reply: &Reply) -> Json {
-    let text = reply
-        .data
-        .as_ref()
-        .map(|data| data["text"].as_str().unwrap());
+    let text = reply.data.as_ref().map(|data| data["text"].as_str().unwrap());
     serde_json::from_str(text.unwrap_or("null")).unwrap_or(Json::Null)
 }
 
@@ -71,20 +68,14 @@ impl<'a> Client<'a> {
             None => protected["jwk"] = self.jwk(),
         }
         let (protected, payload) = (BASE64.encode(protected.to_string()), BASE64.encode(payload));
-        let signature = self
-            .key
-            .sign(format!("{protected}.{payload}").as_bytes())
-            .unwrap();
+        let signature = self.key.sign(format!("{protected}.{payload}").as_bytes()).unwrap();
         json!({ "protected": protected, "payload": payload, "signature": BASE64.encode(signature) })
     }
 
     async fn send(&mut self, url: &str, message: Json) -> Reply {
         self.requests += 1;
-        let node: &Node = if self.requests.is_multiple_of(2) {
-            &self.cluster.node
-        } else {
-            &self.cluster.other
-        };
+        let node: &Node =
+            if self.requests.is_multiple_of(2) { &self.cluster.node } else { &self.cluster.other };
         let (_, path) = url.split_once("/v1/").unwrap();
         let address = self.address;
         let adjust = |incoming: &mut Incoming| incoming.client.address = Some(address);
@@ -143,10 +134,7 @@ async fn serve_web(page: Arc<Mutex<String>>) -> bool {
             let length = stream.read(&mut buffer).await.unwrap();
             let answer = if buffer[..length].starts_with(b"GET /page ") {
                 let page = page.lock().unwrap().clone();
-                format!(
-                    "HTTP/1.1 200 x\r\nContent-Length: {}\r\n\r\n{page}",
-                    page.len()
-                )
+                format!("HTTP/1.1 200 x\r\nContent-Length: {}\r\n\r\n{page}", page.len())
             } else {
                 "HTTP/1.1 301 x\r\nLocation: /page\r\nContent-Length: 0\r\n\r\n".to_owned()
             };
@@ -159,18 +147,12 @@ async fn serve_web(page: Arc<Mutex<String>>) -> bool {
 async fn cluster(resolver: &str, eab_policy: &str) -> TestCluster {
     let cluster = TestCluster::open().await;
     let (node, token) = (&cluster.node, &cluster.root);
-    node.post(token, "sys/mounts/pki", json!({ "type": "pki" }))
-        .await;
+    node.post(token, "sys/mounts/pki", json!({ "type": "pki" })).await;
     let body = json!({ "common_name": "Root", "key_type": "ec" });
     node.post(token, "pki/root/generate/internal", body).await;
     let body = json!({ "allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec", "require_cn": false });
     node.post(token, "pki/roles/web", body).await;
-    node.post(
-        token,
-        "pki/config/cluster",
-        json!({ "path": format!("{BASE}pki") }),
-    )
-    .await;
+    node.post(token, "pki/config/cluster", json!({ "path": format!("{BASE}pki") })).await;
     let body = json!({ "enabled": true, "dns_resolver": resolver, "eab_policy": eab_policy });
     node.post(token, "pki/config/acme", body).await;
     cluster
@@ -189,20 +171,12 @@ async fn client_gets_and_revokes_a_certificate_on_both_nodes() {
     let record = Arc::new(Mutex::new(String::new()));
     let cluster = cluster(&dns_server(Arc::clone(&record)).await, "not-required").await;
     let mut client = Client::new(&cluster).await;
-    let made = client
-        .post(
-            &at("new-account"),
-            r#"{"contact":["mailto:a@example.com"]}"#,
-        )
-        .await;
+    let made = client.post(&at("new-account"), r#"{"contact":["mailto:a@example.com"]}"#).await;
     assert_eq!(made.status, Some(201), "{}", body(&made));
     client.account = Some(header(&made, "location"));
 
     let evil = client
-        .post(
-            &at("new-order"),
-            r#"{"identifiers":[{"type":"dns","value":"evil.org"}]}"#,
-        )
+        .post(&at("new-order"), r#"{"identifiers":[{"type":"dns","value":"evil.org"}]}"#)
         .await;
     assert_eq!(evil.status, Some(400));
     let wanted = r#"{"identifiers":[{"type":"dns","value":"*.a.example.com"}]}"#;
@@ -212,59 +186,33 @@ async fn client_gets_and_revokes_a_certificate_on_both_nodes() {
     let key = KeyPair::generate().unwrap();
     let csr = |name| request_for(&key, name);
     let finalize = order["finalize"].as_str().unwrap();
-    assert_eq!(
-        client.post(finalize, &csr("*.a.example.com")).await.status,
-        Some(403)
-    );
+    assert_eq!(client.post(finalize, &csr("*.a.example.com")).await.status, Some(403));
 
-    let authorization = client
-        .post(order["authorizations"][0].as_str().unwrap(), "")
-        .await;
+    let authorization = client.post(order["authorizations"][0].as_str().unwrap(), "").await;
     let challenges = body(&authorization)["challenges"].clone();
-    assert_eq!(
-        challenges.as_array().unwrap().len(),
-        1,
-        "wildcards need dns-01"
-    );
+    assert_eq!(challenges.as_array().unwrap().len(), 1, "wildcards need dns-01");
     let proof = client.proof(&challenges[0]["token"]);
     *record.lock().unwrap() = BASE64.encode(Sha256::digest(proof));
-    let answered = client
-        .post(challenges[0]["url"].as_str().unwrap(), "{}")
-        .await;
+    let answered = client.post(challenges[0]["url"].as_str().unwrap(), "{}").await;
     assert_eq!(body(&answered)["status"], "valid");
 
-    assert_eq!(
-        client.post(finalize, &csr("b.example.com")).await.status,
-        Some(400)
-    );
+    assert_eq!(client.post(finalize, &csr("b.example.com")).await.status, Some(400));
     let done = body(&client.post(finalize, &csr("*.a.example.com")).await);
     assert_eq!(done["status"], "valid", "{done}");
     assert_eq!(body(&client.post(&url, "").await)["status"], "valid");
-    let chain = client
-        .post(done["certificate"].as_str().unwrap(), "")
-        .await
-        .data
-        .unwrap();
+    let chain = client.post(done["certificate"].as_str().unwrap(), "").await.data.unwrap();
     let chain = chain["text"].as_str().unwrap();
     assert_eq!(chain.matches("BEGIN CERTIFICATE").count(), 2);
     let leaf = pem_to_der(chain);
     let revoke = json!({ "certificate": BASE64.encode(leaf) }).to_string();
-    assert_eq!(
-        client.post(&at("revoke-cert"), &revoke).await.status,
-        Some(200)
-    );
-    assert_eq!(
-        client.post(&at("revoke-cert"), &revoke).await.status,
-        Some(400)
-    );
+    assert_eq!(client.post(&at("revoke-cert"), &revoke).await.status, Some(200));
+    assert_eq!(client.post(&at("revoke-cert"), &revoke).await.status, Some(400));
 }
 
 fn pem_to_der(text: &str) -> Vec<u8> {
     use rustls::pki_types::CertificateDer;
     use rustls::pki_types::pem::PemObject;
-    CertificateDer::from_pem_slice(text.as_bytes())
-        .unwrap()
-        .to_vec()
+    CertificateDer::from_pem_slice(text.as_bytes()).unwrap().to_vec()
 }
 
 #[tokio::test]
@@ -274,10 +222,7 @@ async fn replayed_and_redirected_messages_are_refused() {
     let message = client.sign(&at("new-account"), "{}");
     let made = client.send(&at("new-account"), message.clone()).await;
     let replayed = client.send(&at("new-account"), message).await;
-    assert_eq!(
-        body(&replayed)["type"],
-        "urn:ietf:params:acme:error:badNonce"
-    );
+    assert_eq!(body(&replayed)["type"], "urn:ietf:params:acme:error:badNonce");
     client.account = Some(header(&made, "location"));
     let message = client.sign(&at("new-order"), "{}");
     assert_eq!(client.send(&at("orders"), message).await.status, Some(401));
@@ -303,10 +248,7 @@ async fn web_server_found_by_chosen_resolver_proves_control() {
         ("127.0.0.0/8", "127.80.0.1", "invalid"),
     ] {
         let ranges = json!({ "challenge_permitted_ip_ranges": permitted, "challenge_excluded_ip_ranges": excluded });
-        cluster
-            .node
-            .post(&cluster.root, "pki/config/acme", ranges)
-            .await;
+        cluster.node.post(&cluster.root, "pki/config/acme", ranges).await;
         let wanted = r#"{"identifiers":[{"type":"dns","value":"a.example.com"}]}"#;
         let order = body(&client.post(&at("new-order"), wanted).await);
         let authorization = order["authorizations"][0].as_str().unwrap();
@@ -326,14 +268,10 @@ async fn account_stays_valid_when_the_cluster_moves() {
     client.account = Some(header(&made, "location"));
     let moved = "https://new.example.com/v1/pki";
     let settings = json!({ "path": moved });
-    let changed = cluster
-        .node
-        .post(&cluster.root, "pki/config/cluster", settings);
+    let changed = cluster.node.post(&cluster.root, "pki/config/cluster", settings);
     changed.await;
 
-    let shown = client
-        .post(&format!("{moved}/roles/web/acme/orders"), "")
-        .await;
+    let shown = client.post(&format!("{moved}/roles/web/acme/orders"), "").await;
     assert_eq!(body(&shown), json!({ "orders": [] }));
     let other = client.post(&format!("{moved}/acme/orders"), "").await;
     assert_eq!(
@@ -348,17 +286,9 @@ async fn account_stays_valid_when_the_cluster_moves() {
 async fn external_account_admits_one_client() {
     let cluster = cluster("", "always-required").await;
     let mut client = Client::new(&cluster).await;
-    assert_eq!(
-        client.post(&at("new-account"), "{}").await.status,
-        Some(403)
-    );
+    assert_eq!(client.post(&at("new-account"), "{}").await.status, Some(403));
     let path = format!("{DIRECTORY}/new-eab");
-    let eab = cluster
-        .node
-        .post(&cluster.root, &path, json!({}))
-        .await
-        .data
-        .unwrap();
+    let eab = cluster.node.post(&cluster.root, &path, json!({})).await.data.unwrap();
     let bind = |client: &Client<'_>| {
         let protected = json!({ "alg": "HS256", "kid": eab["id"], "url": at("new-account") });
         let protected = BASE64.encode(protected.to_string());
@@ -371,16 +301,10 @@ async fn external_account_admits_one_client() {
         json!({ "externalAccountBinding": binding }).to_string()
     };
     let payload = bind(&client);
-    assert_eq!(
-        client.post(&at("new-account"), &payload).await.status,
-        Some(201)
-    );
+    assert_eq!(client.post(&at("new-account"), &payload).await.status, Some(201));
     let mut second = Client::new(&cluster).await;
     let payload = bind(&second);
-    assert_eq!(
-        second.post(&at("new-account"), &payload).await.status,
-        Some(401)
-    );
+    assert_eq!(second.post(&at("new-account"), &payload).await.status, Some(401));
 }
 
 #[tokio::test]
@@ -423,15 +347,9 @@ async fn flood_does_not_lock_other_clients_out() {
 async fn certificate_ends_within_max_ttl() {
     let record = Arc::new(Mutex::new(String::new()));
     let cluster = cluster(&dns_server(Arc::clone(&record)).await, "not-required").await;
-    cluster
-        .node
-        .post(&cluster.root, "pki/config/acme", json!({ "max_ttl": "2h" }))
-        .await;
+    cluster.node.post(&cluster.root, "pki/config/acme", json!({ "max_ttl": "2h" })).await;
     let mut client = Client::new(&cluster).await;
-    client.account = Some(header(
-        &client.post(&at("new-account"), "{}").await,
-        "location",
-    ));
+    client.account = Some(header(&client.post(&at("new-account"), "{}").await, "location"));
     let wanted = r#"{"identifiers":[{"type":"dns","value":"*.example.com"}]}"#;
     let order = body(&client.post(&at("new-order"), wanted).await);
     let authorization = order["authorizations"][0].as_str().unwrap();
@@ -454,15 +372,8 @@ async fn allowed_issuers_also_restricts_the_issuer_of_a_role() {
     let other = json!({ "common_name": "Other", "key_type": "ec", "issuer_name": "other" });
     node.post(root, "pki/root/generate/internal", other).await;
     for (allowed, expected) in [("other", false), ("other,default", true)] {
-        node.post(
-            root,
-            "pki/config/acme",
-            json!({ "allowed_issuers": allowed }),
-        )
-        .await;
-        let directory = node
-            .call("", Read, &format!("{DIRECTORY}/directory"), json!({}))
-            .await;
+        node.post(root, "pki/config/acme", json!({ "allowed_issuers": allowed })).await;
+        let directory = node.call("", Read, &format!("{DIRECTORY}/directory"), json!({})).await;
         assert_eq!(directory.is_ok(), expected);
     }
 }
@@ -478,10 +389,7 @@ async fn operator_reads_revokes_and_restores_an_account() {
 
     let accounts = "pki/acme/mgmt/account/keyid";
     let listed = expect_ok(cluster.node.list(&cluster.root, accounts).await);
-    let path = format!(
-        "{accounts}/{}",
-        listed.data.unwrap()["keys"][0].as_str().unwrap()
-    );
+    let path = format!("{accounts}/{}", listed.data.unwrap()["keys"][0].as_str().unwrap());
     let shown = cluster.data(&path).await;
     assert_eq!(shown["directory"], "roles/web/acme/");
     assert_eq!(shown["orders"][0]["identifiers"], json!(["a.example.com"]));

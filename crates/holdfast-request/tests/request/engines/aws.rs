@@ -40,23 +40,14 @@ impl Aws {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let mut aws = Self {
-            process,
-            port,
-            admin: Default::default(),
-        };
+        let mut aws = Self { process, port, admin: Default::default() };
         let started = Instant::now();
         while TcpStream::connect(("127.0.0.1", port)).is_err() {
-            assert!(
-                started.elapsed() < Duration::from_secs(60),
-                "moto does not answer"
-            );
+            assert!(started.elapsed() < Duration::from_secs(60), "moto does not answer");
             std::thread::sleep(Duration::from_millis(20));
         }
         aws.iam("Action=CreateUser&UserName=admin");
-        aws.iam(&format!(
-            "Action=CreatePolicy&PolicyName=all&PolicyDocument={ALL}"
-        ));
+        aws.iam(&format!("Action=CreatePolicy&PolicyName=all&PolicyDocument={ALL}"));
         let policy = format!("Action=AttachUserPolicy&UserName=admin&PolicyArn={POLICY}");
         aws.iam(&policy);
         let key = aws.iam("Action=CreateAccessKey&UserName=admin");
@@ -95,9 +86,7 @@ impl Aws {
     fn keys(&self, user: &str) -> Vec<String> {
         let answer = self.iam(&format!("Action=ListAccessKeys&UserName={user}"));
         let parts = answer.split("<AccessKeyId>").skip(1);
-        parts
-            .map(|part| part.split('<').next().unwrap().to_owned())
-            .collect()
+        parts.map(|part| part.split('<').next().unwrap().to_owned()).collect()
     }
 
     /// The number of users, without the administrator.
@@ -116,8 +105,7 @@ async fn open(aws: &Aws) -> TestCluster {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/aws", json!({ "type": "aws" }))
-        .await;
+    node.post(root, "sys/mounts/aws", json!({ "type": "aws" })).await;
     let endpoint = format!("http://127.0.0.1:{}", aws.port);
     let settings = json!({
         "access_key": aws.admin.0, "secret_key": aws.admin.1, "iam_endpoint": endpoint, "sts_endpoint": endpoint,
@@ -191,9 +179,7 @@ async fn temporary_credentials_have_requested_kind_and_validity() {
     };
     let cluster = open(&aws).await;
     let (node, root) = (&cluster.node, &cluster.root);
-    aws.iam(&format!(
-        "Action=CreateRole&RoleName=web&AssumeRolePolicyDocument={ALL}"
-    ));
+    aws.iam(&format!("Action=CreateRole&RoleName=web&AssumeRolePolicyDocument={ALL}"));
     aws.verify(true);
     let arn = "arn:aws:iam::123456789012:role/web";
     let assumed = json!({
@@ -209,9 +195,7 @@ async fn temporary_credentials_have_requested_kind_and_validity() {
     let session = "arn:aws:sts::123456789012:assumed-role/web/ci_job_4+2";
     assert_eq!(text(&data, "arn"), session);
     assert!(lease.duration_s == 7200 && !lease.renewable);
-    let reply = node
-        .post(root, "aws/sts/web", json!({ "role_arn": arn }))
-        .await;
+    let reply = node.post(root, "aws/sts/web", json!({ "role_arn": arn })).await;
     assert!(text(&reply.data.unwrap(), "arn").contains("/web/vault-root-web-"));
 
     // Only without its white space is the document short enough for STS.
@@ -221,10 +205,7 @@ async fn temporary_credentials_have_requested_kind_and_validity() {
     let session = json!({ "credential_type": "session_token", "default_sts_ttl": "15m" });
     node.post(root, "aws/roles/session", session).await;
     for (role, duration_s) in [("federated", 3600), ("session", 900)] {
-        let reply = expect_ok(
-            node.call(root, Read, &format!("aws/creds/{role}"), json!({}))
-                .await,
-        );
+        let reply = expect_ok(node.call(root, Read, &format!("aws/creds/{role}"), json!({})).await);
         assert!(!text(&reply.data.unwrap(), "session_token").is_empty());
         assert_eq!(reply.lease.unwrap().duration_s, duration_s);
     }
@@ -247,8 +228,7 @@ async fn only_the_root_namespace_gets_as_far_as_the_identity_of_the_node() {
     ] {
         let write = async |path: String, body: Json| {
             let node = &cluster.node;
-            node.call_in(namespace, &cluster.root, Write, &path, body)
-                .await
+            node.call_in(namespace, &cluster.root, Write, &path, body).await
         };
         expect_ok(write(format!("sys/mounts/{mount}"), json!({ "type": "aws" })).await);
         let root =
@@ -269,8 +249,7 @@ async fn only_the_root_namespace_gets_as_far_as_the_identity_of_the_node() {
 async fn incomplete_role_is_stored_but_issues_nothing() {
     let cluster = TestCluster::open().await;
     let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/aws", json!({ "type": "aws" }))
-        .await;
+    node.post(root, "sys/mounts/aws", json!({ "type": "aws" })).await;
     for (kind, field) in [("iam_user", "policy_arns"), ("assumed_role", "role_arns")] {
         let role = json!({ "credential_type": kind });
         node.post(root, &format!("aws/roles/{kind}"), role).await;
@@ -278,17 +257,11 @@ async fn incomplete_role_is_stored_but_issues_nothing() {
         assert!(refusal.to_string().contains(field), "{refusal}");
     }
     for (role, field) in [
-        (
-            json!({ "credential_type": "session_token", "iam_groups": "a" }),
-            "iam_groups",
-        ),
+        (json!({ "credential_type": "session_token", "iam_groups": "a" }), "iam_groups"),
         (json!({ "policy_arns": POLICY }), "credential_type"),
     ] {
         let refusal = expect_refusal(node.call(root, Write, "aws/roles/x", role).await);
-        assert!(
-            refusal.to_string().contains(&format!("\"{field}\"")),
-            "{refusal}"
-        );
+        assert!(refusal.to_string().contains(&format!("\"{field}\"")), "{refusal}");
     }
 }
 
@@ -338,15 +311,8 @@ async fn changed_access_keys_are_known_after_any_crash() {
             }
         }
         aws.verify(true);
-        expect_ok(
-            cluster
-                .other
-                .call(root, Read, "aws/creds/dev", json!({}))
-                .await,
-        );
-        let reply = cluster
-            .other
-            .post(root, "aws/config/rotate-root", json!({}));
+        expect_ok(cluster.other.call(root, Read, "aws/creds/dev", json!({})).await);
+        let reply = cluster.other.post(root, "aws/config/rotate-root", json!({}));
         let next = reply.await.data.unwrap()["access_key"].clone();
         aws.verify(false);
         assert_ne!(next, json!(admin), "{proposal}");

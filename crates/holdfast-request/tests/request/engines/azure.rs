@@ -12,8 +12,7 @@ async fn open() -> (TestCluster, Shared) {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/azure", json!({ "type": "azure" }))
-        .await;
+    node.post(root, "sys/mounts/azure", json!({ "type": "azure" })).await;
     node.post(root, "azure/config", config).await;
     let existing = json!({ "application_object_id": "app", "ttl": "1h" });
     node.post(root, "azure/roles/existing", existing).await;
@@ -28,18 +27,12 @@ async fn open() -> (TestCluster, Shared) {
 
 async fn new_secret(cluster: &TestCluster, role: &str) -> Result<Reply, Refusal> {
     let path = format!("azure/creds/{role}");
-    cluster
-        .node
-        .call(&cluster.root, Read, &path, json!({}))
-        .await
+    cluster.node.call(&cluster.root, Read, &path, json!({})).await
 }
 
 async fn revoke(cluster: &TestCluster, reply: &Reply) {
     let id = json!({ "lease_id": reply.lease.as_ref().unwrap().lease_id });
-    cluster
-        .other
-        .post(&cluster.root, "sys/leases/revoke", id)
-        .await;
+    cluster.other.post(&cluster.root, "sys/leases/revoke", id).await;
 }
 
 #[tokio::test]
@@ -48,10 +41,7 @@ async fn secret_of_existing_application_ends_with_lease() {
     let reply = expect_ok(new_secret(&cluster, "existing").await);
     let data = reply.data.as_ref().unwrap();
     assert_eq!(data["client_id"], "client-app");
-    assert_eq!(
-        json!(microsoft.lock().unwrap().secrets("app")),
-        json!([data["client_secret"]])
-    );
+    assert_eq!(json!(microsoft.lock().unwrap().secrets("app")), json!([data["client_secret"]]));
     revoke(&cluster, &reply).await;
     assert_eq!(microsoft.lock().unwrap().created(), 0);
 }
@@ -90,11 +80,7 @@ async fn crash_at_any_step_leaves_nothing_in_azure() {
             assert_eq!(microsoft.lock().unwrap().created() > 0, proposal == 1);
             hours_pass(&cluster, from_ms).await;
             from_ms += 300 * MINUTE_MS;
-            assert_eq!(
-                microsoft.lock().unwrap().created(),
-                0,
-                "{role} {proposal} {committed}"
-            );
+            assert_eq!(microsoft.lock().unwrap().created(), 0, "{role} {proposal} {committed}");
             assert_eq!(cluster.records(), before, "{role} {proposal} {committed}");
         }
     }
@@ -118,10 +104,7 @@ async fn root_secret_is_replaced_after_interrupted_rotation() {
     );
     expect_ok(new_secret(&cluster, "existing").await);
     let shown = Json::from(cluster.node.data(&cluster.root, "azure/config").await).to_string();
-    assert!(
-        shown.contains("client-root") && !shown.contains("canary"),
-        "{shown}"
-    );
+    assert!(shown.contains("client-root") && !shown.contains("canary"), "{shown}");
 }
 
 #[tokio::test]
@@ -133,41 +116,24 @@ async fn invalid_roles_and_secrets_are_refused() {
         ("config", json!({ "tenant_id": "canary/x" }), "tenant_id"),
         ("roles/a", json!({}), "one of these"),
         ("roles/a", json!({ "azure_roles": "canary" }), "azure_roles"),
-        (
-            "roles/a",
-            json!({ "azure_roles": [{ "scope": "/../canary" }] }),
-            "scope",
-        ),
-        (
-            "roles/a",
-            json!({ "application_object_id": "canary" }),
-            "does not exist",
-        ),
+        ("roles/a", json!({ "azure_roles": [{ "scope": "/../canary" }] }), "scope"),
+        ("roles/a", json!({ "application_object_id": "canary" }), "does not exist"),
     ] {
         let refusal = node.call(root, Write, &format!("azure/{path}"), body).await;
         let text = expect_refusal(refusal).to_string();
-        assert!(
-            text.contains(expected) && !text.contains("canary"),
-            "{text}"
-        );
+        assert!(text.contains(expected) && !text.contains("canary"), "{text}");
     }
     let wrong = json!({ "client_secret": "canary-wrong" });
     node.post(root, "azure/config", wrong).await;
     let text = expect_refusal(new_secret(&cluster, "existing").await).to_string();
-    assert!(
-        text.ends_with("AADSTS7000215: Invalid client secret provided."),
-        "{text}"
-    );
+    assert!(text.ends_with("AADSTS7000215: Invalid client secret provided."), "{text}");
 }
 
 #[tokio::test]
 async fn explicit_max_ttl_limits_the_lease() {
     let (cluster, _) = open().await;
     let role = json!({ "ttl": 0, "explicit_max_ttl": "20m", "persist_app": false });
-    cluster
-        .node
-        .post(&cluster.root, "azure/roles/existing", role)
-        .await;
+    cluster.node.post(&cluster.root, "azure/roles/existing", role).await;
     let reply = expect_ok(new_secret(&cluster, "existing").await);
     assert_eq!(reply.lease.unwrap().duration_s, 1200);
 }
@@ -212,14 +178,10 @@ async fn only_the_root_namespace_gets_as_far_as_the_identity_of_the_node() {
     config["client_secret"] = json!("");
     let cluster = TestCluster::open().await;
     cluster.post("sys/namespaces/team", json!({})).await;
-    for (namespace, expected) in [
-        ("", "outbound.cloud_identity_hosts"),
-        ("team", "root namespace"),
-    ] {
+    for (namespace, expected) in [("", "outbound.cloud_identity_hosts"), ("team", "root namespace")]
+    {
         let write = |path: &'static str, body: Json| {
-            cluster
-                .node
-                .call_in(namespace, &cluster.root, Write, path, body)
+            cluster.node.call_in(namespace, &cluster.root, Write, path, body)
         };
         expect_ok(write("sys/mounts/azure", json!({ "type": "azure" })).await);
         expect_ok(write("azure/config", config.clone()).await);

@@ -11,9 +11,7 @@ use tokio::net::TcpListener;
 async fn open() -> TestCluster {
     let cluster = TestCluster::open().await;
     for engine in ["aws", "azure", "gcp", "kubernetes", "rabbitmq"] {
-        cluster
-            .post(&format!("sys/mounts/{engine}"), json!({ "type": engine }))
-            .await;
+        cluster.post(&format!("sys/mounts/{engine}"), json!({ "type": engine })).await;
     }
     cluster
 }
@@ -37,11 +35,7 @@ async fn settings_are_read_back_as_in_vault() {
             json!({ "credential_type": "assumed_role", "policy_document": "{ \"a\": [\"b \\\" c\\\\\", 1] }", "iam_groups": ["g"] }),
             json!({ "policy_document": "{\"a\":[\"b \\\" c\\\\\",1]}", "role_arns": null }),
         ),
-        (
-            "azure/config",
-            json!({ "tenant_id": "t" }),
-            json!({ "root_password_ttl": 15_768_000 }),
-        ),
+        ("azure/config", json!({ "tenant_id": "t" }), json!({ "root_password_ttl": 15_768_000 })),
         (
             "gcp/config",
             json!({ "ttl": 100, "max_ttl": 10, "service_account_email": "a@b" }),
@@ -60,16 +54,8 @@ async fn settings_are_read_back_as_in_vault() {
             }),
             json!({ "allowed_kubernetes_namespaces": ["a", "b"], "kubernetes_role_type": "ClusterRole", "extra_labels": null }),
         ),
-        (
-            "rabbitmq/roles/r",
-            json!({ "tags": "a" }),
-            json!({ "vhost_topics": null }),
-        ),
-        (
-            "rabbitmq/roles/r",
-            json!({ "vhosts": "{}" }),
-            json!({ "tags": "", "vhosts": {} }),
-        ),
+        ("rabbitmq/roles/r", json!({ "tags": "a" }), json!({ "vhost_topics": null })),
+        ("rabbitmq/roles/r", json!({ "vhosts": "{}" }), json!({ "tags": "", "vhosts": {} })),
     ] {
         cluster.post(path, written.clone()).await;
         let shown = cluster.data(path).await;
@@ -90,18 +76,9 @@ async fn incomplete_settings_are_refused_when_they_are_used() {
             json!({ "iam_endpoint": "http://127.0.0.1:1", "sts_endpoint": "http://127.0.0.1:1" }),
         ),
         ("aws/roles/r", json!({ "credential_type": "assumed_role" })),
-        (
-            "aws/roles/user",
-            json!({ "credential_type": "iam_user", "policy_arns": "a" }),
-        ),
-        (
-            "azure/config",
-            json!({ "tenant_id": "t", "endpoint": "https://127.0.0.1:1" }),
-        ),
-        (
-            "gcp/config",
-            json!({ "credentials": "{}", "endpoint": "https://127.0.0.1:1" }),
-        ),
+        ("aws/roles/user", json!({ "credential_type": "iam_user", "policy_arns": "a" })),
+        ("azure/config", json!({ "tenant_id": "t", "endpoint": "https://127.0.0.1:1" })),
+        ("gcp/config", json!({ "credentials": "{}", "endpoint": "https://127.0.0.1:1" })),
         (
             "kubernetes/config",
             json!({ "kubernetes_host": "https://127.0.0.1:1", "kubernetes_ca_cert": "later" }),
@@ -118,11 +95,7 @@ async fn incomplete_settings_are_refused_when_they_are_used() {
         ("aws/creds/user", json!({}), "set credentials"),
         ("azure/rotate-root", json!({}), "client_id"),
         ("gcp/config/rotate-root", json!({}), "credentials"),
-        (
-            "kubernetes/creds/r",
-            json!({ "kubernetes_namespace": "c" }),
-            "kubernetes_ca_cert",
-        ),
+        ("kubernetes/creds/r", json!({ "kubernetes_namespace": "c" }), "kubernetes_ca_cert"),
     ] {
         let refusal = expect_refusal(cluster.write(path, body).await);
         assert!(refusal.to_string().contains(expected), "{path}: {refusal}");
@@ -133,17 +106,12 @@ async fn incomplete_settings_are_refused_when_they_are_used() {
 async fn tenant_does_not_see_the_environment_of_the_pod() {
     let cluster = TestCluster::open().await;
     cluster.post("sys/namespaces/team", json!({})).await;
-    let in_team = |operation, path, body| {
-        cluster
-            .node
-            .call_in("team", &cluster.root, operation, path, body)
-    };
+    let in_team =
+        |operation, path, body| cluster.node.call_in("team", &cluster.root, operation, path, body);
     expect_ok(in_team(Write, "sys/mounts/k", json!({ "type": "kubernetes" })).await);
     let refusal = expect_refusal(in_team(Read, "k/check", json!({})).await);
     assert!(
-        refusal
-            .to_string()
-            .starts_with("Missing environment variables: KUBERNETES_SERVICE_HOST"),
+        refusal.to_string().starts_with("Missing environment variables: KUBERNETES_SERVICE_HOST"),
         "{refusal}"
     );
 }
@@ -162,9 +130,7 @@ async fn serve(status: u16, body: &'static str) -> (String, Arc<Mutex<Vec<String
                 head.push(stream.read_u8().await.unwrap());
             }
             let head = String::from_utf8(head).unwrap();
-            let length = head
-                .lines()
-                .find_map(|line| line.strip_prefix("content-length: "));
+            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
             let mut form = vec![0; length.unwrap().parse().unwrap()];
             stream.read_exact(&mut form).await.unwrap();
             seen.lock().unwrap().push(String::from_utf8(form).unwrap());
@@ -191,26 +157,16 @@ async fn sts_gets_group_policies_and_mfa_codes_at_a_fallback_endpoint() {
     let session = json!({ "credential_type": "session_token", "mfa_serial_number": "device" });
     for (name, role, expected) in [
         ("federated", federated, ["arn=attached", "OfGroup", "Own"]),
-        (
-            "session",
-            session,
-            ["GetSessionToken", "SerialNumber=device", "TokenCode=123456"],
-        ),
+        ("session", session, ["GetSessionToken", "SerialNumber=device", "TokenCode=123456"]),
     ] {
         cluster.post(&format!("aws/roles/{name}"), role).await;
-        cluster
-            .post(&format!("aws/sts/{name}"), json!({ "mfa_code": "123456" }))
-            .await;
+        cluster.post(&format!("aws/sts/{name}"), json!({ "mfa_code": "123456" })).await;
         let last = requests.lock().unwrap().pop().unwrap();
         assert!(expected.iter().all(|part| last.contains(part)), "{last}");
     }
     let (empty, _) = serve(200, "<R/>").await;
-    cluster
-        .post("aws/config/root", json!({ "iam_endpoint": empty }))
-        .await;
-    cluster
-        .post("aws/roles/federated", json!({ "policy_document": "" }))
-        .await;
+    cluster.post("aws/config/root", json!({ "iam_endpoint": empty })).await;
+    cluster.post("aws/roles/federated", json!({ "policy_document": "" })).await;
     let refusal = expect_refusal(cluster.read("aws/sts/federated").await);
     assert!(refusal.to_string().contains("no policies"), "{refusal}");
 }
@@ -238,13 +194,7 @@ async fn mount_of_an_earlier_format_uses_the_identity_of_the_node_only_when_aske
             "azure/roles/a",
             json!({ "application_object_id": "app" }),
         ),
-        (
-            "gcp/config",
-            json!({ "endpoint": url }),
-            "credentials",
-            "gcp/static-account/a",
-            account,
-        ),
+        ("gcp/config", json!({ "endpoint": url }), "credentials", "gcp/static-account/a", account),
     ];
     set_format(&cluster, 5).await;
     for (config, settings, _, path, body) in mounts.clone() {
@@ -254,10 +204,9 @@ async fn mount_of_an_earlier_format_uses_the_identity_of_the_node_only_when_aske
     }
     set_format(&cluster, 6).await;
     for (config, settings, field, path, body) in mounts {
-        for (change, expected) in [
-            (settings, "to use the node"),
-            (json!({ field: "" }), "cloud_identity_hosts"),
-        ] {
+        for (change, expected) in
+            [(settings, "to use the node"), (json!({ field: "" }), "cloud_identity_hosts")]
+        {
             cluster.post(config, change).await;
             let refusal = expect_refusal(cluster.write(path, body.clone()).await).to_string();
             assert!(refusal.contains(expected), "{path}: {refusal}");

@@ -21,8 +21,7 @@ pub(crate) async fn open(settings: Json, creation: &str) -> TestCluster {
     cluster.set_clocks(cluster.real_ms() - 10_000);
     cluster.replica.correct_offset();
     let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/db", json!({ "type": "database" }))
-        .await;
+    node.post(root, "sys/mounts/db", json!({ "type": "database" })).await;
     node.post(root, "db/config/main", settings).await;
     let role = json!({ "db_name": "main", "creation_statements": creation, "default_ttl": "1h" });
     node.post(root, "db/roles/dev", role).await;
@@ -69,10 +68,7 @@ async fn postgres_account_exists_as_long_as_its_lease() {
     let root = &cluster.root;
     let reply = expect_ok(credentials(&cluster).await);
     let (lease, (name, password)) = (reply.lease.unwrap(), account(&reply.data.unwrap()));
-    assert!(
-        name.starts_with("v-root-dev-") && lease.duration_s == 3600,
-        "{name}"
-    );
+    assert!(name.starts_with("v-root-dev-") && lease.duration_s == 3600, "{name}");
     let work =
         "INSERT INTO secrets VALUES (1); CREATE TABLE made (id int); SELECT count(*) FROM secrets";
     assert_eq!(server.sql(&name, &password, work).as_deref(), Ok("1"));
@@ -80,42 +76,20 @@ async fn postgres_account_exists_as_long_as_its_lease() {
     let left = format!(
         "SELECT rolvaliduntil > now() + interval '90 minutes' FROM pg_roles WHERE rolname = '{name}'"
     );
-    assert_eq!(
-        server.sql("admin", "canary-admin", &left).as_deref(),
-        Ok("f")
-    );
+    assert_eq!(server.sql("admin", "canary-admin", &left).as_deref(), Ok("f"));
     let id = json!({ "lease_id": lease.lease_id, "increment": "2h" });
-    cluster
-        .other
-        .post(root, "sys/leases/renew", id.clone())
-        .await;
-    assert_eq!(
-        server.sql("admin", "canary-admin", &left).as_deref(),
-        Ok("t")
-    );
+    cluster.other.post(root, "sys/leases/renew", id.clone()).await;
+    assert_eq!(server.sql("admin", "canary-admin", &left).as_deref(), Ok("t"));
 
     let owner = json!({ "reassign_owned_to": "app" });
     cluster.node.post(root, "db/config/main", owner).await;
     // The role is gone, but what the account has created remains.
-    expect_ok(
-        cluster
-            .node
-            .call(root, Delete, "db/roles/dev", json!({}))
-            .await,
-    );
-    expect_ok(
-        cluster
-            .node
-            .call(root, Delete, "db/config/main", json!({}))
-            .await,
-    );
+    expect_ok(cluster.node.call(root, Delete, "db/roles/dev", json!({})).await);
+    expect_ok(cluster.node.call(root, Delete, "db/config/main", json!({})).await);
     cluster.other.post(root, "sys/leases/revoke", id).await;
     assert!(server.sql(&name, &password, "SELECT 1").is_err());
     let owner = "SELECT tableowner FROM pg_tables WHERE tablename = 'made'";
-    assert_eq!(
-        server.sql("admin", "canary-admin", owner).as_deref(),
-        Ok("app")
-    );
+    assert_eq!(server.sql("admin", "canary-admin", owner).as_deref(), Ok("app"));
     let log = server.log();
     assert!(log.contains("SCRAM-SHA-256") && !log.contains(&password));
 }
@@ -138,10 +112,7 @@ async fn crash_at_any_step_leaves_no_postgres_account() {
         assert_eq!(made.as_deref(), Ok(if proposal == 0 { "0" } else { "1" }));
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
-        assert_eq!(
-            server.sql("admin", "canary-admin", ACCOUNTS).as_deref(),
-            Ok("0")
-        );
+        assert_eq!(server.sql("admin", "canary-admin", ACCOUNTS).as_deref(), Ok("0"));
         assert_eq!(cluster.records(), before, "{proposal} {committed}");
     }
     // A request that ends during the creation.
@@ -271,14 +242,10 @@ async fn outdated_password_is_not_shown_after_a_restore() {
     };
     let cluster = open_postgres(&server).await;
     let role = json!({ "db_name": "main", "username": "app", "rotation_period": "24h" });
-    cluster
-        .node
-        .post(&cluster.root, "db/static-roles/app", role)
-        .await;
+    cluster.node.post(&cluster.root, "db/static-roles/app", role).await;
     let saved = Saved::of(&cluster).await;
     let node = &saved.node;
-    node.post(&cluster.root, "db/rotate-role/app", json!({}))
-        .await;
+    node.post(&cluster.root, "db/rotate-role/app", json!({})).await;
     let token = saved.restore(&cluster).await;
     let path = "db/static-creds/app";
     let refusal = expect_refusal(node.call(&token, Read, path, json!({})).await);
@@ -307,18 +274,14 @@ async fn connection_works_after_interrupted_root_rotation() {
     cluster.other.post(root, rotate, json!({})).await;
     expect_ok(credentials(&cluster).await);
     let shown = Json::from(cluster.node.data(root, "db/config/main").await).to_string();
-    assert!(
-        shown.contains("admin") && !shown.contains("canary"),
-        "{shown}"
-    );
+    assert!(shown.contains("admin") && !shown.contains("canary"), "{shown}");
 }
 
 #[tokio::test]
 async fn revoked_token_cannot_send_password_to_another_address() {
     let cluster = TestCluster::open().await;
     let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/db", json!({ "type": "database" }))
-        .await;
+    node.post(root, "sys/mounts/db", json!({ "type": "database" })).await;
     let rights = "path \"db/config/main\" { capabilities = [\"create\", \"update\"] }";
     let token = cluster.token_with(rights).await;
     let elsewhere = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -391,10 +354,7 @@ async fn failures_name_cause_but_no_secret() {
     let mut settings = postgres_settings(&server);
     settings["password"] = json!("canary-wrong");
     let (upstream, text) = refused("db/config/other", settings.clone()).await;
-    assert!(
-        !upstream && text.contains("password authentication failed"),
-        "{text}"
-    );
+    assert!(!upstream && text.contains("password authentication failed"), "{text}");
     settings["connection_url"] =
         json!("postgresql://{{username}}:{{password}}@127.0.0.1:1/x?sslmode=disable");
     let (upstream, text) = refused("db/config/other", settings).await;
@@ -410,11 +370,7 @@ async fn failures_name_cause_but_no_secret() {
     let other = json!({ "db_name": "main", "creation_statements": CREATE });
     node.post(root, "db/roles/x", other).await;
     let refusal = node.call(root, Read, "db/creds/x", json!({})).await;
-    assert!(
-        expect_refusal(refusal)
-            .to_string()
-            .contains("allowed_roles")
-    );
+    assert!(expect_refusal(refusal).to_string().contains("allowed_roles"));
 
     // A database that does not answer: the lease stays until it does.
     let lease = json!({ "db_name": "main", "creation_statements": CREATE });
@@ -423,10 +379,7 @@ async fn failures_name_cause_but_no_secret() {
     drop(server);
     let id = json!({ "lease_id": lease.lease_id });
     let (upstream, text) = refused("sys/leases/revoke", id.clone()).await;
-    assert!(
-        upstream && text.contains("could not be removed yet"),
-        "{text}"
-    );
+    assert!(upstream && text.contains("could not be removed yet"), "{text}");
     node.post(root, "sys/leases/lookup", id).await;
 }
 
@@ -453,11 +406,7 @@ async fn mariadb_accounts_and_passwords_are_managed() {
 
     let unknown = json!({ "db_name": "main", "username": "x", "rotation_period": "1h" });
     let refusal = node.call(root, Write, "db/static-roles/x", unknown).await;
-    assert!(
-        expect_refusal(refusal)
-            .to_string()
-            .contains("no such account")
-    );
+    assert!(expect_refusal(refusal).to_string().contains("no such account"));
     let role = json!({ "db_name": "main", "username": name, "rotation_schedule": "0 3 * * SAT" });
     node.post(root, "db/static-roles/app", role).await;
     assert!(server.mysql(&name, &password, count).is_err());
@@ -482,32 +431,17 @@ async fn redis_accounts_and_passwords_are_managed() {
     let cluster = open(settings, "[\"~app:*\", \"+get\", \"+ping\"]").await;
     let (node, root) = (&cluster.node, &cluster.root);
     node.post(root, "db/rotate-root/main", json!({})).await;
-    assert!(
-        server
-            .redis_command("default", "canary-admin", &["PING"])
-            .is_err()
-    );
+    assert!(server.redis_command("default", "canary-admin", &["PING"]).is_err());
     let reply = expect_ok(credentials(&cluster).await);
     let (name, password) = account(&reply.data.unwrap());
     assert!(name.starts_with("V_ROOT_DEV_"), "{name}");
-    assert!(
-        server
-            .redis_command(&name, &password, &["GET", "app:1"])
-            .is_ok()
-    );
-    assert!(
-        server
-            .redis_command(&name, &password, &["GET", "other"])
-            .is_err()
-    );
+    assert!(server.redis_command(&name, &password, &["GET", "app:1"]).is_ok());
+    assert!(server.redis_command(&name, &password, &["GET", "other"]).is_err());
 
     let role = json!({ "db_name": "main", "username": name, "rotation_period": "1h" });
     node.post(root, "db/static-roles/app", role).await;
     let (_, password) = static_account(&cluster).await;
-    assert_eq!(
-        server.redis_command(&name, &password, &["PING"]).as_deref(),
-        Ok("PONG")
-    );
+    assert_eq!(server.redis_command(&name, &password, &["PING"]).as_deref(), Ok("PONG"));
     let lease = json!({ "lease_id": reply.lease.unwrap().lease_id });
     node.post(root, "sys/leases/revoke", lease).await;
     assert!(server.redis_command(&name, &password, &["PING"]).is_err());

@@ -20,10 +20,7 @@ async fn postgres_gets_decoded_statements_and_session_settings() {
     let sql = |statement: &str| server.sql("admin", "canary-admin", statement).unwrap();
     let with = |options: &str| {
         let mut settings = postgres_settings(&server);
-        let url = settings["connection_url"]
-            .as_str()
-            .unwrap()
-            .replace("localhost", "127.0.0.1");
+        let url = settings["connection_url"].as_str().unwrap().replace("localhost", "127.0.0.1");
         settings["connection_url"] = format!("{url}&{options}").into();
         settings["tls_server_name"] = "localhost".into();
         cluster.write("db/config/main", settings)
@@ -40,24 +37,12 @@ async fn postgres_gets_decoded_statements_and_session_settings() {
     let note = "INSERT INTO seen SELECT string_agg(setting, '|' ORDER BY name) FROM pg_settings \
         WHERE name IN ('application_name', 'lock_timeout', 'search_path', 'statement_timeout')";
     let list = json!([CREATE, note]).to_string();
-    for written in [
-        STANDARD.encode(&list),
-        STANDARD.encode(format!("{CREATE};{note}")),
-        list,
-    ] {
-        cluster
-            .post("db/roles/dev", json!({ "creation_statements": written }))
-            .await;
-        assert_eq!(
-            cluster.data("db/roles/dev").await["creation_statements"],
-            json!([written])
-        );
+    for written in [STANDARD.encode(&list), STANDARD.encode(format!("{CREATE};{note}")), list] {
+        cluster.post("db/roles/dev", json!({ "creation_statements": written })).await;
+        assert_eq!(cluster.data("db/roles/dev").await["creation_statements"], json!([written]));
         expect_ok(credentials(&cluster).await);
     }
-    assert_eq!(
-        sql("SELECT *, count(*) FROM seen GROUP BY 1"),
-        "x|10000|a, public|5000|3"
-    );
+    assert_eq!(sql("SELECT *, count(*) FROM seen GROUP BY 1"), "x|10000|a, public|5000|3");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,20 +56,10 @@ async fn existing_accounts_are_left_alone() {
     assert_eq!(cluster.data("db/static-creds/app").await["password"], "");
 
     let template = r#"{{if eq .RoleName "dev"}}app{{else}}{{random 20}}{{end}}"#;
-    cluster
-        .post("db/config/main", json!({ "username_template": template }))
-        .await;
+    cluster.post("db/config/main", json!({ "username_template": template })).await;
     let refusal = expect_refusal(credentials(&cluster).await);
-    assert!(
-        refusal.to_string().contains("already has an account"),
-        "{refusal}"
-    );
-    cluster
-        .post(
-            "db/config/main",
-            json!({ "username_template": "x_{{.RoleName}}" }),
-        )
-        .await;
+    assert!(refusal.to_string().contains("already has an account"), "{refusal}");
+    cluster.post("db/config/main", json!({ "username_template": "x_{{.RoleName}}" })).await;
     let (name, password) = account(&expect_ok(credentials(&cluster).await).data.unwrap());
     expect_refusal(credentials(&cluster).await);
     assert!(name == "x_dev" && server.sql(&name, &password, "SELECT 1").is_ok());
@@ -105,27 +80,16 @@ async fn connection_is_read_back_as_written() {
     settings["password_policy"] = "later".into();
     let cluster = open(settings, "SELECT 1").await;
     // An update keeps `verify_connection`.
-    cluster
-        .post("db/config/main", json!({ "allowed_roles": "dev" }))
-        .await;
-    assert_eq!(
-        cluster.data("db/config/main").await["connection_details"],
-        details
-    );
-    for (path, expected) in [
-        ("db/creds/dev", "password_policy"),
-        ("db/creds/no", "unknown role: no"),
-    ] {
+    cluster.post("db/config/main", json!({ "allowed_roles": "dev" })).await;
+    assert_eq!(cluster.data("db/config/main").await["connection_details"], details);
+    for (path, expected) in
+        [("db/creds/dev", "password_policy"), ("db/creds/no", "unknown role: no")]
+    {
         let refusal = expect_refusal(cluster.read(path).await);
         assert!(refusal.to_string().contains(expected), "{refusal}");
     }
     for (plugin, names) in [("postgresql", vec!["main"]), ("mysql", vec![])] {
-        let reply = cluster
-            .post(&format!("db/reload/{plugin}-database-plugin"), json!({}))
-            .await;
-        assert_eq!(
-            json!(reply.data),
-            json!({ "connections": names, "count": names.len() })
-        );
+        let reply = cluster.post(&format!("db/reload/{plugin}-database-plugin"), json!({})).await;
+        assert_eq!(json!(reply.data), json!({ "connections": names, "count": names.len() }));
     }
 }

@@ -36,10 +36,7 @@ async fn root_password_is_rotated_on_schedule_unless_disabled() {
     expect_ok(credentials(&cluster).await);
     let shown = rotations(&cluster).await;
     assert_eq!(shown[1]["rotate_path"], "db/rotate-root/main");
-    assert!(
-        shown[0]["state"] == "ok" && shown[1]["state"] == "ok",
-        "{shown}"
-    );
+    assert!(shown[0]["state"] == "ok" && shown[1]["state"] == "ok", "{shown}");
 
     let daily = json!({ "rotation_schedule": "0 9 * * *", "rotation_window": "2h" });
     node.post(root, "db/config/main", daily).await;
@@ -62,17 +59,13 @@ async fn role_uses_the_password_policy_of_its_credential_config() {
     let policy = json!({ "policy": "length = 41\nrule \"charset\" { charset = \"abcdefgh\" }" });
     node.post(root, "sys/policies/password/long", policy).await;
     let config = json!({ "password_policy": "long" });
-    node.post(root, "db/roles/dev", json!({ "credential_config": config }))
-        .await;
+    node.post(root, "db/roles/dev", json!({ "credential_config": config })).await;
     let role = json!({
         "db_name": "main", "username": "app", "rotation_period": "1h", "credential_config": "password_policy=long",
     });
     node.post(root, "db/static-roles/app", role).await;
     let (_, password) = account(&expect_ok(credentials(&cluster).await).data.unwrap());
-    assert_eq!(
-        [password.len(), static_account(&cluster).await.1.len()],
-        [41, 41]
-    );
+    assert_eq!([password.len(), static_account(&cluster).await.1.len()], [41, 41]);
     for path in ["db/roles/dev", "db/static-roles/app"] {
         assert_eq!(node.data(root, path).await["credential_config"], config);
     }
@@ -96,28 +89,15 @@ async fn connection_settings_are_read_back() {
         "rotation_schedule": "0 3 * * SAT", "rotation_window": "2h", "rotation_period": 0,
         "self_managed": false, "rotation_policy": "", "use_private_ip": false,
     });
-    assert!(
-        node.post(root, "db/config/main", settings)
-            .await
-            .warnings
-            .is_empty()
-    );
+    assert!(node.post(root, "db/config/main", settings).await.warnings.is_empty());
     let shown = node.data(root, "db/config/main").await;
     let details = json!({
         "connection_url": "postgresql://{{username}}:{{password}}@db.example/app", "username": "admin",
         "max_idle_connections": 2, "max_connection_lifetime": "30s",
     });
     assert_eq!(shown["connection_details"], details);
-    let names = [
-        "rotation_period",
-        "rotation_schedule",
-        "rotation_window",
-        "verify_connection",
-    ];
-    assert_eq!(
-        json!(names.map(|name| &shown[name])),
-        json!([0, "0 3 * * SAT", 7200, false])
-    );
+    let names = ["rotation_period", "rotation_schedule", "rotation_window", "verify_connection"];
+    assert_eq!(json!(names.map(|name| &shown[name])), json!([0, "0 3 * * SAT", 7200, false]));
 
     let none = json!({ "verify_connection": false, "rotation_schedule": "", "rotation_window": 0 });
     node.post(root, "db/config/main", none).await;
@@ -158,14 +138,8 @@ async fn ca_of_redis_is_checked_once_tls_is_on() {
         "plugin_name": "redis-database-plugin", "host": "127.0.0.1", "port": 1, "username": "a",
         "password": "p", "ca_cert": "0", "verify_connection": false,
     });
-    cluster
-        .node
-        .post(&cluster.root, "db/config/redis", settings.clone())
-        .await;
+    cluster.node.post(&cluster.root, "db/config/redis", settings.clone()).await;
     settings["tls"] = json!(true);
-    let answer = cluster
-        .node
-        .write(&cluster.root, "db/config/redis", settings)
-        .await;
+    let answer = cluster.node.write(&cluster.root, "db/config/redis", settings).await;
     assert!(expect_refusal(answer).to_string().contains("tls_ca"));
 }

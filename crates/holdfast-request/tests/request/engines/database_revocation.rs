@@ -27,19 +27,12 @@ impl User {
         let reply = expect_ok(credentials(cluster).await);
         let (name, password) = account(&reply.data.unwrap());
         let lease = json!({ "lease_id": reply.lease.unwrap().lease_id });
-        Self {
-            name,
-            password,
-            lease,
-        }
+        Self { name, password, lease }
     }
 
     async fn revoke(&self, cluster: &TestCluster) -> Result<(), String> {
         let body = self.lease.clone();
-        let revoked = cluster
-            .node
-            .call(&cluster.root, Write, "sys/leases/revoke", body)
-            .await;
+        let revoked = cluster.node.call(&cluster.root, Write, "sys/leases/revoke", body).await;
         revoked.map(drop).map_err(|why| why.to_string())
     }
 
@@ -99,15 +92,9 @@ async fn postgres_objects_keep_their_locked_owner_until_another_is_named() {
         CREATE FUNCTION peek() RETURNS bigint SECURITY DEFINER LANGUAGE sql AS 'SELECT count(*) FROM secrets';
         CREATE FUNCTION format(text, regrole, regrole) RETURNS text LANGUAGE sql AS $$ SELECT 'CREATE ROLE planted' $$";
     user.sql(&server, objects).unwrap();
-    admin_sql(
-        &server,
-        &format!("GRANT pg_read_all_data TO \"{}\"", user.name),
-    );
+    admin_sql(&server, &format!("GRANT pg_read_all_data TO \"{}\"", user.name));
     let error = user.revoke(&cluster).await.unwrap_err();
-    assert!(
-        error.contains("reassign_owned_to") && error.contains("is locked"),
-        "{error}"
-    );
+    assert!(error.contains("reassign_owned_to") && error.contains("is locked"), "{error}");
     assert!(user.sql(&server, "SELECT 1").is_err());
     assert_eq!(admin_sql(&server, "SELECT who()"), user.name);
     let peeked = server.sql("app", "canary-app", "SELECT peek()");
@@ -116,10 +103,7 @@ async fn postgres_objects_keep_their_locked_owner_until_another_is_named() {
     assert_eq!(admin_sql(&server, planted), "0");
 
     let owner = json!({ "reassign_owned_to": "app" });
-    cluster
-        .node
-        .post(&cluster.root, "db/config/main", owner)
-        .await;
+    cluster.node.post(&cluster.root, "db/config/main", owner).await;
     user.revoke(&cluster).await.unwrap();
     assert_eq!(admin_sql(&server, "SELECT who(), id FROM made"), "app|7");
 }
@@ -139,10 +123,7 @@ async fn failed_postgres_revocation_ends_login_sessions_and_privileges() {
     assert!(session.await.unwrap().unwrap_err().contains("terminating"));
     let login = user.sql(&server, "SELECT 1").unwrap_err();
     assert!(login.contains("not permitted to log in"), "{login}");
-    let reads = format!(
-        "SELECT has_table_privilege('{}', 'secrets', 'SELECT')",
-        user.name
-    );
+    let reads = format!("SELECT has_table_privilege('{}', 'secrets', 'SELECT')", user.name);
     assert_eq!(admin_sql(&server, &reads), "f");
     user.revoke(&cluster).await.unwrap();
 }
@@ -219,24 +200,14 @@ async fn mariadb_revocation_covers_all_hosts_sessions_and_failures() {
     }
 
     for wrong in ["DROP USER '{{name}}'@'%'", "CALL app.missing()"] {
-        node.post(
-            root,
-            "db/roles/dev",
-            json!({ "revocation_statements": wrong }),
-        )
-        .await;
+        node.post(root, "db/roles/dev", json!({ "revocation_statements": wrong })).await;
         let user = User::new(&cluster).await;
         let error = user.revoke(&cluster).await.unwrap_err();
         assert!(error.contains("is locked"), "{error}");
-        assert!(
-            user.mysql(&server, "SELECT 1")
-                .unwrap_err()
-                .contains("locked")
-        );
+        assert!(user.mysql(&server, "SELECT 1").unwrap_err().contains("locked"));
         let grants = format!("SELECT count(*) FROM mysql.db WHERE User = '{}'", user.name);
         assert_eq!(admin_mysql(&server, &grants), "0");
-        node.post(root, "db/roles/dev", json!({ "revocation_statements": [] }))
-            .await;
+        node.post(root, "db/roles/dev", json!({ "revocation_statements": [] })).await;
         user.revoke(&cluster).await.unwrap();
     }
 
@@ -245,16 +216,9 @@ async fn mariadb_revocation_covers_all_hosts_sessions_and_failures() {
         &server,
         "GRANT CREATE USER ON *.* TO 'least'@'localhost' IDENTIFIED BY 'canary-admin'",
     );
-    let written = node
-        .post(root, "db/config/main", mariadb_settings(&server, "least"))
-        .await;
+    let written = node.post(root, "db/config/main", mariadb_settings(&server, "least")).await;
     assert!(written.warnings[0].contains("PROCESS"));
-    node.post(
-        root,
-        "db/roles/dev",
-        json!({ "creation_statements": ON_TWO_HOSTS }),
-    )
-    .await;
+    node.post(root, "db/roles/dev", json!({ "creation_statements": ON_TWO_HOSTS })).await;
     let user = User::new(&cluster).await;
     set_role(&cluster, "creation", "CREATE USER '{{name}}'@'other'").await;
     user.revoke(&cluster).await.unwrap();
@@ -262,12 +226,7 @@ async fn mariadb_revocation_covers_all_hosts_sessions_and_failures() {
 }
 
 async fn set_role(cluster: &TestCluster, kind: &str, statements: &str) {
-    cluster
-        .post(
-            "db/roles/dev",
-            json!({ format!("{kind}_statements"): statements }),
-        )
-        .await;
+    cluster.post("db/roles/dev", json!({ format!("{kind}_statements"): statements })).await;
 }
 
 /// Checks what the SQL drivers have in common. `sql` runs as the administrator, and `block` drops the user in a compound
@@ -294,12 +253,8 @@ async fn statements_always_run(mut settings: Json, sql: impl Fn(&str) -> String,
         set_role(&cluster, "revocation", incomplete).await;
         user.revoke(&cluster).await.unwrap_err();
     }
-    set_role(
-        &cluster,
-        "revocation",
-        &format!("DROP USER {{{{name}}}}; {}", update("revoked")),
-    )
-    .await;
+    set_role(&cluster, "revocation", &format!("DROP USER {{{{name}}}}; {}", update("revoked")))
+        .await;
     user.revoke(&cluster).await.unwrap();
     assert_eq!(states(), "revoked");
 
@@ -314,11 +269,8 @@ async fn statements_always_run(mut settings: Json, sql: impl Fn(&str) -> String,
     set_role(&cluster, "revocation", "SELECT 1").await;
     let user = User::new(&cluster).await;
     let mut weak = settings.clone();
-    weak["connection_url"] = settings["connection_url"]
-        .as_str()
-        .unwrap()
-        .replace("{{username}}", "weak")
-        .into();
+    weak["connection_url"] =
+        settings["connection_url"].as_str().unwrap().replace("{{username}}", "weak").into();
     cluster.post("db/config/main", weak).await;
     let error = user.revoke(&cluster).await.unwrap_err();
     assert!(error.contains("neither drop nor lock"), "{error}");
@@ -337,12 +289,7 @@ async fn postgres_always_runs_the_operators_statements() {
     let sql = |statement: &str| admin_sql(&server, statement);
     sql("CREATE SCHEMA app; CREATE USER weak PASSWORD 'canary-admin'");
     let block = "DO $$ BEGIN DROP USER {{name}}; DELETE FROM app.logins; END $$";
-    Box::pin(statements_always_run(
-        postgres_settings(&server),
-        sql,
-        block,
-    ))
-    .await;
+    Box::pin(statements_always_run(postgres_settings(&server), sql, block)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -356,22 +303,13 @@ async fn mariadb_always_runs_and_commits_the_operators_statements() {
     );
     sql("SET GLOBAL autocommit = 0");
     let block = "BEGIN NOT ATOMIC DROP USER {{name}}; DELETE FROM app.logins; END";
-    Box::pin(statements_always_run(
-        mariadb_settings(&server, "admin"),
-        sql,
-        block,
-    ))
-    .await;
+    Box::pin(statements_always_run(mariadb_settings(&server, "admin"), sql, block)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn systems_whose_accounts_cannot_be_revoked_are_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let bus = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port();
+    let bus = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let configuration = format!(
         "cluster-enabled yes\ncluster-port {bus}\nuser default on >canary-admin +acl +ping\n"
     );
@@ -384,9 +322,7 @@ async fn systems_whose_accounts_cannot_be_revoked_are_refused() {
     let cluster = open(unverified, "+ping").await;
     let redshift = json!({ "plugin_name": "redshift-database-plugin" });
     for refused in [
-        cluster
-            .write("db/config/other", redis_settings(&server))
-            .await,
+        cluster.write("db/config/other", redis_settings(&server)).await,
         cluster.write("db/rotate-root/main", json!({})).await,
         credentials(&cluster).await,
         cluster.write("db/config/other", redshift).await,
@@ -394,9 +330,7 @@ async fn systems_whose_accounts_cannot_be_revoked_are_refused() {
         let error = expect_refusal(refused).to_string();
         assert!(error.contains("not supported"), "{error}");
     }
-    let written = cluster
-        .post("db/roles/dev", json!({ "revocation_statements": "off" }))
-        .await;
+    let written = cluster.post("db/roles/dev", json!({ "revocation_statements": "off" })).await;
     assert!(written.warnings[0].contains("no effect"));
 }
 
@@ -422,10 +356,7 @@ async fn redis_keeps_rotations_and_revocations_across_a_restart() {
         let rotated = node.post(root, "db/rotate-root/main", json!({})).await;
         let role = json!({ "db_name": "main", "username": "app", "rotation_period": "1h" });
         let created = node.post(root, "db/static-roles/app", role).await;
-        assert_eq!(
-            [rotated.warnings, created.warnings].concat(),
-            Vec::<String>::new()
-        );
+        assert_eq!([rotated.warnings, created.warnings].concat(), Vec::<String>::new());
         let (revoked, kept) = (User::new(&cluster).await, User::new(&cluster).await);
         revoked.revoke(&cluster).await.unwrap();
 
@@ -452,18 +383,11 @@ async fn redis_without_a_file_gives_warnings_and_closes_revoked_connections() {
         assert!(warnings[0].contains("aclfile"), "{path}");
     }
     let accepted = json!({ "persistence_mode": "none" });
-    assert!(
-        node.post(root, "db/config/main", accepted)
-            .await
-            .warnings
-            .is_empty()
-    );
+    assert!(node.post(root, "db/config/main", accepted).await.warnings.is_empty());
 
     let user = User::new(&cluster).await;
     let mut connection = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
-    connection
-        .set_read_timeout(Some(Duration::from_secs(20)))
-        .unwrap();
+    connection.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     write!(connection, "AUTH {} {}\r\n", user.name, user.password).unwrap();
     let mut answer = [0; 5];
     connection.read_exact(&mut answer).unwrap();
@@ -480,40 +404,21 @@ async fn connection_of_a_disabled_mount_can_be_corrected() {
     let cluster = open_postgres(&server).await;
     cluster.retain_no_mounts().await;
     let user = User::new(&cluster).await;
-    server
-        .sql(
-            "admin",
-            "canary-admin",
-            "ALTER ROLE admin PASSWORD 'changed'",
-        )
-        .unwrap();
+    server.sql("admin", "canary-admin", "ALTER ROLE admin PASSWORD 'changed'").unwrap();
     for _ in 0..2 {
         expect_text(cluster.delete("sys/mounts/db").await, "(1 left)");
     }
     assert!(user.sql(&server, "SELECT 1").is_ok());
-    let (correction, other) = (
-        json!({ "password": "changed" }),
-        cluster.token_with("# No rights.").await,
-    );
-    expect_denied(
-        cluster
-            .node
-            .write(&other, "db/config/main", correction.clone())
-            .await,
-    );
-    for refused in [
-        credentials(&cluster).await,
-        cluster.delete("db/config/main").await,
-    ] {
+    let (correction, other) =
+        (json!({ "password": "changed" }), cluster.token_with("# No rights.").await);
+    expect_denied(cluster.node.write(&other, "db/config/main", correction.clone()).await);
+    for refused in [credentials(&cluster).await, cluster.delete("db/config/main").await] {
         expect_text(refused, "no handler for route");
     }
     cluster.post("db/config/main", correction.clone()).await;
     expect_ok(cluster.delete("sys/mounts/db").await);
     assert!(user.sql(&server, "SELECT 1").is_err());
-    expect_text(
-        cluster.write("db/config/main", correction).await,
-        "no handler for route",
-    );
+    expect_text(cluster.write("db/config/main", correction).await, "no handler for route");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -524,12 +429,7 @@ async fn account_has_the_clusters_date_and_not_that_of_its_node() {
     let cluster = open_postgres(&server).await;
     let earlier = User::new(&cluster).await;
     cluster.replica.step_clocks(10 * 24 * 60 * 60 * 1000);
-    expect_text(
-        cluster
-            .write("sys/leases/renew", earlier.lease.clone())
-            .await,
-        "date",
-    );
+    expect_text(cluster.write("sys/leases/renew", earlier.lease.clone()).await, "date");
     earlier.revoke(&cluster).await.unwrap();
     cluster.replica.correct_offset();
     let user = User::new(&cluster).await;
@@ -537,8 +437,5 @@ async fn account_has_the_clusters_date_and_not_that_of_its_node() {
         "SELECT extract(day FROM rolvaliduntil - now()) FROM pg_roles WHERE rolname = '{}'",
         user.name
     );
-    assert_eq!(
-        server.sql("admin", "canary-admin", &days).as_deref(),
-        Ok("10")
-    );
+    assert_eq!(server.sql("admin", "canary-admin", &days).as_deref(), Ok("10"));
 }

@@ -21,10 +21,7 @@ async fn with_engines(kinds: &[&str]) -> TestCluster {
     let cluster = TestCluster::open().await;
     for kind in kinds {
         let path = format!("sys/mounts/{kind}");
-        cluster
-            .node
-            .post(&cluster.root, &path, json!({ "type": kind }))
-            .await;
+        cluster.node.post(&cluster.root, &path, json!({ "type": kind })).await;
     }
     cluster
 }
@@ -46,24 +43,9 @@ async fn growing_templates_are_refused_when_written() {
     let name = growing("\"a\"", "a");
     for (path, mut body, field, value) in [
         ("aws/config/root", aws, "username_template", name.clone()),
-        (
-            "ldap/role/r",
-            ldap.clone(),
-            "username_template",
-            name.clone(),
-        ),
-        (
-            "ldap/role/r",
-            ldap,
-            "creation_ldif",
-            format!("dn: cn={name}\ncn: a"),
-        ),
-        (
-            "rabbitmq/config/connection",
-            broker,
-            "username_template",
-            name.clone(),
-        ),
+        ("ldap/role/r", ldap.clone(), "username_template", name.clone()),
+        ("ldap/role/r", ldap, "creation_ldif", format!("dn: cn={name}\ncn: a")),
+        ("rabbitmq/config/connection", broker, "username_template", name.clone()),
         ("kubernetes/roles/r", role, "name_template", name),
         (
             "sys/sync/destinations/gitlab/g",
@@ -107,18 +89,9 @@ async fn growing_filters_and_documents_are_refused_when_written() {
     let rule = format!("- &r {{verbs: [{}]}}\n", "a,".repeat(200));
     let rules = rule + &"- *r\n".repeat(60);
     let body = json!({ "allowed_kubernetes_namespaces": "*", "generated_role_rules": rules });
-    expect_invalid(
-        &cluster,
-        "kubernetes/roles/r",
-        body,
-        ["generated_role_rules", "aliases"],
-    )
-    .await;
+    expect_invalid(&cluster, "kubernetes/roles/r", body, ["generated_role_rules", "aliases"]).await;
 
-    cluster
-        .node
-        .post(&cluster.root, "sys/auth/ldap", json!({ "type": "ldap" }))
-        .await;
+    cluster.node.post(&cluster.root, "sys/auth/ldap", json!({ "type": "ldap" })).await;
     for field in ["userfilter", "groupfilter"] {
         let body = json!({ "url": "ldaps://directory.invalid", field: "(!".repeat(20_000) });
         expect_invalid(&cluster, "auth/ldap/config", body, [field, "64 levels"]).await;
@@ -130,8 +103,7 @@ async fn growing_certificate_urls_are_refused() {
     let cluster = with_engines(&["pki"]).await;
     let (node, root) = (&cluster.node, &cluster.root);
     let address = format!("https://pki.invalid/{}", "a".repeat(2000));
-    node.post(root, "pki/config/cluster", json!({ "path": address }))
-        .await;
+    node.post(root, "pki/config/cluster", json!({ "path": address })).await;
     let urls =
         json!({ "enable_templating": true, "ocsp_servers": ["{{cluster_path}}".repeat(100)] });
     node.post(root, "pki/config/urls", urls).await;

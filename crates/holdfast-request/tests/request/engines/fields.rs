@@ -9,12 +9,7 @@ const TEXT: &str = "aG9sZGZhc3Q=";
 async fn open(engines: &[&str]) -> TestCluster {
     let cluster = TestCluster::open().await;
     for engine in engines {
-        post(
-            &cluster,
-            &format!("sys/mounts/{engine}"),
-            json!({ "type": engine }),
-        )
-        .await;
+        post(&cluster, &format!("sys/mounts/{engine}"), json!({ "type": engine })).await;
     }
     cluster
 }
@@ -22,11 +17,7 @@ async fn open(engines: &[&str]) -> TestCluster {
 async fn post(cluster: &TestCluster, path: &str, body: Json) -> Map<String, Json> {
     let reply = cluster.node.post(&cluster.root, path, body).await;
     let is_unknown = |warning: &String| warning.contains("unrecognized");
-    assert!(
-        !reply.warnings.iter().any(is_unknown),
-        "{:?}",
-        reply.warnings
-    );
+    assert!(!reply.warnings.iter().any(is_unknown), "{:?}", reply.warnings);
     reply.data.unwrap_or_default()
 }
 
@@ -48,10 +39,7 @@ async fn promises_that_are_not_kept_are_refused() {
         ("transit/sign/k", "signature_context", json!(TEXT)),
     ] {
         let why = refusal(&cluster, path, json!({ field: value })).await;
-        assert!(
-            why.contains(field) && why.contains("not supported"),
-            "{path}: {why}"
-        );
+        assert!(why.contains(field) && why.contains("not supported"), "{path}: {why}");
     }
     let why = refusal(&cluster, "gcp/roleset/r/rotate-key", json!({})).await;
     assert!(why.contains("no key to rotate"), "{why}");
@@ -68,18 +56,13 @@ async fn zero_values_are_accepted_and_inert_fields_are_read_back() {
     let tidy = json!({ "pause_duration": "1m30s", "tidy_revocation_queue": true, "min_startup_backoff_duration": 60 });
     let crl =
         json!({ "unified_crl": false, "cross_cluster_revocation": false, "max_crl_entries": 7 });
-    for (path, body) in [
-        ("aws/config/root", aws),
-        ("pki/config/auto-tidy", tidy),
-        ("pki/config/crl", crl),
-    ] {
+    for (path, body) in
+        [("aws/config/root", aws), ("pki/config/auto-tidy", tidy), ("pki/config/crl", crl)]
+    {
         post(&cluster, path, body.clone()).await;
         let shown = cluster.other.data(&cluster.root, path).await;
         for (field, value) in body.as_object().unwrap() {
-            assert!(
-                field == "secret_key" || shown[field] == *value,
-                "{path} {field}"
-            );
+            assert!(field == "secret_key" || shown[field] == *value, "{path} {field}");
         }
     }
 }
@@ -89,82 +72,40 @@ async fn deprecated_aws_fields_choose_the_credential_type() {
     let cluster = open(&["aws"]).await;
     let (policy, role) = ("arn:aws:iam::1:policy/a", "arn:aws:iam::1:role/a");
     for (body, kind, field, expected) in [
-        (
-            json!({ "policy": "{}" }),
-            "iam_user,federation_token",
-            "policy_document",
-            json!("{}"),
-        ),
-        (
-            json!({ "arn": policy }),
-            "iam_user",
-            "policy_arns",
-            json!([policy]),
-        ),
-        (
-            json!({ "arn": role }),
-            "assumed_role",
-            "role_arns",
-            json!([role]),
-        ),
+        (json!({ "policy": "{}" }), "iam_user,federation_token", "policy_document", json!("{}")),
+        (json!({ "arn": policy }), "iam_user", "policy_arns", json!([policy])),
+        (json!({ "arn": role }), "assumed_role", "role_arns", json!([role])),
     ] {
         post(&cluster, "aws/roles/r", body).await;
         let shown = cluster.node.data(&cluster.root, "aws/roles/r").await;
-        assert_eq!(
-            (&shown["credential_type"], &shown[field]),
-            (&json!(kind), &expected)
-        );
+        assert_eq!((&shown["credential_type"], &shown[field]), (&json!(kind), &expected));
     }
     let both = json!({ "policy": "{}", "credential_type": "assumed_role" });
-    assert!(
-        refusal(&cluster, "aws/roles/r", both)
-            .await
-            .contains("cannot be combined")
-    );
+    assert!(refusal(&cluster, "aws/roles/r", both).await.contains("cannot be combined"));
 }
 
 #[tokio::test]
 async fn rsa_ciphertext_has_the_requested_padding() {
     let cluster = open(&["transit"]).await;
     post(&cluster, "transit/keys/rsa", json!({ "type": "rsa-2048" })).await;
-    let oaep = post(
-        &cluster,
-        "transit/encrypt/rsa",
-        json!({ "plaintext": TEXT }),
-    )
-    .await;
+    let oaep = post(&cluster, "transit/encrypt/rsa", json!({ "plaintext": TEXT })).await;
     let rewrap = json!({ "ciphertext": oaep["ciphertext"], "encrypt_padding_scheme": "pkcs1v15" });
     let encrypt = json!({ "plaintext": TEXT, "padding_scheme": "pkcs1v15" });
-    for (path, body) in [
-        ("transit/encrypt/rsa", encrypt.clone()),
-        ("transit/rewrap/rsa", rewrap),
-    ] {
+    for (path, body) in [("transit/encrypt/rsa", encrypt.clone()), ("transit/rewrap/rsa", rewrap)] {
         let mut body = json!({ "ciphertext": post(&cluster, path, body).await["ciphertext"] });
         let why = refusal(&cluster, "transit/decrypt/rsa", body.clone()).await;
         assert!(why.contains("cannot be decrypted"), "{why}");
         body["padding_scheme"] = "pkcs1v15".into();
-        assert_eq!(
-            post(&cluster, "transit/decrypt/rsa", body).await["plaintext"],
-            TEXT
-        );
+        assert_eq!(post(&cluster, "transit/decrypt/rsa", body).await["plaintext"], TEXT);
     }
-    assert!(
-        refusal(&cluster, "transit/encrypt/aes", encrypt)
-            .await
-            .contains("padding_scheme")
-    );
+    assert!(refusal(&cluster, "transit/encrypt/aes", encrypt).await.contains("padding_scheme"));
 }
 
 #[tokio::test]
 async fn refused_transit_fields_are_refused_in_batch_items_too() {
     let cluster = open(&["transit"]).await;
     post(&cluster, "transit/keys/ed", json!({ "type": "ed25519" })).await;
-    let made = post(
-        &cluster,
-        "transit/encrypt/aes",
-        json!({ "plaintext": TEXT }),
-    )
-    .await;
+    let made = post(&cluster, "transit/encrypt/aes", json!({ "plaintext": TEXT })).await;
     for (path, field, value) in [
         ("transit/encrypt/aes", "nonce", TEXT),
         ("transit/rewrap/aes", "decrypt_padding_scheme", "pkcs1v15"),
@@ -176,11 +117,7 @@ async fn refused_transit_fields_are_refused_in_batch_items_too() {
         assert!(why.contains(field), "{why}");
     }
     let prehashed = json!({ "input": TEXT, "prehashed": true });
-    assert!(
-        refusal(&cluster, "transit/sign/ed", prehashed)
-            .await
-            .contains("prehashed")
-    );
+    assert!(refusal(&cluster, "transit/sign/ed", prehashed).await.contains("prehashed"));
 }
 
 #[tokio::test]
@@ -189,21 +126,13 @@ async fn exclude_deleted_hides_secrets_whose_current_version_is_deleted() {
     cluster.mount("secret", "2").await;
     let (node, root) = (&cluster.node, &cluster.root);
     let write = async |name: &str| {
-        post(
-            &cluster,
-            &format!("secret/data/{name}"),
-            json!({ "data": { "a": 1 } }),
-        )
-        .await
+        post(&cluster, &format!("secret/data/{name}"), json!({ "data": { "a": 1 } })).await
     };
     for name in ["a", "a/b", "a/c", "rewritten"] {
         write(name).await;
     }
     for name in ["a", "a/b", "rewritten"] {
-        expect_ok(
-            node.call(root, Delete, &format!("secret/data/{name}"), json!({}))
-                .await,
-        );
+        expect_ok(node.call(root, Delete, &format!("secret/data/{name}"), json!({})).await);
     }
     write("rewritten").await;
     for (path, exclude, expected) in [
@@ -211,9 +140,7 @@ async fn exclude_deleted_hides_secrets_whose_current_version_is_deleted() {
         ("secret/metadata/", true, json!(["a/", "rewritten"])),
         ("secret/metadata/a/", true, json!(["c"])),
     ] {
-        let reply = node
-            .call(root, List, path, json!({ "exclude_deleted": exclude }))
-            .await;
+        let reply = node.call(root, List, path, json!({ "exclude_deleted": exclude })).await;
         assert_eq!(expect_ok(reply).data.unwrap()["keys"], expected);
     }
 }

@@ -21,8 +21,7 @@ async fn open() -> (TestCluster, Shared) {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/gcp", json!({ "type": "gcp" }))
-        .await;
+    node.post(root, "sys/mounts/gcp", json!({ "type": "gcp" })).await;
     config["ttl"] = json!("1h");
     node.post(root, "gcp/config", config).await;
     let account = json!({ "service_account_email": APP, "secret_type": "service_account_key" });
@@ -32,10 +31,7 @@ async fn open() -> (TestCluster, Shared) {
 
 async fn new_key(cluster: &TestCluster) -> Result<Reply, Refusal> {
     let path = "gcp/static-account/keys/key";
-    cluster
-        .node
-        .call(&cluster.root, Read, path, json!({}))
-        .await
+    cluster.node.call(&cluster.root, Read, path, json!({})).await
 }
 
 #[tokio::test]
@@ -47,10 +43,7 @@ async fn service_account_key_exists_as_long_as_its_lease() {
     let file = reply.data.unwrap()["private_key_data"].clone();
     let file = STANDARD.decode(file.as_str().unwrap()).unwrap();
     let file: Json = serde_json::from_slice(&file).unwrap();
-    assert_eq!(
-        (&file["client_email"], &file["client_id"]),
-        (&json!(APP), &json!("123"))
-    );
+    assert_eq!((&file["client_email"], &file["client_id"]), (&json!(APP), &json!("123")));
     let key = KeyPair::from_pem(file["private_key"].as_str().unwrap()).unwrap();
     let id = file["private_key_id"].as_str().unwrap().to_owned();
     let known = google.lock().unwrap().keys[&(APP.to_owned(), id)].1.clone();
@@ -58,17 +51,10 @@ async fn service_account_key_exists_as_long_as_its_lease() {
 
     let other = expect_ok(new_key(&cluster).await).lease.unwrap();
     let path = "gcp/static-account/keys";
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, path, json!({}))
-            .await,
-    );
+    expect_ok(cluster.node.call(&cluster.root, Delete, path, json!({})).await);
     let revoke = |id: &str| {
         let body = json!({ "lease_id": id });
-        cluster
-            .other
-            .call(&cluster.root, Write, "sys/leases/revoke", body)
+        cluster.other.call(&cluster.root, Write, "sys/leases/revoke", body)
     };
     expect_ok(revoke(&lease.lease_id).await);
     assert_eq!(uploaded(&google), 1);
@@ -112,20 +98,11 @@ async fn root_key_is_replaced_after_interrupted_rotation() {
     assert_eq!(google.lock().unwrap().keys.len(), 2);
     let reply = cluster.other.post(&cluster.root, rotate, json!({})).await;
     assert_eq!(reply.data.unwrap()["private_key_id"], "uploaded1");
-    let left: Vec<String> = google
-        .lock()
-        .unwrap()
-        .keys
-        .keys()
-        .map(|(_, id)| id.clone())
-        .collect();
+    let left: Vec<String> = google.lock().unwrap().keys.keys().map(|(_, id)| id.clone()).collect();
     assert_eq!(left, ["uploaded1"]);
     expect_ok(new_key(&cluster).await);
     let shown = Json::from(cluster.node.data(&cluster.root, "gcp/config").await).to_string();
-    assert!(
-        shown.contains(ROOT) && !shown.contains("PRIVATE"),
-        "{shown}"
-    );
+    assert!(shown.contains(ROOT) && !shown.contains("PRIVATE"), "{shown}");
 }
 
 #[tokio::test]
@@ -135,12 +112,8 @@ async fn access_tokens_have_scopes_and_no_lease() {
     let account = json!({
         "service_account_email": APP, "ttl": "2h", "token_scopes": "https://www.googleapis.com/auth/pubsub",
     });
-    for (path, lifetime) in [
-        ("static-account", "3600s"),
-        ("impersonated-account", "7200s"),
-    ] {
-        node.post(root, &format!("gcp/{path}/app"), account.clone())
-            .await;
+    for (path, lifetime) in [("static-account", "3600s"), ("impersonated-account", "7200s")] {
+        node.post(root, &format!("gcp/{path}/app"), account.clone()).await;
         let path = format!("gcp/{path}/app/token");
         let reply = expect_ok(node.call(root, Read, &path, json!({})).await);
         assert!(reply.lease.is_none());
@@ -157,26 +130,10 @@ async fn invalid_accounts_are_refused() {
     let (cluster, _) = open().await;
     let (node, root) = (&cluster.node, &cluster.root);
     for (path, body, expected) in [
-        (
-            "config",
-            json!({ "credentials": "{\"canary\": 1}" }),
-            "JSON file",
-        ),
-        (
-            "config",
-            json!({ "endpoint": "http://canary.example" }),
-            "https",
-        ),
-        (
-            "static-account/a",
-            json!({ "service_account_email": "canary" }),
-            "email",
-        ),
-        (
-            "static-account/a",
-            json!({ "service_account_email": APP }),
-            "token_scopes",
-        ),
+        ("config", json!({ "credentials": "{\"canary\": 1}" }), "JSON file"),
+        ("config", json!({ "endpoint": "http://canary.example" }), "https"),
+        ("static-account/a", json!({ "service_account_email": "canary" }), "email"),
+        ("static-account/a", json!({ "service_account_email": APP }), "token_scopes"),
         (
             "static-account/keys",
             json!({ "secret_type": "access_token", "token_scopes": "https://x" }),
@@ -191,10 +148,7 @@ async fn invalid_accounts_are_refused() {
         let path = format!("gcp/{path}");
         let refusal = node.call(root, Write, &path, body).await;
         let text = expect_refusal(refusal).to_string();
-        assert!(
-            text.contains(expected) && !text.contains("canary"),
-            "{text}"
-        );
+        assert!(text.contains(expected) && !text.contains("canary"), "{text}");
     }
 }
 
@@ -211,9 +165,7 @@ async fn write_roleset(cluster: &TestCluster, resource: &str) -> Result<Reply, R
 /// The only account of the roleset, which must have its role.
 fn only_account(google: &Shared) -> String {
     let google = google.lock().unwrap();
-    let [account] = google.accounts.as_slice() else {
-        panic!("{:?}", google.accounts)
-    };
+    let [account] = google.accounts.as_slice() else { panic!("{:?}", google.accounts) };
     assert_eq!(google.viewers, [format!("serviceAccount:{account}")]);
     account.clone()
 }
@@ -229,20 +181,13 @@ async fn roleset_account_is_replaced_and_deleted() {
     assert_eq!(only_account(&google), first);
     let token = node.data(root, "gcp/token/My_Team").await;
     assert_eq!(token["token"], "3600s");
-    node.post(root, "gcp/roleset/My_Team/rotate", json!({}))
-        .await;
+    node.post(root, "gcp/roleset/My_Team/rotate", json!({})).await;
     let second = only_account(&google);
     assert_ne!(first, second);
     let shown = node.data(root, "gcp/roleset/My_Team").await;
     assert_eq!(shown["service_account_email"], json!(second));
-    assert_eq!(
-        shown["bindings"],
-        json!({ "projects/proj": ["roles/viewer"] })
-    );
-    expect_ok(
-        node.call(root, Delete, "gcp/roleset/My_Team", json!({}))
-            .await,
-    );
+    assert_eq!(shown["bindings"], json!({ "projects/proj": ["roles/viewer"] }));
+    expect_ok(node.call(root, Delete, "gcp/roleset/My_Team", json!({})).await);
     let google = google.lock().unwrap();
     assert!(google.accounts.is_empty() && google.viewers.is_empty());
 }
@@ -275,28 +220,16 @@ async fn interrupted_rolesets_leave_no_unknown_account() {
             from_ms += 300 * MINUTE_MS;
             assert_ne!(only_account(&google), first);
             let path = "gcp/roleset/My_Team";
-            expect_ok(
-                cluster
-                    .other
-                    .call(&cluster.root, Delete, path, json!({}))
-                    .await,
-            );
+            expect_ok(cluster.other.call(&cluster.root, Delete, path, json!({})).await);
         }
-        assert_eq!(
-            google.lock().unwrap().accounts.len(),
-            0,
-            "{proposal} {committed}"
-        );
+        assert_eq!(google.lock().unwrap().accounts.len(), 0, "{proposal} {committed}");
         assert_eq!(cluster.records(), before, "{proposal} {committed}");
     }
     // Google refuses the roles of the new account.
     google.lock().unwrap().is_strict = true;
     let reply = expect_ok(write_roleset(&cluster, "projects/proj").await);
     let text = Json::from(reply.data.unwrap()).to_string();
-    assert!(
-        reply.status == Some(502) && text.contains("no right"),
-        "{text}"
-    );
+    assert!(reply.status == Some(502) && text.contains("no right"), "{text}");
     hours_pass(&cluster, from_ms).await;
     assert_eq!(google.lock().unwrap().accounts.len(), 0);
     let refusal = expect_refusal(write_roleset(&cluster, "//other.example/x").await);
@@ -311,16 +244,10 @@ async fn static_account_has_its_bindings_until_it_is_deleted() {
         "service_account_email": APP, "secret_type": "service_account_key",
         "bindings": "resource \"projects/proj\" { roles = [\"roles/viewer\"] }",
     });
-    let token = cluster
-        .token_with(&format!(
-            "path \"{path}\" {{ capabilities = [\"create\"] }}"
-        ))
-        .await;
+    let token =
+        cluster.token_with(&format!("path \"{path}\" {{ capabilities = [\"create\"] }}")).await;
     cluster.node.post(&token, path, account).await;
-    assert_eq!(
-        google.lock().unwrap().viewers,
-        [format!("serviceAccount:{APP}")]
-    );
+    assert_eq!(google.lock().unwrap().viewers, [format!("serviceAccount:{APP}")]);
     let expected = json!({ "projects/proj": ["roles/viewer"] });
     assert_eq!(cluster.data(path).await["bindings"], expected);
     expect_ok(cluster.delete(path).await);
@@ -335,17 +262,12 @@ async fn key_of_a_replaced_account_is_revoked() {
         "bindings": "resource \"projects/proj\" { roles = [\"roles/viewer\"] }",
     });
     cluster.post("gcp/roleset/ci", roleset).await;
-    let lease = expect_ok(cluster.read("gcp/roleset/ci/key").await)
-        .lease
-        .unwrap();
+    let lease = expect_ok(cluster.read("gcp/roleset/ci/key").await).lease.unwrap();
     cluster.post("gcp/roleset/ci/rotate", json!({})).await;
     let body = json!({ "lease_id": lease.lease_id });
     cluster.post("sys/leases/revoke", body).await;
     assert_eq!(uploaded(&google), 0);
-    assert!(
-        google.lock().unwrap().policies.is_empty(),
-        "keys need no impersonation"
-    );
+    assert!(google.lock().unwrap().policies.is_empty(), "keys need no impersonation");
 }
 
 #[tokio::test]
@@ -364,9 +286,7 @@ async fn bindings_reach_the_service_of_each_resource() {
     let holders = || {
         let google = google.lock().unwrap();
         let policies = google.policies.values();
-        let count = policies
-            .filter(|policy| policy.to_string().contains(APP))
-            .count();
+        let count = policies.filter(|policy| policy.to_string().contains(APP)).count();
         (count, google.access.clone())
     };
     let mut access = google::dataset_access();
@@ -374,9 +294,7 @@ async fn bindings_reach_the_service_of_each_resource() {
     access.as_array_mut().unwrap().push(entry);
     // The second write must recognize the role under its legacy name.
     for _ in 0..2 {
-        cluster
-            .post("gcp/static-account/bound", account.clone())
-            .await;
+        cluster.post("gcp/static-account/bound", account.clone()).await;
         assert_eq!(holders(), (3, access.clone()));
     }
     expect_ok(cluster.delete("gcp/static-account/bound").await);
@@ -392,19 +310,14 @@ async fn only_the_tokens_of_a_new_roleset_wait_for_its_role() {
     cluster.set_time_ms(60 * MINUTE_MS).await;
     google.lock().unwrap().late_tokens = 1;
     let refusal = expect_refusal(cluster.read("gcp/token/My_Team").await);
-    assert!(
-        refusal.to_string().contains("serviceAccountTokenCreator"),
-        "{refusal}"
-    );
+    assert!(refusal.to_string().contains("serviceAccountTokenCreator"), "{refusal}");
 }
 
 #[tokio::test]
 async fn access_token_is_reused_only_with_its_private_key_and_until_it_is_rejected() {
     let (google, mut config) = google::start().await;
     let cluster = TestCluster::open().await;
-    cluster
-        .post("sys/mounts/gcp", json!({ "type": "gcp" }))
-        .await;
+    cluster.post("sys/mounts/gcp", json!({ "type": "gcp" })).await;
     cluster.post("gcp/config", config.clone()).await;
     let account = json!({ "service_account_email": APP, "secret_type": "service_account_key" });
     for (is_revoked, grants) in [(false, 1), (false, 1), (true, 1), (false, 2)] {
@@ -414,11 +327,7 @@ async fn access_token_is_reused_only_with_its_private_key_and_until_it_is_reject
         assert_eq!(google.lock().unwrap().count("POST /token"), grants);
     }
     let mut file: Json = serde_json::from_str(config["credentials"].as_str().unwrap()).unwrap();
-    file["private_key"] = json!(
-        KeyPair::generate_for(&PKCS_RSA_SHA256)
-            .unwrap()
-            .serialize_pem()
-    );
+    file["private_key"] = json!(KeyPair::generate_for(&PKCS_RSA_SHA256).unwrap().serialize_pem());
     config["credentials"] = json!(file.to_string());
     cluster.post("gcp/config", config).await;
     let refusal = expect_refusal(cluster.write("gcp/static-account/a", account).await);
@@ -439,8 +348,7 @@ async fn only_empty_credentials_in_the_root_namespace_get_as_far_as_the_identity
     ] {
         let write = async |path: String, body: Json| {
             let node = &cluster.node;
-            node.call_in(namespace, &cluster.root, Write, &path, body)
-                .await
+            node.call_in(namespace, &cluster.root, Write, &path, body).await
         };
         expect_ok(write(format!("sys/mounts/{mount}"), json!({ "type": "gcp" })).await);
         let settings = json!({ "credentials": credentials, "endpoint": config["endpoint"] });

@@ -86,8 +86,7 @@ impl Kubernetes {
         })
         .await;
         let made = Self { cluster, server };
-        made.post("sys/mounts/k8s", json!({ "type": "kubernetes" }))
-            .await;
+        made.post("sys/mounts/k8s", json!({ "type": "kubernetes" })).await;
         let config = json!({
             "kubernetes_host": api.url, "kubernetes_ca_cert": api.ca_pem, "service_account_jwt": "canary-engine",
         });
@@ -100,10 +99,7 @@ impl Kubernetes {
     }
 
     async fn refused(&self, path: &str, body: Json) -> Refusal {
-        let answer = self
-            .cluster
-            .node
-            .call(&self.cluster.root, Write, path, body);
+        let answer = self.cluster.node.call(&self.cluster.root, Write, path, body);
         let refusal = expect_refusal(answer.await);
         assert!(!refusal.to_string().contains("canary"), "{refusal}");
         refusal
@@ -112,22 +108,12 @@ impl Kubernetes {
     /// The kinds of all objects with the rights that they give, without the existing account.
     fn objects(&self) -> Vec<String> {
         let server = self.server.lock().unwrap();
-        let objects = server
-            .objects
-            .values()
-            .filter(|object| object.get("kind").is_some());
+        let objects = server.objects.values().filter(|object| object.get("kind").is_some());
         let shown = objects.map(|object| {
             let name = object["roleRef"]["name"].as_str().unwrap_or_default();
-            let name = if name.starts_with("v-") {
-                "generated"
-            } else {
-                name
-            };
+            let name = if name.starts_with("v-") { "generated" } else { name };
             let kind = object["kind"].as_str().unwrap();
-            format!(
-                "{kind} {name}{}",
-                object["rules"].as_array().map_or(0, Vec::len)
-            )
+            format!("{kind} {name}{}", object["rules"].as_array().map_or(0, Vec::len))
         });
         shown.collect()
     }
@@ -146,11 +132,7 @@ const RULES: &str = "rules:\n- apiGroups: [\"\"]\n  resources: [pods]\n  verbs: 
 async fn accounts_and_rights_exist_as_long_as_their_lease() {
     let kubernetes = Kubernetes::open().await;
     for (role, request, expected) in [
-        (
-            json!({ "service_account_name": "existing" }),
-            json!({}),
-            &[][..],
-        ),
+        (json!({ "service_account_name": "existing" }), json!({}), &[][..]),
         (
             json!({ "service_account_name": "existing", "revocable_tokens": true }),
             json!({}),
@@ -181,16 +163,10 @@ async fn accounts_and_rights_exist_as_long_as_their_lease() {
         assert_eq!(data["service_account_namespace"], "prod");
         let (account, spec) = kubernetes.server.lock().unwrap().tokens.pop().unwrap();
         let name = data["service_account_name"].as_str().unwrap();
-        assert!(
-            account.ends_with(&format!("/serviceaccounts/{name}")),
-            "{account}"
-        );
+        assert!(account.ends_with(&format!("/serviceaccounts/{name}")), "{account}");
         assert_eq!(spec.get("boundObjectRef").is_some(), made == ["Secret 0"]);
         if request.get("ttl").is_some() {
-            assert_eq!(
-                spec,
-                json!({ "expirationSeconds": 7200, "audiences": ["a", "b"] })
-            );
+            assert_eq!(spec, json!({ "expirationSeconds": 7200, "audiences": ["a", "b"] }));
             assert_eq!(reply.lease.as_ref().unwrap().duration_s, 7200);
         }
         kubernetes.revoke(&reply).await;
@@ -207,11 +183,7 @@ async fn crash_at_any_step_leaves_no_kubernetes_object() {
     kubernetes.post("k8s/roles/dev", role).await;
     let (cluster, server) = (&kubernetes.cluster, &kubernetes.server);
     let before = cluster.records();
-    let credentials = || {
-        cluster
-            .node
-            .call(&cluster.root, Write, "k8s/creds/dev", json!({}))
-    };
+    let credentials = || cluster.node.call(&cluster.root, Write, "k8s/creds/dev", json!({}));
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed, made) in [(0, true, 0), (1, false, 3)] {
         let mut reached = cluster.replica.crash_at(proposal, committed);
@@ -240,10 +212,7 @@ async fn crash_at_any_step_leaves_no_kubernetes_object() {
     server.lock().unwrap().forbids_bindings = true;
     let refusal = kubernetes.refused("k8s/creds/dev", json!({})).await;
     let text = "the Kubernetes API server refused to create the RoleBinding: Forbidden (403)";
-    assert!(
-        matches!(refusal, Refusal::Upstream(_)) && refusal.to_string() == text,
-        "{refusal}"
-    );
+    assert!(matches!(refusal, Refusal::Upstream(_)) && refusal.to_string() == text, "{refusal}");
     hours_pass(cluster, from_ms + 300 * MINUTE_MS).await;
     assert_eq!(kubernetes.objects(), [""; 0]);
     assert_eq!(cluster.records(), before);
@@ -253,22 +222,10 @@ async fn crash_at_any_step_leaves_no_kubernetes_object() {
 async fn tokens_are_only_for_allowed_kubernetes_namespaces() {
     let kubernetes = Kubernetes::open().await;
     for (field, body) in [
-        (
-            "service_account_name",
-            json!({ "allowed_kubernetes_namespaces": "*" }),
-        ),
-        (
-            "allowed_kubernetes_namespaces",
-            json!({ "service_account_name": "existing" }),
-        ),
-        (
-            "service_account_name",
-            json!({ "service_account_name": "../canary" }),
-        ),
-        (
-            "generated_role_rules",
-            json!({ "generated_role_rules": "canary" }),
-        ),
+        ("service_account_name", json!({ "allowed_kubernetes_namespaces": "*" })),
+        ("allowed_kubernetes_namespaces", json!({ "service_account_name": "existing" })),
+        ("service_account_name", json!({ "service_account_name": "../canary" })),
+        ("generated_role_rules", json!({ "generated_role_rules": "canary" })),
         (
             "token_max_ttl",
             json!({ "service_account_name": "a", "token_max_ttl": 60, "token_default_ttl": 61, "allowed_kubernetes_namespaces": "*" }),
@@ -287,16 +244,10 @@ async fn tokens_are_only_for_allowed_kubernetes_namespaces() {
         let text = kubernetes.refused("k8s/creds/dev", body).await.to_string();
         assert!(text.contains("\"kubernetes_namespace\""), "{text}");
     }
-    let reply = kubernetes
-        .post("k8s/creds/dev", json!({ "kubernetes_namespace": "prod" }))
-        .await;
+    let reply = kubernetes.post("k8s/creds/dev", json!({ "kubernetes_namespace": "prod" })).await;
     let (node, root) = (&kubernetes.cluster.node, &kubernetes.cluster.root);
     let delete = || node.call(root, Delete, "k8s/config", json!({}));
-    assert!(
-        expect_refusal(delete().await)
-            .to_string()
-            .contains("leases")
-    );
+    assert!(expect_refusal(delete().await).to_string().contains("leases"));
     kubernetes.revoke(&reply).await;
     expect_ok(delete().await);
 }

@@ -19,24 +19,16 @@ impl Backup {
     async fn of(cluster: TestCluster) -> Self {
         let files = tempfile::tempdir().unwrap();
         let node = snapshots::node(&cluster.replica, &files);
-        node.post("", "sys/unseal", json!({ "key": cluster.share }))
-            .await;
+        node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
         let id = snapshots::load(&node, &cluster.root).await;
-        Self {
-            cluster,
-            node,
-            id,
-            _files: files,
-        }
+        Self { cluster, node, id, _files: files }
     }
 
     async fn request(&self, token: &str, path: &str, dry_run: bool) -> String {
         let body = json!({ "path": path, "dry_run": dry_run });
-        let answer = self
-            .node
-            .adjusted(token, Write, "sys/kv/restore", body, |incoming| {
-                incoming.query = vec![("read_snapshot_id".to_owned(), self.id.clone())];
-            });
+        let answer = self.node.adjusted(token, Write, "sys/kv/restore", body, |incoming| {
+            incoming.query = vec![("read_snapshot_id".to_owned(), self.id.clone())];
+        });
         match answer.await.result {
             Ok(reply) => json!([reply.data, reply.warnings]).to_string(),
             Err(why) => why.to_string(),
@@ -53,29 +45,17 @@ impl Backup {
     }
 
     async fn erase(&self) {
-        expect_ok(
-            self.node
-                .call(&self.cluster.root, Delete, METADATA, json!({}))
-                .await,
-        );
+        expect_ok(self.node.call(&self.cluster.root, Delete, METADATA, json!({})).await);
     }
 
     /// The value of each version from 1 on; 0 if it cannot be read.
     async fn values(&self) -> Json {
         let mut values = Vec::new();
-        for number in 1..=self.cluster.data(METADATA).await["current_version"]
-            .as_u64()
-            .unwrap()
-        {
-            let read = self.node.adjusted(
-                &self.cluster.root,
-                Read,
-                "one/data/a",
-                json!({}),
-                |incoming| {
+        for number in 1..=self.cluster.data(METADATA).await["current_version"].as_u64().unwrap() {
+            let read =
+                self.node.adjusted(&self.cluster.root, Read, "one/data/a", json!({}), |incoming| {
                     incoming.query = vec![("version".to_owned(), number.to_string())];
-                },
-            );
+                });
             values.push(
                 read.await
                     .result
@@ -96,9 +76,7 @@ async fn erased_secret_returns_whole_and_behind_its_successor() {
     backup.erase().await;
     backup.restore(root, "one/a", "restored").await;
     assert_eq!(cluster.data(METADATA).await, before);
-    cluster
-        .post("one/undelete/a", json!({ "versions": [2, 3] }))
-        .await;
+    cluster.post("one/undelete/a", json!({ "versions": [2, 3] })).await;
     assert_eq!(backup.values().await, json!([0, 0, 3, 4, 5]));
 
     backup.erase().await;
@@ -114,15 +92,9 @@ async fn erased_secret_returns_whole_and_behind_its_successor() {
 async fn live_secret_gets_lost_versions_back_and_keeps_newer_ones() {
     let backup = Backup::of(with_history().await).await;
     let (cluster, root) = (&backup.cluster, &backup.cluster.root);
-    cluster
-        .post("one/destroy/a", json!({ "versions": [4] }))
-        .await;
-    cluster
-        .post("one/delete/a", json!({ "versions": [5] }))
-        .await;
-    backup
-        .restore(root, "one/a", "versions [4, 5] come back")
-        .await;
+    cluster.post("one/destroy/a", json!({ "versions": [4] })).await;
+    cluster.post("one/delete/a", json!({ "versions": [5] })).await;
+    backup.restore(root, "one/a", "versions [4, 5] come back").await;
     assert_eq!(backup.values().await, json!([0, 0, 0, 4, 5]));
 
     let settings =
@@ -133,16 +105,8 @@ async fn live_secret_gets_lost_versions_back_and_keeps_newer_ones() {
     }
     backup.restore(root, "one/a", r#"{"new":"x"}"#).await;
     assert_eq!(backup.values().await, json!([0, 0, 0, 4, 5, 0, 7, 8, 5]));
-    assert_eq!(
-        cluster.data(METADATA).await["custom_metadata"],
-        json!({ "owner": "ops" })
-    );
-    cluster
-        .post(
-            "one/data/a",
-            json!({ "data": { "v": 1 }, "options": { "cas": 9 } }),
-        )
-        .await;
+    assert_eq!(cluster.data(METADATA).await["custom_metadata"], json!({ "owner": "ops" }));
+    cluster.post("one/data/a", json!({ "data": { "v": 1 }, "options": { "cas": 9 } })).await;
     assert_eq!(backup.values().await, json!([0, 0, 0, 0, 0, 0, 7, 8, 5, 1]));
 }
 
@@ -155,28 +119,14 @@ async fn restore_does_only_what_the_policies_allow() {
     let cluster = &backup.cluster;
     put(cluster, "plain/a", 2).await;
     cluster.post(METADATA, json!({ "max_versions": 9 })).await;
-    cluster
-        .post("one/destroy/a", json!({ "versions": [4, 5] }))
-        .await;
-    let created = cluster
-        .post("auth/token/create", json!({ "policies": ["limited"] }))
-        .await;
+    cluster.post("one/destroy/a", json!({ "versions": [4, 5] })).await;
+    let created = cluster.post("auth/token/create", json!({ "policies": ["limited"] })).await;
     let token = created.auth.unwrap().client_token;
     for (limited, rule, path, expected) in [
-        (
-            "plain/a",
-            r#"["read", "create"]"#,
-            "plain/a",
-            "needs \"update\"",
-        ),
+        ("plain/a", r#"["read", "create"]"#, "plain/a", "needs \"update\""),
         ("plain/a", r#"["read", "update"]"#, "plain/a", "overwritten"),
         ("one/data/a", r#"["update"]"#, "one/a", "needs \"read\""),
-        (
-            "one/data/a",
-            r#"["read", "create"]"#,
-            "one/a",
-            "needs \"update\"",
-        ),
+        ("one/data/a", r#"["read", "create"]"#, "one/a", "needs \"update\""),
         (
             "one/data/a",
             r#"["read", "update"] denied_parameters = { data = [] }"#,
@@ -191,9 +141,7 @@ async fn restore_does_only_what_the_policies_allow() {
         let policy = format!(
             "path \"one/*\" {{ policy = \"write\" }}\npath \"{limited}\" {{ capabilities = {rule} }}"
         );
-        cluster
-            .post("sys/policies/acl/limited", json!({ "policy": policy }))
-            .await;
+        cluster.post("sys/policies/acl/limited", json!({ "policy": policy })).await;
         backup.restore(&token, path, expected).await;
     }
     assert_eq!(value(cluster, "plain/a").await, 1);

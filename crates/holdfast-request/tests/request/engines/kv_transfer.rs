@@ -134,10 +134,9 @@ async fn query_that_would_be_ignored_is_refused() {
     let cluster = with_history().await;
     let (records, both) = (cluster.records(), || paths("one/a", "two/a"));
     for route in [MOVE, COPY] {
-        for (query, text) in [
-            ("dry-run=true", "unknown query parameter"),
-            ("dry_run=", "needs a value"),
-        ] {
+        for (query, text) in
+            [("dry-run=true", "unknown query parameter"), ("dry_run=", "needs a value")]
+        {
             let path = format!("{route}?{query}");
             expect_text(cluster.write(&path, both()).await, text);
         }
@@ -216,21 +215,13 @@ async fn restrictions_of_policies_apply() {
         ("sys/*", code, demands),
         ("sys/kv/*", r#"denied_parameters = { "to" = [] }"#, demands),
         ("one/data/a", r#"min_wrapping_ttl = "1m""#, demands),
-        (
-            "two/data/a",
-            r#"required_parameters = ["data.reason"]"#,
-            constraints,
-        ),
+        ("two/data/a", r#"required_parameters = ["data.reason"]"#, constraints),
         (
             "two/metadata/a",
             r#"allowed_parameters = { "*" = [], "max_versions" = [10] }"#,
             constraints,
         ),
-        (
-            "one/undelete/a",
-            r#"denied_parameters = { "versions" = [3] }"#,
-            constraints,
-        ),
+        ("one/undelete/a", r#"denied_parameters = { "versions" = [3] }"#, constraints),
     ] {
         let rule = format!("path \"{path}\" {{\n{all}\n{restriction}\n}}");
         refused("one/a", "two/a", rule, text).await;
@@ -309,10 +300,7 @@ async fn subscribers_see_both_paths_also_of_an_upgraded_secret() {
         }
     }
     events.sort();
-    let expected = [
-        "kv-v2/data-write kv/data/new",
-        "kv-v2/metadata-delete kv/metadata/old",
-    ];
+    let expected = ["kv-v2/data-write kv/data/new", "kv-v2/metadata-delete kv/metadata/old"];
     assert_eq!(events, expected);
 }
 
@@ -473,10 +461,7 @@ async fn transfer_takes_no_version_that_the_caller_may_not_read() {
             } else {
                 expect_text(whole, "parameter constraints");
             }
-            cluster
-                .node
-                .post(&token, route, with(body, "without_history"))
-                .await;
+            cluster.node.post(&token, route, with(body, "without_history")).await;
         }
     }
 }

@@ -41,10 +41,7 @@ async fn open(directory: &Directory) -> TestCluster {
 
 async fn credentials(cluster: &TestCluster) -> Result<Reply, Refusal> {
     let path = "ldap/creds/team/dev";
-    cluster
-        .node
-        .call(&cluster.root, Read, path, json!({}))
-        .await
+    cluster.node.call(&cluster.root, Read, path, json!({})).await
 }
 
 fn text(data: &Map<String, Json>, field: &str) -> String {
@@ -59,10 +56,7 @@ async fn connection(directory: &Directory) -> Connection {
         timeout: Duration::from_secs(5),
         ..Server::default()
     };
-    Asker::process()
-        .scope(Connection::open(&server))
-        .await
-        .unwrap()
+    Asker::process().scope(Connection::open(&server)).await.unwrap()
 }
 
 /// Whether the directory accepts a password.
@@ -110,15 +104,9 @@ async fn directory_account_exists_as_long_as_its_lease() {
     // The settings are still needed, the role is not.
     let refusal = node.call(root, Delete, "ldap/config", json!({})).await;
     assert!(expect_refusal(refusal).to_string().contains("leases"));
-    expect_ok(
-        node.call(root, Delete, "ldap/role/team/dev", json!({}))
-            .await,
-    );
+    expect_ok(node.call(root, Delete, "ldap/role/team/dev", json!({})).await);
     let id = json!({ "lease_id": lease.lease_id });
-    cluster
-        .other
-        .post(root, "sys/leases/renew", id.clone())
-        .await;
+    cluster.other.post(root, "sys/leases/renew", id.clone()).await;
     cluster.other.post(root, "sys/leases/revoke", id).await;
     assert!(!accepts(&directory, &dn, &password).await);
     assert_eq!(accounts(&directory).await, (0, 0));
@@ -150,15 +138,9 @@ async fn crash_at_any_step_leaves_no_directory_account() {
         "{CREATE}\ndn: cn=Nobody,ou=groups,dc=example\nchangetype: modify\ndelete: member\n"
     );
     let role = json!({ "creation_ldif": creation });
-    cluster
-        .node
-        .post(&cluster.root, "ldap/role/team/dev", role)
-        .await;
+    cluster.node.post(&cluster.root, "ldap/role/team/dev", role).await;
     let refusal = expect_refusal(credentials(&cluster).await).to_string();
-    assert!(
-        refusal.contains("change 3") && refusal.contains("no such entry"),
-        "{refusal}"
-    );
+    assert!(refusal.contains("change 3") && refusal.contains("no such entry"), "{refusal}");
     hours_pass(&cluster, from_ms).await;
     assert_eq!(accounts(&directory).await, (0, 0));
 }
@@ -173,10 +155,7 @@ async fn static_directory_password_is_known_after_any_crash() {
     let cluster = open(&directory).await;
     let root = &cluster.root;
     let role = json!({ "username": "alice", "rotation_period": "10h" });
-    cluster
-        .node
-        .post(root, "ldap/static-role/team/alice", role)
-        .await;
+    cluster.node.post(root, "ldap/static-role/team/alice", role).await;
     assert!(!accepts(&directory, ALICE, "correct").await);
     let mut known = String::new();
     let mut from_ms = 2 * MINUTE_MS;
@@ -193,10 +172,7 @@ async fn static_directory_password_is_known_after_any_crash() {
         assert_eq!(shown.is_ok(), proposal == 1 && committed);
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
-        let data = cluster
-            .other
-            .data(root, "ldap/static-cred/team/alice")
-            .await;
+        let data = cluster.other.data(root, "ldap/static-cred/team/alice").await;
         let password = text(&data, "password");
         assert_ne!(password, known, "{proposal} {committed}");
         assert!(accepts(&directory, ALICE, &password).await);
@@ -214,20 +190,11 @@ async fn static_directory_password_is_known_after_any_crash() {
     }
     assert!(!accepts(&directory, "cn=manager,dc=example", "canary-manager").await);
     expect_ok(credentials(&cluster).await);
-    cluster
-        .other
-        .post(root, "ldap/rotate-root", json!({}))
-        .await;
-    cluster
-        .other
-        .post(root, "ldap/rotate-root", json!({}))
-        .await;
+    cluster.other.post(root, "ldap/rotate-root", json!({})).await;
+    cluster.other.post(root, "ldap/rotate-root", json!({})).await;
     expect_ok(credentials(&cluster).await);
     let shown = Json::from(cluster.node.data(root, "ldap/config").await).to_string();
-    assert!(
-        shown.contains("cn=manager") && !shown.contains("canary"),
-        "{shown}"
-    );
+    assert!(shown.contains("cn=manager") && !shown.contains("canary"), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -255,30 +222,18 @@ async fn last_account_of_set_has_one_borrower() {
         other.call(&client, Write, out, json!({}))
     );
     let (won, lost) = if one.is_ok() { (one, two) } else { (two, one) };
-    assert_eq!(
-        expect_ok(won).data.unwrap()["service_account_name"],
-        "lee, bo"
-    );
-    assert!(
-        expect_refusal(lost)
-            .to_string()
-            .contains("No service accounts available")
-    );
+    assert_eq!(expect_ok(won).data.unwrap()["service_account_name"], "lee, bo");
+    assert!(expect_refusal(lost).to_string().contains("No service accounts available"));
 
     // Only the borrower, or an operator, can return an account.
     let path = "ldap/library/ops/check-in";
     let names = json!({ "service_account_names": ["Alice"] });
     let refusal = node.call(&client, Write, path, names).await;
-    assert!(
-        expect_refusal(refusal)
-            .to_string()
-            .contains("another client")
-    );
+    assert!(expect_refusal(refusal).to_string().contains("another client"));
     let returned = other.post(&client, path, json!({})).await.data.unwrap();
     assert_eq!(returned["check_ins"], json!(["lee, bo"]));
     let names = json!({ "service_account_names": "alice" });
-    node.post(root, "ldap/library/manage/ops/check-in", names)
-        .await;
+    node.post(root, "ldap/library/manage/ops/check-in", names).await;
     assert!(!accepts(&directory, ALICE, &text(&first, "password")).await);
     let status = other.data(root, "ldap/library/ops/status").await;
     assert_eq!(status["alice"], json!({ "available": true }));
@@ -303,8 +258,7 @@ async fn former_borrowers_know_no_password_after_a_restore() {
     let mut known = Vec::new();
     for _ in 0..2 {
         known.push(borrow(root).await);
-        node.post(root, "ldap/library/ops/check-in", json!({}))
-            .await;
+        node.post(root, "ldap/library/ops/check-in", json!({})).await;
     }
     let token = saved.restore(&cluster).await;
     saved.minutes_pass(&cluster, &token).await;
@@ -370,10 +324,7 @@ async fn unusable_settings_are_named() {
     let (node, root) = (&cluster.node, &cluster.root);
     let refused = async |path: &str, body: Json, expected: &str| {
         let refusal = expect_refusal(node.call(root, Write, path, body).await).to_string();
-        assert!(
-            refusal.contains(expected) && !refusal.contains("canary"),
-            "{refusal}"
-        );
+        assert!(refusal.contains(expected) && !refusal.contains("canary"), "{refusal}");
     };
     let role = "ldap/static-role/x";
     let unknown = json!({ "username": "al*", "rotation_period": 60 });
@@ -406,26 +357,14 @@ async fn skipped_import_leaves_the_password_until_the_first_rotation() {
         let cluster = open(&directory).await;
         let (node, root) = (&cluster.node, &cluster.root);
         let mut role = json!({ "username": "alice", "rotation_period": "3h" });
-        node.post(
-            root,
-            "ldap/config",
-            json!({ "skip_static_role_import_rotation": by_config }),
-        )
-        .await;
+        node.post(root, "ldap/config", json!({ "skip_static_role_import_rotation": by_config }))
+            .await;
         if !by_config {
             role["skip_import_rotation"] = true.into();
         }
         node.post(root, "ldap/static-role/alice", role).await;
-        node.post(
-            root,
-            "ldap/static-role/alice",
-            json!({ "rotation_period": "2h" }),
-        )
-        .await;
-        assert_eq!(
-            node.data(root, "ldap/static-cred/alice").await["password"],
-            ""
-        );
+        node.post(root, "ldap/static-role/alice", json!({ "rotation_period": "2h" })).await;
+        assert_eq!(node.data(root, "ldap/static-cred/alice").await["password"], "");
         assert!(accepts(&directory, ALICE, "correct").await);
         if by_config {
             hours_pass(&cluster, MINUTE_MS).await;
@@ -442,37 +381,12 @@ async fn max_ttl_of_the_directory_limits_accounts_and_check_outs() {
     };
     let cluster = open(&directory).await;
     let (node, root) = (&cluster.node, &cluster.root);
-    node.post(
-        root,
-        "ldap/config",
-        json!({ "ttl": "5m", "max_ttl": "10m" }),
-    )
-    .await;
-    assert_eq!(
-        expect_ok(credentials(&cluster).await)
-            .lease
-            .unwrap()
-            .duration_s,
-        600
-    );
-    node.post(root, "ldap/role/team/dev", json!({ "default_ttl": 0 }))
-        .await;
-    assert_eq!(
-        expect_ok(credentials(&cluster).await)
-            .lease
-            .unwrap()
-            .duration_s,
-        300
-    );
-    node.post(
-        root,
-        "ldap/library/ops",
-        json!({ "service_account_names": "alice" }),
-    )
-    .await;
-    let lent = node
-        .post(root, "ldap/library/ops/check-out", json!({}))
-        .await;
+    node.post(root, "ldap/config", json!({ "ttl": "5m", "max_ttl": "10m" })).await;
+    assert_eq!(expect_ok(credentials(&cluster).await).lease.unwrap().duration_s, 600);
+    node.post(root, "ldap/role/team/dev", json!({ "default_ttl": 0 })).await;
+    assert_eq!(expect_ok(credentials(&cluster).await).lease.unwrap().duration_s, 300);
+    node.post(root, "ldap/library/ops", json!({ "service_account_names": "alice" })).await;
+    let lent = node.post(root, "ldap/library/ops/check-out", json!({})).await;
     assert_eq!(lent.lease.unwrap().duration_s, 600);
 }
 
@@ -485,18 +399,12 @@ async fn nested_sets_and_last_passwords_are_as_in_vault() {
     let role = json!({ "username": "alice", "rotation_period": "3h" });
     cluster.post("ldap/static-role/alice", role).await;
     let first = cluster.data("ldap/static-cred/alice").await;
-    assert_eq!(
-        (&first["dn"], &first["last_password"]),
-        (&json!(""), &json!(""))
-    );
+    assert_eq!((&first["dn"], &first["last_password"]), (&json!(""), &json!("")));
     cluster.post("ldap/config", json!({ "length": 30 })).await;
     cluster.post("ldap/rotate-role/alice", json!({})).await;
     let second = cluster.data("ldap/static-cred/alice").await;
     assert_eq!(second["last_password"], first["password"]);
-    assert_eq!(
-        [&first, &second].map(|data| text(data, "password").len()),
-        [64, 30]
-    );
+    assert_eq!([&first, &second].map(|data| text(data, "password").len()), [64, 30]);
     expect_ok(cluster.delete("ldap/static-role/alice").await);
 
     let set = json!({ "service_account_names": "alice" });
@@ -506,13 +414,9 @@ async fn nested_sets_and_last_passwords_are_as_in_vault() {
         let listed = expect_ok(cluster.node.list(&cluster.root, path).await);
         assert_eq!(listed.data.unwrap()["keys"], json!([key]));
     }
-    for (path, is_available) in [
-        ("team/ops/check-out", false),
-        ("manage/team/ops/check-in", true),
-    ] {
-        cluster
-            .post(&format!("ldap/library/{path}"), json!({}))
-            .await;
+    for (path, is_available) in [("team/ops/check-out", false), ("manage/team/ops/check-in", true)]
+    {
+        cluster.post(&format!("ldap/library/{path}"), json!({})).await;
         let status = cluster.data("ldap/library/team/ops/status").await;
         assert_eq!(status["alice"]["available"], is_available);
     }
@@ -527,22 +431,14 @@ async fn ldif_can_have_random_values_and_control_lines() {
     let role = "ldap/role/team/dev";
     // The directory refuses equal values of one attribute.
     let creation = CREATE.replace("sn: ", "sn: {{uuid}}\nsn: {{uuid}}\nsn: {{random 8}}\nsn: ");
-    let deletion = REMOVE.replace(
-        "changetype: delete",
-        "control: 1.2.840.113556.1.4.805 true\nchangetype: delete",
-    );
-    let written = cluster
-        .post(
-            role,
-            json!({ "creation_ldif": creation, "deletion_ldif": deletion }),
-        )
-        .await;
+    let deletion = REMOVE
+        .replace("changetype: delete", "control: 1.2.840.113556.1.4.805 true\nchangetype: delete");
+    let written =
+        cluster.post(role, json!({ "creation_ldif": creation, "deletion_ldif": deletion })).await;
     assert!(written.warnings[0].contains("control:"));
     let lease = expect_ok(credentials(&cluster).await).lease.unwrap();
     assert_eq!(accounts(&directory).await, (1, 1));
-    cluster
-        .post("sys/leases/revoke", json!({ "lease_id": lease.lease_id }))
-        .await;
+    cluster.post("sys/leases/revoke", json!({ "lease_id": lease.lease_id })).await;
     assert_eq!(accounts(&directory).await, (0, 0));
     for (field, text) in [("creation_ldif", CREATE), ("deletion_ldif", REMOVE)] {
         let unrepeatable =

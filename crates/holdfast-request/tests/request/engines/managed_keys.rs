@@ -103,20 +103,12 @@ async fn authority_has_its_key_in_a_module() {
     let leaf = node.post(token, "pki/issue/web", body.clone()).await;
     let leaf = leaf.data.unwrap();
     let issuer = text(&root, "certificate");
-    assert!(accepts(
-        issuer,
-        text(&leaf, "certificate"),
-        issuer,
-        "a.example.com"
-    ));
+    assert!(accepts(issuer, text(&leaf, "certificate"), issuer, "a.example.com"));
 
     // The other node says what it lacks, and everything else works there.
     let refused = expect_refusal(other.call(token, Write, "pki/issue/web", body).await);
     let shown = refused.to_string();
-    assert!(
-        matches!(refused, Refusal::Upstream(_)) && shown.contains("[[seal]]"),
-        "{shown}"
-    );
+    assert!(matches!(refused, Refusal::Upstream(_)) && shown.contains("[[seal]]"), "{shown}");
     other.post(token, "kv/a", json!({ "a": 1 })).await;
 
     // A certificate is revoked even if the module fails. The list follows.
@@ -138,8 +130,7 @@ async fn authority_has_its_key_in_a_module() {
 async fn transit_uses_keys_in_a_module() {
     let (cluster, _module) = with_module().await;
     let (node, other, token) = (&cluster.node, &cluster.other, &cluster.root);
-    node.post(token, "sys/mounts/transit", json!({ "type": "transit" }))
-        .await;
+    node.post(token, "sys/mounts/transit", json!({ "type": "transit" })).await;
     for (name, size, value) in [
         ("first", "curve", json!("P256")),
         ("second", "curve", json!("P256")),
@@ -148,8 +139,7 @@ async fn transit_uses_keys_in_a_module() {
         let key = json!({
             "library": "hsm", "key_label": name, "allow_generate_key": true, "any_mount": true, size: value,
         });
-        node.post(token, &format!("sys/managed-keys/pkcs11/{name}"), key)
-            .await;
+        node.post(token, &format!("sys/managed-keys/pkcs11/{name}"), key).await;
     }
     let new = json!({ "type": "managed_key", "managed_key_name": "first" });
     for field in ["derived", "exportable", "allow_plaintext_backup"] {
@@ -162,10 +152,7 @@ async fn transit_uses_keys_in_a_module() {
     for (path, body) in [
         ("transit/hmac/doc", json!({ "input": "YQ==" })),
         ("transit/keys/doc/config", json!({ "exportable": true })),
-        (
-            "transit/keys/doc/rotate",
-            json!({ "managed_key_name": "box" }),
-        ),
+        ("transit/keys/doc/rotate", json!({ "managed_key_name": "box" })),
     ] {
         refusal(node, token, path, body).await;
     }
@@ -199,10 +186,7 @@ async fn transit_uses_keys_in_a_module() {
     assert!(shown.contains("[[seal]]"), "{shown}");
     // Nobody could decrypt what a forgotten key encrypts.
     let forgotten = "sys/managed-keys/pkcs11/box";
-    expect_ok(
-        node.call(token, crate::fixture::Delete, forgotten, json!({}))
-            .await,
-    );
+    expect_ok(node.call(token, crate::fixture::Delete, forgotten, json!({})).await);
     let body = json!({ "plaintext": "c2VjcmV0" });
     refusal(other, token, "transit/encrypt/box", body).await;
 }

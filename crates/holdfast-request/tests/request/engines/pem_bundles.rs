@@ -8,16 +8,9 @@ use serde_json::json;
 async fn open() -> (TestCluster, String, String) {
     let (cluster, _) = with_root("ec", 256).await;
     let body = json!({ "common_name": "Other", "key_type": "ec" });
-    let made = cluster
-        .node
-        .post(&cluster.root, "pki/root/generate/exported", body)
-        .await;
+    let made = cluster.node.post(&cluster.root, "pki/root/generate/exported", body).await;
     let made = made.data.unwrap();
-    (
-        cluster,
-        text(&made, "private_key").to_owned(),
-        text(&made, "certificate").to_owned(),
-    )
+    (cluster, text(&made, "private_key").to_owned(), text(&made, "certificate").to_owned())
 }
 
 #[tokio::test]
@@ -30,18 +23,9 @@ async fn ordinary_variants_of_a_bundle_are_imported_whole() {
         format!("{certificate}\n{key}\n").replace('\n', "\r"),
     ];
     for (number, bundle) in bundles.iter().enumerate() {
-        node.post(
-            root,
-            &format!("sys/mounts/in{number}"),
-            json!({ "type": "pki" }),
-        )
-        .await;
+        node.post(root, &format!("sys/mounts/in{number}"), json!({ "type": "pki" })).await;
         let path = format!("in{number}/config/ca");
-        let data = node
-            .post(root, &path, json!({ "pem_bundle": bundle }))
-            .await
-            .data
-            .unwrap();
+        let data = node.post(root, &path, json!({ "pem_bundle": bundle })).await.data.unwrap();
         for field in ["imported_issuers", "imported_keys"] {
             assert_eq!(data[field].as_array().unwrap().len(), 1, "{number} {field}");
         }
@@ -80,10 +64,7 @@ async fn block_that_a_route_cannot_use_is_refused_with_its_number() {
                 body["plugin_name"] = json!("postgresql-database-plugin");
             }
             let why = expect_refusal(node.call(root, Write, path, body).await).to_string();
-            assert!(
-                why.contains("block 2") && why.contains(cause),
-                "{path}: {why}"
-            );
+            assert!(why.contains("block 2") && why.contains(cause), "{path}: {why}");
         }
     }
 }
@@ -92,19 +73,13 @@ async fn block_that_a_route_cannot_use_is_refused_with_its_number() {
 async fn route_for_one_block_refuses_several() {
     let (cluster, key, certificate) = open().await;
     let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/auth/cert", json!({ "type": "cert" }))
-        .await;
-    node.post(root, "sys/auth/jwt", json!({ "type": "jwt" }))
-        .await;
+    node.post(root, "sys/auth/cert", json!({ "type": "cert" })).await;
+    node.post(root, "sys/auth/jwt", json!({ "type": "jwt" })).await;
     let crl = node.data(root, "pki/cert/crl").await;
     for (path, field, block) in [
         ("pki/keys/import", "pem_bundle", key.as_str()),
         ("auth/cert/crls/both", "crl", text(&crl, "certificate")),
-        (
-            "auth/jwt/config",
-            "jwt_validation_pubkeys",
-            certificate.as_str(),
-        ),
+        ("auth/jwt/config", "jwt_validation_pubkeys", certificate.as_str()),
     ] {
         let body = json!({ field: format!("{block}\n{block}") });
         let why = expect_refusal(node.call(root, Write, path, body).await).to_string();

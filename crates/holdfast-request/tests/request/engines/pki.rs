@@ -58,9 +58,8 @@ pub(crate) fn accepts(root: &str, leaf: &str, chain: &str, name: &'static str) -
     let der = |text: &str| CertificateDer::from_pem_slice(text.as_bytes()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(der(root)).unwrap();
-    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
-        .build()
-        .unwrap();
+    let verifier =
+        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
     let name = ServerName::try_from(name).unwrap();
     let intermediates = [der(chain)];
     let result =
@@ -73,29 +72,18 @@ pub(crate) async fn with_root(kind: &str, bits: u64) -> (TestCluster, Map<String
     let cluster = TestCluster::open().await;
     // Others compare the times in certificates with the real one.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    cluster
-        .set_time_ms(u64::try_from(now.as_millis()).unwrap())
-        .await;
+    cluster.set_time_ms(u64::try_from(now.as_millis()).unwrap()).await;
     let body = json!({ "type": "pki", "config": { "max_lease_ttl": "87600h" } });
-    cluster
-        .node
-        .post(&cluster.root, "sys/mounts/pki", body)
-        .await;
+    cluster.node.post(&cluster.root, "sys/mounts/pki", body).await;
     let body = json!({ "common_name": "Root", "key_type": kind, "key_bits": bits, "ttl": "8760h" });
-    let made = cluster
-        .node
-        .post(&cluster.root, "pki/root/generate/internal", body)
-        .await;
+    let made = cluster.node.post(&cluster.root, "pki/root/generate/internal", body).await;
     let data = made.data.unwrap();
     assert!(!data.contains_key("private_key"));
     (cluster, data)
 }
 
 async fn role(cluster: &TestCluster, name: &str, settings: Json) {
-    cluster
-        .node
-        .post(&cluster.root, &format!("pki/roles/{name}"), settings)
-        .await;
+    cluster.node.post(&cluster.root, &format!("pki/roles/{name}"), settings).await;
 }
 
 fn web() -> Json {
@@ -107,21 +95,12 @@ async fn chains_of_all_key_types_verify() {
     for (kind, bits) in [("ec", 256), ("ec", 384), ("ed25519", 0), ("rsa", 2048)] {
         let (cluster, root) = with_root(kind, bits).await;
         let (node, token) = (&cluster.node, &cluster.root);
-        node.post(token, "sys/mounts/sub", json!({ "type": "pki" }))
-            .await;
+        node.post(token, "sys/mounts/sub", json!({ "type": "pki" })).await;
         let body = json!({ "common_name": "Sub", "key_type": kind, "key_bits": bits });
-        let csr = node
-            .post(token, "sub/intermediate/generate/internal", body)
-            .await
-            .data
-            .unwrap();
+        let csr = node.post(token, "sub/intermediate/generate/internal", body).await.data.unwrap();
         let body =
             json!({ "common_name": "Sub", "csr": csr["csr"], "ttl": "700h", "max_path_length": 0 });
-        let signed = node
-            .post(token, "pki/root/sign-intermediate", body)
-            .await
-            .data
-            .unwrap();
+        let signed = node.post(token, "pki/root/sign-intermediate", body).await.data.unwrap();
         let body = json!({ "certificate": signed["certificate"] });
         let set = node.post(token, "sub/intermediate/set-signed", body).await;
         assert_eq!(set.warnings, Vec::<String>::new());
@@ -129,20 +108,12 @@ async fn chains_of_all_key_types_verify() {
         settings["key_type"] = json!(kind);
         node.post(token, "sub/roles/web", settings).await;
         let body = json!({ "common_name": "a.example.com", "ip_sans": "10.0.0.1" });
-        let leaf = cluster
-            .other
-            .post(token, "sub/issue/web", body)
-            .await
-            .data
-            .unwrap();
+        let leaf = cluster.other.post(token, "sub/issue/web", body).await.data.unwrap();
         assert_eq!(text(&leaf, "private_key_type"), kind);
 
         let (root, sub) = (text(&root, "certificate"), text(&signed, "certificate"));
         let certificate = text(&leaf, "certificate");
-        assert!(
-            accepts(root, certificate, sub, "a.example.com"),
-            "{kind} {bits}"
-        );
+        assert!(accepts(root, certificate, sub, "a.example.com"), "{kind} {bits}");
         assert!(accepts(root, certificate, sub, "10.0.0.1"), "{kind} {bits}");
         assert!(!accepts(root, certificate, sub, "b.example.com"));
         let files = tempfile::tempdir().unwrap();
@@ -150,10 +121,7 @@ async fn chains_of_all_key_types_verify() {
         file(&files, "sub.pem", sub);
         file(&files, "leaf.pem", certificate);
         file(&files, "key.pem", text(&leaf, "private_key"));
-        openssl(
-            &files,
-            "verify -x509_strict -CAfile root.pem -untrusted sub.pem leaf.pem",
-        );
+        openssl(&files, "verify -x509_strict -CAfile root.pem -untrusted sub.pem leaf.pem");
         openssl(&files, "pkey -in key.pem -check -noout");
     }
 }
@@ -211,27 +179,13 @@ async fn revocation_is_published_by_the_other_node() {
     role(&cluster, "web", web()).await;
     let (node, other, token) = (&cluster.node, &cluster.other, &cluster.root);
     let body = json!({ "common_name": "a.example.com" });
-    let revoked = node
-        .post(token, "pki/issue/web", body.clone())
-        .await
-        .data
-        .unwrap();
+    let revoked = node.post(token, "pki/issue/web", body.clone()).await.data.unwrap();
     let good = node.post(token, "pki/issue/web", body).await.data.unwrap();
     let serial = text(&revoked, "serial_number");
-    let first = node
-        .post(token, "pki/revoke", json!({ "serial_number": serial }))
-        .await;
-    let again = other
-        .post(
-            token,
-            "pki/revoke",
-            json!({ "serial_number": serial.to_uppercase() }),
-        )
-        .await;
-    assert_eq!(
-        first.data.unwrap()["revocation_time"],
-        again.data.unwrap()["revocation_time"]
-    );
+    let first = node.post(token, "pki/revoke", json!({ "serial_number": serial })).await;
+    let again =
+        other.post(token, "pki/revoke", json!({ "serial_number": serial.to_uppercase() })).await;
+    assert_eq!(first.data.unwrap()["revocation_time"], again.data.unwrap()["revocation_time"]);
     let shown = other.data("", &format!("pki/cert/{serial}")).await;
     assert!(shown["revocation_time"].as_u64().unwrap() > 0);
 
@@ -245,48 +199,27 @@ async fn revocation_is_published_by_the_other_node() {
         return;
     };
     let digits = serial.replace(':', "").to_uppercase();
-    assert!(
-        shown.contains("verify OK") && shown.contains(&digits),
-        "{shown}"
-    );
+    assert!(shown.contains("verify OK") && shown.contains(&digits), "{shown}");
     assert_eq!(shown.matches("Serial Number").count(), 1);
-    openssl(
-        &files,
-        "verify -crl_check -CAfile root.pem -CRLfile crl.pem good.pem",
-    );
+    openssl(&files, "verify -crl_check -CAfile root.pem -CRLfile crl.pem good.pem");
 
-    openssl(
-        &files,
-        "ocsp -issuer root.pem -cert revoked.pem -cert good.pem -reqout request.der",
-    );
+    openssl(&files, "ocsp -issuer root.pem -cert revoked.pem -cert good.pem -reqout request.der");
     let request = std::fs::read(files.path().join("request.der")).unwrap();
     let body = json!({ "body": STANDARD.encode(request) });
-    let answer = expect_ok(other.call("", Write, "pki/ocsp", body).await)
-        .data
-        .unwrap();
-    file(
-        &files,
-        "response.der",
-        STANDARD.decode(text(&answer, "base64")).unwrap(),
-    );
+    let answer = expect_ok(other.call("", Write, "pki/ocsp", body).await).data.unwrap();
+    file(&files, "response.der", STANDARD.decode(text(&answer, "base64")).unwrap());
     let check = "ocsp -issuer root.pem -cert revoked.pem -cert good.pem -respin response.der -CAfile root.pem -no_nonce";
     let shown = openssl(&files, check).unwrap();
     assert!(shown.contains("Response verify OK"), "{shown}");
-    assert!(
-        shown.contains("revoked.pem: revoked") && shown.contains("good.pem: good"),
-        "{shown}"
-    );
+    assert!(shown.contains("revoked.pem: revoked") && shown.contains("good.pem: good"), "{shown}");
 }
 
 /// RSA signatures are computed on the pool for computations, whose queue is bounded.
 #[tokio::test]
 async fn ocsp_requests_of_one_client_are_limited() {
     let (mut cluster, root) = with_root("rsa", 2048).await;
-    let limits = holdfast_request::WaitLimits {
-        requests: 8,
-        computations: 1,
-        ..Default::default()
-    };
+    let limits =
+        holdfast_request::WaitLimits { requests: 8, computations: 1, ..Default::default() };
     cluster.node.0 = cluster.node.0.with_wait_limits(limits);
     let pem = text(&root, "certificate").as_bytes();
     let (_, pem) = x509_parser::pem::parse_x509_pem(pem).unwrap();
@@ -312,11 +245,7 @@ async fn concurrent_requests_do_not_conflict() {
     let before = cluster.records();
     let body = || json!({ "common_name": "a.example.com" });
     let requests = (0..20).map(|at| {
-        let node = if at % 2 == 0 {
-            &cluster.node
-        } else {
-            &*cluster.other
-        };
+        let node = if at % 2 == 0 { &cluster.node } else { &*cluster.other };
         node.post(&cluster.root, "pki/issue/web", body())
     });
     let mut serials: Vec<String> = futures::future::join_all(requests)
@@ -328,10 +257,7 @@ async fn concurrent_requests_do_not_conflict() {
     serials.dedup();
     assert_eq!(serials.len(), 20);
     assert_eq!(cluster.records(), before + 20);
-    cluster
-        .node
-        .post(&cluster.root, "pki/issue/unstored", body())
-        .await;
+    cluster.node.post(&cluster.root, "pki/issue/unstored", body()).await;
     assert_eq!(cluster.records(), before + 20);
 }
 
@@ -342,21 +268,12 @@ async fn lease_revokes_its_certificate() {
     settings["generate_lease"] = json!(true);
     role(&cluster, "leased", settings).await;
     let body = json!({ "common_name": "a.example.com" });
-    let issued = cluster
-        .node
-        .post(&cluster.root, "pki/issue/leased", body)
-        .await;
+    let issued = cluster.node.post(&cluster.root, "pki/issue/leased", body).await;
     let lease = issued.lease.unwrap();
     assert!(!lease.renewable && (3500..=3601).contains(&lease.duration_s));
     let body = json!({ "lease_id": lease.lease_id, "sync": true });
-    cluster
-        .node
-        .post(&cluster.root, "sys/leases/revoke", body)
-        .await;
-    let listed = cluster
-        .other
-        .call(&cluster.root, List, "pki/certs/revoked", json!({}))
-        .await;
+    cluster.node.post(&cluster.root, "sys/leases/revoke", body).await;
+    let listed = cluster.other.call(&cluster.root, List, "pki/certs/revoked", json!({})).await;
     let serial = issued.data.unwrap()["serial_number"].clone();
     assert_eq!(expect_ok(listed).data.unwrap()["keys"], json!([serial]));
 }
@@ -367,11 +284,7 @@ async fn second_root_replaces_the_first() {
     let (node, token) = (&cluster.node, &cluster.root);
     role(&cluster, "web", web()).await;
     let body = json!({ "common_name": "Root 2", "key_type": "ed25519", "ttl": "8760h" });
-    let second = node
-        .post(token, "pki/root/rotate/internal", body)
-        .await
-        .data
-        .unwrap();
+    let second = node.post(token, "pki/root/rotate/internal", body).await.data.unwrap();
     let issue = async || {
         let body = json!({ "common_name": "a.example.com" });
         node.post(token, "pki/issue/web", body).await.data.unwrap()["issuing_ca"].clone()
@@ -382,10 +295,7 @@ async fn second_root_replaces_the_first() {
     let old = format!("pki/issuer/{}", text(&first, "issuer_id"));
     node.post(token, &format!("{old}/revoke"), json!({})).await;
     let body = json!({ "common_name": "a.example.com" });
-    expect_refusal(
-        node.call(token, Write, &format!("{old}/issue/web"), body)
-            .await,
-    );
+    expect_refusal(node.call(token, Write, &format!("{old}/issue/web"), body).await);
     let key = format!("pki/key/{}", text(&first, "key_id"));
     expect_refusal(node.call(token, Delete, &key, json!({})).await);
     expect_ok(node.call(token, Delete, &old, json!({})).await);
@@ -402,9 +312,7 @@ pub(crate) async fn lists(cluster: &TestCluster, path: &str, serial: &str) -> bo
     };
     let list = STANDARD.decode(list).unwrap();
     let digits = serial.split(':');
-    let serial: Vec<u8> = digits
-        .map(|byte| u8::from_str_radix(byte, 16).unwrap())
-        .collect();
+    let serial: Vec<u8> = digits.map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect();
     list.windows(serial.len()).any(|window| window == serial)
 }
 
@@ -420,8 +328,7 @@ async fn jobs_renew_lists_and_tidy_deletes_expired_records() {
     let body = json!({ "common_name": "a.example.com", "ttl": "10h" });
     let issued = node.post(token, "pki/issue/web", body).await.data.unwrap();
     let serial = text(&issued, "serial_number");
-    node.post(token, "pki/revoke", json!({ "serial_number": serial }))
-        .await;
+    node.post(token, "pki/revoke", json!({ "serial_number": serial })).await;
     assert!(!lists(&cluster, "pki/crl", serial).await);
 
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();

@@ -38,11 +38,7 @@ async fn expired_revocations_hide_no_others() {
     tokio::time::pause();
     cluster.post("pki/crl/rotate", json!({})).await;
     assert_eq!(entries(&cluster).await, 26 * 20);
-    let listed = cluster
-        .node
-        .list(&cluster.root, "pki/certs/revoked")
-        .await
-        .unwrap();
+    let listed = cluster.node.list(&cluster.root, "pki/certs/revoked").await.unwrap();
     assert!(listed.warnings.concat().contains("after"));
     assert_eq!(listed.data.unwrap()["keys"][99_999], "01:18:0f:9f");
 }
@@ -51,25 +47,14 @@ async fn expired_revocations_hide_no_others() {
 async fn stuck_crl_is_reported_until_it_is_built() {
     for (path, field, stuck, repaired, why) in [
         ("pki/config/crl", "max_crl_entries", "1", "9", "more than 1"),
-        (
-            "pki/issuer/default",
-            "usage",
-            "issuing-certificates",
-            "crl-signing",
-            "no issuer",
-        ),
+        ("pki/issuer/default", "usage", "issuing-certificates", "crl-signing", "no issuer"),
     ] {
         let (cluster, _) = with_root("ec", 256).await;
         let role = json!({ "allow_any_name": true, "key_type": "ec", "generate_lease": true });
         cluster.post("pki/roles/r", role).await;
         let revoke = async |route: &str| {
             let body = json!({ "common_name": "a", "ttl": "1h" });
-            let id = cluster
-                .post("pki/issue/r", body)
-                .await
-                .lease
-                .unwrap()
-                .lease_id;
+            let id = cluster.post("pki/issue/r", body).await.lease.unwrap().lease_id;
             let path = format!("sys/leases/{}", route.replace("ID", &id));
             cluster.post(&path, json!({})).await.warnings.concat()
         };

@@ -24,9 +24,7 @@ pub(super) fn inspect<T>(data: &Data, look: impl FnOnce(&X509Certificate<'_>) ->
 
 pub(super) fn csr(change: impl FnOnce(&mut CertificateParams)) -> String {
     let mut params = CertificateParams::new(["a.example.com".to_owned()]).unwrap();
-    params
-        .distinguished_name
-        .push(DnType::CommonName, "a.example.com");
+    params.distinguished_name.push(DnType::CommonName, "a.example.com");
     change(&mut params);
     let request = params.serialize_request(&KeyPair::generate().unwrap());
     request.unwrap().pem().unwrap()
@@ -60,11 +58,7 @@ async fn assert_constrained(cluster: &TestCluster, root: &str) {
         ("ip_sans", "10.9.0.1", "excluded subtree"),
         ("uri_sans", "spiffe://a.example.com/x", "OK"),
         ("uri_sans", "spiffe://example.org/x", "permitted subtree"),
-        (
-            "uri_sans",
-            "spiffe://secret.example.com/x",
-            "excluded subtree",
-        ),
+        ("uri_sans", "spiffe://secret.example.com/x", "excluded subtree"),
     ] {
         let body = json!({ "common_name": "a.example.com", field: name });
         let is_allowed = expected == "OK";
@@ -72,10 +66,7 @@ async fn assert_constrained(cluster: &TestCluster, root: &str) {
         post(cluster, "sub/issuer/default", checks(false)).await;
         if !is_allowed {
             let why = refusal(cluster, "sub/issue/any", body.clone()).await;
-            assert!(
-                why.contains("not authorized to sign for this name"),
-                "{name}: {why}"
-            );
+            assert!(why.contains("not authorized to sign for this name"), "{name}: {why}");
             post(cluster, "sub/issuer/default", checks(true)).await;
         }
         let leaf = post(cluster, "sub/issue/any", body).await;
@@ -95,10 +86,7 @@ async fn default_issuer_that_cannot_issue_gets_a_warning() {
     let bundle = json!({ "pem_bundle": cluster.data("pki/cert/ca").await["certificate"] });
     let imported = post(&cluster, "sub/issuers/import/cert", bundle).await;
     let choice = json!({ "default": imported["imported_issuers"][0] });
-    let reply = cluster
-        .node
-        .post(&cluster.root, "sub/config/issuers", choice)
-        .await;
+    let reply = cluster.node.post(&cluster.root, "sub/config/issuers", choice).await;
     assert!(reply.warnings[0].contains("has no key"));
 
     let retired = json!({ "issuer_name": "old", "usage": "crl-signing" });
@@ -114,12 +102,7 @@ async fn name_constraints_of_roots_bind_their_certificates() {
         let (cluster, _) = with_root("ec", 256).await;
         post(&cluster, "sys/mounts/sub", json!({ "type": "pki" })).await;
         let root = post(&cluster, &format!("sub/{route}/internal"), constrained_ca()).await;
-        post(
-            &cluster,
-            "sub/config/issuers",
-            json!({ "default": root["issuer_id"] }),
-        )
-        .await;
+        post(&cluster, "sub/config/issuers", json!({ "default": root["issuer_id"] })).await;
         assert_constrained(&cluster, text(&root, "certificate")).await;
     }
 }
@@ -129,12 +112,7 @@ async fn name_constraints_of_intermediates_bind_their_certificates() {
     for (route, use_csr) in [("root", false), ("root", true), ("issuer/default", false)] {
         let (cluster, root) = with_root("ec", 256).await;
         post(&cluster, "sys/mounts/sub", json!({ "type": "pki" })).await;
-        let made = post(
-            &cluster,
-            "sub/intermediate/generate/internal",
-            constrained_ca(),
-        )
-        .await;
+        let made = post(&cluster, "sub/intermediate/generate/internal", constrained_ca()).await;
         let mut body = constrained_ca();
         body["csr"] = made["csr"].clone();
         body["use_csr_values"] = use_csr.into();
@@ -168,10 +146,7 @@ async fn use_csr_values_keeps_the_name_constraints_of_the_csr() {
     let request = csr(|params| params.custom_extensions.push(constraints));
     let mut body = json!({ "csr": request, "use_csr_values": true });
     let signed = post(&cluster, "pki/root/sign-intermediate", body.clone()).await;
-    assert!(inspect(&signed, |made| made
-        .name_constraints()
-        .unwrap()
-        .is_some()));
+    assert!(inspect(&signed, |made| made.name_constraints().unwrap().is_some()));
     body["excluded_dns_domains"] = "example.org".into();
     let why = refusal(&cluster, "pki/root/sign-intermediate", body).await;
     assert!(why.contains("constraints of its own"), "{why}");
@@ -189,14 +164,8 @@ async fn intermediate_has_the_requested_usage_start_and_key_id() {
         let usage = made.key_usage().unwrap().unwrap().value;
         assert!(usage.key_cert_sign() && usage.crl_sign() && !usage.digital_signature());
         let validity = made.validity();
-        assert_eq!(
-            validity.not_after.timestamp() - validity.not_before.timestamp(),
-            3 * 3600
-        );
-        let skid = made
-            .extensions()
-            .iter()
-            .find(|found| found.oid.to_id_string() == "2.5.29.14");
+        assert_eq!(validity.not_after.timestamp() - validity.not_before.timestamp(), 3 * 3600);
+        let skid = made.extensions().iter().find(|found| found.oid.to_id_string() == "2.5.29.14");
         assert_eq!(skid.unwrap().value, [4, 2, 1, 0xab]);
     });
 }
@@ -206,19 +175,11 @@ async fn intermediate_outlives_its_issuer_only_if_both_allow_it() {
     let (cluster, root) = with_root("ec", 256).await;
     let path = "pki/root/sign-intermediate";
     let mut body = json!({ "csr": csr(|_| ()), "common_name": "Sub", "ttl": "20000h" });
-    assert_eq!(
-        post(&cluster, path, body.clone()).await["expiration"],
-        root["expiration"]
-    );
+    assert_eq!(post(&cluster, path, body.clone()).await["expiration"], root["expiration"]);
     body["enforce_leaf_not_after_behavior"] = true.into();
     let why = refusal(&cluster, path, body.clone()).await;
     assert!(why.contains("longer than its issuer"), "{why}");
-    post(
-        &cluster,
-        "pki/issuer/default",
-        json!({ "leaf_not_after_behavior": "permit" }),
-    )
-    .await;
+    post(&cluster, "pki/issuer/default", json!({ "leaf_not_after_behavior": "permit" })).await;
     assert!(post(&cluster, path, body).await["expiration"].as_u64() > root["expiration"].as_u64());
 }
 
@@ -227,12 +188,7 @@ async fn issuer_ref_in_the_body_applies_only_without_a_role() {
     let (cluster, root) = with_root("ec", 256).await;
     let body = json!({ "common_name": "Other", "key_type": "ed25519", "issuer_name": "other" });
     let other = post(&cluster, "pki/root/generate/internal", body).await;
-    post(
-        &cluster,
-        "pki/roles/any",
-        json!({ "allow_any_name": true, "key_type": "ec" }),
-    )
-    .await;
+    post(&cluster, "pki/roles/any", json!({ "allow_any_name": true, "key_type": "ec" })).await;
     for (route, issuer) in [
         ("sign-verbatim", &other),
         ("root/sign-intermediate", &other),
@@ -242,20 +198,10 @@ async fn issuer_ref_in_the_body_applies_only_without_a_role() {
     ] {
         let body =
             json!({ "csr": csr(|_| ()), "common_name": "a", "ttl": "1h", "issuer_ref": "other" });
-        let reply = cluster
-            .node
-            .post(&cluster.root, &format!("pki/{route}"), body)
-            .await;
-        let is_warned = reply
-            .warnings
-            .iter()
-            .any(|text| text.contains("issuer_ref"));
+        let reply = cluster.node.post(&cluster.root, &format!("pki/{route}"), body).await;
+        let is_warned = reply.warnings.iter().any(|text| text.contains("issuer_ref"));
         assert_eq!(is_warned, route.ends_with("/any"), "{route}");
-        assert_eq!(
-            reply.data.unwrap()["issuing_ca"],
-            issuer["certificate"],
-            "{route}"
-        );
+        assert_eq!(reply.data.unwrap()["issuing_ca"], issuer["certificate"], "{route}");
     }
     let body = json!({ "certificate": other["certificate"], "require_matching_certificate_algorithms": true });
     let why = refusal(&cluster, "pki/root/sign-self-issued", body).await;
@@ -282,10 +228,7 @@ async fn serial_number_source_decides_whether_the_csr_counts() {
             source
         );
         let signed = post(&cluster, "pki/sign/r", body.clone()).await;
-        assert_eq!(
-            inspect(&signed, |made| made.subject().to_string().contains("S1")),
-            expected
-        );
+        assert_eq!(inspect(&signed, |made| made.subject().to_string().contains("S1")), expected);
     }
 }
 
@@ -304,21 +247,14 @@ async fn request_cannot_extend_the_not_after_of_its_role() {
         json!({ "allow_any_name": true, "key_type": "ec", "not_after": "2027-01-16T00:00:00Z" });
     post(&cluster, "pki/roles/r", role).await;
     let body = json!({ "common_name": "a", "not_after": "2027-01-23T00:00:00Z" });
-    assert_eq!(
-        post(&cluster, "pki/issue/r", body).await["expiration"],
-        1_800_057_600
-    );
+    assert_eq!(post(&cluster, "pki/issue/r", body).await["expiration"], 1_800_057_600);
 }
 
 #[tokio::test]
 async fn crl_is_not_built_beyond_max_crl_entries() {
     let (cluster, _) = with_root("ec", 256).await;
-    post(
-        &cluster,
-        "pki/roles/r",
-        json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }),
-    )
-    .await;
+    post(&cluster, "pki/roles/r", json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }))
+        .await;
     let entries = async || {
         let shown = cluster.node.data(&cluster.root, "pki/cert/crl").await;
         let (_, pem) =
@@ -334,10 +270,7 @@ async fn crl_is_not_built_beyond_max_crl_entries() {
         let leaf = post(&cluster, "pki/issue/r", json!({ "common_name": "a" })).await;
         let body = json!({ "serial_number": leaf["serial_number"] });
         let reply = cluster.node.post(&cluster.root, "pki/revoke", body).await;
-        assert_eq!(
-            reply.warnings.concat().contains("max_crl_entries"),
-            is_beyond
-        );
+        assert_eq!(reply.warnings.concat().contains("max_crl_entries"), is_beyond);
         assert_eq!(entries().await, 1);
     }
     post(&cluster, "pki/config/crl", json!({ "max_crl_entries": -1 })).await;
@@ -365,9 +298,7 @@ async fn certificate_that_is_revoked_without_its_issuer_is_on_the_crl_when_it_re
     let (_, pem) =
         x509_parser::pem::parse_x509_pem(list["crl"].as_str().unwrap().as_bytes()).unwrap();
     let (_, list) = CertificateRevocationList::from_der(&pem.contents).unwrap();
-    let listed: Vec<_> = list
-        .iter_revoked_certificates()
-        .map(|one| one.raw_serial_as_string())
-        .collect();
+    let listed: Vec<_> =
+        list.iter_revoked_certificates().map(|one| one.raw_serial_as_string()).collect();
     assert_eq!(listed, [serial]);
 }

@@ -61,10 +61,7 @@ async fn crl(cluster: &TestCluster, issuer: &str) -> (u64, usize, bool) {
 }
 
 async fn count(cluster: &TestCluster, what: &str) -> usize {
-    let listed = cluster
-        .node
-        .list(&cluster.root, &format!("pki/{what}"))
-        .await;
+    let listed = cluster.node.list(&cluster.root, &format!("pki/{what}")).await;
     let info = listed.ok().and_then(|reply| reply.data);
     info.map_or(0, |data| data["key_info"].as_object().unwrap().len())
 }
@@ -74,22 +71,15 @@ async fn is_revoked(cluster: &TestCluster, issued: &Data) -> bool {
     let pem = |name| parse_x509_pem(text(issued, name).as_bytes()).unwrap().1;
     let (ca, leaf) = (pem("issuing_ca"), pem("certificate"));
     let (ca, leaf) = (ca.parse_x509().unwrap(), leaf.parse_x509().unwrap());
-    let (name, key) = (
-        ca.subject().as_raw(),
-        &*ca.public_key().subject_public_key.data,
-    );
+    let (name, key) = (ca.subject().as_raw(), &*ca.public_key().subject_public_key.data);
     let mut id = CertificateId::new(name, key, leaf.raw_serial()).unwrap();
     id.hash.oid = "2.16.840.1.101.3.4.2.2".parse().unwrap();
     id.name_hash = der::asn1::OctetString::new(Sha384::digest(name).to_vec()).unwrap();
     id.key_hash = der::asn1::OctetString::new(Sha384::digest(key).to_vec()).unwrap();
     let body = json!({ "body": STANDARD.encode(id.request().unwrap()) });
-    let response = STANDARD
-        .decode(text(&post(cluster, "ocsp", body).await, "base64"))
-        .unwrap();
+    let response = STANDARD.decode(text(&post(cluster, "ocsp", body).await, "base64")).unwrap();
     let serial = leaf.raw_serial();
-    let at = response
-        .windows(serial.len())
-        .position(|part| part == serial);
+    let at = response.windows(serial.len()).position(|part| part == serial);
     response[at.unwrap() + serial.len()] == 0xa1
 }
 
@@ -112,17 +102,9 @@ async fn five_thousand_issuers_work_and_issuing_reads_no_more() {
     // A slow machine must not miss a request's deadline.
     tokio::time::pause();
     post(&cluster, "root/generate/internal", root("ca-1")).await;
-    let before = [
-        cost(&cluster, "default").await,
-        cost(&cluster, "ca-1").await,
-    ];
+    let before = [cost(&cluster, "default").await, cost(&cluster, "ca-1").await];
     for at in 2..5_000 {
-        post(
-            &cluster,
-            "root/generate/internal",
-            root(&format!("ca-{at}")),
-        )
-        .await;
+        post(&cluster, "root/generate/internal", root(&format!("ca-{at}"))).await;
     }
     for (issuer, (records, bytes, rounds)) in ["default", "ca-1"].into_iter().zip(before) {
         let after = cost(&cluster, issuer).await;
@@ -132,34 +114,15 @@ async fn five_thousand_issuers_work_and_issuing_reads_no_more() {
             "{after:?} {before:?}"
         );
     }
-    assert_eq!(
-        [
-            count(&cluster, "issuers").await,
-            count(&cluster, "keys").await
-        ],
-        [5_000; 2]
-    );
-    expect_text(
-        cluster
-            .write("pki/root/generate/internal", root("ca-77"))
-            .await,
-        "already in use",
-    );
+    assert_eq!([count(&cluster, "issuers").await, count(&cluster, "keys").await], [5_000; 2]);
+    expect_text(cluster.write("pki/root/generate/internal", root("ca-77")).await, "already in use");
 
     let issued = issue(&cluster, "ca-4999").await;
     assert!(!is_revoked(&cluster, &issued).await);
-    post(
-        &cluster,
-        "revoke",
-        json!({ "serial_number": issued["serial_number"] }),
-    )
-    .await;
+    post(&cluster, "revoke", json!({ "serial_number": issued["serial_number"] })).await;
     assert!(is_revoked(&cluster, &issued).await);
     assert_eq!(crl(&cluster, "ca-4999").await, (3, 1, false));
-    assert_eq!(
-        post(&cluster, "crl/rotate", json!({})).await["success"],
-        true
-    );
+    assert_eq!(post(&cluster, "crl/rotate", json!({})).await["success"], true);
     for at in (1..4_999).step_by(97) {
         assert_eq!(crl(&cluster, &format!("ca-{at}")).await.0, 3);
     }
@@ -171,13 +134,7 @@ async fn five_thousand_issuers_work_and_issuing_reads_no_more() {
     post(&cluster, "tidy", body).await;
     assert_eq!(count(&cluster, "issuers").await, 1);
     expect_ok(cluster.delete("pki/root").await);
-    assert_eq!(
-        [
-            count(&cluster, "issuers").await,
-            count(&cluster, "keys").await
-        ],
-        [0; 2]
-    );
+    assert_eq!([count(&cluster, "issuers").await, count(&cluster, "keys").await], [0; 2]);
 }
 
 #[tokio::test]
@@ -187,12 +144,8 @@ async fn job_builds_the_crls_that_do_not_fit_into_a_transaction() {
     for name in &names {
         post(&cluster, "root/generate/internal", root(name)).await;
     }
-    post(
-        &cluster,
-        "config/urls",
-        json!({ "delta_crl_distribution_points": "http://a.test/d" }),
-    )
-    .await;
+    post(&cluster, "config/urls", json!({ "delta_crl_distribution_points": "http://a.test/d" }))
+        .await;
     let body = json!({ "auto_rebuild": true, "enable_delta": true, "expiry": "13h" });
     let reply = cluster.post("pki/config/crl", body).await;
     assert!(reply.warnings.concat().contains("in the background"));
@@ -226,10 +179,7 @@ fn made(
 
 async fn import(cluster: &TestCluster, pem: String) -> String {
     let data = post(cluster, "config/ca", json!({ "pem_bundle": pem })).await;
-    data["imported_issuers"][0]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned()
+    data["imported_issuers"][0].as_str().unwrap_or_default().to_owned()
 }
 
 /// The mount must have one issuer and no key.
@@ -237,22 +187,10 @@ async fn fill_to_the_old_cap(cluster: &TestCluster, refused: &Made) {
     for at in 1..64 {
         post(cluster, "root/generate/internal", root(&format!("ca-{at}"))).await;
     }
-    let full = cluster
-        .write("pki/config/ca", json!({ "pem_bundle": refused.pem() }))
-        .await;
-    expect_text(
-        full,
-        "already has 64 issuers, and more need a newer data format",
-    );
-    post(
-        cluster,
-        "keys/generate/internal",
-        json!({ "key_type": "ec" }),
-    )
-    .await;
-    let full = cluster
-        .write("pki/keys/generate/internal", json!({ "key_type": "ec" }))
-        .await;
+    let full = cluster.write("pki/config/ca", json!({ "pem_bundle": refused.pem() })).await;
+    expect_text(full, "already has 64 issuers, and more need a newer data format");
+    post(cluster, "keys/generate/internal", json!({ "key_type": "ec" })).await;
+    let full = cluster.write("pki/keys/generate/internal", json!({ "key_type": "ec" })).await;
     expect_text(full, "already has 64 keys");
 }
 
@@ -261,9 +199,7 @@ async fn issuers_of_an_earlier_format_keep_their_cap_until_the_upgrade_and_then_
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(1_767_225_600_000).await;
     set_format(&cluster, GATE.format() - 1).await;
-    cluster
-        .post("sys/mounts/pki", json!({ "type": "pki" }))
-        .await;
+    cluster.post("sys/mounts/pki", json!({ "type": "pki" })).await;
     let keys = [(); 3].map(|()| KeyPair::generate().unwrap());
     let top = made("top", &keys[0], None, &[]);
     let other = made("other", &keys[1], None, &[]);
@@ -273,54 +209,29 @@ async fn issuers_of_an_earlier_format_keep_their_cap_until_the_upgrade_and_then_
 
     set_format(&cluster, GATE.format()).await;
     import(&cluster, keys[2].serialize_pem()).await;
-    let chain = async || {
-        issue(&cluster, &low).await["ca_chain"]
-            .as_array()
-            .unwrap()
-            .len()
-    };
+    let chain = async || issue(&cluster, &low).await["ca_chain"].as_array().unwrap().len();
     let mut ids = Vec::new();
     for (at, ca) in [&top, &crossed, &other].into_iter().enumerate() {
         assert_eq!(chain().await, at + 1);
         ids.push(import(&cluster, ca.pem()).await);
     }
     assert_eq!(chain().await, 4);
-    let (path, body) = (
-        format!("issuer/{low}"),
-        json!({ "manual_chain": ["self", ids[0], ids[1]] }),
-    );
+    let (path, body) =
+        (format!("issuer/{low}"), json!({ "manual_chain": ["self", ids[0], ids[1]] }));
     post(&cluster, &path, body).await;
     expect_ok(cluster.delete(&format!("pki/issuer/{}", ids[1])).await);
     assert_eq!(chain().await, 2);
-    let renamed = cluster
-        .write(
-            &format!("pki/issuer/{}", ids[0]),
-            json!({ "issuer_name": "ca-1" }),
-        )
-        .await;
+    let renamed =
+        cluster.write(&format!("pki/issuer/{}", ids[0]), json!({ "issuer_name": "ca-1" })).await;
     expect_text(renamed, "already in use");
     let key = cluster.data(&format!("pki/{path}")).await;
     expect_text(
-        cluster
-            .delete(&format!("pki/key/{}", text(&key, "key_id")))
-            .await,
+        cluster.delete(&format!("pki/key/{}", text(&key, "key_id"))).await,
         "an issuer uses",
     );
-    assert_eq!(
-        [
-            count(&cluster, "issuers").await,
-            count(&cluster, "keys").await
-        ],
-        [66, 65]
-    );
+    assert_eq!([count(&cluster, "issuers").await, count(&cluster, "keys").await], [66, 65]);
     expect_ok(cluster.delete("pki/root").await);
-    assert_eq!(
-        [
-            count(&cluster, "issuers").await,
-            count(&cluster, "keys").await
-        ],
-        [0; 2]
-    );
+    assert_eq!([count(&cluster, "issuers").await, count(&cluster, "keys").await], [0; 2]);
 }
 
 #[tokio::test]
@@ -333,12 +244,7 @@ async fn imported_ca_without_crl_sign_publishes_no_crl() {
     assert!(reply.warnings.concat().contains("publishes no CRL"));
     let id = reply.data.unwrap()["imported_issuers"][0].clone();
     let path = format!("pki/issuer/{}", id.as_str().unwrap());
-    expect_text(
-        cluster
-            .write(&path, json!({ "usage": "crl-signing" }))
-            .await,
-        "CRLSign",
-    );
+    expect_text(cluster.write(&path, json!({ "usage": "crl-signing" })).await, "CRLSign");
     cluster.post(&path, json!({ "issuer_name": "ca" })).await;
     cluster.post("pki/crl/rotate", json!({})).await;
     assert!(cluster.read(&format!("{path}/crl")).await.is_err());

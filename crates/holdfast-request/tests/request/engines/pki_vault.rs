@@ -19,9 +19,7 @@ fn named(more: &Json) -> Json {
         "common_name": "x", "country": "DE", "province": "Land", "locality": "Town",
         "organization": "Org", "ou": "b,a", "key_type": "ec", "allow_any_name": true, "ttl": "1h",
     });
-    body.as_object_mut()
-        .unwrap()
-        .extend(more.as_object().unwrap().clone());
+    body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     body
 }
 
@@ -31,10 +29,7 @@ fn subject(data: &Data) -> String {
 
 fn extension(data: &Data, oid: &str) -> Option<Vec<u8>> {
     inspect(data, |made| {
-        let found = made
-            .extensions()
-            .iter()
-            .find(|found| found.oid.to_id_string() == oid);
+        let found = made.extensions().iter().find(|found| found.oid.to_id_string() == oid);
         found.map(|found| found.value.to_vec())
     })
 }
@@ -43,10 +38,7 @@ fn extension(data: &Data, oid: &str) -> Option<Vec<u8>> {
 fn crl(data: &Data) -> (String, bool, Vec<String>) {
     let (_, pem) = x509_parser::pem::parse_x509_pem(text(data, "crl").as_bytes()).unwrap();
     let (_, list) = CertificateRevocationList::from_der(&pem.contents).unwrap();
-    let is_delta = list
-        .extensions()
-        .iter()
-        .any(|found| found.oid.to_id_string() == "2.5.29.27");
+    let is_delta = list.extensions().iter().any(|found| found.oid.to_id_string() == "2.5.29.27");
     let mut serials = Vec::new();
     for entry in list.iter_revoked_certificates() {
         serials.push(entry.raw_serial_as_string());
@@ -68,55 +60,33 @@ pub(crate) async fn set_format(cluster: &TestCluster, format: u32) {
             value: format.to_be_bytes().to_vec(),
         })],
     });
-    replica
-        .propose(command, Duration::from_secs(5))
-        .await
-        .unwrap();
+    replica.propose(command, Duration::from_secs(5)).await.unwrap();
 }
 
 #[tokio::test]
 async fn pem_bundle_of_an_intermediate_imports_the_whole_chain() {
     let (cluster, root) = with_root("ec", 256).await;
     post(&cluster, "sys/mounts/sub", json!({ "type": "pki" })).await;
-    let request = post(
-        &cluster,
-        "sub/intermediate/generate/internal",
-        named(&json!({})),
-    )
-    .await;
+    let request = post(&cluster, "sub/intermediate/generate/internal", named(&json!({}))).await;
     let body = json!({ "csr": request["csr"], "format": "pem_bundle" });
     let signed = post(&cluster, "pki/root/sign-intermediate", body).await;
     assert_eq!(subject(&signed), "CN=x");
-    let (own, root) = (
-        signed["ca_chain"][0].as_str().unwrap(),
-        text(&root, "certificate"),
-    );
+    let (own, root) = (signed["ca_chain"][0].as_str().unwrap(), text(&root, "certificate"));
     let both = format!("{own}\n{root}");
     assert_eq!(signed["ca_chain"], json!([own, root]));
     assert_eq!(signed["certificate"], both);
 
-    let imported = post(
-        &cluster,
-        "sub/intermediate/set-signed",
-        json!({ "certificate": both }),
-    )
-    .await;
+    let imported =
+        post(&cluster, "sub/intermediate/set-signed", json!({ "certificate": both })).await;
     assert_eq!(imported["imported_keys"], Json::Null);
     assert_eq!(cluster.data("sub/ca_chain").await["text"], both);
     assert_eq!(cluster.data("sub/ca/pem").await["text"], own);
     let issuer = cluster.data("sub/issuer/default").await;
-    assert_eq!(
-        issuer["ca_chain"],
-        json!([format!("{own}\n"), format!("{root}\n")])
-    );
+    assert_eq!(issuer["ca_chain"], json!([format!("{own}\n"), format!("{root}\n")]));
 
     post(&cluster, "sub/roles/r", named(&json!({}))).await;
-    let leaf = post(
-        &cluster,
-        "sub/issue/r",
-        json!({ "common_name": "a", "format": "pem_bundle" }),
-    )
-    .await;
+    let leaf =
+        post(&cluster, "sub/issue/r", json!({ "common_name": "a", "format": "pem_bundle" })).await;
     let bundle = text(&leaf, "certificate");
     assert!(bundle.starts_with(text(&leaf, "private_key")) && bundle.ends_with(&both));
 }
@@ -133,18 +103,10 @@ async fn chain_includes_a_cross_signed_root() {
         json!({ "common_name": "New", "key_ref": "new" }),
     )
     .await;
-    let crossed = post(
-        &cluster,
-        "pki/root/sign-intermediate",
-        json!({ "csr": request["csr"] }),
-    )
-    .await;
-    post(
-        &cluster,
-        "pki/issuers/import/cert",
-        json!({ "pem_bundle": crossed["certificate"] }),
-    )
-    .await;
+    let crossed =
+        post(&cluster, "pki/root/sign-intermediate", json!({ "csr": request["csr"] })).await;
+    post(&cluster, "pki/issuers/import/cert", json!({ "pem_bundle": crossed["certificate"] }))
+        .await;
     let chain = &cluster.data("pki/issuer/new").await["ca_chain"];
     assert_eq!(chain.as_array().unwrap().len(), 3);
     assert_eq!(chain[1].as_str().unwrap().trim(), crossed["certificate"]);
@@ -157,23 +119,13 @@ async fn existing_role_keeps_its_subject_order_until_it_is_switched() {
         (3, "old", json!({}), "legacy", LEGACY_ORDER),
         (4, "old", json!({}), "legacy", LEGACY_ORDER),
         (4, "new", json!({}), "vault", VAULT_ORDER),
-        (
-            4,
-            "old",
-            json!({ "subject_order": "vault" }),
-            "vault",
-            VAULT_ORDER,
-        ),
+        (4, "old", json!({ "subject_order": "vault" }), "vault", VAULT_ORDER),
     ] {
         set_format(&cluster, format).await;
         let shown = post(&cluster, &format!("pki/roles/{role}"), named(&more)).await;
         assert_eq!(shown["subject_order"], order);
-        let leaf = post(
-            &cluster,
-            &format!("pki/issue/{role}"),
-            json!({ "common_name": "x" }),
-        )
-        .await;
+        let leaf =
+            post(&cluster, &format!("pki/issue/{role}"), json!({ "common_name": "x" })).await;
         assert_eq!(subject(&leaf), expected);
     }
 }
@@ -182,12 +134,7 @@ async fn existing_role_keeps_its_subject_order_until_it_is_switched() {
 async fn reissued_ca_keeps_its_subject_order() {
     let (cluster, _) = with_root("ec", 256).await;
     for (mount, first, expected) in [("a", "", VAULT_ORDER), ("b", "legacy", LEGACY_ORDER)] {
-        post(
-            &cluster,
-            &format!("sys/mounts/{mount}"),
-            json!({ "type": "pki" }),
-        )
-        .await;
+        post(&cluster, &format!("sys/mounts/{mount}"), json!({ "type": "pki" })).await;
         for (kind, key_type, order) in [("internal", "ec", first), ("existing", "", "")] {
             let body = named(&json!({ "subject_order": order, "key_type": key_type }));
             let root = post(&cluster, &format!("{mount}/root/generate/{kind}"), body).await;
@@ -199,12 +146,9 @@ async fn reissued_ca_keeps_its_subject_order() {
             named(&json!({ "key_type": "" })),
         )
         .await;
-        let crossed = post(
-            &cluster,
-            "pki/root/sign-intermediate",
-            named(&json!({ "csr": request["csr"] })),
-        )
-        .await;
+        let crossed =
+            post(&cluster, "pki/root/sign-intermediate", named(&json!({ "csr": request["csr"] })))
+                .await;
         assert_eq!(subject(&crossed), expected);
     }
 }
@@ -212,25 +156,13 @@ async fn reissued_ca_keeps_its_subject_order() {
 #[tokio::test]
 async fn root_has_the_usage_urls_and_names_that_vault_gives_it() {
     let (cluster, _) = with_root("ec", 256).await;
-    post(
-        &cluster,
-        "pki/config/urls",
-        json!({ "crl_distribution_points": "http://a/crl" }),
-    )
-    .await;
+    post(&cluster, "pki/config/urls", json!({ "crl_distribution_points": "http://a/crl" })).await;
     let body = json!({ "common_name": "Z.a", "alt_names": "B.a", "key_type": "ec", "not_after": "9999-12-31T23:59:59Z" });
     let root = post(&cluster, "pki/root/generate/internal", body).await;
     assert_eq!(root["expiration"], 253_402_300_799_u64);
     assert_eq!(extension(&root, "2.5.29.15").unwrap(), [3, 2, 1, 6]);
-    assert_eq!(
-        extension(&root, "2.5.29.17").unwrap(),
-        b"\x30\x0a\x82\x03B.a\x82\x03Z.a"
-    );
-    assert!(
-        extension(&root, "2.5.29.31")
-            .unwrap()
-            .ends_with(b"http://a/crl")
-    );
+    assert_eq!(extension(&root, "2.5.29.17").unwrap(), b"\x30\x0a\x82\x03B.a\x82\x03Z.a");
+    assert!(extension(&root, "2.5.29.31").unwrap().ends_with(b"http://a/crl"));
 }
 
 #[tokio::test]
@@ -239,11 +171,7 @@ async fn doubtful_requests_that_vault_accepts_get_a_warning() {
     let body = named(&json!({ "excluded_uri_domains": "ftp://example.com" }));
     let root = cluster.post("pki/root/generate/internal", body).await;
     assert!(root.warnings.concat().contains("matches no URI"));
-    assert!(
-        extension(&root.data.unwrap(), "2.5.29.30")
-            .unwrap()
-            .ends_with(b"ftp://example.com")
-    );
+    assert!(extension(&root.data.unwrap(), "2.5.29.30").unwrap().ends_with(b"ftp://example.com"));
 
     post(&cluster, "pki/roles/r", named(&json!({ "max_ttl": "2h" }))).await;
     let body = json!({ "common_name": "a", "not_after": "9999-12-31T23:59:59Z" });
@@ -258,12 +186,7 @@ async fn doubtful_requests_that_vault_accepts_get_a_warning() {
 #[tokio::test]
 async fn csr_may_use_any_string_type() {
     let (cluster, _) = with_root("ec", 256).await;
-    post(
-        &cluster,
-        "pki/roles/r",
-        json!({ "allow_any_name": true, "key_type": "ec" }),
-    )
-    .await;
+    post(&cluster, "pki/roles/r", json!({ "allow_any_name": true, "key_type": "ec" })).await;
     for name in [
         DnValue::BmpString("ann@example.com".try_into().unwrap()),
         DnValue::TeletexString("ann@example.com".try_into().unwrap()),
@@ -271,10 +194,7 @@ async fn csr_may_use_any_string_type() {
         let request = csr(|params| params.distinguished_name.push(DnType::CommonName, name));
         let body = json!({ "csr": request.replace("CERTIFICATE", "NEW CERTIFICATE") });
         for route in ["pki/sign/r", "pki/sign-verbatim"] {
-            assert_eq!(
-                subject(&post(&cluster, route, body.clone()).await),
-                "CN=ann@example.com"
-            );
+            assert_eq!(subject(&post(&cluster, route, body.clone()).await), "CN=ann@example.com");
         }
     }
 }
@@ -283,16 +203,8 @@ async fn csr_may_use_any_string_type() {
 async fn policy_qualifiers_reach_the_certificate() {
     let (cluster, _) = with_root("ec", 256).await;
     let given = r#"[{"notice":"a, b","cps":"http://c","oid":"1.2.3"},{"oid":"1.2.4"}]"#;
-    let role = post(
-        &cluster,
-        "pki/roles/r",
-        named(&json!({ "policy_identifiers": given })),
-    )
-    .await;
-    let stored = [
-        r#"{"oid":"1.2.3","cps":"http://c","notice":"a, b"}"#,
-        r#"{"oid":"1.2.4"}"#,
-    ];
+    let role = post(&cluster, "pki/roles/r", named(&json!({ "policy_identifiers": given }))).await;
+    let stored = [r#"{"oid":"1.2.3","cps":"http://c","notice":"a, b"}"#, r#"{"oid":"1.2.4"}"#];
     assert_eq!(role["policy_identifiers"], json!(stored));
     let leaf = post(&cluster, "pki/issue/r", json!({ "common_name": "a" })).await;
     let expected = b"\x30\x38\x30\x30\x06\x02\x2a\x03\x30\x2a\
@@ -307,27 +219,11 @@ async fn roles_are_read_back_as_in_vault() {
     let (cluster, _) = with_root("ec", 256).await;
     for (body, field, expected) in [
         (json!({}), "signature_bits", json!(0)),
-        (
-            json!({ "issuer_ref": "later" }),
-            "signature_bits",
-            json!(256),
-        ),
+        (json!({ "issuer_ref": "later" }), "signature_bits", json!(256)),
         (json!({ "issuer_ref": "" }), "issuer_ref", json!("default")),
-        (
-            json!({ "key_type": "ed25519", "key_bits": 2048 }),
-            "key_bits",
-            json!(2048),
-        ),
-        (
-            json!({ "cn_validations": [] }),
-            "cn_validations",
-            json!(["email", "hostname"]),
-        ),
-        (
-            json!({ "no_store": true, "generate_lease": true }),
-            "generate_lease",
-            json!(false),
-        ),
+        (json!({ "key_type": "ed25519", "key_bits": 2048 }), "key_bits", json!(2048)),
+        (json!({ "cn_validations": [] }), "cn_validations", json!(["email", "hostname"])),
+        (json!({ "no_store": true, "generate_lease": true }), "generate_lease", json!(false)),
         (
             json!({ "policy_identifiers": "1.2.3, 1.2.4" }),
             "policy_identifiers",
@@ -366,43 +262,24 @@ async fn errors_have_the_texts_that_clients_match() {
         json!({ "common_name": "localhost", "ttl": "1h", "not_after": "2040-01-01T00:00:00Z" });
     for (path, body, expected) in [
         ("issue/none", json!({}), "unknown role"),
-        (
-            "issue/r",
-            json!({ "common_name": "a.b" }),
-            "not allowed by this role",
-        ),
+        ("issue/r", json!({ "common_name": "a.b" }), "not allowed by this role"),
         ("issue/r", both, "Either ttl or not_after"),
-        (
-            "issuer/none/issue/r",
-            json!({}),
-            "unable to find PKI issuer for reference",
-        ),
+        ("issuer/none/issue/r", json!({}), "unable to find PKI issuer for reference"),
         (
             "issuer/default",
             json!({ "revocation_signature_algorithm": "SHA256WithRSA" }),
             "ECDSAWithSHA256",
         ),
-        (
-            "config/auto-tidy",
-            json!({ "enabled": true }),
-            "no tidy operations",
-        ),
+        ("config/auto-tidy", json!({ "enabled": true }), "no tidy operations"),
         ("tidy", json!({ "safety_buffer": 0 }), "greater than zero"),
     ] {
         let why = refusal(&cluster, &format!("pki/{path}"), body).await;
         assert!(why.contains(expected), "{path}: {why}");
     }
-    for path in [
-        "pki/issuer/none",
-        "pki/issuer/none/json",
-        "pki/issuer/none/pem",
-    ] {
+    for path in ["pki/issuer/none", "pki/issuer/none/json", "pki/issuer/none/pem"] {
         let deleted = expect_ok(cluster.read(path).await);
         assert_eq!(deleted.status, Some(500));
-        assert_eq!(
-            deleted.data.unwrap()["errors"][0],
-            "unable to find PKI issuer for reference"
-        );
+        assert_eq!(deleted.data.unwrap()["errors"][0], "unable to find PKI issuer for reference");
     }
 }
 
@@ -410,19 +287,13 @@ async fn errors_have_the_texts_that_clients_match() {
 async fn tidy_status_has_every_field_before_and_after_a_run() {
     let (cluster, _) = with_root("ec", 256).await;
     let before = cluster.data("pki/tidy-status").await;
-    assert_eq!(
-        (&before["state"], &before["tidy_acme"]),
-        (&json!("Inactive"), &Json::Null)
-    );
+    assert_eq!((&before["state"], &before["tidy_acme"]), (&json!("Inactive"), &Json::Null));
     let body = json!({ "tidy_acme": true, "tidy_revocation_queue": true });
     assert_eq!(cluster.post("pki/tidy", body).await.status, Some(202));
     let after = cluster.data("pki/tidy-status").await;
     assert!(before.keys().eq(after.keys()));
     assert_eq!(
-        (
-            &after["tidy_revocation_queue"],
-            &after["total_acme_account_count"]
-        ),
+        (&after["tidy_revocation_queue"], &after["total_acme_account_count"]),
         (&json!(true), &json!(0))
     );
 }
@@ -455,17 +326,10 @@ async fn issuer_signs_and_combines_crls() {
 #[tokio::test]
 async fn acme_can_be_enabled_before_the_cluster_path_is_set() {
     let (cluster, _) = with_root("ec", 256).await;
-    let enabled = cluster
-        .post("pki/config/acme", json!({ "enabled": true }))
-        .await;
+    let enabled = cluster.post("pki/config/acme", json!({ "enabled": true })).await;
     assert!(enabled.warnings.concat().contains("config/cluster"));
     assert!(cluster.read("pki/acme/directory").await.is_err());
-    post(
-        &cluster,
-        "pki/config/cluster",
-        json!({ "path": "http://a/v1/pki/" }),
-    )
-    .await;
+    post(&cluster, "pki/config/cluster", json!({ "path": "http://a/v1/pki/" })).await;
     let directory = cluster.data("pki/acme/directory").await;
     assert!(text(&directory, "text").contains("http://a/v1/pki/acme/new-order"));
 }

@@ -68,11 +68,7 @@ impl RabbitMq {
             command.spawn().unwrap()
         };
         let registry = start(Path::new("/usr/bin/epmd"));
-        let server = Self {
-            processes: [start(program), registry],
-            port,
-            files,
-        };
+        let server = Self { processes: [start(program), registry], port, files };
         let started = Instant::now();
         while server.get("admin", "canary-admin", "whoami").is_none() {
             let log = std::fs::read_to_string(server.files.path().join("log"));
@@ -104,14 +100,8 @@ impl RabbitMq {
 /// The account has the rights of the role.
 fn assert_rights(server: &RabbitMq, name: &str) {
     for (kind, expected) in [
-        (
-            "permissions",
-            json!({ "configure": "", "write": "a.*", "read": ".*" }),
-        ),
-        (
-            "topic-permissions",
-            json!({ "exchange": "amq.topic", "write": "x", "read": "y" }),
-        ),
+        ("permissions", json!({ "configure": "", "write": "a.*", "read": ".*" })),
+        ("topic-permissions", json!({ "exchange": "amq.topic", "write": "x", "read": "y" })),
     ] {
         let found = server.get("admin", "canary-admin", &format!("users/{name}/{kind}"));
         let mut found = found.unwrap()[0].take();
@@ -130,8 +120,7 @@ async fn rabbitmq_account_exists_as_long_as_its_lease() {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/mq", json!({ "type": "rabbitmq" }))
-        .await;
+    node.post(root, "sys/mounts/mq", json!({ "type": "rabbitmq" })).await;
     let refused = async |path: &str, body: Json| {
         expect_refusal(node.call(root, Write, path, body).await).to_string()
     };
@@ -182,8 +171,7 @@ async fn rabbitmq_account_exists_as_long_as_its_lease() {
     hours_pass(&cluster, 10 * MINUTE_MS).await;
     assert_eq!(server.accounts(), 0);
 
-    node.post(root, "mq/roles/dev", json!({ "vhosts": { "none": {} } }))
-        .await;
+    node.post(root, "mq/roles/dev", json!({ "vhosts": { "none": {} } })).await;
     let text = expect_refusal(creds().await).to_string();
     assert!(text.contains("does the virtual host exist?"), "{text}");
     hours_pass(&cluster, 500 * MINUTE_MS).await;

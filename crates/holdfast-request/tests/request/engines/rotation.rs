@@ -60,9 +60,7 @@ async fn kv_value_is_changed_through_webhook() {
         "webhook_url": format!("{}/apply", double.url), "webhook_token": "canary-hook", "rotation_period": "10h",
     });
     let rule = with_webhooks(&double, rule);
-    let refused = node
-        .call(root, Write, "secret/rotation/a/b", rule.clone())
-        .await;
+    let refused = node.call(root, Write, "secret/rotation/a/b", rule.clone()).await;
     assert!(expect_refusal(refused).to_string().contains("\"password\""));
     let first = json!({ "data": { "user": "app", "password": "canary-old" } });
     node.post(root, "secret/data/a/b", first).await;
@@ -77,10 +75,7 @@ async fn kv_value_is_changed_through_webhook() {
     assert_eq!(received.len(), 1);
     assert_eq!(received[0]["path"], "secret/a/b");
     let shown = node.data(root, "secret/data/a/b").await;
-    assert_eq!(
-        shown["data"],
-        json!({ "user": "app", "password": received[0]["value"] })
-    );
+    assert_eq!(shown["data"], json!({ "user": "app", "password": received[0]["value"] }));
     assert_eq!(shown["metadata"]["version"], 2);
     let notices = std::mem::take(&mut *service.notices.lock().unwrap());
     assert_eq!(notices[0]["event"], "secret.rotated");
@@ -91,14 +86,8 @@ async fn kv_value_is_changed_through_webhook() {
     let rights = "path \"secret/rotat*\" { capabilities = [\"create\", \"update\"] }";
     let weak = cluster.token_with(rights).await;
     let elsewhere = json!({ "webhook_url": "https://evil.example", "webhook_token": "x" });
-    let refused = node
-        .call(&weak, Write, "secret/rotation/a/b", elsewhere)
-        .await;
-    assert!(
-        expect_refusal(refused)
-            .to_string()
-            .contains("the secret itself")
-    );
+    let refused = node.call(&weak, Write, "secret/rotation/a/b", elsewhere).await;
+    assert!(expect_refusal(refused).to_string().contains("the secret itself"));
     let moved = json!({ "webhook_url": "https://evil.example" });
     let refused = node.call(root, Write, "secret/rotation/a/b", moved).await;
     assert!(expect_refusal(refused).to_string().contains("given again"));
@@ -108,10 +97,7 @@ async fn kv_value_is_changed_through_webhook() {
     let failed = expect_ok(node.call(root, Write, "secret/rotate/a/b", json!({})).await);
     assert_eq!(failed.status, Some(502));
     let values = service.values.lock().unwrap().clone();
-    assert_eq!(
-        (values.len(), &values[1]["value"]),
-        (2, &received[0]["value"])
-    );
+    assert_eq!((values.len(), &values[1]["value"]), (2, &received[0]["value"]));
     assert_eq!(node.data(root, "secret/data/a/b").await, shown);
     let status = status(&cluster).await;
     assert!(status["state"] == "failing" && status["error"].as_str().unwrap().contains("500"));
@@ -204,8 +190,7 @@ async fn canary_gets_new_password_first() {
         "plugin_name": "postgresql-database-plugin", "allowed_roles": "*", "connection_url": url,
         "username": "admin", "password": "canary-admin", "tls_ca": server.ca,
     });
-    node.post(root, "sys/mounts/db", json!({ "type": "database" }))
-        .await;
+    node.post(root, "sys/mounts/db", json!({ "type": "database" })).await;
     node.post(root, "db/config/main", settings).await;
     let probe = probe(&cluster).await;
     let role = json!({
@@ -214,8 +199,7 @@ async fn canary_gets_new_password_first() {
     });
     // After the first change there is no old password to return to, so it is not checked.
     service.is_broken.store(true, Ordering::SeqCst);
-    node.post(root, "db/static-roles/app", with_webhooks(&double, role))
-        .await;
+    node.post(root, "db/static-roles/app", with_webhooks(&double, role)).await;
     service.is_broken.store(false, Ordering::SeqCst);
     let read = async |token: &str| {
         let data = node.data(token, "db/static-creds/app").await;
@@ -223,11 +207,7 @@ async fn canary_gets_new_password_first() {
     };
     let same = json!({ "db_name": "main", "username": "green", "rotation_period": "1h" });
     let refused = node.call(root, Write, "db/static-roles/other", same).await;
-    assert!(
-        expect_refusal(refused)
-            .to_string()
-            .contains("another static role")
-    );
+    assert!(expect_refusal(refused).to_string().contains("another static role"));
     let works = |[name, password]: &[String; 2]| server.sql(name, password, "SELECT 1").is_ok();
     let old = read(root).await;
     assert!(old[0] == "blue" && works(&old));
@@ -237,10 +217,7 @@ async fn canary_gets_new_password_first() {
     let tried = read(&probe).await;
     assert!(tried[0] == "green" && works(&tried) && read(root).await == old);
     service.is_broken.store(true, Ordering::SeqCst);
-    let ended = expect_ok(
-        node.call(root, Write, "db/rotate-role/app", json!({}))
-            .await,
-    );
+    let ended = expect_ok(node.call(root, Write, "db/rotate-role/app", json!({})).await);
     assert!(ended.status == Some(502) && read(&probe).await == old);
 
     service.is_broken.store(false, Ordering::SeqCst);

@@ -19,10 +19,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 async fn open() -> TestCluster {
     let cluster = TestCluster::open().await;
     let body = json!({ "type": "ssh" });
-    cluster
-        .node
-        .post(&cluster.root, "sys/mounts/ssh", body)
-        .await;
+    cluster.node.post(&cluster.root, "sys/mounts/ssh", body).await;
     cluster
 }
 
@@ -60,9 +57,7 @@ fn run(directory: &Path, line: &str) -> (bool, String) {
 /// Generates a key file without a passphrase. Returns the public key.
 fn keygen(directory: &Path, name: &str, options: &str) -> String {
     let mut command = Command::new("ssh-keygen");
-    command
-        .args(options.split(' '))
-        .args(["-q", "-N", "", "-f", name]);
+    command.args(options.split(' ')).args(["-q", "-N", "", "-f", name]);
     assert!(command.current_dir(directory).status().unwrap().success());
     std::fs::read_to_string(directory.join(format!("{name}.pub"))).unwrap()
 }
@@ -100,18 +95,10 @@ impl Sshd {
         let mut command = Command::new("/usr/sbin/sshd");
         command.args(["-D", "-e", "-f"]).arg(files.join("config"));
         let process = command.stdin(Stdio::null()).stderr(log).spawn().unwrap();
-        let server = Self {
-            process,
-            port,
-            files: files.to_owned(),
-        };
+        let server = Self { process, port, files: files.to_owned() };
         let started = Instant::now();
         while TcpStream::connect(("127.0.0.1", port)).is_err() {
-            assert!(
-                started.elapsed() < Duration::from_secs(20),
-                "{}",
-                server.log()
-            );
+            assert!(started.elapsed() < Duration::from_secs(20), "{}", server.log());
             std::thread::sleep(Duration::from_millis(20));
         }
         server
@@ -144,12 +131,7 @@ async fn openssh_accepts_user_and_host_certificates() {
     let files = tempfile::tempdir().unwrap();
     let home = files.path();
     let user = run(home, "id -un").1.trim().to_owned();
-    let made = post(
-        &cluster,
-        "ssh/config/ca",
-        json!({ "key_type": "ssh-ed25519" }),
-    )
-    .await;
+    let made = post(&cluster, "ssh/config/ca", json!({ "key_type": "ssh-ed25519" })).await;
     let open_text = cluster.other.data("", "ssh/public_key").await["text"].clone();
     assert_eq!(made["public_key"], open_text);
     let ca = open_text.as_str().unwrap();
@@ -191,10 +173,7 @@ async fn openssh_accepts_user_and_host_certificates() {
     let (success, text) = server.log_in(&user, "localhost");
     assert!(success && text.trim() == user, "{text} {}", server.log());
     let (success, text) = server.log_in(&user, "example.com");
-    assert!(
-        !success && text.contains("Host key verification failed"),
-        "{text}"
-    );
+    assert!(!success && text.contains("Host key verification failed"), "{text}");
     sign(json!({ "public_key": key, "valid_principals": "somebody" })).await;
     let (success, text) = server.log_in(&user, "localhost");
     assert!(!success && text.contains("Permission denied"), "{text}");
@@ -229,31 +208,17 @@ async fn imported_keys_of_all_types_sign() {
         let body = json!({ "key_type": "ed25519", "valid_principals": "a", "ttl": "5m" });
         let issued = post(&cluster, "ssh/issue/any", body).await;
         write(home, "issued", issued["private_key"].as_str().unwrap());
-        write(
-            home,
-            "issued-cert.pub",
-            issued["signed_key"].as_str().unwrap(),
-        );
+        write(home, "issued-cert.pub", issued["signed_key"].as_str().unwrap());
         // This also verifies the signature.
         let (success, shown) = run(home, "ssh-keygen -L -f issued-cert.pub");
-        assert!(
-            success && shown.contains(&format!("using {algorithm}")),
-            "{name} {shown}"
-        );
+        assert!(success && shown.contains(&format!("using {algorithm}")), "{name} {shown}");
         let (success, own) = run(home, "ssh-keygen -y -f issued");
         let own = own.split(' ').nth(1).unwrap().trim().to_owned();
         assert!(success && made["public_key"].as_str() != Some(&own));
-        let removed = cluster
-            .node
-            .call(&cluster.root, Delete, "ssh/config/ca", json!({}));
+        let removed = cluster.node.call(&cluster.root, Delete, "ssh/config/ca", json!({}));
         expect_ok(removed.await);
     }
-    expect_not_found(
-        cluster
-            .node
-            .call("", Read, "ssh/public_key", json!({}))
-            .await,
-    );
+    expect_not_found(cluster.node.call("", Read, "ssh/public_key", json!({})).await);
 }
 
 #[tokio::test]
@@ -270,49 +235,26 @@ async fn unsafe_or_disallowed_certificates_are_refused() {
     for (field, body) in [
         ("valid_principals", json!({})),
         ("valid_principals", json!({ "valid_principals": "" })),
-        (
-            "cert_type",
-            json!({ "cert_type": "host", "valid_principals": "a" }),
-        ),
+        ("cert_type", json!({ "cert_type": "host", "valid_principals": "a" })),
         ("ttl", json!({ "ttl": "2h", "valid_principals": "a" })),
-        (
-            "key_id",
-            json!({ "key_id": "canary", "valid_principals": "a" }),
-        ),
-        (
-            "extensions",
-            json!({ "extensions": { "permit-pty": "" }, "valid_principals": "a" }),
-        ),
+        ("key_id", json!({ "key_id": "canary", "valid_principals": "a" })),
+        ("extensions", json!({ "extensions": { "permit-pty": "" }, "valid_principals": "a" })),
         (
             "critical_options",
             json!({ "critical_options": { "canary": "" }, "valid_principals": "a" }),
         ),
-        (
-            "public_key",
-            json!({ "key_type": "ec", "valid_principals": "a" }),
-        ),
+        ("public_key", json!({ "key_type": "ec", "valid_principals": "a" })),
     ] {
         let mut request = json!({ "key_type": "ed25519" });
-        request
-            .as_object_mut()
-            .unwrap()
-            .extend(body.as_object().unwrap().clone());
+        request.as_object_mut().unwrap().extend(body.as_object().unwrap().clone());
         let text = refused(&cluster, "ssh/issue/any", request).await;
-        assert!(
-            text.contains(&format!("\"{field}\"")) && !text.contains("canary"),
-            "{text}"
-        );
+        assert!(text.contains(&format!("\"{field}\"")) && !text.contains("canary"), "{text}");
     }
     let body = json!({ "private_key": "canary", "public_key": "canary" });
-    let removed = cluster
-        .node
-        .call(&cluster.root, Delete, "ssh/config/ca", json!({}));
+    let removed = cluster.node.call(&cluster.root, Delete, "ssh/config/ca", json!({}));
     expect_ok(removed.await);
     let text = refused(&cluster, "ssh/config/ca", body).await;
-    assert!(
-        text.contains("private_key") && !text.contains("canary"),
-        "{text}"
-    );
+    assert!(text.contains("private_key") && !text.contains("canary"), "{text}");
 }
 
 /// A cluster with the role `web` for one-time passwords.
@@ -332,10 +274,7 @@ async fn one_time_password_is_accepted_once() {
     let cluster = open_with_passwords().await;
     let before = cluster.records();
     let ip = json!({ "ip": "10.1.2.3" });
-    let reply = cluster
-        .node
-        .post(&cluster.root, "ssh/creds/web", ip.clone())
-        .await;
+    let reply = cluster.node.post(&cluster.root, "ssh/creds/web", ip.clone()).await;
     let lease = reply.lease.unwrap();
     assert!(lease.duration_s <= 300 && !lease.renewable);
     let password = json!({ "otp": reply.data.unwrap()["key"] });
@@ -349,24 +288,15 @@ async fn one_time_password_is_accepted_once() {
         seen.store(true, Ordering::SeqCst);
     });
     let text = refused_to_all(&cluster, &password).await;
-    assert!(
-        accepted.load(Ordering::SeqCst) && text == "OTP not found",
-        "{text}"
-    );
+    assert!(accepted.load(Ordering::SeqCst) && text == "OTP not found", "{text}");
 
     let reply = cluster.node.post(&cluster.root, "ssh/creds/web", ip).await;
     let password = json!({ "otp": reply.data.unwrap()["key"] });
     let id = json!({ "lease_id": reply.lease.unwrap().lease_id });
-    cluster
-        .other
-        .post(&cluster.root, "sys/leases/revoke", id)
-        .await;
+    cluster.other.post(&cluster.root, "sys/leases/revoke", id).await;
     assert_eq!(refused_to_all(&cluster, &password).await, "OTP not found");
     let id = json!({ "lease_id": lease.lease_id });
-    cluster
-        .other
-        .post(&cluster.root, "sys/leases/revoke", id)
-        .await;
+    cluster.other.post(&cluster.root, "sys/leases/revoke", id).await;
     assert_eq!(cluster.records(), before);
 }
 
@@ -383,54 +313,32 @@ async fn one_time_passwords_need_a_listed_address() {
         ("ip", json!({ "ip": "10.9.1.1" })),
         ("ip", json!({ "ip": "192.0.2.1" })),
         ("ip", json!({ "ip": "canary" })),
-        (
-            "username",
-            json!({ "ip": "10.1.1.1", "username": "canary" }),
-        ),
+        ("username", json!({ "ip": "10.1.1.1", "username": "canary" })),
     ] {
         let text = refused(&cluster, "ssh/creds/web", body).await;
-        assert!(
-            text.contains(&format!("\"{field}\"")) && !text.contains("canary"),
-            "{text}"
-        );
+        assert!(text.contains(&format!("\"{field}\"")) && !text.contains("canary"), "{text}");
     }
     let roles =
         async |ip: &str| post(&cluster, "ssh/lookup", json!({ "ip": ip })).await["roles"].clone();
     assert_eq!(roles("10.1.1.1").await, json!(["web"]));
     assert_eq!(roles("192.0.2.1").await, json!(null));
-    post(
-        &cluster,
-        "ssh/config/zeroaddress",
-        json!({ "roles": "web" }),
-    )
-    .await;
+    post(&cluster, "ssh/config/zeroaddress", json!({ "roles": "web" })).await;
     assert_eq!(roles("192.0.2.1").await, json!(["web"]));
     post(&cluster, "ssh/creds/web", json!({ "ip": "192.0.2.1" })).await;
-    let removed = cluster
-        .node
-        .call(&cluster.root, Delete, "ssh/roles/web", json!({}));
+    let removed = cluster.node.call(&cluster.root, Delete, "ssh/roles/web", json!({}));
     expect_ok(removed.await);
-    let listed = cluster
-        .node
-        .call(&cluster.root, List, "ssh/roles", json!({}));
+    let listed = cluster.node.call(&cluster.root, List, "ssh/roles", json!({}));
     expect_not_found(listed.await);
     expect_not_found(
-        cluster
-            .node
-            .call(&cluster.root, Read, "ssh/config/zeroaddress", json!({}))
-            .await,
+        cluster.node.call(&cluster.root, Read, "ssh/config/zeroaddress", json!({})).await,
     );
 }
 
 #[tokio::test]
 async fn issue_accepts_the_names_of_openssh_for_key_types() {
     let cluster = TestCluster::open().await;
-    cluster
-        .post("sys/mounts/ssh", json!({ "type": "ssh" }))
-        .await;
-    cluster
-        .post("ssh/config/ca", json!({ "key_type": "ed25519" }))
-        .await;
+    cluster.post("sys/mounts/ssh", json!({ "type": "ssh" })).await;
+    cluster.post("ssh/config/ca", json!({ "key_type": "ed25519" })).await;
     let role = json!({ "key_type": "ca", "allow_user_certificates": true, "allowed_users": "*", "default_user": "ann" });
     cluster.post("ssh/roles/r", role).await;
     for kind in [
@@ -442,18 +350,8 @@ async fn issue_accepts_the_names_of_openssh_for_key_types() {
     ] {
         let body = json!({ "key_type": kind, "key_bits": 2048 });
         let data = cluster.post("ssh/issue/r", body).await.data.unwrap();
-        assert!(
-            data["signed_key"]
-                .as_str()
-                .unwrap()
-                .starts_with(&format!("{kind}-cert"))
-        );
+        assert!(data["signed_key"].as_str().unwrap().starts_with(&format!("{kind}-cert")));
         assert_eq!(data["private_key_type"], kind);
     }
-    assert!(
-        cluster
-            .write("ssh/issue/r", json!({ "key_type": "ssh-dss" }))
-            .await
-            .is_err()
-    );
+    assert!(cluster.write("ssh/issue/r", json!({ "key_type": "ssh-dss" })).await.is_err());
 }

@@ -55,11 +55,7 @@ impl Copies {
                 "client_secret": token,
             }),
         ];
-        let copies = Self {
-            cluster,
-            stores,
-            settings: Vec::from(settings),
-        };
+        let copies = Self { cluster, stores, settings: Vec::from(settings) };
         copies.put("canary-1").await;
         for ((kind, ..), settings) in KINDS.iter().zip(&copies.settings) {
             let mut settings = settings.clone();
@@ -94,10 +90,7 @@ impl Copies {
         let mut body = json!({ "mount": "secret", "secret_name": "app/db" });
         let flags = flags.as_object().unwrap().clone();
         body.as_object_mut().unwrap().extend(flags);
-        self.cluster
-            .node
-            .call(&self.cluster.root, Write, &path, body)
-            .await
+        self.cluster.node.call(&self.cluster.root, Write, &path, body).await
     }
 
     async fn status(&self, kind: &str) -> String {
@@ -127,9 +120,7 @@ impl Copies {
 fn status(answer: &Json) -> String {
     let associated = answer["associated_secrets"].as_object().unwrap();
     let all = associated.values();
-    let all: Vec<&str> = all
-        .map(|one| one["sync_status"].as_str().unwrap())
-        .collect();
+    let all: Vec<&str> = all.map(|one| one["sync_status"].as_str().unwrap()).collect();
     all.join(",")
 }
 
@@ -150,11 +141,7 @@ async fn changed_secrets_are_copied() {
         assert_eq!(copies.status(kind).await, "SYNCED", "{kind}");
 
         let removed = expect_ok(copies.remove(kind, json!({})).await);
-        assert!(
-            removed.warnings[0].ends_with(name),
-            "{:?}",
-            removed.warnings
-        );
+        assert!(removed.warnings[0].ends_with(name), "{:?}", removed.warnings);
         assert!(copies.stored(name).is_some(), "{kind}");
         // It is not known any more.
         assert_eq!(copies.set(kind, false).await, "CONFLICT", "{kind}");
@@ -202,11 +189,7 @@ async fn gitlab_gets_unmasked_and_file_variables_only_with_the_settings() {
     let shown = copies.cluster.data(&format!("{path}/associations")).await;
     assert!(Json::from(shown).to_string().contains("allow_unmasked"));
     copies.post(path, json!({ "allow_unmasked": true })).await;
-    for (value, is_masked) in [
-        ("app", false),
-        ("a key\nin lines\n", false),
-        ("canary-2", true),
-    ] {
+    for (value, is_masked) in [("app", false), ("a key\nin lines\n", false), ("canary-2", true)] {
         copies.put(value).await;
         assert_eq!(copies.set("gitlab", false).await, "SYNCED", "{value}");
         let variable = copies.stores.lock().unwrap().gitlab_variables[NAME].clone();
@@ -327,17 +310,11 @@ async fn interrupted_write_is_recognised() {
         _ = cluster.node.call(root, Write, path, body) => panic!("the node did not crash"),
         crashed = &mut reached => crashed.unwrap(),
     }
-    assert_eq!(
-        copies.stored("APP_DB_PASSWORD").as_deref(),
-        Some("canary-2")
-    );
+    assert_eq!(copies.stored("APP_DB_PASSWORD").as_deref(), Some("canary-2"));
     let secret = json!({ "data": { "password": "canary-3" } });
     cluster.other.post(root, "secret/data/app/db", secret).await;
     copies.leader().await;
-    assert_eq!(
-        copies.stored("APP_DB_PASSWORD").as_deref(),
-        Some("canary-3")
-    );
+    assert_eq!(copies.stored("APP_DB_PASSWORD").as_deref(), Some("canary-3"));
     assert_eq!(copies.status("gitlab").await, "SYNCED");
 }
 
@@ -346,9 +323,7 @@ async fn copies_of_deleted_secrets_stay() {
     let copies = Copies::open().await;
     let (node, root) = (&copies.cluster.node, &copies.cluster.root);
     copies.set("gcp-sm", false).await;
-    let deleted = node
-        .call(root, Delete, "secret/data/app/db", json!({}))
-        .await;
+    let deleted = node.call(root, Delete, "secret/data/app/db", json!({})).await;
     let warnings = expect_ok(deleted).warnings;
     assert!(warnings[0].contains("gcp-sm/prod"), "{warnings:?}");
     copies.leader().await;
@@ -392,10 +367,7 @@ async fn only_readers_of_a_secret_decide_where_it_goes() {
     for (change, field) in [
         (json!({ "access_token": "mine" }), "read"),
         (json!({ "secret_name_template": "mine" }), "read"),
-        (
-            json!({ "project": "mine", "access_token": "mine" }),
-            "project",
-        ),
+        (json!({ "project": "mine", "access_token": "mine" }), "project"),
         (json!({ "ca_cert": "", "protected": false }), "access_token"),
     ] {
         let refused = expect_refusal(node.call(&token, Write, path, change).await);
@@ -484,41 +456,23 @@ async fn destination_can_declare_its_secrets() {
     copies.leader().await;
     assert!(copies.stored("app-db").is_some());
     // The secret keeps its copies when its engine moves.
-    copies
-        .post("sys/remount", json!({ "from": "secret", "to": "moved" }))
-        .await;
+    copies.post("sys/remount", json!({ "from": "secret", "to": "moved" })).await;
     let secret = json!({ "data": { "password": "canary-2" } });
     copies.post("moved/data/app/db", secret).await;
     copies.leader().await;
     assert_eq!(copies.stored("app-db"), Some(in_object("canary-2")));
-    assert_eq!(
-        node.data(root, path).await["secrets"],
-        json!(["moved/app/db"])
-    );
-    let all = expect_ok(
-        node.call(root, List, "sys/sync/associations", json!({}))
-            .await,
-    );
+    assert_eq!(node.data(root, path).await["secrets"], json!(["moved/app/db"]));
+    let all = expect_ok(node.call(root, List, "sys/sync/associations", json!({})).await);
     assert_eq!(all.data.unwrap()["keys"], json!(["moved/app/db"]));
     let found = "sys/sync/associations/destinations?mount=moved&secret_name=app/db";
     let found = node.data(root, found).await;
-    assert_eq!(
-        found["associated_destinations"]["azure-kv/prod"]["sync_status"],
-        "SYNCED"
-    );
+    assert_eq!(found["associated_destinations"]["azure-kv/prod"]["sync_status"], "SYNCED");
 
     expect_refusal(node.call(root, Delete, path, json!({})).await);
     let emptied = copies.post(path, json!({ "secrets": [] })).await;
-    assert!(
-        emptied.warnings[0].contains("app-db"),
-        "{:?}",
-        emptied.warnings
-    );
+    assert!(emptied.warnings[0].contains("app-db"), "{:?}", emptied.warnings);
     copies.set_moved().await;
-    expect_ok(
-        node.call(root, Delete, &format!("{path}?purge=true"), json!({}))
-            .await,
-    );
+    expect_ok(node.call(root, Delete, &format!("{path}?purge=true"), json!({})).await);
     assert_eq!(copies.stored("app-db"), None);
     let missing = node.call(root, Read, path, json!({})).await;
     crate::fixture::expect_not_found(missing);
@@ -553,11 +507,7 @@ async fn copy_is_compared_again_after_a_restore() {
     let token = saved.restore(&copies.cluster).await;
     let shown = async || {
         status(
-            &saved
-                .node
-                .data(&token, "sys/sync/destinations/gitlab/prod/associations")
-                .await
-                .into(),
+            &saved.node.data(&token, "sys/sync/destinations/gitlab/prod/associations").await.into(),
         )
     };
     assert_eq!(shown().await, "PENDING");

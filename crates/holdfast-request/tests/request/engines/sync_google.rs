@@ -117,16 +117,10 @@ async fn new_copies_get_the_replication_of_the_settings() {
         delete_copy(&cluster).await;
     }
     let shown = cluster.data(DESTINATION).await;
-    assert_eq!(
-        shown["connection_details"]["replication_locations"],
-        json!(["eu"])
-    );
+    assert_eq!(shown["connection_details"]["replication_locations"], json!(["eu"]));
     for (settings, expected) in [
         (json!({ "global_kms_key": "k" }), "only for automatic"),
-        (
-            json!({ "replication_locations": "eu,us" }),
-            "a key for each",
-        ),
+        (json!({ "replication_locations": "eu,us" }), "a key for each"),
     ] {
         let refusal = expect_refusal(cluster.write(DESTINATION, settings).await);
         assert!(refusal.to_string().contains(expected), "{refusal}");

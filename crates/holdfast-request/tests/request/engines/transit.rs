@@ -16,10 +16,7 @@ const HOUR_MS: u64 = 60 * 60 * 1000;
 async fn open() -> TestCluster {
     let cluster = TestCluster::open().await;
     let body = json!({ "type": "transit" });
-    cluster
-        .node
-        .post(&cluster.root, "sys/mounts/transit", body)
-        .await;
+    cluster.node.post(&cluster.root, "sys/mounts/transit", body).await;
     cluster
 }
 
@@ -43,20 +40,10 @@ async fn keys_of_vault_decrypt_and_verify() {
     for line in include_str!("data/vault_transit.jsonl").lines() {
         let known: Json = serde_json::from_str(line).unwrap();
         let name = known["name"].as_str().unwrap();
-        cluster
-            .transit("restore", json!({ "backup": known["backup"] }))
-            .await;
-        let own = cluster
-            .node
-            .data(&cluster.root, &format!("transit/backup/{name}"))
-            .await;
+        cluster.transit("restore", json!({ "backup": known["backup"] })).await;
+        let own = cluster.node.data(&cluster.root, &format!("transit/backup/{name}")).await;
         let copy = format!("{name}-copy");
-        cluster
-            .transit(
-                &format!("restore/{copy}"),
-                json!({ "backup": own["backup"] }),
-            )
-            .await;
+        cluster.transit(&format!("restore/{copy}"), json!({ "backup": own["backup"] })).await;
         for name in [name, &copy] {
             if let Some(ciphertext) = known.get("ciphertext") {
                 let body = json!({ "ciphertext": ciphertext, "context": CONTEXT });
@@ -79,9 +66,7 @@ async fn keys_of_vault_decrypt_and_verify() {
                 let text = cluster.transit_refuses(&path, body.clone()).await;
                 assert!(text.contains("too old"), "{text}");
                 let config = json!({ "min_decryption_version": 1 });
-                cluster
-                    .transit(&format!("keys/{name}/config"), config)
-                    .await;
+                cluster.transit(&format!("keys/{name}/config"), config).await;
                 assert_eq!(cluster.transit(&path, body).await["plaintext"], TEXT);
             }
         }
@@ -96,25 +81,14 @@ async fn encryption_creates_a_key_only_with_create() {
     };
     let body = json!({ "plaintext": TEXT });
     let token = cluster.token_with(&may("update")).await;
-    let denied = cluster
-        .node
-        .call(&token, Write, "transit/encrypt/a", body.clone())
-        .await;
+    let denied = cluster.node.call(&token, Write, "transit/encrypt/a", body.clone()).await;
     expect_denied(denied);
     cluster.policy(&cluster.node, "only", &may("create")).await;
-    cluster
-        .node
-        .post(&token, "transit/encrypt/a", body.clone())
-        .await;
-    let denied = cluster
-        .other
-        .call(&token, Write, "transit/encrypt/a", body.clone())
-        .await;
+    cluster.node.post(&token, "transit/encrypt/a", body.clone()).await;
+    let denied = cluster.other.call(&token, Write, "transit/encrypt/a", body.clone()).await;
     expect_denied(denied);
 
-    cluster
-        .transit("config/keys", json!({ "disable_upsert": true }))
-        .await;
+    cluster.transit("config/keys", json!({ "disable_upsert": true })).await;
     let text = cluster.transit_refuses("encrypt/b", body.clone()).await;
     assert!(text.contains("not found"), "{text}");
     let records = cluster.records();
@@ -125,34 +99,22 @@ async fn encryption_creates_a_key_only_with_create() {
 #[tokio::test]
 async fn old_versions_decrypt_until_they_are_trimmed() {
     let cluster = open().await;
-    let first = cluster
-        .transit("encrypt/a", json!({ "plaintext": TEXT }))
-        .await;
+    let first = cluster.transit("encrypt/a", json!({ "plaintext": TEXT })).await;
     for _ in 0..2 {
         cluster.transit("keys/a/rotate", json!({})).await;
     }
     let body = json!({ "ciphertext": first["ciphertext"] });
     let new = cluster.transit("rewrap/a", body.clone()).await;
     assert_eq!(new["key_version"], 3);
-    assert_eq!(
-        cluster.transit("decrypt/a", body.clone()).await["plaintext"],
-        TEXT
-    );
+    assert_eq!(cluster.transit("decrypt/a", body.clone()).await["plaintext"], TEXT);
     let versions = json!({ "min_decryption_version": 2, "min_encryption_version": 2 });
     cluster.transit("keys/a/config", versions).await;
     let records = cluster.records();
-    let trimmed = cluster
-        .transit("keys/a/trim", json!({ "min_available_version": 2 }))
-        .await;
+    let trimmed = cluster.transit("keys/a/trim", json!({ "min_available_version": 2 })).await;
     assert_eq!(trimmed["keys"].as_object().unwrap().len(), 2);
     assert_eq!(cluster.records(), records - 1);
     let lower = json!({ "min_decryption_version": 1 });
-    assert!(
-        cluster
-            .transit_refuses("keys/a/config", lower)
-            .await
-            .contains("min_available")
-    );
+    assert!(cluster.transit_refuses("keys/a/config", lower).await.contains("min_available"));
     cluster.transit_refuses("decrypt/a", body).await;
     let body = json!({ "ciphertext": new["ciphertext"] });
     assert_eq!(cluster.transit("decrypt/a", body).await["plaintext"], TEXT);
@@ -164,10 +126,7 @@ async fn old_versions_decrypt_until_they_are_trimmed() {
 async fn fields_beside_a_batch_are_ignored_with_a_warning() {
     let cluster = open().await;
     let body = json!({ "batch_input": [{ "plaintext": TEXT }], "associated_data": TEXT, "key_version": 0 });
-    let reply = cluster
-        .node
-        .post(&cluster.root, "transit/encrypt/a", body)
-        .await;
+    let reply = cluster.node.post(&cluster.root, "transit/encrypt/a", body).await;
     assert_eq!(
         reply.warnings,
         ["associated_data is ignored beside batch_input; set it in each item"]
@@ -185,10 +144,7 @@ async fn failed_items_do_not_affect_others() {
     let cluster = open().await;
     let body =
         json!({ "batch_input": [{ "plaintext": TEXT, "reference": "x" }, { "plaintext": "?" }] });
-    let partly = cluster
-        .node
-        .post(&cluster.root, "transit/encrypt/a", body.clone())
-        .await;
+    let partly = cluster.node.post(&cluster.root, "transit/encrypt/a", body.clone()).await;
     assert_eq!(partly.status, Some(400));
     let results = partly.data.unwrap()["batch_results"].clone();
     assert_eq!(results[0]["reference"], "x");
@@ -199,18 +155,13 @@ async fn failed_items_do_not_affect_others() {
         "batch_input": [{ "ciphertext": other }, { "ciphertext": encrypted }],
         "partial_failure_response_code": 207,
     });
-    let partly = cluster
-        .other
-        .post(&cluster.root, "transit/decrypt/a", body)
-        .await;
+    let partly = cluster.other.post(&cluster.root, "transit/decrypt/a", body).await;
     assert_eq!(partly.status, Some(207));
     let results = partly.data.unwrap()["batch_results"].clone();
     assert!(results[0]["error"].is_string());
     assert_eq!(results[1]["plaintext"], TEXT);
     for wrong in [json!([]), json!("x"), json!([1])] {
-        cluster
-            .transit_refuses("encrypt/a", json!({ "batch_input": wrong }))
-            .await;
+        cluster.transit_refuses("encrypt/a", json!({ "batch_input": wrong })).await;
     }
 }
 
@@ -220,14 +171,9 @@ async fn associated_data_cannot_be_combined_with_convergent_encryption() {
     let mut body = json!({ "plaintext": TEXT, "context": CONTEXT, "associated_data": TEXT });
     let encrypted = cluster.transit("encrypt/derived", body.clone()).await;
     let mut request = json!({ "ciphertext": encrypted["ciphertext"], "context": CONTEXT });
-    cluster
-        .transit_refuses("decrypt/derived", request.clone())
-        .await;
+    cluster.transit_refuses("decrypt/derived", request.clone()).await;
     request["associated_data"] = TEXT.into();
-    assert_eq!(
-        cluster.transit("decrypt/derived", request).await["plaintext"],
-        TEXT
-    );
+    assert_eq!(cluster.transit("decrypt/derived", request).await["plaintext"], TEXT);
     body["convergent_encryption"] = true.into();
     let text = cluster.transit_refuses("encrypt/convergent", body).await;
     assert!(text.contains("associated_data"), "{text}");
@@ -237,37 +183,19 @@ async fn associated_data_cannot_be_combined_with_convergent_encryption() {
 async fn deletion_must_be_allowed() {
     let cluster = open().await;
     let records = cluster.records();
-    cluster
-        .transit("keys/a", json!({ "auto_rotate_period": "1h" }))
-        .await;
+    cluster.transit("keys/a", json!({ "auto_rotate_period": "1h" })).await;
     let path = "transit/keys/a";
     let delete = || cluster.node.call(&cluster.root, Delete, path, json!({}));
     expect_refusal(delete().await);
     let soft = "transit/keys/a/soft-delete";
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, soft, json!({}))
-            .await,
-    );
-    cluster
-        .transit_refuses("encrypt/a", json!({ "plaintext": TEXT }))
-        .await;
-    cluster
-        .transit("keys/a/soft-delete-restore", json!({}))
-        .await;
-    cluster
-        .transit("encrypt/a", json!({ "plaintext": TEXT }))
-        .await;
-    cluster
-        .transit("keys/a/config", json!({ "deletion_allowed": true }))
-        .await;
+    expect_ok(cluster.node.call(&cluster.root, Delete, soft, json!({})).await);
+    cluster.transit_refuses("encrypt/a", json!({ "plaintext": TEXT })).await;
+    cluster.transit("keys/a/soft-delete-restore", json!({})).await;
+    cluster.transit("encrypt/a", json!({ "plaintext": TEXT })).await;
+    cluster.transit("keys/a/config", json!({ "deletion_allowed": true })).await;
     expect_ok(delete().await);
     assert_eq!(cluster.records(), records);
-    let gone = cluster
-        .other
-        .call(&cluster.root, Read, path, json!({}))
-        .await;
+    let gone = cluster.other.call(&cluster.root, Read, path, json!({})).await;
     assert!(matches!(gone, Err(Refusal::NotFound)));
 }
 
@@ -282,15 +210,10 @@ async fn keys_that_are_due_are_rotated() {
     assert_eq!(listed["rotations"][0]["path"], "transit/keys/a");
     let from_ms = made["keys"]["1"].as_u64().unwrap() * 1000;
     for (hours, version) in [(1, 1), (2, 1), (3, 2), (4, 2), (5, 2), (6, 3)] {
-        cluster
-            .set_time_ms(from_ms + hours * HOUR_MS + 10_000)
-            .await;
+        cluster.set_time_ms(from_ms + hours * HOUR_MS + 10_000).await;
         while cluster.node.0.leader_round().await.unwrap() {}
         let key = cluster.other.data(&cluster.root, "transit/keys/a").await;
-        assert!(
-            key["latest_version"].as_u64().unwrap() >= version,
-            "after {hours} hours"
-        );
+        assert!(key["latest_version"].as_u64().unwrap() >= version, "after {hours} hours");
     }
     let other = cluster.node.data(&cluster.root, "transit/keys/b").await;
     assert_eq!(other["latest_version"], 1);
@@ -306,9 +229,7 @@ async fn signatures_of_every_type_verify() {
         ("rsa-2048", json!({ "signature_algorithm": "pkcs1v15" })),
         ("ml-dsa", json!({})),
     ] {
-        cluster
-            .transit(&format!("keys/{key_type}"), json!({ "type": key_type }))
-            .await;
+        cluster.transit(&format!("keys/{key_type}"), json!({ "type": key_type })).await;
         // So many that RSA signatures are calculated in a lookup.
         let items = vec![json!({ "input": TEXT }); 20];
         let mut body = options.clone();
@@ -319,100 +240,55 @@ async fn signatures_of_every_type_verify() {
         body["signature"] = signature;
         for (input, valid) in [(TEXT, true), (CONTEXT, false)] {
             body["input"] = input.into();
-            let verified = cluster
-                .transit(&format!("verify/{key_type}"), body.clone())
-                .await;
+            let verified = cluster.transit(&format!("verify/{key_type}"), body.clone()).await;
             assert_eq!(verified["valid"], valid, "{key_type}");
         }
     }
-    let mac = cluster
-        .transit("hmac/ed25519/sha2-512", json!({ "input": TEXT }))
-        .await;
+    let mac = cluster.transit("hmac/ed25519/sha2-512", json!({ "input": TEXT })).await;
     let body = json!({ "input": TEXT, "hmac": mac["hmac"] });
-    assert_eq!(
-        cluster
-            .transit("verify/ed25519/sha2-512", body.clone())
-            .await["valid"],
-        true
-    );
-    assert_eq!(
-        cluster.transit("verify/ed25519", body).await["valid"],
-        false
-    );
+    assert_eq!(cluster.transit("verify/ed25519/sha2-512", body.clone()).await["valid"], true);
+    assert_eq!(cluster.transit("verify/ed25519", body).await["valid"], false);
 }
 
 #[tokio::test]
 async fn key_moves_to_another_mount_without_being_shown() {
     let cluster = open().await;
     let root = &cluster.root;
-    cluster
-        .node
-        .post(root, "sys/mounts/there", json!({ "type": "transit" }))
-        .await;
+    cluster.node.post(root, "sys/mounts/there", json!({ "type": "transit" })).await;
     let wrapping = cluster.node.data(root, "there/wrapping_key").await;
     let again = cluster.other.data(root, "there/wrapping_key").await;
     assert_eq!(wrapping, again);
     let body = json!({ "public_key": wrapping["public_key"], "type": "rsa-4096" });
     cluster.transit("keys/there/import", body).await;
     for (name, key_type) in [("a", "aes256-gcm96"), ("b", "ecdsa-p256")] {
-        cluster
-            .transit(&format!("keys/{name}"), json!({ "type": key_type }))
-            .await;
+        cluster.transit(&format!("keys/{name}"), json!({ "type": key_type })).await;
         let path = format!("transit/byok-export/there/{name}/latest");
         expect_refusal(cluster.node.call(root, Read, &path, json!({})).await);
-        cluster
-            .transit(
-                &format!("keys/{name}/config"),
-                json!({ "exportable": true }),
-            )
-            .await;
+        cluster.transit(&format!("keys/{name}/config"), json!({ "exportable": true })).await;
         let exported = cluster.node.data(root, &path).await;
         let body = json!({ "ciphertext": exported["keys"]["1"], "type": key_type });
-        cluster
-            .node
-            .post(root, &format!("there/keys/{name}/import"), body)
-            .await;
+        cluster.node.post(root, &format!("there/keys/{name}/import"), body).await;
     }
-    let encrypted = cluster
-        .transit("encrypt/a", json!({ "plaintext": TEXT }))
-        .await;
+    let encrypted = cluster.transit("encrypt/a", json!({ "plaintext": TEXT })).await;
     let body = json!({ "ciphertext": encrypted["ciphertext"] });
-    let decrypted = cluster
-        .node
-        .post(root, "there/decrypt/a", body)
-        .await
-        .data
-        .unwrap();
+    let decrypted = cluster.node.post(root, "there/decrypt/a", body).await.data.unwrap();
     assert_eq!(decrypted["plaintext"], TEXT);
     let ours = cluster.node.data(root, "transit/export/public-key/b").await;
     let theirs = cluster.node.data(root, "there/export/public-key/b").await;
     assert_eq!(ours["keys"], theirs["keys"]);
-    expect_refusal(
-        cluster
-            .node
-            .call(root, Write, "there/keys/a/rotate", json!({}))
-            .await,
-    );
+    expect_refusal(cluster.node.call(root, Write, "there/keys/a/rotate", json!({})).await);
 }
 
 #[tokio::test]
 async fn tools_work_without_a_mount() {
     let cluster = open().await;
-    let token = cluster
-        .token(&cluster.node, json!({ "policies": ["default"] }))
-        .await;
+    let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
     let body = json!({ "input": TEXT });
-    let hash = cluster
-        .node
-        .post(&token, "sys/tools/hash/sha2-256", body.clone())
-        .await;
+    let hash = cluster.node.post(&token, "sys/tools/hash/sha2-256", body.clone()).await;
     assert_eq!(cluster.transit("hash", body).await, hash.data.unwrap());
     let body = json!({ "format": "hex" });
     let random = cluster.node.post(&token, "sys/tools/random/16", body).await;
-    assert_eq!(
-        random.data.unwrap()["random_bytes"].as_str().unwrap().len(),
-        32
-    );
+    assert_eq!(random.data.unwrap()["random_bytes"].as_str().unwrap().len(), 32);
     let path = "sys/tools/random/131073";
     expect_refusal(cluster.node.call(&token, Write, path, json!({})).await);
 }

@@ -8,20 +8,13 @@ use serde_json::{Value as Json, json};
 async fn mounted(kinds: &[&str]) -> TestCluster {
     let cluster = TestCluster::open().await;
     for kind in kinds {
-        cluster
-            .post(&format!("sys/mounts/{kind}"), json!({ "type": kind }))
-            .await;
+        cluster.post(&format!("sys/mounts/{kind}"), json!({ "type": kind })).await;
     }
     cluster
 }
 
 async fn post(cluster: &TestCluster, path: &str, body: Json) -> Json {
-    cluster
-        .post(path, body)
-        .await
-        .data
-        .unwrap_or_default()
-        .into()
+    cluster.post(path, body).await.data.unwrap_or_default().into()
 }
 
 #[tokio::test]
@@ -33,20 +26,12 @@ async fn key_gets_a_certificate_that_a_backup_keeps() {
     cluster.post("transit/keys/k", key).await;
     let template = json!({ "common_name": "app.example.com", "key_type": "ec" });
     let template = post(&cluster, "pki/intermediate/generate/internal", template).await;
-    let csr = post(
-        &cluster,
-        "transit/keys/k/csr",
-        json!({ "csr": template["csr"] }),
-    )
-    .await;
+    let csr = post(&cluster, "transit/keys/k/csr", json!({ "csr": template["csr"] })).await;
     let body = json!({ "csr": csr["csr"], "ttl": "1h" });
     let leaf = post(&cluster, "pki/sign-verbatim", body).await["certificate"].clone();
     let (leaf, root) = (leaf.as_str().unwrap().trim(), root.as_str().unwrap().trim());
     let set = |chain: String| {
-        cluster.write(
-            "transit/keys/k/set-certificate",
-            json!({ "certificate_chain": chain }),
-        )
+        cluster.write("transit/keys/k/set-certificate", json!({ "certificate_chain": chain }))
     };
     expect_refusal(set(format!("{root}\n{leaf}")).await);
     expect_refusal(set(format!("{leaf}\n{leaf}")).await);
@@ -55,9 +40,7 @@ async fn key_gets_a_certificate_that_a_backup_keeps() {
 
     let backup = cluster.data("transit/backup/k").await;
     for status in [None, Some(500)] {
-        let restored = cluster
-            .post("transit/restore/copy", backup.clone().into())
-            .await;
+        let restored = cluster.post("transit/restore/copy", backup.clone().into()).await;
         assert_eq!(restored.status, status);
     }
     let copy = cluster.data("transit/keys/copy").await;
@@ -74,13 +57,8 @@ async fn key_gets_a_certificate_that_a_backup_keeps() {
 async fn digest_is_signed_without_a_hash_function() {
     let cluster = mounted(&["transit"]).await;
     for kind in ["rsa-2048", "ecdsa-p384"] {
-        cluster
-            .post(&format!("transit/keys/{kind}"), json!({ "type": kind }))
-            .await;
-        let (sign, verify) = (
-            format!("transit/sign/{kind}"),
-            format!("transit/verify/{kind}"),
-        );
+        cluster.post(&format!("transit/keys/{kind}"), json!({ "type": kind })).await;
+        let (sign, verify) = (format!("transit/sign/{kind}"), format!("transit/verify/{kind}"));
         let mut body = json!({ "input": STANDARD.encode([7; 48]), "hash_algorithm": "none", "prehashed": true });
         expect_refusal(cluster.write(&sign, body.clone()).await);
         body["signature_algorithm"] = json!("pkcs1v15");
@@ -95,47 +73,25 @@ async fn digest_is_signed_without_a_hash_function() {
 async fn failed_items_and_errors_have_the_members_and_words_of_vault() {
     let cluster = mounted(&["transit"]).await;
     cluster.post("transit/keys/k", json!({})).await;
-    cluster
-        .post("transit/keys/e", json!({ "type": "ed25519" }))
-        .await;
+    cluster.post("transit/keys/e", json!({ "type": "ed25519" })).await;
     for (path, member, value) in [
         ("decrypt/k", "plaintext", json!("")),
         ("sign/e", "key_version", json!(0)),
         ("verify/e", "valid", json!(false)),
         ("hmac/k", "valid", json!(false)),
     ] {
-        let reply = post(
-            &cluster,
-            &format!("transit/{path}"),
-            json!({ "batch_input": [{}] }),
-        )
-        .await;
+        let reply =
+            post(&cluster, &format!("transit/{path}"), json!({ "batch_input": [{}] })).await;
         let item = &reply["batch_results"][0];
         assert!(item["error"].is_string() && item[member] == value, "{item}");
     }
     let forged = format!("vault:v1:{}", STANDARD.encode([0; 40]));
     let mixed = json!([{ "plaintext": "", "context": "YQ==" }, { "plaintext": "" }]);
     for (path, body, text) in [
-        (
-            "decrypt/k",
-            json!({ "ciphertext": forged }),
-            "cipher: message authentication failed",
-        ),
-        (
-            "decrypt/k",
-            json!({ "ciphertext": "x" }),
-            "invalid ciphertext: no prefix",
-        ),
-        (
-            "encrypt/k",
-            json!({ "batch_input": mixed }),
-            "in all the request blocks or in none",
-        ),
-        (
-            "sign/absent",
-            json!({ "input": "" }),
-            "signing key not found",
-        ),
+        ("decrypt/k", json!({ "ciphertext": forged }), "cipher: message authentication failed"),
+        ("decrypt/k", json!({ "ciphertext": "x" }), "invalid ciphertext: no prefix"),
+        ("encrypt/k", json!({ "batch_input": mixed }), "in all the request blocks or in none"),
+        ("sign/absent", json!({ "input": "" }), "signing key not found"),
     ] {
         let refusal = expect_refusal(cluster.write(&format!("transit/{path}"), body).await);
         assert!(refusal.to_string().contains(text), "{refusal}");
@@ -162,11 +118,7 @@ async fn ssh_settings_are_read_back_as_sent() {
         json!({ "key_type": "CA", "allow_user_certificates": true, "allowed_users": "b, a" });
     cluster.post("ssh/roles/ca", role).await;
     let role = cluster.data("ssh/roles/ca").await;
-    let shown = json!([
-        role["key_type"],
-        role["allowed_users"],
-        role["algorithm_signer"]
-    ]);
+    let shown = json!([role["key_type"], role["allowed_users"], role["algorithm_signer"]]);
     assert_eq!(shown, json!(["ca", "b, a", "default"]));
     let bare = json!({ "public_key": public.split(' ').nth(1), "valid_principals": "a" });
     cluster.post("ssh/sign/ca", bare).await;
@@ -181,20 +133,12 @@ async fn ssh_settings_are_read_back_as_sent() {
 async fn totp_key_may_have_leftover_bits_and_its_url_takes_precedence() {
     let cluster = mounted(&["totp"]).await;
     let url = "otpauth://totp/Shop:me?secret=KRUGKIDROVUWG2ZAMJZH&digits=8";
+    cluster.post("totp/keys/a", json!({ "url": url, "key": "", "digits": 6 })).await;
     cluster
-        .post("totp/keys/a", json!({ "url": url, "key": "", "digits": 6 }))
-        .await;
-    cluster
-        .post(
-            "totp/keys/b",
-            json!({ "key": "krug kidr ovuw g2za mjza====", "digits": 8 }),
-        )
+        .post("totp/keys/b", json!({ "key": "krug kidr ovuw g2za mjza====", "digits": 8 }))
         .await;
     cluster.set_time_ms(60_000).await;
     assert_eq!(cluster.data("totp/keys/a").await["digits"], 8);
     let code = cluster.data("totp/code/a").await;
-    assert_eq!(
-        post(&cluster, "totp/code/b", code.into()).await["valid"],
-        true
-    );
+    assert_eq!(post(&cluster, "totp/code/b", code.into()).await["valid"], true);
 }

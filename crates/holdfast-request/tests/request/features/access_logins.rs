@@ -23,9 +23,7 @@ async fn post(cluster: &TestCluster, path: &str, body: Json) {
 
 fn paths(data: &Map<String, Json>) -> Vec<&str> {
     let logins = data["logins"].as_array().unwrap().iter();
-    logins
-        .map(|login| login["path"].as_str().unwrap())
-        .collect()
+    logins.map(|login| login["path"].as_str().unwrap()).collect()
 }
 
 #[tokio::test]
@@ -39,10 +37,7 @@ async fn users_and_roles_of_all_methods_are_listed() {
     for (path, mut body) in [
         ("approle/role/deploy", json!({})),
         ("aws/role/web", arn),
-        (
-            "cert/certs/web",
-            json!({ "certificate": certificate.cert.pem() }),
-        ),
+        ("cert/certs/web", json!({ "certificate": certificate.cert.pem() })),
         ("device/invite/laptop", json!({})),
         ("jwt/role/ci", jwt.clone()),
         ("kubernetes/role/pod", pods),
@@ -58,10 +53,7 @@ async fn users_and_roles_of_all_methods_are_listed() {
         ("ldap/groups/ops", json!({ "policies": "app" })),
         ("ldap/users/dan", json!({ "groups": "ops" })),
         ("token/roles/glob", json!({ "allowed_policies_glob": "a*" })),
-        (
-            "token/roles/not",
-            json!({ "allowed_policies_glob": "*", "disallowed_policies": "app" }),
-        ),
+        ("token/roles/not", json!({ "allowed_policies_glob": "*", "disallowed_policies": "app" })),
     ] {
         post(&cluster, &format!("auth/{path}"), body).await;
     }
@@ -84,10 +76,7 @@ async fn users_and_roles_of_all_methods_are_listed() {
         ]
     );
     assert_eq!(data["logins"][0]["policies"], json!(["app"]));
-    assert_eq!(
-        (&data["complete"], &data["gaps"]),
-        (&json!(true), &json!([]))
-    );
+    assert_eq!((&data["complete"], &data["gaps"]), (&json!(true), &json!([])));
 }
 
 #[tokio::test]

@@ -68,11 +68,7 @@ async fn new_caller_gives_one_finding_after_learning() {
 
     cluster.set_time_ms(START_MS + 20 * DAY_MS).await;
     for (number, path) in paths().take(50).enumerate() {
-        let node = if number % 2 == 0 {
-            node
-        } else {
-            &*cluster.other
-        };
+        let node = if number % 2 == 0 { node } else { &*cluster.other };
         read(node, &web, OFFICE, &path).await;
         read(node, &payments, OFFICE, &path).await;
     }
@@ -182,10 +178,7 @@ async fn findings_are_shown_only_to_those_who_may_know() {
     let all = findings(&cluster, root).await;
     let mut paths: Vec<&Json> = all.iter().map(|one| &one["secrets"]).collect();
     paths.sort_by_key(|paths| paths.to_string());
-    let expected = [
-        &json!(["secret/pay/0", "secret/pay/1"]),
-        &json!(["team/kv/a"]),
-    ];
+    let expected = [&json!(["secret/pay/0", "secret/pay/1"]), &json!(["team/kv/a"])];
     assert_eq!(paths, expected);
     // Only the own namespace, without what is above it.
     let own = node.call_in("team", &first, Read, "sys/unusual-access", json!({}));

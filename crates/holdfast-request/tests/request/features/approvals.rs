@@ -66,11 +66,7 @@ impl Office {
             tokens.push(auth.client_token);
             entities.push(auth.entity_id);
         }
-        let office = Self {
-            cluster,
-            tokens,
-            entities,
-        };
+        let office = Self { cluster, tokens, entities };
         office.set_members("staff", &[ANN, BOB, CID, DAN]).await;
         office.set_members("leads", &[BOB, CID, DAN]).await;
         office.put("kv/one", "first").await;
@@ -79,10 +75,7 @@ impl Office {
     }
 
     async fn set_members(&self, group: &str, people: &[usize]) {
-        let ids: Vec<&String> = people
-            .iter()
-            .map(|person| &self.entities[*person])
-            .collect();
+        let ids: Vec<&String> = people.iter().map(|person| &self.entities[*person]).collect();
         let policies = if group == "staff" { "staff" } else { "" };
         let body = json!({ "member_entity_ids": ids, "policies": policies });
         let path = format!("identity/group/name/{group}");
@@ -110,8 +103,7 @@ impl Office {
 
     async fn unwrap(&self, node: &Node, person: usize, asked: &Asked) -> Result<Reply, Refusal> {
         let body = json!({ "token": asked.token });
-        node.write(&self.tokens[person], "sys/wrapping/unwrap", body)
-            .await
+        node.write(&self.tokens[person], "sys/wrapping/unwrap", body).await
     }
 }
 
@@ -126,10 +118,7 @@ fn waits(result: Result<Reply, Refusal>) -> Asked {
     assert!(reply.data.is_none() && reply.auth.is_none() && reply.lease.is_none());
     let wrap = reply.wrap.expect("a wrapping token");
     assert!(reply.warnings[0].contains("by \"leads\""));
-    Asked {
-        token: wrap.token,
-        accessor: wrap.accessor,
-    }
+    Asked { token: wrap.token, accessor: wrap.accessor }
 }
 
 #[track_caller]
@@ -166,10 +155,7 @@ async fn request_is_carried_out_after_its_approval() {
     let records = office.cluster.records();
     let reply = expect_ok(office.unwrap(other, ANN, &asked).await);
     assert_eq!(reply.data.unwrap()["value"], "second");
-    assert!(
-        office.cluster.records() < records,
-        "nothing is left of the request"
-    );
+    assert!(office.cluster.records() < records, "nothing is left of the request");
     refused(office.unwrap(node, ANN, &asked).await, "not valid");
     // The next one needs its own approval.
     office.ask(ANN, Read, "kv/one", json!({})).await;
@@ -187,18 +173,12 @@ async fn approver_counts_once_and_never_for_oneself() {
     for _ in 0..2 {
         assert!(!office.approve(CID, &asked.accessor).await.unwrap());
     }
-    refused(
-        office.unwrap(node, BOB, &asked).await,
-        "1 approval by \"leads\"",
-    );
+    refused(office.unwrap(node, BOB, &asked).await, "1 approval by \"leads\"");
     assert!(office.approve(DAN, &asked.accessor).await.unwrap());
 
     // Those who leave the group do not count any more, and two merged identities count as one.
     office.set_members("leads", &[BOB, CID]).await;
-    refused(
-        office.unwrap(node, BOB, &asked).await,
-        "1 approval by \"leads\"",
-    );
+    refused(office.unwrap(node, BOB, &asked).await, "1 approval by \"leads\"");
     office.set_members("leads", &[BOB, CID, DAN]).await;
     let dan = format!("identity/entity/id/{}", office.entities[DAN]);
     let dan = node.data(&office.cluster.root, &dan).await;
@@ -206,12 +186,8 @@ async fn approver_counts_once_and_never_for_oneself() {
         "from_entity_ids": [office.entities[DAN]], "to_entity_id": office.entities[BOB],
         "conflicting_alias_ids_to_keep": [dan["aliases"][0]["id"]],
     });
-    node.post(&office.cluster.root, "identity/entity/merge", merge)
-        .await;
-    refused(
-        office.unwrap(node, BOB, &asked).await,
-        "1 approval by \"leads\"",
-    );
+    node.post(&office.cluster.root, "identity/entity/merge", merge).await;
+    refused(office.unwrap(node, BOB, &asked).await, "1 approval by \"leads\"");
 }
 
 #[tokio::test]
@@ -231,10 +207,7 @@ async fn approval_counts_for_all_factors_of_its_approver() {
         );
         cluster.policy(node, "staff", &staff).await;
         let asked = office.ask(ANN, Read, "kv/one", json!({})).await;
-        assert_eq!(
-            office.approve(BOB, &asked.accessor).await.unwrap(),
-            suffices
-        );
+        assert_eq!(office.approve(BOB, &asked.accessor).await.unwrap(), suffices);
         assert!(office.approve(CID, &asked.accessor).await.unwrap());
         expect_ok(office.unwrap(node, ANN, &asked).await);
     }
@@ -249,8 +222,7 @@ async fn rule_with_capital_letters_still_requires_approval() {
         + "\npath \"auth/token/create/*\" { capabilities = [\"update\"] }";
     office.cluster.policy(node, "staff", &staff).await;
     let role = json!({ "allowed_policies": "default" });
-    node.post(&office.cluster.root, "auth/token/roles/prod", role)
-        .await;
+    node.post(&office.cluster.root, "auth/token/roles/prod", role).await;
     let body = json!({ "meta": { "reason": "INC-7" } });
     for spelling in ["Prod", "prod", "PROD"] {
         let path = format!("auth/token/create/{spelling}");
@@ -271,20 +243,10 @@ async fn changed_rights_end_the_request() {
     }
     let stricter = STAFF.replace("[\"Leads\"] approvals = 1", "[\"Leads\"] approvals = 2");
     cluster.policy(node, "staff", &stricter).await;
-    refused(
-        office.unwrap(node, ANN, &asked[0]).await,
-        "the policy has changed",
-    );
-    cluster
-        .policy(node, "staff", "path \"kv/one\" { policy = \"read\" }")
-        .await;
-    refused(
-        office.unwrap(node, ANN, &asked[0]).await,
-        "the policy has changed",
-    );
-    cluster
-        .policy(node, "staff", "path \"kv/x\" { policy = \"read\" }")
-        .await;
+    refused(office.unwrap(node, ANN, &asked[0]).await, "the policy has changed");
+    cluster.policy(node, "staff", "path \"kv/one\" { policy = \"read\" }").await;
+    refused(office.unwrap(node, ANN, &asked[0]).await, "the policy has changed");
+    cluster.policy(node, "staff", "path \"kv/x\" { policy = \"read\" }").await;
     expect_denied(office.unwrap(node, ANN, &asked[0]).await);
     cluster.policy(node, "staff", STAFF).await;
 
@@ -321,10 +283,7 @@ async fn wrapping_token_alone_gets_nothing() {
     refused(rewrapped.await, "no response yet");
     expect_denied(node.read(&asked.token, "cubbyhole/response").await);
     // A login without an identity could belong to an approver.
-    let nobody = office
-        .cluster
-        .token(node, json!({ "policies": ["staff"] }))
-        .await;
+    let nobody = office.cluster.token(node, json!({ "policies": ["staff"] })).await;
     refused(node.read(&nobody, "kv/one").await, "no identity");
 }
 
@@ -415,10 +374,7 @@ async fn crash_carries_a_write_out_once_or_not() {
         let again = office.unwrap(&cluster.other, ANN, &asked).await;
         assert_eq!(again.is_ok(), !committed);
         version += 1;
-        let shown = cluster
-            .other
-            .data(&office.tokens[ANN], "secret/data/one")
-            .await;
+        let shown = cluster.other.data(&office.tokens[ANN], "secret/data/one").await;
         assert_eq!(shown["metadata"]["version"], json!(version));
     }
 }
@@ -436,10 +392,7 @@ async fn concurrent_unwraps_carry_the_request_out_once() {
         office.unwrap(&cluster.other, ANN, &asked)
     );
     assert_ne!(one.is_ok(), two.is_ok(), "exactly one succeeds");
-    let shown = cluster
-        .node
-        .data(&office.tokens[ANN], "secret/data/one")
-        .await;
+    let shown = cluster.node.data(&office.tokens[ANN], "secret/data/one").await;
     assert_eq!(shown["metadata"]["version"], 1);
 }
 
@@ -461,10 +414,7 @@ async fn old_snapshot_brings_back_no_approval() {
     let login = node.post("", "auth/directory/login", json!({ "name": "ann" }));
     let token = login.await.auth.unwrap().client_token;
     let body = json!({ "token": asked.token });
-    refused(
-        node.write(&token, "sys/wrapping/unwrap", body).await,
-        "not valid",
-    );
+    refused(node.write(&token, "sys/wrapping/unwrap", body).await, "not valid");
 }
 
 #[tokio::test]
@@ -510,10 +460,7 @@ async fn approvers_see_settings_that_decide_rights() {
     }"#;
     let (policy, config) = ("sys/policies/acl/new", "sys/config/control-group");
     let staff = format!("path \"{policy}\" {rule}\npath \"{config}\" {rule}");
-    office
-        .cluster
-        .policy(&office.cluster.node, "staff", &staff)
-        .await;
+    office.cluster.policy(&office.cluster.node, "staff", &staff).await;
     let text = "path \"kv/*\" { policy = \"read\" }";
     let url = "https://chat.example/canary";
     for (path, field, given, expected) in [
@@ -537,10 +484,7 @@ async fn revoked_requests_do_not_count_as_waiting() {
     let first = office.ask(ANN, Read, "kv/one", json!({})).await;
     // The same request again is not another one.
     let again = office.ask(ANN, Read, "kv/one", json!({})).await;
-    assert_eq!(
-        (&again.token, &again.accessor),
-        (&first.token, &first.accessor)
-    );
+    assert_eq!((&again.token, &again.accessor), (&first.token, &first.accessor));
     for number in 1..50 {
         let path = format!("kv/one?number={number}");
         office.ask(ANN, Read, &path, json!({})).await;
@@ -557,13 +501,10 @@ async fn revoked_requests_do_not_count_as_waiting() {
 async fn role_gives_more_rights_for_a_limited_time() {
     let office = Office::open().await;
     let (cluster, node) = (&office.cluster, &office.cluster.node);
-    cluster
-        .policy(node, "prod", "path \"kv/prod\" { policy = \"write\" }")
-        .await;
+    cluster.policy(node, "prod", "path \"kv/prod\" { policy = \"write\" }").await;
     for role in ["prod", "break-glass"] {
         let body = json!({ "allowed_policies": "prod", "token_explicit_max_ttl": "1h", "renewable": false });
-        node.post(&cluster.root, &format!("auth/token/roles/{role}"), body)
-            .await;
+        node.post(&cluster.root, &format!("auth/token/roles/{role}"), body).await;
     }
     let token = &office.tokens[ANN];
     let body = json!({ "ttl": "9h", "meta": { "reason": "INC-7" } });
@@ -574,26 +515,18 @@ async fn role_gives_more_rights_for_a_limited_time() {
             expect_denied(node.write(token, &path, body.clone()).await);
         }
     }
-    let at_once = node
-        .post(token, "auth/token/create/break-glass", body.clone())
-        .await;
+    let at_once = node.post(token, "auth/token/create/break-glass", body.clone()).await;
     let asked = office.ask(ANN, Write, "auth/token/create/prod", body).await;
     let body = json!({ "accessor": asked.accessor });
-    let shown = node
-        .post(&office.tokens[BOB], "sys/control-group/request", body)
-        .await;
-    assert_eq!(
-        shown.data.unwrap()["request_data"]["meta"]["reason"],
-        "INC-7"
-    );
+    let shown = node.post(&office.tokens[BOB], "sys/control-group/request", body).await;
+    assert_eq!(shown.data.unwrap()["request_data"]["meta"]["reason"], "INC-7");
     assert!(office.approve(BOB, &asked.accessor).await.unwrap());
     let approved = expect_ok(office.unwrap(node, ANN, &asked).await);
     for reply in [at_once, approved] {
         let auth = reply.auth.expect("a token");
         assert_eq!(auth.token_policies, ["default", "prod"]);
         assert_eq!((auth.lease_duration_s, auth.renewable), (3600, false));
-        node.post(&auth.client_token, "kv/prod", json!({ "a": 1 }))
-            .await;
+        node.post(&auth.client_token, "kv/prod", json!({ "a": 1 })).await;
         expect_denied(node.read(token, "kv/prod").await);
     }
 }
@@ -670,8 +603,5 @@ async fn chat_that_refuses_unknown_members_gets_only_the_text() {
     cluster.set_time_ms(1_001_000).await;
     while cluster.node.0.leader_round().await.unwrap() {}
     let accepted = accepted.lock().unwrap();
-    assert!(
-        accepted.len() == 1 && accepted[0].contains("kv/one"),
-        "{accepted:?}"
-    );
+    assert!(accepted.len() == 1 && accepted[0].contains("kv/one"), "{accepted:?}");
 }

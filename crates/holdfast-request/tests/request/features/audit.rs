@@ -29,12 +29,7 @@ impl Audited {
         let node = cluster.node_in(&dir).await;
         let body = json!({ "type": "file", "options": { "file_path": "audit.log" } });
         node.post(&cluster.root, "sys/audit/file", body).await;
-        Self {
-            cluster,
-            node,
-            file: dir.path().join("audit.log"),
-            _dir: dir,
-        }
+        Self { cluster, node, file: dir.path().join("audit.log"), _dir: dir }
     }
 
     fn root(&self) -> &str {
@@ -45,17 +40,12 @@ impl Audited {
     fn records(&self) -> Vec<Json> {
         let text = std::fs::read_to_string(&self.file).unwrap();
         let records = text.lines().map(|line| serde_json::from_str(line).unwrap());
-        records
-            .filter(|record: &Json| record["type"] != "checkpoint")
-            .collect()
+        records.filter(|record: &Json| record["type"] != "checkpoint").collect()
     }
 
     async fn tokens(&self) -> usize {
         let listed = self.node.list(self.root(), "auth/token/accessors");
-        expect_ok(listed.await).data.unwrap()["keys"]
-            .as_array()
-            .unwrap()
-            .len()
+        expect_ok(listed.await).data.unwrap()["keys"].as_array().unwrap().len()
     }
 }
 
@@ -63,25 +53,15 @@ impl Audited {
 async fn record_has_vaults_format_with_hashed_values() {
     let audited = Audited::open().await;
     let (node, root) = (&audited.node, audited.root());
-    node.post(
-        root,
-        "kv/app/db",
-        json!({ "password": CANARY, "port": 5432 }),
-    )
-    .await;
+    node.post(root, "kv/app/db", json!({ "password": CANARY, "port": 5432 })).await;
     let hash = node.post(root, "sys/audit-hash/file", json!({ "input": CANARY }));
     let hash = hash.await.data.unwrap()["hash"].clone();
 
     let records = audited.records();
-    let written: Vec<&Json> = records
-        .iter()
-        .filter(|record| record["request"]["path"] == "kv/app/db")
-        .collect();
+    let written: Vec<&Json> =
+        records.iter().filter(|record| record["request"]["path"] == "kv/app/db").collect();
     assert_eq!(written.len(), 2);
-    assert_eq!(
-        (&written[0]["type"], &written[1]["type"]),
-        (&json!("request"), &json!("response"))
-    );
+    assert_eq!((&written[0]["type"], &written[1]["type"]), (&json!("request"), &json!("response")));
     for record in written {
         assert_eq!(record["auth"]["policies"], json!(["root"]));
         assert_eq!(record["request"]["operation"], "create");
@@ -131,10 +111,7 @@ async fn canaries_are_in_no_record() {
         ("identity/".to_owned(), holdfast_identity::IDENTITY.routes),
         ("sys/".to_owned(), &system),
     ];
-    for (class, kinds) in [
-        ("mounts", holdfast_engines::KINDS),
-        ("auth", holdfast_auth::KINDS),
-    ] {
+    for (class, kinds) in [("mounts", holdfast_engines::KINDS), ("auth", holdfast_auth::KINDS)] {
         for (number, kind) in kinds.iter().enumerate() {
             let path = format!("{}{number}", kind.name);
             let body = json!({ "type": kind.name, "options": { "version": kind.version } });
@@ -162,12 +139,7 @@ async fn canaries_are_in_no_record() {
             }
         }
     }
-    for path in [
-        CANARY,
-        "kv/a/../c4n4ry",
-        "sys/c4n4ry",
-        "auth/c4n4ry/login/x",
-    ] {
+    for path in [CANARY, "kv/a/../c4n4ry", "sys/c4n4ry", "auth/c4n4ry/login/x"] {
         if CanonPath::parse(path).is_ok() {
             drop(node.read(root, path).await);
             drop(node.read(CANARY, path).await);
@@ -175,9 +147,7 @@ async fn canaries_are_in_no_record() {
     }
     assert!(sent > 100 && audited.records().len() > sent);
     let text = std::fs::read_to_string(&audited.file).unwrap();
-    let found = text
-        .lines()
-        .find(|line| line.contains(CANARY) || line.contains(root));
+    let found = text.lines().find(|line| line.contains(CANARY) || line.contains(root));
     assert_eq!(found, None);
 }
 
@@ -197,11 +167,7 @@ fn with_canaries(mount: &str, route: &Route, malformed: bool) -> Incoming {
     let path: Vec<String> = route.pattern.split('/').map(part).collect();
     let path = format!("{mount}{}", path.join("/"));
     let mut body = Map::new();
-    for field in route
-        .fields
-        .iter()
-        .filter(|field| field.place != Place::Path)
-    {
+    for field in route.fields.iter().filter(|field| field.place != Place::Path) {
         let value = match field.kind {
             FieldKind::Integer
             | FieldKind::Boolean
@@ -231,10 +197,7 @@ fn with_canaries(mount: &str, route: &Route, malformed: bool) -> Incoming {
         namespace: String::new(),
         token: None,
         body,
-        query: vec![
-            (CANARY.to_owned(), "1".to_owned()),
-            ("b".to_owned(), CANARY.to_owned()),
-        ],
+        query: vec![(CANARY.to_owned(), "1".to_owned()), ("b".to_owned(), CANARY.to_owned())],
         client,
         freshness: Freshness::Linearizable,
     }
@@ -304,10 +267,7 @@ async fn optional_device_refuses_nothing() {
     let body = json!({ "type": "file", "options": options });
     node.post(root, "sys/audit/optional", body).await;
     expect_ok(node.delete(root, "sys/audit/file").await);
-    set(
-        &audited.file.with_file_name("optional.log"),
-        Some(Fault::Hang),
-    );
+    set(&audited.file.with_file_name("optional.log"), Some(Fault::Hang));
     node.post(root, "kv/a", json!({ "a": 1 })).await;
     set(&audited.file.with_file_name("optional.log"), None);
 }
@@ -339,39 +299,21 @@ async fn hanging_device_delays_only_until_its_deadline() {
 async fn withheld_response_revokes_its_token() {
     let audited = Audited::open().await;
     let (node, root) = (&audited.node, audited.root());
-    node.post(root, "sys/auth/userpass", json!({ "type": "userpass" }))
-        .await;
-    node.post(
-        root,
-        "auth/userpass/users/ann",
-        json!({ "password": "a-password" }),
-    )
-    .await;
+    node.post(root, "sys/auth/userpass", json!({ "type": "userpass" })).await;
+    node.post(root, "auth/userpass/users/ann", json!({ "password": "a-password" })).await;
     let before = audited.tokens().await;
-    let login = || {
-        node.write(
-            "",
-            "auth/userpass/login/ann",
-            json!({ "password": "a-password" }),
-        )
-    };
+    let login = || node.write("", "auth/userpass/login/ann", json!({ "password": "a-password" }));
     expect_ok(login().await);
     assert_eq!(audited.tokens().await, before + 1);
 
     set(&audited.file, Some(Fault::FullAfterOne));
     let withheld = expect_refusal(login().await);
-    assert!(
-        matches!(withheld, Refusal::Commit(CommitError::Unknown(_))),
-        "{withheld}"
-    );
+    assert!(matches!(withheld, Refusal::Commit(CommitError::Unknown(_))), "{withheld}");
     set(&audited.file, None);
     assert_eq!(audited.tokens().await, before + 1);
 
     // A token that the client had before stays valid.
-    let own = audited
-        .cluster
-        .token(node, json!({ "policies": ["default"] }))
-        .await;
+    let own = audited.cluster.token(node, json!({ "policies": ["default"] })).await;
     set(&audited.file, Some(Fault::FullAfterOne));
     expect_refusal(node.write(&own, "auth/token/renew-self", json!({})).await);
     set(&audited.file, None);
@@ -386,10 +328,7 @@ async fn device_that_does_not_work_is_not_enabled() {
     for name in ["folder", "../a.log", "/etc/cron.d/a"] {
         let body = json!({ "type": "file", "options": { "file_path": name } });
         let refused = node.write(root, "sys/audit/b", body).await;
-        assert!(
-            matches!(expect_refusal(refused), Refusal::Invalid(_)),
-            "{name}"
-        );
+        assert!(matches!(expect_refusal(refused), Refusal::Invalid(_)), "{name}");
     }
     let devices = node.data(root, "sys/audit").await;
     assert_eq!(devices.keys().collect::<Vec<_>>(), ["file/"]);
@@ -399,14 +338,9 @@ async fn device_that_does_not_work_is_not_enabled() {
 async fn search_finds_requests_by_caller_and_result() {
     let audited = Audited::open().await;
     let (node, root) = (&audited.node, audited.root());
-    node.post(root, "kv/app/db", json!({ "password": CANARY }))
-        .await;
+    node.post(root, "kv/app/db", json!({ "password": CANARY })).await;
     let request = json!({ "policies": ["default"] });
-    let made = node
-        .post(root, "auth/token/create", request)
-        .await
-        .auth
-        .unwrap();
+    let made = node.post(root, "auth/token/create", request).await.auth.unwrap();
     expect_refusal(node.read(&made.client_token, "kv/app/db").await);
     node.data(root, "kv/app/db").await;
 
@@ -419,10 +353,7 @@ async fn search_finds_requests_by_caller_and_result() {
             let error = one["error"].as_str().unwrap();
             format!("{} {}", one["operation"].as_str().unwrap(), error)
         });
-        (
-            shown.collect::<Vec<_>>().join(", "),
-            found["complete"] == true,
-        )
+        (shown.collect::<Vec<_>>().join(", "), found["complete"] == true)
     };
     let all = ["read ", "read permission denied", "create "];
     let (found, complete) = search("path=kv/app").await;
@@ -455,31 +386,19 @@ async fn search_by_time_survives_a_step_and_names_a_wrong_clock() {
     let early = json!({ "time": "2200-01-02T00:00:00Z", "type": "response", "seq": 1, "request": { "id": "early" } });
     std::fs::write(dir.path().join("audit.log"), format!("{early}\n")).unwrap();
     let replica = cluster.replica.node(1);
-    let node = Node::auditing(
-        std::sync::Arc::clone(&replica) as _,
-        Some(dir.path().to_owned()),
-    );
-    node.post("", "sys/unseal", json!({ "key": cluster.share }))
-        .await;
+    let node = Node::auditing(std::sync::Arc::clone(&replica) as _, Some(dir.path().to_owned()));
+    node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
     let body = json!({ "type": "file", "options": { "file_path": "audit.log" } });
     node.post(&cluster.root, "sys/audit/file", body).await;
-    let search = async |query: &str| {
-        node.data(&cluster.root, &format!("sys/audit-search?{query}"))
-            .await
-    };
-    assert_eq!(
-        search("since=2200-01-01T00:00:00Z").await["records"][0]["request_id"],
-        "early"
-    );
+    let search =
+        async |query: &str| node.data(&cluster.root, &format!("sys/audit-search?{query}")).await;
+    assert_eq!(search("since=2200-01-01T00:00:00Z").await["records"][0]["request_id"], "early");
 
     replica.edit_status(|status| status.members[0].clock_skew_ms = Some(-600_000));
     for (query, is_complete) in [("since=5m", false), ("until=5m", false), ("path=kv", true)] {
         let found = search(query).await;
         assert_eq!(found["complete"], is_complete, "{query}");
-        assert_eq!(
-            found["gaps"].to_string().contains("by -600 s"),
-            !is_complete
-        );
+        assert_eq!(found["gaps"].to_string().contains("by -600 s"), !is_complete);
     }
 }
 
@@ -504,9 +423,7 @@ async fn search_needs_sudo_in_the_root_namespace() {
     let made = node.call_in("team", root, Write, "auth/token/create", request);
     let of_team = expect_ok(made.await).auth.unwrap().client_token;
     for namespace in ["", "team"] {
-        let refused = node
-            .call_in(namespace, &of_team, Read, path, json!({}))
-            .await;
+        let refused = node.call_in(namespace, &of_team, Read, path, json!({})).await;
         expect_refusal(refused);
     }
 }
@@ -536,11 +453,9 @@ async fn approved_request_names_approvers_and_reason() {
     let asked = node.post(&ann.client_token, "auth/token/create/prod", body);
     let asked = asked.await.wrap.expect("a wrapping token");
     let body = json!({ "accessor": asked.accessor });
-    node.post(&bob.client_token, "sys/control-group/authorize", body)
-        .await;
+    node.post(&bob.client_token, "sys/control-group/authorize", body).await;
     let body = json!({ "token": asked.token });
-    node.post(&ann.client_token, "sys/wrapping/unwrap", body)
-        .await;
+    node.post(&ann.client_token, "sys/wrapping/unwrap", body).await;
     let records = audited.records();
     let carried_out = |record: &&Json| record["request"]["approved_by"].is_array();
     let found: Vec<&Json> = records.iter().filter(carried_out).collect();
@@ -558,13 +473,7 @@ async fn approved_request_names_approvers_and_reason() {
 async fn local_is_read_back() {
     let audited = Audited::open().await;
     let body = json!({ "type": "file", "local": true, "options": { "file_path": "local.log" } });
-    audited
-        .node
-        .post(audited.root(), "sys/audit/a/b", body)
-        .await;
+    audited.node.post(audited.root(), "sys/audit/a/b", body).await;
     let shown = audited.node.data(audited.root(), "sys/audit").await;
-    assert_eq!(
-        (&shown["a/b/"]["local"], &shown["file/"]["local"]),
-        (&json!(true), &json!(false))
-    );
+    assert_eq!((&shown["a/b/"]["local"], &shown["file/"]["local"]), (&json!(true), &json!(false)));
 }

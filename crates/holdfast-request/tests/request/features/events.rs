@@ -70,11 +70,7 @@ async fn subscriber_gets_events_that_its_policies_allow() {
         (Write, "secret/undelete/app/db", json!({ "versions": [2] })),
         (Write, "secret/delete/app/db", json!({ "versions": [1] })),
         (Write, "secret/destroy/app/db", json!({ "versions": [1] })),
-        (
-            Write,
-            "secret/metadata/app/db",
-            json!({ "max_versions": 3 }),
-        ),
+        (Write, "secret/metadata/app/db", json!({ "max_versions": 3 })),
         (Delete, "secret/metadata/app/db", json!({})),
         (Write, "kv/other", json!({ "a": 1 })),
         (Write, "kv/app", json!({ "a": 1 })),
@@ -134,8 +130,7 @@ async fn revoked_token_ends_its_subscription() {
     let mut stream = subscribe(&cluster.other, &token, "").await;
     write(node, root, "kv/app").await;
     expect(&mut stream, &["kv-v1/write kv/app"]).await;
-    node.post(root, "auth/token/revoke", json!({ "token": token }))
-        .await;
+    node.post(root, "auth/token/revoke", json!({ "token": token })).await;
     write(node, root, "kv/app").await;
     let ended = next(&mut stream).await;
     assert!(matches!(ended, Err(Refusal::Denied)));
@@ -154,8 +149,7 @@ async fn slow_subscriber_gets_nothing_after_revocation() {
     let mut stream = subscribe(node, &token, &format!("index={from}")).await;
     // The second event is ready too.
     expect(&mut stream, &["kv-v1/write kv/app"]).await;
-    node.post(root, "auth/token/revoke", json!({ "token": token }))
-        .await;
+    node.post(root, "auth/token/revoke", json!({ "token": token })).await;
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(3)).await;
     tokio::time::resume();
@@ -249,9 +243,7 @@ async fn subscription_to_events_that_are_never_sent_is_refused() {
         ("*/write", true),
         ("kv-v2/data-patch", true),
     ] {
-        let subscribed = cluster
-            .read(&format!("sys/events/subscribe/{wanted}?json=true"))
-            .await;
+        let subscribed = cluster.read(&format!("sys/events/subscribe/{wanted}?json=true")).await;
         assert_eq!(subscribed.is_ok(), is_sent, "{wanted}");
     }
 }

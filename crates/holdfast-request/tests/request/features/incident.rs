@@ -101,8 +101,7 @@ async fn plan_outlives_the_revoked_token() {
     };
     assert_eq!(changed().await, json!(false));
     cluster.set_time_ms(60_000).await;
-    node.post(root, "secret/data/a", json!({ "data": { "k": 2 } }))
-        .await;
+    node.post(root, "secret/data/a", json!({ "data": { "k": 2 } })).await;
     assert_eq!(changed().await, json!(true));
     let left = cluster.other.data(root, &open).await;
     assert_eq!(left["by_hand"][1]["state"], json!("missing"));
@@ -127,9 +126,7 @@ async fn password_in_grace_period_counts_as_unchanged() {
     cluster.set_time_ms(90_000).await;
     node.post(root, "db/rotate-role/app", json!({})).await;
     let (name, leaked) = static_account(&cluster).await;
-    let token = cluster
-        .token_with("path \"db/static-creds/*\" { policy = \"read\" }")
-        .await;
+    let token = cluster.token_with("path \"db/static-creds/*\" { policy = \"read\" }").await;
     let found = ask(&cluster, "reach", json!({ "token": token })).await;
     assert_eq!(found["secrets"][0]["path"], json!("db/static-creds/app"));
     let rotate = found["secrets"][0]["rotate_path"].as_str().unwrap();
@@ -155,9 +152,7 @@ async fn only_new_values_count_as_the_rotation_of_a_leaked_secret() {
     let data = |password: &str, key: &str| json!({ "data": { "db_user": "app", "password": password, "api": { "key": key } } });
     cluster.post("v/data/a", data("p0", "k0")).await;
     cluster.post("v/data/a", data("p1", "k1")).await;
-    cluster
-        .post("v/config", json!({ "max_versions": 20 }))
-        .await;
+    cluster.post("v/config", json!({ "max_versions": 20 })).await;
     let open = "sys/incident/open/x";
     let plan = json!({ "by_hand": ["v/data/a"], "secrets": ["db/static-creds/gone"] });
     cluster.post(open, plan).await;
@@ -174,12 +169,7 @@ async fn only_new_values_count_as_the_rotation_of_a_leaked_secret() {
         (Write, "sys/remount", paths("w", "v"), "pending"),
         (Delete, "v/data/a", json!({}), "pending"),
         (Write, "v/undelete/a", json!({ "versions": [2] }), "pending"),
-        (
-            Patch,
-            "v/data/a",
-            json!({ "data": { "db_user": "b", "note": "n" } }),
-            "pending",
-        ),
+        (Patch, "v/data/a", json!({ "data": { "db_user": "b", "note": "n" } }), "pending"),
         (Write, "v/data/a", data("p1", "k1"), "pending"),
         (Write, "v/data/a", data("k1", "p1"), "pending"),
         (Write, "v/data/a", data("p0", "k0"), "pending"),
@@ -189,12 +179,7 @@ async fn only_new_values_count_as_the_rotation_of_a_leaked_secret() {
         (Write, "v/destroy/a", json!({ "versions": [2] }), "unknown"),
     ] {
         let step = format!("{path} {body}");
-        expect_ok(
-            cluster
-                .node
-                .call(&cluster.root, operation, path, body)
-                .await,
-        );
+        expect_ok(cluster.node.call(&cluster.root, operation, path, body).await);
         let left = &cluster.data(open).await["by_hand"];
         assert_eq!(left[0]["state"], state, "{step}");
         assert_eq!(left[0]["changed"] == true, state == "replaced", "{step}");
@@ -206,41 +191,23 @@ async fn only_new_values_count_as_the_rotation_of_a_leaked_secret() {
 async fn entity_without_stored_tokens_has_the_rights_of_its_login() {
     let cluster = TestCluster::open().await;
     cluster.post("kv/app", json!({ "k": 1 })).await;
-    cluster
-        .policy(
-            &cluster.node,
-            "app",
-            "path \"kv/app\" { policy = \"read\" }",
-        )
-        .await;
+    cluster.policy(&cluster.node, "app", "path \"kv/app\" { policy = \"read\" }").await;
     let mut body = json!({
         "password": "a", "role_id": "r", "bind_secret_id": false,
         "token_policies": "App", "token_type": "batch",
     });
-    for (kind, role, login) in [
-        ("userpass", "users/a", "login/a"),
-        ("approle", "role/a", "login"),
-    ] {
-        cluster
-            .post(&format!("sys/auth/{kind}"), json!({ "type": kind }))
-            .await;
+    for (kind, role, login) in [("userpass", "users/a", "login/a"), ("approle", "role/a", "login")]
+    {
+        cluster.post(&format!("sys/auth/{kind}"), json!({ "type": kind })).await;
         let [role, login] = [role, login].map(|path| format!("auth/{kind}/{path}"));
         if kind == "approle" {
             body["token_bound_cidrs"] = "0.0.0.0/0".into();
         }
         cluster.post(&role, body.clone()).await;
-        let auth = cluster
-            .node
-            .post("", &login, body.clone())
-            .await
-            .auth
-            .unwrap();
+        let auth = cluster.node.post("", &login, body.clone()).await.auth.unwrap();
         let leaked = json!({ "entity": auth.entity_id });
         let plan = ask(&cluster, "stored", leaked.clone()).await;
-        assert!(
-            plan["secrets"][0]["path"] == "kv/app" && plan["complete"] == true,
-            "{plan:?}"
-        );
+        assert!(plan["secrets"][0]["path"] == "kv/app" && plan["complete"] == true, "{plan:?}");
         expect_ok(cluster.delete(&role).await);
         let plan = ask(&cluster, "reach", leaked).await;
         assert_eq!(plan["unknown_logins"], json!([format!("auth/{kind}/")]));
@@ -253,22 +220,12 @@ async fn second_plan_adds_to_the_first() {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(60_000).await;
     let open = "sys/incident/open/x";
-    cluster
-        .post(
-            open,
-            json!({ "by_hand": ["kv/a", "kv/b"], "complete": false }),
-        )
-        .await;
+    cluster.post(open, json!({ "by_hand": ["kv/a", "kv/b"], "complete": false })).await;
     cluster.post(open, json!({ "contained": true })).await;
     // A run that is interrupted before the revocation.
     cluster.post(open, json!({ "by_hand": [] })).await;
-    cluster
-        .post(open, json!({ "by_hand": ["kv/b", "kv/c"] }))
-        .await;
+    cluster.post(open, json!({ "by_hand": ["kv/b", "kv/c"] })).await;
     let left = cluster.data(open).await;
-    assert_eq!(
-        [0, 1, 2].map(|at| &left["by_hand"][at]["path"]),
-        ["kv/a", "kv/b", "kv/c"]
-    );
+    assert_eq!([0, 1, 2].map(|at| &left["by_hand"][at]["path"]), ["kv/a", "kv/b", "kv/c"]);
     assert_eq!(left["complete"], false);
 }

@@ -71,31 +71,17 @@ async fn leases_can_be_looked_up_renewed_and_revoked() {
     assert_eq!(accounts("usual"), 1);
 
     let id = json!({ "lease_id": lease.lease_id });
-    let found = cluster
-        .other
-        .post(&cluster.root, "sys/leases/lookup", id.clone())
-        .await;
+    let found = cluster.other.post(&cluster.root, "sys/leases/lookup", id.clone()).await;
     assert_eq!(found.data.unwrap()["id"], json!(lease.lease_id));
     let body = json!({ "lease_id": lease.lease_id, "increment": "1h" });
-    let renewed = cluster
-        .other
-        .post(&cluster.root, "sys/leases/renew", body)
-        .await;
+    let renewed = cluster.other.post(&cluster.root, "sys/leases/renew", body).await;
     assert_eq!(renewed.lease.unwrap().duration_s, 3600);
     let count = cluster.data("sys/leases/count").await;
     assert_eq!(count["counts"], json!({ "db/": 1 }));
-    let listed = cluster
-        .node
-        .list(&cluster.root, "sys/leases/lookup/db/creds");
-    assert_eq!(
-        expect_ok(listed.await).data.unwrap()["keys"],
-        json!(["dev/"])
-    );
+    let listed = cluster.node.list(&cluster.root, "sys/leases/lookup/db/creds");
+    assert_eq!(expect_ok(listed.await).data.unwrap()["keys"], json!(["dev/"]));
 
-    cluster
-        .other
-        .post(&cluster.root, "sys/leases/revoke", id.clone())
-        .await;
+    cluster.other.post(&cluster.root, "sys/leases/revoke", id.clone()).await;
     assert_eq!(accounts("usual"), 0);
     let gone = cluster.write("sys/leases/lookup", id);
     assert!(matches!(expect_refusal(gone.await), Refusal::Invalid(_)));
@@ -106,9 +92,8 @@ async fn revoked_token_cannot_renew_on_a_lagging_node() {
     let cluster = cluster_with_accounts("revoked").await;
     let reply = expect_ok(credentials(&cluster, &cluster.root).await);
     let id = json!({ "lease_id": reply.lease.unwrap().lease_id });
-    let token = cluster
-        .token_with("path \"sys/leases/renew\" { capabilities = [\"update\"] }")
-        .await;
+    let token =
+        cluster.token_with("path \"sys/leases/renew\" { capabilities = [\"update\"] }").await;
     let renew = || cluster.node.write(&token, "sys/leases/renew", id.clone());
     let extended = || with_system("revoked", |system| system.extended);
     expect_ok(renew().await);
@@ -116,10 +101,7 @@ async fn revoked_token_cannot_renew_on_a_lagging_node() {
 
     cluster.replica.set_lagging(true);
     let revoked = json!({ "token": token });
-    cluster
-        .other
-        .post(&cluster.root, "auth/token/revoke", revoked)
-        .await;
+    cluster.other.post(&cluster.root, "auth/token/revoke", revoked).await;
     expect_denied(renew().await);
     assert_eq!(extended(), 1);
 }
@@ -128,13 +110,9 @@ async fn revoked_token_cannot_renew_on_a_lagging_node() {
 async fn leases_are_revoked_with_token_mount_or_on_expiry() {
     let cluster = cluster_with_accounts("ends").await;
     let before = cluster.records();
-    let token = cluster
-        .token_with("path \"db/*\" { capabilities = [\"read\"] }")
-        .await;
+    let token = cluster.token_with("path \"db/*\" { capabilities = [\"read\"] }").await;
     expect_ok(credentials(&cluster, &token).await);
-    cluster
-        .post("auth/token/revoke", json!({ "token": token }))
-        .await;
+    cluster.post("auth/token/revoke", json!({ "token": token })).await;
     while cluster.other.0.leader_round().await.unwrap() {}
     assert_eq!(accounts("ends"), 0);
 
@@ -171,11 +149,9 @@ async fn account_is_removed_at_once_when_its_lease_fails() {
 
 #[tokio::test]
 async fn valid_token_may_retry_if_its_pending_lease_is_revoked() {
-    for (route, kind) in [
-        ("revoke-prefix", "service"),
-        ("revoke-prefix", "batch"),
-        ("revoke-force", "service"),
-    ] {
+    for (route, kind) in
+        [("revoke-prefix", "service"), ("revoke-prefix", "batch"), ("revoke-force", "service")]
+    {
         let system = &format!("{route}-{kind}");
         let cluster = cluster_with_accounts(system).await;
         let rights = "path \"db/*\" { capabilities = [\"read\"] }";
@@ -213,19 +189,10 @@ async fn client_that_has_left_gets_no_lease() {
 #[tokio::test]
 async fn token_on_last_use_cannot_get_a_lease() {
     let cluster = cluster_with_accounts("last").await;
-    cluster
-        .policy(
-            &cluster.node,
-            "db",
-            "path \"db/*\" { capabilities = [\"read\"] }",
-        )
-        .await;
+    cluster.policy(&cluster.node, "db", "path \"db/*\" { capabilities = [\"read\"] }").await;
     let request = json!({ "policies": ["db"], "num_uses": 1 });
     let token = cluster.token(&cluster.node, request).await;
-    assert!(matches!(
-        expect_refusal(credentials(&cluster, &token).await),
-        Refusal::Invalid(_)
-    ));
+    assert!(matches!(expect_refusal(credentials(&cluster, &token).await), Refusal::Invalid(_)));
     assert_eq!(accounts("last"), 0);
     expect_denied(credentials(&cluster, &token).await);
 }
@@ -237,9 +204,7 @@ async fn failed_revocation_is_reported_and_retried() {
     let refusal = expect_refusal(credentials(&cluster, &cluster.root).await);
     assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
     with_system("down", |system| system.down = false);
-    let lease = expect_ok(credentials(&cluster, &cluster.root).await)
-        .lease
-        .unwrap();
+    let lease = expect_ok(credentials(&cluster, &cluster.root).await).lease.unwrap();
     with_system("down", |system| system.down = true);
     let id = json!({ "lease_id": lease.lease_id });
     let refusal = expect_refusal(cluster.write("sys/leases/revoke", id).await);
@@ -292,22 +257,12 @@ async fn revoke_prefix_revokes_many_leases() {
     for _ in 0..40 {
         expect_ok(credentials(&cluster, &cluster.root).await);
     }
-    cluster
-        .other
-        .post(
-            &cluster.root,
-            "sys/leases/revoke-prefix/db/creds",
-            json!({}),
-        )
-        .await;
+    cluster.other.post(&cluster.root, "sys/leases/revoke-prefix/db/creds", json!({})).await;
     assert_eq!(accounts("prefix"), 0);
     for _ in 0..3 {
         expect_ok(credentials(&cluster, &cluster.root).await);
     }
-    cluster
-        .other
-        .post(&cluster.root, "sys/leases/revoke-force/db", json!({}))
-        .await;
+    cluster.other.post(&cluster.root, "sys/leases/revoke-force/db", json!({})).await;
     // A forced revocation does not remove the accounts.
     assert_eq!(accounts("prefix"), 3);
     let count = cluster.data("sys/leases/count").await;
@@ -323,11 +278,9 @@ async fn remove_with_lost_system(cluster: &TestCluster, system: &str) {
     let refusal = expect_refusal(removed.await);
     assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
     let text = refusal.to_string();
-    for part in [
-        "db/ is disabled",
-        "(1 left)",
-        "`holdfast lease revoke --force --removed --prefix db`",
-    ] {
+    for part in
+        ["db/ is disabled", "(1 left)", "`holdfast lease revoke --force --removed --prefix db`"]
+    {
         assert!(text.contains(part), "{text}");
     }
 }
@@ -387,13 +340,7 @@ async fn revoke_prefix_fails_for_as_long_as_secrets_remain() {
     }
     for is_down in [true, true, false] {
         with_system("repaired", |system| system.down = is_down);
-        assert_eq!(
-            cluster
-                .write("sys/leases/revoke-prefix/db", json!({}))
-                .await
-                .is_err(),
-            is_down
-        );
+        assert_eq!(cluster.write("sys/leases/revoke-prefix/db", json!({})).await.is_err(), is_down);
     }
     assert_eq!(accounts("repaired"), 0);
 }
@@ -439,8 +386,7 @@ async fn forced_revocation_can_spare_the_new_mount() {
     mount_accounts(&cluster, "db", "replacement").await;
     expect_ok(credentials(&cluster, root).await);
     let only_removed = json!({ "removed": true });
-    node.post(root, "sys/leases/revoke-force/db", only_removed)
-        .await;
+    node.post(root, "sys/leases/revoke-force/db", only_removed).await;
     let count = node.data(root, "sys/leases/count").await;
     assert_eq!(count["counts"], json!({ "db/": 1 }));
 

@@ -53,9 +53,7 @@ fn body(items: &[Json], flag: &str) -> Json {
 
 fn lines(text: &Json) -> Vec<Json> {
     let lines = text.as_str().unwrap().lines();
-    lines
-        .map(|line| serde_json::from_str(line).unwrap())
-        .collect()
+    lines.map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 /// The outcomes, separated by spaces.
@@ -109,13 +107,7 @@ async fn changes_in_this_cluster_are_conflicts() {
         cluster.post(path, json!({ "value": 9 })).await;
     }
     expect_ok(cluster.delete("old/b").await);
-    let next = [
-        secret("a", 2),
-        secret("b", 2),
-        secret("new", 2),
-        removal("c"),
-        removal("d"),
-    ];
+    let next = [secret("a", 2), secret("b", 2), secret("new", 2), removal("c"), removal("d")];
     let outcomes = import(&cluster, &next, "").await;
     assert_eq!(outcomes, "conflict conflict conflict conflict removed");
     assert_eq!(cluster.data("old/a").await["value"], 9);
@@ -131,10 +123,7 @@ async fn changes_in_this_cluster_are_conflicts() {
 async fn items_go_only_into_their_own_mount() {
     let cluster = TestCluster::open().await;
     cluster.post("kv/own", json!({ "value": 9 })).await;
-    let kv = [
-        mount("kv/", "kv", &json!({})),
-        item("kv/", "a", &json!({ "value": 1 })),
-    ];
+    let kv = [mount("kv/", "kv", &json!({})), item("kv/", "a", &json!({ "value": 1 }))];
     assert_eq!(import(&cluster, &kv, "").await, "conflict blocked");
     expect_not_found(cluster.read("kv/a").await);
 
@@ -171,26 +160,17 @@ async fn ledger_has_pages_and_belongs_to_one_source_until_the_end() {
     let cluster = TestCluster::open().await;
     import(&cluster, &[mount("old/", "kv", &json!({}))], "").await;
     let many: Vec<Json> = (0..1_000).map(|key| secret(&key.to_string(), 1)).collect();
-    assert_eq!(
-        import(&cluster, &many, "").await,
-        ["moved"; 1_000].join(" ")
-    );
+    assert_eq!(import(&cluster, &many, "").await, ["moved"; 1_000].join(" "));
     let page = cluster.data("sys/migration/ledger").await;
     let after = json!({ "after": page["next"] });
     let (node, root) = (&cluster.node, &cluster.root);
     let last = node.call(root, Operation::Read, "sys/migration/ledger", after);
     let last = expect_ok(last.await).data.unwrap();
-    assert_eq!(
-        lines(&page["entries"]).len() + lines(&last["entries"]).len(),
-        1_001
-    );
+    assert_eq!(lines(&page["entries"]).len() + lines(&last["entries"]).len(), 1_001);
     assert_eq!(last["next"], Json::Null);
 
     let other = json!({ "source": "other", "index": 9 });
-    expect_text(
-        cluster.write(IMPORT, other.clone()).await,
-        "another cluster",
-    );
+    expect_text(cluster.write(IMPORT, other.clone()).await, "another cluster");
     let older = json!({ "source": "vault", "index": 6 });
     expect_text(cluster.write(IMPORT, older).await, "older");
 

@@ -15,8 +15,7 @@ async fn ask(node: &Node, token: &str, body: Json) -> Map<String, Json> {
 async fn capabilities_and_tests_agree_with_requests() {
     let cluster = TestCluster::open().await;
     let kv = &cluster.node;
-    kv.post(&cluster.root, "kv/dir/old", json!({ "v": 0 }))
-        .await;
+    kv.post(&cluster.root, "kv/dir/old", json!({ "v": 0 })).await;
     let requests: [(Operation, &str, &str, Json); 10] = [
         (Read, "read", "kv/dir/old", json!({})),
         (Write, "update", "kv/dir/old", json!({ "v": 1 })),
@@ -43,16 +42,10 @@ async fn capabilities_and_tests_agree_with_requests() {
             let body_shown = format!("{text}: {name} {path} {body}");
             let question = json!({ "path": path, "operation": name, "parameters": body });
             let told = ask(&cluster.other, &token, question).await;
-            let path_text = if *operation == List {
-                format!("{path}/")
-            } else {
-                (*path).to_owned()
-            };
+            let path_text =
+                if *operation == List { format!("{path}/") } else { (*path).to_owned() };
             let paths = json!({ "paths": [path_text] });
-            let shown = cluster
-                .other
-                .post(&token, "sys/capabilities-self", paths)
-                .await;
+            let shown = cluster.other.post(&token, "sys/capabilities-self", paths).await;
             let shown = &shown.data.unwrap()["capabilities"];
             let answer = kv.call(&token, *operation, path, body.clone()).await;
             let allowed = !matches!(answer, Err(Refusal::Denied | Refusal::DeniedWith(_)));
@@ -60,8 +53,7 @@ async fn capabilities_and_tests_agree_with_requests() {
             let has = shown.as_array().unwrap().contains(&json!(name));
             assert!(has || !allowed, "{body_shown}: {shown}");
             // Writes change what exists.
-            kv.post(&cluster.root, "kv/dir/old", json!({ "v": 0 }))
-                .await;
+            kv.post(&cluster.root, "kv/dir/old", json!({ "v": 0 })).await;
             expect_ok(kv.delete(&cluster.root, "kv/dir/new").await);
         }
     }
@@ -76,11 +68,7 @@ async fn tests_of_policies_do_not_reveal_other_namespaces() {
     node.post(root, "team/sys/auth/up", userpass).await;
     let own = "path \"sys/policies/test\" { policy = \"write\" }";
     let token = cluster.token_with(own).await;
-    for path in [
-        "team/auth/up/login/x",
-        "team/auth/none/login/x",
-        "team/auth/up/users/BOB",
-    ] {
+    for path in ["team/auth/up/login/x", "team/auth/none/login/x", "team/auth/up/users/BOB"] {
         let question = json!({ "path": path, "operation": "update" });
         let told = ask(node, &token, question).await;
         let shown = (&told["allowed"], &told["path"]);
@@ -102,37 +90,21 @@ async fn capabilities_are_reported_for_every_requested_path() {
     let (root, token) = (&cluster.root, &made.client_token);
     for (caller, path, body) in [
         (token, "sys/capabilities-self", json!({ "paths": paths })),
-        (
-            root,
-            "sys/capabilities",
-            json!({ "paths": paths, "token": token }),
-        ),
-        (
-            root,
-            "sys/capabilities-accessor",
-            json!({ "path": paths, "accessor": made.accessor }),
-        ),
+        (root, "sys/capabilities", json!({ "paths": paths, "token": token })),
+        (root, "sys/capabilities-accessor", json!({ "path": paths, "accessor": made.accessor })),
     ] {
         let reply = cluster.node.post(caller, path, body).await;
         assert!(reply.form == Form::Doubled);
         assert_eq!(reply.data.map(Json::Object).unwrap(), expected, "{path}");
     }
     for (path, body, error) in [
-        (
-            "sys/capabilities-self",
-            json!({}),
-            "field \"paths\": is required",
-        ),
+        ("sys/capabilities-self", json!({}), "field \"paths\": is required"),
         (
             "sys/capabilities-self",
             json!({ "paths": ["a/../b"] }),
             "field \"paths\": path has a relative segment",
         ),
-        (
-            "sys/capabilities",
-            json!({ "paths": ["a"], "token": "unknown" }),
-            "invalid token",
-        ),
+        ("sys/capabilities", json!({ "paths": ["a"], "token": "unknown" }), "invalid token"),
         (
             "sys/capabilities-accessor",
             json!({ "paths": ["a"], "accessor": "unknown" }),
@@ -162,15 +134,10 @@ async fn test_names_the_deciding_rule() {
     with_policy["policy"] = json!("path \"kv/a\" { policy = \"read\" }");
     with_policy["policy_name"] = json!("team");
     let told = ask(node, &cluster.root, with_policy).await;
-    assert_eq!(
-        (&told["allowed"], &told["missing"]),
-        (&json!(true), &Json::Null)
-    );
+    assert_eq!((&told["allowed"], &told["missing"]), (&json!(true), &Json::Null));
 
     // Everyone can ask about themselves, but about others only with sudo or the right to read their policies.
-    let token = cluster
-        .token(&cluster.node, json!({ "policies": ["default"] }))
-        .await;
+    let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
     let told = ask(node, &token, json!({ "path": "kv/a" })).await;
     assert_eq!(told["missing"], "no rule matches the path");
     expect_denied(node.write(&token, "sys/policies/test", question).await);
@@ -183,13 +150,7 @@ async fn access_shows_policies_and_tokens_of_a_path() {
     let cluster = TestCluster::open().await;
     let text = "path \"kv/{{identity.entity.id}}/*\" { policy = \"read\" }";
     cluster.policy(&cluster.node, "own", text).await;
-    cluster
-        .policy(
-            &cluster.node,
-            "no",
-            "path \"other/*\" { policy = \"read\" }",
-        )
-        .await;
+    cluster.policy(&cluster.node, "no", "path \"other/*\" { policy = \"read\" }").await;
     let request = json!({ "policies": ["own", "no"], "display_name": "ann" });
     cluster.token(&cluster.node, request).await;
     let group = json!({ "name": "ops", "policies": ["own"] });
@@ -197,18 +158,10 @@ async fn access_shows_policies_and_tokens_of_a_path() {
     let data = cluster.other.data(&cluster.root, "sys/access/kv/x/y").await;
     assert_eq!(data["identities"][0]["name"], "ops");
     let names: Vec<&Json> = data["policies"].as_array().unwrap().iter().collect();
-    assert_eq!(
-        names
-            .iter()
-            .map(|policy| &policy["policy"])
-            .collect::<Vec<_>>(),
-        ["root", "own"]
-    );
+    assert_eq!(names.iter().map(|policy| &policy["policy"]).collect::<Vec<_>>(), ["root", "own"]);
     assert_eq!(data["policies"][1]["capabilities"], json!(["list", "read"]));
     let tokens = data["tokens"].as_array().unwrap();
-    let ann = tokens
-        .iter()
-        .find(|token| token["display_name"] == "token-ann");
+    let ann = tokens.iter().find(|token| token["display_name"] == "token-ann");
     assert_eq!(ann.unwrap()["policies"], json!(["own"]));
     assert_eq!((tokens.len(), &data["complete"]), (2, &json!(true)));
 }
@@ -231,8 +184,7 @@ async fn listing_hides_keys_that_the_rule_filters() {
 async fn templates_give_each_user_their_own_paths() {
     let cluster = TestCluster::open().await;
     let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/auth/people", json!({ "type": "userpass" }))
-        .await;
+    node.post(root, "sys/auth/people", json!({ "type": "userpass" })).await;
     let mounts = node.data(root, "sys/auth").await;
     let accessor = mounts["people/"]["accessor"].as_str().unwrap();
     let name = format!("{{{{identity.entity.aliases.{accessor}.name}}}}");
@@ -243,13 +195,9 @@ async fn templates_give_each_user_their_own_paths() {
     cluster.policy(node, "own", &text).await;
     for user in ["ann", "bob"] {
         let body = json!({ "password": "pw", "token_policies": "own" });
-        node.post(root, &format!("auth/people/users/{user}"), body)
-            .await;
+        node.post(root, &format!("auth/people/users/{user}"), body).await;
         let login = format!("auth/people/login/{user}");
-        let made = cluster
-            .other
-            .post("", &login, json!({ "password": "pw" }))
-            .await;
+        let made = cluster.other.post("", &login, json!({ "password": "pw" })).await;
         let auth = made.auth.unwrap();
         for path in ["kv/ann/x", "kv/bob/x", "kv/ann/locked", "kv/+/x", "kv/x"] {
             let allowed = path == format!("kv/{user}/x");
@@ -290,24 +238,9 @@ async fn parameter_constraints_apply_to_the_query_of_a_read() {
         cluster.post("v/data/a", json!({ "data": {} })).await;
     }
     for (constraint, name, value, is_allowed) in [
-        (
-            "denied_parameters = { version = [1] }",
-            "version",
-            "2",
-            true,
-        ),
-        (
-            "denied_parameters = { version = [1] }",
-            "version",
-            "01",
-            false,
-        ),
-        (
-            "allowed_parameters = { version = [] }",
-            "read_snapshot_id",
-            "x",
-            false,
-        ),
+        ("denied_parameters = { version = [1] }", "version", "2", true),
+        ("denied_parameters = { version = [1] }", "version", "01", false),
+        ("allowed_parameters = { version = [] }", "read_snapshot_id", "x", false),
         ("allowed_parameters = { version = [] }", "other", "x", false),
         ("required_parameters = [\"reason\"]", "reason", "x", true),
         ("required_parameters = [\"reason\"]", "version", "1", false),
@@ -316,10 +249,7 @@ async fn parameter_constraints_apply_to_the_query_of_a_read() {
             r#"path "v/*" {{ policy = "read" {constraint} }} path "sys/policies/test" {{ policy = "write" }}"#
         );
         let token = cluster.token_with(&policy).await;
-        let read = cluster
-            .node
-            .read(&token, &format!("v/data/a?{name}={value}"))
-            .await;
+        let read = cluster.node.read(&token, &format!("v/data/a?{name}={value}")).await;
         if is_allowed {
             expect_ok(read);
         } else {

@@ -105,20 +105,14 @@ async fn preview_shows_only_what_the_caller_could_read_elsewhere() {
     let token = cluster.token_with(&editor).await;
     let data = preview(&cluster, &token, NEW).await;
     assert_eq!(data["changes"][0]["gained"], json!(["update"]));
-    assert_eq!(
-        (&data["complete"], effects(&data).len()),
-        (&json!(false), 0)
-    );
+    assert_eq!((&data["complete"], effects(&data).len()), (&json!(false), 0));
 
     // Without rights on users and groups, neither they nor the members are named.
     let sudo = r#"path "sys/access/*" { policy = "sudo" }
         path "sys/policies/test" { policy = "sudo" }"#;
     let token = cluster.token_with(&format!("{editor} {sudo}")).await;
     let data = preview(&cluster, &token, NEW).await;
-    assert_eq!(
-        effects(&data),
-        ["token token-ci: +update -list on kv/app/*"]
-    );
+    assert_eq!(effects(&data), ["token token-ci: +update -list on kv/app/*"]);
     assert_eq!(data["complete"], false);
 }
 
@@ -138,9 +132,7 @@ async fn others_are_tested_without_sudo_if_all_their_records_are_readable() {
         let text = format!("{admin} path \"{denied}\" {{ policy = \"deny\" }}");
         let token = cluster.token_with(&text).await;
         let question = json!({ "path": "kv/app/db", "entity": ann["id"] });
-        let answer = node
-            .call(&token, Write, "sys/policies/test", question)
-            .await;
+        let answer = node.call(&token, Write, "sys/policies/test", question).await;
         assert_eq!(answer.is_ok(), denied == "nothing", "{denied}");
         let data = preview(&cluster, &token, NEW).await;
         assert_eq!(effects(&data).len(), holders, "{denied}");
@@ -158,9 +150,7 @@ async fn policy_write_finds_the_engine_of_each_rule() {
     let others = ["teams/c/x", "teams/ab/x", "teams/+/x", "teams//a/x", &long];
     for path in ["teams/a/x", "teams/b/x/*"].into_iter().chain(others) {
         let body = json!({ "policy": format!("path \"{path}\" {{ policy = \"read\" }}") });
-        let write = cluster
-            .node
-            .post(&cluster.root, "sys/policies/acl/app", body);
+        let write = cluster.node.post(&cluster.root, "sys/policies/acl/app", body);
         let is_named = write.await.warnings.concat().contains("KV version 2");
         assert_eq!(is_named, !others.contains(&path), "{path}");
     }
@@ -171,11 +161,7 @@ async fn lint_names_only_engines_that_the_caller_may_see() {
     let cluster = TestCluster::open().await;
     cluster.mount("hidden", "2").await;
     let guess = r#"path "hidden/app" { capabilities = ["read"] }"#;
-    for (readable, is_named) in [
-        ("kv/a", false),
-        ("hidden/data/a", true),
-        ("sys/mounts", true),
-    ] {
+    for (readable, is_named) in [("kv/a", false), ("hidden/data/a", true), ("sys/mounts", true)] {
         let text = format!(
             "path \"sys/policies/acl/*\" {{ policy = \"write\" }} path \"{readable}\" {{ policy = \"read\" }}"
         );
@@ -189,9 +175,7 @@ async fn lint_names_only_engines_that_the_caller_may_see() {
 async fn right_to_look_up_some_accessors_does_not_cover_all() {
     let cluster = TestCluster::open().await;
     let node = &cluster.node;
-    let other = cluster
-        .token(node, json!({ "policies": ["default"] }))
-        .await;
+    let other = cluster.token(node, json!({ "policies": ["default"] })).await;
     let other = node.data(&other, "auth/token/lookup-self").await;
     let only_one = r#"allowed_parameters = { "accessor" = ["one"] }"#;
     for (limit, is_allowed) in [("", true), (only_one, false)] {

@@ -30,18 +30,14 @@ async fn rate_limit_spares_operators_and_other_paths() {
     cluster.mount("other", "1").await;
     cluster.node.post(root, "other/a", json!({ "v": 1 })).await;
     let token = cluster
-        .token_with(&format!(
-            "{PERMITS} path \"other/*\" {{ capabilities = [\"read\"] }}"
-        ))
+        .token_with(&format!("{PERMITS} path \"other/*\" {{ capabilities = [\"read\"] }}"))
         .await;
     let quota = json!({ "path": "kv", "rate": "2.5", "interval": "1h" });
     let path = "sys/quotas/rate-limit/kv";
     cluster.node.post(root, path, quota).await;
     until_limited(&cluster, &token, "kv/a").await;
-    let answer = cluster
-        .node
-        .answer(&token, Read, "kv/a", json!({}), Freshness::Linearizable)
-        .await;
+    let answer =
+        cluster.node.answer(&token, Read, "kv/a", json!({}), Freshness::Linearizable).await;
     let rate = answer.rate.unwrap();
     assert_eq!((rate.limit, rate.remaining), (3, 0));
     assert!(rate.reset_s > 3000);
@@ -51,10 +47,7 @@ async fn rate_limit_spares_operators_and_other_paths() {
     let moved = json!({ "from": "kv", "to": "moved" });
     cluster.node.post(root, "sys/remount", moved).await;
     let shown = cluster.node.data(root, path).await;
-    assert_eq!(
-        (&shown["path"], &shown["rate"]),
-        (&json!("moved/"), &json!(2.5))
-    );
+    assert_eq!((&shown["path"], &shown["rate"]), (&json!("moved/"), &json!(2.5)));
     let disabled = cluster.node.delete(root, "sys/mounts/moved");
     expect_ok(disabled.await);
     expect_not_found(cluster.node.read(root, path).await);
@@ -83,10 +76,7 @@ async fn global_limit_never_affects_unseal_and_health() {
     cluster.node.data("", "sys/ceremonies").await;
     for path in ["sys/share-set", "sys/recover", "sys/decode-token"] {
         assert!(
-            !matches!(
-                cluster.node.read("", path).await,
-                Err(Refusal::RateLimited(_))
-            ),
+            !matches!(cluster.node.read("", path).await, Err(Refusal::RateLimited(_))),
             "{path}"
         );
     }
@@ -95,10 +85,7 @@ async fn global_limit_never_affects_unseal_and_health() {
     let exempt = json!({ "rate_limit_exempt_paths": ["kv/a"] });
     cluster.post("sys/quotas/config", exempt).await;
     let listed = cluster.node.list(&cluster.root, "sys/quotas/rate-limit");
-    assert_eq!(
-        expect_ok(listed.await).data.unwrap()["keys"],
-        json!(["all"])
-    );
+    assert_eq!(expect_ok(listed.await).data.unwrap()["keys"], json!(["all"]));
 }
 
 #[tokio::test]
@@ -113,10 +100,7 @@ async fn role_limit_counts_only_logins_with_that_role() {
         cluster.node.post(root, &path, body).await;
     }
     let quota = json!({ "path": "auth/approle", "role": "Web", "rate": 1, "interval": "1h" });
-    cluster
-        .node
-        .post(root, "sys/quotas/rate-limit/web", quota)
-        .await;
+    cluster.node.post(root, "sys/quotas/rate-limit/web", quota).await;
     let login = |id: &str| {
         let body = json!({ "role_id": id });
         cluster.node.write("", "auth/approle/login", body)
@@ -161,10 +145,7 @@ async fn limit_applies_to_every_spelling() {
     }
     for (namespace, name) in [("", "BOB"), ("", " Bob"), ("root", "bob"), ("root/", "bOB")] {
         let refusal = expect_refusal(login(namespace, name).await);
-        assert!(
-            matches!(refusal, Refusal::RateLimited(_)),
-            "{name:?}: {refusal}"
-        );
+        assert!(matches!(refusal, Refusal::RateLimited(_)), "{name:?}: {refusal}");
     }
 }
 
@@ -175,10 +156,9 @@ async fn with_namespaces(cluster: &TestCluster) -> String {
         let path = format!("sys/namespaces/{name}");
         expect_ok(node.call_in(parent, root, Write, &path, json!({})).await);
         let namespace = format!("{parent}/{name}");
-        for (path, body) in [
-            ("sys/mounts/kv", json!({ "type": "kv" })),
-            ("kv/a", json!({ "a": 1 })),
-        ] {
+        for (path, body) in
+            [("sys/mounts/kv", json!({ "type": "kv" })), ("kv/a", json!({ "a": 1 }))]
+        {
             expect_ok(node.call_in(&namespace, root, Write, path, body).await);
         }
     }
@@ -205,8 +185,7 @@ async fn namespace_limits_itself_but_not_its_neighbours() {
     node.data(&token, "team/dev/kv/a").await;
     node.data(&token, "other/kv/a").await;
     let inherited = json!({ "inheritable": true });
-    node.post(root, "sys/quotas/rate-limit/all", inherited)
-        .await;
+    node.post(root, "sys/quotas/rate-limit/all", inherited).await;
     until_limited(&cluster, &token, "team/dev/kv/a").await;
     node.data(&token, "other/kv/a").await;
     let own = node.call_in("team", root, Read, "sys/quotas/rate-limit/all", json!({}));
@@ -227,8 +206,7 @@ async fn lease_limit_counts_namespaces_below() {
         expect_ok(made.await);
     }
     let lease = |namespace: &'static str| async move {
-        node.call_in(namespace, root, Read, "accounts/creds/a", json!({}))
-            .await
+        node.call_in(namespace, root, Read, "accounts/creds/a", json!({})).await
     };
     expect_ok(lease("team/dev").await);
     let quota = json!({ "path": "team", "max_leases": 2, "inheritable": true });
@@ -283,10 +261,7 @@ async fn lease_limits_apply_to_paths_and_roles() {
         assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");
     };
     expect_ok(lease("web").await);
-    for (name, path, max) in [
-        ("web", "accounts/creds/Web", 1),
-        ("db", "accounts/creds/db*", 2),
-    ] {
+    for (name, path, max) in [("web", "accounts/creds/Web", 1), ("db", "accounts/creds/db*", 2)] {
         let quota = json!({ "path": path, "max_leases": max });
         let route = format!("sys/quotas/lease-count/{name}");
         node.post(root, &route, quota).await;
@@ -297,8 +272,7 @@ async fn lease_limits_apply_to_paths_and_roles() {
     }
     expect_limited(lease("db-1").await);
 
-    node.post(root, "sys/auth/approle", json!({ "type": "approle" }))
-        .await;
+    node.post(root, "sys/auth/approle", json!({ "type": "approle" })).await;
     let mut logins = Vec::new();
     for role in ["web", "db"] {
         let path = format!("auth/approle/role/{role}");
@@ -320,22 +294,14 @@ async fn lease_limits_apply_to_paths_and_roles() {
     assert_eq!(node.data(root, path).await["counter"], json!(0));
     expect_ok(login(0).await);
     let shown = node.data(root, path).await;
-    assert_eq!(
-        (&shown["role"], &shown["counter"]),
-        (&json!("web"), &json!(1))
-    );
+    assert_eq!((&shown["role"], &shown["counter"]), (&json!("web"), &json!(1)));
 }
 
 #[tokio::test]
 async fn group_by_decides_which_requests_share_a_counter() {
     let cluster = TestCluster::open().await;
     let (node, root) = (&cluster.node, &cluster.root);
-    node.post(
-        root,
-        "auth/token/roles/r",
-        json!({ "allowed_entity_aliases": "*" }),
-    )
-    .await;
+    node.post(root, "auth/token/roles/r", json!({ "allowed_entity_aliases": "*" })).await;
     let mut tokens = Vec::new();
     for alias in ["a", "a", "b"] {
         let body = json!({ "entity_alias": alias, "policies": ["default"] });
@@ -354,9 +320,7 @@ async fn group_by_decides_which_requests_share_a_counter() {
         let from_elsewhere = |incoming: &mut holdfast_contract::Incoming| {
             incoming.client.address = Some(([192, 0, 2, 1], 1).into());
         };
-        let answer = node
-            .adjusted(token, Read, "kv/a", json!({}), from_elsewhere)
-            .await;
+        let answer = node.adjusted(token, Read, "kv/a", json!({}), from_elsewhere).await;
         answer.rate.map(|rate| rate.limit)
     };
     assert_eq!(exceeded("").await, Some(3));
@@ -371,16 +335,10 @@ async fn changed_rate_limit_starts_anew() {
     cluster.post("kv/a", json!({ "v": 1 })).await;
     let token = cluster.token_with(PERMITS).await;
     let write = async |name: &str, quota| {
-        cluster
-            .post(&format!("sys/quotas/rate-limit/{name}"), quota)
-            .await;
+        cluster.post(&format!("sys/quotas/rate-limit/{name}"), quota).await;
         tokio::time::advance(Duration::from_secs(2)).await;
     };
-    write(
-        "q",
-        json!({ "path": "kv/", "rate": 2, "interval": "1m", "block_interval": "1h" }),
-    )
-    .await;
+    write("q", json!({ "path": "kv/", "rate": 2, "interval": "1m", "block_interval": "1h" })).await;
     for change in [
         json!({ "rate": 3 }),
         json!({ "path": "kv/a", "rate": 3, "interval": "1m", "block_interval": "1h" }),
@@ -396,25 +354,14 @@ async fn changed_rate_limit_starts_anew() {
 #[tokio::test]
 async fn quota_that_would_not_apply_as_written_says_so() {
     let cluster = TestCluster::open().await;
-    cluster
-        .post(
-            "sys/quotas/rate-limit/first",
-            json!({ "path": "kv/", "rate": 1000 }),
-        )
-        .await;
-    let second = cluster
-        .write(
-            "sys/quotas/rate-limit/second",
-            json!({ "path": "kv", "rate": 1 }),
-        )
-        .await;
+    cluster.post("sys/quotas/rate-limit/first", json!({ "path": "kv/", "rate": 1000 })).await;
+    let second =
+        cluster.write("sys/quotas/rate-limit/second", json!({ "path": "kv", "rate": 1 })).await;
     assert!(expect_refusal(second).to_string().contains("\"first\""));
     let leases = "sys/quotas/lease-count/q";
     let global = cluster.post(leases, json!({ "max_leases": 2 })).await;
     assert!(global.warnings[0].contains("no tokens"));
-    let of_mount = cluster
-        .post(leases, json!({ "path": "kv/", "max_leases": 2 }))
-        .await;
+    let of_mount = cluster.post(leases, json!({ "path": "kv/", "max_leases": 2 })).await;
     assert!(of_mount.warnings.is_empty());
 }
 
@@ -431,11 +378,6 @@ async fn namespace_header_does_not_evade_the_rate_limit_of_a_token_route() {
     tokio::time::advance(Duration::from_secs(2)).await;
     let own = "auth/token/lookup-self";
     until_limited(&cluster, &token, own).await;
-    let refusal = expect_refusal(
-        cluster
-            .node
-            .call_in("any", &token, Read, own, json!({}))
-            .await,
-    );
+    let refusal = expect_refusal(cluster.node.call_in("any", &token, Read, own, json!({})).await);
     assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");
 }

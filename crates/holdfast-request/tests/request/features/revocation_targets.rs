@@ -6,16 +6,11 @@ use crate::fixture::{TestCluster, expect_denied, expect_ok, expect_text};
 use serde_json::{Value as Json, json};
 
 async fn lease(cluster: &TestCluster, mount: &str) -> String {
-    expect_ok(cluster.read(&format!("{mount}/creds/dev")).await)
-        .lease
-        .unwrap()
-        .lease_id
+    expect_ok(cluster.read(&format!("{mount}/creds/dev")).await).lease.unwrap().lease_id
 }
 
 async fn remount(cluster: &TestCluster, from: &str, to: &str) {
-    cluster
-        .post("sys/remount", json!({ "from": from, "to": to }))
-        .await;
+    cluster.post("sys/remount", json!({ "from": from, "to": to })).await;
 }
 
 async fn count(cluster: &TestCluster, path: &str, mut body: Json) -> Json {
@@ -31,23 +26,14 @@ async fn lease_answers_to_its_first_id_after_several_moves() {
     remount(&cluster, "a/b", "c").await;
     mount_accounts(&cluster, "db", "successor").await;
     let id = json!({ "lease_id": first });
-    let found = cluster
-        .post("sys/leases/lookup", id.clone())
-        .await
-        .data
-        .unwrap();
+    let found = cluster.post("sys/leases/lookup", id.clone()).await.data.unwrap();
     assert_eq!(found["id"], first.replacen("db", "c", 1));
     cluster.post("sys/leases/renew", id.clone()).await;
     assert_eq!(with_system("moved twice", |system| system.extended), 1);
     for expected in [1, 0] {
-        assert_eq!(
-            count(&cluster, "sys/leases/revoke", id.clone()).await,
-            expected
-        );
+        assert_eq!(count(&cluster, "sys/leases/revoke", id.clone()).await, expected);
     }
-    cluster
-        .post(&format!("sys/revoke/{second}"), json!({}))
-        .await;
+    cluster.post(&format!("sys/revoke/{second}"), json!({})).await;
     assert_eq!(accounts("moved twice"), 0);
 }
 
@@ -65,10 +51,7 @@ async fn policies_on_a_moved_lease_are_checked_on_the_present_path() {
         let token = cluster.token_with(&policy).await;
         for (path, body) in [
             (format!("sys/leases/revoke/{}", ids[0]), json!({})),
-            (
-                "sys/leases/revoke".to_owned(),
-                json!({ "lease_id": ids[1] }),
-            ),
+            ("sys/leases/revoke".to_owned(), json!({ "lease_id": ids[1] })),
         ] {
             match cluster.node.write(&token, &path, body).await {
                 result if left == 0 => drop(expect_ok(result)),
@@ -83,28 +66,17 @@ async fn policies_on_a_moved_lease_are_checked_on_the_present_path() {
 async fn former_prefix_of_a_moved_mount_is_refused() {
     let cluster = cluster_with_accounts("moved prefix").await;
     lease(&cluster, "db").await;
-    cluster
-        .post("sys/auth/up", json!({ "type": "userpass" }))
-        .await;
+    cluster.post("sys/auth/up", json!({ "type": "userpass" })).await;
     remount(&cluster, "db", "new").await;
     remount(&cluster, "auth/up", "auth/people").await;
-    for (prefix, now) in [
-        ("db", "new/"),
-        ("db/creds/dev", "new/"),
-        ("auth/up", "auth/people/"),
-    ] {
-        let revoked = cluster
-            .write(&format!("sys/leases/revoke-prefix/{prefix}"), json!({}))
-            .await;
+    for (prefix, now) in [("db", "new/"), ("db/creds/dev", "new/"), ("auth/up", "auth/people/")] {
+        let revoked = cluster.write(&format!("sys/leases/revoke-prefix/{prefix}"), json!({})).await;
         expect_text(revoked, &format!("has moved to {now}"));
     }
     mount_accounts(&cluster, "db", "prefix successor").await;
     let reply = cluster.post("sys/leases/revoke-prefix/db", json!({})).await;
     assert!(reply.warnings[0].contains("has moved to new/"));
-    assert_eq!(
-        count(&cluster, "sys/leases/revoke-prefix/new", json!({})).await,
-        1
-    );
+    assert_eq!(count(&cluster, "sys/leases/revoke-prefix/new", json!({})).await, 1);
 }
 
 #[tokio::test]
@@ -114,11 +86,8 @@ async fn target_in_a_child_namespace_is_named_only_to_those_who_may_see_it() {
     let mount = json!({ "type": "accounts", "options": { "system": "child" } });
     cluster.post("team/sys/mounts/own", mount).await;
     let id = lease(&cluster, "team/own").await;
-    let token = cluster
-        .post("team/auth/token/create", json!({ "policies": ["a"] }))
-        .await
-        .auth
-        .unwrap();
+    let token =
+        cluster.post("team/auth/token/create", json!({ "policies": ["a"] })).await.auth.unwrap();
     let stranger = cluster
         .token_with(
             r#"path "sys/leases/*" { capabilities = ["update", "sudo"] }
@@ -126,23 +95,14 @@ async fn target_in_a_child_namespace_is_named_only_to_those_who_may_see_it() {
         )
         .await;
     for (path, body) in [
-        (
-            "auth/token/revoke-accessor",
-            json!({ "accessor": token.accessor }),
-        ),
+        ("auth/token/revoke-accessor", json!({ "accessor": token.accessor })),
         ("sys/leases/revoke", json!({ "lease_id": id })),
-        (
-            "sys/leases/revoke",
-            json!({ "lease_id": format!("team/{id}") }),
-        ),
+        ("sys/leases/revoke", json!({ "lease_id": format!("team/{id}") })),
         ("sys/leases/revoke-prefix/own/creds", json!({})),
         ("sys/leases/revoke-prefix/team/own", json!({})),
         ("sys/leases/revoke-prefix/team", json!({})),
     ] {
-        expect_text(
-            cluster.write(path, body.clone()).await,
-            "is in the namespace team/",
-        );
+        expect_text(cluster.write(path, body.clone()).await, "is in the namespace team/");
         cluster.node.post(&stranger, path, body).await;
     }
     assert_eq!(accounts("child"), 1);
@@ -166,18 +126,8 @@ async fn revocations_at_a_disabled_mount_fail_while_accounts_remain() {
     for _ in 0..2 {
         expect_text(cluster.delete("sys/mounts/db").await, "(40 left)");
     }
-    expect_text(
-        cluster
-            .write("sys/leases/revoke", json!({ "lease_id": id }))
-            .await,
-        "(40 left)",
-    );
-    expect_text(
-        cluster
-            .write("sys/leases/revoke-prefix/db", json!({}))
-            .await,
-        "(40 left)",
-    );
+    expect_text(cluster.write("sys/leases/revoke", json!({ "lease_id": id })).await, "(40 left)");
+    expect_text(cluster.write("sys/leases/revoke-prefix/db", json!({})).await, "(40 left)");
     with_system("disabled", |system| system.down = false);
     expect_ok(cluster.delete("sys/mounts/db").await);
     assert_eq!(accounts("disabled"), 0);
@@ -200,11 +150,7 @@ async fn failing_role_does_not_delay_the_revocations_of_others() {
     let cluster = cluster_with_accounts("two connections").await;
     for number in 0..12 {
         for role in ["unreachable", "working"] {
-            expect_ok(
-                cluster
-                    .read(&format!("db/creds/{role}-{}", number % 6))
-                    .await,
-            );
+            expect_ok(cluster.read(&format!("db/creds/{role}-{}", number % 6)).await);
         }
     }
     expect_text(cluster.delete("sys/mounts/db").await, "(12 left)");
@@ -219,9 +165,7 @@ async fn deleted_mount_without_leases_does_not_hide_a_move() {
     lease(&cluster, "db").await;
     remount(&cluster, "db", "new").await;
     for route in ["revoke-prefix", "revoke-force"] {
-        let revoked = cluster
-            .write(&format!("sys/leases/{route}/db"), json!({}))
-            .await;
+        let revoked = cluster.write(&format!("sys/leases/{route}/db"), json!({})).await;
         expect_text(revoked, "has moved to new/");
     }
 }
@@ -230,9 +174,7 @@ async fn deleted_mount_without_leases_does_not_hide_a_move() {
 async fn unknown_target_is_searched_in_more_namespaces_than_one_read_set_holds() {
     let cluster = TestCluster::open().await;
     for number in 0..250 {
-        cluster
-            .post(&format!("sys/namespaces/n{number}"), json!({}))
-            .await;
+        cluster.post(&format!("sys/namespaces/n{number}"), json!({})).await;
     }
     // The search for its mount reads a record for each segment.
     let id = json!({ "lease_id": "a/".repeat(24) + "b" });
@@ -244,39 +186,21 @@ async fn target_in_the_parent_is_named_only_to_a_token_that_works_there() {
     let cluster = cluster_with_accounts("above").await;
     cluster.post("sys/namespaces/team", json!({})).await;
     let id = lease(&cluster, "db").await;
-    let token = cluster
-        .post("auth/token/create", json!({}))
-        .await
-        .auth
-        .unwrap();
+    let token = cluster.post("auth/token/create", json!({})).await.auth.unwrap();
     let rules = json!({ "policy": r#"path "*" { capabilities = ["update"] }"# });
     cluster.post("team/sys/policies/acl/all", rules).await;
     let tenant = cluster.post("team/auth/token/create", json!({ "policies": ["all"] }));
     let tenant = tenant.await.auth.unwrap().client_token;
     for (path, body) in [
-        (
-            "team/auth/token/revoke",
-            json!({ "token": token.client_token.as_str() }),
-        ),
-        (
-            "team/auth/token/revoke-accessor",
-            json!({ "accessor": token.accessor }),
-        ),
+        ("team/auth/token/revoke", json!({ "token": token.client_token.as_str() })),
+        ("team/auth/token/revoke-accessor", json!({ "accessor": token.accessor })),
         ("team/sys/leases/revoke", json!({ "lease_id": id })),
     ] {
-        expect_text(
-            cluster.write(path, body.clone()).await,
-            "is in the root namespace",
-        );
+        expect_text(cluster.write(path, body.clone()).await, "is in the root namespace");
         cluster.node.post(&tenant, path, body).await;
     }
     assert_eq!(accounts("above"), 1);
-    expect_ok(
-        cluster
-            .node
-            .read(&token.client_token, "auth/token/lookup-self")
-            .await,
-    );
+    expect_ok(cluster.node.read(&token.client_token, "auth/token/lookup-self").await);
 }
 
 #[tokio::test]
@@ -293,24 +217,15 @@ async fn parents_token_looks_up_only_its_own_leases_in_a_child() {
             rule => format!(r#"path "team/sys/leases/lookup" {{ capabilities = {rule} }}"#),
         };
         let name = format!("p{number}");
-        cluster
-            .policy(&cluster.node, &name, &format!("{reads}\n{more}"))
-            .await;
-        tokens.push(
-            cluster
-                .token(&cluster.node, json!({ "policies": [name] }))
-                .await,
-        );
+        cluster.policy(&cluster.node, &name, &format!("{reads}\n{more}")).await;
+        tokens.push(cluster.token(&cluster.node, json!({ "policies": [name] })).await);
     }
     let issue = async |token: &str| {
         let issued = expect_ok(cluster.node.read(token, "team/db/creds/dev").await);
         json!({ "lease_id": issued.lease.unwrap().lease_id })
     };
     let look_up = async |token: &str, id: &Json| {
-        cluster
-            .node
-            .write(token, "team/sys/leases/lookup", id.clone())
-            .await
+        cluster.node.write(token, "team/sys/leases/lookup", id.clone()).await
     };
     let id = issue(&tokens[0]).await;
     expect_ok(look_up(&tokens[0], &id).await);

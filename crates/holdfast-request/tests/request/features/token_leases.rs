@@ -11,31 +11,17 @@ async fn keys(cluster: &TestCluster, prefix: &str) -> Json {
 }
 
 async fn is_valid(cluster: &TestCluster, token: &str) -> bool {
-    cluster
-        .other
-        .read(token, "auth/token/lookup-self")
-        .await
-        .is_ok()
+    cluster.other.read(token, "auth/token/lookup-self").await.is_ok()
 }
 
 async fn login(cluster: &TestCluster, mount: &str) -> String {
-    cluster
-        .post(&format!("sys/auth/{mount}"), json!({ "type": "approle" }))
-        .await;
+    cluster.post(&format!("sys/auth/{mount}"), json!({ "type": "approle" })).await;
     let role = json!({ "role_id": "r", "token_policies": "only" });
     cluster.post(&format!("auth/{mount}/role/r"), role).await;
-    let secret = cluster
-        .post(&format!("auth/{mount}/role/r/secret-id"), json!({}))
-        .await;
+    let secret = cluster.post(&format!("auth/{mount}/role/r/secret-id"), json!({})).await;
     let body = json!({ "role_id": "r", "secret_id": secret.data.unwrap()["secret_id"] });
     let path = format!("auth/{mount}/login");
-    cluster
-        .node
-        .post("", &path, body)
-        .await
-        .auth
-        .unwrap()
-        .client_token
+    cluster.node.post("", &path, body).await.auth.unwrap().client_token
 }
 
 #[tokio::test]
@@ -44,27 +30,14 @@ async fn tokens_are_listed_and_revoked_by_the_path_that_issued_them() {
     let creates = r#"path "auth/token/create" { capabilities = ["update"] }"#;
     cluster.policy(&cluster.node, "only", creates).await;
     let (first, second) = (login(&cluster, "old").await, login(&cluster, "ci-2").await);
-    let child = cluster
-        .node
-        .post(&first, "auth/token/create", json!({}))
-        .await;
+    let child = cluster.node.post(&first, "auth/token/create", json!({})).await;
     let child = child.auth.unwrap().client_token;
-    cluster
-        .post(
-            "sys/remount",
-            json!({ "from": "auth/old", "to": "auth/ci" }),
-        )
-        .await;
+    cluster.post("sys/remount", json!({ "from": "auth/old", "to": "auth/ci" })).await;
     assert_eq!(keys(&cluster, "").await, json!(["auth/"]));
-    assert_eq!(
-        keys(&cluster, "auth/").await,
-        json!(["ci-2/", "ci/", "token/"])
-    );
+    assert_eq!(keys(&cluster, "auth/").await, json!(["ci-2/", "ci/", "token/"]));
     assert_eq!(keys(&cluster, "auth/ci").await, json!(["login/"]));
 
-    let revoked = cluster
-        .post("sys/leases/revoke-prefix/auth/ci", json!({}))
-        .await;
+    let revoked = cluster.post("sys/leases/revoke-prefix/auth/ci", json!({})).await;
     assert!(revoked.data.is_none() && revoked.warnings.is_empty());
     assert!(!is_valid(&cluster, &first).await && !is_valid(&cluster, &child).await);
     assert!(is_valid(&cluster, &second).await);
@@ -100,16 +73,11 @@ async fn revocation_of_many_tokens_ends_with_the_caller() {
 #[tokio::test]
 async fn older_paths_need_the_same_rights() {
     let cluster = TestCluster::open().await;
-    let token = cluster
-        .token_with(r#"path "sys/*" { capabilities = ["update"] }"#)
-        .await;
+    let token = cluster.token_with(r#"path "sys/*" { capabilities = ["update"] }"#).await;
     for path in ["sys/revoke-prefix/auth", "sys/revoke-force/auth"] {
         expect_denied(cluster.node.write(&token, path, json!({})).await);
     }
-    cluster
-        .node
-        .post(&token, "sys/revoke/kv/gone", json!({}))
-        .await;
+    cluster.node.post(&token, "sys/revoke/kv/gone", json!({})).await;
 }
 
 #[tokio::test]

@@ -9,13 +9,9 @@ use serde_json::json;
 async fn wrapped_response_is_returned_once() {
     let cluster = TestCluster::open().await;
     let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "kv/a", json!({ "password": "canary" }))
-        .await;
+    node.post(root, "kv/a", json!({ "password": "canary" })).await;
     let token = node.wrapped(root, Read, "kv/a", json!({})).await;
-    let looked = cluster
-        .other
-        .post("", "sys/wrapping/lookup", json!({ "token": token }))
-        .await;
+    let looked = cluster.other.post("", "sys/wrapping/lookup", json!({ "token": token })).await;
     assert_eq!(looked.data.unwrap()["creation_path"], json!("kv/a"));
     // The token can do nothing else.
     expect_denied(node.read(&token, "kv/a").await);
@@ -24,16 +20,12 @@ async fn wrapped_response_is_returned_once() {
     let body = json!({ "token": token });
     let (one, two) = tokio::join!(
         node.write(root, "sys/wrapping/unwrap", body),
-        cluster
-            .other
-            .write(&token, "sys/wrapping/unwrap", json!({}))
+        cluster.other.write(&token, "sys/wrapping/unwrap", json!({}))
     );
     assert_ne!(one.is_ok(), two.is_ok(), "exactly one succeeds");
     let reply = expect_ok(one.or(two));
     assert_eq!(reply.data.unwrap()["password"], json!("canary"));
-    let again = node
-        .write(root, "sys/wrapping/unwrap", json!({ "token": token }))
-        .await;
+    let again = node.write(root, "sys/wrapping/unwrap", json!({ "token": token })).await;
     let text = expect_refusal(again).to_string();
     assert_eq!(text, "wrapping token is not valid or does not exist");
 }
@@ -49,19 +41,13 @@ async fn invalid_wrapping_tokens_all_give_the_same_error() {
         node.wrapped(root, Read, "sys/mounts", json!({})).await,
     ];
     node.post(&used, path, json!({})).await;
-    node.post(root, "auth/token/revoke", json!({ "token": revoked }))
-        .await;
-    let other = cluster
-        .token(node, json!({ "policies": ["default"] }))
-        .await;
+    node.post(root, "auth/token/revoke", json!({ "token": revoked })).await;
+    let other = cluster.token(node, json!({ "policies": ["default"] })).await;
     let texts = [used.as_str(), revoked.as_str(), other.as_str(), "x", ""];
     for invalid in texts {
         let body = json!({ "token": invalid });
-        for (caller, body) in [
-            (invalid, json!({})),
-            (invalid, body.clone()),
-            (root.as_str(), body),
-        ] {
+        for (caller, body) in [(invalid, json!({})), (invalid, body.clone()), (root.as_str(), body)]
+        {
             let refusal = expect_refusal(node.write(caller, path, body).await);
             assert!(matches!(refusal, Refusal::Invalid(_)), "{refusal}");
             let expected = "wrapping token is not valid or does not exist";
@@ -78,12 +64,8 @@ async fn invalid_wrapping_tokens_all_give_the_same_error() {
 async fn tokens_and_leased_secrets_can_be_wrapped() {
     let cluster = TestCluster::open().await;
     let (node, root) = (&cluster.node, &cluster.root);
-    let token = node
-        .wrapped(root, Write, "auth/token/create", json!({}))
-        .await;
-    let rewrapped = node
-        .post(root, "sys/wrapping/rewrap", json!({ "token": token }))
-        .await;
+    let token = node.wrapped(root, Write, "auth/token/create", json!({})).await;
+    let rewrapped = node.post(root, "sys/wrapping/rewrap", json!({ "token": token })).await;
     let moved = rewrapped.wrap.unwrap().token;
     let unwrapped = node.post(&moved, "sys/wrapping/unwrap", json!({})).await;
     let made = unwrapped.auth.unwrap().client_token;
@@ -91,20 +73,10 @@ async fn tokens_and_leased_secrets_can_be_wrapped() {
 
     let mount = json!({ "type": "accounts", "options": { "system": "wrapping" } });
     node.post(root, "sys/mounts/accounts", mount).await;
-    let token = node
-        .wrapped(root, Read, "accounts/creds/a", json!({}))
-        .await;
-    let unwrapped = cluster
-        .other
-        .post(&token, "sys/wrapping/unwrap", json!({}))
-        .await;
+    let token = node.wrapped(root, Read, "accounts/creds/a", json!({})).await;
+    let unwrapped = cluster.other.post(&token, "sys/wrapping/unwrap", json!({})).await;
     let lease = unwrapped.lease.unwrap().lease_id;
     assert!(lease.starts_with("accounts/creds/a/"), "{lease}");
-    let account = unwrapped.data.unwrap()["username"]
-        .as_str()
-        .unwrap()
-        .to_owned();
-    assert!(with_system("wrapping", |system| system
-        .accounts
-        .contains(&account)));
+    let account = unwrapped.data.unwrap()["username"].as_str().unwrap().to_owned();
+    assert!(with_system("wrapping", |system| system.accounts.contains(&account)));
 }

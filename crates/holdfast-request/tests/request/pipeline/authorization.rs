@@ -113,21 +113,11 @@ async fn only_open_routes_work_without_a_token() {
             .replace("{kv_v2_mount_path}", "kv")
             .replace(['{', '}'], "");
         let path = path.trim_end_matches('/');
-        let verbs: Vec<&str> = item
-            .as_object()
-            .unwrap()
-            .keys()
-            .map(String::as_str)
-            .collect();
-        for operation in [
-            ("get", Read),
-            ("get", List),
-            ("post", Write),
-            ("patch", Patch),
-            ("delete", Delete),
-        ]
-        .into_iter()
-        .filter_map(|(verb, operation)| verbs.contains(&verb).then_some(operation))
+        let verbs: Vec<&str> = item.as_object().unwrap().keys().map(String::as_str).collect();
+        for operation in
+            [("get", Read), ("get", List), ("post", Write), ("patch", Patch), ("delete", Delete)]
+                .into_iter()
+                .filter_map(|(verb, operation)| verbs.contains(&verb).then_some(operation))
         {
             for token in ["", "hfs.unknown"] {
                 let refusal =
@@ -146,17 +136,10 @@ async fn only_open_routes_work_without_a_token() {
 #[tokio::test]
 async fn default_policy_grants_only_access_to_own_token() {
     let cluster = TestCluster::open().await;
-    let token = cluster
-        .token(&cluster.node, json!({ "policies": ["default"] }))
-        .await;
+    let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
     let own = cluster.node.data(&token, "auth/token/lookup-self").await;
     assert_eq!(own["policies"], json!(["default"]));
-    expect_ok(
-        cluster
-            .node
-            .write(&token, "cubbyhole/mine", json!({ "v": 1 }))
-            .await,
-    );
+    expect_ok(cluster.node.write(&token, "cubbyhole/mine", json!({ "v": 1 })).await);
     for (operation, path) in [
         (Read, "kv/a"),
         (Write, "kv/a"),
@@ -194,16 +177,9 @@ async fn each_operation_requires_its_capability() {
         let token = cluster.token_with(&policy).await;
         for (needed, request) in &cases {
             for (operation, path) in request {
-                let answer = cluster
-                    .node
-                    .call(&token, *operation, path, json!({ "v": 1 }))
-                    .await;
+                let answer = cluster.node.call(&token, *operation, path, json!({ "v": 1 })).await;
                 let is_denied = matches!(answer, Err(Refusal::Denied));
-                assert_eq!(
-                    is_denied,
-                    needed != granted,
-                    "{granted}: {operation:?} {path}"
-                );
+                assert_eq!(is_denied, needed != granted, "{granted}: {operation:?} {path}");
             }
         }
     }
@@ -213,9 +189,7 @@ async fn each_operation_requires_its_capability() {
 async fn tokens_without_rights_cannot_detect_mounts() {
     let cluster = TestCluster::open().await;
     cluster.mount("versions", "2").await;
-    let token = cluster
-        .token(&cluster.node, json!({ "policies": ["default"] }))
-        .await;
+    let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
     let operations = [Read, List, Operation::Scan, Write, Patch, Delete];
     for mount in ["kv", "versions", "nothing"] {
         for tail in ["", "/a", "/data/a", "/config", "/no/such/route"] {
@@ -226,9 +200,7 @@ async fn tokens_without_rights_cannot_detect_mounts() {
         }
     }
     // Callers with rights on the path get the actual error.
-    let allowed = cluster
-        .token_with(r#"path "kv/*" { capabilities = ["patch"] }"#)
-        .await;
+    let allowed = cluster.token_with(r#"path "kv/*" { capabilities = ["patch"] }"#).await;
     let refusal = expect_refusal(cluster.node.call(&allowed, Patch, "kv/a", json!({})).await);
     assert!(matches!(refusal, Refusal::Unsupported), "{refusal}");
     let refusal = expect_refusal(cluster.write("kv", json!({})).await);
@@ -239,22 +211,10 @@ async fn tokens_without_rights_cannot_detect_mounts() {
 #[tokio::test]
 async fn invalid_input_is_reported_only_to_authorised_callers() {
     let cluster = TestCluster::open().await;
-    let token = cluster
-        .token(&cluster.node, json!({ "policies": ["default"] }))
-        .await;
+    let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
     let odd = json!({ "config": 7, "ttl": "canary", "policies": { "a": 1 } });
-    expect_denied(
-        cluster
-            .node
-            .write(&token, "sys/mounts/a", odd.clone())
-            .await,
-    );
-    expect_denied(
-        cluster
-            .node
-            .write(&token, "auth/token/create", odd.clone())
-            .await,
-    );
+    expect_denied(cluster.node.write(&token, "sys/mounts/a", odd.clone()).await);
+    expect_denied(cluster.node.write(&token, "auth/token/create", odd.clone()).await);
     let refusal = expect_refusal(cluster.write("auth/token/create", odd).await);
     assert!(!refusal.to_string().contains("canary"), "{refusal}");
 }
@@ -289,17 +249,12 @@ path "kv/secret/*" { capabilities = ["deny"] }"#;
 async fn tokens_see_only_mounts_with_rights() {
     let cluster = TestCluster::open().await;
     cluster.mount("hidden", "1").await;
-    let token = cluster
-        .token_with(r#"path "kv/team/*" { capabilities = ["read"] }"#)
-        .await;
+    let token = cluster.token_with(r#"path "kv/team/*" { capabilities = ["read"] }"#).await;
     let seen = cluster.node.data(&token, "sys/internal/ui/mounts").await;
     let mut names: Vec<&String> = seen["secret"].as_object().unwrap().keys().collect();
     names.sort_unstable();
     assert_eq!(names, ["cubbyhole/", "identity/", "kv/", "sys/"]);
-    let one = cluster
-        .node
-        .data(&token, "sys/internal/ui/mounts/kv/team/a")
-        .await;
+    let one = cluster.node.data(&token, "sys/internal/ui/mounts/kv/team/a").await;
     assert_eq!(one["path"], Json::from("kv/"));
     for path in ["hidden/a", "nothing/a"] {
         let path = format!("sys/internal/ui/mounts/{path}");
@@ -311,13 +266,7 @@ async fn tokens_see_only_mounts_with_rights() {
 #[tokio::test]
 async fn denied_policy_name_is_denied_in_any_case() {
     let cluster = TestCluster::open().await;
-    cluster
-        .policy(
-            &cluster.node,
-            "admin",
-            "path \"kv/*\" { capabilities = [\"read\"] }",
-        )
-        .await;
+    cluster.policy(&cluster.node, "admin", "path \"kv/*\" { capabilities = [\"read\"] }").await;
     let text = r#"path "sys/policies/acl/*" { capabilities = ["update"] }
         path "sys/policies/acl/admin" { capabilities = ["deny"] }
         path "sys/policy/*" { capabilities = ["update"] }
@@ -330,22 +279,13 @@ async fn denied_policy_name_is_denied_in_any_case() {
             expect_denied(cluster.node.write(&token, &path, body.clone()).await);
         }
     }
-    cluster
-        .node
-        .post(&token, "sys/policies/acl/other", body)
-        .await;
+    cluster.node.post(&token, "sys/policies/acl/other", body).await;
 }
 
 #[tokio::test]
 async fn denied_parameters_are_denied_in_every_notation() {
     let cluster = TestCluster::open().await;
-    cluster
-        .policy(
-            &cluster.node,
-            "admin",
-            "path \"kv/*\" { capabilities = [\"read\"] }",
-        )
-        .await;
+    cluster.policy(&cluster.node, "admin", "path \"kv/*\" { capabilities = [\"read\"] }").await;
     let text = r#"path "auth/token/create" {
         capabilities = ["update", "sudo"]
         denied_parameters = { policies = ["admin"], no_parent = [true] }
@@ -383,10 +323,7 @@ async fn recursive_lists_omit_denied_paths() {
         ("two/detailed-metadata/team", json!(["a"])),
         ("kv/team", json!(["a", "c/d"])),
     ] {
-        let found = cluster
-            .node
-            .call(&token, Operation::Scan, path, json!({}))
-            .await;
+        let found = cluster.node.call(&token, Operation::Scan, path, json!({})).await;
         assert_eq!(expect_ok(found).data.unwrap()["keys"], expected, "{path}");
     }
 }
@@ -429,9 +366,7 @@ async fn change_that_takes_its_authors_rights_is_refused_on_request() {
         r#"path "*" { capabilities = ["create", "read", "update", "delete", "sudo"] }"#;
     let cluster = TestCluster::open().await;
     cluster.policy(&cluster.node, "admin", ADMIN).await;
-    cluster
-        .post("sys/auth/userpass", json!({ "type": "userpass" }))
-        .await;
+    cluster.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
     let user = json!({ "password": "p", "policies": "admin" });
     cluster.post("auth/userpass/users/u", user).await;
     let login = cluster
@@ -446,40 +381,15 @@ async fn change_that_takes_its_authors_rights_is_refused_on_request() {
         (Write, "sys/policies/acl/default", denial, true),
         (Delete, "sys/policy/admin", json!({}), true),
         (Delete, "sys/auth/userpass", json!({}), true),
-        (
-            Write,
-            "identity/entity",
-            json!({ "id": login.entity_id, "disabled": true }),
-            true,
-        ),
-        (
-            Write,
-            "sys/policies/acl/admin",
-            json!({ "policy": ADMIN }),
-            false,
-        ),
+        (Write, "identity/entity", json!({ "id": login.entity_id, "disabled": true }), true),
+        (Write, "sys/policies/acl/admin", json!({ "policy": ADMIN }), false),
     ] {
         let answer =
-            cluster
-                .node
-                .adjusted(&login.client_token, operation, path, body, |incoming| {
-                    incoming
-                        .client
-                        .headers
-                        .insert("x-holdfast-refuse-lockout", 1.into());
-                });
-        let error = answer
-            .await
-            .result
-            .err()
-            .map(|why| why.to_string().contains("lock you out"));
+            cluster.node.adjusted(&login.client_token, operation, path, body, |incoming| {
+                incoming.client.headers.insert("x-holdfast-refuse-lockout", 1.into());
+            });
+        let error = answer.await.result.err().map(|why| why.to_string().contains("lock you out"));
         assert_eq!(error, locks_out.then_some(true), "{path}");
     }
-    assert!(
-        cluster
-            .node
-            .delete(&login.client_token, "sys/policy/admin")
-            .await
-            .is_ok()
-    );
+    assert!(cluster.node.delete(&login.client_token, "sys/policy/admin").await.is_ok());
 }

@@ -26,16 +26,10 @@ async fn lagging_node_accepts_newly_created_token() {
     let request = json!({ "policies": ["kv"] });
     let token = cluster.token(&cluster.other, request).await;
     expect_ok(cluster.node.write(&token, "kv/a", json!({ "v": 1 })).await);
-    cluster
-        .other
-        .post(&cluster.root, "kv/b", json!({ "v": 2 }))
-        .await;
+    cluster.other.post(&cluster.root, "kv/b", json!({ "v": 2 })).await;
     assert_eq!(cluster.node.data(&token, "kv/b").await["v"], json!(2));
     // The lagging node does not have this record yet. A delete that finds nothing is evaluated again on current state.
-    cluster
-        .other
-        .post(&cluster.root, "kv/c", json!({ "v": 3 }))
-        .await;
+    cluster.other.post(&cluster.root, "kv/c", json!({ "v": 3 })).await;
     expect_ok(cluster.node.delete(&token, "kv/c").await);
     expect_not_found(cluster.other.read(&cluster.root, "kv/c").await);
 }
@@ -47,10 +41,7 @@ async fn lagging_node_rejects_revoked_token() {
     expect_ok(cluster.node.write(&token, "kv/a", json!({ "v": 1 })).await);
     for body in [json!({ "token": token })] {
         cluster.replica.set_lagging(true);
-        cluster
-            .other
-            .post(&cluster.root, "auth/token/revoke", body)
-            .await;
+        cluster.other.post(&cluster.root, "auth/token/revoke", body).await;
     }
     expect_denied(cluster.node.write(&token, "kv/a", json!({ "v": 2 })).await);
     expect_denied(cluster.node.read(&token, "kv/a").await);
@@ -81,10 +72,7 @@ async fn lagging_node_rejects_revoked_token_for_node_actions() {
         expect_ok(cluster.node.read(&token, "sys/metrics").await);
         cluster.replica.set_lagging(true);
         let body = json!({ "token": token });
-        cluster
-            .other
-            .post(&cluster.root, "auth/token/revoke", body)
-            .await;
+        cluster.other.post(&cluster.root, "auth/token/revoke", body).await;
         expect_denied(cluster.node.call(&token, operation, path, json!({})).await);
         assert!(!cluster.node.0.barrier().is_sealed(), "{path}");
     }
@@ -136,11 +124,8 @@ async fn request_is_evaluated_again_after_a_conflict() {
 async fn token_revoked_before_commit_is_rejected() {
     let cluster = TestCluster::open().await;
     let token = cluster.token_with(ALL_OF_KV).await;
-    let (other, root, body) = (
-        Arc::clone(&cluster.other),
-        cluster.root.clone(),
-        json!({ "token": token }),
-    );
+    let (other, root, body) =
+        (Arc::clone(&cluster.other), cluster.root.clone(), json!({ "token": token }));
     cluster.replica.before_next_proposal(async move {
         other.post(&root, "auth/token/revoke", body).await;
     });
@@ -167,9 +152,7 @@ async fn responses_report_maximum_age_of_state() {
     let read = async |freshness| {
         cluster.replica.set_age_ms(120_000);
         let path = "kv/absent";
-        let answer = cluster
-            .node
-            .answer(&cluster.root, Read, path, json!({}), freshness);
+        let answer = cluster.node.answer(&cluster.root, Read, path, json!({}), freshness);
         answer.await.age_ms
     };
     // The local state is too old, so the node asks the leader first.
@@ -187,16 +170,8 @@ async fn response_for_deleted_version_has_an_index() {
     let path = "versions/data/a";
     cluster.post(path, json!({ "data": { "v": 1 } })).await;
     expect_ok(cluster.delete(path).await);
-    let answer = cluster
-        .node
-        .answer(
-            &cluster.root,
-            Read,
-            path,
-            json!({}),
-            Freshness::Linearizable,
-        )
-        .await;
+    let answer =
+        cluster.node.answer(&cluster.root, Read, path, json!({}), Freshness::Linearizable).await;
     assert!(matches!(answer.result, Err(Refusal::Gone(_))));
     assert!(answer.index.is_some());
 }
@@ -210,10 +185,7 @@ async fn seal_that_was_not_committed_reports_unknown_outcome() {
         cluster.replica.before_next(Step::Propose, refuse);
     }
     let refusal = expect_refusal(cluster.write("sys/seal", json!({})).await);
-    assert!(
-        matches!(refusal, Refusal::Commit(CommitError::Unknown(_))),
-        "{refusal}"
-    );
+    assert!(matches!(refusal, Refusal::Commit(CommitError::Unknown(_))), "{refusal}");
     // The node itself is sealed anyway.
     let answer = cluster.read("kv/a").await;
     assert!(matches!(answer, Err(Refusal::Sealed)));
@@ -225,10 +197,7 @@ async fn lost_commit_response_reports_unknown_outcome() {
     cluster.replica.lose_next_answer();
     let answer = cluster.write("kv/a", json!({ "v": 1 })).await;
     let refusal = expect_refusal(answer);
-    assert!(
-        matches!(refusal, Refusal::Commit(CommitError::Unknown(_))),
-        "{refusal}"
-    );
+    assert!(matches!(refusal, Refusal::Commit(CommitError::Unknown(_))), "{refusal}");
     assert_eq!(cluster.data("kv/a").await["v"], json!(1));
 }
 
@@ -238,10 +207,7 @@ async fn write_that_was_not_proposed_can_be_retried() {
     cluster.replica.refuse_next_proposal();
     let call = || cluster.write("kv/a", json!({ "v": 1 }));
     let refusal = expect_refusal(call().await);
-    assert!(
-        matches!(refusal, Refusal::Commit(CommitError::Unavailable(_))),
-        "{refusal}"
-    );
+    assert!(matches!(refusal, Refusal::Commit(CommitError::Unavailable(_))), "{refusal}");
     expect_not_found(cluster.read("kv/a").await);
     expect_ok(call().await);
 }
@@ -265,19 +231,9 @@ async fn without_a_leader_only_stale_reads_succeed() {
     cluster.set_time_ms(SystemEnvironment.wall_ms()).await;
     cluster.replica.set_available(false);
     let started = Instant::now();
-    for (operation, path) in [
-        (Read, "kv/a"),
-        (List, "kv"),
-        (Write, "kv/a"),
-        (Delete, "kv/never"),
-    ] {
+    for (operation, path) in [(Read, "kv/a"), (List, "kv"), (Write, "kv/a"), (Delete, "kv/never")] {
         let body = json!({ "v": 2 });
-        let refusal = expect_refusal(
-            cluster
-                .node
-                .call(&cluster.root, operation, path, body)
-                .await,
-        );
+        let refusal = expect_refusal(cluster.node.call(&cluster.root, operation, path, body).await);
         let unavailable = matches!(
             refusal,
             Refusal::Unavailable(_) | Refusal::Commit(CommitError::Unavailable(_))
@@ -285,10 +241,7 @@ async fn without_a_leader_only_stale_reads_succeed() {
         assert!(unavailable, "{path}: {refusal}");
     }
     assert!(started.elapsed() < Duration::from_secs(1));
-    let stale = cluster
-        .node
-        .answer(&cluster.root, Read, "kv/a", json!({}), Freshness::Stale)
-        .await;
+    let stale = cluster.node.answer(&cluster.root, Read, "kv/a", json!({}), Freshness::Stale).await;
     assert!(stale.index.is_some());
     assert_eq!(expect_ok(stale.result).data.unwrap()["v"], json!(1));
 }
@@ -297,10 +250,7 @@ async fn without_a_leader_only_stale_reads_succeed() {
 async fn read_at_unreached_index_reports_behind() {
     let cluster = TestCluster::open().await;
     let far = Freshness::AtLeast(1_000_000);
-    let answer = cluster
-        .node
-        .answer(&cluster.root, Read, "kv/a", json!({}), far)
-        .await;
+    let answer = cluster.node.answer(&cluster.root, Read, "kv/a", json!({}), far).await;
     assert!(matches!(expect_refusal(answer.result), Refusal::Behind));
     assert_eq!(answer.index, None);
 }
@@ -311,19 +261,10 @@ async fn read_at_index_of_a_write_sees_the_write() {
     cluster.replica.set_lagging(true);
     let written = cluster
         .other
-        .answer(
-            &cluster.root,
-            Write,
-            "kv/a",
-            json!({ "v": 1 }),
-            Freshness::Linearizable,
-        )
+        .answer(&cluster.root, Write, "kv/a", json!({ "v": 1 }), Freshness::Linearizable)
         .await;
     let seen = Freshness::AtLeast(written.index.unwrap());
-    let read = cluster
-        .node
-        .answer(&cluster.root, Read, "kv/a", json!({}), seen)
-        .await;
+    let read = cluster.node.answer(&cluster.root, Read, "kv/a", json!({}), seen).await;
     assert_eq!(expect_ok(read.result).data.unwrap()["v"], json!(1));
     assert!(read.index >= written.index);
 }
@@ -339,10 +280,7 @@ async fn sealed_nodes_reject_requests_until_unsealed() {
             assert!(matches!(refusal, Refusal::Sealed), "{refusal}");
         }
     }
-    cluster
-        .node
-        .post("", "sys/unseal", json!({ "key": cluster.share }))
-        .await;
+    cluster.node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
     expect_not_found(cluster.read("kv/a").await);
 }
 
@@ -383,12 +321,7 @@ async fn conflict_consumes_only_one_token_use() {
     cluster.replica.before_next_proposal(async move {
         other.post(&root, "kv/a", json!({ "by": "other" })).await;
     });
-    expect_ok(
-        cluster
-            .node
-            .write(&token, "kv/a", json!({ "by": "node" }))
-            .await,
-    );
+    expect_ok(cluster.node.write(&token, "kv/a", json!({ "by": "node" })).await);
     assert_eq!(cluster.node.data(&token, "kv/a").await["by"], json!("node"));
     expect_denied(cluster.node.read(&token, "kv/a").await);
 }

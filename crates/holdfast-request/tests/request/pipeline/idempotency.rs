@@ -17,11 +17,7 @@ async fn send(
 ) -> Result<Reply, Refusal> {
     let adjust = |incoming: &mut Incoming| {
         let headers = &mut incoming.client.headers;
-        let names = [
-            "idempotency-key",
-            "x-holdfast-attempt",
-            "x-holdfast-deadline",
-        ];
+        let names = ["idempotency-key", "x-holdfast-attempt", "x-holdfast-deadline"];
         for (name, value) in names.into_iter().zip(key.split(' ')) {
             headers.insert(name, value.parse().unwrap());
         }
@@ -65,11 +61,7 @@ async fn repeated_write_takes_effect_once() {
     assert_eq!(version(send(node, root, &other, write()).await), 3);
     let delete = || (Delete, "secret/data/a", json!({}));
     for _ in 0..2 {
-        assert!(
-            expect_ok(send(node, root, &other, delete()).await)
-                .data
-                .is_none()
-        );
+        assert!(expect_ok(send(node, root, &other, delete()).await).data.is_none());
     }
 }
 
@@ -85,9 +77,7 @@ async fn attempts_at_the_same_time_take_effect_once() {
     let body = write();
     cluster.replica.before_next_proposal(async move {
         let path = "secret/data/a";
-        other
-            .post(&token, path, json!({ "data": { "b": 2 } }))
-            .await;
+        other.post(&token, path, json!({ "data": { "b": 2 } })).await;
         assert_eq!(version(send(&other, &token, &second, body).await), 2);
     });
     assert_eq!(version(send(node, root, &key, write()).await), 2);
@@ -121,11 +111,7 @@ async fn idempotency_key_is_refused_where_it_has_no_effect() {
 
 fn policy(operation: Operation) -> (Operation, &'static str, Json) {
     let rules = json!({ "policy": r#"path "a" { capabilities = ["read"] }"# });
-    (
-        operation,
-        "sys/policies/acl/p",
-        if operation == Write { rules } else { json!({}) },
-    )
+    (operation, "sys/policies/acl/p", if operation == Write { rules } else { json!({}) })
 }
 
 #[tokio::test]
@@ -136,20 +122,11 @@ async fn abandoned_attempt_does_not_undo_a_later_write() {
             let cluster = TestCluster::open().await;
             let (root, node, key) = (&cluster.root, &cluster.node, new_key(&cluster, "a"));
             expect_ok(
-                send(
-                    &cluster.other,
-                    root,
-                    &format!("{key}{attempt}"),
-                    policy(abandoned),
-                )
-                .await,
+                send(&cluster.other, root, &format!("{key}{attempt}"), policy(abandoned)).await,
             );
             expect_ok(send(node, root, &new_key(&cluster, "b"), policy(later)).await);
             drop(send(node, root, &format!("{key} first"), policy(abandoned)).await);
-            assert_eq!(
-                cluster.read("sys/policies/acl/p").await.is_ok(),
-                later == Write
-            );
+            assert_eq!(cluster.read("sys/policies/acl/p").await.is_ok(), later == Write);
         }
     }
 }
@@ -162,23 +139,11 @@ async fn refusal_of_a_repetition_is_final() {
     let (first, repeated) = (format!("{key} first"), format!("{key} repeated"));
     let proposals = cluster.replica.proposals();
     expect_denied(send(node, &token, &first, policy(Write)).await);
-    expect_text(
-        send(node, "stranger", &repeated, policy(Write)).await,
-        "cannot be repeated",
-    );
+    expect_text(send(node, "stranger", &repeated, policy(Write)).await, "cannot be repeated");
     assert_eq!(cluster.replica.proposals(), proposals);
     expect_denied(send(node, &token, &repeated, policy(Write)).await);
-    cluster
-        .policy(
-            node,
-            "w",
-            r#"path "sys/*" { capabilities = ["create", "update"] }"#,
-        )
-        .await;
-    expect_text(
-        send(node, &token, &first, policy(Write)).await,
-        "is used up",
-    );
+    cluster.policy(node, "w", r#"path "sys/*" { capabilities = ["create", "update"] }"#).await;
+    expect_text(send(node, &token, &first, policy(Write)).await, "is used up");
 }
 
 #[tokio::test]
@@ -188,11 +153,7 @@ async fn only_the_attempt_that_took_effect_has_its_response() {
     let create = || (Write, "auth/token/create", json!({}));
     let (other, token, same) = (Arc::clone(&cluster.other), root.clone(), key.clone());
     cluster.replica.before_next_proposal(async move {
-        assert!(
-            expect_ok(send(&other, &token, &same, create()).await)
-                .auth
-                .is_some()
-        );
+        assert!(expect_ok(send(&other, &token, &same, create()).await).auth.is_some());
     });
     for _ in 0..2 {
         expect_text(send(node, root, &key, create()).await, "was applied");
@@ -203,14 +164,10 @@ async fn only_the_attempt_that_took_effect_has_its_response() {
 async fn write_cannot_commit_after_its_deadline() {
     for (time_ms, is_written) in [(5_000, false), (5_001, true)] {
         let cluster = TestCluster::open().await;
-        let now_ms = cluster.data("sys/leader").await["cluster_time_ms"]
-            .as_u64()
-            .unwrap();
+        let now_ms = cluster.data("sys/leader").await["cluster_time_ms"].as_u64().unwrap();
         let key = format!("{} first {}", new_key(&cluster, "a"), now_ms + time_ms);
         let replica = Arc::clone(&cluster.replica);
-        cluster
-            .replica
-            .before_next_proposal(async move { replica.set_time_ms(now_ms + 5_000) });
+        cluster.replica.before_next_proposal(async move { replica.set_time_ms(now_ms + 5_000) });
         let result = send(&cluster.node, &cluster.root, &key, policy(Write)).await;
         assert_eq!(result.is_ok(), is_written);
         assert_eq!(cluster.read("sys/policies/acl/p").await.is_ok(), is_written);
@@ -222,10 +179,7 @@ async fn node_action_is_not_repeated() {
     let cluster = TestCluster::open().await;
     let (root, node, key) = (&cluster.root, &cluster.node, new_key(&cluster, "a"));
     let seal = || (Write, "sys/seal", json!({}));
-    expect_text(
-        send(node, root, &format!("{key} repeated"), seal()).await,
-        "cannot be repeated",
-    );
+    expect_text(send(node, root, &format!("{key} repeated"), seal()).await, "cannot be repeated");
     expect_ok(send(node, root, &format!("{key} first"), seal()).await);
 }
 
@@ -233,18 +187,10 @@ async fn node_action_is_not_repeated() {
 async fn deadline_without_a_key_is_refused() {
     let cluster = TestCluster::open().await;
     let adjust = |incoming: &mut Incoming| {
-        drop(
-            incoming
-                .client
-                .headers
-                .insert("x-holdfast-deadline", 0.into()),
-        )
+        drop(incoming.client.headers.insert("x-holdfast-deadline", 0.into()))
     };
     let (operation, path, body) = policy(Write);
-    let answer = cluster
-        .node
-        .adjusted(&cluster.root, operation, path, body, adjust)
-        .await;
+    let answer = cluster.node.adjusted(&cluster.root, operation, path, body, adjust).await;
     expect_text(answer.result, "is required with");
 }
 
@@ -257,22 +203,14 @@ async fn now_ms(cluster: &TestCluster) -> u64 {
 async fn repeatable_route_runs_again_under_any_path() {
     let cluster = cluster_with_accounts("repeatable").await;
     let (root, node) = (&cluster.root, &cluster.node);
-    let id = expect_ok(cluster.read("db/creds/dev").await)
-        .lease
-        .unwrap()
-        .lease_id;
+    let id = expect_ok(cluster.read("db/creds/dev").await).lease.unwrap().lease_id;
     cluster.post("sys/namespaces/team", json!({})).await;
-    let token = cluster
-        .post("team/auth/token/create", json!({ "ttl": "1h" }))
-        .await;
+    let token = cluster.post("team/auth/token/create", json!({ "ttl": "1h" })).await;
     let token = token.auth.unwrap().client_token;
     for (path, body) in [
         ("sys/leases/renew".to_owned(), json!({ "lease_id": id })),
         (format!("sys/renew/{id}"), json!({})),
-        (
-            "team/auth/token/renew".to_owned(),
-            json!({ "token": token }),
-        ),
+        ("team/auth/token/renew".to_owned(), json!({ "token": token })),
         (format!("sys/leases/revoke/{id}"), json!({})),
         ("sys/leases/revoke-prefix/db".to_owned(), json!({})),
     ] {
@@ -289,10 +227,7 @@ async fn repeatable_route_runs_again_under_any_path() {
 async fn deadline_is_checked_before_another_system_is_changed() {
     let cluster = cluster_with_accounts("deadline").await;
     let (root, node) = (&cluster.root, &cluster.node);
-    let id = expect_ok(cluster.read("db/creds/dev").await)
-        .lease
-        .unwrap()
-        .lease_id;
+    let id = expect_ok(cluster.read("db/creds/dev").await).lease.unwrap().lease_id;
     let (key, now_ms) = (new_key(&cluster, "a"), now_ms(&cluster).await);
     let renew = || (Write, "sys/leases/renew", json!({ "lease_id": id }));
     let revoke = (Write, "sys/leases/revoke", json!({ "lease_id": id }));
@@ -315,10 +250,7 @@ async fn deadline_is_checked_before_another_system_is_changed() {
 #[tokio::test]
 async fn repeatable_write_cannot_commit_after_its_deadline() {
     let cluster = cluster_with_accounts("commit-late").await;
-    let id = expect_ok(cluster.read("db/creds/dev").await)
-        .lease
-        .unwrap()
-        .lease_id;
+    let id = expect_ok(cluster.read("db/creds/dev").await).lease.unwrap().lease_id;
     let now_ms = now_ms(&cluster).await;
     let replica = Arc::clone(&cluster.replica);
     let pass = async move { replica.set_time_ms(now_ms + 10) };
@@ -335,23 +267,14 @@ async fn node_action_does_not_ignore_a_deadline() {
     let cluster = TestCluster::open().await;
     let (key, now_ms) = (new_key(&cluster, "a"), now_ms(&cluster).await);
     let seal = || (Write, "sys/seal", json!({}));
-    let late = send(
-        &cluster.node,
-        &cluster.root,
-        &format!("{key} first {now_ms}"),
-        seal(),
-    )
-    .await;
+    let late = send(&cluster.node, &cluster.root, &format!("{key} first {now_ms}"), seal()).await;
     expect_text(late, "past its deadline");
     let adjust = |incoming: &mut Incoming| {
         let headers = &mut incoming.client.headers;
         headers.insert("idempotency-key", key.parse().unwrap());
         headers.insert("x-holdfast-deadline", (now_ms + 5_000).into());
     };
-    let answer = cluster
-        .node
-        .adjusted(&cluster.root, Write, "sys/seal", json!({}), adjust)
-        .await;
+    let answer = cluster.node.adjusted(&cluster.root, Write, "sys/seal", json!({}), adjust).await;
     expect_text(answer.result, "cannot be enforced");
     expect_ok(cluster.read("sys/mounts").await);
 }

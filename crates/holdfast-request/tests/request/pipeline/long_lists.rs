@@ -19,8 +19,7 @@ async fn plant(cluster: &TestCluster, below: &Name, count: usize, record: &impl 
     for first in (0..count).step_by(2_000) {
         let mut txn = barrier.begin_local().unwrap();
         for number in first..count.min(first + 2_000) {
-            txn.store(&below.clone().with(number.to_string()), record)
-                .unwrap();
+            txn.store(&below.clone().with(number.to_string()), record).unwrap();
         }
         barrier.commit(txn, Duration::from_secs(60)).await.unwrap();
     }
@@ -32,12 +31,7 @@ fn mount_id(cluster: &TestCluster, path: &str) -> MountId {
 }
 
 async fn incident(cluster: &TestCluster, route: &str, body: Json) -> Json {
-    cluster
-        .post(&format!("sys/incident/{route}"), body)
-        .await
-        .data
-        .unwrap()
-        .into()
+    cluster.post(&format!("sys/incident/{route}"), body).await.data.unwrap().into()
 }
 
 fn length(list: &Json) -> usize {
@@ -47,26 +41,17 @@ fn length(list: &Json) -> usize {
 #[tokio::test]
 async fn incident_covers_all_mounts() {
     let cluster = TestCluster::open().await;
-    let paths: Vec<String> = (0..2_100)
-        .map(|number| format!("m{number}/data/a"))
-        .collect();
+    let paths: Vec<String> = (0..2_100).map(|number| format!("m{number}/data/a")).collect();
     for (number, path) in paths.iter().enumerate() {
         cluster.mount(&format!("m{number}"), "2").await;
         cluster.post(path, json!({ "data": { "k": 1 } })).await;
     }
-    let token = cluster
-        .token_with("path \"m*\" { policy = \"read\" }")
-        .await;
+    let token = cluster.token_with("path \"m*\" { policy = \"read\" }").await;
     let plan = incident(&cluster, "stored", json!({ "token": token })).await;
-    assert_eq!(
-        (length(&plan["secrets"]), &plan["complete"]),
-        (2_100, &json!(true))
-    );
+    assert_eq!((length(&plan["secrets"]), &plan["complete"]), (2_100, &json!(true)));
 
     let open = "sys/incident/open/x";
-    cluster
-        .post(open, json!({ "by_hand": paths, "secrets": ["m0/data/b"] }))
-        .await;
+    cluster.post(open, json!({ "by_hand": paths, "secrets": ["m0/data/b"] })).await;
     cluster.post(open, json!({ "contained": true })).await;
     assert_eq!(cluster.data(open).await["complete"], false);
 }
@@ -75,45 +60,25 @@ async fn incident_covers_all_mounts() {
 async fn all_tokens_are_searched_and_counted() {
     const OTHERS: usize = 11_000;
     let cluster = TestCluster::open().await;
-    cluster
-        .post("sys/auth/approle", json!({ "type": "approle" }))
-        .await;
+    cluster.post("sys/auth/approle", json!({ "type": "approle" })).await;
     let log_in = async |role: &str| {
         let body =
             json!({ "role_id": role, "bind_secret_id": false, "token_bound_cidrs": "0.0.0.0/0" });
-        cluster
-            .post(&format!("auth/approle/role/{role}"), body)
-            .await;
-        cluster
-            .node
-            .post("", "auth/approle/login", json!({ "role_id": role }))
-            .await
-            .auth
-            .unwrap()
+        cluster.post(&format!("auth/approle/role/{role}"), body).await;
+        cluster.node.post("", "auth/approle/login", json!({ "role_id": role })).await.auth.unwrap()
     };
     let other = log_in("other").await.client_token;
     let mut txn = cluster.node.0.barrier().begin_local().unwrap();
     let all = Name::new(ROOT, Class::Token);
     let name = all.clone().with(tokens::key(&txn, &other));
-    plant(
-        &cluster,
-        &all,
-        OTHERS,
-        &*txn.load::<TokenRecord>(&name).unwrap().unwrap(),
-    )
-    .await;
+    plant(&cluster, &all, OTHERS, &*txn.load::<TokenRecord>(&name).unwrap().unwrap()).await;
     let mut entity = String::new();
     for _ in 0..60 {
         entity = log_in("leaked").await.entity_id;
     }
 
     let quota = "sys/quotas/lease-count/q";
-    cluster
-        .post(
-            quota,
-            json!({ "path": "auth/approle", "role": "other", "max_leases": 1 }),
-        )
-        .await;
+    cluster.post(quota, json!({ "path": "auth/approle", "role": "other", "max_leases": 1 })).await;
     let plan = incident(&cluster, "reach", json!({ "entity": entity })).await;
     let found = json!([
         cluster.data(quota).await["counter"],
@@ -127,15 +92,10 @@ async fn all_tokens_are_searched_and_counted() {
 #[tokio::test]
 async fn expired_children_do_not_make_a_plan_look_complete() {
     let cluster = TestCluster::open().await;
-    let parent = cluster
-        .token_with("path \"auth/token/create\" { policy = \"write\" }")
-        .await;
+    let parent = cluster.token_with("path \"auth/token/create\" { policy = \"write\" }").await;
     for number in 0..700 {
         let ttl = if number < 100 { "10h" } else { "1m" };
-        cluster
-            .node
-            .post(&parent, "auth/token/create", json!({ "ttl": ttl }))
-            .await;
+        cluster.node.post(&parent, "auth/token/create", json!({ "ttl": ttl })).await;
     }
     cluster.set_time_ms(5 * MINUTE_MS).await;
     let plan = incident(&cluster, "reach", json!({ "token": parent })).await;
@@ -146,9 +106,7 @@ async fn expired_children_do_not_make_a_plan_look_complete() {
 async fn return_to_an_old_value_is_no_rotation() {
     let cluster = TestCluster::open().await;
     cluster.mount("v", "2").await;
-    cluster
-        .post("v/config", json!({ "max_versions": 200 }))
-        .await;
+    cluster.post("v/config", json!({ "max_versions": 200 })).await;
     let put = async |path: &str, value: usize| {
         cluster.post(path, json!({ "data": { "k": value } })).await
     };
@@ -158,26 +116,19 @@ async fn return_to_an_old_value_is_no_rotation() {
         }
     }
     let open = "sys/incident/open/x";
-    cluster
-        .post(open, json!({ "by_hand": ["v/data/a", "v/data/b"] }))
-        .await;
+    cluster.post(open, json!({ "by_hand": ["v/data/a", "v/data/b"] })).await;
     cluster.post(open, json!({ "contained": true })).await;
     cluster.set_time_ms(MINUTE_MS).await;
     put("v/data/a", 0).await;
     put("v/data/b", 0).await;
     let left = &cluster.data(open).await["by_hand"];
-    assert_eq!(
-        [&left[0]["state"], &left[1]["state"]],
-        ["pending", "unknown"]
-    );
+    assert_eq!([&left[0]["state"], &left[1]["state"]], ["pending", "unknown"]);
 }
 
 #[tokio::test]
 async fn all_locked_users_are_listed() {
     let cluster = TestCluster::open().await;
-    cluster
-        .post("sys/auth/userpass", json!({ "type": "userpass" }))
-        .await;
+    cluster.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
     let locked = Lockout::names(ROOT, mount_id(&cluster, "auth/userpass"));
     plant(&cluster, &locked, 4_500, &Lockout { until_ms: u64::MAX }).await;
     plant(&cluster, &locked, 100, &Lockout { until_ms: 0 }).await;
@@ -191,10 +142,7 @@ async fn all_audit_checkpoints_are_listed() {
     let one: Checkpoint = serde_json::from_value(one).unwrap();
     let device = Name::new(ROOT, Class::Config).with_all(["audit-checkpoint", "a"]);
     plant(&cluster, &device, 1_100, &one).await;
-    assert_eq!(
-        length(&cluster.data("sys/audit-checkpoints").await["checkpoints"]),
-        1_100
-    );
+    assert_eq!(length(&cluster.data("sys/audit-checkpoints").await["checkpoints"]), 1_100);
 }
 
 #[tokio::test]
@@ -202,9 +150,7 @@ async fn all_rotations_and_their_consumers_are_listed() {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(MINUTE_MS).await;
     cluster.mount("app", "2").await;
-    cluster
-        .post("app/data/a", json!({ "data": { "password": "a" } }))
-        .await;
+    cluster.post("app/data/a", json!({ "data": { "password": "a" } })).await;
     let hook = https::serve(|_, _| (200, json!({}))).await;
     let rule =
         json!({ "webhook_url": hook.url, "webhook_ca": hook.ca_pem, "rotation_period": "10h" });
@@ -214,22 +160,14 @@ async fn all_rotations_and_their_consumers_are_listed() {
     let reads = engine.with_all(["rotation-read", "a"]);
     plant(&cluster, &reads, 500, &LastRead { at_ms: 1 }).await;
     plant(&cluster, &reads, 20, &LastRead { at_ms: u64::MAX }).await;
-    cluster
-        .post("sys/mounts/transit", json!({ "type": "transit" }))
-        .await;
+    cluster.post("sys/mounts/transit", json!({ "type": "transit" })).await;
     for number in 0..1_050 {
         cluster
-            .post(
-                &format!("transit/keys/{number}"),
-                json!({ "auto_rotate_period": "24h" }),
-            )
+            .post(&format!("transit/keys/{number}"), json!({ "auto_rotate_period": "24h" }))
             .await;
     }
     let all = &cluster.data("sys/rotations").await["rotations"];
-    assert_eq!(
-        (length(all), length(&all[0]["not_fetched_by"])),
-        (1_051, 480)
-    );
+    assert_eq!((length(all), length(&all[0]["not_fetched_by"])), (1_051, 480));
 }
 
 #[tokio::test]
@@ -238,18 +176,10 @@ async fn new_quota_counts_all_leases() {
     let cluster = cluster_with_accounts("long-lists").await;
     let leases = Name::new(ROOT, Class::Lease).with(mount_id(&cluster, "db").to_string());
     // Counting reads only names.
-    plant(
-        &cluster,
-        &leases.with_all(["creds", "dev"]),
-        LEASES,
-        &LastRead { at_ms: 0 },
-    )
-    .await;
+    plant(&cluster, &leases.with_all(["creds", "dev"]), LEASES, &LastRead { at_ms: 0 }).await;
     for (name, path) in ["", "db", "db/creds/dev"].into_iter().enumerate() {
         let quota = format!("sys/quotas/lease-count/{name}");
-        cluster
-            .post(&quota, json!({ "path": path, "max_leases": 1 }))
-            .await;
+        cluster.post(&quota, json!({ "path": path, "max_leases": 1 })).await;
         assert_eq!(cluster.data(&quota).await["counter"], LEASES, "{path}");
     }
 }
@@ -257,22 +187,16 @@ async fn new_quota_counts_all_leases() {
 #[tokio::test]
 async fn anomalies_and_incidents_cover_all_namespaces() {
     let cluster = TestCluster::open().await;
-    cluster
-        .post("sys/unusual-access/config", json!({ "learning_time": 0 }))
-        .await;
+    cluster.post("sys/unusual-access/config", json!({ "learning_time": 0 })).await;
     for number in 0..1_500 {
-        cluster
-            .post(&format!("sys/namespaces/n{number}"), json!({}))
-            .await;
+        cluster.post(&format!("sys/namespaces/n{number}"), json!({})).await;
     }
     let policy = r#"path "n*" { capabilities = ["read", "delete", "sudo"] }
 path "sys/unusual-access*" { capabilities = ["read", "delete", "sudo"] }
 path "n7*" { capabilities = ["deny"] }"#;
     let token = cluster.token_with(policy).await;
     for number in 100..130 {
-        cluster
-            .post(&format!("n{number}/sys/mounts/kv"), json!({ "type": "kv" }))
-            .await;
+        cluster.post(&format!("n{number}/sys/mounts/kv"), json!({ "type": "kv" })).await;
         let path = format!("n{number}/kv/a");
         cluster.post(&path, json!({ "k": 1 })).await;
         for reader in [&cluster.root, &token] {
@@ -282,60 +206,31 @@ path "n7*" { capabilities = ["deny"] }"#;
     }
     let found = cluster.node.data(&token, "sys/unusual-access").await;
     let plan = incident(&cluster, "stored", json!({ "token": token })).await;
-    assert_eq!(
-        (length(&found["findings"]), length(&plan["secrets"])),
-        (30, 30)
-    );
+    assert_eq!((length(&found["findings"]), length(&plan["secrets"])), (30, 30));
     assert!(found["complete"] == true && plan["complete"] == true);
     let last = found["findings"][29]["id"].as_str().unwrap();
-    cluster
-        .node
-        .delete(&token, &format!("sys/unusual-access/{last}"))
-        .await
-        .unwrap();
+    cluster.node.delete(&token, &format!("sys/unusual-access/{last}")).await.unwrap();
 }
 
 #[tokio::test]
 async fn omitted_key_versions_and_details_cause_a_warning() {
     let cluster = TestCluster::open().await;
-    cluster
-        .post("sys/mounts/transit", json!({ "type": "transit" }))
-        .await;
-    cluster
-        .post("transit/keys/a", json!({ "exportable": true }))
-        .await;
+    cluster.post("sys/mounts/transit", json!({ "type": "transit" })).await;
+    cluster.post("transit/keys/a", json!({ "exportable": true })).await;
     // A rotation reads the versions that it shows.
     for version in 2..=1_001 {
         cluster.post("transit/keys/a/rotate", json!({})).await;
-        cluster
-            .post(
-                "transit/keys/a/config",
-                json!({ "min_decryption_version": version }),
-            )
-            .await;
+        cluster.post("transit/keys/a/config", json!({ "min_decryption_version": version })).await;
     }
     for first in [2, 1] {
-        cluster
-            .post(
-                "transit/keys/a/config",
-                json!({ "min_decryption_version": first }),
-            )
-            .await;
+        cluster.post("transit/keys/a/config", json!({ "min_decryption_version": first })).await;
         for path in ["transit/keys/a", "transit/export/encryption-key/a"] {
-            assert_eq!(
-                cluster.read(path).await.unwrap().warnings.len(),
-                2 - first,
-                "{path}"
-            );
+            assert_eq!(cluster.read(path).await.unwrap().warnings.len(), 2 - first, "{path}");
         }
     }
     for _ in 0..501 {
         cluster.post("identity/entity", json!({})).await;
     }
-    let list = cluster
-        .node
-        .list(&cluster.root, "identity/entity/id")
-        .await
-        .unwrap();
+    let list = cluster.node.list(&cluster.root, "identity/entity/id").await.unwrap();
     assert!(list.warnings.concat().contains("key_info"));
 }

@@ -117,22 +117,13 @@ impl Leased {
         }));
         let share = json!({ "key": cluster.share });
         holder.post("", "sys/unseal", share).await;
-        let leased = Self {
-            cluster,
-            token,
-            holder,
-            replica,
-            now_ms: AtomicU64::new(1),
-        };
+        let leased = Self { cluster, token, holder, replica, now_ms: AtomicU64::new(1) };
         leased.put("a", 1).await;
         leased
     }
 
     async fn put(&self, path: &str, value: u64) {
-        let (path, body) = (
-            format!("secret/data/{path}"),
-            json!({ "data": { "v": value } }),
-        );
+        let (path, body) = (format!("secret/data/{path}"), json!({ "data": { "v": value } }));
         self.cluster.post(&path, body).await;
     }
 
@@ -178,9 +169,7 @@ const SECRET: (Operation, &str) = (Read, "secret/data/a");
 async fn local_read_sees_pending_writes_of_secrets() {
     let leased = Leased::open().await;
     leased.check(SECRET, leased.put("a", 2)).await;
-    leased
-        .check((Read, "secret/data/new"), leased.put("new", 1))
-        .await;
+    leased.check((Read, "secret/data/new"), leased.put("new", 1)).await;
     let delete = async { drop(expect_ok(leased.cluster.delete(SECRET.1).await)) };
     leased.check(SECRET, delete).await;
     leased.check(SECRET, leased.put("a", 3)).await;
@@ -189,9 +178,7 @@ async fn local_read_sees_pending_writes_of_secrets() {
 #[tokio::test]
 async fn local_listing_sees_pending_names() {
     let leased = Leased::open().await;
-    leased
-        .check((List, "secret/metadata"), leased.put("b", 1))
-        .await;
+    leased.check((List, "secret/metadata"), leased.put("b", 1)).await;
     // So many that the node keeps the sorted directory, and does not scan it again.
     for number in 100..400 {
         leased.put(&format!("many/k{number}"), 1).await;
@@ -216,10 +203,9 @@ async fn local_read_sees_pending_changes_of_access() {
 
 #[tokio::test]
 async fn local_read_sees_pending_unmount_and_seal() {
-    for (operation, path) in [
-        (Operation::Delete, "sys/mounts/secret"),
-        (Operation::Write, "sys/seal"),
-    ] {
+    for (operation, path) in
+        [(Operation::Delete, "sys/mounts/secret"), (Operation::Write, "sys/seal")]
+    {
         let leased = Leased::open().await;
         let (node, root) = (&leased.cluster.node, &leased.cluster.root);
         let change = async { drop(expect_ok(node.call(root, operation, path, json!({})).await)) };
@@ -241,10 +227,7 @@ async fn local_read_sees_deadlines_that_pending_entries_reach() {
 #[tokio::test]
 async fn local_read_sees_the_end_of_a_policy_and_of_a_rule() {
     let rule = r#"path "*" { capabilities = ["read"] expiration = "1970-01-01T00:10:00Z" }"#;
-    for body in [
-        json!({ "policy": READ_ALL, "ttl": "10m" }),
-        json!({ "policy": rule }),
-    ] {
+    for body in [json!({ "policy": READ_ALL, "ttl": "10m" }), json!({ "policy": rule })] {
         let leased = Leased::open().await;
         leased.cluster.post("sys/policies/acl/reader", body).await;
         leased.check(SECRET, leased.pass(20 * MINUTE_MS)).await;
@@ -280,10 +263,7 @@ async fn post_that_only_reads_is_local() {
     let rounds = leased.replica.read_rounds();
     let hmac = async || {
         let body = json!({ "input": "YQ==" });
-        holder
-            .post(&cluster.root, "transit/hmac/k", body)
-            .await
-            .data
+        holder.post(&cluster.root, "transit/hmac/k", body).await.data
     };
     let before = hmac().await;
     assert_eq!(leased.replica.read_rounds(), rounds);

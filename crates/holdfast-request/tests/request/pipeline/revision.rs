@@ -37,9 +37,7 @@ async fn log_entry_is_small_with_any_number_of_policies() {
     }
     pass_entries(&cluster);
     for names in [&names[..1], &names] {
-        let token = cluster
-            .token(&cluster.node, json!({ "policies": names }))
-            .await;
+        let token = cluster.token(&cluster.node, json!({ "policies": names })).await;
         for _ in 0..11 {
             let body = json!({ "data": { "v": "x".repeat(256) } });
             cluster.node.post(&token, "secret/data/app/one", body).await;
@@ -48,11 +46,7 @@ async fn log_entry_is_small_with_any_number_of_policies() {
         assert!(asserts_revision(&txn));
         assert_eq!(txn.writes.len(), 3);
         let bytes = Command::Transaction(txn).to_bytes().len();
-        assert!(
-            bytes <= 1_650,
-            "{bytes} bytes with {} policies",
-            names.len()
-        );
+        assert!(bytes <= 1_650, "{bytes} bytes with {} policies", names.len());
     }
 }
 
@@ -115,19 +109,10 @@ async fn change_of_another_policy_delays_a_write_only_once() {
 async fn namespaces_do_not_share_cached_policies_of_the_same_name() {
     let cluster = TestCluster::open().await;
     cluster.post("sys/namespaces/team", json!({})).await;
-    cluster
-        .post("team/sys/mounts/kv", json!({ "type": "kv" }))
-        .await;
-    let made = cluster
-        .post("team/auth/token/create", json!({ "policies": ["only"] }))
-        .await;
+    cluster.post("team/sys/mounts/kv", json!({ "type": "kv" })).await;
+    let made = cluster.post("team/auth/token/create", json!({ "policies": ["only"] })).await;
     let tenant = made.auth.unwrap().client_token;
     let token = cluster.token_with(GRANT).await;
     cluster.node.post(&token, "kv/a", json!({ "v": 1 })).await;
-    expect_denied(
-        cluster
-            .node
-            .write(&tenant, "team/kv/a", json!({ "v": 1 }))
-            .await,
-    );
+    expect_denied(cluster.node.write(&tenant, "team/kv/a", json!({ "v": 1 })).await);
 }

@@ -23,10 +23,7 @@ async fn finish_due_work(cluster: &TestCluster) {
 }
 
 async fn child_of(cluster: &TestCluster, token: &str) -> String {
-    let reply = cluster
-        .other
-        .post(token, "auth/token/create", json!({}))
-        .await;
+    let reply = cluster.other.post(token, "auth/token/create", json!({})).await;
     reply.auth.unwrap().client_token.to_string()
 }
 
@@ -39,41 +36,25 @@ async fn write_after_a_stale_scan_cannot_commit() {
     txn.list(&name, ScanGuard::PointInTime).unwrap();
     txn.put(&name, Vec::new().into()).unwrap();
     let refused = barrier.commit(txn, SOON).await;
-    assert!(matches!(
-        refused,
-        Err(CommitError::Txn(TxnError::Invariant(_)))
-    ));
+    assert!(matches!(refused, Err(CommitError::Txn(TxnError::Invariant(_)))));
 }
 
 #[tokio::test]
 async fn everyday_writes_need_no_read_index() {
     let cluster = TestCluster::open().await;
     cluster.mount("two", "2").await;
-    cluster
-        .post("sys/auth/approle", json!({ "type": "approle" }))
-        .await;
-    cluster
-        .post("auth/approle/role/a", json!({ "role_id": "a" }))
-        .await;
-    let secret = cluster
-        .post("auth/approle/role/a/secret-id", json!({}))
-        .await;
+    cluster.post("sys/auth/approle", json!({ "type": "approle" })).await;
+    cluster.post("auth/approle/role/a", json!({ "role_id": "a" })).await;
+    let secret = cluster.post("auth/approle/role/a/secret-id", json!({})).await;
     let login = json!({ "role_id": "a", "secret_id": secret.data.unwrap()["secret_id"] });
     let before = cluster.replica.read_rounds();
     for _ in 0..2 {
         cluster.post("kv/a", json!({ "v": 1 })).await;
-        cluster
-            .post("two/data/a", json!({ "data": { "v": 1 } }))
-            .await;
-        cluster
-            .node
-            .post("", "auth/approle/login", login.clone())
-            .await;
+        cluster.post("two/data/a", json!({ "data": { "v": 1 } })).await;
+        cluster.node.post("", "auth/approle/login", login.clone()).await;
         expect_ok(cluster.delete("two/data/a").await);
         let token = cluster.token(&cluster.node, json!({})).await;
-        cluster
-            .post("auth/token/revoke", json!({ "token": token }))
-            .await;
+        cluster.post("auth/token/revoke", json!({ "token": token })).await;
     }
     assert_eq!(cluster.replica.read_rounds(), before);
 }
@@ -92,9 +73,7 @@ async fn revocation_ends_what_a_token_got_just_before_its_commit() {
             }
             assert_eq!(accounts(route), 2);
         });
-        cluster
-            .post(&format!("auth/token/{route}"), json!({ "token": token }))
-            .await;
+        cluster.post(&format!("auth/token/{route}"), json!({ "token": token })).await;
         finish_due_work(&cluster).await;
         assert_eq!(accounts(route), usize::from(route == "revoke-orphan"));
     }
@@ -134,12 +113,8 @@ async fn expiry_ends_a_lease_that_was_evaluated_before_it() {
 }
 
 fn lease_of(owner: &str) -> Lease {
-    let mut lease = Lease::new(
-        mounts::SYSTEM,
-        format!("of{owner}"),
-        owner.to_owned(),
-        String::new(),
-    );
+    let mut lease =
+        Lease::new(mounts::SYSTEM, format!("of{owner}"), owner.to_owned(), String::new());
     (lease.state, lease.expires_ms) = (LeaseState::Active, u64::MAX);
     lease
 }
@@ -159,8 +134,7 @@ async fn leader_sweeps_only_the_leases_of_deleted_tokens() {
     }
     let barrier = cluster.node.0.barrier();
     let mut txn = barrier.begin_local().unwrap();
-    txn.delete(&Name::new(ROOT, Class::Token).with(tokens::key(&txn, &token)))
-        .unwrap();
+    txn.delete(&Name::new(ROOT, Class::Token).with(tokens::key(&txn, &token))).unwrap();
     // A migrated lease, and those of batch tokens without a parent token.
     let without_token = ["no token", "", "mount 1"];
     for owner in without_token {
@@ -181,11 +155,7 @@ async fn namespace_is_not_deleted_above_a_concurrent_child() {
     cluster.post("sys/namespaces/a", json!({})).await;
     let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
     cluster.replica.before_next_proposal(async move {
-        expect_ok(
-            other
-                .call(&root, Write, "a/sys/namespaces/b", json!({}))
-                .await,
-        );
+        expect_ok(other.call(&root, Write, "a/sys/namespaces/b", json!({})).await);
     });
     let refusal = expect_refusal(cluster.delete("sys/namespaces/a").await);
     assert!(refusal.to_string().contains("contains other namespaces"));
@@ -197,8 +167,7 @@ async fn concurrent_claims_of_one_text_conflict() {
     let barrier = cluster.node.0.barrier();
     let [first, same, other] = ["app", "APP", "web"].map(|text| {
         let mut txn = barrier.begin_local().unwrap();
-        txn.claim(&Name::new(ROOT, Class::Config).with("test"), text)
-            .unwrap();
+        txn.claim(&Name::new(ROOT, Class::Config).with("test"), text).unwrap();
         txn
     });
     barrier.commit(first, SOON).await.unwrap();
@@ -209,39 +178,18 @@ async fn concurrent_claims_of_one_text_conflict() {
 #[tokio::test]
 async fn lagging_node_signs_a_crl_with_every_acknowledged_revocation() {
     let cluster = TestCluster::open().await;
+    cluster.post("sys/mounts/pki", json!({ "type": "pki" })).await;
     cluster
-        .post("sys/mounts/pki", json!({ "type": "pki" }))
+        .post("pki/root/generate/internal", json!({ "common_name": "ca", "key_type": "ec" }))
         .await;
+    cluster.post("pki/config/crl", json!({ "auto_rebuild": true })).await;
     cluster
-        .post(
-            "pki/root/generate/internal",
-            json!({ "common_name": "ca", "key_type": "ec" }),
-        )
+        .post("pki/roles/a", json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }))
         .await;
-    cluster
-        .post("pki/config/crl", json!({ "auto_rebuild": true }))
-        .await;
-    cluster
-        .post(
-            "pki/roles/a",
-            json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }),
-        )
-        .await;
-    let issued = cluster
-        .post("pki/issue/a", json!({ "common_name": "a" }))
-        .await
-        .data
-        .unwrap();
+    let issued = cluster.post("pki/issue/a", json!({ "common_name": "a" })).await.data.unwrap();
     let serial = issued["serial_number"].as_str().unwrap();
     cluster.replica.set_lagging(true);
-    cluster
-        .other
-        .post(
-            &cluster.root,
-            "pki/revoke",
-            json!({ "serial_number": serial }),
-        )
-        .await;
+    cluster.other.post(&cluster.root, "pki/revoke", json!({ "serial_number": serial })).await;
     cluster.post("pki/crl/rotate", json!({})).await;
     let crl = cluster.data("pki/cert/crl").await;
     let lines = crl["certificate"].as_str().unwrap().lines();
@@ -254,18 +202,15 @@ async fn later_child_namespace_conflicts_only_if_it_loses_its_sibling() {
     let cluster = TestCluster::open().await;
     cluster.post("sys/namespaces/a", json!({})).await;
     cluster.post("a/sys/namespaces/b", json!({})).await;
-    for (operation, path, own, proposals) in [
-        (Write, "a/sys/namespaces/c", "d", 1),
-        (Delete, "a/sys/namespaces/b", "e", 2),
-    ] {
+    for (operation, path, own, proposals) in
+        [(Write, "a/sys/namespaces/c", "d", 1), (Delete, "a/sys/namespaces/b", "e", 2)]
+    {
         let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
         cluster.replica.before_next_proposal(async move {
             expect_ok(other.call(&root, operation, path, json!({})).await);
         });
         let before = cluster.replica.proposals();
-        cluster
-            .post(&format!("a/sys/namespaces/{own}"), json!({}))
-            .await;
+        cluster.post(&format!("a/sys/namespaces/{own}"), json!({})).await;
         assert_eq!(cluster.replica.proposals() - before, proposals);
     }
 }

@@ -54,8 +54,7 @@ impl Tenant {
 
     async fn read(&self, path: &str) -> Result<Reply, Refusal> {
         let node = &self.cluster.node;
-        node.call_in("team", &self.token, Read, path, json!({}))
-            .await
+        node.call_in("team", &self.token, Read, path, json!({})).await
     }
 
     async fn as_operator(&self, path: &str) -> Reply {
@@ -128,29 +127,14 @@ async fn no_connector_takes_a_tenant_to_the_node() {
     let rabbit = json!({ "connection_uri": web, "username": "u", "password": "p" });
     let keys = json!({ "jwks_url": format!("https://localhost:{port}") });
     for ((path, body), setting) in [
+        (database("postgresql", format!("host=localhost port={port}")), address),
         (
-            database("postgresql", format!("host=localhost port={port}")),
+            database("postgresql", format!("host=db.invalid hostaddr=127.0.0.1 port={port}")),
             address,
         ),
-        (
-            database(
-                "postgresql",
-                format!("host=db.invalid hostaddr=127.0.0.1 port={port}"),
-            ),
-            address,
-        ),
-        (
-            database("postgresql", format!("host={}", dir.path().display())),
-            sockets,
-        ),
-        (
-            database("mysql", format!("tcp(localhost:{port})/")),
-            address,
-        ),
-        (
-            database("mysql", format!("unix({})/", socket.display())),
-            sockets,
-        ),
+        (database("postgresql", format!("host={}", dir.path().display())), sockets),
+        (database("mysql", format!("tcp(localhost:{port})/")), address),
+        (database("mysql", format!("unix({})/", socket.display())), sockets),
         (("database/config/x", redis), address),
         (("rabbitmq/config/connection", rabbit), address),
         (("auth/jwt/config", keys), address),
@@ -175,8 +159,7 @@ async fn deny_list_applies_to_the_root_namespace() {
     let tenant = Tenant::new(NodeSettings::DEFAULT, json!({ "deny": ["127.0.0.0/8"] })).await;
     let (requests, double) = recording().await;
     let (node, root) = (&tenant.cluster.node, &tenant.cluster.root);
-    node.post(root, "sys/auth/jwt", json!({ "type": "jwt" }))
-        .await;
+    node.post(root, "sys/auth/jwt", json!({ "type": "jwt" })).await;
     let keys = json!({ "jwks_url": double.url, "jwks_ca_pem": double.ca_pem });
     let refusal = expect_refusal(node.write(root, "auth/jwt/config", keys).await);
     assert!(refusal.to_string().contains("outbound.allow"), "{refusal}");
@@ -216,11 +199,7 @@ async fn only_leases_of_an_earlier_release_are_revoked_on_loopback() {
     tenant.post(path, config.clone()).await;
     let role = json!({ "tags": "management" });
     tenant.post("rabbitmq/roles/r", role).await;
-    let issue = async || {
-        expect_ok(tenant.read("rabbitmq/creds/r").await)
-            .lease
-            .unwrap()
-    };
+    let issue = async || expect_ok(tenant.read("rabbitmq/creds/r").await).lease.unwrap();
     let revoke = async |id: &str| {
         let (node, body) = (&tenant.cluster.other, json!({ "lease_id": id }));
         let done = node.call_in("team", &tenant.token, Write, "sys/leases/revoke", body);
@@ -230,20 +209,10 @@ async fn only_leases_of_an_earlier_release_are_revoked_on_loopback() {
     forget_restriction(&tenant.cluster).await;
     tenant.cluster.set_time_ms(2 * MINUTE_MS).await;
     let new = issue().await;
-    assert!(
-        revoke(&new.lease_id)
-            .await
-            .unwrap_err()
-            .contains("outbound.allow")
-    );
+    assert!(revoke(&new.lease_id).await.unwrap_err().contains("outbound.allow"));
     assert_eq!(revoke(&first.lease_id).await, Ok(()));
     tenant.post(path, config).await;
-    assert!(
-        revoke(&second.lease_id)
-            .await
-            .unwrap_err()
-            .contains("outbound.allow")
-    );
+    assert!(revoke(&second.lease_id).await.unwrap_err().contains("outbound.allow"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -253,9 +222,7 @@ async fn locked_namespace_only_revokes_leases_until_it_is_unlocked() {
     let engine = json!({ "type": "accounts", "options": { "system": "locked" }, "config": { "max_lease_ttl": "1h" } });
     tenant.post("sys/mounts/db", engine).await;
     expect_ok(tenant.read("db/creds/dev").await);
-    tenant
-        .as_operator("sys/namespaces/api-lock/lock/team")
-        .await;
+    tenant.as_operator("sys/namespaces/api-lock/lock/team").await;
     let lead = async |minutes: std::ops::Range<u64>| {
         for minute in minutes {
             tenant.cluster.set_time_ms(minute * MINUTE_MS).await;
@@ -267,9 +234,7 @@ async fn locked_namespace_only_revokes_leases_until_it_is_unlocked() {
     assert_eq!(with_system("locked", |system| system.created.len()), 1);
     assert_eq!(accounts("locked"), 0);
 
-    tenant
-        .as_operator("sys/namespaces/api-lock/unlock/team")
-        .await;
+    tenant.as_operator("sys/namespaces/api-lock/unlock/team").await;
     lead(185..190).await;
     assert!(!requests.lock().unwrap().is_empty());
 }
@@ -277,44 +242,23 @@ async fn locked_namespace_only_revokes_leases_until_it_is_unlocked() {
 #[tokio::test]
 async fn sudo_lifts_no_lock_from_above() {
     let tenant = Tenant::usual().await;
-    let (lock, unlock) = (
-        "sys/namespaces/api-lock/lock",
-        "sys/namespaces/api-lock/unlock",
-    );
+    let (lock, unlock) = ("sys/namespaces/api-lock/lock", "sys/namespaces/api-lock/unlock");
     tenant.post(lock, json!({})).await;
     tenant.post(unlock, json!({})).await;
 
     tenant.post("sys/namespaces/dev", json!({})).await;
     tenant.as_operator(&format!("team/{lock}/dev")).await;
-    assert!(
-        tenant
-            .write(&format!("{unlock}/dev"), json!({}))
-            .await
-            .is_err()
-    );
+    assert!(tenant.write(&format!("{unlock}/dev"), json!({})).await.is_err());
     let node = &tenant.cluster.node;
-    let deleted = node.call_in(
-        "team",
-        &tenant.token,
-        Delete,
-        "sys/namespaces/dev",
-        json!({}),
-    );
+    let deleted = node.call_in("team", &tenant.token, Delete, "sys/namespaces/dev", json!({}));
     assert!(expect_refusal(deleted.await).to_string().contains("locked"));
 
     // The operator takes over a lock whose key the tenant has.
     let old_key = Json::from(tenant.post(lock, json!({})).await.data.unwrap());
-    let key = tenant
-        .as_operator(&format!("{lock}/team"))
-        .await
-        .data
-        .unwrap();
+    let key = tenant.as_operator(&format!("{lock}/team")).await.data.unwrap();
     for body in [json!({}), old_key] {
         let error = tenant.error(unlock, body).await;
-        assert!(
-            error.contains("compatibility.unlock_from_locked_namespace"),
-            "{error}"
-        );
+        assert!(error.contains("compatibility.unlock_from_locked_namespace"), "{error}");
     }
     tenant.post(unlock, key.into()).await;
 }
@@ -324,17 +268,10 @@ async fn chosen_token_id_is_refused_whether_or_not_it_is_in_use() {
     let tenant = Tenant::usual().await;
     let cluster = &tenant.cluster;
     cluster.token(&cluster.node, json!({ "id": "used" })).await;
-    let used = tenant
-        .error("auth/token/create", json!({ "id": "used" }))
-        .await;
-    let free = tenant
-        .error("auth/token/create", json!({ "id": "free" }))
-        .await;
+    let used = tenant.error("auth/token/create", json!({ "id": "used" })).await;
+    let free = tenant.error("auth/token/create", json!({ "id": "free" })).await;
     assert_eq!(used, free);
-    assert!(
-        used.contains("compatibility.token_ids_in_namespaces"),
-        "{used}"
-    );
+    assert!(used.contains("compatibility.token_ids_in_namespaces"), "{used}");
 }
 
 #[tokio::test]
@@ -343,15 +280,9 @@ async fn compatibility_settings_allow_the_old_behaviour() {
     settings.compatibility.token_ids_in_namespaces = true;
     settings.compatibility.unlock_from_locked_namespace = true;
     let tenant = Tenant::new(settings, json!({})).await;
-    tenant
-        .as_operator("sys/namespaces/api-lock/lock/team")
-        .await;
-    tenant
-        .post("sys/namespaces/api-lock/unlock", json!({}))
-        .await;
-    let made = tenant
-        .post("auth/token/create", json!({ "id": "mine" }))
-        .await;
+    tenant.as_operator("sys/namespaces/api-lock/lock/team").await;
+    tenant.post("sys/namespaces/api-lock/unlock", json!({})).await;
+    let made = tenant.post("auth/token/create", json!({ "id": "mine" })).await;
     assert_eq!(made.auth.unwrap().client_token, "mine");
 }
 
@@ -398,18 +329,11 @@ async fn locked_users_are_listed_with_their_namespace_and_hidden_from_its_siblin
         assert!(
             cluster
                 .node
-                .write(
-                    "",
-                    "a/auth/userpass/login/u",
-                    json!({ "password": "wrong" })
-                )
+                .write("", "a/auth/userpass/login/u", json!({ "password": "wrong" }))
                 .await
                 .is_err()
         );
     }
-    assert_eq!(
-        cluster.data("sys/locked-users").await["by_namespace"][0]["namespace_path"],
-        "a/"
-    );
+    assert_eq!(cluster.data("sys/locked-users").await["by_namespace"][0]["namespace_path"], "a/");
     assert_eq!(cluster.data("b/sys/locked-users").await["total"], 0);
 }

@@ -19,11 +19,7 @@ const LEASE: Counted<'_> = Counted::Lease(mounts::SYSTEM, "a");
 
 /// Lets the other node process a request between the next evaluation and its commit.
 fn meanwhile(cluster: &TestCluster, path: &str, body: Json) {
-    let (other, root, path) = (
-        Arc::clone(&cluster.other),
-        cluster.root.clone(),
-        path.to_owned(),
-    );
+    let (other, root, path) = (Arc::clone(&cluster.other), cluster.root.clone(), path.to_owned());
     let request = async move { drop(other.post(&root, &path, body).await) };
     cluster.replica.before_next_proposal(request);
 }
@@ -39,13 +35,7 @@ fn begin(cluster: &TestCluster) -> Txn {
 }
 
 async fn commits(cluster: &TestCluster, txn: Txn) -> bool {
-    match cluster
-        .node
-        .0
-        .barrier()
-        .commit(txn, Duration::from_secs(5))
-        .await
-    {
+    match cluster.node.0.barrier().commit(txn, Duration::from_secs(5)).await {
         Err(CommitError::Conflict) => false,
         other => other.map(|_| true).unwrap(),
     }
@@ -54,18 +44,14 @@ async fn commits(cluster: &TestCluster, txn: Txn) -> bool {
 /// Also returns the logins of one entity, whose metadata `job` is their position.
 async fn with_logins() -> (TestCluster, impl Fn(usize) -> Json) {
     let cluster = TestCluster::open().await;
-    let (method, role) = (
-        json!({ "type": "approle" }),
-        json!({ "role_id": "a", "policies": "ci" }),
-    );
+    let (method, role) =
+        (json!({ "type": "approle" }), json!({ "role_id": "a", "policies": "ci" }));
     cluster.post("sys/auth/approle", method).await;
     cluster.post("auth/approle/role/a", role).await;
     for job in ["0", "1", "2"] {
         let body =
             json!({ "secret_id": job.repeat(36), "metadata": json!({ "job": job }).to_string() });
-        cluster
-            .post("auth/approle/role/a/custom-secret-id", body)
-            .await;
+        cluster.post("auth/approle/role/a/custom-secret-id", body).await;
     }
     let login = |job: usize| json!({ "role_id": "a", "secret_id": job.to_string().repeat(36) });
     (cluster, login)
@@ -94,9 +80,7 @@ async fn login_metadata_conflicts_only_with_templates_that_read_it() {
     cluster.policy(&cluster.node, "ci", &policy("name")).await;
     meanwhile(&cluster, LOGIN, login(1));
     assert_eq!(proposals(&cluster, token, "kv/a", body.clone()).await, 1);
-    cluster
-        .policy(&cluster.node, "ci", &policy("metadata.job"))
-        .await;
+    cluster.policy(&cluster.node, "ci", &policy("metadata.job")).await;
     cluster.node.post(token, "kv/1", body.clone()).await;
     meanwhile(&cluster, LOGIN, login(0));
     expect_denied(cluster.node.write(token, "kv/1", body.clone()).await);
@@ -247,9 +231,7 @@ async fn revocations_share_a_crl_that_has_them_also_after_a_crash() {
     let cluster = TestCluster::open().await;
     let ca = json!({ "common_name": "ca", "key_type": "ec" });
     let role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "9h" });
-    cluster
-        .post("sys/mounts/pki", json!({ "type": "pki" }))
-        .await;
+    cluster.post("sys/mounts/pki", json!({ "type": "pki" })).await;
     cluster.post("pki/root/generate/internal", ca).await;
     cluster.post("pki/roles/a", role).await;
     let issue = async || {
@@ -267,9 +249,7 @@ async fn revocations_share_a_crl_that_has_them_also_after_a_crash() {
     let (all, path) = ([issue().await, issue().await, issue().await], "pki/revoke");
     let before = cluster.replica.proposals();
     for _ in 0..4 {
-        cluster
-            .replica
-            .before_next_proposal(tokio::task::yield_now());
+        cluster.replica.before_next_proposal(tokio::task::yield_now());
     }
     let revoke = async |body: &Json| {
         expect_ok(cluster.write(path, body.clone()).await);
@@ -282,9 +262,7 @@ async fn revocations_share_a_crl_that_has_them_also_after_a_crash() {
     let role =
         json!({ "allow_any_name": true, "key_type": "ec", "ttl": "9h", "generate_lease": true });
     cluster.post("pki/roles/b", role).await;
-    let issued = cluster
-        .post("pki/issue/b", json!({ "common_name": "a" }))
-        .await;
+    let issued = cluster.post("pki/issue/b", json!({ "common_name": "a" })).await;
     let lease = json!({ "lease_id": issued.lease.unwrap().lease_id });
     cluster.replica.before_next_proposal(async {});
     meanwhile(&cluster, "pki/crl/rotate", json!({}));
@@ -304,9 +282,7 @@ async fn revocations_share_a_crl_that_has_them_also_after_a_crash() {
         if is_repeated {
             cluster.other.post(&cluster.root, path, body.clone()).await;
         } else {
-            cluster
-                .set_time_ms(begin(&cluster).now_ms() + 601_000)
-                .await;
+            cluster.set_time_ms(begin(&cluster).now_ms() + 601_000).await;
             while cluster.other.0.leader_round().await.unwrap() {}
         }
         assert!(is_listed(&body).await);

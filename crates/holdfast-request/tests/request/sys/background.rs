@@ -19,23 +19,14 @@ pub(crate) static FAULTY: Kind = Kind::new(
     "faulty",
     Class::Secret,
     "Fails in the background.",
-    &[&[Route::new(
-        "creds",
-        "Creates a lease.",
-        &[],
-        &[Method::generate(credentials)],
-    )]],
+    &[&[Route::new("creds", "Creates a lease.", &[], &[Method::generate(credentials)])]],
 )
 .jobs(&[Job {
     name: "work",
     every: Duration::from_millis(DAY_MS),
     run: JobFn::Confined(|ctx| fail(ctx).map(|()| None)),
 }])
-.leases(&LeaseHandlers {
-    create: Some(|_, _| Ok(Object::new())),
-    renew: |_, _, _| Ok(()),
-    revoke,
-});
+.leases(&LeaseHandlers { create: Some(|_, _| Ok(Object::new())), renew: |_, _, _| Ok(()), revoke });
 
 #[derive(Clone, PartialEq)]
 struct Panics;
@@ -58,11 +49,7 @@ fn revoke(ctx: &mut Context<'_>, _: &Lease) -> Result<(), Refusal> {
 }
 
 fn fail(ctx: &mut Context<'_>) -> Result<(), Refusal> {
-    match ctx
-        .mount
-        .option("fault")
-        .filter(|_| ctx.now_ms() < REPAIRED_MS)
-    {
+    match ctx.mount.option("fault").filter(|_| ctx.now_ms() < REPAIRED_MS) {
         Some("panic") => panic!("canary"),
         Some("lookup") => ctx.lookup(&Panics).map(drop),
         Some("size") => {
@@ -115,23 +102,14 @@ async fn failing_jobs_are_parked_until_they_recover() {
         let jobs = parked(&cluster).await;
         assert_eq!(jobs.len(), 3, "{jobs:?}");
         for job in jobs {
-            let expected = if job["mount"] == "size/" {
-                "too large"
-            } else {
-                "panicked"
-            };
+            let expected = if job["mount"] == "size/" { "too large" } else { "panicked" };
             let error = job["error"].as_str().unwrap();
-            assert!(
-                error.contains(expected) && !error.contains("canary"),
-                "{job}"
-            );
+            assert!(error.contains(expected) && !error.contains("canary"), "{job}");
             assert_eq!(job["failures"], attempt, "{job}");
         }
         assert_eq!(failures(&cluster, "job").await, 3 * attempt);
     }
-    let token = cluster
-        .token(&cluster.node, json!({ "policies": ["default"] }))
-        .await;
+    let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
     expect_denied(cluster.node.read(&token, "sys/jobs").await);
     work_at(&cluster, REPAIRED_MS).await;
     assert!(parked(&cluster).await.is_empty());

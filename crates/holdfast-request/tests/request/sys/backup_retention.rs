@@ -24,11 +24,7 @@ async fn with_leader(test: impl AsyncFnOnce(&Leader<'_>)) {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(MINUTE_MS).await;
     let saved = Saved::of(&cluster).await;
-    let leader = Leader {
-        cluster: &cluster,
-        saved: &saved,
-        token: cluster.root.clone().into(),
-    };
+    let leader = Leader { cluster: &cluster, saved: &saved, token: cluster.root.clone().into() };
     tokio::select! {
         () = Box::pin(saved.node.0.run_snapshots(|| true)) => unreachable!(),
         () = Box::pin(test(&leader)) => {}
@@ -36,17 +32,9 @@ async fn with_leader(test: impl AsyncFnOnce(&Leader<'_>)) {
 }
 
 fn walk(directory: &Path) -> Vec<PathBuf> {
-    let paths = directory
-        .read_dir()
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
-    let mut all = Vec::from_iter(paths.flat_map(|path| {
-        if path.is_dir() {
-            walk(&path)
-        } else {
-            vec![path]
-        }
-    }));
+    let paths = directory.read_dir().unwrap().map(|entry| entry.unwrap().path());
+    let mut all =
+        Vec::from_iter(paths.flat_map(|path| if path.is_dir() { walk(&path) } else { vec![path] }));
     all.sort();
     all
 }
@@ -57,11 +45,7 @@ impl Leader<'_> {
     }
 
     async fn status(&self) -> Json {
-        self.saved
-            .node
-            .data(&self.token(), &format!("{AUTO}/status/main"))
-            .await
-            .into()
+        self.saved.node.data(&self.token(), &format!("{AUTO}/status/main")).await.into()
     }
 
     async fn metrics(&self) -> String {
@@ -79,26 +63,18 @@ impl Leader<'_> {
 
     /// Writes to a route of the schedule, and waits for the snapshot that this causes. Returns the warnings.
     async fn write(&self, route: &str, body: Json) -> String {
-        let reply = self
-            .saved
-            .node
-            .post(&self.token(), &format!("{AUTO}/{route}/main"), body)
-            .await;
+        let reply =
+            self.saved.node.post(&self.token(), &format!("{AUTO}/{route}/main"), body).await;
         let index = self.saved.node.0.barrier().begin_local().unwrap().index();
-        self.until("a snapshot", |status| {
-            status["last_snapshot_index"].as_u64() >= Some(index)
-        })
-        .await;
+        self.until("a snapshot", |status| status["last_snapshot_index"].as_u64() >= Some(index))
+            .await;
         reply.warnings.concat()
     }
 
     /// Moves cluster time, and saves a snapshot then.
     async fn save_at(&self, hour: u64) {
         self.cluster.replica.set_time_ms(hour * 60 * MINUTE_MS);
-        self.saved
-            .node
-            .post(&self.token(), "kv/clock", json!({ "hour": hour }))
-            .await;
+        self.saved.node.post(&self.token(), "kv/clock", json!({ "hour": hour })).await;
         self.write("run", json!({})).await;
         // The segment with its result.
         let ends = Instant::now() + Duration::from_secs(3);
@@ -114,9 +90,7 @@ impl Leader<'_> {
     /// The hours of the snapshots that exist.
     fn hours(&self) -> Vec<u64> {
         let hour = |path: &PathBuf| {
-            path.to_str().unwrap().rsplit_once("19700101T").unwrap().1[..2]
-                .parse()
-                .unwrap()
+            path.to_str().unwrap().rsplit_once("19700101T").unwrap().1[..2].parse().unwrap()
         };
         let mut hours = Vec::from_iter(self.files(".snap").iter().map(hour));
         hours.dedup();
@@ -124,16 +98,10 @@ impl Leader<'_> {
     }
 
     fn can_restore(&self, hour: u64) -> bool {
-        let paths = self
-            .files("")
-            .into_iter()
-            .map(|path| path.to_str().unwrap().to_owned());
-        let point = RestorePoint::Date(holdfast_types::Date::from_unix_ms(
-            hour * 60 * MINUTE_MS + 1,
-        ));
-        ArchiveCatalog::new(&paths.collect(), None)
-            .plan(point)
-            .is_ok()
+        let paths = self.files("").into_iter().map(|path| path.to_str().unwrap().to_owned());
+        let point =
+            RestorePoint::Date(holdfast_types::Date::from_unix_ms(hour * 60 * MINUTE_MS + 1));
+        ArchiveCatalog::new(&paths.collect(), None).plan(point).is_ok()
     }
 }
 
@@ -147,10 +115,7 @@ async fn two_schedules_never_get_the_same_files() {
     let s3 = |endpoint: &str| json!({ "storage_type": "aws-s3", "aws_s3_bucket": "b", "aws_s3_endpoint": endpoint });
     let azure = |name: &str| json!({ "storage_type": "azure-blob", "azure_account_name": name, "azure_container_name": "b" });
     for (number, (first, same)) in [
-        (
-            json!({ "path_prefix": "a/b" }),
-            json!({ "path_prefix": "a//b/" }),
-        ),
+        (json!({ "path_prefix": "a/b" }), json!({ "path_prefix": "a//b/" })),
         (s3(""), s3("https://s3.eu-west-1.amazonaws.com")),
         (s3("http://localhost:1"), s3("http://127.0.0.1:1/")),
         (
@@ -182,10 +147,7 @@ async fn shorter_retention_keeps_existing_files_for_the_old_period() {
     for continuous in [false, true] {
         with_leader(async |leader| {
             leader
-                .write(
-                    "config",
-                    json!({ "interval": "1h", "retain": 4, "continuous": continuous }),
-                )
+                .write("config", json!({ "interval": "1h", "retain": 4, "continuous": continuous }))
                 .await;
             for hour in 2..5 {
                 leader.save_at(hour).await;
@@ -203,10 +165,7 @@ async fn shorter_retention_keeps_existing_files_for_the_old_period() {
             assert_eq!(leader.status().await["retention_held_until"], Json::Null);
             assert!(
                 !leader.can_restore(4)
-                    && leader
-                        .files("")
-                        .iter()
-                        .all(|path| !path.to_str().unwrap().contains("T04"))
+                    && leader.files("").iter().all(|path| !path.to_str().unwrap().contains("T04"))
             );
         })
         .await;
@@ -219,24 +178,13 @@ async fn prune_deletes_at_once_but_never_the_files_of_an_earlier_schedule() {
         let settings = json!({ "interval": "1h", "retain": 5, "continuous": true });
         leader.write("config", settings.clone()).await;
         leader.save_at(2).await;
-        expect_ok(
-            leader
-                .saved
-                .node
-                .delete(&leader.token(), &format!("{AUTO}/config/main"))
-                .await,
-        );
+        expect_ok(leader.saved.node.delete(&leader.token(), &format!("{AUTO}/config/main")).await);
         let earlier = leader.files("");
         leader.write("config", settings).await;
         for hour in [4, 6, 8] {
             leader.save_at(hour).await;
         }
-        assert_eq!(
-            leader
-                .write("config", json!({ "retain": 1, "prune": true }))
-                .await,
-            ""
-        );
+        assert_eq!(leader.write("config", json!({ "retain": 1, "prune": true })).await, "");
         assert_eq!(leader.hours(), [0, 2, 6, 8]);
         assert!(earlier.iter().all(|path| path.exists()));
     })
@@ -246,12 +194,7 @@ async fn prune_deletes_at_once_but_never_the_files_of_an_earlier_schedule() {
 #[tokio::test(start_paused = true)]
 async fn snapshot_without_its_anchor_does_not_replace_the_oldest_base() {
     with_leader(async |leader| {
-        leader
-            .write(
-                "config",
-                json!({ "interval": "1h", "retain": 3, "continuous": true }),
-            )
-            .await;
+        leader.write("config", json!({ "interval": "1h", "retain": 3, "continuous": true })).await;
         leader.save_at(2).await;
         fs::remove_file(leader.files(".anchor").pop().unwrap()).unwrap();
         leader.save_at(6).await;
@@ -264,18 +207,8 @@ async fn snapshot_without_its_anchor_does_not_replace_the_oldest_base() {
 async fn restore_keeps_the_live_schedules_and_all_files_for_a_period() {
     with_leader(async |leader| {
         let (node, other) = (&leader.saved.node, format!("{AUTO}/config/other"));
-        node.post(
-            &leader.token(),
-            &other,
-            json!({ "interval": "100h", "path_prefix": "x" }),
-        )
-        .await;
-        leader
-            .write(
-                "config",
-                json!({ "interval": "1h", "retain": 1, "continuous": true }),
-            )
-            .await;
+        node.post(&leader.token(), &other, json!({ "interval": "100h", "path_prefix": "x" })).await;
+        leader.write("config", json!({ "interval": "1h", "retain": 1, "continuous": true })).await;
         let state = crate::sys::snapshots::save(node);
         expect_ok(node.delete(&leader.token(), &other).await);
         leader.write("config", json!({ "retain": 3 })).await;
@@ -283,66 +216,36 @@ async fn restore_keeps_the_live_schedules_and_all_files_for_a_period() {
         *leader.token.borrow_mut() = leader.saved.restore_file(leader.cluster, &state).await;
         let names = expect_ok(node.list(&leader.token(), &format!("{AUTO}/config")).await);
         assert_eq!(names.data.unwrap()["keys"], json!(["main"]));
-        assert_eq!(
-            node.data(&leader.token(), &format!("{AUTO}/config/main"))
-                .await["retain"],
-            3
-        );
+        assert_eq!(node.data(&leader.token(), &format!("{AUTO}/config/main")).await["retain"], 3);
         assert!(
-            leader.status().await["last_snapshot_error"]
-                .as_str()
-                .unwrap()
-                .starts_with("paused")
+            leader.status().await["last_snapshot_error"].as_str().unwrap().starts_with("paused")
         );
-        assert!(
-            leader
-                .metrics()
-                .await
-                .contains("continuous_backup_gaps_total{schedule=\"main\"}")
-        );
+        assert!(leader.metrics().await.contains("continuous_backup_gaps_total{schedule=\"main\"}"));
 
         // The period begins when the schedule is resumed.
         leader.cluster.replica.set_time_ms(9 * 60 * MINUTE_MS);
-        node.post(&leader.token(), "kv/clock", json!({ "hour": 9 }))
-            .await;
+        node.post(&leader.token(), "kv/clock", json!({ "hour": 9 })).await;
         leader.write("config", json!({})).await;
         leader.save_at(11).await;
         assert!(leader.can_restore(1), "{:?}", leader.hours());
         leader.save_at(13).await;
-        assert!(
-            !leader.can_restore(1) && leader.can_restore(10),
-            "{:?}",
-            leader.hours()
-        );
+        assert!(!leader.can_restore(1) && leader.can_restore(10), "{:?}", leader.hours());
     })
     .await;
 }
 
 /// Fills an archive with several bases and two chains, and waits until it has been read.
 async fn fill_archive(leader: &Leader<'_>) {
-    leader
-        .write(
-            "config",
-            json!({ "interval": "1h", "retain": 20, "continuous": true }),
-        )
-        .await;
+    leader.write("config", json!({ "interval": "1h", "retain": 20, "continuous": true })).await;
     for hour in 2..7 {
         leader.save_at(hour).await;
         if hour == 3 {
-            leader
-                .saved
-                .node
-                .post(&leader.token(), "sys/rotate", json!({}))
-                .await;
+            leader.saved.node.post(&leader.token(), "sys/rotate", json!({})).await;
             leader.write("run", json!({})).await;
         }
     }
     let ends = Instant::now() + Duration::from_secs(60);
-    leader
-        .until("a pass", |status| {
-            status["archive_damage"] == "" && Instant::now() > ends
-        })
-        .await;
+    leader.until("a pass", |status| status["archive_damage"] == "" && Instant::now() > ends).await;
 }
 
 fn in_hour<'a>(segments: &'a [PathBuf], hour: &str) -> &'a PathBuf {
@@ -356,33 +259,18 @@ async fn each_lost_or_damaged_older_file_is_reported_until_it_is_back() {
         fill_archive(leader).await;
         let [bases, anchors, segments] = [".snap", ".anchor", ".seg"].map(|end| leader.files(end));
         let chain = |path: &PathBuf| {
-            path.file_stem()
-                .unwrap()
-                .to_str()
-                .unwrap()
-                .rsplit('-')
-                .next()
-                .unwrap()
-                .to_owned()
+            path.file_stem().unwrap().to_str().unwrap().rsplit('-').next().unwrap().to_owned()
         };
         let mut old_chain = [anchors.clone(), segments.clone()].concat();
         old_chain.retain(|path| chain(path) == chain(&anchors[0]));
         let one = |path: &PathBuf| vec![path.clone()];
         for (paths, is_removed, text) in [
-            (
-                one(in_hour(&segments, "T02")),
-                true,
-                "is missing; the next one",
-            ),
+            (one(in_hour(&segments, "T02")), true, "is missing; the next one"),
             (one(in_hour(&segments, "T02")), false, ".seg is damaged"),
             (one(&bases[1]), true, ".snap is missing"),
             (one(&bases[1]), false, "the snapshot is incomplete"),
             (one(&anchors[1]), false, ".anchor is damaged"),
-            (
-                vec![bases[0].clone(), anchors[0].clone()],
-                true,
-                "or its anchor is missing",
-            ),
+            (vec![bases[0].clone(), anchors[0].clone()], true, "or its anchor is missing"),
             (one(old_chain.last().unwrap()), true, "are missing"),
             (old_chain.clone(), true, "or its anchor is missing"),
         ] {
@@ -396,17 +284,10 @@ async fn each_lost_or_damaged_older_file_is_reported_until_it_is_back() {
                 .unwrap();
             }
             leader
-                .until(text, |status| {
-                    status["archive_damage"].as_str().unwrap().contains(text)
-                })
+                .until(text, |status| status["archive_damage"].as_str().unwrap().contains(text))
                 .await;
-            paths
-                .iter()
-                .zip(files)
-                .for_each(|(path, file)| fs::write(path, file).unwrap());
-            leader
-                .until("the repair", |status| status["archive_damage"] == "")
-                .await;
+            paths.iter().zip(files).for_each(|(path, file)| fs::write(path, file).unwrap());
+            leader.until("the repair", |status| status["archive_damage"] == "").await;
         }
     })
     .await;
@@ -424,23 +305,14 @@ async fn accepting_one_loss_does_not_hide_the_next() {
         }
         for hour in ["T02", "T05"] {
             leader
-                .until(hour, |status| {
-                    status["archive_damage"].as_str().unwrap().contains(hour)
-                })
+                .until(hour, |status| status["archive_damage"].as_str().unwrap().contains(hour))
                 .await;
-            assert!(
-                leader
-                    .metrics()
-                    .await
-                    .contains("backup_damaged{schedule=\"main\"} 1")
-            );
+            assert!(leader.metrics().await.contains("backup_damaged{schedule=\"main\"} 1"));
             expect_ok(node.delete(&leader.token(), &damage).await);
         }
         let ends = Instant::now() + Duration::from_secs(100);
         leader
-            .until("passes", |status| {
-                status["archive_damage"] == "" && Instant::now() > ends
-            })
+            .until("passes", |status| status["archive_damage"] == "" && Instant::now() > ends)
             .await;
     })
     .await;

@@ -19,9 +19,7 @@ pub(super) struct Holders {
 
 pub(super) fn texts(list: &Json) -> Vec<String> {
     let texts = list.as_array().unwrap().iter();
-    texts
-        .map(|text| text.as_str().unwrap().to_owned())
-        .collect()
+    texts.map(|text| text.as_str().unwrap().to_owned()).collect()
 }
 
 impl Holders {
@@ -91,10 +89,7 @@ async fn quorum_creates_an_expiring_root_token() {
 
     let body = json!({ "key": holders.shares[0], "ttl": "90s" });
     let started = holders.put(attempt, body.clone()).await;
-    assert_eq!(
-        (&started["started"], &started["progress"]),
-        (&json!(true), &json!(1))
-    );
+    assert_eq!((&started["started"], &started["progress"]), (&json!(true), &json!(1)));
     assert!(holders.refusal(attempt, body).await.contains("in progress"));
     let update = "sys/generate-root/update";
     let stale = json!({ "key": holders.shares[1], "nonce": "x" });
@@ -102,26 +97,14 @@ async fn quorum_creates_an_expiring_root_token() {
     let last = json!({ "key": holders.shares[1], "nonce": started["nonce"] });
     let done = holders.put(update, last.clone()).await;
     assert_eq!(done["complete"], json!(true));
-    assert_eq!(
-        done["otp"],
-        json!(""),
-        "only the holder who started it gets the OTP"
-    );
-    assert!(
-        holders
-            .refusal(update, last)
-            .await
-            .contains("nothing in progress")
-    );
+    assert_eq!(done["otp"], json!(""), "only the holder who started it gets the OTP");
+    assert!(holders.refusal(update, last).await.contains("nothing in progress"));
 
     let body = json!({ "encoded_token": done["encoded_token"], "otp": started["otp"] });
     let token = holders.put("sys/decode-token", body).await;
     let token = token["token"].as_str().unwrap();
     let found = holders.node.data(token, "auth/token/lookup-self").await;
-    assert_eq!(
-        (&found["policies"], &found["creation_ttl"]),
-        (&json!(["root"]), &json!(90))
-    );
+    assert_eq!((&found["policies"], &found["creation_ttl"]), (&json!(["root"]), &json!(90)));
 }
 
 #[tokio::test]
@@ -147,10 +130,7 @@ async fn clients_of_openbao_create_a_root_token() {
 async fn ceremony_is_cancelled_with_a_share_or_sudo() {
     let holders = Holders::open().await;
     let attempt = "sys/generate-root/attempt";
-    for cancel in [
-        ("", json!({ "key": holders.shares[2] })),
-        (holders.root.as_str(), json!({})),
-    ] {
+    for cancel in [("", json!({ "key": holders.shares[2] })), (holders.root.as_str(), json!({}))] {
         let start = holders.node.write(&holders.root, attempt, json!({}));
         expect_ok(start.await);
         expect_denied(holders.node.delete("", attempt).await);
@@ -172,11 +152,7 @@ async fn share_that_comes_too_late_is_told_so() {
     }
     let new = json!({ "secret_shares": 1, "secret_threshold": 1 });
     for (start, update, new) in [
-        (
-            "sys/generate-root/attempt",
-            "sys/generate-root/update",
-            json!({}),
-        ),
+        ("sys/generate-root/attempt", "sys/generate-root/update", json!({})),
         ("sys/rekey/init", "sys/rekey/update", new),
     ] {
         let mut first = new;
@@ -204,12 +180,7 @@ async fn cluster_can_be_unsealed_throughout_a_rekey() {
     let mixed = [old[0].clone(), new[0].clone()];
     assert_eq!(holders.opens(&mixed).await, Err("too few".to_owned()));
     let again = json!({ "key": old[0], "secret_shares": 1, "secret_threshold": 1 });
-    assert!(
-        holders
-            .refusal("sys/rekey/init", again)
-            .await
-            .contains("not verified")
-    );
+    assert!(holders.refusal("sys/rekey/init", again).await.contains("not verified"));
 
     let verify = "sys/rekey/verify";
     let former = json!({ "key": old[0] });
@@ -224,10 +195,7 @@ async fn cluster_can_be_unsealed_throughout_a_rekey() {
     assert_eq!(shown.await["complete"], json!(true));
     assert_eq!(holders.opens(&new).await, Ok(()));
     let refused = holders.opens(old).await.unwrap_err();
-    assert!(
-        refused.contains("set 1, which is no longer valid"),
-        "{refused}"
-    );
+    assert!(refused.contains("set 1, which is no longer valid"), "{refused}");
 }
 
 #[tokio::test]
@@ -239,26 +207,14 @@ async fn lost_or_cancelled_shares_lock_nobody_out() {
     });
     holders.put("sys/rekey/init", new).await;
     holders.replica.lose_next_answer();
-    holders
-        .refusal("sys/rekey/update", json!({ "key": old[1] }))
-        .await;
+    holders.refusal("sys/rekey/update", json!({ "key": old[1] })).await;
     assert_eq!(holders.opens(old).await, Ok(()));
     let cancel = json!({ "key": old[0] });
-    expect_ok(
-        holders
-            .node
-            .call("", Delete, "sys/rekey/init", cancel)
-            .await,
-    );
+    expect_ok(holders.node.call("", Delete, "sys/rekey/init", cancel).await);
 
     let cancelled = texts(&holders.rekey(old, true).await["keys"]);
     let cancel = json!({ "key": cancelled[0] });
-    expect_ok(
-        holders
-            .node
-            .call("", Delete, "sys/rekey/init", cancel)
-            .await,
-    );
+    expect_ok(holders.node.call("", Delete, "sys/rekey/init", cancel).await);
     assert_eq!(holders.opens(old).await, Ok(()));
     let refused = holders.opens(&cancelled).await.unwrap_err();
     assert!(refused.contains("no longer valid"), "{refused}");
@@ -272,41 +228,24 @@ async fn unverified_shares_replace_the_former_when_they_are_used() {
     assert_eq!(holders.opens(old).await, Ok(()));
     // They authorise newer ones, which retires the first set.
     let third = texts(&holders.rekey(&second, false).await["keys"]);
-    assert!(
-        holders
-            .opens(old)
-            .await
-            .unwrap_err()
-            .contains("no longer valid")
-    );
+    assert!(holders.opens(old).await.unwrap_err().contains("no longer valid"));
     assert_eq!(holders.opens(&second).await, Ok(()));
     // They unseal a node, which retires the second set.
     assert_eq!(holders.opens(&third).await, Ok(()));
-    assert!(
-        holders
-            .opens(&second)
-            .await
-            .unwrap_err()
-            .contains("no longer valid")
-    );
+    assert!(holders.opens(&second).await.unwrap_err().contains("no longer valid"));
 }
 
 #[tokio::test]
 async fn new_shares_are_encrypted_to_their_holders() {
     let holders = Holders::open().await;
     let keys = [HolderKey::generate(), HolderKey::generate()];
-    let recipients: Vec<String> = keys
-        .iter()
-        .map(|key| key.recipient().fingerprint())
-        .collect();
+    let recipients: Vec<String> = keys.iter().map(|key| key.recipient().fingerprint()).collect();
     let old = &holders.shares;
     let new = json!({
         "secret_shares": 2, "secret_threshold": 2, "pgp_keys": recipients, "backup": true, "key": old[0],
     });
     holders.put("sys/rekey/init", new).await;
-    let done = holders
-        .put("sys/rekey/update", json!({ "key": old[1] }))
-        .await;
+    let done = holders.put("sys/rekey/update", json!({ "key": old[1] })).await;
     assert_eq!(done["pgp_fingerprints"], json!(recipients));
     let mut shares = Vec::new();
     for (key, sealed) in keys.iter().zip(texts(&done["keys"])) {
@@ -319,11 +258,7 @@ async fn new_shares_are_encrypted_to_their_holders() {
     let root = holders.root.as_str();
     expect_ok(holders.node.delete(root, "sys/rekey/backup").await);
     let gone = holders.node.read(root, "sys/rekey/backup");
-    assert!(
-        expect_refusal(gone.await)
-            .to_string()
-            .contains("no backed-up keys")
-    );
+    assert!(expect_refusal(gone.await).to_string().contains("no backed-up keys"));
 }
 
 /// The transcripts that the cluster signed.
@@ -349,17 +284,13 @@ async fn completed_ceremonies_leave_signed_transcripts() {
     expect_denied(holders.node.write("", path, wrong).await);
 
     let cancelled = json!({ "key": holders.shares[2] });
-    holders
-        .put("sys/generate-root/attempt", cancelled.clone())
-        .await;
+    holders.put("sys/generate-root/attempt", cancelled.clone()).await;
     let attempt = "sys/generate-root/attempt";
     expect_ok(holders.node.call("", Delete, attempt, cancelled).await);
     let old = holders.shares.clone();
     let new = texts(&holders.rekey(&old[..2], true).await["keys"]);
     for share in &new {
-        holders
-            .put("sys/rekey/verify", json!({ "key": share }))
-            .await;
+        holders.put("sys/rekey/verify", json!({ "key": share })).await;
     }
     holders.shares = new;
     let key = |at: usize| json!({ "key": holders.shares[at] });
@@ -367,14 +298,9 @@ async fn completed_ceremonies_leave_signed_transcripts() {
     holders.put("sys/generate-root/update", key(1)).await;
 
     let mut found = transcripts(&holders).await;
-    assert_eq!(
-        found.remove(2)["ceremony"]["cancelled"]["kind"],
-        "generate-root"
-    );
-    let kinds: Vec<&str> = found
-        .iter()
-        .map(|one| one["ceremony"]["kind"].as_str().unwrap())
-        .collect();
+    assert_eq!(found.remove(2)["ceremony"]["cancelled"]["kind"], "generate-root");
+    let kinds: Vec<&str> =
+        found.iter().map(|one| one["ceremony"]["kind"].as_str().unwrap()).collect();
     let expected = ["init", "unseal", "rekey", "verify-shares", "generate-root"];
     assert_eq!(kinds, expected);
     let number = |share: &String| json!(u8::from_str_radix(&share[64..], 16).unwrap());
@@ -413,10 +339,7 @@ async fn anyone_sees_what_waits_for_key_holders() {
     holders.put("sys/rekey/init", new).await;
     let seen = pending(&holders.node).await;
     let rekey = &seen["pending"][0];
-    assert_eq!(
-        (&rekey["required"], &seen["completed"]),
-        (&json!(2), &json!([]))
-    );
+    assert_eq!((&rekey["required"], &seen["completed"]), (&json!(2), &json!([])));
     assert_eq!(rekey["ceremony"]["shares"], json!(3));
     let last = json!({ "key": holders.shares[1] });
     holders.put("sys/rekey/update", last).await;

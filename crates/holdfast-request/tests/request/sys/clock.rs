@@ -18,23 +18,14 @@ async fn cluster() -> TestCluster {
     cluster.mount("v2", "2").await;
     for (path, body) in [
         ("sys/namespaces/t", json!({})),
-        (
-            "t/sys/mounts/pki",
-            json!({ "type": "pki", "config": { "max_lease_ttl": "8760h" } }),
-        ),
+        ("t/sys/mounts/pki", json!({ "type": "pki", "config": { "max_lease_ttl": "8760h" } })),
         (
             "t/pki/root/generate/internal",
             json!({ "common_name": "ca", "key_type": "ec", "ttl": "8760h" }),
         ),
-        (
-            "t/pki/roles/r",
-            json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }),
-        ),
+        ("t/pki/roles/r", json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" })),
         ("sys/mounts/totp", json!({ "type": "totp" })),
-        (
-            "totp/keys/k",
-            json!({ "key": "JBSWY3DPEHPK3PXPJBSWY3DPEHPK3PXP" }),
-        ),
+        ("totp/keys/k", json!({ "key": "JBSWY3DPEHPK3PXPJBSWY3DPEHPK3PXP" })),
         ("v2/data/old", json!({ "data": { "a": 1 } })),
     ] {
         cluster.post(path, body).await;
@@ -44,12 +35,7 @@ async fn cluster() -> TestCluster {
 }
 
 async fn issue(cluster: &TestCluster) -> Json {
-    cluster
-        .post("t/pki/issue/r", json!({ "common_name": "a" }))
-        .await
-        .data
-        .unwrap()
-        .into()
+    cluster.post("t/pki/issue/r", json!({ "common_name": "a" })).await.data.unwrap().into()
 }
 
 async fn run_jobs(cluster: &TestCluster) {
@@ -72,18 +58,13 @@ async fn no_date_is_issued_until_dates_follow_the_clocks() {
         let serial = json!({ "serial_number": issue(&cluster).await["serial_number"] });
         cluster.replica.step_clocks(days * DAY_MS);
         for refused in [
-            cluster
-                .write("t/pki/issue/r", json!({ "common_name": "a" }))
-                .await,
+            cluster.write("t/pki/issue/r", json!({ "common_name": "a" })).await,
             cluster.read("t/pki/crl/rotate").await,
             cluster.read("t/pki/crl/rotate-delta").await,
             cluster.read("totp/code/k").await,
             cluster.write("sys/clock/confirm", json!({})).await,
         ] {
-            assert!(matches!(
-                expect_refusal(refused),
-                Refusal::Txn(TxnError::UnknownDate(_))
-            ));
+            assert!(matches!(expect_refusal(refused), Refusal::Txn(TxnError::UnknownDate(_))));
         }
         assert!(cluster.post("t/pki/revoke", serial).await.warnings[0].contains("not updated"));
         cluster.replica.correct_offset();
@@ -93,26 +74,12 @@ async fn no_date_is_issued_until_dates_follow_the_clocks() {
         assert_eq!(issue(&cluster).await["expiration"], end_ms / 1000);
         let list = String::from_utf8_lossy(&crl(&cluster).await).into_owned();
         assert!(list.contains(&day.replace('-', "")));
-        assert_eq!(
-            list.contains("20961002"),
-            days > 0,
-            "no revocation is in the future"
-        );
-        let new = cluster
-            .post("v2/data/new", json!({ "data": { "a": 1 } }))
-            .await
-            .data
-            .unwrap();
+        assert_eq!(list.contains("20961002"), days > 0, "no revocation is in the future");
+        let new = cluster.post("v2/data/new", json!({ "data": { "a": 1 } })).await.data.unwrap();
         for (shown, day) in [
             (&new["created_time"], day),
-            (
-                &cluster.node.data(&token, "auth/token/lookup-self").await["expire_time"],
-                day,
-            ),
-            (
-                &cluster.data("v2/metadata/old").await["created_time"],
-                "2096-10-02",
-            ),
+            (&cluster.node.data(&token, "auth/token/lookup-self").await["expire_time"], day),
+            (&cluster.data("v2/metadata/old").await["created_time"], "2096-10-02"),
         ] {
             assert!(shown.as_str().unwrap().starts_with(day), "{shown}");
         }
@@ -135,28 +102,15 @@ async fn nothing_is_dropped_for_its_age_until_a_jump_is_confirmed() {
     let cluster = cluster().await;
     let serials = [issue(&cluster).await, issue(&cluster).await]
         .map(|issued| issued["serial_number"].clone());
-    cluster
-        .post("t/pki/revoke", json!({ "serial_number": serials[0] }))
-        .await;
+    cluster.post("t/pki/revoke", json!({ "serial_number": serials[0] })).await;
     cluster.replica.step_clocks(30 * DAY_MS);
     cluster.replica.correct_offset();
-    cluster
-        .post("t/pki/revoke", json!({ "serial_number": serials[1] }))
-        .await;
-    let restricted = cluster
-        .token_with(r#"path "*" { capabilities = ["update"] }"#)
-        .await;
-    expect_denied(
-        cluster
-            .node
-            .write(&restricted, "sys/clock/confirm", json!({}))
-            .await,
-    );
+    cluster.post("t/pki/revoke", json!({ "serial_number": serials[1] })).await;
+    let restricted = cluster.token_with(r#"path "*" { capabilities = ["update"] }"#).await;
+    expect_denied(cluster.node.write(&restricted, "sys/clock/confirm", json!({})).await);
     expect_refusal(cluster.write("t/sys/clock/confirm", json!({})).await);
     for is_kept in [true, false] {
-        let tidy = cluster
-            .post("t/pki/tidy", json!({ "tidy_cert_store": true }))
-            .await;
+        let tidy = cluster.post("t/pki/tidy", json!({ "tidy_cert_store": true })).await;
         assert_eq!(tidy.warnings[0].contains("sys/clock/confirm"), is_kept);
         run_jobs(&cluster).await;
         cluster.post("t/pki/crl/rotate", json!({})).await;
@@ -165,10 +119,7 @@ async fn nothing_is_dropped_for_its_age_until_a_jump_is_confirmed() {
                 hex::encode(crl(&cluster).await).contains(&serial.replace(':', "")),
                 is_kept
             );
-            assert_eq!(
-                cluster.read(&format!("t/pki/cert/{serial}")).await.is_ok(),
-                is_kept
-            );
+            assert_eq!(cluster.read(&format!("t/pki/cert/{serial}")).await.is_ok(), is_kept);
         }
         cluster.post("sys/clock/confirm", json!({})).await;
     }
@@ -185,12 +136,8 @@ async fn restore_into_a_new_cluster_keeps_the_dates_of_its_records() {
     let new = Node::auditing(replica, Some(dir.path().to_owned()));
     let restored = expect_ok(restore(&new, "", "10.0.0.1", &save(&cluster.node), true).await);
     assert_eq!(restored.data.unwrap()["time"], "2096-09-02T07:06:41Z");
-    new.post("", "sys/unseal", json!({ "key": cluster.share }))
-        .await;
+    new.post("", "sys/unseal", json!({ "key": cluster.share })).await;
     let txn = new.0.barrier().begin_local().unwrap();
-    assert_eq!(
-        [START_MS, txn.now_ms()].map(|ms| txn.date(ms).unix_ms()),
-        [START_MS, today_ms]
-    );
+    assert_eq!([START_MS, txn.now_ms()].map(|ms| txn.date(ms).unix_ms()), [START_MS, today_ms]);
     assert!(txn.was_restored_since(START_MS + 1000) && txn.unconfirmed_jump().is_some());
 }

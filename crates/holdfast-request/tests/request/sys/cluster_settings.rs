@@ -97,16 +97,12 @@ async fn create_update_switch_lists_its_effects_and_is_restored_with_the_policie
     let switch = |on| cluster.post(PATH, json!({ "vault_create_update": on }));
     switch(false).await;
     cluster.post("sys/namespaces/team", json!({})).await;
-    cluster
-        .post("team/sys/mounts/ca", json!({ "type": "pki" }))
-        .await;
+    cluster.post("team/sys/mounts/ca", json!({ "type": "pki" })).await;
     let guarded = r#"path "ca/roles/{{identity.entity.name}}" {
         capabilities = ["create", "update"]
         control_group = { factor "a" { controlled_capabilities = ["create"] identity { group_names = ["a"] approvals = 1 } } }
     }"#;
-    cluster
-        .post("team/sys/policy/guarded", json!({ "policy": guarded }))
-        .await;
+    cluster.post("team/sys/policy/guarded", json!({ "policy": guarded })).await;
     let policy = r#"path "team/+/roles/w*" { capabilities = ["update"] }
         path "identity/oidc/scope/*" { capabilities = ["update"] }
         path "team/ca/issue/*" { capabilities = ["update"] }
@@ -114,9 +110,8 @@ async fn create_update_switch_lists_its_effects_and_is_restored_with_the_policie
     let token = cluster.token_with(policy).await;
     let status = &cluster.data("sys/migration").await["create_update"];
     let affected = status["affected"].as_array().unwrap().iter();
-    let affected: Vec<_> = affected
-        .map(|it| [&it["namespace"], &it["route"], &it["effect"]])
-        .collect();
+    let affected: Vec<_> =
+        affected.map(|it| [&it["namespace"], &it["route"], &it["effect"]]).collect();
     let expected = [
         ["", "identity/oidc/scope/{name}", "narrower"],
         ["", "team/ca/roles/{name}", "wider"],
@@ -136,8 +131,5 @@ async fn create_update_switch_lists_its_effects_and_is_restored_with_the_policie
         assert!(refusal.to_string().contains("vault_create_update"));
     }
     let root = saved.restore(&cluster).await;
-    assert_eq!(
-        &saved.node.data(&root, "sys/migration").await["create_update"],
-        status
-    );
+    assert_eq!(&saved.node.data(&root, "sys/migration").await["create_update"], status);
 }

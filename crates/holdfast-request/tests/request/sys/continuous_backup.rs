@@ -31,23 +31,12 @@ async fn with_backup(test: impl AsyncFnOnce(&TestCluster, &Path)) {
 async fn with_backup_while(leads: &AtomicBool, test: impl AsyncFnOnce(&TestCluster, &Node, &Path)) {
     let (cluster, dir) = (TestCluster::open().await, tempfile::tempdir().unwrap());
     let leader = cluster.node_in(&dir).await;
-    cluster
-        .post(CONFIG, json!({ "interval": "6h", "continuous": true }))
-        .await;
+    cluster.post(CONFIG, json!({ "interval": "6h", "continuous": true })).await;
     let tested = async {
         next_base(&cluster, &json!("")).await;
-        let mut paths = dir
-            .path()
-            .join("snapshots")
-            .read_dir()
-            .unwrap()
-            .map(|entry| entry.unwrap().path());
-        test(
-            &cluster,
-            &leader,
-            &paths.find(|path| path.is_dir()).unwrap(),
-        )
-        .await;
+        let mut paths =
+            dir.path().join("snapshots").read_dir().unwrap().map(|entry| entry.unwrap().path());
+        test(&cluster, &leader, &paths.find(|path| path.is_dir()).unwrap()).await;
     };
     tokio::select! {
         () = Box::pin(leader.0.run_snapshots(|| leads.load(Relaxed))) => unreachable!(),
@@ -72,9 +61,8 @@ async fn idle_cluster_writes_one_object_a_minute() {
 #[tokio::test(start_paused = true)]
 async fn failing_destination_gets_a_bounded_queue_and_then_a_new_base() {
     with_backup(async |cluster, folder| {
-        let (moved, status) = (folder.with_extension("moved"), || {
-            cluster.node.data(&cluster.root, STATUS)
-        });
+        let (moved, status) =
+            (folder.with_extension("moved"), || cluster.node.data(&cluster.root, STATUS));
         fs::rename(folder, &moved).unwrap();
         fs::write(folder, "").unwrap();
         let mut pace = interval(SECOND);
@@ -97,17 +85,11 @@ async fn failing_destination_gets_a_bounded_queue_and_then_a_new_base() {
         fs::remove_file(folder).unwrap();
         fs::rename(&moved, folder).unwrap();
         next_base(cluster, &failing["last_snapshot_url"]).await;
-        let bytes: u64 = folder
-            .read_dir()
-            .unwrap()
-            .map(|entry| entry.unwrap().metadata().unwrap().len())
-            .sum();
+        let bytes: u64 =
+            folder.read_dir().unwrap().map(|entry| entry.unwrap().metadata().unwrap().len()).sum();
         assert!((64..68).contains(&(bytes >> 20)), "{bytes}");
         let healed = status().await;
-        assert_eq!(
-            [&healed["archive_gaps"], &healed["archive_error"]],
-            [&json!(1), &json!("")]
-        );
+        assert_eq!([&healed["archive_gaps"], &healed["archive_error"]], [&json!(1), &json!("")]);
     })
     .await;
 }
@@ -153,9 +135,8 @@ async fn idle_leader_clears_the_failure_that_its_predecessor_reported() {
 #[tokio::test(start_paused = true)]
 async fn key_rotation_counts_as_a_gap_only_during_an_outage() {
     with_backup(async |cluster, folder| {
-        let (moved, status) = (folder.with_extension("moved"), || {
-            cluster.node.data(&cluster.root, STATUS)
-        });
+        let (moved, status) =
+            (folder.with_extension("moved"), || cluster.node.data(&cluster.root, STATUS));
         for (outage_s, gaps) in [(0, 0), (20, 1)] {
             let (before, mut pace) = (status().await, interval(SECOND));
             fs::rename(folder, &moved).unwrap();
@@ -246,10 +227,7 @@ async fn new_leader_counts_a_segment_that_its_predecessor_wrote_and_is_lost() {
         let status = || cluster.node.data(&cluster.root, STATUS);
         let has_archiver = async || {
             let metrics = leader.data(&cluster.root, "sys/metrics").await;
-            metrics["text"]
-                .as_str()
-                .unwrap()
-                .contains("backup_lag_seconds{")
+            metrics["text"].as_str().unwrap().contains("backup_lag_seconds{")
         };
         let mut gaps = 0;
         for cause in ["sys/storage/raft/snapshot-auto/run/main", "sys/rotate"] {

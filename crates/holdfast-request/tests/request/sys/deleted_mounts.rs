@@ -16,10 +16,7 @@ async fn disable(cluster: &TestCluster, path: &str) {
 }
 
 async fn deleted(cluster: &TestCluster) -> Vec<Json> {
-    cluster.data("sys/deleted-mounts").await["mounts"]
-        .as_array()
-        .unwrap()
-        .clone()
+    cluster.data("sys/deleted-mounts").await["mounts"].as_array().unwrap().clone()
 }
 
 #[tokio::test]
@@ -43,19 +40,11 @@ async fn each_of_several_mounts_of_one_path_can_return() {
         expect_text(cluster.write(route, body).await, error);
     }
     expect_text(cluster.delete(route).await, "2 deleted mounts");
-    expect_text(
-        cluster.write("sys/deleted-auth/a", json!({})).await,
-        "no deleted mount",
-    );
+    expect_text(cluster.write("sys/deleted-auth/a", json!({})).await, "no deleted mount");
     let all = r#"path "sys/*" { policy = "sudo" } path "sys/mounts/b" { policy = "deny" }"#;
     for policy in [r#"path "*" { policy = "write" }"#, all] {
         let token = cluster.token_with(policy).await;
-        expect_denied(
-            cluster
-                .node
-                .write(&token, route, json!({ "to": "b" }))
-                .await,
-        );
+        expect_denied(cluster.node.write(&token, route, json!({ "to": "b" })).await);
     }
     for (to, value) in [("b", 2), ("c", 1)] {
         cluster.post(route, json!({ "to": to })).await;
@@ -70,29 +59,17 @@ async fn data_is_erased_by_time_purge_and_namespace_deletion() {
     cluster.set_time_ms(MINUTE_MS).await;
     for time in ["500ms", "366d"] {
         expect_text(
-            cluster
-                .write(
-                    "sys/cluster/settings",
-                    json!({ "deleted_mount_retention": time }),
-                )
-                .await,
+            cluster.write("sys/cluster/settings", json!({ "deleted_mount_retention": time })).await,
             "whole seconds",
         );
     }
-    cluster
-        .post(
-            "sys/cluster/settings",
-            json!({ "deleted_mount_retention": "5h" }),
-        )
-        .await;
+    cluster.post("sys/cluster/settings", json!({ "deleted_mount_retention": "5h" })).await;
     cluster.post("sys/namespaces/t", json!({})).await;
     for (namespace, name) in [("", "a"), ("", "b"), ("t/", "c")] {
         let route = format!("{namespace}sys/mounts/{name}");
         cluster.post(&route, json!({ "type": "kv" })).await;
         for number in 0..50 {
-            cluster
-                .post(&format!("{namespace}{name}/{number}"), json!({ "v": 1 }))
-                .await;
+            cluster.post(&format!("{namespace}{name}/{number}"), json!({ "v": 1 })).await;
         }
         disable(&cluster, &route).await;
     }
@@ -107,10 +84,7 @@ async fn data_is_erased_by_time_purge_and_namespace_deletion() {
         lead(&cluster).await;
         assert!(cluster.records() < before - 50, "{path:?}");
     }
-    expect_text(
-        cluster.write("sys/deleted-mounts/b", json!({})).await,
-        "no deleted mount",
-    );
+    expect_text(cluster.write("sys/deleted-mounts/b", json!({})).await, "no deleted mount");
 }
 
 #[tokio::test]
@@ -120,9 +94,7 @@ async fn purge_waits_until_a_jump_of_time_is_confirmed() {
     cluster.mount("a", "1").await;
     disable(&cluster, "sys/mounts/a").await;
     cluster.replica.step_clocks(30 * 86_400_000);
-    cluster
-        .set_time_ms(4_000_000_000_000 + 30 * 86_400_000)
-        .await;
+    cluster.set_time_ms(4_000_000_000_000 + 30 * 86_400_000).await;
     cluster.replica.correct_offset();
     for left in [1, 0] {
         lead(&cluster).await;
@@ -137,16 +109,11 @@ async fn oldest_mount_is_purged_at_the_limit() {
     for number in 0..1_000 {
         cluster.mount(&format!("m{number}"), "1").await;
         assert!(
-            expect_ok(cluster.delete(&format!("sys/mounts/m{number}")).await)
-                .warnings
-                .is_empty()
+            expect_ok(cluster.delete(&format!("sys/mounts/m{number}")).await).warnings.is_empty()
         );
     }
     let warnings = expect_ok(cluster.delete("sys/mounts/kv").await).warnings;
-    assert!(
-        matches!(&warnings[..], [one] if one.starts_with("Purged m0/")),
-        "{warnings:?}"
-    );
+    assert!(matches!(&warnings[..], [one] if one.starts_with("Purged m0/")), "{warnings:?}");
     assert_eq!(deleted(&cluster).await.len(), 1_000);
 }
 
@@ -156,10 +123,7 @@ async fn undelete_waits_until_the_leases_are_revoked() {
     cluster.data("db/creds/a").await;
     with_system("undelete", |system| system.down = true);
     expect_text(cluster.delete("sys/mounts/db").await, "is disabled");
-    expect_text(
-        cluster.write("sys/deleted-mounts/db", json!({})).await,
-        "(1 left)",
-    );
+    expect_text(cluster.write("sys/deleted-mounts/db", json!({})).await, "(1 left)");
     with_system("undelete", |system| system.down = false);
     hours_pass(&cluster, MINUTE_MS).await;
     cluster.post("sys/deleted-mounts/db", json!({})).await;
@@ -193,32 +157,16 @@ async fn tenant() -> TestCluster {
     }
     let mounts = cluster.data("t/sys/auth").await;
     let group = cluster
-        .post(
-            "t/identity/group",
-            json!({ "type": "external", "policies": "p" }),
-        )
+        .post("t/identity/group", json!({ "type": "external", "policies": "p" }))
         .await
         .data
         .unwrap();
     cluster.post("t/identity/group-alias", json!({ "name": "g", "canonical_id": group["id"], "mount_accessor": mounts["a/"]["accessor"] })).await;
     cluster
-        .post(
-            "t/sys/policies/acl/p",
-            json!({ "policy": r#"path "sys/auth" { policy = "read" }"# }),
-        )
+        .post("t/sys/policies/acl/p", json!({ "policy": r#"path "sys/auth" { policy = "read" }"# }))
         .await;
-    cluster
-        .post(
-            "sys/quotas/lease-count/q",
-            json!({ "path": "t/auth/a", "max_leases": 1 }),
-        )
-        .await;
-    cluster
-        .post(
-            "t/sys/quotas/rate-limit/r",
-            json!({ "path": "auth/a", "rate": 99 }),
-        )
-        .await;
+    cluster.post("sys/quotas/lease-count/q", json!({ "path": "t/auth/a", "max_leases": 1 })).await;
+    cluster.post("t/sys/quotas/rate-limit/r", json!({ "path": "auth/a", "rate": 99 })).await;
     cluster
 }
 
@@ -229,11 +177,7 @@ async fn auth_method_returns_with_aliases_and_quotas_but_without_tokens() {
     let login = async |mount: &str| {
         cluster
             .node
-            .write(
-                "",
-                &format!("t/auth/{mount}/login"),
-                json!({ "name": "ann", "groups": "g" }),
-            )
+            .write("", &format!("t/auth/{mount}/login"), json!({ "name": "ann", "groups": "g" }))
             .await
             .map(|reply| reply.auth.unwrap())
     };
@@ -241,16 +185,10 @@ async fn auth_method_returns_with_aliases_and_quotas_but_without_tokens() {
     cluster.post("t/identity/entity-alias", json!({ "name": "ann", "canonical_id": first.entity_id, "mount_accessor": mounts["b/"]["accessor"] })).await;
     let elsewhere = login("b").await.unwrap().client_token;
     let is_visible = async || {
-        let entity = cluster
-            .data(&format!("t/identity/entity/id/{}", first.entity_id))
-            .await;
+        let entity = cluster.data(&format!("t/identity/entity/id/{}", first.entity_id)).await;
         [
             entity["aliases"].as_array().unwrap().len() == 2,
-            cluster
-                .node
-                .list(&cluster.root, "t/identity/group-alias/id")
-                .await
-                .is_ok(),
+            cluster.node.list(&cluster.root, "t/identity/group-alias/id").await.is_ok(),
             cluster.node.read(&elsewhere, "t/sys/auth").await.is_ok(),
             cluster.read("sys/quotas/lease-count/q").await.is_ok(),
             cluster.read("t/sys/quotas/rate-limit/r").await.is_ok(),
@@ -260,21 +198,11 @@ async fn auth_method_returns_with_aliases_and_quotas_but_without_tokens() {
     disable(&cluster, "t/sys/auth/a").await;
     login("b").await.unwrap();
     assert_eq!(is_visible().await, [false; 5]);
-    cluster
-        .post("t/sys/deleted-auth/a", json!({ "to": "c" }))
-        .await;
+    cluster.post("t/sys/deleted-auth/a", json!({ "to": "c" })).await;
     assert_eq!(is_visible().await, [true; 5]);
     assert_eq!(cluster.data("t/sys/auth").await["c/"], mounts["a/"]);
-    assert_eq!(
-        cluster.data("t/sys/quotas/rate-limit/r").await["path"],
-        "auth/c/"
-    );
-    expect_denied(
-        cluster
-            .node
-            .read(&first.client_token, "t/auth/token/lookup-self")
-            .await,
-    );
+    assert_eq!(cluster.data("t/sys/quotas/rate-limit/r").await["path"], "auth/c/");
+    expect_denied(cluster.node.read(&first.client_token, "t/auth/token/lookup-self").await);
     assert_eq!(login("c").await.unwrap().entity_id, first.entity_id);
     expect_text(login("c").await, "quota exceeded");
 }

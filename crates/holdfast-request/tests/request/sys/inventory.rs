@@ -24,16 +24,13 @@ async fn old_and_unused_secrets_are_counted_by_class() {
     cluster.set_time_ms(START_MS + 91 * DAY_MS).await;
     expect_ok(node.read(root, "secret/data/b/c").await);
     node.0.write_read_times().await.unwrap();
-    node.post(root, "secret/data/new", json!({ "data": {} }))
-        .await;
+    node.post(root, "secret/data/new", json!({ "data": {} })).await;
 
     node.0.count_secrets().await.unwrap();
     let metrics = node.data(root, "sys/metrics").await;
     let metrics = metrics["text"].as_str().unwrap();
     let lines = metrics.lines();
-    let mut lines: Vec<&str> = lines
-        .filter(|line| line.starts_with("holdfast_secrets"))
-        .collect();
+    let mut lines: Vec<&str> = lines.filter(|line| line.starts_with("holdfast_secrets")).collect();
     lines.sort_unstable();
     let expected = [
         "holdfast_secrets_ending{class=\"none\"} 0",

@@ -37,10 +37,7 @@ impl Person {
     async fn request(&self, node: &Node, asked: &Json) -> Json {
         let got = node.data("", "sys/ceremonies/challenge").await;
         let context = HolderContext::request(text(&got["cluster_id"]), text(&got["challenge"]));
-        let (to, asked) = (
-            bytes(&got["node_key"]).try_into().unwrap(),
-            asked.to_string(),
-        );
+        let (to, asked) = (bytes(&got["node_key"]).try_into().unwrap(), asked.to_string());
         let rng = &mut UnwrapErr(SysRng);
         let message = context.encrypt(&to, Some(self.0.x25519()), asked.as_bytes(), rng);
         json!({ "challenge": got["challenge"], "recipient": self.public(), "message": BASE64.encode(message.unwrap()) })
@@ -95,12 +92,7 @@ async fn named() -> (Holders, [Person; 3]) {
 
 #[tokio::test(start_paused = true)]
 async fn bad_requests_neither_count_nor_disturb_nor_undo_a_seal() {
-    let (
-        Holders {
-            node, root, shares, ..
-        },
-        [ann, bo, stranger],
-    ) = &named().await;
+    let (Holders { node, root, shares, .. }, [ann, bo, stranger]) = &named().await;
     node.post(root, "sys/seal", json!({})).await;
     let approval = ann.approval(node).await;
     let used = ann.request(node, &approval).await;
@@ -120,14 +112,9 @@ async fn bad_requests_neither_count_nor_disturb_nor_undo_a_seal() {
 
     let captured = ann.request(node, &approval).await;
     assert_eq!(bo.approve(node).await["sealed"], false);
-    let file = node
-        .post(root, "sys/ceremonies/transcripts", json!({}))
-        .await;
+    let file = node.post(root, "sys/ceremonies/transcripts", json!({})).await;
     let file = &file.data.unwrap()["file"];
-    for part in [
-        r#"{"kind":"seal"},"result":{"by":"root"}"#,
-        r#"Z","name":"Bo Li""#,
-    ] {
+    for part in [r#"{"kind":"seal"},"result":{"by":"root"}"#, r#"Z","name":"Bo Li""#] {
         assert!(text(file).contains(part), "{file}");
     }
     node.post(root, "sys/seal", json!({})).await;
@@ -142,15 +129,7 @@ async fn bad_requests_neither_count_nor_disturb_nor_undo_a_seal() {
 
 #[tokio::test]
 async fn rekey_ignores_a_key_that_a_host_has_written() {
-    let (
-        Holders {
-            node,
-            root,
-            replica,
-            ..
-        },
-        [ann, bo, stranger],
-    ) = &named().await;
+    let (Holders { node, root, replica, .. }, [ann, bo, stranger]) = &named().await;
     let (key, view) = (SystemKey::SealConfig.to_bytes(), replica.view().unwrap());
     let row = view.get(&key).unwrap().unwrap();
     let (mut value, replaces, own) = (row.value, row.written_at, ann.public());
@@ -160,16 +139,9 @@ async fn rekey_ignores_a_key_that_a_host_has_written() {
         txn_id: holdfast_types::TxnId::new(view.position().index, [1; 8]),
         proposed_at_ms: 0,
         asserts: Vec::new(),
-        writes: vec![Write::Put(Put {
-            key,
-            replaces,
-            value,
-        })],
+        writes: vec![Write::Put(Put { key, replaces, value })],
     });
-    replica
-        .propose(forged, Duration::from_secs(5))
-        .await
-        .unwrap();
+    replica.propose(forged, Duration::from_secs(5)).await.unwrap();
     let public = node.0.barrier().config().unwrap().unwrap();
     assert_eq!(public.held_with(&stranger.public()).count(), 1);
 
@@ -198,22 +170,14 @@ async fn rekey_ignores_a_key_that_a_host_has_written() {
 
 #[tokio::test]
 async fn proof_counts_once_and_for_ninety_days() {
-    let Holders {
-        node,
-        root,
-        shares,
-        replica,
-    } = &Holders::open().await;
+    let Holders { node, root, shares, replica } = &Holders::open().await;
     let recent = async || node.data(root, "sys/ceremonies/holders").await["recent"].take();
     expect_denied(node.read("", "sys/ceremonies/holders").await);
     assert_eq!(recent().await, 2, "unsealing proves custody");
     let set_id = &node.data("", "sys/share-set").await["active"]["set_id"];
     let got = node.data("", "sys/ceremonies/challenge").await;
-    let context = HolderContext::proof(
-        text(&got["cluster_id"]),
-        text(set_id),
-        text(&got["challenge"]),
-    );
+    let context =
+        HolderContext::proof(text(&got["cluster_id"]), text(set_id), text(&got["challenge"]));
     let share = |at: usize| Share::parse(&shares[at]).unwrap();
     let signed_by = |at| json!({ "challenge": got["challenge"], "set_id": set_id, "share": share(2).index(), "signature": BASE64.encode(context.sign(&share(at))) });
     refused(node, "", PROVE, signed_by(1), "not made with this share").await;
@@ -222,8 +186,7 @@ async fn proof_counts_once_and_for_ninety_days() {
     let now_ms = node.0.barrier().environment().wall_ms();
     for (days, expected) in [(89, 3), (91, 0)] {
         replica.set_time_ms(now_ms + days * 86_400_000);
-        node.post(root, "cubbyhole/clock", json!({ "days": days }))
-            .await;
+        node.post(root, "cubbyhole/clock", json!({ "days": days })).await;
         assert_eq!(recent().await, expected);
     }
 }

@@ -21,10 +21,8 @@ async fn rotation_keeps_secrets_tokens_and_namespaces() {
         node.post(root, "versions/data/app", body).await;
     }
     node.post(root, "sys/namespaces/team", json!({})).await;
-    node.post(root, "team/sys/mounts/kv", json!({ "type": "kv" }))
-        .await;
-    node.post(root, "team/kv/app", json!({ "password": "three" }))
-        .await;
+    node.post(root, "team/sys/mounts/kv", json!({ "type": "kv" })).await;
+    node.post(root, "team/kv/app", json!({ "password": "three" })).await;
     let batch = json!({ "type": "batch", "policies": ["default"] });
     let batch = node.post(root, "auth/token/create", batch).await;
     let batch = batch.auth.expect("a token").client_token;
@@ -34,10 +32,7 @@ async fn rotation_keeps_secrets_tokens_and_namespaces() {
     node.post(root, "sys/rotate/root", json!({})).await;
     node.post(root, "sys/rotate/keyring", json!({})).await;
     let status = node.data(root, "sys/rotate/keyring/status").await;
-    assert_eq!(
-        (&status["term"], &status["state"]),
-        (&json!(3), &json!("running"))
-    );
+    assert_eq!((&status["term"], &status["state"]), (&json!(3), &json!("running")));
     node.0.keyring_round().await.expect("re-encryption");
     let status = node.data(root, "sys/rotate/keyring/status").await;
     assert_eq!(status["state"], json!("complete"));
@@ -48,10 +43,7 @@ async fn rotation_keeps_secrets_tokens_and_namespaces() {
         assert_eq!(node.data(root, "versions/metadata/app").await, before);
         let old = node.data(root, "versions/data/app?version=1").await;
         assert_eq!(old["data"]["password"], json!("one"));
-        assert_eq!(
-            node.data(root, "team/kv/app").await["password"],
-            json!("three")
-        );
+        assert_eq!(node.data(root, "team/kv/app").await["password"], json!("three"));
         expect_ok(node.list(root, "versions/metadata").await);
         expect_ok(node.read(&batch, "auth/token/lookup-self").await);
     }
@@ -91,9 +83,7 @@ async fn restore_during_reencryption_loses_no_record() {
         paused.await.unwrap();
         restore(&cluster, &restorer, snapshot).await;
         assert!(barrier.begin_local().is_err());
-        leader
-            .post("", "sys/unseal", json!({ "key": cluster.share }))
-            .await;
+        leader.post("", "sys/unseal", json!({ "key": cluster.share })).await;
         rotate().await;
         resume.send(()).unwrap();
     };
@@ -111,12 +101,7 @@ async fn only_the_root_namespace_rotates_keys() {
     let cluster = TestCluster::open().await;
     let (root, node) = (&cluster.root, &cluster.node);
     node.post(root, "sys/namespaces/team", json!({})).await;
-    for path in [
-        "sys/rotate",
-        "sys/rotate/keyring",
-        "sys/rotate/root",
-        "sys/rotate/config",
-    ] {
+    for path in ["sys/rotate", "sys/rotate/keyring", "sys/rotate/root", "sys/rotate/config"] {
         let refused = node.call_in("team", root, Write, path, json!({})).await;
         assert!(matches!(refused, Err(Refusal::Invalid(_))), "{path}");
         let refused = node.write("", path, json!({})).await;
@@ -135,10 +120,7 @@ async fn key_ring_is_rotated_on_schedule() {
         assert!(matches!(refused, Err(Refusal::Invalid(_))));
     }
     node.post(root, config, json!({ "interval": "48h" })).await;
-    assert_eq!(
-        node.data(root, "sys/rotate/config").await["interval"],
-        json!("48h0m0s")
-    );
+    assert_eq!(node.data(root, "sys/rotate/config").await["interval"], json!("48h0m0s"));
     let hours_from_now = |hours: u64| {
         let now_ms = node.0.barrier().environment().wall_ms();
         cluster.set_time_ms(now_ms + hours * 3_600_000)

@@ -15,9 +15,7 @@ fn version_2() -> Json {
 async fn upgraded(paths: &[&str]) -> TestCluster {
     let cluster = TestCluster::open().await;
     for path in paths {
-        cluster
-            .post(&format!("kv/{path}"), json!({ "v": path }))
-            .await;
+        cluster.post(&format!("kv/{path}"), json!({ "v": path })).await;
     }
     let proposals = cluster.replica.proposals();
     assert_eq!(cluster.post(TUNE, version_2()).await.warnings.len(), 1);
@@ -72,14 +70,9 @@ async fn changes_of_upgraded_secrets_keep_or_remove_the_old_value() {
     expect_ok(cluster.delete("kv/data/deleted").await);
     assert!(cluster.read("kv/data/deleted").await.is_err());
     cluster.post("kv/undelete/deleted", first()).await;
-    assert_eq!(
-        cluster.data("kv/data/deleted").await["data"]["v"],
-        "deleted"
-    );
+    assert_eq!(cluster.data("kv/data/deleted").await["data"]["v"], "deleted");
 
-    cluster
-        .post("kv/config", json!({ "max_versions": 1 }))
-        .await;
+    cluster.post("kv/config", json!({ "max_versions": 1 })).await;
     let before = cluster.records();
     // The secret's record replaces the value.
     cluster.post("kv/destroy/destroyed", first()).await;
@@ -111,12 +104,7 @@ async fn metadata_names_the_authors_of_versions() {
     for _ in 0..3 {
         cluster.post("v/data/a", data()).await;
     }
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Patch, "v/data/a", data())
-            .await,
-    );
+    expect_ok(cluster.node.call(&cluster.root, Patch, "v/data/a", data()).await);
     expect_ok(cluster.delete("v/data/a").await);
     let shown = cluster.data("v/metadata/a").await;
     for (number, operation) in [("1", "create"), ("3", "update"), ("4", "patch")] {
@@ -128,9 +116,7 @@ async fn metadata_names_the_authors_of_versions() {
     }
     assert_eq!(shown["versions"]["3"]["deleted_by"], Json::Null);
     assert_eq!(shown["versions"]["4"]["deleted_by"]["operation"], "delete");
-    cluster
-        .post("v/undelete/a", json!({ "versions": [4] }))
-        .await;
+    cluster.post("v/undelete/a", json!({ "versions": [4] })).await;
     let shown = cluster.data("v/metadata/a").await;
     assert_eq!(shown["versions"]["4"]["deleted_by"], Json::Null);
     assert_eq!(shown["last_updated_by"]["operation"], "undelete");
@@ -140,9 +126,7 @@ async fn metadata_names_the_authors_of_versions() {
 async fn secret_with_more_versions_than_one_transaction_removes_is_deleted() {
     let cluster = TestCluster::open().await;
     cluster.mount("v", "2").await;
-    cluster
-        .post("v/config", json!({ "max_versions": 100_000 }))
-        .await;
+    cluster.post("v/config", json!({ "max_versions": 100_000 })).await;
     let before = cluster.records();
     for _ in 0..1_030 {
         cluster.post("v/data/a", json!({ "data": {} })).await;

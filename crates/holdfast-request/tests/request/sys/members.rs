@@ -91,10 +91,7 @@ async fn joining_node_gets_only_the_names_of_its_invitation() {
     let made = cluster.post(path, names).await.data.unwrap();
     // A later invitation must not change the names of the first.
     invite(&cluster).await;
-    let mut body = request(
-        made["token"].as_str().unwrap(),
-        &NodeKey::generate().unwrap(),
-    );
+    let mut body = request(made["token"].as_str().unwrap(), &NodeKey::generate().unwrap());
     body["tls_names"] = json!(["own-choice.example"]);
     let (node, path) = (&cluster.other, "sys/cluster/join");
     let issued = node.post("", path, body.clone()).await.data.unwrap();
@@ -167,10 +164,7 @@ async fn certificate_names_the_address_only_after_it_was_confirmed() {
     let mut admission = identity.clone();
     admission["node_id"] = issued["node_id"].clone();
     let refused = join(&cluster.node, &admission).await.unwrap();
-    assert_eq!(
-        (&refused["added"], &refused["certificate"]),
-        (&json!(false), &Json::Null)
-    );
+    assert_eq!((&refused["added"], &refused["certificate"]), (&json!(false), &Json::Null));
     let added = join(&cluster.other, &admission).await.unwrap();
     assert!(names_the_address(&added["certificate"]));
     // One invitation is for one member.
@@ -192,12 +186,7 @@ async fn invalid_invitations_get_the_same_answer_and_cost_nothing() {
         let joining = request(token, &key);
         let path = "sys/cluster/join";
         expect_denied(cluster.node.write("", path, joining).await);
-        expect_denied(
-            cluster
-                .node
-                .write("", path, json!({ "token": token }))
-                .await,
-        );
+        expect_denied(cluster.node.write("", path, json!({ "token": token })).await);
     }
     let after = (cluster.replica.proposals(), cluster.replica.read_rounds());
     assert_eq!(before, after);
@@ -226,10 +215,7 @@ async fn join_refuses_other_nodes_names_and_invalid_fields() {
         request[field] = json!(value);
         let answer = cluster.node.write("", "sys/cluster/join", request).await;
         let refusal = expect_refusal(answer).to_string();
-        assert!(
-            refusal.contains(field) && !refusal.contains(value),
-            "{refusal}"
-        );
+        assert!(refusal.contains(field) && !refusal.contains(value), "{refusal}");
     }
 }
 
@@ -252,10 +238,7 @@ async fn dead_nodes_are_removed_only_with_safe_settings() {
     let shown = expect_ok(cluster.other.read(&cluster.root, path).await);
     let shown = shown.data.unwrap();
     assert_eq!(shown["cleanup_dead_servers"], json!(true));
-    assert_eq!(
-        shown["dead_server_last_contact_threshold"],
-        json!("24h0m0s")
-    );
+    assert_eq!(shown["dead_server_last_contact_threshold"], json!("24h0m0s"));
 }
 
 #[tokio::test]
@@ -265,23 +248,12 @@ async fn new_certificates_have_the_clusters_date_and_not_that_of_its_node() {
     let date = Date::from_unix_ms(cluster.real_ms() - YEAR_MS);
     cluster.set_clocks(date.unix_ms());
     let prepare = json!({ "step": "prepare" });
-    expect_text(
-        cluster.write("sys/rotate/ca", prepare.clone()).await,
-        "date",
-    );
+    expect_text(cluster.write("sys/rotate/ca", prepare.clone()).await, "date");
     cluster.replica.correct_offset();
 
     let join = request(&invite(&cluster).await, &NodeKey::generate().unwrap());
-    let joined = cluster
-        .other
-        .post("", "sys/cluster/join", join)
-        .await
-        .data
-        .unwrap();
-    assert!(ClusterAuthority::is_valid_at(
-        joined["certificate"].as_str().unwrap(),
-        date
-    ));
+    let joined = cluster.other.post("", "sys/cluster/join", join).await.data.unwrap();
+    assert!(ClusterAuthority::is_valid_at(joined["certificate"].as_str().unwrap(), date));
     let both = cluster.post("sys/rotate/ca", prepare).await.data.unwrap();
     let both = both["ca_pem"].as_str().unwrap();
     let new = &both[both.rfind("-----BEGIN").unwrap()..];

@@ -55,10 +55,7 @@ async fn type_and_options_read_back_as_in_vault() {
     for (at, (written, options, kind, expected, version)) in cases.into_iter().enumerate() {
         let body = json!({ "type": written, "options": options });
         let shown = enabled(&cluster, &format!("sys/mounts/m{at}"), body).await;
-        assert_eq!(
-            (&shown["type"], &shown["options"]),
-            (&json!(kind), &expected)
-        );
+        assert_eq!((&shown["type"], &shown["options"]), (&json!(kind), &expected));
         let path = format!("sys/internal/ui/mounts/m{at}");
         let shown = cluster.data(&path).await;
         assert_eq!((&shown["type"], &shown["options"]), (&json!("kv"), version));
@@ -72,10 +69,7 @@ async fn tune_sets_what_earlier_releases_did_not_store() {
     enabled(&cluster, "sys/mounts/kv/tune", repair).await;
     let shown = cluster.data("sys/mounts/kv").await;
     assert_eq!(shown["options"], json!({}));
-    assert_eq!(
-        (&shown["type"], &shown["seal_wrap"]),
-        (&json!("generic"), &json!(true))
-    );
+    assert_eq!((&shown["type"], &shown["seal_wrap"]), (&json!("generic"), &json!(true)));
     let other = json!({ "type": "pki" });
     let tuned = cluster.post("sys/mounts/kv/tune", other);
     assert!(tuned.await.warnings[0].contains("type was ignored"));
@@ -89,10 +83,7 @@ async fn unknown_and_invalid_members_of_nested_settings_are_named() {
         cluster.write("sys/auth/a", body)
     };
     let refusal = expect_refusal(enable(json!({ "max_lease_ttl": "soon" })).await);
-    assert!(
-        refusal.to_string().contains("\"config.max_lease_ttl\""),
-        "{refusal}"
-    );
+    assert!(refusal.to_string().contains("\"config.max_lease_ttl\""), "{refusal}");
     let config = json!({ "max_ttl": 1, "user_lockout_config": { "threshold": 1 } });
     let warnings = expect_ok(enable(config).await).warnings;
     assert!(warnings[0].ends_with("[max_ttl] in config"));

@@ -41,10 +41,7 @@ async fn nested_and_reserved_mount_paths_are_rejected() {
         (json!({}), "type"),
         (json!({ "type": "canary" }), "type"),
         (json!({ "type": "cubbyhole" }), "type"),
-        (
-            json!({ "type": "kv", "options": { "version": "9" } }),
-            "type",
-        ),
+        (json!({ "type": "kv", "options": { "version": "9" } }), "type"),
     ] {
         let text = enable(&cluster, "fresh", body).await.unwrap_err();
         assert!(text.contains(field) && !text.contains("canary"), "{text}");
@@ -114,8 +111,7 @@ async fn stuck_leases_delay_no_removal_of_other_mounts() {
     let before = cluster.records();
     for mount in ["a", "b", "c"] {
         cluster.mount(mount, "1").await;
-        node.post(root, &format!("{mount}/x"), json!({ "v": 1 }))
-            .await;
+        node.post(root, &format!("{mount}/x"), json!({ "v": 1 })).await;
         expect_ok(disable(mount).await);
     }
     assert!(cluster.records() > before);
@@ -172,10 +168,7 @@ async fn moved_mounts_keep_id_data_and_tokens() {
     let method = json!({ "type": "userpass" });
     cluster.node.post(root, "sys/auth/people", method).await;
     let user = json!({ "password": "correct" });
-    cluster
-        .node
-        .post(root, "auth/people/users/alice", user.clone())
-        .await;
+    cluster.node.post(root, "auth/people/users/alice", user.clone()).await;
     let login = cluster.node.post("", "auth/people/login/alice", user);
     let token = login.await.auth.unwrap().client_token;
     for (from, to) in [("kv/", "kv/deeper"), ("auth/people", "auth/staff")] {
@@ -185,18 +178,12 @@ async fn moved_mounts_keep_id_data_and_tokens() {
         let path = format!("sys/remount/status/{}", id.as_str().unwrap());
         let status = cluster.node.data(root, &path).await;
         assert_eq!(status["migration_info"]["status"], json!("success"));
-        assert_eq!(
-            status["migration_info"]["target_mount"],
-            json!(format!("{to}/"))
-        );
+        assert_eq!(status["migration_info"]["target_mount"], json!(format!("{to}/")));
     }
     let read = cluster.node.data(root, "kv/deeper/a").await;
     assert_eq!(read["v"], json!(1));
     expect_not_found(cluster.node.read(root, "kv/a").await);
-    cluster
-        .node
-        .post(&token, "auth/token/renew-self", json!({}))
-        .await;
+    cluster.node.post(&token, "auth/token/renew-self", json!({})).await;
     let back = json!({ "from": "kv/deeper", "to": "kv" });
     cluster.node.post(root, "sys/remount", back).await;
     for (from, to, why) in [
@@ -227,19 +214,13 @@ async fn auth_settings_are_stored_and_lockout_follows_them() {
     assert_eq!(shown["audit_non_hmac_request_keys"], json!(["a", "b"]));
     assert_eq!(shown["user_lockout_duration"], json!(60));
     let user = json!({ "password": "correct" });
-    cluster
-        .node
-        .post(root, "auth/people/users/alice", user.clone())
-        .await;
+    cluster.node.post(root, "auth/people/users/alice", user.clone()).await;
     cluster.set_time_ms(1_000_000).await;
     let login = |body: Json| cluster.node.write("", "auth/people/login/alice", body);
     for _ in 0..2 {
         expect_refusal(login(json!({ "password": "wrong" })).await);
     }
-    assert!(matches!(
-        expect_refusal(login(user.clone()).await),
-        Refusal::Denied
-    ));
+    assert!(matches!(expect_refusal(login(user.clone()).await), Refusal::Denied));
     cluster.set_time_ms(1_000_000 + 61_000).await;
     expect_ok(login(user.clone()).await);
     let off = json!({ "user_lockout_config": { "lockout_disable": true } });
@@ -250,9 +231,5 @@ async fn auth_settings_are_stored_and_lockout_follows_them() {
     expect_ok(login(user).await);
     let body = json!({ "token_type": "batch" });
     let refused = cluster.node.write(root, "sys/mounts/kv/tune", body);
-    assert!(
-        expect_refusal(refused.await)
-            .to_string()
-            .contains("token_type")
-    );
+    assert!(expect_refusal(refused.await).to_string().contains("token_type"));
 }

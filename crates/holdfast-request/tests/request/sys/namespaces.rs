@@ -9,17 +9,13 @@ use serde_json::json;
 /// Creates a namespace below another one.
 async fn create(cluster: &TestCluster, parent: &str, name: &str) {
     let path = format!("sys/namespaces/{name}");
-    let made = cluster
-        .node
-        .call_in(parent, &cluster.root, Write, &path, json!({}));
+    let made = cluster.node.call_in(parent, &cluster.root, Write, &path, json!({}));
     expect_ok(made.await);
 }
 
 async fn mount_kv(cluster: &TestCluster, namespace: &str) {
     let kv = json!({ "type": "kv" });
-    let made = cluster
-        .node
-        .call_in(namespace, &cluster.root, Write, "sys/mounts/kv", kv);
+    let made = cluster.node.call_in(namespace, &cluster.root, Write, "sys/mounts/kv", kv);
     expect_ok(made.await);
 }
 
@@ -28,14 +24,8 @@ async fn create_with_account(cluster: &TestCluster, name: &str, system: &str) {
     create(cluster, "", name).await;
     let (node, root) = (&cluster.node, &cluster.root);
     let engine = json!({ "type": "accounts", "options": { "system": system } });
-    expect_ok(
-        node.call_in(name, root, Write, "sys/mounts/db", engine)
-            .await,
-    );
-    expect_ok(
-        node.call_in(name, root, Read, "db/creds/dev", json!({}))
-            .await,
-    );
+    expect_ok(node.call_in(name, root, Write, "sys/mounts/db", engine).await);
+    expect_ok(node.call_in(name, root, Read, "db/creds/dev", json!({})).await);
 }
 
 /// Deletes a namespace, and waits for what the leader can do at once.
@@ -54,12 +44,7 @@ async fn namespaces_have_their_own_mounts_and_data() {
     for namespace in ["team", "team/dev"] {
         mount_kv(&cluster, namespace).await;
         let body = json!({ "from": namespace });
-        expect_ok(
-            cluster
-                .node
-                .call_in(namespace, &cluster.root, Write, "kv/a", body)
-                .await,
-        );
+        expect_ok(cluster.node.call_in(namespace, &cluster.root, Write, "kv/a", body).await);
     }
     // By header, by path, and by both.
     for (header, path, found) in [
@@ -69,9 +54,7 @@ async fn namespaces_have_their_own_mounts_and_data() {
         ("team", "dev/kv/a", "team/dev"),
         ("root", "team/dev/kv/a", "team/dev"),
     ] {
-        let read = cluster
-            .other
-            .call_in(header, &cluster.root, Read, path, json!({}));
+        let read = cluster.other.call_in(header, &cluster.root, Read, path, json!({}));
         let data = expect_ok(read.await).data.unwrap();
         assert_eq!(data["from"], json!(found), "{header} {path}");
     }
@@ -79,20 +62,9 @@ async fn namespaces_have_their_own_mounts_and_data() {
     let path = "sys/internal/ui/mounts/team/kv/a";
     let mount = cluster.data(path).await;
     assert_eq!(mount["path"], json!("team/kv/"));
-    expect_denied(
-        cluster
-            .node
-            .call_in("other", &cluster.root, Read, "kv/a", json!({}))
-            .await,
-    );
-    let seal = cluster
-        .node
-        .call_in("team", &cluster.root, Write, "sys/seal", json!({}));
-    assert!(
-        expect_refusal(seal.await)
-            .to_string()
-            .contains("unavailable in namespaces")
-    );
+    expect_denied(cluster.node.call_in("other", &cluster.root, Read, "kv/a", json!({})).await);
+    let seal = cluster.node.call_in("team", &cluster.root, Write, "sys/seal", json!({}));
+    assert!(expect_refusal(seal.await).to_string().contains("unavailable in namespaces"));
 }
 
 #[tokio::test]
@@ -109,28 +81,16 @@ async fn tokens_work_only_in_their_namespace_and_below() {
     let request = json!({ "policies": ["dev"] });
     let made = node.call_in("team", &cluster.root, Write, "auth/token/create", request);
     let token = expect_ok(made.await).auth.unwrap().client_token;
-    expect_ok(
-        node.call_in("team/dev", &token, Write, "kv/a", json!({ "a": 1 }))
-            .await,
-    );
+    expect_ok(node.call_in("team/dev", &token, Write, "kv/a", json!({ "a": 1 })).await);
     expect_ok(node.read(&token, "team/dev/kv/a").await);
     expect_denied(node.read(&token, "auth/token/lookup-self").await);
-    expect_denied(
-        node.call_in("other", &token, Read, "auth/token/lookup-self", json!({}))
-            .await,
-    );
-    expect_ok(
-        node.call_in("team", &token, Read, "auth/token/lookup-self", json!({}))
-            .await,
-    );
+    expect_denied(node.call_in("other", &token, Read, "auth/token/lookup-self", json!({})).await);
+    expect_ok(node.call_in("team", &token, Read, "auth/token/lookup-self", json!({})).await);
     // A root token of a namespace has no rights above it.
     let request = json!({ "policies": ["root"], "ttl": "1h" });
     let made = node.call_in("team", &cluster.root, Write, "auth/token/create", request);
     let root = expect_ok(made.await).auth.unwrap().client_token;
-    expect_ok(
-        node.call_in("team/dev", &root, Read, "kv/a", json!({}))
-            .await,
-    );
+    expect_ok(node.call_in("team/dev", &root, Read, "kv/a", json!({})).await);
     expect_denied(node.read(&root, "sys/mounts").await);
     expect_denied(node.list(&root, "sys/namespaces").await);
 }
@@ -142,27 +102,12 @@ async fn deleting_a_namespace_revokes_tokens_and_erases_data() {
     let before = cluster.records();
     create(&cluster, "", "team").await;
     mount_kv(&cluster, "team").await;
-    expect_ok(
-        node.call_in("team", root, Write, "kv/a", json!({ "a": 1 }))
-            .await,
-    );
-    let made = node.call_in(
-        "team",
-        root,
-        Write,
-        "auth/token/create",
-        json!({ "no_parent": true }),
-    );
+    expect_ok(node.call_in("team", root, Write, "kv/a", json!({ "a": 1 })).await);
+    let made = node.call_in("team", root, Write, "auth/token/create", json!({ "no_parent": true }));
     let token = expect_ok(made.await).auth.unwrap().client_token;
-    expect_ok(
-        node.call_in("team", &token, Read, "auth/token/lookup-self", json!({}))
-            .await,
-    );
+    expect_ok(node.call_in("team", &token, Read, "auth/token/lookup-self", json!({})).await);
     expect_ok(node.delete(root, "sys/namespaces/team").await);
-    expect_denied(
-        node.call_in("team", &token, Read, "auth/token/lookup-self", json!({}))
-            .await,
-    );
+    expect_denied(node.call_in("team", &token, Read, "auth/token/lookup-self", json!({})).await);
     while node.0.leader_round().await.unwrap() {}
     assert_eq!(cluster.records(), before);
     // A new namespace at the same path is empty.
@@ -227,15 +172,10 @@ async fn locked_namespace_rejects_requests_until_unlocked() {
     let (node, root) = (&cluster.node, &cluster.root);
     create(&cluster, "", "team").await;
     create(&cluster, "team", "dev").await;
-    let locked = node
-        .post(root, "sys/namespaces/api-lock/lock/team", json!({}))
-        .await;
+    let locked = node.post(root, "sys/namespaces/api-lock/lock/team", json!({})).await;
     let key = locked.data.unwrap()["unlock_key"].clone();
     for namespace in ["team", "team/dev"] {
-        let refused = cluster
-            .other
-            .call_in(namespace, root, Read, "sys/mounts", json!({}))
-            .await;
+        let refused = cluster.other.call_in(namespace, root, Read, "sys/mounts", json!({})).await;
         let refusal = expect_refusal(refused);
         assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
     }
@@ -244,12 +184,8 @@ async fn locked_namespace_rejects_requests_until_unlocked() {
     let refusal = expect_refusal(node.read(root, path).await);
     assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
     let body = json!({ "unlock_key": key });
-    node.post(root, "sys/namespaces/api-lock/unlock/team", body)
-        .await;
-    expect_ok(
-        node.call_in("team/dev", root, Read, "sys/mounts", json!({}))
-            .await,
-    );
+    node.post(root, "sys/namespaces/api-lock/unlock/team", body).await;
+    expect_ok(node.call_in("team/dev", root, Read, "sys/mounts", json!({})).await);
 }
 
 #[tokio::test]
@@ -259,19 +195,13 @@ async fn mount_cannot_take_the_path_of_a_namespace() {
     create(&cluster, "", "team").await;
     create(&cluster, "team", "dev").await;
     cluster.mount("mine", "1").await;
-    for (namespace, path) in [
-        ("", "team"),
-        ("", "team/kv"),
-        ("", "team/dev/kv"),
-        ("team", "dev/kv"),
-    ] {
+    for (namespace, path) in
+        [("", "team"), ("", "team/kv"), ("", "team/dev/kv"), ("team", "dev/kv")]
+    {
         let mount = format!("sys/mounts/{path}");
         let refused = node.call_in(namespace, root, Write, &mount, json!({ "type": "kv" }));
         let refusal = expect_refusal(refused.await);
-        assert!(
-            refusal.to_string().contains("namespace"),
-            "{path}: {refusal}"
-        );
+        assert!(refusal.to_string().contains("namespace"), "{path}: {refusal}");
     }
     let moved = json!({ "from": "mine", "to": "team/kv" });
     expect_refusal(node.write(root, "sys/remount", moved).await);
@@ -285,9 +215,7 @@ async fn callers_learn_only_names_of_permitted_namespaces() {
     let node = &cluster.node;
     let names =
         |token: String| async move { node.list(&token, "sys/internal/ui/namespaces").await };
-    let weak = cluster
-        .token(node, json!({ "policies": ["default"] }))
-        .await;
+    let weak = cluster.token(node, json!({ "policies": ["default"] })).await;
     expect_not_found(names(weak).await);
     let policy = "path \"team/kv/*\" { capabilities = [\"read\"] }";
     let one = names(cluster.token_with(policy).await).await;
@@ -300,9 +228,7 @@ async fn wrapped_responses_are_locked_with_their_namespace() {
     let (node, root) = (&cluster.node, &cluster.root);
     create(&cluster, "", "team").await;
     let token = node.wrapped(root, Read, "team/sys/mounts", json!({})).await;
-    let locked = node
-        .post(root, "sys/namespaces/api-lock/lock/team", json!({}))
-        .await;
+    let locked = node.post(root, "sys/namespaces/api-lock/lock/team", json!({})).await;
     for path in ["unwrap", "lookup", "rewrap"] {
         let path = format!("sys/wrapping/{path}");
         let refused = node.write(root, &path, json!({ "token": token }));
@@ -310,10 +236,8 @@ async fn wrapped_responses_are_locked_with_their_namespace() {
         assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
     }
     let key = json!({ "unlock_key": locked.data.unwrap()["unlock_key"] });
-    node.post(root, "sys/namespaces/api-lock/unlock/team", key)
-        .await;
-    node.post(root, "sys/wrapping/unwrap", json!({ "token": token }))
-        .await;
+    node.post(root, "sys/namespaces/api-lock/unlock/team", key).await;
+    node.post(root, "sys/wrapping/unwrap", json!({ "token": token })).await;
 }
 
 #[tokio::test]
@@ -360,10 +284,7 @@ async fn strangers_cannot_detect_namespaces() {
     for name in ["team", "locked", "other"] {
         create(&cluster, "", name).await;
         let method = json!({ "type": "approle" });
-        expect_ok(
-            node.call_in(name, root, Write, "sys/auth/approle", method)
-                .await,
-        );
+        expect_ok(node.call_in(name, root, Write, "sys/auth/approle", method).await);
     }
     let lock = "sys/namespaces/api-lock/lock/locked";
     node.post(root, lock, json!({})).await;
@@ -371,9 +292,7 @@ async fn strangers_cannot_detect_namespaces() {
     let made = node.call_in("other", root, Write, "auth/token/create", request);
     let tokens = [
         String::new(),
-        cluster
-            .token(node, json!({ "policies": ["default"] }))
-            .await,
+        cluster.token(node, json!({ "policies": ["default"] })).await,
         node.wrapped(root, Read, "sys/mounts", json!({})).await,
         expect_ok(made.await).auth.unwrap().client_token,
     ];
@@ -421,25 +340,10 @@ async fn strangers_cannot_detect_namespaces() {
 async fn parent_token(cluster: &TestCluster) -> String {
     create(cluster, "", "team").await;
     mount_kv(cluster, "team").await;
-    cluster
-        .policy(
-            &cluster.node,
-            "p",
-            r#"path "team/kv/*" { capabilities = ["read"] }"#,
-        )
-        .await;
-    cluster
-        .post("sys/auth/userpass", json!({ "type": "userpass" }))
-        .await;
-    cluster
-        .post(
-            "auth/userpass/users/ann",
-            json!({ "password": "p", "policies": "p" }),
-        )
-        .await;
-    let login = cluster
-        .node
-        .post("", "auth/userpass/login/ann", json!({ "password": "p" }));
+    cluster.policy(&cluster.node, "p", r#"path "team/kv/*" { capabilities = ["read"] }"#).await;
+    cluster.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
+    cluster.post("auth/userpass/users/ann", json!({ "password": "p", "policies": "p" })).await;
+    let login = cluster.node.post("", "auth/userpass/login/ann", json!({ "password": "p" }));
     login.await.auth.unwrap().client_token
 }
 
@@ -456,42 +360,24 @@ async fn parents_token_manages_itself_in_a_child_namespace() {
         (Read, "sys/internal/ui/resultant-acl"),
     ] {
         expect_ok(in_team(operation, path, json!({})).await);
-        expect_ok(
-            node.call(&token, operation, &format!("team/{path}"), json!({}))
-                .await,
-        );
+        expect_ok(node.call(&token, operation, &format!("team/{path}"), json!({})).await);
     }
     let asked = in_team(Write, "sys/capabilities-self", json!({ "paths": "kv/a" })).await;
     assert_eq!(expect_ok(asked).data.unwrap()["kv/a"], json!(["read"]));
-    node.wrapped(&token, Write, "team/sys/wrapping/wrap", json!({ "a": 1 }))
-        .await;
+    node.wrapped(&token, Write, "team/sys/wrapping/wrap", json!({ "a": 1 })).await;
     expect_ok(in_team(Write, "cubbyhole/a", json!({ "a": 1 })).await);
     assert_eq!(node.data(&token, "cubbyhole/a").await["a"], 1);
     expect_denied(in_team(Write, "auth/token/create", json!({})).await);
     expect_denied(in_team(Write, "sys/tools/random", json!({})).await);
 
-    let twice = cluster
-        .token(node, json!({ "policies": ["p"], "num_uses": 2 }))
-        .await;
-    let bare = cluster
-        .token(
-            node,
-            json!({ "policies": ["p"], "no_default_policy": true }),
-        )
-        .await;
-    for (token, is_allowed) in [
-        (&twice, true),
-        (&twice, true),
-        (&twice, false),
-        (&bare, false),
-    ] {
+    let twice = cluster.token(node, json!({ "policies": ["p"], "num_uses": 2 })).await;
+    let bare = cluster.token(node, json!({ "policies": ["p"], "no_default_policy": true })).await;
+    for (token, is_allowed) in [(&twice, true), (&twice, true), (&twice, false), (&bare, false)] {
         let found = node.call_in("team", token, Read, "auth/token/lookup-self", json!({}));
         assert_eq!(found.await.is_ok(), is_allowed);
     }
 
-    cluster
-        .post("sys/namespaces/api-lock/lock/team", json!({}))
-        .await;
+    cluster.post("sys/namespaces/api-lock/lock/team", json!({})).await;
     expect_ok(in_team(Write, "auth/token/revoke-self", json!({})).await);
     expect_denied(node.read(&token, "auth/token/lookup-self").await);
 }
@@ -500,23 +386,11 @@ async fn parents_token_manages_itself_in_a_child_namespace() {
 async fn parent_renews_the_login_of_a_child_namespace() {
     let cluster = TestCluster::open().await;
     create(&cluster, "", "team").await;
-    cluster
-        .post("team/sys/auth/userpass", json!({ "type": "userpass" }))
-        .await;
+    cluster.post("team/sys/auth/userpass", json!({ "type": "userpass" })).await;
     let password = json!({ "password": "p" });
-    cluster
-        .post("team/auth/userpass/users/ann", password.clone())
-        .await;
-    let login = cluster
-        .node
-        .post("", "team/auth/userpass/login/ann", password)
-        .await;
-    cluster
-        .post(
-            "auth/token/renew",
-            json!({ "token": login.auth.unwrap().client_token }),
-        )
-        .await;
+    cluster.post("team/auth/userpass/users/ann", password.clone()).await;
+    let login = cluster.node.post("", "team/auth/userpass/login/ann", password).await;
+    cluster.post("auth/token/renew", json!({ "token": login.auth.unwrap().client_token })).await;
 }
 
 #[tokio::test]
@@ -525,27 +399,20 @@ async fn differences_of_namespaces_are_named() {
     let (node, root) = (&cluster.node, &cluster.root);
     let token = parent_token(&cluster).await;
     create(&cluster, "team", "dev").await;
-    assert_eq!(
-        cluster.data("team/sys/namespaces/dev").await["path"],
-        "team/dev/"
-    );
+    assert_eq!(cluster.data("team/sys/namespaces/dev").await["path"], "team/dev/");
     let entity = node.data(&token, "auth/token/lookup-self").await["entity_id"].clone();
     for field in ["member_entity_ids", "member_group_ids"] {
         let group = cluster.write("team/identity/group", json!({ field: [entity] }));
         expect_text(group.await, "parent namespace");
     }
-    let mounts = async |token: &str| {
-        node.call_in("tema", token, Read, "sys/mounts", json!({}))
-            .await
-    };
+    let mounts =
+        async |token: &str| node.call_in("tema", token, Read, "sys/mounts", json!({})).await;
     expect_text(mounts(root).await, "VAULT_NAMESPACE");
     assert!(matches!(mounts(&token).await, Err(Refusal::Denied)));
 }
 
 async fn token_with_id(cluster: &TestCluster, id: &str) -> Result<Reply, Refusal> {
-    cluster
-        .write("auth/token/create", json!({ "id": id }))
-        .await
+    cluster.write("auth/token/create", json!({ "id": id })).await
 }
 
 #[tokio::test]
@@ -556,10 +423,7 @@ async fn new_token_with_a_former_id_inherits_no_cubbyhole() {
     let paths = ["cubbyhole/a", "team/cubbyhole/a", "team/dev/cubbyhole/a/b"];
     expect_ok(token_with_id(&cluster, "again").await);
     for path in paths {
-        cluster
-            .node
-            .post("again", path, json!({ "at": path }))
-            .await;
+        cluster.node.post("again", path, json!({ "at": path })).await;
     }
     expect_text(token_with_id(&cluster, "again").await, "duplicate ID");
     for path in paths {
@@ -590,9 +454,7 @@ async fn leader_sweeps_only_the_cubbyholes_of_deleted_tokens() {
         let path = format!("team/cubbyhole/{number}");
         cluster.node.post("gone", &path, json!({ "v": 1 })).await;
     }
-    cluster
-        .post("auth/token/revoke", json!({ "token": "gone" }))
-        .await;
+    cluster.post("auth/token/revoke", json!({ "token": "gone" })).await;
     let owners = || {
         let mut txn = cluster.node.0.barrier().begin_local().unwrap();
         let team = holdfast_contract::namespaces::at(&mut txn, "team").unwrap();

@@ -90,26 +90,11 @@ async fn invalid_share_options_are_rejected_without_side_effects() {
     let node = Node::over(Arc::clone(&replica) as _);
     for (request, field) in [
         (json!({}), "secret_shares"),
-        (
-            json!({ "secret_shares": 0, "secret_threshold": 0 }),
-            "secret_shares",
-        ),
-        (
-            json!({ "secret_shares": 256, "secret_threshold": 2 }),
-            "secret_shares",
-        ),
-        (
-            json!({ "secret_shares": 2, "secret_threshold": 3 }),
-            "secret_threshold",
-        ),
-        (
-            json!({ "secret_shares": 2, "secret_threshold": 1 }),
-            "secret_threshold",
-        ),
-        (
-            json!({ "secret_shares": 1, "secret_threshold": 1, "pgp_keys": ["canary"] }),
-            "pgp_keys",
-        ),
+        (json!({ "secret_shares": 0, "secret_threshold": 0 }), "secret_shares"),
+        (json!({ "secret_shares": 256, "secret_threshold": 2 }), "secret_shares"),
+        (json!({ "secret_shares": 2, "secret_threshold": 3 }), "secret_threshold"),
+        (json!({ "secret_shares": 2, "secret_threshold": 1 }), "secret_threshold"),
+        (json!({ "secret_shares": 1, "secret_threshold": 1, "pgp_keys": ["canary"] }), "pgp_keys"),
     ] {
         let text = expect_refusal(node.write("", "sys/init", request).await).to_string();
         assert!(text.contains(field) && !text.contains("canary"), "{text}");
@@ -125,43 +110,24 @@ async fn wrong_share_is_rejected_without_echoing_it() {
     cluster.post("sys/seal", json!({})).await;
     let (first, rest) = cluster.share.split_at(2);
     let flipped = format!("{}{rest}", if first == "00" { "01" } else { "00" });
-    for (key, part) in [
-        (flipped.as_str(), "share"),
-        ("canary", "not a share"),
-        ("", "not a share"),
-    ] {
-        let answer = cluster
-            .node
-            .write("", "sys/unseal", json!({ "key": key }))
-            .await;
+    for (key, part) in [(flipped.as_str(), "share"), ("canary", "not a share"), ("", "not a share")]
+    {
+        let answer = cluster.node.write("", "sys/unseal", json!({ "key": key })).await;
         let text = expect_refusal(answer).to_string();
         assert!(text.contains("\"key\"") && text.contains(part), "{text}");
         assert!(key.is_empty() || !text.contains(key), "{text}");
     }
-    assert_eq!(
-        cluster.node.data("", "sys/seal-status").await["progress"],
-        json!(0)
-    );
-    let opened = cluster
-        .node
-        .post("", "sys/unseal", json!({ "key": cluster.share }))
-        .await;
+    assert_eq!(cluster.node.data("", "sys/seal-status").await["progress"], json!(0));
+    let opened = cluster.node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
     assert_eq!(opened.data.unwrap()["sealed"], json!(false));
 }
 
 #[tokio::test]
 async fn metrics_contain_no_request_data() {
     let cluster = TestCluster::open().await;
-    cluster
-        .post("kv/canary-path", json!({ "canary-key": "canary-value" }))
-        .await;
-    let _denied = cluster
-        .node
-        .read("hfs.canary-token", "canary-mount/a")
-        .await;
-    let _refused = cluster
-        .write("sys/mounts/a", json!({ "type": "canary" }))
-        .await;
+    cluster.post("kv/canary-path", json!({ "canary-key": "canary-value" })).await;
+    let _denied = cluster.node.read("hfs.canary-token", "canary-mount/a").await;
+    let _refused = cluster.write("sys/mounts/a", json!({ "type": "canary" })).await;
     let text = metrics(&cluster).await;
     assert!(text.contains("holdfast_requests_total{"), "{text}");
     assert!(text.contains("outcome=\"denied\""), "{text}");
@@ -215,16 +181,10 @@ async fn openapi_document_contains_every_route() {
         }
     }
     for path in &expected {
-        let item = paths
-            .get(path)
-            .unwrap_or_else(|| panic!("{path} is missing"));
+        let item = paths.get(path).unwrap_or_else(|| panic!("{path} is missing"));
         let verbs = ["get", "post", "patch", "delete"];
         assert!(verbs.iter().any(|verb| item.get(verb).is_some()), "{path}");
-        assert!(
-            item["description"]
-                .as_str()
-                .is_some_and(|text| !text.is_empty())
-        );
+        assert!(item["description"].as_str().is_some_and(|text| !text.is_empty()));
     }
     let none: &[Json] = &[];
     for (path, item) in paths {

@@ -14,17 +14,13 @@ async fn restore_elsewhere(cluster: &TestCluster, node: &Node, snapshot: Vec<u8>
     let dir = tempfile::tempdir().unwrap();
     restore(cluster, &cluster.node_in(&dir).await, snapshot).await;
     assert!(node.0.barrier().begin_local().is_err());
-    node.post("", "sys/unseal", json!({ "key": cluster.share }))
-        .await;
+    node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
 }
 
 #[tokio::test]
 async fn audit_devices_are_those_of_the_snapshot() {
     let first_requests = ["kv/first", "sys/generate-root/attempt"];
-    for (has_device, path) in first_requests
-        .iter()
-        .flat_map(|path| [(true, path), (false, path)])
-    {
+    for (has_device, path) in first_requests.iter().flat_map(|path| [(true, path), (false, path)]) {
         let (cluster, dir) = (TestCluster::open().await, tempfile::tempdir().unwrap());
         let (node, root) = (cluster.node_in(&dir).await, &cluster.root);
         let file = |name| json!({ "type": "file", "options": { "file_path": name } });

@@ -9,10 +9,7 @@ use serde_json::{Value as Json, json};
 
 async fn lead_at(cluster: &TestCluster, saved: &Saved, token: &str, minute: u64) {
     cluster.replica.set_time_ms(minute * MINUTE_MS);
-    saved
-        .node
-        .post(token, "kv/clock", json!({ "minute": minute }))
-        .await;
+    saved.node.post(token, "kv/clock", json!({ "minute": minute })).await;
     saved.node.0.run_jobs_after_restore().await.unwrap();
     while saved.node.0.leader_round().await.unwrap() {}
 }
@@ -24,17 +21,11 @@ async fn renewals_of_a_lease_and_of_its_token_outlive_a_restore() {
     let mount = json!({ "type": "accounts", "options": { "system": "renewed" } });
     cluster.post("t/sys/mounts/db", mount).await;
     mount_accounts(&cluster, "other", "not renewed").await;
-    cluster
-        .policy(&cluster.node, "all", r#"path "*" { policy = "write" }"#)
-        .await;
-    let short = cluster
-        .token(&cluster.node, json!({ "policies": ["all"], "ttl": "5m" }))
-        .await;
+    cluster.policy(&cluster.node, "all", r#"path "*" { policy = "write" }"#).await;
+    let short = cluster.token(&cluster.node, json!({ "policies": ["all"], "ttl": "5m" })).await;
     let renew = async |namespace: &str, id: &str, increment: &str| {
         let body = json!({ "lease_id": id, "increment": increment });
-        cluster
-            .post(&format!("{namespace}sys/leases/renew"), body)
-            .await;
+        cluster.post(&format!("{namespace}sys/leases/renew"), body).await;
     };
     let mut leases = Vec::new();
     // The record of the third does not change, but its token's does.
@@ -44,36 +35,20 @@ async fn renewals_of_a_lease_and_of_its_token_outlive_a_restore() {
         (&short, "", "db", "1h"),
         (&cluster.root, "", "other", "5m"),
     ] {
-        let reply = cluster
-            .node
-            .read(token, &format!("{namespace}{mount}/creds/a"))
-            .await;
+        let reply = cluster.node.read(token, &format!("{namespace}{mount}/creds/a")).await;
         let id = expect_ok(reply).lease.unwrap().lease_id;
         renew(namespace, &id, first).await;
         leases.push((namespace, id));
     }
     let saved = Saved::of(&cluster).await;
-    cluster
-        .node
-        .post(
-            &short,
-            "auth/token/renew-self",
-            json!({ "increment": "2h" }),
-        )
-        .await;
+    cluster.node.post(&short, "auth/token/renew-self", json!({ "increment": "2h" })).await;
     for (namespace, id) in &leases[..2] {
         renew(namespace, id, "1h").await;
     }
     cluster.set_time_ms(10 * MINUTE_MS).await;
     let preview = preview(&cluster, &saved).await;
     assert_eq!(preview.renewed_leases, Some(3));
-    assert!(
-        preview
-            .differences
-            .iter()
-            .all(|one| one.follow_up().is_none()),
-        "{preview:?}"
-    );
+    assert!(preview.differences.iter().all(|one| one.follow_up().is_none()), "{preview:?}");
 
     let token = saved.restore_without_upkeep(&cluster, &saved.state).await;
     lead_at(&cluster, &saved, &token, 11).await;
@@ -88,21 +63,14 @@ async fn renewals_of_a_lease_and_of_its_token_outlive_a_restore() {
 #[tokio::test(start_paused = true)]
 async fn number_of_a_lost_key_version_is_never_given_again() {
     let cluster = TestCluster::open().await;
+    cluster.post("sys/mounts/transit", json!({ "type": "transit" })).await;
     cluster
-        .post("sys/mounts/transit", json!({ "type": "transit" }))
-        .await;
-    cluster
-        .post(
-            "transit/keys/old",
-            json!({ "exportable": true, "allow_plaintext_backup": true }),
-        )
+        .post("transit/keys/old", json!({ "exportable": true, "allow_plaintext_backup": true }))
         .await;
     let saved = Saved::of(&cluster).await;
     let (node, plain) = (&saved.node, json!({ "plaintext": "aGk=" }));
     let encrypt = async |token: &str, key: &str| {
-        let reply = node
-            .post(token, &format!("transit/encrypt/{key}"), plain.clone())
-            .await;
+        let reply = node.post(token, &format!("transit/encrypt/{key}"), plain.clone()).await;
         json!({ "ciphertext": reply.data.unwrap()["ciphertext"] })
     };
     let first = encrypt(&cluster.root, "old").await;
@@ -113,52 +81,26 @@ async fn number_of_a_lost_key_version_is_never_given_again() {
     encrypt(&cluster.root, "new").await;
 
     let root = saved.restore_without_upkeep(&cluster, &saved.state).await;
-    expect_text(
-        node.write(&root, "transit/keys/old/rotate", json!({}))
-            .await,
-        "try again",
-    );
+    expect_text(node.write(&root, "transit/keys/old/rotate", json!({})).await, "try again");
     node.0.restore_members("").await.unwrap();
     // The second restore finds no version to discard, only what the first has noted.
     let token = &saved.restore(&TestCluster { root, ..cluster }).await;
-    let rotated = node
-        .post(token, "transit/keys/old/rotate", json!({}))
-        .await
-        .data
-        .unwrap();
-    let numbers = |keys: &Json| {
-        keys.as_object()
-            .unwrap()
-            .keys()
-            .cloned()
-            .collect::<String>()
-    };
+    let rotated = node.post(token, "transit/keys/old/rotate", json!({})).await.data.unwrap();
+    let numbers = |keys: &Json| keys.as_object().unwrap().keys().cloned().collect::<String>();
     assert_eq!(
         (&rotated["latest_version"], numbers(&rotated["keys"])),
         (&json!(4), "14".to_owned())
     );
-    assert!(
-        encrypt(token, "new").await["ciphertext"]
-            .as_str()
-            .unwrap()
-            .starts_with("vault:v2:")
-    );
-    assert_eq!(
-        numbers(&node.data(token, "transit/export/encryption-key/old").await["keys"]),
-        "14"
-    );
+    assert!(encrypt(token, "new").await["ciphertext"].as_str().unwrap().starts_with("vault:v2:"));
+    assert_eq!(numbers(&node.data(token, "transit/export/encryption-key/old").await["keys"]), "14");
 
     let backup = node.data(token, "transit/backup/old").await;
-    node.post(token, "transit/restore/copy", backup.into())
-        .await;
+    node.post(token, "transit/restore/copy", backup.into()).await;
     for key in ["old", "copy"] {
         let path = format!("transit/decrypt/{key}");
         node.post(token, &path, first.clone()).await;
         node.post(token, &path, encrypt(token, "old").await).await;
-        expect_text(
-            node.write(token, &path, lost.clone()).await,
-            "a restore has discarded it",
-        );
+        expect_text(node.write(token, &path, lost.clone()).await, "a restore has discarded it");
     }
 }
 
@@ -172,9 +114,7 @@ async fn number_that_is_given_during_a_restore_is_not_given_again() {
     cluster.set_time_ms(MINUTE_MS).await;
     let saved = Saved::of(&cluster).await;
     let rotate = async |token: &str| {
-        let rotated = saved
-            .node
-            .write(token, "t/transit/keys/a/rotate", json!({}));
+        let rotated = saved.node.write(token, "t/transit/keys/a/rotate", json!({}));
         rotated.await.ok()?.data?["latest_version"].as_u64()
     };
     // A restore that is refused holds nothing back.
@@ -200,15 +140,10 @@ async fn number_that_is_given_during_a_restore_is_not_given_again() {
     assert_eq!(rotate(&token).await, Some(highest + 1));
 
     // The replaced state contains the announcement of its own replacement.
-    let files = std::fs::read_dir(saved.dir.path().join("snapshots"))
-        .unwrap()
-        .flatten();
+    let files = std::fs::read_dir(saved.dir.path().join("snapshots")).unwrap().flatten();
     let mut files = files.filter(|it| it.file_name().to_string_lossy().starts_with("before-"));
     let old = std::fs::read(files.next().unwrap().path()).unwrap();
-    let cluster = TestCluster {
-        root: token,
-        ..cluster
-    };
+    let cluster = TestCluster { root: token, ..cluster };
     let token = saved.restore_file(&cluster, &old).await;
     assert_eq!(rotate(&token).await, Some(highest + 2));
 }
@@ -238,65 +173,35 @@ async fn numbers_are_skipped_for_more_keys_than_a_restore_can_name() {
 /// Saves a snapshot, and then changes keys of each kind. Also returns the serial number of the CA that it revokes.
 async fn change_keys_after_snapshot(cluster: &TestCluster) -> (Saved, String) {
     for kind in ["pki", "transit", "ssh", "totp"] {
-        cluster
-            .post(&format!("sys/mounts/{kind}"), json!({ "type": kind }))
-            .await;
+        cluster.post(&format!("sys/mounts/{kind}"), json!({ "type": kind })).await;
     }
     let mut serials = Vec::new();
     for name in ["revoked", "deleted", "disabled", "renamed"] {
         let body = json!({ "common_name": name, "issuer_name": name, "key_type": "ec" });
-        let root = cluster
-            .post("pki/root/generate/internal", body)
-            .await
-            .data
-            .unwrap();
+        let root = cluster.post("pki/root/generate/internal", body).await.data.unwrap();
         serials.push(root["serial_number"].as_str().unwrap().to_owned());
     }
     let replace = async || {
+        cluster.post("ssh/config/ca", json!({ "key_type": "ssh-ed25519" })).await;
         cluster
-            .post("ssh/config/ca", json!({ "key_type": "ssh-ed25519" }))
-            .await;
-        cluster
-            .post(
-                "totp/keys/a",
-                json!({ "generate": true, "issuer": "i", "account_name": "a" }),
-            )
+            .post("totp/keys/a", json!({ "generate": true, "issuer": "i", "account_name": "a" }))
             .await;
         cluster.post("transit/keys/replaced", json!({})).await;
-        cluster
-            .post(
-                "transit/keys/replaced/config",
-                json!({ "deletion_allowed": true }),
-            )
-            .await;
+        cluster.post("transit/keys/replaced/config", json!({ "deletion_allowed": true })).await;
     };
     replace().await;
     for path in ["transit/keys/old", "transit/keys/old/rotate"] {
         cluster.post(path, json!({})).await;
     }
     let saved = Saved::of(cluster).await;
-    for path in [
-        "pki/issuer/deleted",
-        "ssh/config/ca",
-        "totp/keys/a",
-        "transit/keys/replaced",
-    ] {
+    for path in ["pki/issuer/deleted", "ssh/config/ca", "totp/keys/a", "transit/keys/replaced"] {
         expect_ok(cluster.delete(path).await);
     }
     replace().await;
     cluster.post("pki/issuer/revoked/revoke", json!({})).await;
-    cluster
-        .post("pki/issuer/disabled", json!({ "usage": "read-only" }))
-        .await;
-    cluster
-        .post("pki/issuer/renamed", json!({ "issuer_name": "other" }))
-        .await;
-    cluster
-        .post(
-            "transit/keys/old/config",
-            json!({ "min_decryption_version": 2 }),
-        )
-        .await;
+    cluster.post("pki/issuer/disabled", json!({ "usage": "read-only" })).await;
+    cluster.post("pki/issuer/renamed", json!({ "issuer_name": "other" })).await;
+    cluster.post("transit/keys/old/config", json!({ "min_decryption_version": 2 })).await;
 
     (saved, serials.remove(0))
 }
@@ -327,23 +232,14 @@ async fn revoked_replaced_and_disabled_keys_are_named() {
         ("totp", json!([[], ["a"], []])),
     ] {
         let copy = format!("{mount}-copy");
-        restore_mount(&cluster, &saved, json!({ "mount": mount, "to": copy }))
-            .await
-            .unwrap();
+        restore_mount(&cluster, &saved, json!({ "mount": mount, "to": copy })).await.unwrap();
         let plan = cluster
-            .post(
-                "sys/restore/resume",
-                json!({ "mount": copy, "dry_run": true }),
-            )
+            .post("sys/restore/resume", json!({ "mount": copy, "dry_run": true }))
             .await
             .data
             .unwrap();
         assert_eq!(
-            json!([
-                plan["lost_revocations"],
-                plan["lost_keys"],
-                plan["revived_keys"]
-            ]),
+            json!([plan["lost_revocations"], plan["lost_keys"], plan["revived_keys"]]),
             expected
         );
     }

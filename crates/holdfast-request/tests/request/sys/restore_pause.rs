@@ -25,12 +25,7 @@ impl Target {
     fn uninitialized() -> Self {
         let (replica, dir) = (Arc::new(MemoryReplica::new()), tempfile::tempdir().unwrap());
         replica.set_time_ms(2 * MINUTE_MS);
-        Self {
-            node: node(&replica, &dir),
-            replica,
-            token: String::new(),
-            dir,
-        }
+        Self { node: node(&replica, &dir), replica, token: String::new(), dir }
     }
 
     /// Restores a snapshot and restarts the node. Returns whether outgoing work is paused.
@@ -84,11 +79,7 @@ async fn copy_changes_no_other_system_until_it_is_resumed() {
     let mut copy = Target::uninitialized();
     assert!(copy.restore(&file, &origin).await);
     for (operation, path) in [(Read, "db/creds/dev"), (Write, "secret/rotate/db")] {
-        let refusal = expect_refusal(
-            copy.node
-                .call(&copy.token, operation, path, json!({}))
-                .await,
-        );
+        let refusal = expect_refusal(copy.node.call(&copy.token, operation, path, json!({})).await);
         assert!(refusal.to_string().contains("operator resume"), "{refusal}");
     }
     // More rounds than a lease has attempts.
@@ -98,15 +89,9 @@ async fn copy_changes_no_other_system_until_it_is_resumed() {
     assert!(requests.lock().unwrap().is_empty());
     assert_eq!(accounts("paused"), 1);
     let keys = json!({ "jwks_url": double.url, "jwks_ca_pem": double.ca_pem });
-    copy.node
-        .post(&copy.token, "sys/auth/jwt", json!({ "type": "jwt" }))
-        .await;
+    copy.node.post(&copy.token, "sys/auth/jwt", json!({ "type": "jwt" })).await;
     drop(copy.node.write(&copy.token, "auth/jwt/config", keys).await);
-    assert_eq!(
-        requests.lock().unwrap()[0],
-        "GET /",
-        "auth methods still work"
-    );
+    assert_eq!(requests.lock().unwrap()[0], "GET /", "auth methods still work");
 
     copy.resume().await;
     copy.lead_at(30).await;

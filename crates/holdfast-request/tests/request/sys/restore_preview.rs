@@ -7,13 +7,7 @@ use holdfast_wire::undo::{RecoveryStatus, RestoreDifference, RestorePreview};
 use serde_json::{from_value, json};
 
 pub(super) async fn preview(cluster: &TestCluster, saved: &Saved) -> RestorePreview {
-    let reply = send(
-        &saved.node,
-        &cluster.root,
-        "sys/restore/preview",
-        &saved.state,
-    )
-    .await;
+    let reply = send(&saved.node, &cluster.root, "sys/restore/preview", &saved.state).await;
     from_value(expect_ok(reply).data.into()).unwrap()
 }
 
@@ -21,9 +15,7 @@ pub(super) async fn preview(cluster: &TestCluster, saved: &Saved) -> RestorePrev
 async fn differences_are_named_before_and_after_a_restore() {
     let cluster = cluster_with_accounts("preview").await;
     cluster.post("sys/namespaces/t", json!({})).await;
-    cluster
-        .post("t/sys/mounts/transit", json!({ "type": "transit" }))
-        .await;
+    cluster.post("t/sys/mounts/transit", json!({ "type": "transit" })).await;
     cluster.post("t/transit/keys/orders", json!({})).await;
     cluster.post("kv/hidden", json!({ "v": 1 })).await;
     let saved = Saved::of(&cluster).await;
@@ -31,16 +23,11 @@ async fn differences_are_named_before_and_after_a_restore() {
     cluster.node.0.keyring_round().await.unwrap();
     assert_eq!(preview(&cluster, &saved).await.differences, []);
 
-    cluster
-        .post("t/transit/keys/orders/rotate", json!({}))
-        .await;
+    cluster.post("t/transit/keys/orders/rotate", json!({})).await;
     cluster.post("kv/hidden", json!({ "v": 2 })).await;
     cluster.data("db/creds/a").await;
     let said = preview(&cluster, &saved).await.conclusions().concat();
-    assert!(
-        said.contains("would do") && said.contains("mount kv/, mount t/transit/"),
-        "{said}"
-    );
+    assert!(said.contains("would do") && said.contains("mount kv/, mount t/transit/"), "{said}");
     cluster.post("sys/incident/open/leak", json!({})).await;
     expect_ok(cluster.delete("auth/userpass/users/op").await);
     let before = preview(&cluster, &saved).await;
@@ -69,10 +56,7 @@ async fn differences_are_named_before_and_after_a_restore() {
     assert!(status().await.lost_after.is_empty());
     assert_eq!(status().await.differences, before.differences[..4]);
     second_restore_keeps_the_list(
-        TestCluster {
-            root: token,
-            ..cluster
-        },
+        TestCluster { root: token, ..cluster },
         &saved,
         &before.differences[..4],
     )
@@ -88,15 +72,9 @@ async fn second_restore_keeps_the_list(
     cluster.replica.set_time_ms(20 * MINUTE_MS);
     node.0.restore_members("").await.unwrap();
     node.0.run_jobs_after_restore().await.unwrap();
-    assert_eq!(
-        node.data(token, "sys/restore/status").await["differences"],
-        json!(first)
-    );
+    assert_eq!(node.data(token, "sys/restore/status").await["differences"], json!(first));
     expect_ok(node.delete(token, "sys/restore/status").await);
-    assert_eq!(
-        node.data(token, "sys/restore/status").await["differences"],
-        json!([])
-    );
+    assert_eq!(node.data(token, "sys/restore/status").await["differences"], json!([]));
 }
 
 #[tokio::test]
@@ -109,10 +87,7 @@ async fn return_of_a_disabled_auth_method_needs_attention() {
     assert_eq!(preview.partial, ["deleted mount auth/userpass/"]);
     cluster.mount("late", "1").await;
     expect_ok(cluster.delete("sys/mounts/late").await);
-    assert_eq!(
-        self::preview(&cluster, &saved).await.differences[1].names,
-        ["late/"]
-    );
+    assert_eq!(self::preview(&cluster, &saved).await.differences[1].names, ["late/"]);
 }
 
 #[tokio::test]
@@ -124,18 +99,9 @@ async fn restored_tokens_count_nowhere_and_leave_their_accounts() {
 
 async fn cluster_with_one_login() -> TestCluster {
     let cluster = cluster_with_accounts("swept").await;
-    cluster
-        .post("sys/auth/a", json!({ "type": "approle" }))
-        .await;
-    cluster
-        .post(
-            "sys/quotas/lease-count/q",
-            json!({ "path": "auth/a", "max_leases": 1 }),
-        )
-        .await;
-    cluster
-        .policy(&cluster.node, "all", r#"path "*" { policy = "write" }"#)
-        .await;
+    cluster.post("sys/auth/a", json!({ "type": "approle" })).await;
+    cluster.post("sys/quotas/lease-count/q", json!({ "path": "auth/a", "max_leases": 1 })).await;
+    cluster.policy(&cluster.node, "all", r#"path "*" { policy = "write" }"#).await;
     cluster.post("auth/a/role/app", json!({ "role_id": "app", "token_policies": "all", "secret_id_num_uses": 9, "token_ttl": "30m" })).await;
     cluster
 }
@@ -143,20 +109,12 @@ async fn cluster_with_one_login() -> TestCluster {
 /// They end when the token would have expired, or with its auth method.
 async fn accounts_end_as_before(disables: bool) {
     let cluster = cluster_with_one_login().await;
-    let secret = cluster
-        .post("auth/a/role/app/secret-id", json!({}))
-        .await
-        .data
-        .unwrap();
+    let secret = cluster.post("auth/a/role/app/secret-id", json!({})).await.data.unwrap();
     let body = json!({ "role_id": "app", "secret_id": secret["secret_id"] });
     let login = cluster.post("auth/a/login", body).await.auth.unwrap();
     let child = cluster
         .node
-        .post(
-            &login.client_token,
-            "auth/token/create",
-            json!({ "ttl": "9h" }),
-        )
+        .post(&login.client_token, "auth/token/create", json!({ "ttl": "9h" }))
         .await
         .auth
         .unwrap();
@@ -167,14 +125,9 @@ async fn accounts_end_as_before(disables: bool) {
     let saved = Saved::of(&cluster).await;
     let (node, token) = (&saved.node, &saved.restore(&cluster).await);
     saved.minutes_pass(&cluster, token).await;
+    assert_eq!(node.data(token, "sys/quotas/lease-count/q").await["counter"], 0);
     assert_eq!(
-        node.data(token, "sys/quotas/lease-count/q").await["counter"],
-        0
-    );
-    assert_eq!(
-        expect_ok(node.list(token, "auth/token/accessors").await)
-            .data
-            .unwrap()["keys"]
+        expect_ok(node.list(token, "auth/token/accessors").await).data.unwrap()["keys"]
             .as_array()
             .unwrap()
             .len(),
@@ -182,11 +135,7 @@ async fn accounts_end_as_before(disables: bool) {
     );
     assert_eq!(accounts("swept"), 450);
     let reach = node
-        .post(
-            token,
-            "sys/incident/reach",
-            json!({ "entity": login.entity_id }),
-        )
+        .post(token, "sys/incident/reach", json!({ "entity": login.entity_id }))
         .await
         .data
         .unwrap();

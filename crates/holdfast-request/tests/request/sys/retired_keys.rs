@@ -18,9 +18,7 @@ const LOOKUP: &str = "auth/token/lookup-self";
 async fn rekey(holders: &mut Holders) {
     holders.shares = texts(&holders.rekey(&holders.shares, true).await["keys"]);
     for share in &holders.shares {
-        holders
-            .put("sys/rekey/verify", json!({ "key": share }))
-            .await;
+        holders.put("sys/rekey/verify", json!({ "key": share })).await;
     }
 }
 
@@ -29,20 +27,13 @@ fn reads(holders: &Holders, snapshot: &[u8]) -> bool {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(snapshot).unwrap();
     file.rewind().unwrap();
-    let begun = holders
-        .node
-        .0
-        .barrier()
-        .begin_in(&OpenSnapshot::new(file).unwrap());
+    let begun = holders.node.0.barrier().begin_in(&OpenSnapshot::new(file).unwrap());
     begun.is_ok_and(|mut txn| holdfast_access::tokens::exists(&mut txn, &holders.root).unwrap())
 }
 
 async fn batch_token(holders: &Holders) -> String {
     let body = json!({ "type": "batch", "policies": ["default", "toor"] });
-    let created = holders
-        .node
-        .post(&holders.root, "auth/token/create", body)
-        .await;
+    let created = holders.node.post(&holders.root, "auth/token/create", body).await;
     created.auth.unwrap().client_token.to_string()
 }
 
@@ -50,38 +41,23 @@ async fn batch_token(holders: &Holders) -> String {
 async fn no_retired_set_opens_the_next_snapshot() {
     for way in ["verify", "unseal", "authorize", "cancel", "supersede"] {
         let holders = Holders::open().await;
-        holders
-            .node
-            .post(&holders.root, "sys/namespaces/a", json!({}))
-            .await;
+        holders.node.post(&holders.root, "sys/namespaces/a", json!({})).await;
         let old = holders.shares.clone();
-        let new = texts(
-            &holders
-                .rekey(&old, matches!(way, "verify" | "cancel"))
-                .await["keys"],
-        );
-        assert_eq!(
-            holders.node.data("", "sys/seal-status").await["two_share_sets"],
-            true
-        );
+        let new = texts(&holders.rekey(&old, matches!(way, "verify" | "cancel")).await["keys"]);
+        assert_eq!(holders.node.data("", "sys/seal-status").await["two_share_sets"], true);
         let older = save(&holders.node);
         let mut third = None;
         match way {
             "verify" => {
                 for share in &new {
-                    holders
-                        .put("sys/rekey/verify", json!({ "key": share }))
-                        .await;
+                    holders.put("sys/rekey/verify", json!({ "key": share })).await;
                 }
             }
             "unseal" => holders.opens(&new).await.unwrap(),
             "authorize" => third = Some(holders.rekey(&new, true).await),
             "supersede" => third = Some(holders.rekey(&old, true).await),
             _ => drop(expect_ok(
-                holders
-                    .node
-                    .call(&holders.root, Delete, "sys/rekey/init", json!({}))
-                    .await,
+                holders.node.call(&holders.root, Delete, "sys/rekey/init", json!({})).await,
             )),
         }
         let (retired, valid) = match way {
@@ -90,16 +66,8 @@ async fn no_retired_set_opens_the_next_snapshot() {
         };
         // No record has been re-encrypted yet.
         let newer = save(&holders.node);
-        assert_eq!(
-            opens_newer_snapshot(&retired, &older, &newer),
-            Some(false),
-            "{way}"
-        );
-        assert_eq!(
-            opens_newer_snapshot(&valid, &older, &newer),
-            Some(true),
-            "{way}"
-        );
+        assert_eq!(opens_newer_snapshot(&retired, &older, &newer), Some(false), "{way}");
+        assert_eq!(opens_newer_snapshot(&valid, &older, &newer), Some(true), "{way}");
         assert!(reads(&holders, &older) && reads(&holders, &newer), "{way}");
         holders.opens(&valid).await.unwrap();
         if let Some(third) = third {
@@ -116,10 +84,7 @@ async fn retired_keys_work_until_an_operator_erases_them() {
     rekey(&mut holders).await;
     holders.node.0.keyring_round().await.unwrap();
     let (node, root, newer) = (&holders.node, &holders.root, batch_token(&holders).await);
-    assert_eq!(
-        node.data(root, "sys/rotate/keyring/status").await["retired_root_keys"],
-        2
-    );
+    assert_eq!(node.data(root, "sys/rotate/keyring/status").await["retired_root_keys"], 2);
     expect_ok(node.read(&older, LOOKUP).await);
     expect_ok(node.delete(root, "sys/rotate/retired/batch-keys").await);
     expect_denied(node.read(&older, LOOKUP).await);
@@ -139,37 +104,23 @@ async fn retired_key_of_batch_tokens_lasts_one_maximum_ttl() {
     let now_ms = begin(&holders).stamp_ms();
     for (days, is_kept) in [(31, true), (32, false)] {
         holders.replica.set_time_ms(now_ms + days * DAY_MS);
-        holders
-            .replica
-            .commit_elsewhere(Command::Tick { proposed_at_ms: 0 });
+        holders.replica.commit_elsewhere(Command::Tick { proposed_at_ms: 0 });
         holders.node.0.keyring_round().await.unwrap();
-        assert_eq!(
-            begin(&holders).decrypt_from_client(&ciphertext).is_some(),
-            is_kept
-        );
+        assert_eq!(begin(&holders).decrypt_from_client(&ciphertext).is_some(), is_kept);
     }
 }
 
 #[tokio::test]
 async fn batch_token_with_the_root_policy_is_refused() {
     let holders = Holders::open().await;
-    let ciphertext = URL_SAFE_NO_PAD
-        .decode(&batch_token(&holders).await[4..])
-        .unwrap();
+    let ciphertext = URL_SAFE_NO_PAD.decode(&batch_token(&holders).await[4..]).unwrap();
     let txn = holders.node.0.barrier().begin_local().unwrap();
     let mut record = txn.decrypt_from_client(&ciphertext).unwrap();
     let at = record.windows(4).position(|name| name == b"toor").unwrap();
     for (policy, is_accepted) in [(b"user", true), (b"root", false)] {
         record[at..at + 4].copy_from_slice(policy);
         let token = URL_SAFE_NO_PAD.encode(txn.encrypt_for_client(&record).unwrap());
-        assert_eq!(
-            holders
-                .node
-                .read(&format!("hfb.{token}"), LOOKUP)
-                .await
-                .is_ok(),
-            is_accepted
-        );
+        assert_eq!(holders.node.read(&format!("hfb.{token}"), LOOKUP).await.is_ok(), is_accepted);
     }
 }
 
@@ -177,9 +128,6 @@ async fn batch_token_with_the_root_policy_is_refused() {
 async fn batch_keys_are_not_reported_erased_before_the_verification() {
     let holders = Holders::open().await;
     holders.rekey(&holders.shares, true).await;
-    let erased = holders
-        .node
-        .delete(&holders.root, "sys/rotate/retired/batch-keys")
-        .await;
+    let erased = holders.node.delete(&holders.root, "sys/rotate/retired/batch-keys").await;
     expect_text(erased, "the last rekey is unfinished");
 }

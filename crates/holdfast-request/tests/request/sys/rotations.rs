@@ -37,10 +37,7 @@ async fn rotate_both(node: &Node, token: &str) {
 
 /// Returns a new root token.
 async fn restore_by_force(node: &Node, token: &str, file: &[u8], share: &str) -> String {
-    let (ca, chain) = (
-        node.0.issuing_ca().unwrap(),
-        node.0.cross_certificates().unwrap(),
-    );
+    let (ca, chain) = (node.0.issuing_ca().unwrap(), node.0.cross_certificates().unwrap());
     expect_ok(restore(node, token, "10.0.0.1", file, true).await);
     node.post("", "sys/unseal", json!({ "key": share })).await;
     node.0.restore_members(&ca).await.unwrap();
@@ -50,16 +47,10 @@ async fn restore_by_force(node: &Node, token: &str, file: &[u8], share: &str) ->
 }
 
 async fn generate_root(node: &Node, share: &str) -> String {
-    let made = node
-        .post("", "sys/generate-root/attempt", json!({ "key": share }))
-        .await
-        .data
-        .unwrap();
+    let made =
+        node.post("", "sys/generate-root/attempt", json!({ "key": share })).await.data.unwrap();
     let encoded = json!({ "encoded_token": made["encoded_token"], "otp": made["otp"] });
-    node.post("", "sys/decode-token", encoded)
-        .await
-        .data
-        .unwrap()["token"]
+    node.post("", "sys/decode-token", encoded).await.data.unwrap()["token"]
         .as_str()
         .unwrap()
         .to_owned()
@@ -68,18 +59,10 @@ async fn generate_root(node: &Node, share: &str) -> String {
 async fn exposure(node: &Node, token: &str) -> Json {
     let status = node.data(token, "sys/restore/status").await;
     let schedule = node
-        .write(
-            token,
-            "sys/storage/raft/snapshot-auto/config/daily",
-            json!({ "interval": "24h" }),
-        )
+        .write(token, "sys/storage/raft/snapshot-auto/config/daily", json!({ "interval": "24h" }))
         .await;
     assert_eq!(schedule.is_err(), status["exposed_ca"] == true);
-    json!([
-        status["revived_holders"].is_array(),
-        status["exposed_ca"],
-        status["exposed_audit_key"]
-    ])
+    json!([status["revived_holders"].is_array(), status["exposed_ca"], status["exposed_audit_key"]])
 }
 
 #[tokio::test(start_paused = true)]
@@ -88,21 +71,10 @@ async fn restore_from_before_a_rotation_stays_exposed_until_a_rekey_and_then_bot
     let (node, share) = (&cluster.node_in(&dir).await, &cluster.share);
     let old = save(node);
     rotate_both(node, &cluster.root).await;
-    for path in [
-        "sys/storage/raft/snapshot",
-        "sys/storage/raft/snapshot-load",
-    ] {
+    for path in ["sys/storage/raft/snapshot", "sys/storage/raft/snapshot-load"] {
         expect_text(send(node, &cluster.root, path, &old).await, "--force");
     }
-    expect_ok(
-        send(
-            node,
-            &cluster.root,
-            "sys/storage/raft/snapshot-load-force",
-            &old,
-        )
-        .await,
-    );
+    expect_ok(send(node, &cluster.root, "sys/storage/raft/snapshot-load-force", &old).await);
     let root = &restore_by_force(node, &cluster.root, &save(node), share).await;
     assert_eq!(exposure(node, root).await, json!([false, false, false]));
     let root = &restore_by_force(node, root, &old, share).await;
@@ -110,8 +82,7 @@ async fn restore_from_before_a_rotation_stays_exposed_until_a_rekey_and_then_bot
     assert_eq!(exposure(node, root).await, json!([true, true, true]));
     let new = json!({ "secret_shares": 1, "secret_threshold": 1, "key": share });
     let made = node.post("", "sys/rekey/init", new).await.data.unwrap();
-    node.post("", "sys/rekey/verify", json!({ "key": made["keys"][0] }))
-        .await;
+    node.post("", "sys/rekey/verify", json!({ "key": made["keys"][0] })).await;
     assert_eq!(exposure(node, root).await, json!([false, true, true]));
     rotate_both(node, root).await;
     assert_eq!(exposure(node, root).await, json!([false, false, false]));
@@ -132,10 +103,7 @@ async fn retired_audit_key_still_finds_its_records() {
     )
     .await;
     let hashes = async || {
-        node.post(root, "sys/audit-hash/file", json!({ "input": "a" }))
-            .await
-            .data
-            .unwrap()
+        node.post(root, "sys/audit-hash/file", json!({ "input": "a" })).await.data.unwrap()
     };
     let before = hashes().await;
     node.post(root, AUDIT_KEY, json!({})).await;
@@ -143,33 +111,20 @@ async fn retired_audit_key_still_finds_its_records() {
     assert!(after["hash"] != before["hash"] && after["retired_hashes"][0] == before["hash"]);
     let accessor = &node.data(root, "auth/token/lookup-self").await["accessor"];
     let query = json!({ "accessor": accessor, "path": "sys/audit-hash" });
-    let found = expect_ok(node.call(root, Read, "sys/audit-search", query).await)
-        .data
-        .unwrap();
-    assert_eq!(
-        json!(found)
-            .to_string()
-            .matches("sys/audit-hash/file")
-            .count(),
-        2,
-        "{found:?}"
-    );
+    let found = expect_ok(node.call(root, Read, "sys/audit-search", query).await).data.unwrap();
+    assert_eq!(json!(found).to_string().matches("sys/audit-hash/file").count(), 2, "{found:?}");
 }
 
 #[tokio::test]
 async fn rotations_need_sudo_in_the_root_namespace() {
     let cluster = members::cluster().await;
-    let token = cluster
-        .token_with(r#"path "*" { capabilities = ["create", "update", "read"] }"#)
-        .await;
+    let token =
+        cluster.token_with(r#"path "*" { capabilities = ["create", "update", "read"] }"#).await;
     cluster.post("sys/namespaces/team", json!({})).await;
     for (path, body) in [(CA, json!({ "step": "prepare" })), (AUDIT_KEY, json!({}))] {
         expect_denied(cluster.node.write(&token, path, body.clone()).await);
         expect_refusal(
-            cluster
-                .node
-                .call_in("team/", &cluster.root, Write, path, body.clone())
-                .await,
+            cluster.node.call_in("team/", &cluster.root, Write, path, body.clone()).await,
         );
         cluster.post(path, body).await;
     }
@@ -181,9 +136,7 @@ async fn finished_rotation_names_the_node_that_has_not_confirmed() {
     let (node, root) = (&cluster.node, &cluster.root);
     let unconfirmed = async || {
         let status = node.data(root, "sys/restore/status").await;
-        status["ca_unconfirmed_nodes"]
-            .as_array()
-            .map_or(0, Vec::len)
+        status["ca_unconfirmed_nodes"].as_array().map_or(0, Vec::len)
     };
     for step in ["prepare", "switch", "finish"] {
         node.post(root, CA, json!({ "step": step })).await;
@@ -198,11 +151,8 @@ async fn rotation_goes_on_when_the_old_state_completes_an_interrupted_restore() 
     for (trusts_both, phase) in [(true, "prepared"), (false, "none")] {
         let (cluster, dir) = (members::cluster().await, tempfile::tempdir().unwrap());
         let (node, share) = (&cluster.node_in(&dir).await, &cluster.share);
-        let prepared = node
-            .post(&cluster.root, CA, json!({ "step": "prepare" }))
-            .await
-            .data
-            .unwrap();
+        let prepared =
+            node.post(&cluster.root, CA, json!({ "step": "prepare" })).await.data.unwrap();
         let trusted = match trusts_both {
             true => prepared["ca_pem"].as_str().unwrap().to_owned(),
             false => node.0.issuing_ca().unwrap(),
@@ -224,9 +174,6 @@ async fn rotation_goes_on_when_the_old_state_completes_an_interrupted_restore() 
         expect_ok(restore(node, "", "10.0.0.1", &kept.try_recv().unwrap(), true).await);
         node.post("", "sys/unseal", json!({ "key": share })).await;
         node.0.restore_members(&trusted).await.unwrap();
-        assert_eq!(
-            node.data(&generate_root(node, share).await, CA).await["phase"],
-            phase
-        );
+        assert_eq!(node.data(&generate_root(node, share).await, CA).await["phase"], phase);
     }
 }

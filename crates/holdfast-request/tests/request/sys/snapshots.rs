@@ -44,11 +44,9 @@ pub(crate) async fn send(
 ) -> Result<Reply, Refusal> {
     let (upload, sender) = upload(file);
     sender.try_send(Bytes::new()).unwrap();
-    node.adjusted(token, Write, path, json!({}), |incoming| {
-        incoming.client.upload = Some(upload)
-    })
-    .await
-    .result
+    node.adjusted(token, Write, path, json!({}), |incoming| incoming.client.upload = Some(upload))
+        .await
+        .result
 }
 
 /// Loads a snapshot of the present state, and returns its ID.
@@ -101,9 +99,7 @@ async fn silent_clients_without_token_take_no_places() {
     let dir = tempfile::tempdir().unwrap();
     let empty = node(&Arc::new(MemoryReplica::new()), &dir);
     let addresses: Vec<String> = (1..=8).map(|host| format!("10.0.1.{host}")).collect();
-    let silent = addresses
-        .iter()
-        .map(|from| restore(&empty, "", from, &file[..10], false));
+    let silent = addresses.iter().map(|from| restore(&empty, "", from, &file[..10], false));
     let silent = async {
         join_all(silent).await;
         pending().await
@@ -142,10 +138,7 @@ async fn only_the_same_snapshot_is_received_after_an_interrupted_restore() {
     let foreign = save(&other.node);
     let part = &foreign[..foreign.len() / 2];
     let refusal = expect_refusal(restore(&empty, "", "10.0.0.1", part, false).await);
-    assert!(
-        refusal.to_string().contains("another snapshot"),
-        "{refusal}"
-    );
+    assert!(refusal.to_string().contains("another snapshot"), "{refusal}");
     expect_ok(restore(&empty, "", "10.0.0.1", &file, true).await);
 }
 
@@ -171,11 +164,7 @@ impl Saved {
         create_operator(cluster).await;
         let dir = tempfile::tempdir().unwrap();
         let node = cluster.node_in(&dir).await;
-        Self {
-            state: save(&node),
-            node,
-            dir,
-        }
+        Self { state: save(&node), node, dir }
     }
 
     /// Restores the state. Returns the token of a user who may do everything.
@@ -201,9 +190,7 @@ impl Saved {
 
     async fn replace_state(&self, cluster: &TestCluster, file: &[u8]) {
         expect_ok(restore(&self.node, &cluster.root, "10.0.0.1", file, true).await);
-        self.node
-            .post("", "sys/unseal", json!({ "key": cluster.share }))
-            .await;
+        self.node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
     }
 
     async fn log_in(&self) -> String {
@@ -216,9 +203,7 @@ impl Saved {
     pub(crate) async fn minutes_pass(&self, cluster: &TestCluster, token: &str) {
         for minute in 10..15 {
             cluster.replica.set_time_ms(minute * MINUTE_MS);
-            self.node
-                .post(token, "kv/clock", json!({ "minute": minute }))
-                .await;
+            self.node.post(token, "kv/clock", json!({ "minute": minute })).await;
             self.node.0.run_jobs_after_restore().await.unwrap();
             while self.node.0.leader_round().await.unwrap() {}
         }
@@ -233,17 +218,12 @@ async fn members_outlive_the_restore_of_other_states() {
     let dir = tempfile::tempdir().unwrap();
     let node = cluster.node_in(&dir).await;
     let authority = node.data("", "sys/cluster/authority").await["certificate"].clone();
-    let states = [
-        (save(&node), &cluster.share),
-        (save(&other.node), &other.share),
-    ];
+    let states = [(save(&node), &cluster.share), (save(&other.node), &other.share)];
     let join = async |token: &str| {
         let made = node.post(token, "sys/cluster/invite", json!({})).await;
         let made = made.data.unwrap();
-        let request = members::request(
-            made["token"].as_str().unwrap(),
-            &NodeKey::generate().unwrap(),
-        );
+        let request =
+            members::request(made["token"].as_str().unwrap(), &NodeKey::generate().unwrap());
         let identity = node.post("", "sys/cluster/join", request).await;
         identity.data.unwrap()["node_id"].as_u64()
     };
@@ -273,18 +253,14 @@ async fn restored_authority_cross_signs_unless_an_operator_discards_or_replaces_
         let (replica, dir) = (Arc::new(MemoryReplica::new()), tempfile::tempdir().unwrap());
         replica.set_time_ms(2 * MINUTE_MS);
         let (new, own) = (node(&replica, &dir), members::new_authority());
-        new.0.set_start_settings(StartSettings {
-            discard_restored_ca,
-            ..StartSettings::default()
-        });
+        new.0.set_start_settings(StartSettings { discard_restored_ca, ..StartSettings::default() });
         new.0.offer_authority(own.clone()).await;
         let restored = expect_ok(restore(&new, "", "10.0.0.1", &file, true).await);
         let paused = &restored.data.as_ref().unwrap()["paused"];
         assert_eq!(paused[0]["name"], "snapshot_schedules");
         assert_eq!(paused[1]["resume_command"], "holdfast operator resume");
         assert_eq!(restored.warnings.len(), 2);
-        new.post("", "sys/unseal", json!({ "key": lost.share }))
-            .await;
+        new.post("", "sys/unseal", json!({ "key": lost.share })).await;
         // New nodes never get a certificate from the lost cluster's CA.
         let now = new.data("", "sys/cluster/authority").await;
         assert_eq!(now["certificate"], own.cert_pem.as_str());

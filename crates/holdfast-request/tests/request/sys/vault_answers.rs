@@ -101,9 +101,7 @@ async fn written_values_read_back_as_in_vault() {
 async fn auth_methods_are_read_and_tuned_without_sudo_but_not_disabled() {
     let cluster = TestCluster::open().await;
     let node = &cluster.node;
-    cluster
-        .post("sys/auth/a/b", json!({ "type": "approle" }))
-        .await;
+    cluster.post("sys/auth/a/b", json!({ "type": "approle" })).await;
     let policy = r#"
         path "sys/mounts/auth/*" { capabilities = ["read", "update", "delete"] }
         path "gone/*" { capabilities = ["read"] }"#;
@@ -145,11 +143,7 @@ async fn absolute_audit_paths_stay_in_allowed_directories() {
     std::os::unix::fs::symlink(outside.path().join("a"), logs.path().join("link")).unwrap();
     let enable = |file: std::path::PathBuf| {
         let options = json!({ "file_path": file, "mode": "0640", "prefix": "" });
-        node.write(
-            root,
-            "sys/audit/a",
-            json!({ "type": "file", "options": options }),
-        )
+        node.write(root, "sys/audit/a", json!({ "type": "file", "options": options }))
     };
     for (file, expected) in [
         (outside.path().join("a"), "audit.allowed_directories"),
@@ -165,18 +159,10 @@ async fn absolute_audit_paths_stay_in_allowed_directories() {
     expect_ok(enable(file.clone()).await);
     let device = node.data(root, "sys/audit").await["a/"].clone();
     assert_eq!(device["options"]["file_path"], json!(file));
-    assert!(
-        std::fs::read_to_string(&file)
-            .unwrap()
-            .contains("sys/audit")
-    );
+    assert!(std::fs::read_to_string(&file).unwrap().contains("sys/audit"));
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o640);
     // A node without the setting still serves, and keeps its records.
-    cluster
-        .node_in(&second)
-        .await
-        .data(root, "sys/mounts")
-        .await;
+    cluster.node_in(&second).await.data(root, "sys/mounts").await;
     let name = format!("{}.log", device["accessor"].as_str().unwrap());
     let kept = std::fs::read_to_string(second.path().join(name)).unwrap();
     assert!(kept.contains("sys/mounts"));

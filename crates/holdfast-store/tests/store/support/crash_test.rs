@@ -78,14 +78,12 @@ impl CrashTest {
                 let new = (now.end()..now.end() + count).map(|i| (i, stamp.clone().into()));
                 let new: Vec<(u64, Bytes)> = new.collect();
                 now.entries.extend(new.clone());
-                self.pending
-                    .push((self.history.len(), append_later(log, new)));
+                self.pending.push((self.history.len(), append_later(log, new)));
             }
             4 => {
                 let vote = Bytes::copy_from_slice(&self.random.next().to_be_bytes());
                 now.vote = Some(vote.clone());
-                self.pending
-                    .push((self.history.len(), vote_later(log, vote)));
+                self.pending.push((self.history.len(), vote_later(log, vote)));
             }
             5 => {
                 let keep = now.first + self.random.below(now.end() - now.first + 1);
@@ -122,21 +120,15 @@ impl CrashTest {
 
     /// Crashes and reopens the store, then checks that all acknowledged data is there.
     fn crash_and_check(&mut self, crash: impl FnOnce(&Simulated, u64)) -> Result<(), String> {
-        let answered = self
-            .pending
-            .iter()
-            .filter(|(_, answer)| match answer.try_recv() {
-                Ok(result) => result.is_ok(),
-                Err(_) => false,
-            });
+        let answered = self.pending.iter().filter(|(_, answer)| match answer.try_recv() {
+            Ok(result) => result.is_ok(),
+            Err(_) => false,
+        });
         let acknowledged = answered.map(|(position, _)| *position).max().unwrap_or(0);
         let durable = self.stores.log.batches().durable;
         crash(&self.simulated, self.random.next());
         self.simulated.settle();
-        let late = self
-            .pending
-            .iter()
-            .any(|(_, answer)| answer.try_recv().is_ok());
+        let late = self.pending.iter().any(|(_, answer)| answer.try_recv().is_ok());
         assert!(!late, "answered after the crash");
         let opened = self.simulated.open_with(&options());
         self.stores = opened.map_err(|error| error.to_string())?;

@@ -40,27 +40,18 @@ pub(crate) fn entry(index: u64, len: usize) -> (u64, Bytes) {
 /// Appends entries and waits until they are durable.
 pub(crate) fn append(log: &LogStore, entries: Vec<(u64, Bytes)>) -> Result<(), StorageFault> {
     let (sender, receiver) = mpsc::channel();
-    log.append(
-        entries,
-        Box::new(move |result| sender.send(result).unwrap()),
-    )?;
+    log.append(entries, Box::new(move |result| sender.send(result).unwrap()))?;
     receiver.recv().unwrap()
 }
 
 pub(crate) fn vote(log: &LogStore, vote: &'static [u8]) -> Result<(), StorageFault> {
     let (sender, receiver) = mpsc::channel();
-    log.save_vote(
-        Bytes::from_static(vote),
-        Box::new(move |result| sender.send(result).unwrap()),
-    )?;
+    log.save_vote(Bytes::from_static(vote), Box::new(move |result| sender.send(result).unwrap()))?;
     receiver.recv().unwrap()
 }
 
 pub(crate) fn purged(index: u64) -> Purged {
-    Purged {
-        index,
-        log_id: Bytes::from(format!("log id {index}")),
-    }
+    Purged { index, log_id: Bytes::from(format!("log id {index}")) }
 }
 
 /// An entry that writes a new system row.
@@ -85,11 +76,7 @@ pub(crate) fn put(index: u64, value: &[u8]) -> ApplyEntry {
 }
 
 pub(crate) fn applied(index: u64, payload: Payload) -> ApplyEntry {
-    ApplyEntry {
-        index,
-        log_id: Bytes::from(format!("log id {index}")),
-        payload,
-    }
+    ApplyEntry { index, log_id: Bytes::from(format!("log id {index}")), payload }
 }
 
 /// The largest write-ahead log file of the log database.
@@ -98,17 +85,13 @@ pub(crate) fn wal_of(dir: &Path) -> PathBuf {
     let wals = logs
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|end| end == "log"));
-    wals.max_by_key(|path| fs::metadata(path).unwrap().len())
-        .unwrap()
+    wals.max_by_key(|path| fs::metadata(path).unwrap().len()).unwrap()
 }
 
 /// Total size of the files directly in a directory.
 pub(crate) fn size_of(dir: &Path) -> u64 {
     let files = fs::read_dir(dir).unwrap();
-    files
-        .filter_map(|entry| entry.ok()?.metadata().ok())
-        .map(|about| about.len())
-        .sum()
+    files.filter_map(|entry| entry.ok()?.metadata().ok()).map(|about| about.len()).sum()
 }
 
 /// The table files of a database.
@@ -123,16 +106,10 @@ pub(crate) fn tables_of(dir: &Path) -> Vec<PathBuf> {
 /// A store with about 4 MiB of incompressible rows.
 pub(crate) fn filled(dir: &Path) -> Stores {
     let stores = open_at(dir);
-    stores
-        .state
-        .apply(vec![applied(0, Payload::Membership("m0".into()))])
-        .unwrap();
+    stores.state.apply(vec![applied(0, Payload::Membership("m0".into()))]).unwrap();
     for index in 1..=64u64 {
         let mut value = vec![0; 64 << 10];
-        blake3::Hasher::new()
-            .update(&index.to_be_bytes())
-            .finalize_xof()
-            .fill(&mut value);
+        blake3::Hasher::new().update(&index.to_be_bytes()).finalize_xof().fill(&mut value);
         stores.state.apply(vec![put(index, &value)]).unwrap();
     }
     stores

@@ -26,23 +26,13 @@ pub(crate) struct TestNode {
 }
 
 enum Place {
-    Local {
-        here: TempDir,
-        _before: Vec<TempDir>,
-        _peers: TempDir,
-    },
-    Memory {
-        here: Simulated,
-        _peers: Simulated,
-    },
+    Local { here: TempDir, _before: Vec<TempDir>, _peers: TempDir },
+    Memory { here: Simulated, _peers: Simulated },
 }
 
 /// A small tail, so that reads reach the disk.
 fn small() -> Options {
-    Options {
-        log_tail_bytes: 1000,
-        ..options()
-    }
+    Options { log_tail_bytes: 1000, ..options() }
 }
 
 impl Place {
@@ -106,37 +96,18 @@ impl TestNode {
     pub(crate) fn local() -> Self {
         let (here, peers) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let peer = open(&peers.path().join("data"), &options()).unwrap();
-        Self::new(
-            Place::Local {
-                here,
-                _before: Vec::new(),
-                _peers: peers,
-            },
-            peer,
-        )
+        Self::new(Place::Local { here, _before: Vec::new(), _peers: peers }, peer)
     }
 
     pub(crate) fn memory() -> Self {
         let (here, peers) = (Simulated::new(1), Simulated::new(2));
         here.disk.set_latency(|_| Duration::from_millis(1));
         let peer = peers.open();
-        Self::new(
-            Place::Memory {
-                here,
-                _peers: peers,
-            },
-            peer,
-        )
+        Self::new(Place::Memory { here, _peers: peers }, peer)
     }
 
     fn new(place: Place, peer: Stores) -> Self {
-        Self {
-            stores: Some(place.open()),
-            kept: None,
-            peer,
-            place,
-            flushed: 0,
-        }
+        Self { stores: Some(place.open()), kept: None, peer, place, flushed: 0 }
     }
 
     fn stores(&self) -> &Stores {
@@ -187,9 +158,7 @@ impl TestNode {
                 self.opened()
             }
             Action::Kill => {
-                let settled = self
-                    .place
-                    .wait(&vote_later(log, Bytes::from_static(b"last")));
+                let settled = self.place.wait(&vote_later(log, Bytes::from_static(b"last")));
                 self.place.kill();
                 self.stores = Some(self.place.open());
                 settled + &self.opened()
@@ -234,10 +203,7 @@ impl TestNode {
             state.digest(),
             state.verify_digest(),
             seen(&view, random.below(12)),
-            self.kept
-                .as_ref()
-                .map(|kept| seen(kept, 0))
-                .unwrap_or_default(),
+            self.kept.as_ref().map(|kept| seen(kept, 0)).unwrap_or_default(),
         )
     }
 }
@@ -255,10 +221,7 @@ fn apply(state: &StateStore, script: &mut Script, upto: u64) -> String {
 fn about(snapshot: &SnapshotHandle) -> String {
     let header = snapshot.header();
     let (log_id, membership) = (&header.log_id, &header.membership);
-    format!(
-        "{} {log_id:?} {membership:?} {:?}",
-        header.index, header.summary
-    )
+    format!("{} {log_id:?} {membership:?} {:?}", header.index, header.summary)
 }
 
 fn seen(view: &StateView, node: u64) -> String {

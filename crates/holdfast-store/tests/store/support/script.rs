@@ -92,11 +92,7 @@ impl Script {
     /// Actions that must lead to quarantine: entries are purged from the log before their effects are durable.
     pub(crate) fn lose_applied_entries(at: &Bounds) -> [Action; 3] {
         let upto = at.next + 1;
-        [
-            Action::Apply(upto),
-            Action::Purge(purged(upto)),
-            Action::Kill,
-        ]
+        [Action::Apply(upto), Action::Purge(purged(upto)), Action::Kill]
     }
 
     /// The entry at an index.
@@ -129,10 +125,7 @@ impl Script {
     /// Changes one row; sometimes with a wrong `replaces`.
     fn transaction(&mut self, index: u64, proposed_at_ms: u64) -> Transaction {
         let node = self.random.below(12);
-        let (key, written_at) = (
-            SystemKey::Node(node).to_bytes(),
-            self.rows.get(&node).copied(),
-        );
+        let (key, written_at) = (SystemKey::Node(node).to_bytes(), self.rows.get(&node).copied());
         let replaces = written_at.unwrap_or(0);
         let deletes = written_at.is_some() && self.random.chance(30);
         let write = if deletes {

@@ -71,10 +71,7 @@ pub(crate) fn vote_later(log: &LogStore, vote: Bytes) -> Answers {
 pub(crate) fn counted(simulated: &Simulated) -> (Stores, Arc<AtomicUsize>) {
     let reported = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&reported);
-    let untailed = Options {
-        log_tail_bytes: 0,
-        ..options()
-    };
+    let untailed = Options { log_tail_bytes: 0, ..options() };
     let stores = simulated.open_with(&untailed).unwrap();
     stores.log.on_fault(Box::new(move |_| {
         counter.fetch_add(1, Ordering::SeqCst);

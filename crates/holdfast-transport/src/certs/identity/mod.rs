@@ -140,15 +140,11 @@ impl Identity {
         let cluster: ClusterName = cluster_name.parse()?;
         let authorities = certificates(ca_pem).ok_or(IdentityError::Authority)?;
         let mut chain = certificates(cert_pem).ok_or(IdentityError::Certificate)?;
-        let cross_certificates = chain
-            .extract_if(1.., |one| is_cross_certificate(one))
-            .collect();
+        let cross_certificates = chain.extract_if(1.., |one| is_cross_certificate(one)).collect();
         let key = PrivateKeyDer::from_pem_slice(key_pem).map_err(|_| IdentityError::Key)?;
         let mut roots = RootCertStore::empty();
         for authority in &authorities {
-            roots
-                .add(authority.clone())
-                .map_err(|_| IdentityError::Authority)?;
+            roots.add(authority.clone()).map_err(|_| IdentityError::Authority)?;
         }
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let identity = Self {
@@ -254,16 +250,12 @@ impl Identity {
             WebPkiServerVerifier::builder_with_provider(self.roots.clone(), self.provider.clone())
                 .build()
                 .map_err(unusable)?;
-        server
-            .verify_server_cert(leaf, intermediates, &name, &[], now)
-            .map_err(explain)?;
+        server.verify_server_cert(leaf, intermediates, &name, &[], now).map_err(explain)?;
         let client =
             WebPkiClientVerifier::builder_with_provider(self.roots.clone(), self.provider.clone())
                 .build()
                 .map_err(unusable)?;
-        client
-            .verify_client_cert(leaf, intermediates, now)
-            .map_err(explain)?;
+        client.verify_client_cert(leaf, intermediates, now).map_err(explain)?;
         // TLS accepts a certificate with several names, but peers require exactly one node name.
         if node_of_certificate(leaf, &self.cluster) != Some(self.node) {
             return Err(self.wrong_name(leaf));
@@ -282,11 +274,7 @@ impl Identity {
     fn wrong_name(&self, leaf: &[u8]) -> IdentityError {
         let found = dns_names(leaf);
         IdentityError::WrongName {
-            found: if found.is_empty() {
-                "no DNS name".to_owned()
-            } else {
-                found.join(", ")
-            },
+            found: if found.is_empty() { "no DNS name".to_owned() } else { found.join(", ") },
             expected: self.cluster.node_name(self.node),
         }
     }
@@ -344,10 +332,8 @@ fn described(
     certificate: &[u8],
     describe: impl Fn(&x509_parser::certificate::X509Certificate<'_>) -> String,
 ) -> String {
-    x509_parser::parse_x509_certificate(certificate).map_or_else(
-        |_| "an unreadable certificate".to_owned(),
-        |(_, c)| describe(&c),
-    )
+    x509_parser::parse_x509_certificate(certificate)
+        .map_or_else(|_| "an unreadable certificate".to_owned(), |(_, c)| describe(&c))
 }
 
 #[cfg(test)]

@@ -26,16 +26,9 @@ fn refusal(result: Result<Identity, IdentityError>) -> IdentityError {
 #[test]
 fn certificates_from_new_and_reloaded_authority_are_accepted() {
     let authority = ClusterAuthority::generate("prod").unwrap();
-    let extra = [
-        "localhost".to_owned(),
-        "10.0.0.1".to_owned(),
-        "::1".to_owned(),
-    ];
+    let extra = ["localhost".to_owned(), "10.0.0.1".to_owned(), "::1".to_owned()];
     let issued = authority.issue_node(NodeId(3), &extra).unwrap();
-    assert_eq!(
-        load(&authority, &issued, 3, "prod").ok().unwrap().node(),
-        NodeId(3)
-    );
+    assert_eq!(load(&authority, &issued, 3, "prod").ok().unwrap().node(), NodeId(3));
 
     let identity = load(&authority, &issued, 3, "prod").ok().unwrap();
     assert_eq!(identity.api_names(), BTreeSet::from(extra));
@@ -107,20 +100,14 @@ fn api_certificate_cannot_identify_a_node() {
         ));
     }
     assert!(matches!(
-        authority.issue_node(
-            NodeId(1),
-            &["localhost".to_owned(), "node-2.prod".to_owned()]
-        ),
+        authority.issue_node(NodeId(1), &["localhost".to_owned(), "node-2.prod".to_owned()]),
         Err(AuthorityError::NodeName { index: 1 })
     ));
     assert!(matches!(
         authority.issue_api(&["not a name".to_owned()]),
         Err(AuthorityError::Name { index: 0 })
     ));
-    assert!(matches!(
-        authority.issue_api(&[]),
-        Err(AuthorityError::NoName)
-    ));
+    assert!(matches!(authority.issue_api(&[]), Err(AuthorityError::NoName)));
 }
 
 #[test]
@@ -129,10 +116,7 @@ fn expired_mismatched_or_malformed_files_are_rejected() {
     let issued = authority.issue_node(NodeId(1), &[]).unwrap();
     let other = authority.issue_node(NodeId(1), &[]).unwrap();
 
-    let crossed = IssuedCertificate {
-        cert_pem: issued.cert_pem.clone(),
-        key_pem: other.key_pem,
-    };
+    let crossed = IssuedCertificate { cert_pem: issued.cert_pem.clone(), key_pem: other.key_pem };
     let error = refusal(load(&authority, &crossed, 1, "prod"));
     assert!(matches!(error, IdentityError::KeyMismatch), "{error}");
 

@@ -44,10 +44,7 @@ impl SteadySocket {
             max_transmit_segments: socket.max_transmit_segments(),
             max_receive_segments: socket.max_receive_segments(),
             may_fragment: socket.may_fragment(),
-            live: RwLock::new(Some(Arc::new(Live {
-                socket,
-                _released: sender,
-            }))),
+            live: RwLock::new(Some(Arc::new(Live { socket, _released: sender }))),
             send_errors: AtomicU64::new(0),
         };
         Ok((Arc::new(steady), released))
@@ -66,10 +63,7 @@ impl SteadySocket {
 
 impl AsyncUdpSocket for SteadySocket {
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
-        Box::pin(Poller {
-            socket: self,
-            waiting: None,
-        })
+        Box::pin(Poller { socket: self, waiting: None })
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
@@ -107,9 +101,7 @@ impl AsyncUdpSocket for SteadySocket {
 
     fn max_transmit_segments(&self) -> usize {
         // Not cached: quinn reduces it to 1 when segmentation offload does not work.
-        self.live().map_or(self.max_transmit_segments, |live| {
-            live.socket.max_transmit_segments()
-        })
+        self.live().map_or(self.max_transmit_segments, |live| live.socket.max_transmit_segments())
     }
 
     fn max_receive_segments(&self) -> usize {

@@ -87,18 +87,14 @@ async fn node_reconnects_after_failed_sends() {
     let neither = || !connected(&one, 2) && !connected(&two, 1);
     eventually("both notice", neither).await;
     let failed = breaking.failed.load(Ordering::SeqCst);
-    eventually("the node keeps trying", || {
-        breaking.failed.load(Ordering::SeqCst) > failed + 3
-    })
-    .await;
+    eventually("the node keeps trying", || breaking.failed.load(Ordering::SeqCst) > failed + 3)
+        .await;
 
     breaking.broken.store(false, Ordering::SeqCst);
     eventually("both are connected again", both).await;
     let deadline = Duration::from_secs(5);
     for (from, to) in [(&one, 2), (&two, 1)] {
-        let answer = from
-            .call(NodeId(to), Channel::Log, "x".into(), deadline)
-            .await;
+        let answer = from.call(NodeId(to), Channel::Log, "x".into(), deadline).await;
         assert_eq!(answer.unwrap(), "x");
     }
 }

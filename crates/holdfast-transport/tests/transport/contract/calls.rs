@@ -51,10 +51,7 @@ async fn messages_above_size_limit_are_rejected<F: Fabric>() {
     let error = one.call(2, Channel::Log, over, DEADLINE).await.unwrap_err();
     let what = Part::Message;
     assert_eq!(error, CallError::TooLarge { what });
-    let error = one
-        .call(2, Channel::Log, "long", DEADLINE)
-        .await
-        .unwrap_err();
+    let error = one.call(2, Channel::Log, "long", DEADLINE).await.unwrap_err();
     let what = Part::Answer;
     assert_eq!(error, CallError::TooLarge { what });
     one.ping(2).await;
@@ -65,19 +62,14 @@ async fn call_to_stuck_handler_times_out<F: Fabric>() {
     let (one, two) = two(&fabric).await;
     let deadline = Duration::from_millis(200);
     let begun = Instant::now();
-    let error = one
-        .call(2, Channel::Log, "stuck", deadline)
-        .await
-        .unwrap_err();
+    let error = one.call(2, Channel::Log, "stuck", deadline).await.unwrap_err();
     let took = begun.elapsed();
     assert_eq!(error, CallError::Timeout(NodeId(2)));
     assert!(error.outcome_unknown());
     assert!(took >= deadline && took < deadline * 5, "{took:?}");
     one.ping(2).await;
-    eventually("the stuck handler is dropped", || {
-        two.handler.running.load(Ordering::SeqCst) == 0
-    })
-    .await;
+    eventually("the stuck handler is dropped", || two.handler.running.load(Ordering::SeqCst) == 0)
+        .await;
 }
 
 async fn caller_gets_reason_of_refusal<F: Fabric>() {
@@ -94,37 +86,25 @@ async fn messages_before_serve_are_refused<F: Fabric>() {
     let without_handler = fabric.start(2);
     set_peers(&fabric, &one, &[1, 2]);
     without_handler.set_peers([(NodeId(1), vec![fabric.address(1)])].into());
-    eventually("the node is reached", || {
-        one.transport.rtt(NodeId(2)).is_some()
-    })
-    .await;
+    eventually("the node is reached", || one.transport.rtt(NodeId(2)).is_some()).await;
     let error = one.call(2, Channel::Log, "x", DEADLINE).await.unwrap_err();
     assert!(matches!(error, CallError::Refused(_)), "{error}");
     without_handler.close().await;
 }
 
 async fn message_limit_applies_per_channel<F: Fabric>() {
-    let fabric = F::new(Settings {
-        inbound_calls_max: 2,
-        ..Settings::default()
-    });
+    let fabric = F::new(Settings { inbound_calls_max: 2, ..Settings::default() });
     let (one, two) = two(&fabric).await;
     let hold = || one.call(2, Channel::Log, "hold", DEADLINE);
     let third = async {
-        eventually("two handlers run", || {
-            two.handler.running.load(Ordering::SeqCst) == 2
-        })
-        .await;
+        eventually("two handlers run", || two.handler.running.load(Ordering::SeqCst) == 2).await;
         let error = one.call(2, Channel::Log, "x", DEADLINE).await.unwrap_err();
         assert!(matches!(error, CallError::Refused(_)), "{error}");
         one.ping(2).await;
         two.handler.release.notify_waiters();
     };
     let (first, second, ()) = tokio::join!(hold(), hold(), third);
-    assert_eq!(
-        (first.unwrap(), second.unwrap()),
-        ("hold".into(), "hold".into())
-    );
+    assert_eq!((first.unwrap(), second.unwrap()), ("hold".into(), "hold".into()));
     let mut last = one.call(2, Channel::Log, "x", DEADLINE).await;
     let deadline = Instant::now() + DEADLINE;
     // The permit is released when the handler's task ends, which can be shortly after its answer.
@@ -150,11 +130,7 @@ async fn call_to_absent_peer_fails_fast<F: Fabric>() {
         let begun = Instant::now();
         let error = one.call(2, Channel::Heartbeat, "x", DEADLINE).await;
         assert_eq!(error.unwrap_err(), CallError::Unreachable(NodeId(2)));
-        assert!(
-            begun.elapsed() < Duration::from_secs(1),
-            "{:?}",
-            begun.elapsed()
-        );
+        assert!(begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
     }
     let error = one.call(9, Channel::Log, "x", DEADLINE).await.unwrap_err();
     assert_eq!(error, CallError::Unreachable(NodeId(9)), "not a peer");

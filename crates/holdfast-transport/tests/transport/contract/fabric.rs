@@ -26,9 +26,7 @@ pub(crate) struct Memory {
 
 impl Fabric for Memory {
     fn new(settings: Settings) -> Self {
-        Self {
-            network: MemoryNetwork::new(settings),
-        }
+        Self { network: MemoryNetwork::new(settings) }
     }
 
     fn start(&self, id: u64) -> Arc<dyn Transport> {
@@ -82,10 +80,7 @@ impl Fabric for Quic {
 
     fn address(&self, id: u64) -> SocketAddr {
         let mut nodes = self.nodes.lock().unwrap();
-        nodes
-            .entry(id)
-            .or_insert_with(|| (holdfast_ports::free_address(), None))
-            .0
+        nodes.entry(id).or_insert_with(|| (holdfast_ports::free_address(), None)).0
     }
 
     fn crash(&self, id: u64) {

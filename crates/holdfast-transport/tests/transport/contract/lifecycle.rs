@@ -52,10 +52,7 @@ async fn peers_reconnect_after_restart<F: Fabric>() {
     let (one, mut two) = two(&fabric).await;
     for _ in 0..3 {
         two.transport.close().await;
-        eventually("the other node notices", || {
-            one.state(2) != Some(PeerState::Connected)
-        })
-        .await;
+        eventually("the other node notices", || one.state(2) != Some(PeerState::Connected)).await;
         // The closed transport still exists, so this also checks that `close` releases the address.
         two = Node::start(&fabric, 2);
         set_peers(&fabric, &two, &[1, 2]);
@@ -93,10 +90,7 @@ async fn close_waits_for_handlers_and_drops_them<F: Fabric>() {
     let (one, two) = two(&fabric).await;
     let held = one.call(2, Channel::Log, "hold", DEADLINE);
     let closing = async {
-        eventually("the handler runs", || {
-            two.handler.running.load(Ordering::SeqCst) == 1
-        })
-        .await;
+        eventually("the handler runs", || two.handler.running.load(Ordering::SeqCst) == 1).await;
         let release = async {
             let error = loop {
                 match two.call(1, Channel::Log, "x", DEADLINE).await {
@@ -106,9 +100,8 @@ async fn close_waits_for_handlers_and_drops_them<F: Fabric>() {
             };
             assert_eq!(error, CallError::Closed, "closing has begun");
             // A close that does not wait would end the handler within this time.
-            let ends = eventually("the handler ends", || {
-                two.handler.running.load(Ordering::SeqCst) == 0
-            });
+            let ends =
+                eventually("the handler ends", || two.handler.running.load(Ordering::SeqCst) == 0);
             let ended = tokio::time::timeout(Duration::from_millis(100), ends).await;
             assert!(ended.is_err(), "the handler still runs");
             two.handler.release.notify_waiters();
@@ -118,31 +111,18 @@ async fn close_waits_for_handlers_and_drops_them<F: Fabric>() {
     let (answer, ()) = tokio::join!(held, closing);
     assert_eq!(answer.unwrap(), "hold", "close waits for the handler");
     two.transport.close().await;
-    assert_eq!(
-        Arc::strong_count(&two.handler),
-        1,
-        "close drops the handler"
-    );
+    assert_eq!(Arc::strong_count(&two.handler), 1, "close drops the handler");
     let error = two.transport.open_stream(NodeId(1)).await.err();
     assert_eq!(error, Some(OpenError::Closed));
-    eventually("the other node notices", || {
-        one.state(2) != Some(PeerState::Connected)
-    })
-    .await;
+    eventually("the other node notices", || one.state(2) != Some(PeerState::Connected)).await;
 }
 
 async fn close_cancels_stuck_handlers<F: Fabric>() {
-    let fabric = F::new(Settings {
-        drain: Duration::from_millis(100),
-        ..Settings::default()
-    });
+    let fabric = F::new(Settings { drain: Duration::from_millis(100), ..Settings::default() });
     let (one, two) = two(&fabric).await;
     let stuck = one.call(2, Channel::Log, "stuck", DEADLINE);
     let closing = async {
-        eventually("the handler runs", || {
-            two.handler.running.load(Ordering::SeqCst) == 1
-        })
-        .await;
+        eventually("the handler runs", || two.handler.running.load(Ordering::SeqCst) == 1).await;
         two.transport.close().await;
         assert_eq!(two.handler.running.load(Ordering::SeqCst), 0);
     };

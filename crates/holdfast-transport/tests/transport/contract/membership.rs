@@ -49,13 +49,7 @@ async fn handler_is_notified_of_unknown_node<F: Fabric>() {
         let error = unknown.call(1, Channel::Heartbeat, "x", DEADLINE).await;
         assert_eq!(error.unwrap_err(), CallError::Unreachable(NodeId(1)));
     }
-    assert!(
-        !two.handler
-            .unknown_peers
-            .lock()
-            .unwrap()
-            .contains(&NodeId(3))
-    );
+    assert!(!two.handler.unknown_peers.lock().unwrap().contains(&NodeId(3)));
     // Once it is a peer, its next dial succeeds.
     introduce(&fabric, &[&one, &unknown]).await;
     unknown.ping(1).await;
@@ -69,10 +63,8 @@ async fn removing_a_peer_closes_its_connections<F: Fabric>() {
     let begun = Instant::now();
     let hanging = one.call(2, Channel::Log, "stuck", DEADLINE);
     let removal = async {
-        eventually("the call has arrived", || {
-            two.handler.running.load(Ordering::SeqCst) == 1
-        })
-        .await;
+        eventually("the call has arrived", || two.handler.running.load(Ordering::SeqCst) == 1)
+            .await;
         set_peers(&fabric, &two, &[2]);
     };
     let (hung, ()) = tokio::join!(hanging, removal);
@@ -82,17 +74,12 @@ async fn removing_a_peer_closes_its_connections<F: Fabric>() {
     let (far, near) = tokio::join!(source.recv(DEADLINE), two_source.recv(DEADLINE));
     assert_eq!(far, Err(StreamError::Lost));
     assert_eq!(near, Err(StreamError::Lost));
-    eventually("the stream's handler ends", || {
-        two.handler.serving.load(Ordering::SeqCst) == 0
-    })
-    .await;
+    eventually("the stream's handler ends", || two.handler.serving.load(Ordering::SeqCst) == 0)
+        .await;
     assert_eq!(two.state(1), None);
     let error = two.call(1, Channel::Log, "x", DEADLINE).await;
     assert_eq!(error.unwrap_err(), CallError::Unreachable(NodeId(1)));
-    eventually("the removed node notices", || {
-        one.state(2) != Some(PeerState::Connected)
-    })
-    .await;
+    eventually("the removed node notices", || one.state(2) != Some(PeerState::Connected)).await;
     let error = one.call(2, Channel::Log, "x", DEADLINE).await;
     assert_eq!(error.unwrap_err(), CallError::Unreachable(NodeId(2)));
 

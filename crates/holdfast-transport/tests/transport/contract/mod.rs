@@ -1,9 +1,6 @@
 //! Tests of the transport interface. Each runs with QUIC on loopback and with the in-memory network.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "in a test, a failure to get that far is a failure"
-)]
+#![expect(clippy::unwrap_used, reason = "in a test, a failure to get that far is a failure")]
 
 mod calls;
 mod fabric;

@@ -60,11 +60,7 @@ impl CommandHandler {
             }
             b"refuse" => Err(Refused::new("refused by the test")),
             b"panic" => panic!("requested by the test"),
-            b"long" => Ok(Bytes::from(vec![
-                0;
-                holdfast_types::limits::PEER_FRAME_BYTES_MAX
-                    + 1
-            ])),
+            b"long" => Ok(Bytes::from(vec![0; holdfast_types::limits::PEER_FRAME_BYTES_MAX + 1])),
             b"who" => Ok(Bytes::from(format!("{}<{from}:{channel:?}", self.id))),
             _ => Ok(body),
         }
@@ -122,12 +118,7 @@ impl Node {
             unknown_peers: Mutex::default(),
         });
         transport.serve(handler.clone());
-        Self {
-            id,
-            transport,
-            handler,
-            streams,
-        }
+        Self { id, transport, handler, streams }
     }
 
     pub(crate) async fn call(
@@ -137,9 +128,7 @@ impl Node {
         body: impl Into<Bytes>,
         deadline: Duration,
     ) -> Result<Bytes, CallError> {
-        self.transport
-            .call(NodeId(to), channel, body.into(), deadline)
-            .await
+        self.transport.call(NodeId(to), channel, body.into(), deadline).await
     }
 
     /// Sends a heartbeat and requires an answer. Returns the time it took.
@@ -173,19 +162,15 @@ pub(crate) async fn introduce(fabric: &impl Fabric, nodes: &[&Node]) {
     }
     for node in nodes {
         for &id in ids.iter().filter(|&&id| id != node.id) {
-            eventually("the nodes are connected", || {
-                node.state(id) == Some(PeerState::Connected)
-            })
-            .await;
+            eventually("the nodes are connected", || node.state(id) == Some(PeerState::Connected))
+                .await;
         }
     }
 }
 
 pub(crate) fn set_peers(fabric: &impl Fabric, node: &Node, ids: &[u64]) {
-    let peers: BTreeMap<_, _> = ids
-        .iter()
-        .map(|&id| (NodeId(id), vec![fabric.address(id)]))
-        .collect();
+    let peers: BTreeMap<_, _> =
+        ids.iter().map(|&id| (NodeId(id), vec![fabric.address(id)])).collect();
     node.transport.set_peers(peers);
 }
 

@@ -43,11 +43,7 @@ async fn both_ends_exchange_frames<F: Fabric>() {
         sink.finish().await.unwrap();
         assert_eq!(next(&mut source).await, "installed");
         assert_eq!(source.recv(DEADLINE).await, Ok(None));
-        assert_eq!(
-            source.recv(DEADLINE).await,
-            Ok(None),
-            "the end is reported again"
-        );
+        assert_eq!(source.recv(DEADLINE).await, Ok(None), "the end is reported again");
     };
     let receiver = async {
         let (mut sink, mut source) = two.accepted().await;
@@ -56,10 +52,7 @@ async fn both_ends_exchange_frames<F: Fabric>() {
         for chunk in 2..10u8 {
             assert_eq!(next(&mut source).await, vec![chunk; 70_000]);
         }
-        assert!(
-            next(&mut source).await.is_empty(),
-            "an empty frame is not the end"
-        );
+        assert!(next(&mut source).await.is_empty(), "an empty frame is not the end");
         assert_eq!(source.recv(DEADLINE).await, Ok(None));
         sink.send("installed".into()).await.unwrap();
         sink.finish().await.unwrap();
@@ -110,10 +103,7 @@ async fn heartbeats_are_answered_during_bulk_transfer<F: Fabric>() {
     sent.unwrap();
     received.unwrap();
     assert!(beats >= 3, "{beats} heartbeats");
-    assert!(
-        worst < Duration::from_secs(1),
-        "the slowest of {beats} took {worst:?}"
-    );
+    assert!(worst < Duration::from_secs(1), "the slowest of {beats} took {worst:?}");
 }
 
 async fn slow_reader_blocks_only_its_stream<F: Fabric>() {
@@ -151,10 +141,7 @@ async fn slow_reader_blocks_only_its_stream<F: Fabric>() {
     assert_eq!(error, StreamError::Stalled);
     assert!(calls > 3, "only {calls} calls were answered meanwhile");
     let sent = sent.load(Ordering::SeqCst);
-    assert!(
-        sent <= 2 * PEER_FRAME_BYTES_MAX,
-        "{sent} bytes are in flight"
-    );
+    assert!(sent <= 2 * PEER_FRAME_BYTES_MAX, "{sent} bytes are in flight");
     assert_eq!(sink.send("x".into()).await, Err(StreamError::Abandoned));
     drop(unread);
 }
@@ -221,10 +208,7 @@ async fn recv_fails_after_the_given_wait<F: Fabric>() {
 }
 
 async fn streams_above_the_limit_are_refused<F: Fabric>() {
-    let fabric = F::new(Settings {
-        inbound_streams_max: 1,
-        ..Settings::default()
-    });
+    let fabric = F::new(Settings { inbound_streams_max: 1, ..Settings::default() });
     let (one, mut two) = two(&fabric).await;
     let _first = one.open(2).await;
     let _accepted = two.accepted().await;
@@ -235,10 +219,8 @@ async fn streams_above_the_limit_are_refused<F: Fabric>() {
 }
 
 async fn stream_to_absent_node_fails<F: Fabric>() {
-    let fabric = F::new(Settings {
-        dial_timeout: Duration::from_millis(300),
-        ..Settings::default()
-    });
+    let fabric =
+        F::new(Settings { dial_timeout: Duration::from_millis(300), ..Settings::default() });
     let (one, _two) = two(&fabric).await;
     super::node::set_peers(&fabric, &one, &[1, 2, 3]);
     let begun = Instant::now();

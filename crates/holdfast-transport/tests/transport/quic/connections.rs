@@ -22,22 +22,11 @@ pub(crate) fn introduce(one: &QuicTransport, other: NodeId, address: SocketAddr)
 
 /// Waits for the first failed dial and returns its reason.
 async fn refusal(transport: &QuicTransport, peer: u64) -> String {
-    let last = || {
-        transport
-            .status()
-            .into_iter()
-            .find(|p| p.id.0 == peer)?
-            .last_error
-    };
+    let last = || transport.status().into_iter().find(|p| p.id.0 == peer)?.last_error;
     eventually("a dial fails", || last().is_some()).await;
-    assert_ne!(
-        transport.peer_state(NodeId(peer)),
-        Some(PeerState::Connected)
-    );
+    assert_ne!(transport.peer_state(NodeId(peer)), Some(PeerState::Connected));
     let short = Duration::from_secs(5);
-    let error = transport
-        .call(NodeId(peer), Channel::Log, "x".into(), short)
-        .await;
+    let error = transport.call(NodeId(peer), Channel::Log, "x".into(), short).await;
     assert_eq!(error.unwrap_err(), CallError::Unreachable(NodeId(peer)));
     last().unwrap()
 }
@@ -47,9 +36,7 @@ pub(crate) async fn ping(from: &QuicTransport, to: u64) {
         from.peer_state(NodeId(to)) == Some(PeerState::Connected)
     })
     .await;
-    let answer = from
-        .call(NodeId(to), Channel::Heartbeat, "ping".into(), DEADLINE)
-        .await;
+    let answer = from.call(NodeId(to), Channel::Heartbeat, "ping".into(), DEADLINE).await;
     assert_eq!(answer.unwrap(), "ping");
 }
 
@@ -71,16 +58,8 @@ async fn working_address_is_found_and_kept() {
 
 #[tokio::test]
 async fn certificate_of_another_authority_is_refused() {
-    let ours = start(&identity(
-        &ClusterAuthority::generate("prod").unwrap(),
-        1,
-        "prod",
-    ));
-    let theirs = start(&identity(
-        &ClusterAuthority::generate("prod").unwrap(),
-        2,
-        "prod",
-    ));
+    let ours = start(&identity(&ClusterAuthority::generate("prod").unwrap(), 1, "prod"));
+    let theirs = start(&identity(&ClusterAuthority::generate("prod").unwrap(), 2, "prod"));
     introduce(&ours, NodeId(2), theirs.local_address());
     introduce(&theirs, NodeId(1), ours.local_address());
     for (from, to) in [(&ours, 2), (&theirs, 1)] {
@@ -183,11 +162,7 @@ async fn close_releases_the_port() {
     one.close().await;
     let taken = std::net::UdpSocket::bind(one.local_address());
     assert!(taken.is_ok(), "the port is free when close returns");
-    assert!(
-        begun.elapsed() < Duration::from_secs(3),
-        "{:?}",
-        begun.elapsed()
-    );
+    assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
 }
 
 /// Configures a plain QUIC client, to send what a peer never sends.
@@ -259,14 +234,7 @@ async fn malformed_streams_are_rejected() {
     let one = start(&identity(&authority, 1, "prod"));
     introduce(&one, NodeId(2), SocketAddr::from(([127, 0, 0, 1], 9)));
     let member = authority.issue_node(NodeId(2), &[]).unwrap();
-    let connect = || {
-        raw(
-            one.local_address(),
-            &authority,
-            Some(&member),
-            "holdfast-peer/1",
-        )
-    };
+    let connect = || raw(one.local_address(), &authority, Some(&member), "holdfast-peer/1");
 
     // A message before the greeting ends the connection.
     let without_greeting = connect().await.unwrap();
@@ -308,10 +276,7 @@ async fn malformed_streams_are_rejected() {
 #[tokio::test]
 async fn message_is_refused_after_removal_during_the_check() {
     let authority = ClusterAuthority::generate("prod").unwrap();
-    let settings = Settings {
-        idle_timeout: DEADLINE,
-        ..Settings::default()
-    };
+    let settings = Settings { idle_timeout: DEADLINE, ..Settings::default() };
     let one = start_with(&identity(&authority, 1, "prod"), settings);
     let handler = Arc::new(Echo::default());
     one.serve(handler.clone());

@@ -81,11 +81,7 @@ impl StalledClient {
             Endpoint::new_with_abstract_socket(EndpointConfig::default(), None, socket, runtime);
         let endpoint = endpoint.unwrap();
         let connecting = endpoint.connect_with(config.clone(), to, "node-1.prod");
-        Self {
-            answered,
-            _connecting: connecting.unwrap(),
-            _endpoint: endpoint,
-        }
+        Self { answered, _connecting: connecting.unwrap(), _endpoint: endpoint }
     }
 }
 
@@ -112,9 +108,7 @@ async fn member_connects_during_handshake_flood() {
         let is_answered = |client: &&StalledClient| client.answered.load(Ordering::SeqCst);
         let answered = flood.iter().filter(is_answered).count();
         let started = CLIENTS.min(answered) + UNANSWERED_MAX;
-        flood.resize_with(started, || {
-            StalledClient::start(&config, server.local_address())
-        });
+        flood.resize_with(started, || StalledClient::start(&config, server.local_address()));
         answered >= CLIENTS
     })
     .await;

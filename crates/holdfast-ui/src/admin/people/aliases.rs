@@ -51,20 +51,14 @@ pub(super) async fn add(
             "Somebody else has added an alias meanwhile, and a group has only one.",
         ));
     }
-    let (accessor, name) = (
-        browser.form.get("mount_accessor"),
-        browser.form.trimmed("name"),
-    );
+    let (accessor, name) = (browser.form.get("mount_accessor"), browser.form.trimmed("name"));
     if name.is_empty() {
         return Err(Failure::field("name", "is required"));
     }
     // The API would take the alias away from its owner.
     let owner = owner(client, kind, accessor, name).await?;
     if owner.is_object() {
-        let text = format!(
-            "is an alias of {}: delete it there first",
-            text(&owner["name"])
-        );
+        let text = format!("is an alias of {}: delete it there first", text(&owner["name"]));
         return Err(Failure::field("name", &text));
     }
     let body = json!({ "name": name, "mount_accessor": accessor, "canonical_id": record["id"] });
@@ -112,20 +106,15 @@ pub(super) async fn show(
         let name = text(&alias["name"]);
         let id = format!("{DELETE}{}", text(&alias["id"]));
         let form = Editor::new(browser, &id, "Delete the alias")
-            .title(&format!(
-                "Delete the alias {name} at {}",
-                text(&alias["mount_path"])
-            ))
+            .title(&format!("Delete the alias {name} at {}", text(&alias["mount_path"])))
             .closed()
             .intro(kind.without_alias)
             .confirm(name)
             .failed(failure);
         page = page.with_if(rights.may(&path(kind, alias), "delete"), &form);
     }
-    let options: Vec<(&str, &str)> = methods
-        .iter()
-        .map(|method| (method.accessor.as_str(), method.path.as_str()))
-        .collect();
+    let options: Vec<(&str, &str)> =
+        methods.iter().map(|method| (method.accessor.as_str(), method.path.as_str())).collect();
     let form = Editor::new(browser, "alias", "Add")
         .title("Add an alias")
         .closed()
@@ -133,8 +122,5 @@ pub(super) async fn show(
         .input(Input::text("name", "Name in the auth method").required())
         .failed(failure);
     let adds = rights.may_write(&creation) && rights.may_write(&lookup) && !options.is_empty();
-    Ok(page.with_if(
-        adds && (has_room(record) || browser.action() == "alias"),
-        &form,
-    ))
+    Ok(page.with_if(adds && (has_room(record) || browser.action() == "alias"), &form))
 }

@@ -48,10 +48,7 @@ impl Grants {
         client: Client<'_>,
         entity: &Json,
     ) -> Result<(), Failure> {
-        self.add(
-            &entity["policies"],
-            &format!("the entity {}", text(&entity["name"])),
-        );
+        self.add(&entity["policies"], &format!("the entity {}", text(&entity["name"])));
         let direct = texts(&entity["direct_group_ids"]);
         let mut ids = [direct.clone(), texts(&entity["inherited_group_ids"])].concat();
         let count = ids.len();
@@ -90,10 +87,7 @@ impl Grants {
         });
         page = page.with(&List::new("Effective policies", "None found.").rows(rows));
         for gap in &self.gaps {
-            page = page.with(&Note::new(
-                "warn",
-                &format!("There can be more policies. {gap}"),
-            ));
+            page = page.with(&Note::new("warn", &format!("There can be more policies. {gap}")));
         }
         Ok(page)
     }

@@ -51,11 +51,7 @@ pub(super) async fn change(
     group: &str,
 ) -> Result<(), Failure> {
     let form = &browser.form;
-    let kind = if form.get("kind") == GROUP.word {
-        &GROUP
-    } else {
-        &ENTITY
-    };
+    let kind = if form.get("kind") == GROUP.word { &GROUP } else { &ENTITY };
     if browser.action() == "remove" {
         return set(client, group, (kind, form.get("member")), false).await;
     }
@@ -89,19 +85,9 @@ pub(super) async fn groups_of(
             (contains(&direct, &group["id"]), group["type"] == "external");
         let leaves = is_direct && !is_external && rights.may_write(&GROUP.path(id));
         Row::new(text(&group["name"]), &address(GROUP.word, id))
-            .tag(
-                "",
-                if is_direct {
-                    ""
-                } else {
-                    "through another group"
-                },
-            )
+            .tag("", if is_direct { "" } else { "through another group" })
             .tag("", if is_external { "external" } else { "" })
-            .action_if(
-                leaves,
-                &Action::new(browser, "leave", "Remove").hidden("group", id),
-            )
+            .action_if(leaves, &Action::new(browser, "leave", "Remove").hidden("group", id))
     });
     let mut list = List::new("Groups", "Not a member of any group.").rows(rows);
     if groups.is_empty() && !direct.is_empty() {
@@ -140,10 +126,7 @@ pub(super) async fn members_of(
                 Some(name) => Row::new(name, &address(kind.word, id)).note(&logins(member)),
                 None => Row::new(id, ""),
             };
-            rows.push(
-                row.tag("", kind.word)
-                    .action_if(may_write && !is_external, &remove),
-            );
+            rows.push(row.tag("", kind.word).action_if(may_write && !is_external, &remove));
         }
     }
     let empty = if is_external {
@@ -154,15 +137,9 @@ pub(super) async fn members_of(
     let mut list = List::new("Members", empty).rows(rows);
     let next = start.saturating_add(PAGE);
     if next < count {
-        list = list.next(&url(
-            &browser.without("from"),
-            &[("from", next.to_string().as_str())],
-        ));
+        list = list.next(&url(&browser.without("from"), &[("from", next.to_string().as_str())]));
     }
-    let kinds = [
-        (ENTITY.word, "An entity"),
-        (GROUP.word, "A group, with all its members"),
-    ];
+    let kinds = [(ENTITY.word, "An entity"), (GROUP.word, "A group, with all its members")];
     let form = Editor::new(browser, "add", "Add")
         .title("Add a member")
         .closed()

@@ -74,17 +74,11 @@ struct Sections {
 
 /// One of the three lists, with links to the others.
 fn section(title: &str) -> Page {
-    let all = [
-        ("Users", ""),
-        ("Entities", "/entities"),
-        ("Groups", "/groups"),
-    ];
+    let all = [("Users", ""), ("Entities", "/entities"), ("Groups", "/groups")];
     let tabs = all.into_iter().map(|(label, below)| Section {
         label,
         url: format!("{PAGE}{below}"),
         is_current: label == title,
     });
-    Page::new(title).with(&Sections {
-        tabs: tabs.collect(),
-    })
+    Page::new(title).with(&Sections { tabs: tabs.collect() })
 }

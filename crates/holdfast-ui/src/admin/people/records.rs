@@ -75,10 +75,7 @@ pub(super) async fn find(
             return Ok(found);
         }
     }
-    let text = format!(
-        "is not the name or ID of any {} that you may read",
-        kind.word
-    );
+    let text = format!("is not the name or ID of any {} that you may read", kind.word);
     Err(Failure::field(field, &text))
 }
 
@@ -104,11 +101,7 @@ pub(super) async fn list(
     let failure = match correctable(found)? {
         Ok(Json::Null) => None,
         Ok(record) => {
-            let code = if browser.action() == "create" {
-                "made"
-            } else {
-                ""
-            };
+            let code = if browser.action() == "create" { "made" } else { "" };
             return done(&address(kind.word, text(&record["id"])), code);
         }
         Err(failure) => Some(failure),
@@ -119,12 +112,10 @@ pub(super) async fn list(
     ids.sort_by_key(|id| text(&listing.info[id.as_str()]["name"]).to_lowercase());
     let rows = ids.into_iter().map(|id| {
         let info = &listing.info[id];
-        let members = info["num_member_entities"]
-            .as_u64()
-            .map(|count| match count {
-                1 => "1 entity".to_owned(),
-                count => format!("{count} entities"),
-            });
+        let members = info["num_member_entities"].as_u64().map(|count| match count {
+            1 => "1 entity".to_owned(),
+            count => format!("{count} entities"),
+        });
         Row::new(info["name"].as_str().unwrap_or(id), &address(kind.word, id))
             .note(&logins(info))
             .tag("", &members.unwrap_or_default())
@@ -134,10 +125,7 @@ pub(super) async fn list(
         .input(Input::text("name", "Name").required())
         .input(Input::area("policies", "Policies", 2).help("One on each line."));
     if kind.is_group() {
-        let types = [
-            ("internal", "Chosen here"),
-            ("external", "From an auth method"),
-        ];
+        let types = [("internal", "Chosen here"), ("external", "From an auth method")];
         form = form.input(Input::choice("type", "Members", &types));
     }
     let finder = Editor::new(browser, "find", "Open")
@@ -195,13 +183,11 @@ pub(super) async fn show(
     let may_write = rights.may_write(&path);
     let name = text(&record["name"]);
     let is_disabled = record["disabled"] == true;
-    let mut page = Page::new(name)
-        .under(kind.title, &kind.list_address())
-        .tag(if is_disabled {
-            "disabled"
-        } else {
-            text(&record["type"])
-        });
+    let mut page = Page::new(name).under(kind.title, &kind.list_address()).tag(if is_disabled {
+        "disabled"
+    } else {
+        text(&record["type"])
+    });
     if let Some(failure) = failure.filter(|_| matches!(browser.action(), "leave" | "remove")) {
         page = page.with(&Note::new("bad", &failure.text()));
     }
@@ -243,11 +229,7 @@ fn with_forms(
         .tracks("name", name)
         .tracks("policies", &policies)
         .input(Input::text("name", "Name").value(name).required())
-        .input(
-            Input::area("policies", "Policies", 2)
-                .value(&policies)
-                .help("One on each line."),
-        )
+        .input(Input::area("policies", "Policies", 2).value(&policies).help("One on each line."))
         .failed(failure);
     let delete = Editor::new(browser, "delete", &format!("Delete the {}", kind.word))
         .title("Delete")
@@ -256,10 +238,7 @@ fn with_forms(
         .confirm(name)
         .failed(failure);
     page.beside_if(may_write, &edit)
-        .beside_if(
-            may_write && !kind.is_group(),
-            &switch(browser, is_disabled).failed(failure),
-        )
+        .beside_if(may_write && !kind.is_group(), &switch(browser, is_disabled).failed(failure))
         .beside_if(true, &facts)
         .beside_if(rights.may(&path, "delete"), &delete)
 }
@@ -287,9 +266,7 @@ async fn grants_of(client: Client<'_>, entity: &Json) -> Result<Grants, Failure>
         }
         match user {
             Some(user) => grants.add_user(&user, &format!("logging in as {name} at {mount}")),
-            None => grants.gap(&format!(
-                "A login at {mount} adds those of its user or role."
-            )),
+            None => grants.gap(&format!("A login at {mount} adds those of its user or role.")),
         }
     }
     Ok(grants)

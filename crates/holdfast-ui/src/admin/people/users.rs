@@ -36,10 +36,7 @@ pub(super) async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
     let mounts = mounts(client).await?;
     let wanted = browser.query.get("mount");
     let page = section("Users");
-    let Some(mount) = mounts
-        .iter()
-        .find(|mount| wanted.is_empty() || mount.path == wanted)
-    else {
+    let Some(mount) = mounts.iter().find(|mount| wanted.is_empty() || mount.path == wanted) else {
         let enabling = "sys/auth/userpass";
         let enables = Rights::ask(client, &[enabling]).await.may(enabling, "sudo");
         let empty = "There is no userpass auth method here that you have rights in.";
@@ -61,10 +58,7 @@ pub(super) async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
     let below = format!("auth/{}/users", mount.path);
     let listing = Listing::fetch(browser, &below).await?;
     let creates = may_create(client, &below, &listing.names).await;
-    let rows = listing
-        .names
-        .iter()
-        .map(|name| Row::new(name, &user_address(mount, name)));
+    let rows = listing.names.iter().map(|name| Row::new(name, &user_address(mount, name)));
     let form = Editor::new(browser, "create", "Create")
         .title("New user")
         .input(Input::text("name", "Name").required())
@@ -76,18 +70,12 @@ pub(super) async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
         .input(Input::text("name", "Name").required());
     let others = mounts.iter().filter(|other| other.path != mount.path);
     let others = others.map(|other| Row::new(&other.path, &list_address(other)));
-    page.intro(&format!(
-        "People who log in with a password at auth/{}/.",
-        mount.path
-    ))
-    .with(&listing.list("", "There are no users.").rows(rows))
-    .beside_if(creates, &form)
-    .beside_if(true, &finder)
-    .beside_if(
-        mounts.len() > 1,
-        &List::new("Other userpass mounts", "").rows(others),
-    )
-    .show(browser)
+    page.intro(&format!("People who log in with a password at auth/{}/.", mount.path))
+        .with(&listing.list("", "There are no users.").rows(rows))
+        .beside_if(creates, &form)
+        .beside_if(true, &finder)
+        .beside_if(mounts.len() > 1, &List::new("Other userpass mounts", "").rows(others))
+        .show(browser)
 }
 
 async fn create(
@@ -124,9 +112,7 @@ struct User<'a> {
 
 pub(super) async fn show(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
     let mounts = mounts(client).await?;
-    let mount = mounts
-        .iter()
-        .find(|mount| mount.path == browser.query.get("mount"));
+    let mount = mounts.iter().find(|mount| mount.path == browser.query.get("mount"));
     let mount = mount.ok_or_else(Failure::no_page)?;
     let name = segment(browser.query.trimmed("name"))?.to_lowercase();
     let path = format!("auth/{}/users/{name}", mount.path);
@@ -135,13 +121,7 @@ pub(super) async fn show(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
         read => Some(read?),
     };
     let entity = optional(aliases::owner(client, &ENTITY, &mount.accessor, &name).await)?;
-    let user = User {
-        mount,
-        name,
-        path,
-        settings,
-        entity,
-    };
+    let user = User { mount, name, path, settings, entity };
     let mut failure = None;
     if browser.is_post {
         match correctable(user.change(browser, client).await)? {
@@ -150,29 +130,21 @@ pub(super) async fn show(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
         }
     }
     let page = user.rights(browser, client, failure.as_ref()).await?;
-    user.forms(browser, client, page, failure.as_ref())
-        .await
-        .show(browser)
+    user.forms(browser, client, page, failure.as_ref()).await.show(browser)
 }
 
 impl User<'_> {
     fn entity_id(&self) -> &str {
-        self.entity
-            .as_ref()
-            .map_or("", |entity| text(&entity["id"]))
+        self.entity.as_ref().map_or("", |entity| text(&entity["id"]))
     }
 
     /// One on each line.
     fn policies(&self) -> String {
-        self.settings
-            .as_ref()
-            .map_or_else(String::new, |user| plain(&user["token_policies"]))
+        self.settings.as_ref().map_or_else(String::new, |user| plain(&user["token_policies"]))
     }
 
     fn is_disabled(&self) -> bool {
-        self.entity
-            .as_ref()
-            .is_some_and(|entity| entity["disabled"] == true)
+        self.entity.as_ref().is_some_and(|entity| entity["disabled"] == true)
     }
 
     /// The page with the user's effective policies and groups.
@@ -215,13 +187,7 @@ impl User<'_> {
         let policies_path = format!("{}/policies", self.path);
         let logins = format!("auth/{}/login/{}", self.mount.path, self.name);
         let logins_path = format!("sys/leases/lookup/{logins}/");
-        let paths = [
-            &self.path,
-            &entity_path,
-            &password_path,
-            &policies_path,
-            &logins_path,
-        ];
+        let paths = [&self.path, &entity_path, &password_path, &policies_path, &logins_path];
         let rights = Rights::ask(client, &paths).await;
         let policies = self.policies();
         let field = Input::area("token_policies", "Policies of the user", 2)
@@ -234,15 +200,8 @@ impl User<'_> {
         let password = Editor::new(browser, "password", "Set the password")
             .input(Input::text("password", "New password").secret().required())
             .failed(failure);
-        let entity = self
-            .entity
-            .as_ref()
-            .map_or("", |entity| text(&entity["name"]));
-        let tokens = if rights.may(&logins_path, "list") {
-            "See or revoke"
-        } else {
-            ""
-        };
+        let entity = self.entity.as_ref().map_or("", |entity| text(&entity["name"]));
+        let tokens = if rights.may(&logins_path, "list") { "See or revoke" } else { "" };
         let facts = Facts::new("")
             .link("Entity", entity, &address(ENTITY.word, id))
             .link("Tokens from logins", tokens, &leases::address(&logins))
@@ -259,10 +218,7 @@ impl User<'_> {
         let sets = rights.may_write(&password_path) || rights.may(&self.path, "update");
         page.beside_if(is_readable && edits, &edit)
             .beside_if(sets, &password)
-            .beside_if(
-                switches,
-                &switch(browser, self.is_disabled()).failed(failure),
-            )
+            .beside_if(switches, &switch(browser, self.is_disabled()).failed(failure))
             .beside_if(is_readable, &facts)
             .beside_if(rights.may(&self.path, "delete"), &delete)
     }
@@ -306,11 +262,7 @@ impl User<'_> {
     async fn write(&self, client: Client<'_>, setting: &str, body: Json) -> Result<(), Failure> {
         let narrow = format!("{}/{setting}", self.path);
         let rights = Rights::ask(client, &[narrow.as_str()]).await;
-        let path = if rights.may_write(&narrow) {
-            &narrow
-        } else {
-            &self.path
-        };
+        let path = if rights.may_write(&narrow) { &narrow } else { &self.path };
         client.write(path, body).await.map(drop)
     }
 

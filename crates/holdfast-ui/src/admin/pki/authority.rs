@@ -28,9 +28,8 @@ struct Step {
 }
 
 const NAME: Field = field("common_name", "Common name").required();
-const TTL: Field = field("ttl", "TTL")
-    .value("8760h")
-    .help("The engine's maximum lease TTL limits it.");
+const TTL: Field =
+    field("ttl", "TTL").value("8760h").help("The engine's maximum lease TTL limits it.");
 const KEY_TYPE: Field = field("key_type", "Key type").value("ec").choice(&[
     ("ec", "ECDSA P-256"),
     ("rsa", "RSA 2048"),
@@ -50,9 +49,8 @@ const ROOT: &[Field] = &[
 ];
 const REQUEST: &[Field] = &[NAME, KEY_TYPE, ORGANIZATION];
 const SIGN: &[Field] = &[CSR, TTL, DOMAINS];
-const IMPORT: &[Field] = &[field("certificate", "Certificate and its chain in PEM")
-    .lines()
-    .required()];
+const IMPORT: &[Field] =
+    &[field("certificate", "Certificate and its chain in PEM").lines().required()];
 
 static STEPS: [Step; 4] = [
     Step {
@@ -119,14 +117,11 @@ pub(super) async fn answer(
     let paths: Vec<String> = STEPS.iter().map(|step| engine.at(step.path)).collect();
     let rights = Rights::ask(client, &paths).await;
     let has_none = listing.names.is_empty();
-    let list = listing
-        .list("Issuers", "This engine has no CA yet.")
-        .rows(rows);
+    let list = listing.list("Issuers", "This engine has no CA yet.").rows(rows);
     let mut page = engine.page_below(super::HOME, "CA").with(&list);
     for (step, path) in STEPS.iter().zip(&paths) {
-        let mut editor = Editor::new(browser, step.id, step.button)
-            .title(step.title)
-            .intro(step.intro);
+        let mut editor =
+            Editor::new(browser, step.id, step.button).title(step.title).intro(step.intro);
         if !has_none || step.id != "root" {
             editor = editor.closed();
         }
@@ -140,29 +135,12 @@ pub(super) async fn answer(
 async fn row(client: Client<'_>, engine: &Engine, id: &str, info: &Json) -> Row {
     let path = engine.at(&format!("issuer/{id}"));
     // This route needs no token.
-    let public = client
-        .read(&format!("{path}/json"))
-        .await
-        .unwrap_or_default();
+    let public = client.read(&format!("{path}/json")).await.unwrap_or_default();
     let (name, expires) = subject(&plain(&public["certificate"])).unzip();
     let about = &info[id];
     Row::new(name.as_deref().unwrap_or(id), &generated(&path))
         .note(&plain(&about["issuer_name"]))
-        .tag(
-            "accent",
-            if about["is_default"] == true {
-                "default"
-            } else {
-                ""
-            },
-        )
-        .tag(
-            "",
-            if about["key_id"] == "" {
-                "without a key"
-            } else {
-                ""
-            },
-        )
+        .tag("accent", if about["is_default"] == true { "default" } else { "" })
+        .tag("", if about["key_id"] == "" { "without a key" } else { "" })
         .when("expires", expires)
 }

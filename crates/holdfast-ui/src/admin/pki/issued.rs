@@ -25,9 +25,7 @@ impl Certificate {
         let pem = plain(&data["certificate"]);
         let (name, expires) = subject(&pem).unzip();
         Ok(Self {
-            name: name
-                .filter(|name| !name.is_empty())
-                .unwrap_or_else(|| serial.to_owned()),
+            name: name.filter(|name| !name.is_empty()).unwrap_or_else(|| serial.to_owned()),
             pem,
             expires,
             revoked: time(&data["revocation_time_rfc3339"]),
@@ -46,10 +44,7 @@ impl Certificate {
 }
 
 pub(super) fn url_of(engine: &Engine, serial: &str) -> String {
-    url(
-        &engine.url("/ui/admin/pki/certificate"),
-        &[("serial", serial)],
-    )
+    url(&engine.url("/ui/admin/pki/certificate"), &[("serial", serial)])
 }
 
 pub(super) async fn list(
@@ -62,9 +57,7 @@ pub(super) async fn list(
     for serials in listing.names.chunks(AT_ONCE) {
         rows.extend(join_all(serials.iter().map(|serial| row(client, engine, serial))).await);
     }
-    Ok(listing
-        .list("Certificates", "No certificate is stored.")
-        .rows(rows))
+    Ok(listing.list("Certificates", "No certificate is stored.").rows(rows))
 }
 
 async fn row(client: Client<'_>, engine: &Engine, serial: &str) -> Row {
@@ -75,9 +68,7 @@ async fn row(client: Client<'_>, engine: &Engine, serial: &str) -> Row {
             let row = Row::new(&certificate.name, &page).note(serial);
             row.tag(tone, state).when("expires", certificate.expires)
         }
-        Err(failure) => Row::new(serial, &page)
-            .tag("warn", "state unknown")
-            .note(&failure.text()),
+        Err(failure) => Row::new(serial, &page).tag("warn", "state unknown").note(&failure.text()),
     }
 }
 
@@ -96,11 +87,7 @@ pub(super) async fn answer(
     let mut warnings = String::new();
     if browser.action() == "revoke" {
         let outcome = match confirmed(browser, &certificate.name) {
-            Ok(()) => {
-                client
-                    .write(&path, json!({ "serial_number": serial }))
-                    .await
-            }
+            Ok(()) => client.write(&path, json!({ "serial_number": serial })).await,
             Err(failed) => Err(failed),
         };
         match correctable(outcome)? {
@@ -128,11 +115,7 @@ pub(super) async fn answer(
         .intro("Clients that check the CRL or OCSP then reject it. This cannot be undone.")
         .closed()
         .confirm(&certificate.name)
-        .command(
-            &Command::new(client.namespace, "write")
-                .path(&path)
-                .pair("serial_number", serial),
-        )
+        .command(&Command::new(client.namespace, "write").path(&path).pair("serial_number", serial))
         .failed(failure.as_ref());
     let (_, state) = certificate.state();
     page.tag(state)

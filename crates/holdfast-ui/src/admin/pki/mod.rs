@@ -84,10 +84,7 @@ async fn start(
     let certificates = issued::list(browser, client, engine).await?;
     let has_no_ca = issuers.is_some_and(|issuers| issuers.is_empty());
     let has_no_role = roles.as_ref().is_some_and(Vec::is_empty);
-    let no_ca = Note::new(
-        "warn",
-        "This engine has no CA yet. Set one up on the page “CA”.",
-    );
+    let no_ca = Note::new("warn", "This engine has no CA yet. Set one up on the page “CA”.");
     let no_role = Note::new(
         "warn",
         "A certificate needs a role, which says what names it may have. Create one on the page “Roles”.",
@@ -100,9 +97,8 @@ async fn start(
         .with_if(has_no_ca, &no_ca)
         .with_if(has_no_role && !has_no_ca, &no_role);
     if let Some(role) = issue.filter(|_| !has_no_ca) {
-        let editor = Editor::new(browser, "issue", "Issue")
-            .title("Issue a certificate")
-            .input(role);
+        let editor =
+            Editor::new(browser, "issue", "Issue").title("Issue a certificate").input(role);
         page = page
             .with(&fields::add(editor, client, &engine.at("issue/ROLE"), ISSUE).failed(failure));
     }
@@ -120,9 +116,7 @@ async fn start(
         .closed()
         .input(Input::text("serial", "Serial number").required())
         .failed(failure);
-    page.with(&certificates)
-        .with_if(!has_no_ca, &find)
-        .show(browser)
+    page.with(&certificates).with_if(!has_no_ca, &find).show(browser)
 }
 
 /// The roles with which the user may do something; `None` if there is none. Without a list of roles, the name is typed.
@@ -135,18 +129,12 @@ async fn role_input(
     let Some(roles) = roles else {
         return Some(Input::text("role", "Role").required());
     };
-    let paths: Vec<String> = roles
-        .iter()
-        .map(|role| engine.at(&format!("{verb}/{role}")))
-        .collect();
+    let paths: Vec<String> =
+        roles.iter().map(|role| engine.at(&format!("{verb}/{role}"))).collect();
     let rights = Rights::ask(client, &paths).await;
-    let usable = roles
-        .iter()
-        .zip(&paths)
-        .filter(|(_, path)| rights.may(path, "update"));
-    let usable: Vec<(&str, &str)> = usable
-        .map(|(role, _)| (role.as_str(), role.as_str()))
-        .collect();
+    let usable = roles.iter().zip(&paths).filter(|(_, path)| rights.may(path, "update"));
+    let usable: Vec<(&str, &str)> =
+        usable.map(|(role, _)| (role.as_str(), role.as_str())).collect();
     (!usable.is_empty()).then(|| Input::choice("role", "Role", &usable))
 }
 
@@ -155,10 +143,7 @@ async fn act(browser: &Browser<'_>, client: Client<'_>, engine: &Engine) -> Resu
         "issue" => ("issue", ISSUE),
         "sign" => ("sign", SIGN),
         "find" => {
-            return Ok(redirect(&issued::url_of(
-                engine,
-                segment(browser, "serial")?,
-            )));
+            return Ok(redirect(&issued::url_of(engine, segment(browser, "serial")?)));
         }
         _ => return Err(Failure::no_page()),
     };

@@ -86,19 +86,13 @@ pub(super) async fn answer(
         draft.lint = Some(Html::of(&preview.lint()));
     }
     let deletion = url("/ui/admin/policies/delete", &[("name", name)]);
-    let deletes = if may_delete {
-        "Delete this policy…"
-    } else {
-        ""
-    };
+    let deletes = if may_delete { "Delete this policy…" } else { "" };
     let facts = Facts::new("")
         .text("Version", &draft.version.to_string())
         .when("Changed", time(&stored["modified"]))
         .when("Expires", time(&stored["expiration"]))
         .link("More", deletes, &deletion);
-    page.with(&draft)
-        .with_if(stored.is_object(), &facts)
-        .show(browser)
+    page.with(&draft).with_if(stored.is_object(), &facts).show(browser)
 }
 
 impl<'a> Draft<'a> {
@@ -132,11 +126,7 @@ impl<'a> Draft<'a> {
             operations: &OPERATIONS,
             path: form.trimmed("path"),
             operation: form.trimmed("operation"),
-            policies: if is_sent {
-                form.trimmed("policies")
-            } else {
-                "default"
-            },
+            policies: if is_sent { form.trimmed("policies") } else { "default" },
             entity: form.trimmed("entity"),
         }
     }

@@ -18,10 +18,7 @@ pub(super) struct Preview {
 
 /// Notes and lists below one another.
 #[derive(Template)]
-#[template(
-    source = "{% for part in parts %}{{ part|safe }}{% endfor %}",
-    ext = "html"
-)]
+#[template(source = "{% for part in parts %}{{ part|safe }}{% endfor %}", ext = "html")]
 pub(super) struct Parts {
     parts: Vec<Html>,
 }
@@ -53,16 +50,11 @@ impl Preview {
     pub(super) fn effect(&self) -> Parts {
         if let Some(failure) = &self.failure {
             let text = format!("The effect is not known: {}", failure.text());
-            return Parts {
-                parts: vec![Html::of(&Note::new("warn", &text))],
-            };
+            return Parts { parts: vec![Html::of(&Note::new("warn", &text))] };
         }
         let mut parts = Vec::new();
         if let Some(changes) = self.data["changes"].as_array() {
-            let list = List::new(
-                "What changes in the policy",
-                "It grants the same as before.",
-            );
+            let list = List::new("What changes in the policy", "It grants the same as before.");
             parts.push(Html::of(&list.rows(changes.iter().map(change))));
         }
         for gap in texts(&self.data["gaps"]) {
@@ -96,16 +88,9 @@ fn phrase(verb: &str, capabilities: &Json) -> String {
 
 /// What is gained, what is lost, and whether constraints change. Each can be empty.
 fn phrases(change: &Json) -> [String; 3] {
-    let constraints = if change["constraints_changed"] == true {
-        "has other constraints"
-    } else {
-        ""
-    };
-    [
-        phrase("gains", &change["gained"]),
-        phrase("loses", &change["lost"]),
-        constraints.to_owned(),
-    ]
+    let constraints =
+        if change["constraints_changed"] == true { "has other constraints" } else { "" };
+    [phrase("gains", &change["gained"]), phrase("loses", &change["lost"]), constraints.to_owned()]
 }
 
 fn change(change: &Json) -> Row {
@@ -120,10 +105,9 @@ fn holder(holder: &Json) -> Row {
     let (kind, id) = (text(&holder["type"]), text(&holder["id"]));
     let path = text(&holder["path"]);
     let (link, kind) = match kind {
-        _ if !path.is_empty() => (
-            generated(path),
-            format!("{} {kind}", text(&holder["auth_type"])),
-        ),
+        _ if !path.is_empty() => {
+            (generated(path), format!("{} {kind}", text(&holder["auth_type"])))
+        }
         "token" => (tokens::address(id), kind.to_owned()),
         _ => (people::address(kind, id), kind.to_owned()),
     };
@@ -134,11 +118,7 @@ fn holder(holder: &Json) -> Row {
         format!("{} on {}", phrases.join(" and "), text(&change["path"]))
     };
     let sentences: Vec<String> = changes.iter().map(sentence).collect();
-    let has = |field: &str| {
-        changes
-            .iter()
-            .any(|change| !items(&change[field]).is_empty())
-    };
+    let has = |field: &str| changes.iter().any(|change| !items(&change[field]).is_empty());
     Row::new(&one_line(text(&holder["name"])), &link)
         .note(&sentences.join("; "))
         .tag("", &kind)

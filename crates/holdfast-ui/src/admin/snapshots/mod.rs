@@ -32,11 +32,7 @@ static SCHEDULE: &[Field] = &[
         .help("Without continuous backup, the data of this time is lost with the whole cluster.")
         .required(),
     field("retain", "Snapshots to keep").value("48").required(),
-    field(
-        "continuous",
-        "Continuous backup: archive every change within seconds",
-    )
-    .check(),
+    field("continuous", "Continuous backup: archive every change within seconds").check(),
     field("storage_type", "Storage").value("aws-s3").choice(&[
         ("aws-s3", "An S3 bucket"),
         ("azure-blob", "A container of Azure Blob Storage"),
@@ -55,13 +51,10 @@ static SCHEDULE: &[Field] = &[
         .secret()
         .folded(),
     field("google_gcs_bucket", "Google Cloud bucket").folded(),
-    field(
-        "google_service_account_key",
-        "JSON key of the service account",
-    )
-    .help("Without a key, the leader's Google identity is used.")
-    .secret()
-    .folded(),
+    field("google_service_account_key", "JSON key of the service account")
+        .help("Without a key, the leader's Google identity is used.")
+        .secret()
+        .folded(),
     field("path_prefix", "Folder").folded(),
     field("aws_s3_endpoint", "Endpoint of S3-compatible storage").folded(),
 ];
@@ -115,18 +108,13 @@ pub(super) async fn answer(
         "Restore",
         restore::HOME,
     );
-    with_failure(
-        page,
-        browser,
-        failure,
-        &["schedule", "retention", "resume-outbound"],
-    )
-    .with_if(seal["outbound_paused"] == true && may(RESUME), &resume)
-    .with(&schedules)
-    .with_if(may(EXAMPLE), &schedule)
-    .with_if(may(EXAMPLE), &retention_editor(browser, failure))
-    .with_if(may_sudo(&rights, SNAPSHOT, "read"), &download)
-    .show(browser)
+    with_failure(page, browser, failure, &["schedule", "retention", "resume-outbound"])
+        .with_if(seal["outbound_paused"] == true && may(RESUME), &resume)
+        .with(&schedules)
+        .with_if(may(EXAMPLE), &schedule)
+        .with_if(may(EXAMPLE), &retention_editor(browser, failure))
+        .with_if(may_sudo(&rights, SNAPSHOT, "read"), &download)
+        .show(browser)
 }
 
 fn retention_editor<'a>(browser: &'a Browser<'a>, failure: Option<&Failure>) -> Editor<'a> {
@@ -252,10 +240,7 @@ async fn row(browser: &Browser<'_>, client: Client<'_>, name: &str) -> Row {
         .tag(tone, state)
         .when("saved", time(&status["last_snapshot_time"]))
         .when("next", time(&status["next_snapshot_start"]))
-        .action_if(
-            may_sudo(&rights, path, "update"),
-            &action.hidden("name", name),
-        )
+        .action_if(may_sudo(&rights, path, "update"), &action.hidden("name", name))
 }
 
 /// A tone and a word. A schedule is overdue by the rule of `holdfast operator check`.
@@ -290,9 +275,6 @@ mod tests {
             let status = json!({ "last_snapshot_time": last, "last_snapshot_error": error });
             assert_eq!(state(&settings, &status).1, expected);
         }
-        assert_eq!(
-            state(&settings, &json!({ "archive_error": "denied" })).1,
-            "failing"
-        );
+        assert_eq!(state(&settings, &json!({ "archive_error": "denied" })).1, "failing");
     }
 }

@@ -76,10 +76,7 @@ pub(super) async fn answer(browser: &Browser<'_>, client: Client<'_>) -> Result<
         .confirm(&cluster)
         .command(&Command::new("", "operator snapshot end-secret-ids"))
         .failed(failure);
-    let denied = Note::new(
-        "warn",
-        "Restoring needs update and sudo on sys/storage/raft/snapshot.",
-    );
+    let denied = Note::new("warn", "Restoring needs update and sudo on sys/storage/raft/snapshot.");
     page("Restore")
         .with_if(!may(SNAPSHOT) && !may(LOAD), &denied)
         .with_if(may(LOAD), &secrets)
@@ -95,10 +92,7 @@ fn previewing<'a>(browser: &'a Browser<'_>) -> Editor<'a> {
         .intro("Shows what it would discard and revive, and whether a partial restore would do.")
         .closed()
         .input(Input::file("file", "Snapshot"))
-        .command(&Command::new(
-            "",
-            "operator snapshot restore state.snapshot --dry-run",
-        ))
+        .command(&Command::new("", "operator snapshot restore state.snapshot --dry-run"))
 }
 
 async fn preview(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
@@ -111,10 +105,7 @@ async fn preview(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Fai
         .map(|one| Row::new(&one.to_string(), "").note(one.follow_up().map_or("", |(why, _)| why)));
     let page = page("Preview: nothing was changed")
         .under("Restore", HOME)
-        .with_if(
-            !preview.differences.is_empty(),
-            &List::new("", "").rows(rows),
-        );
+        .with_if(!preview.differences.is_empty(), &List::new("", "").rows(rows));
     preview
         .conclusions()
         .iter()
@@ -128,11 +119,7 @@ async fn act(browser: &Browser<'_>, client: Client<'_>, cluster: &str) -> Result
         "compare" => preview(browser, client).await,
         "restore" => {
             confirmed(browser, cluster)?;
-            let path = if browser.form.has("force") {
-                FORCE
-            } else {
-                SNAPSHOT
-            };
+            let path = if browser.form.has("force") { FORCE } else { SNAPSHOT };
             let restored = client.send(Ask::new("POST", path).upload()).await?;
             show_restored(browser, &restored["data"])
         }
@@ -175,9 +162,7 @@ async fn restore_secrets(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
     if !is_preview {
         confirmed(browser, browser.form.trimmed("path"))?;
     }
-    let mount = client
-        .read(&format!("sys/internal/ui/mounts/{}", engine.path))
-        .await?;
+    let mount = client.read(&format!("sys/internal/ui/mounts/{}", engine.path)).await?;
     let loaded = client.send(Ask::new("POST", LOAD).upload()).await?;
     let id = plain(&loaded["data"]["snapshot_id"]);
     let restoring = Restoring {
@@ -190,20 +175,9 @@ async fn restore_secrets(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
     let rows = restoring.all(&top).await;
     let unloaded = client.delete(&format!("{LOAD}/{id}")).await;
     let list = List::new("", "The snapshot has no secret there.").rows(rows?);
-    let title = if is_preview {
-        "Preview: nothing was changed"
-    } else {
-        "Restored secrets"
-    };
-    let stays = Note::new(
-        "warn",
-        "The snapshot stays loaded on this node for an hour.",
-    );
-    page(title)
-        .under("Restore", HOME)
-        .with_if(unloaded.is_err(), &stays)
-        .with(&list)
-        .show(browser)
+    let title = if is_preview { "Preview: nothing was changed" } else { "Restored secrets" };
+    let stays = Note::new("warn", "The snapshot stays loaded on this node for an hour.");
+    page(title).under("Restore", HOME).with_if(unloaded.is_err(), &stays).with(&list).show(browser)
 }
 
 struct Restoring<'a> {
@@ -266,12 +240,8 @@ impl Restoring<'_> {
             _ if self.is_preview => row.tag("warn", "would be restored"),
             _ => row.tag("good", "restored"),
         };
-        let mut notes: Vec<_> = body["warnings"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(plain)
-            .collect();
+        let mut notes: Vec<_> =
+            body["warnings"].as_array().into_iter().flatten().map(plain).collect();
         if let Some(replaced) = body["data"].get("replaced_metadata") {
             notes.push(format!("replaces the metadata {replaced}"));
         }

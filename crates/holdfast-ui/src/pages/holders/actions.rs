@@ -67,15 +67,11 @@ pub(super) async fn act(browser: &Browser<'_>) -> Result<Reply, Failure> {
     match form.get("do") {
         "unseal" => {
             let answer = client.write("sys/unseal", json!({ "key": share })).await?;
-            let repeated = answer["warnings"]
-                .as_array()
-                .is_some_and(|warnings| !warnings.is_empty());
+            let repeated =
+                answer["warnings"].as_array().is_some_and(|warnings| !warnings.is_empty());
             back(if repeated { "repeated" } else { "share" })
         }
-        "verify-shares" => client
-            .write("sys/rekey/verify", body)
-            .await
-            .and_then(|_| back("share")),
+        "verify-shares" => client.write("sys/rekey/verify", body).await.and_then(|_| back("share")),
         "rekey" => match client.write("sys/rekey/update", body).await? {
             answer if answer["complete"] == true => new_shares(browser, &answer),
             _ => back("share"),
@@ -145,11 +141,7 @@ async fn initialize(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, 
     }
     let answer = client.write("sys/init", body).await?;
     let mut made = shares_in(&answer);
-    made.push(Made::new(
-        "Root token",
-        answer["root_token"].as_str().unwrap_or_default(),
-        false,
-    ));
+    made.push(Made::new("Root token", answer["root_token"].as_str().unwrap_or_default(), false));
     let page = Outcome {
         title: "The cluster is initialized",
         text: &format!(
@@ -198,9 +190,8 @@ fn share_number(hexadecimal: &str) -> Option<u8> {
 fn shares_in(answer: &Json) -> Vec<Made> {
     let shown = |(at, share): (usize, &String)| {
         let (holder, encrypted) = (&answer["holders"][at], plain(&answer["keys_base64"][at]));
-        let name = holder["name"]
-            .as_str()
-            .map_or_else(|| format!("holder {}", at + 1), str::to_owned);
+        let name =
+            holder["name"].as_str().map_or_else(|| format!("holder {}", at + 1), str::to_owned);
         let label = format!("Share of {name}");
         if holder["needs_copy"] == false {
             let fingerprint = grouped(&plain(&holder["fingerprint"]));

@@ -122,9 +122,7 @@ async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
     let ceremonies: Vec<Ceremony> = pending.iter().map(ceremony).collect();
     let is_open = |kinds: &[&str]| {
         state["proposals"] != true
-            && ceremonies
-                .iter()
-                .any(|open| kinds.contains(&open.kind.as_str()))
+            && ceremonies.iter().any(|open| kinds.contains(&open.kind.as_str()))
     };
     let open = state["sealed"] == false;
     let sets = public(browser, "sys/share-set").await.unwrap_or_default();
@@ -147,11 +145,7 @@ async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
         error,
         form_token: browser.form_token(),
     };
-    let status = if error.is_empty() {
-        StatusCode::OK
-    } else {
-        StatusCode::BAD_REQUEST
-    };
+    let status = if error.is_empty() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
     Ok(browser.page_with(status, "Key holders", Tab::Holders, &page))
 }
 
@@ -186,9 +180,7 @@ fn ceremony(pending: &Json) -> Ceremony {
     let required =
         usize::try_from(pending["required"].as_u64().unwrap_or_default()).unwrap_or_default();
     let given = pending["participants"].as_array().into_iter().flatten();
-    let given: Vec<String> = given
-        .map(|participant| participant["share"].to_string())
-        .collect();
+    let given: Vec<String> = given.map(|participant| participant["share"].to_string()).collect();
     let id = about["id"].as_str().unwrap_or_default();
     let (title, text) = describe(kind, pending);
     Ceremony {
@@ -197,11 +189,7 @@ fn ceremony(pending: &Json) -> Ceremony {
         text,
         parameters: parameters(kind, pending),
         repeats_recipient: has_repeats(&texts(&about["recipients"])),
-        fingerprint: if id.is_empty() {
-            String::new()
-        } else {
-            fingerprint(about)
-        },
+        fingerprint: if id.is_empty() { String::new() } else { fingerprint(about) },
         id: id.to_owned(),
         missing: required.saturating_sub(given.len()),
         given,
@@ -213,10 +201,7 @@ fn ceremony(pending: &Json) -> Ceremony {
 fn describe(kind: &str, pending: &Json) -> (&'static str, String) {
     let list = |items: &Json| {
         let items = items.as_array().into_iter().flatten();
-        let items = items.map(|item| {
-            item.as_str()
-                .map_or_else(|| item.to_string(), str::to_owned)
-        });
+        let items = items.map(|item| item.as_str().map_or_else(|| item.to_string(), str::to_owned));
         items.collect::<Vec<_>>().join(", ")
     };
     match kind {
@@ -251,26 +236,15 @@ fn parameters(kind: &str, pending: &Json) -> Vec<(&'static str, String)> {
                 Some("restore") => "A backup was restored",
                 _ => "Nodes have started, restarted or joined",
             };
-            let time = pending["sealed_at"]
-                .as_str()
-                .map(|time| ("Sealed at", time.to_owned()));
-            [("Cause", cause.to_owned())]
-                .into_iter()
-                .chain(time)
-                .collect()
+            let time = pending["sealed_at"].as_str().map(|time| ("Sealed at", time.to_owned()));
+            [("Cause", cause.to_owned())].into_iter().chain(time).collect()
         }
         "rekey" => vec![
             shares,
             ("Threshold", plain(&about["threshold"])),
-            recipients(
-                "recipients",
-                "the holder who gives the last share sees all in plaintext",
-            ),
+            recipients("recipients", "the holder who gives the last share sees all in plaintext"),
             ("Verification", either("verify", "Required", "Not required")),
-            (
-                "Backup",
-                either("backup", "The cluster keeps the encrypted shares", "None"),
-            ),
+            ("Backup", either("backup", "The cluster keeps the encrypted shares", "None")),
         ],
         "verify-shares" => vec![shares, ("Threshold", plain(&pending["new_threshold"]))],
         "generate-root" => vec![
@@ -284,9 +258,7 @@ fn parameters(kind: &str, pending: &Json) -> Vec<(&'static str, String)> {
             let node = |node: &Json| {
                 let stays = node["stays"] == true;
                 let [id, region] = ["node_id", "region"].map(|name| plain(&node[name]));
-                let last = node["last_index"]
-                    .as_u64()
-                    .map(|last| format!(", up to entry {last}"));
+                let last = node["last_index"].as_u64().map(|last| format!(", up to entry {last}"));
                 let text = format!("Node {id} ({region}){}", last.unwrap_or_default());
                 (if stays { "Stays" } else { "Removed" }, text)
             };
@@ -328,10 +300,7 @@ mod tests {
     fn progress_counts_missing_shares() {
         let pending = json!({ "ceremony": { "kind": "unseal" }, "sealed_nodes": [1, 2], "required": 3, "participants": [{ "share": 4 }] });
         let shown = ceremony(&pending);
-        assert_eq!(
-            (shown.missing, shown.given.as_slice()),
-            (2, &["4".to_owned()][..])
-        );
+        assert_eq!((shown.missing, shown.given.as_slice()), (2, &["4".to_owned()][..]));
         assert!(shown.text.contains("1, 2") && shown.fingerprint.is_empty());
     }
 }

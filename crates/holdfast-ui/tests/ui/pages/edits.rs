@@ -12,14 +12,8 @@ struct Fields(Vec<(String, String)>);
 
 impl Fields {
     fn of(page: &Page) -> Self {
-        let (_, form) = page
-            .text
-            .split_once("class=\"card edit\"")
-            .expect(&page.text);
-        let form = form
-            .replace("\r\n", "\n")
-            .replace('\r', "\n")
-            .replace('\0', "\u{fffd}");
+        let (_, form) = page.text.split_once("class=\"card edit\"").expect(&page.text);
+        let form = form.replace("\r\n", "\n").replace('\r', "\n").replace('\0', "\u{fffd}");
         let field = |element: &str| {
             let (tag, content) = element.split_once('>')?;
             let attribute = |name| tag.split(&format!(" {name}=\"")).nth(1)?.split('"').next();
@@ -53,11 +47,7 @@ impl Engine {
         let data = json!({ "data": secret, "metadata": { "version": 7 } });
         Self(
             table()
-                .with(
-                    "GET sys/internal/ui/mounts/kv/a",
-                    200,
-                    json!({ "data": mount }),
-                )
+                .with("GET sys/internal/ui/mounts/kv/a", 200, json!({ "data": mount }))
                 .with("GET kv/a", 200, json!({ "data": secret }))
                 .with("GET kv/data/a", 200, json!({ "data": data }))
                 .with("POST kv/a", 204, Json::Null)
@@ -103,25 +93,14 @@ fn text(random: &mut Rng) -> String {
         "a|12| |\t|\r|\n|\r\n|\0|\"|\\|'|&#38;|</textarea>|%0A|+|é|🔑|\u{fffd}|\u{feff}|\u{85}"
             .split('|')
             .collect();
-    (0..random.usize(..5))
-        .map(|_| parts[random.usize(..parts.len())])
-        .collect()
+    (0..random.usize(..5)).map(|_| parts[random.usize(..parts.len())]).collect()
 }
 
 fn value(random: &mut Rng, depth: u8) -> Json {
-    let literals = [
-        "null",
-        "true",
-        "-12",
-        "1.10",
-        "1e+400",
-        "98765432109876543210987",
-    ];
+    let literals = ["null", "true", "-12", "1.10", "1e+400", "98765432109876543210987"];
     match random.u8(..6) {
         0 => random.choice(literals).unwrap().parse().unwrap(),
-        1 if depth > 0 => (0..random.u8(..3))
-            .map(|_| value(random, depth - 1))
-            .collect(),
+        1 if depth > 0 => (0..random.u8(..3)).map(|_| value(random, depth - 1)).collect(),
         2 if depth > 0 => object(random, 2, depth - 1),
         _ => text(random).into(),
     }
@@ -138,32 +117,20 @@ fn object(random: &mut Rng, keys: usize, depth: u8) -> Json {
 #[tokio::test]
 async fn generated_secrets_keep_all_that_the_user_did_not_change() {
     for seed in 0..100 {
-        let secret = object(
-            &mut Rng::with_seed(seed),
-            if seed < 2 { 1200 } else { 8 },
-            2,
-        );
+        let secret = object(&mut Rng::with_seed(seed), if seed < 2 { 1200 } else { 8 }, 2);
         let engine = Engine::new(if seed % 2 == 0 { "1" } else { "2" }, &secret);
         let mut expected = secret;
         expected["added"] = json!("x");
         for button in ["", "reveal", "json"] {
             let form = engine.open(button).await;
             let page = engine.press(&form, "save").await;
-            assert_eq!(
-                (page.status.as_u16(), engine.written()),
-                (303, None),
-                "{seed} {button}"
-            );
+            assert_eq!((page.status.as_u16(), engine.written()), (303, None), "{seed} {button}");
             let form = match form.0.iter().find(|field| field.0 == "json").cloned() {
                 Some((_, text)) => form.with("json", &text.replacen('{', r#"{"added":"x","#, 1)),
                 None => form.with("paste", "added=\"x\" # comment"),
             };
             engine.press(&form, "save").await;
-            assert_eq!(
-                engine.written().as_ref(),
-                Some(&expected),
-                "{seed} {button}"
-            );
+            assert_eq!(engine.written().as_ref(), Some(&expected), "{seed} {button}");
         }
     }
 }
@@ -176,12 +143,7 @@ async fn stale_form_keeps_other_keys_and_never_overwrites_its_own() {
         ("", "key", "z", json!({ "z": 1 })),
         ("", "paste", "a=2", json!({ "a": "2" })),
         ("reveal", "value", "2", json!({ "a": 2 })),
-        (
-            "json",
-            "json",
-            r#"{"a":2,"b":"old","c":0}"#,
-            json!({ "a": 2 }),
-        ),
+        ("json", "json", r#"{"a":2,"b":"old","c":0}"#, json!({ "a": 2 })),
     ] {
         (expected["b"], expected["d"]) = (json!("theirs"), json!(4));
         for version in ["1", "2"] {
@@ -189,22 +151,13 @@ async fn stale_form_keeps_other_keys_and_never_overwrites_its_own() {
             let form = before.open(button).await.with(field, typed);
             let others = Engine::new(version, &json!({ "a": 1, "b": "theirs", "d": 4 }));
             for form in [&form, &Fields::of(&others.press(&form, "reveal").await)] {
-                assert!(
-                    others
-                        .press(form, "save")
-                        .await
-                        .location()
-                        .ends_with("merged")
-                );
+                assert!(others.press(form, "save").await.location().ends_with("merged"));
                 assert_eq!(others.written().as_ref(), Some(&expected));
             }
             let same = Engine::new(version, &json!({ "a": 3, "b": "old", "c": 0 }));
             let again = Fields::of(&same.press(&form, "save").await);
             let page = same.press(&again, "save").await;
-            assert!(
-                page.text.contains("“a” was changed by somebody else"),
-                "{field}"
-            );
+            assert!(page.text.contains("“a” was changed by somebody else"), "{field}");
             assert_eq!(same.written(), None);
         }
     }
@@ -218,23 +171,13 @@ async fn input_that_cannot_be_kept_is_refused() {
         ("", "key", "z ", "ends with a space"),
         ("", "key", "b", "twice"),
         ("", "paste", "A=1\ncanary", "line 2"),
-        (
-            "json",
-            "json",
-            "{\"a\":[{\"canary\":1,\n\"canary\":2}]}",
-            "twice: see line 2",
-        ),
+        ("json", "json", "{\"a\":[{\"canary\":1,\n\"canary\":2}]}", "twice: see line 2"),
         ("json", "json", "{\n\n\"a\":canary}", "line 3"),
         ("json", "json", "\"canary\"", "must be a JSON object"),
     ] {
-        let page = engine
-            .press(&engine.open(button).await.with(field, typed), "save")
-            .await;
+        let page = engine.press(&engine.open(button).await.with(field, typed), "save").await;
         let (above, _) = page.text.split_once("card edit").unwrap();
-        assert!(
-            above.contains(error) && !above.contains("canary"),
-            "{above}"
-        );
+        assert!(above.contains(error) && !above.contains("canary"), "{above}");
     }
     let mut form = engine.open("").await.with("value", "new");
     form.0.resize(20_000, ("more".to_owned(), String::new()));
@@ -244,21 +187,16 @@ async fn input_that_cannot_be_kept_is_refused() {
 
 #[tokio::test]
 async fn user_who_may_only_write_saves_only_a_form_with_the_warning() {
-    for (capability, method, warning) in [
-        ("update", "POST", "replaces all"),
-        ("patch", "PATCH", "keeps the others"),
-    ] {
+    for (capability, method, warning) in
+        [("update", "POST", "replaces all"), ("patch", "PATCH", "keeps the others")]
+    {
         let engine = Engine::new("2", &json!({ "a": 1 }));
         let earlier = engine.open("").await.with("paste", "b=2");
         let engine = Engine(
             engine
                 .0
                 .with("GET kv/data/a", 403, Json::Null)
-                .with(
-                    "GET kv/metadata/a",
-                    200,
-                    json!({ "data": { "current_version": 7 } }),
-                )
+                .with("GET kv/metadata/a", 200, json!({ "data": { "current_version": 7 } }))
                 .with(
                     "POST sys/capabilities-self",
                     200,

@@ -1,8 +1,5 @@
 //! Pages with an API that answers from a table: escaping, forms, headers, cookies.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail the test that calls them")]
 
 mod edits;
 
@@ -39,20 +36,15 @@ impl Table {
 
 impl Api for Table {
     fn call(&self, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
-        let what = format!(
-            "{} {}",
-            request.method(),
-            request.uri().path().trim_start_matches("/v1/")
-        );
+        let what =
+            format!("{} {}", request.method(), request.uri().path().trim_start_matches("/v1/"));
         if request.method() != "GET" {
             let body = serde_json::from_slice(request.body()).unwrap_or_default();
             self.writes.lock().unwrap().push((what.clone(), body));
         }
         let missing = (404, json!({ "errors": [] }));
         let (status, body) = self.answers.get(&what).cloned().unwrap_or(missing);
-        let response = Response::builder()
-            .status(status)
-            .body(Bytes::from(body.to_string()));
+        let response = Response::builder().status(status).body(Bytes::from(body.to_string()));
         Box::pin(async { response.unwrap() })
     }
 }
@@ -73,10 +65,7 @@ struct Page {
 impl Page {
     /// The token in the page's forms.
     fn token(&self) -> String {
-        let (_, rest) = self
-            .text
-            .split_once("name=\"csrf\" value=\"")
-            .expect("a form");
+        let (_, rest) = self.text.split_once("name=\"csrf\" value=\"").expect("a form");
         rest.split('"').next().unwrap().to_owned()
     }
 
@@ -87,36 +76,23 @@ impl Page {
 
 impl<'a> Visit<'a> {
     fn new(api: &'a Table) -> Self {
-        Self {
-            api,
-            cookies: BTreeMap::new(),
-            headers: vec![("sec-fetch-site", "same-origin")],
-        }
+        Self { api, cookies: BTreeMap::new(), headers: vec![("sec-fetch-site", "same-origin")] }
     }
 
     async fn send(&mut self, method: &str, path: &str, body: String) -> Page {
-        let cookies: Vec<String> = self
-            .cookies
-            .iter()
-            .map(|(name, value)| format!("{name}={value}"))
-            .collect();
-        let mut request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header("host", "node:8200");
+        let cookies: Vec<String> =
+            self.cookies.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let mut request = Request::builder().method(method).uri(path).header("host", "node:8200");
         for (name, value) in &self.headers {
             request = request.header(*name, *value);
         }
         if !cookies.is_empty() {
             request = request.header(COOKIE, cookies.join("; "));
         }
-        let (parts, body) = answer(self.api, request.body(body.into()).unwrap())
-            .await
-            .into_parts();
+        let (parts, body) = answer(self.api, request.body(body.into()).unwrap()).await.into_parts();
         for cookie in parts.headers.get_all(SET_COOKIE) {
             let (name, rest) = cookie.to_str().unwrap().split_once('=').unwrap();
-            self.cookies
-                .insert(name.to_owned(), rest.split(';').next().unwrap().to_owned());
+            self.cookies.insert(name.to_owned(), rest.split(';').next().unwrap().to_owned());
         }
         Page {
             status: parts.status,
@@ -130,9 +106,7 @@ impl<'a> Visit<'a> {
     }
 
     async fn post(&mut self, path: &str, fields: &[(&str, &str)]) -> Page {
-        let body = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(fields)
-            .finish();
+        let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
         self.send("POST", path, body).await
     }
 
@@ -140,10 +114,7 @@ impl<'a> Visit<'a> {
     async fn sign_in(&mut self) {
         let token = self.get("/ui/sign-in").await.token();
         let page = self
-            .post(
-                "/ui/sign-in",
-                &[("csrf", &token), ("method", "token"), ("token", "hfs.own")],
-            )
+            .post("/ui/sign-in", &[("csrf", &token), ("method", "token"), ("token", "hfs.own")])
             .await;
         assert_eq!(
             (page.status, page.location()),
@@ -165,11 +136,7 @@ fn table() -> Table {
             200,
             json!({ "data": { "display_name": "<b>ann</b>" } }),
         )
-        .with(
-            "GET sys/seal-status",
-            200,
-            json!({ "sealed": false, "initialized": true }),
-        )
+        .with("GET sys/seal-status", 200, json!({ "sealed": false, "initialized": true }))
         .with("GET sys/internal/ui/mounts/kv/a%22%3E%3Cb%3E", 200, mount)
         .with(
             "GET kv/subkeys/a%22%3E%3Cb%3E",
@@ -186,11 +153,7 @@ fn table() -> Table {
             200,
             json!({ "data": { "current_version": 2, "versions": versions } }),
         )
-        .with(
-            "POST kv/data/a%22%3E%3Cb%3E",
-            200,
-            json!({ "data": { "version": 3 } }),
-        )
+        .with("POST kv/data/a%22%3E%3Cb%3E", 200, json!({ "data": { "version": 3 } }))
 }
 
 const SECRET: &str = "/ui/secrets/kv/a%22%3E%3Cb%3E";
@@ -203,9 +166,7 @@ async fn names_and_values_are_escaped() {
     let page = visit.get(SECRET).await;
     assert_eq!(page.status, StatusCode::OK, "{}", page.text);
     let token = page.token();
-    let shown = visit
-        .post(SECRET, &[("csrf", &token), ("do", "reveal")])
-        .await;
+    let shown = visit.post(SECRET, &[("csrf", &token), ("do", "reveal")]).await;
     assert!(shown.text.contains("canary&#60;u&#62;"), "{}", shown.text);
     let edit = visit
         .post(
@@ -234,32 +195,15 @@ async fn value_appears_only_when_asked_for() {
     let mut visit = Visit::new(&api);
     visit.sign_in().await;
     let mut token = String::new();
-    for path in [
-        SECRET.to_owned(),
-        format!("{SECRET}?edit"),
-        format!("{SECRET}?from=1&to=2"),
-    ] {
+    for path in [SECRET.to_owned(), format!("{SECRET}?edit"), format!("{SECRET}?from=1&to=2")] {
         let page = visit.get(&path).await;
-        assert!(
-            page.status == StatusCode::OK && !page.text.contains("canary"),
-            "{path}"
-        );
+        assert!(page.status == StatusCode::OK && !page.text.contains("canary"), "{path}");
         token = page.token();
     }
-    let other = visit
-        .post(
-            SECRET,
-            &[("csrf", &token), ("do", "reveal"), ("key", "port")],
-        )
-        .await;
+    let other = visit.post(SECRET, &[("csrf", &token), ("do", "reveal"), ("key", "port")]).await;
     assert!(!other.text.contains("canary"));
     visit.headers.push(("accept", "application/json"));
-    let one = visit
-        .post(
-            SECRET,
-            &[("csrf", &token), ("do", "reveal"), ("key", "<i>")],
-        )
-        .await;
+    let one = visit.post(SECRET, &[("csrf", &token), ("do", "reveal"), ("key", "<i>")]).await;
     assert_eq!(
         serde_json::from_str::<Json>(&one.text).unwrap(),
         json!({ "values": { "<i>": "canary<u>" } })
@@ -282,21 +226,14 @@ async fn form_of_another_site_does_nothing() {
         (&token, ("origin", "https://node:8200")),
     ] {
         visit.headers = vec![header];
-        let page = visit
-            .post(SECRET, &[("csrf", token), ("do", "remove")])
-            .await;
+        let page = visit.post(SECRET, &[("csrf", token), ("do", "remove")]).await;
         assert_eq!(page.status, StatusCode::FORBIDDEN, "{header:?}");
     }
-    assert!(
-        api.writes_to("DELETE kv/metadata/a%22%3E%3Cb%3E")
-            .is_empty()
-    );
+    assert!(api.writes_to("DELETE kv/metadata/a%22%3E%3Cb%3E").is_empty());
     // Old browsers send only the origin, or `null` because of the referrer policy.
     for origin in ["http://node:8200", "null"] {
         visit.headers = vec![("origin", origin)];
-        let page = visit
-            .post(SECRET, &[("csrf", &token), ("do", "reveal")])
-            .await;
+        let page = visit.post(SECRET, &[("csrf", &token), ("do", "reveal")]).await;
         assert_eq!(page.status, StatusCode::OK, "{origin}");
     }
 }
@@ -319,10 +256,7 @@ async fn every_response_is_protected() {
     ] {
         let page = visit.get(path).await;
         let policy = page.headers[CONTENT_SECURITY_POLICY].to_str().unwrap();
-        assert!(
-            policy.starts_with("default-src 'none'") && !policy.contains("unsafe"),
-            "{policy}"
-        );
+        assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"), "{policy}");
         for (name, value) in [
             ("cache-control", "no-store"),
             ("x-frame-options", "DENY"),
@@ -343,20 +277,13 @@ async fn cookies_are_hidden_from_scripts_and_other_sites() {
     let api = table();
     for (scheme, name, attributes) in [
         ("http", "holdfast", "; Path=/ui; HttpOnly; SameSite=Strict"),
-        (
-            "https",
-            "__Host-holdfast",
-            "; Path=/; Secure; HttpOnly; SameSite=Strict",
-        ),
+        ("https", "__Host-holdfast", "; Path=/; Secure; HttpOnly; SameSite=Strict"),
     ] {
         let mut visit = Visit::new(&api);
         visit.headers.push(("x-forwarded-proto", scheme));
         let token = visit.get("/ui/sign-in").await.token();
         let page = visit
-            .post(
-                "/ui/sign-in",
-                &[("csrf", &token), ("method", "token"), ("token", "hfs.own")],
-            )
+            .post("/ui/sign-in", &[("csrf", &token), ("method", "token"), ("token", "hfs.own")])
             .await;
         let cookie = page.headers[SET_COOKIE].to_str().unwrap();
         assert!(
@@ -378,11 +305,7 @@ async fn one_time_link_on_another_site_opens_at_once() {
     let token = linked.get("/ui/open").await.token();
     own.cookies.extend(linked.cookies);
     let page = own.post("/ui/open", &[("csrf", token.as_str())]).await;
-    assert!(
-        page.text.contains("Enter the part of the link"),
-        "{}",
-        page.text
-    );
+    assert!(page.text.contains("Enter the part of the link"), "{}", page.text);
 }
 
 #[tokio::test]
@@ -429,11 +352,7 @@ async fn github_token_is_sent_to_the_method_and_not_repeated() {
     let api = table().with("POST auth/github/login", 400, wrong);
     let mut visit = Visit::new(&api);
     let token = visit.get("/ui/sign-in?method=github").await.token();
-    let fields = [
-        ("csrf", token.as_str()),
-        ("method", "github"),
-        ("token", "canary"),
-    ];
+    let fields = [("csrf", token.as_str()), ("method", "github"), ("token", "canary")];
     let page = visit.post("/ui/sign-in", &fields).await;
     assert!(page.text.contains("not part of required org") && !page.text.contains("canary"));
 }
@@ -446,9 +365,7 @@ async fn sign_in_page_leaves_out_long_fields() {
         let usual = Visit::new(&api).get(&address).await.text.len();
         for field in ["next", "namespace", "mount", "username", "role"] {
             let long = "'".repeat(3000);
-            let page = Visit::new(&api)
-                .get(&format!("{address}&{field}={long}"))
-                .await;
+            let page = Visit::new(&api).get(&format!("{address}&{field}={long}")).await;
             assert!(page.text.len() < usual + 1000, "{method} {field}");
         }
     }
@@ -458,9 +375,11 @@ async fn sign_in_page_leaves_out_long_fields() {
 async fn signing_out_revokes_only_tokens_of_logins() {
     let login =
         json!({ "auth": { "client_token": "hfs.new", "lease_duration": 3600, "renewable": true } });
-    let api = table()
-        .with("POST auth/userpass/login/ann", 200, login)
-        .with("POST auth/token/revoke-self", 204, Json::Null);
+    let api = table().with("POST auth/userpass/login/ann", 200, login).with(
+        "POST auth/token/revoke-self",
+        204,
+        Json::Null,
+    );
     for (method, revoked) in [("token", 0), ("userpass", 1)] {
         let mut visit = Visit::new(&api);
         let token = visit.get("/ui/sign-in").await.token();
@@ -476,11 +395,7 @@ async fn signing_out_revokes_only_tokens_of_logins() {
         let page = visit.post("/ui/sign-out", &[("csrf", &token)]).await;
         assert_eq!(page.location(), "/ui/sign-in?done=signed-out");
         assert_eq!(visit.cookies["holdfast"], "");
-        assert_eq!(
-            api.writes_to("POST auth/token/revoke-self").len(),
-            revoked,
-            "{method}"
-        );
+        assert_eq!(api.writes_to("POST auth/token/revoke-self").len(), revoked, "{method}");
     }
 }
 
@@ -513,9 +428,11 @@ async fn audit_log_shows_gaps_and_is_linked_for_auditors() {
     });
     for (granted, linked) in [("deny", false), ("sudo", true)] {
         let rights = json!({ "data": { "sys/audit-search": [granted] } });
-        let api = table()
-            .with("POST sys/capabilities-self", 200, rights)
-            .with("GET sys/audit-search", 200, json!({ "data": answer }));
+        let api = table().with("POST sys/capabilities-self", 200, rights).with(
+            "GET sys/audit-search",
+            200,
+            json!({ "data": answer }),
+        );
         let mut visit = Visit::new(&api);
         visit.sign_in().await;
         let other = visit.get("/ui/share").await;
@@ -588,20 +505,16 @@ async fn browser_is_not_sent_to_unknown_addresses() {
 async fn user_unknown_to_the_provider_signs_in_first() {
     let login = format!("{AUTHORIZE}&prompt=login");
     let team = AUTHORIZE.replace("identity/", "team/identity/");
-    for (authenticated, address, namespace) in [
-        (false, AUTHORIZE, ""),
-        (true, login.as_str(), ""),
-        (true, team.as_str(), "team"),
-    ] {
+    for (authenticated, address, namespace) in
+        [(false, AUTHORIZE, ""), (true, login.as_str(), ""), (true, team.as_str(), "team")]
+    {
         let api = with_application(authenticated);
         let mut visit = Visit::new(&api);
         visit.sign_in().await;
         let page = visit.get(address).await;
         let next = address.replace("&prompt=login", "");
         let fields = [("next", next.as_str()), ("namespace", namespace)];
-        let fields = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(fields)
-            .finish();
+        let fields = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
         assert_eq!(page.location(), format!("/ui/sign-in?{fields}"));
     }
 }

@@ -69,44 +69,35 @@ impl Applications {
             ("role_id", "read shop/auth/approle/role/app/role-id"),
             ("secret_id", "write -f shop/auth/approle/role/app/secret-id"),
         ] {
-            fs::write(
-                home.join(field),
-                operator.run(&format!("{line} --field {field}")).await,
-            )
-            .unwrap();
+            fs::write(home.join(field), operator.run(&format!("{line} --field {field}")).await)
+                .unwrap();
         }
         let address = free_address();
-        let agents = [
-            (AGENTS[0], release.to_owned(), free_address()),
-            (AGENTS[1], binary(), address),
-        ]
-        .map(|(name, program, address)| {
-            let config = home.join(name).with_extension("hcl");
-            fs::write(
-                &config,
-                CONFIG
-                    .replace("NAME", name)
-                    .replace("ADDRESS", &address.to_string()),
-            )
-            .unwrap();
-            let mut command = Command::new(program);
-            command
-                .args(["agent", "--config"])
-                .arg(&config)
-                .current_dir(home)
-                .env_clear()
-                .envs(operator.clock.clone())
-                .env("HOLDFAST_ADDR", &operator.address)
-                .env("HOLDFAST_CACERT", "agents.pem")
-                .env("HOLDFAST_NAMESPACE", "shop");
-            Process::start(command, &config.with_extension("log"))
-        });
+        let agents =
+            [(AGENTS[0], release.to_owned(), free_address()), (AGENTS[1], binary(), address)].map(
+                |(name, program, address)| {
+                    let config = home.join(name).with_extension("hcl");
+                    fs::write(
+                        &config,
+                        CONFIG.replace("NAME", name).replace("ADDRESS", &address.to_string()),
+                    )
+                    .unwrap();
+                    let mut command = Command::new(program);
+                    command
+                        .args(["agent", "--config"])
+                        .arg(&config)
+                        .current_dir(home)
+                        .env_clear()
+                        .envs(operator.clock.clone())
+                        .env("HOLDFAST_ADDR", &operator.address)
+                        .env("HOLDFAST_CACERT", "agents.pem")
+                        .env("HOLDFAST_NAMESPACE", "shop");
+                    Process::start(command, &config.with_extension("log"))
+                },
+            );
         let proxy =
             Http::new(&format!("http://{address}")).with_header("X-Vault-Namespace", "shop");
-        until("the proxy", PATIENCE, || {
-            proxy.try_send("GET", "app/data/config", None)
-        })
-        .await;
+        until("the proxy", PATIENCE, || proxy.try_send("GET", "app/data/config", None)).await;
         let (results, writes) = watch::channel(Vec::new());
         Self {
             _agents: agents,
@@ -121,9 +112,7 @@ impl Applications {
     async fn after_next_write(&mut self) -> usize {
         let before = self.writes.borrow().len();
         let next = self.writes.wait_for(|all| all[before..].contains(&Ok(())));
-        let count = tokio::time::timeout(PATIENCE, next)
-            .await
-            .map(|all| all.unwrap().len());
+        let count = tokio::time::timeout(PATIENCE, next).await.map(|all| all.unwrap().len());
         count.unwrap_or_else(|_| panic!("writes fail: {:?}", self.writes.borrow().last()))
     }
 
@@ -138,20 +127,14 @@ impl Applications {
     pub(super) async fn are_served(&mut self, site: &Site) {
         self.version += 1;
         let version = self.version.to_string();
-        site.operator
-            .run(&format!(
-                "kv put app/config version={version} --namespace shop"
-            ))
-            .await;
+        site.operator.run(&format!("kv put app/config version={version} --namespace shop")).await;
         for name in AGENTS {
             let read = |kind| {
                 fs::read_to_string(site.operator.home.join(name).with_extension(kind))
                     .unwrap_or_default()
             };
             until(&format!("the {name} agent"), PATIENCE, async || {
-                (read("conf") == version)
-                    .then_some(())
-                    .ok_or_else(|| read("log"))
+                (read("conf") == version).then_some(()).ok_or_else(|| read("log"))
             })
             .await;
         }
@@ -172,13 +155,8 @@ impl Applications {
     pub(super) async fn have_their_writes(&self) {
         let count = self.writes.borrow().len();
         for number in (0..count).filter(|number| !self.disaster.contains(number)) {
-            let secret = self
-                .proxy
-                .get(&format!("app/data/{number}"))
-                .await
-                .expect(200)
-                .body["data"]
-                .take();
+            let secret =
+                self.proxy.get(&format!("app/data/{number}")).await.expect(200).body["data"].take();
             assert_eq!(secret["data"]["number"], number);
             assert_eq!(secret["metadata"]["version"], 1, "written once");
         }
@@ -197,10 +175,7 @@ async fn write_numbers(proxy: Http, results: watch::Sender<Vec<Result<(), String
     for number in 0..u32::MAX {
         pace.tick().await;
         let body = json!({ "data": { "number": number } });
-        let result = match proxy
-            .try_send("POST", &format!("app/data/{number}"), Some(body))
-            .await
-        {
+        let result = match proxy.try_send("POST", &format!("app/data/{number}"), Some(body)).await {
             Ok(response) if response.status == 200 => Ok(()),
             Ok(response) => Err(response.text),
             Err(error) => Err(error.to_string()),

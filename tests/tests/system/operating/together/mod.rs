@@ -53,9 +53,7 @@ fn random_order(seed: u64) -> Vec<OperatorStep> {
         let at = |wanted| steps.iter().position(|(step, _)| *step == wanted);
         // A new CA must not be stored under shares that are being retired.
         let rekey = at(OperatorStep::ReplaceHolder)..at(OperatorStep::VerifyShares);
-        if steps
-            .iter()
-            .all(|(step, first)| first.and_then(at) < at(*step))
+        if steps.iter().all(|(step, first)| first.and_then(at) < at(*step))
             && !rekey.contains(&at(OperatorStep::PrepareCa))
         {
             return steps.map(|(step, _)| step).into();
@@ -71,9 +69,7 @@ async fn procedures_work_one_after_another() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn procedures_work_interleaved() {
     let orders = std::env::var("HOLDFAST_ORDERS").unwrap_or_else(|_| "1..2".to_owned());
-    let (from, to) = orders
-        .split_once("..")
-        .expect("HOLDFAST_ORDERS is FROM..TO");
+    let (from, to) = orders.split_once("..").expect("HOLDFAST_ORDERS is FROM..TO");
     let seeds = from.parse::<u64>().unwrap()..to.parse().unwrap();
     assert!(!seeds.is_empty());
     for seed in seeds {
@@ -105,9 +101,7 @@ async fn follow(steps: &[OperatorStep]) {
             OperatorStep::Delete => deleted = Some(Deletion::make(&site).await),
             OperatorStep::Undo => deleted.take().unwrap().undo(&site).await,
             OperatorStep::LoseAllNodes => {
-                applications
-                    .during_a_disaster(site.lose_and_restore())
-                    .await
+                applications.during_a_disaster(site.lose_and_restore()).await
             }
         }
         applications.are_served(&site).await;
@@ -116,12 +110,8 @@ async fn follow(steps: &[OperatorStep]) {
     site.put_lost_archive_aside();
     site.wait_for_archive().await;
     let operator = &site.operator;
-    operator
-        .run("operator snapshot verify backups --at latest")
-        .await;
-    operator
-        .fails("ceremony prove --key bob", "no key holder")
-        .await;
+    operator.run("operator snapshot verify backups --at latest").await;
+    operator.fails("ceremony prove --key bob", "no key holder").await;
     until("a sound cluster", PATIENCE, async || {
         let report = operator.attempt("operator check").await.unwrap_err();
         let serious: Vec<_> = report
@@ -147,17 +137,12 @@ impl Deletion {
     async fn make(site: &Site) -> Self {
         let operator = &site.operator;
         site.wait_for_archive().await;
-        operator
-            .run("cluster settings --deleted-mount-retention 168h")
-            .await;
+        operator.run("cluster settings --deleted-mount-retention 168h").await;
         operator.run("secrets enable transit").await;
-        let ciphertext = operator
-            .run("write --field ciphertext transit/encrypt/cards plaintext=NDExMQ==")
-            .await;
+        let ciphertext =
+            operator.run("write --field ciphertext transit/encrypt/cards plaintext=NDExMQ==").await;
         operator.run("kv put secret/erased value=wanted").await;
-        let time = operator
-            .run("kv put --field created_time secret/later value=any")
-            .await;
+        let time = operator.run("kv put --field created_time secret/later value=any").await;
         operator.run("kv put secret/erased value=mistake").await;
         operator.run("delete secret/metadata/erased").await;
         operator.run("secrets disable transit --yes").await;
@@ -177,13 +162,7 @@ impl Deletion {
                 "operator snapshot restore backups --at {time} --path secret/erased --yes"
             ))
             .await;
-        assert_eq!(
-            operator
-                .run("kv get --field value secret/erased")
-                .await
-                .trim(),
-            "wanted"
-        );
+        assert_eq!(operator.run("kv get --field value secret/erased").await.trim(), "wanted");
     }
 }
 
@@ -191,9 +170,7 @@ impl Deletion {
 async fn until_shown(site: &Site, line: &str, holds: impl Fn(&serde_json::Value) -> bool) {
     until(line, PATIENCE, async || {
         let text = site.operator.attempt(&format!("{line} --json")).await?;
-        holds(&serde_json::from_str(&text).unwrap())
-            .then_some(())
-            .ok_or(text)
+        holds(&serde_json::from_str(&text).unwrap()).then_some(()).ok_or(text)
     })
     .await;
 }

@@ -37,16 +37,11 @@ impl Site {
             machine.clock = clock.variables();
             machine.variables = vec![
                 ("HOLDFAST_CLUSTER_TIMING", "wan".to_owned()),
-                (
-                    "HOLDFAST_SNAPSHOTS_DIRECTORY",
-                    home.path().display().to_string(),
-                ),
+                ("HOLDFAST_SNAPSHOTS_DIRECTORY", home.path().display().to_string()),
             ];
             machine
         });
-        let addresses = machines
-            .each_ref()
-            .map(|machine| format!("https://{}", machine.address));
+        let addresses = machines.each_ref().map(|machine| format!("https://{}", machine.address));
         let operator = Terminal {
             ca: Some("one/ca.pem".into()),
             clock: clock.variables(),
@@ -66,19 +61,13 @@ impl Site {
         for name in ["alice", "bob", "carol"] {
             init += &site.operator.enroll(name).await;
         }
-        site.operator.token = site.at(0).json(&init).await["root_token"]
-            .as_str()
-            .unwrap()
-            .to_owned();
+        site.operator.token =
+            site.at(0).json(&init).await["root_token"].as_str().unwrap().to_owned();
         site.unseal(0).await;
         site.join_others().await;
         site.distribute_ca();
-        site.operator
-            .run("audit enable file file_path=audit.log")
-            .await;
-        site.operator
-            .run("secrets enable --path secret kv-v2")
-            .await;
+        site.operator.run("audit enable file file_path=audit.log").await;
+        site.operator.run("secrets enable --path secret kv-v2").await;
         site
     }
 
@@ -98,9 +87,7 @@ impl Site {
         let terminal = self.at(node);
         until("the node to be unsealed", PATIENCE, async || {
             for holder in STAYING {
-                terminal
-                    .attempt(&format!("operator unseal --key {holder} --yes"))
-                    .await?;
+                terminal.attempt(&format!("operator unseal --key {holder} --yes")).await?;
             }
             terminal.attempt("status").await
         })
@@ -129,9 +116,7 @@ impl Site {
 
     pub(super) async fn upgrade(&mut self, nodes: Range<usize>) {
         for node in nodes {
-            self.operator
-                .insist(&format!("operator members can-stop {}", node + 1))
-                .await;
+            self.operator.insist(&format!("operator members can-stop {}", node + 1)).await;
             self.machines[node].stop().await;
             self.machines[node].binary = binary();
             self.start(node, &[]).await;
@@ -145,20 +130,12 @@ impl Site {
     }
 
     pub(super) async fn wait_for_archive(&self) {
-        let leader = self
-            .operator
-            .json("read sys/storage/raft/autopilot/state")
-            .await;
+        let leader = self.operator.json("read sys/storage/raft/autopilot/state").await;
         let servers = leader["data"]["servers"].as_object().unwrap().values();
-        let index = servers
-            .filter_map(|server| server["last_index"].as_u64())
-            .max()
-            .unwrap();
-        until_shown(
-            self,
-            "read sys/storage/raft/snapshot-auto/probe/main",
-            |probe| probe["data"]["archive"]["index"].as_u64() >= Some(index),
-        )
+        let index = servers.filter_map(|server| server["last_index"].as_u64()).max().unwrap();
+        until_shown(self, "read sys/storage/raft/snapshot-auto/probe/main", |probe| {
+            probe["data"]["archive"]["index"].as_u64() >= Some(index)
+        })
         .await;
     }
 
@@ -171,36 +148,26 @@ impl Site {
 
     pub(super) async fn replace_holder(&self) {
         let dave = self.operator.enroll("dave").await;
-        self.operator
-            .run(&format!("operator rekey --replace bob {dave} --yes"))
-            .await;
+        self.operator.run(&format!("operator rekey --replace bob {dave} --yes")).await;
         for holder in STAYING {
-            self.operator
-                .run(&format!("ceremony --key {holder} --yes --no-wait"))
-                .await;
+            self.operator.run(&format!("ceremony --key {holder} --yes --no-wait")).await;
         }
     }
 
     pub(super) async fn verify_shares(&self) {
         for holder in ["alice", "dave", "carol"] {
-            self.operator
-                .run(&format!("operator rekey --verify --key {holder} --yes"))
-                .await;
+            self.operator.run(&format!("operator rekey --verify --key {holder} --yes")).await;
         }
     }
 
     pub(super) async fn rotate_ca(&mut self, step: &str) {
         self.is_rotating |= step == "prepare";
         if self.is_rotating {
-            self.operator
-                .run(&format!("operator rotate-ca {step}"))
-                .await;
+            self.operator.run(&format!("operator rotate-ca {step}")).await;
             self.distribute_ca();
         } else {
             // The restored cluster has a CA of its own.
-            self.operator
-                .fails(&format!("operator rotate-ca {step}"), "prepare")
-                .await;
+            self.operator.fails(&format!("operator rotate-ca {step}"), "prepare").await;
         }
     }
 
@@ -209,10 +176,8 @@ impl Site {
         let before = offset(&self.operator.json("read sys/clock").await);
         let step_s = (hours - std::mem::replace(&mut self.hours_ahead, hours)) * 3600;
         self.clock.shift_clock(hours * 3600);
-        until_shown(self, "read sys/clock", |shown| {
-            (before - offset(shown) - step_s).abs() < 15
-        })
-        .await;
+        until_shown(self, "read sys/clock", |shown| (before - offset(shown) - step_s).abs() < 15)
+            .await;
         self.operator.run("write -f sys/clock/confirm").await;
     }
 
@@ -227,23 +192,12 @@ impl Site {
         self.lost_files = archive.map(|entry| entry.unwrap().path()).collect();
         self.start(0, &[]).await;
         let first = self.at(0);
-        first
-            .run("operator snapshot restore backups --at latest --yes")
-            .await;
+        first.run("operator snapshot restore backups --at latest --yes").await;
         self.unseal(0).await;
-        first
-            .run("operator generate-root --init --no-wait --key alice --yes")
-            .await;
-        first
-            .run("operator generate-root --no-wait --key carol --yes")
-            .await;
-        let made = first
-            .json("operator generate-root --status --key alice")
-            .await;
-        made["token"]
-            .as_str()
-            .unwrap()
-            .clone_into(&mut self.operator.token);
+        first.run("operator generate-root --init --no-wait --key alice --yes").await;
+        first.run("operator generate-root --no-wait --key carol --yes").await;
+        let made = first.json("operator generate-root --status --key alice").await;
+        made["token"].as_str().unwrap().clone_into(&mut self.operator.token);
         self.join_others().await;
         for line in [
             "operator resume",

@@ -33,10 +33,7 @@ struct Choices(BTreeMap<String, Vec<Value>>);
 
 impl Choices {
     fn draw(&self, rng: &mut Rng) -> Map<String, Value> {
-        let drawn = self
-            .0
-            .iter()
-            .map(|(name, values)| (name.clone(), pick(rng, values).clone()));
+        let drawn = self.0.iter().map(|(name, values)| (name.clone(), pick(rng, values).clone()));
         drawn.filter(|(_, value)| value != "-").collect()
     }
 }
@@ -52,11 +49,7 @@ struct Caller([Http; 2]);
 impl Caller {
     async fn send(&self, method: &str, path: &str, body: Option<Value>) -> [Response; 2] {
         let [vault, ours] = &self.0;
-        tokio::join!(
-            vault.send(method, path, body.clone()),
-            ours.send(method, path, body)
-        )
-        .into()
+        tokio::join!(vault.send(method, path, body.clone()), ours.send(method, path, body)).into()
     }
 
     async fn prepare(&self, method: &str, path: &str, body: Option<Value>) -> [Response; 2] {
@@ -69,9 +62,7 @@ impl Caller {
 
     async fn token(&self, policies: &[&str], alias: &str) -> Self {
         let body = json!({ "policies": policies, "entity_alias": alias });
-        let made = self
-            .prepare("POST", "auth/token/create/caller", Some(body))
-            .await;
+        let made = self.prepare("POST", "auth/token/create/caller", Some(body)).await;
         Self([0, 1].map(|side| {
             let token = made[side].body["auth"]["client_token"].as_str();
             self.0[side].with_token(token.expect("a token"))
@@ -103,10 +94,9 @@ impl Counts {
             [None, Some(_)] => (&mut self.only_holdfast, Some("allows".to_owned())),
             [Some(_), None] => (&mut self.only_vault, Some("refuses".to_owned())),
             [Some(vault), Some(ours)] if vault == ours => (&mut self.allowed, None),
-            [Some(vault), Some(ours)] => (
-                &mut self.other_grant,
-                Some(format!("grants {ours} for {vault}")),
-            ),
+            [Some(vault), Some(ours)] => {
+                (&mut self.other_grant, Some(format!("grants {ours} for {vault}")))
+            }
         };
         *count += 1;
         difference
@@ -136,9 +126,7 @@ async fn restricted_tokens_are_allowed_what_vault_allows() {
         return;
     };
     let seeds = std::env::var("HOLDFAST_SEEDS").unwrap_or_else(|_| SAMPLE.to_owned());
-    let (first, end) = seeds
-        .split_once("..")
-        .expect("HOLDFAST_SEEDS is FIRST..END");
+    let (first, end) = seeds.split_once("..").expect("HOLDFAST_SEEDS is FIRST..END");
     let [first, end] = [first, end].map(|seed| seed.parse::<usize>().expect("a seed"));
     let text = std::fs::read_to_string("tests/system/vault/decisions/choices.toml").unwrap();
     let generators: Generators = toml::from_str(&text).unwrap();
@@ -146,10 +134,7 @@ async fn restricted_tokens_are_allowed_what_vault_allows() {
     let root = Caller([vault.root.clone(), cluster.root(1)]);
     let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     set_up(&root, &generators, &key).await;
-    let holders = [
-        root.token(&["p0", "p1", "p2"], "").await,
-        root.token(&["p0", "p1"], "a").await,
-    ];
+    let holders = [root.token(&["p0", "p1", "p2"], "").await, root.token(&["p0", "p1"], "a").await];
     let applicant = root.token(&["applicant", "dev"], "a").await;
 
     let (listed, mut unlisted) = (listed_decisions(), Vec::new());
@@ -158,19 +143,12 @@ async fn restricted_tokens_are_allowed_what_vault_allows() {
         let rng = &mut Rng::with_seed(seed as u64);
         let (name, decisions) = if seed % 3 == 0 {
             let kind = &generators.role[seed / 3 % generators.role.len()];
-            (
-                kind.name.as_str(),
-                kind.decide(rng, &root, &applicant, &key).await,
-            )
+            (kind.name.as_str(), kind.decide(rng, &root, &applicant, &key).await)
         } else {
             let area = pick(rng, &generators.policy);
             ("policy", area.decide(rng, &root, &holders).await)
         };
-        for Decision {
-            granted,
-            description,
-        } in decisions
-        {
+        for Decision { granted, description } in decisions {
             if let Some(difference) = counts.entry(name).or_default().add(&granted) {
                 let line = format!("{name} {difference} {description}");
                 if !listed.iter().any(|pattern| matches(pattern, &line)) {
@@ -190,8 +168,5 @@ async fn restricted_tokens_are_allowed_what_vault_allows() {
     );
     // A generator whose requests are nearly all refused, or all allowed, tests little.
     let is_mixed = |one: &Counts| 6 * one.allowed.min(one.refused) > one.allowed + one.refused;
-    assert!(
-        end - first < 100 || counts.values().all(is_mixed),
-        "{summary}"
-    );
+    assert!(end - first < 100 || counts.values().all(is_mixed), "{summary}");
 }

@@ -11,9 +11,7 @@ const SEGMENTS: [(&str, &str); 3] = [
     ("b", "{{identity.entity.metadata.team}}"),
     ("ab", "{{identity.groups.names.g.metadata.unit}}"),
 ];
-const CAPABILITIES: [&str; 7] = [
-    "create", "read", "update", "patch", "delete", "list", "sudo",
-];
+const CAPABILITIES: [&str; 7] = ["create", "read", "update", "patch", "delete", "list", "sudo"];
 
 /// The routes below one path.
 #[derive(Deserialize)]
@@ -50,8 +48,7 @@ impl PolicyArea {
             let own = rules.iter().filter(|rule| rule.policy == policy);
             let text: Vec<String> = own.map(GeneratedRule::text).collect();
             let body = json!({ "policy": format!("path \"unused\" {{ policy = \"read\" }}\n{}", text.join("\n")) });
-            root.prepare("POST", &format!("sys/policies/acl/p{policy}"), Some(body))
-                .await;
+            root.prepare("POST", &format!("sys/policies/acl/p{policy}"), Some(body)).await;
         }
         for path in &paths {
             self.reset(root, path, rng.bool()).await;
@@ -68,14 +65,10 @@ impl PolicyArea {
             let mut caller = holders[usize::from(has_entity)].clone();
             let wrap = *pick(rng, &["", "", "", "", "10", "60", "2m", "1h"]);
             if !wrap.is_empty() {
-                caller.0 = caller
-                    .0
-                    .map(|side| side.with_header("X-Vault-Wrap-TTL", wrap));
+                caller.0 = caller.0.map(|side| side.with_header("X-Vault-Wrap-TTL", wrap));
             }
-            let [vault, ours] = caller
-                .send(method, &target, body.clone())
-                .await
-                .map(|one| one.status);
+            let [vault, ours] =
+                caller.send(method, &target, body.clone()).await.map(|one| one.status);
             assert!(!ours.is_server_error(), "{method} {target}: {ours}");
             // Whether the object exists decides between `create` and `update`.
             if vault.is_success() != ours.is_success() {
@@ -94,9 +87,8 @@ impl PolicyArea {
     }
 
     fn path(&self, rng: &mut Rng) -> String {
-        let segments: Vec<&str> = (0..rng.usize(1..=self.depth))
-            .map(|_| pick(rng, &SEGMENTS).0)
-            .collect();
+        let segments: Vec<&str> =
+            (0..rng.usize(1..=self.depth)).map(|_| pick(rng, &SEGMENTS).0).collect();
         format!("{}/{}", self.prefix, segments.join("/"))
     }
 
@@ -116,11 +108,7 @@ impl PolicyArea {
             format!("{name}={}", value.as_str().expect("a string"))
         };
         let query: Vec<String> = self.query.draw(rng).into_iter().map(pair).collect();
-        let slash = if method == "LIST" && rng.bool() {
-            "/"
-        } else {
-            ""
-        };
+        let slash = if method == "LIST" && rng.bool() { "/" } else { "" };
         (format!("{path}{slash}?{}", query.join("&")), None)
     }
 
@@ -132,26 +120,16 @@ impl PolicyArea {
                 Some(last) if rng.u8(..4) == 0 => last.pattern.clone(),
                 _ => pattern_near(rng, path),
             };
-            let mut settings = if rng.bool() {
-                self.constraints.draw(rng)
-            } else {
-                Map::new()
-            };
+            let mut settings = if rng.bool() { self.constraints.draw(rng) } else { Map::new() };
             if rng.u8(..8) == 0 {
                 let limit = pick(rng, &["min_wrapping_ttl", "max_wrapping_ttl"]);
                 settings.insert((*limit).to_owned(), json!(pick(rng, &["30s", "1m", "120"])));
             }
-            let mut granted: Vec<&str> = CAPABILITIES
-                .into_iter()
-                .filter(|_| rng.u8(..5) > 0)
-                .collect();
+            let mut granted: Vec<&str> =
+                CAPABILITIES.into_iter().filter(|_| rng.u8(..5) > 0).collect();
             granted.extend((rng.u8(..8) == 0).then_some("deny"));
             settings.insert("capabilities".to_owned(), granted.into());
-            rules.push(GeneratedRule {
-                policy: rng.usize(..3),
-                pattern,
-                settings,
-            });
+            rules.push(GeneratedRule { policy: rng.usize(..3), pattern, settings });
         }
         rules
     }
@@ -191,12 +169,10 @@ impl GeneratedRule {
         let pattern = SEGMENTS.iter().fold(self.pattern.clone(), fill);
         let mut segments = path.split('/');
         let fits = pattern.split('/').all(|part| {
-            segments
-                .next()
-                .is_some_and(|segment| match part.strip_suffix('*') {
-                    Some(start) => segment.starts_with(start),
-                    None => part == "+" || part == segment,
-                })
+            segments.next().is_some_and(|segment| match part.strip_suffix('*') {
+                Some(start) => segment.starts_with(start),
+                None => part == "+" || part == segment,
+            })
         });
         fits && (pattern.ends_with('*') || segments.next().is_none())
     }
@@ -204,24 +180,16 @@ impl GeneratedRule {
 
 /// The rules that match a request, and in angle brackets the situations for which a difference is listed.
 fn describe(rules: &[GeneratedRule], path: &str, is_list: bool, has_entity: bool) -> String {
-    let (resolved, unresolved): (Vec<_>, Vec<_>) = rules
-        .iter()
-        .partition(|rule| has_entity || !rule.pattern.contains("{{"));
+    let (resolved, unresolved): (Vec<_>, Vec<_>) =
+        rules.iter().partition(|rule| has_entity || !rule.pattern.contains("{{"));
     let (plain, mut folder): (Vec<&GeneratedRule>, Vec<_>) =
         resolved.into_iter().partition(|rule| rule.matches(path));
     folder.retain(|rule| is_list && rule.matches(&format!("{path}/")));
-    let mut parts: Vec<String> = plain
-        .iter()
-        .chain(&folder)
-        .map(|rule| rule.text())
-        .collect();
+    let mut parts: Vec<String> = plain.iter().chain(&folder).map(|rule| rule.text()).collect();
     if !plain.is_empty() && folder.iter().any(|rule| !rule.pattern.ends_with('+')) {
         parts.push("<rules with and without the slash>".to_owned());
     }
-    if unresolved
-        .iter()
-        .any(|rule| rule.text().contains("\"deny\""))
-    {
+    if unresolved.iter().any(|rule| rule.text().contains("\"deny\"")) {
         parts.push("<denial without a value>".to_owned());
     }
     parts.join(" ")

@@ -52,10 +52,7 @@ impl RoleKind {
                 ),
                 granted: responses.map(|one| {
                     let parts = self.granted.iter().map(|part| {
-                        one.body
-                            .pointer(part)
-                            .cloned()
-                            .filter(|value| *value != json!([]))
+                        one.body.pointer(part).cloned().filter(|value| *value != json!([]))
                     });
                     one.status.is_success().then(|| parts.collect())
                 }),
@@ -69,9 +66,7 @@ fn jwt(mut claims: Map<String, Value>, key: &KeyPair) -> String {
     claims.insert("nbf".to_owned(), 1.into());
     claims.insert("exp".to_owned(), (1_u64 << 33).into());
     let parts = [json!({ "alg": "EdDSA" }), claims.into()];
-    let signed = parts
-        .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
-        .join(".");
+    let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     let signature = key.sign(signed.as_bytes()).expect("a signature");
     format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
 }

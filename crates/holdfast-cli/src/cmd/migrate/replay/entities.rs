@@ -40,10 +40,7 @@ impl Entities {
     pub(super) async fn list(session: &Session) -> Result<Self, Failure> {
         let page = read(session, Request::list("identity/entity/id")).await?;
         let is_whole = elements(&page["keys"]).len() < holdfast_types::limits::LIST_KEYS_MAX;
-        Ok(Self {
-            ids: is_whole.then(|| texts(&page["keys"]).collect()),
-            ..Self::default()
-        })
+        Ok(Self { ids: is_whole.then(|| texts(&page["keys"]).collect()), ..Self::default() })
     }
 
     /// Call [`Self::fetch`] first.
@@ -87,8 +84,7 @@ impl Entities {
         }
         if let Some(is_disabled) = entity["disabled"].as_bool() {
             self.bytes += format!("{identity:?}").len();
-            self.cache
-                .insert(id.to_owned(), (!is_disabled).then_some(identity));
+            self.cache.insert(id.to_owned(), (!is_disabled).then_some(identity));
         }
         Ok(())
     }

@@ -31,10 +31,7 @@ const SPELLINGS: [(&str, &str); 3] = [
 /// With its reason.
 pub(super) type Verdict = (Outcome, &'static str);
 
-const SUSPENDED: Verdict = (
-    Refused,
-    "the client is suspended; see `holdfast migrate status`",
-);
+const SUSPENDED: Verdict = (Refused, "the client is suspended; see `holdfast migrate status`");
 const FIRST_WRITE: &str =
     "a first write needs another capability until the cluster setting vault_create_update is on";
 
@@ -75,10 +72,9 @@ fn route(line: &Json) -> Option<Route> {
     let (mut names, mut methods) = (Vec::new(), Vec::new());
     for word in words {
         match serde_json::from_value(word.into()) {
-            Ok(operation) => methods.push(Method {
-                operation,
-                ..Method::read(|_, _| Err(Refusal::Denied))
-            }),
+            Ok(operation) => {
+                methods.push(Method { operation, ..Method::read(|_, _| Err(Refusal::Denied)) })
+            }
             Err(_) => names.push(Field::new(word, FieldKind::Name, "").in_path()),
         }
     }
@@ -87,10 +83,7 @@ fn route(line: &Json) -> Option<Route> {
 
 async fn status(session: &Session) -> Option<(Vec<String>, Vec<SwitchedRoute>)> {
     let status = parse_status(&session.get("sys/migration").await.ok()?["data"]).ok()?;
-    Some((
-        status.suspended.unwrap_or_default(),
-        status.create_update?.routes,
-    ))
+    Some((status.suspended.unwrap_or_default(), status.create_update?.routes))
 }
 
 /// A run moves all root tokens or none. They have access to any path.
@@ -104,11 +97,7 @@ async fn root_tokens(session: &Session) -> Result<(), Verdict> {
     if elements(&access["tokens"]).iter().any(has_moved) {
         return Ok(());
     }
-    let outcome = if access["tokens_complete"] == true {
-        Refused
-    } else {
-        Unjudged
-    };
+    let outcome = if access["tokens_complete"] == true { Refused } else { Unjudged };
     Err((outcome, "root tokens move only with --root-tokens"))
 }
 
@@ -221,12 +210,8 @@ impl Judge {
         }
         let identity = self.entities.get(&auth.entity_id)?;
         let lists = auth.policies.iter().chain(identity.map(|it| &it.policies));
-        let has_policy = |name| {
-            lists
-                .clone()
-                .flatten()
-                .any(|own| normal_name(own) == normal_name(name))
-        };
+        let has_policy =
+            |name| lists.clone().flatten().any(|own| normal_name(own) == normal_name(name));
         let is_in = |id, own: &Identity| own.id == id || own.groups.iter().any(|it| it.id == id);
         for path in suspended {
             match path.split_once('/') {
@@ -241,11 +226,7 @@ impl Judge {
                 _ => {}
             }
         }
-        if has_policy("root") {
-            self.root_tokens
-        } else {
-            Ok(())
-        }
+        if has_policy("root") { self.root_tokens } else { Ok(()) }
     }
 
     fn check_policies(
@@ -274,10 +255,7 @@ impl Judge {
         } else if matched.route.guard == Guard::Sudo && !granted.contains(&"sudo") {
             Err((Refused, "the route requires sudo"))
         } else if acl.rules_on(&path).iter().any(|it| it.1.is_constrained()) {
-            Err((
-                Unjudged,
-                "the rule has constraints, and the log hashes parameters",
-            ))
+            Err((Unjudged, "the rule has constraints, and the log hashes parameters"))
         } else {
             Ok(())
         }

@@ -82,10 +82,7 @@ fn without_secrets(path: &str) -> String {
         let is_token = |(at, _): (usize, &str)| {
             let prefix = segment[..at].rsplit(|c: char| !c.is_alphanumeric()).next();
             segment.len() - at > 24
-                && matches!(
-                    prefix,
-                    Some("hvs" | "hvb" | "hvr" | "hfs" | "hfb" | "s" | "b" | "r")
-                )
+                && matches!(prefix, Some("hvs" | "hvb" | "hvr" | "hfs" | "hfb" | "s" | "b" | "r"))
         };
         let follows = |pattern| matches(pattern, shown.trim_end_matches('/'));
         if segment.match_indices('.').any(is_token) || BEFORE_SECRET.split(' ').any(follows) {
@@ -97,11 +94,7 @@ fn without_secrets(path: &str) -> String {
 }
 
 fn row(auth: &Auth, request: &Requested, reason: &str) -> Row {
-    let (client, entity, address) = (
-        &*auth.display_name,
-        &auth.entity_id,
-        &request.remote_address,
-    );
+    let (client, entity, address) = (&*auth.display_name, &auth.entity_id, &request.remote_address);
     let names = auth.policies.as_deref().unwrap_or_default().join(",");
     let (verb, path) = (&request.operation, without_secrets(&request.path));
     [client, entity, address, &names, verb, &path, reason].map(cell)
@@ -161,10 +154,7 @@ impl Replayed {
                 self.requests += 1;
                 let verdict = match has_route && !error.is_empty() {
                     true => judge.compare(auth, request, error).map(|_| {
-                        (
-                            Outcome::Unjudged,
-                            "it failed in Vault, and its request record is missing",
-                        )
+                        (Outcome::Unjudged, "it failed in Vault, and its request record is missing")
                     }),
                     false => judge.compare(auth, request, ""),
                 };
@@ -184,10 +174,7 @@ impl Replayed {
     }
 
     fn await_at_most(&mut self, count: usize) {
-        for (_, state) in self
-            .awaited
-            .drain(..self.awaited.len().saturating_sub(count))
-        {
+        for (_, state) in self.awaited.drain(..self.awaited.len().saturating_sub(count)) {
             if let Awaited::Unsupported(row) = state {
                 self.tallies[Outcome::Unsupported as usize].add(*row);
             }
@@ -203,17 +190,12 @@ pub(super) async fn run(session: &Session, logs: &[PathBuf]) -> Result<ExitCode,
         let (mut log, mut lines, mut first) = (AuditLog::open(path)?, 0_u64, None);
         while let Some(record) = log.read().map_err(cannot("read", path))? {
             progress.add(1);
-            let Some(request) = record
-                .request
-                .filter(|request| !request.operation.is_empty())
+            let Some(request) = record.request.filter(|request| !request.operation.is_empty())
             else {
                 (lines, first) = (lines + 1, first.or(Some(log.line)));
                 continue;
             };
-            let (auth, error) = (
-                record.auth.unwrap_or_default(),
-                record.error.unwrap_or_default(),
-            );
+            let (auth, error) = (record.auth.unwrap_or_default(), record.error.unwrap_or_default());
             judge.entities.fetch(session, &auth.entity_id).await?;
             match record.kind.as_str() {
                 "response" => replayed.response(&judge, &auth, &request, &error),
@@ -264,9 +246,7 @@ fn print(out: Output, requests: u64, tallies: &[Tally], unread: &[Json]) -> Resu
                     "  {name:?} from {address}, entity {entity:?}, policies {policies:?}"
                 )))?;
             }
-            out.line(&one_line(&format!(
-                "{count:9} {operation} {path}: {reason}"
-            )))?;
+            out.line(&one_line(&format!("{count:9} {operation} {path}: {reason}")))?;
             more -= count;
         }
         if more > 0 {
@@ -278,12 +258,8 @@ fn print(out: Output, requests: u64, tallies: &[Tally], unread: &[Json]) -> Resu
     }
     for log in unread {
         let [file, lines, at] = ["file", "lines", "first_line"].map(|name| &log[name]);
-        out.line(&format!(
-            "unreadable lines in {file}: {lines}, first line {at}"
-        ))?;
+        out.line(&format!("unreadable lines in {file}: {lines}, first line {at}"))?;
     }
     out.line(&format!("Not checked: {}.", NOT_CHECKED.join("; ")))?;
-    out.line(&format!(
-        "{same} of {requests} requests get the same decision."
-    ))
+    out.line(&format!("{same} of {requests} requests get the same decision."))
 }

@@ -78,15 +78,10 @@ impl Rules {
             (Json::Array(source), Json::Array(target)) => {
                 let same = |one: &Json, other: &Json| self.same(name, one, other, if_set);
                 if if_set {
-                    return source
-                        .iter()
-                        .all(|one| target.iter().any(|other| same(one, other)));
+                    return source.iter().all(|one| target.iter().any(|other| same(one, other)));
                 }
                 let in_order = source.len() == target.len()
-                    && source
-                        .iter()
-                        .zip(target)
-                        .all(|(one, other)| same(one, other));
+                    && source.iter().zip(target).all(|(one, other)| same(one, other));
                 let is_sequence = name.ends_with("statements") || name.ends_with("chain");
                 in_order || !is_sequence && as_set(source) == as_set(target)
             }
@@ -108,13 +103,8 @@ impl Rules {
 fn is_same_address(source: &str, target: &str) -> bool {
     let hides_password = |source: &str| {
         let (before, after) = target.split_once("password=xxxxx")?;
-        let value = source
-            .strip_prefix(before)?
-            .strip_prefix("password=")?
-            .strip_suffix(after)?;
-        let quoted = value
-            .strip_prefix('\'')
-            .and_then(|it| it.strip_suffix('\''));
+        let value = source.strip_prefix(before)?.strip_prefix("password=")?.strip_suffix(after)?;
+        let quoted = value.strip_prefix('\'').and_then(|it| it.strip_suffix('\''));
         Some(quoted.map_or_else(|| !value.contains([' ', '&']), |it| !it.contains('\'')))
     };
     // In a form, these two would have a meaning.
@@ -129,10 +119,7 @@ pub(super) fn is_equal(source: &Json, target: &Json) -> bool {
         (Json::Object(source), Json::Object(target)) => has_equal_members(source, target),
         (Json::Array(source), Json::Array(target)) => {
             source.len() == target.len()
-                && source
-                    .iter()
-                    .zip(target)
-                    .all(|(one, other)| is_equal(one, other))
+                && source.iter().zip(target).all(|(one, other)| is_equal(one, other))
         }
         (Json::Number(one), Json::Number(other)) => {
             one == other || one.as_f64().is_some() && one.as_f64() == other.as_f64()
@@ -184,10 +171,7 @@ mod tests {
     fn numbers_are_compared_by_value() {
         let parse = |text| serde_json::from_str::<Json>(text).unwrap();
         let equal = |one, other| is_equal(&parse(one), &parse(other));
-        assert!(equal(
-            r#"{"a":[1.1,0,1e+21]}"#,
-            r#"{"a":[1.10,0.0,1000000000000000000000]}"#
-        ));
+        assert!(equal(r#"{"a":[1.1,0,1e+21]}"#, r#"{"a":[1.10,0.0,1000000000000000000000]}"#));
         assert!(equal("12345678901234567000", "12345678901234567890"));
         assert!(!equal("1.1", "1.11"));
         assert!(!equal(r#"{"a":1}"#, r#"{"a":1,"b":null}"#));
@@ -205,10 +189,7 @@ mod tests {
             "lockout": { "threshold": 3, "duration": 900 },
             "statements": ["b", "a"], "metadata": { "ttl": "2" }, "claims": { "a": "1", "b": "2" }, "limit": 1,
         });
-        let rules = Rules {
-            ignored: vec!["ttl"],
-            if_set: vec!["lockout"],
-        };
+        let rules = Rules { ignored: vec!["ttl"], if_set: vec!["lockout"] };
         let found = rules.differing(source.as_object().unwrap(), target.as_object().unwrap());
         let found: Vec<String> = found.into_iter().map(|(name, _)| name).collect();
         assert_eq!(found, ["statements", "metadata", "claims", "limit", "lost"]);

@@ -43,10 +43,8 @@ impl VerifyArgs {
         let rows = table::rows().map_err(|word| {
             Failure::local(format!("the table of paths has the unknown word {word}"))
         })?;
-        let servers = Servers([
-            self.access.client(&self.against)?,
-            session.client.with_wrap_ttl(""),
-        ]);
+        let servers =
+            Servers([self.access.client(&self.against)?, session.client.with_wrap_ttl("")]);
         Box::pin(servers.check_roles()).await?;
         let walk = Walk {
             servers: &servers,

@@ -69,10 +69,9 @@ impl Own {
     pub(super) fn expects_token(&self, token: &Json) -> bool {
         match plain_text(&token["path"]).strip_prefix("auth/token/") {
             Some(route) => route == "root" && token["creation_time"].as_i64() <= self.start_s,
-            None => self.expects(&format!(
-                "identity/entity/id/{}",
-                plain_text(&token["entity_id"])
-            )),
+            None => {
+                self.expects(&format!("identity/entity/id/{}", plain_text(&token["entity_id"])))
+            }
         }
     }
 

@@ -43,10 +43,7 @@ fn amount(value: &Json) -> Option<f64> {
         text => text.parse().ok().or_else(|| {
             let time = super::compare::parse_time(text);
             let time = time.map(|time| (time - time::OffsetDateTime::UNIX_EPOCH).unsigned_abs());
-            Some(
-                time.or(holdfast_types::parse_duration(text).ok())?
-                    .as_secs_f64(),
-            )
+            Some(time.or(holdfast_types::parse_duration(text).ok())?.as_secs_f64())
         }),
     }
 }

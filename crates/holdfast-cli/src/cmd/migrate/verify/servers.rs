@@ -9,12 +9,8 @@ use std::collections::BTreeSet;
 /// Maximum number of names in one list that `holdfast migrate verify` reads from Holdfast.
 const NAMES_MAX: usize = 10_000_000;
 /// Errors that mean that there is no such record, although their status is not 404.
-const ABSENT: [&str; 4] = [
-    "invalid accessor",
-    "bad token",
-    "invalid lease",
-    "haven't been configured",
-];
+const ABSENT: [&str; 4] =
+    ["invalid accessor", "bad token", "invalid lease", "haven't been configured"];
 const SIDES: [&str; 2] = ["the source", "Holdfast"];
 
 pub(super) type Data = Map<String, Json>;
@@ -46,15 +42,9 @@ impl Servers {
         for (client, side) in self.0.iter().zip(SIDES) {
             let anonymous = client.with_token(Token::new("")).with_namespace("");
             let answer = anonymous.call(Request::get("sys/seal-status")).await;
-            let answer = answer
-                .map_err(|error| at(side, error))?
-                .body
-                .unwrap_or_default();
-            is_holdfast.push(
-                answer["version"]
-                    .as_str()
-                    .is_some_and(|text| text.contains("+holdfast.")),
-            );
+            let answer = answer.map_err(|error| at(side, error))?.body.unwrap_or_default();
+            is_holdfast
+                .push(answer["version"].as_str().is_some_and(|text| text.contains("+holdfast.")));
         }
         let text = match is_holdfast[..] {
             [false, true] => return Ok(()),
@@ -92,18 +82,14 @@ impl Servers {
         while added >= LIST_KEYS_MAX {
             let before = target.len();
             if before >= NAMES_MAX {
-                return Err(Fault::Unread(format!(
-                    "it has more than {NAMES_MAX} entries"
-                )));
+                return Err(Fault::Unread(format!("it has more than {NAMES_MAX} entries")));
             }
             let after = target.last().cloned().unwrap_or_default();
             let request = Request::list(path).query("after", after);
             target.extend(names(self.ask(1, Some(request)).await?)?);
             added = target.len() - before;
             if added == 0 && source.len() > before {
-                return Err(Fault::Unread(format!(
-                    "Holdfast lists only {before} entries"
-                )));
+                return Err(Fault::Unread(format!("Holdfast lists only {before} entries")));
             }
         }
         Ok([source, target])
@@ -140,9 +126,7 @@ impl Servers {
                     404 => Ok(None),
                     400 | 403 if ABSENT.into_iter().any(says) => Ok(None),
                     403 => Err(Fault::Unread(format!("{side} denies the token access"))),
-                    status => Err(Fault::Unread(format!(
-                        "{side} answers with status {status}"
-                    ))),
+                    status => Err(Fault::Unread(format!("{side} answers with status {status}"))),
                 }
             }
             Err(error @ (CallError::InvalidRequest(_) | CallError::Malformed(_))) => {

@@ -63,11 +63,7 @@ pub(super) fn rows() -> Result<Vec<Row>, &'static str> {
         if line.starts_with('[') {
             kinds = words.collect();
         } else if let Some(path) = words.next().filter(|word| *word != "#") {
-            let mut row = Row {
-                kinds: kinds.clone(),
-                path,
-                ..Row::default()
-            };
+            let mut row = Row { kinds: kinds.clone(), path, ..Row::default() };
             words.try_for_each(|word| row.add(word))?;
             rows.push(row);
         }

@@ -98,19 +98,13 @@ impl Place<'_> {
 
     fn read_path(&self) -> String {
         let first = self.names.first().map_or("", String::as_str);
-        let other = self
-            .row
-            .read
-            .map(|path| format!("{}{}", self.mount, path.replace("$1", first)));
+        let other =
+            self.row.read.map(|path| format!("{}{}", self.mount, path.replace("$1", first)));
         other.unwrap_or_else(|| self.known())
     }
 
     fn shown(&self) -> String {
-        if self.is_list() || self.row.post.is_some() {
-            self.known()
-        } else {
-            self.read_path()
-        }
+        if self.is_list() || self.row.post.is_some() { self.known() } else { self.read_path() }
     }
 }
 
@@ -141,8 +135,7 @@ impl<'a> Walk<'a> {
                     let shown = format!("{path}/{name}");
                     let finding = match [&source, &target].map(|names| names.contains(name)) {
                         BOTH => {
-                            done.steps
-                                .extend(Step::of_namespace(&format!("{parent}{name}")));
+                            done.steps.extend(Step::of_namespace(&format!("{parent}{name}")));
                             continue;
                         }
                         [true, _] => Finding::Missing(Rank::Narrower),
@@ -206,10 +199,8 @@ impl<'a> Walk<'a> {
         require(&tuned, "default_lease_ttl", Json::is_number)?;
         require(&tuned, "max_lease_ttl", Json::is_number)?;
         for (entry, tuned) in entries.iter_mut().flatten().zip(tuned) {
-            let has_lockout = matches!(
-                entry["type"].as_str(),
-                Some("approle" | "ldap" | "userpass")
-            );
+            let has_lockout =
+                matches!(entry["type"].as_str(), Some("approle" | "ldap" | "userpass"));
             let Some(Json::Object(config)) = entry.get_mut("config") else {
                 return Err(Fault::lacks("config"));
             };
@@ -222,10 +213,7 @@ impl<'a> Walk<'a> {
     }
 
     async fn status(&self) -> Result<Finding, Fault> {
-        let data = self
-            .servers
-            .ask(1, Some(Request::get("sys/migration")))
-            .await?;
+        let data = self.servers.ask(1, Some(Request::get("sys/migration"))).await?;
         let status = parse_status(&data.into())
             .map_err(|_| Fault::Unread("it has an unknown form".to_owned()))?;
         let mut fields = Vec::new();
@@ -259,8 +247,7 @@ impl<'a> Walk<'a> {
                 let path = format!("{}identity/mfa/enrollment/{}", entry.namespace, entry.key);
                 done.findings.push((path, finding));
             } else if entry.import == "batch keys" && get(Request::get(keys)).await?.is_none() {
-                done.findings
-                    .push((keys.to_owned(), Finding::Missing(Rank::Narrower)));
+                done.findings.push((keys.to_owned(), Finding::Missing(Rank::Narrower)));
             }
         }
         Ok(())
@@ -291,9 +278,7 @@ impl<'a> Walk<'a> {
             if_set: vec!["options"],
         };
         if ["system", "identity"].contains(&kind.as_str()) {
-            rules
-                .ignored
-                .extend(["accessor", "description", "config", "seal_wrap"]);
+            rules.ignored.extend(["accessor", "description", "config", "seal_wrap"]);
         }
         let is_comparable = new_kind.as_ref() == Some(&kind);
         // A KV mount of Holdfast's own issues nothing, and is no part of the migration.
@@ -337,24 +322,15 @@ impl<'a> Walk<'a> {
 
     async fn list(&self, place: &Place<'a>, done: &mut Done<'a>) -> Result<(), Fault> {
         let [source, mut target] = self.servers.list(place.listed, &place.known()).await?;
-        for name in source
-            .iter()
-            .filter(|_| place.row.special == Some(Special::Caseless))
-        {
+        for name in source.iter().filter(|_| place.row.special == Some(Special::Caseless)) {
             if target.remove(&holdfast_contract::normal_name(name)) {
                 target.insert(name.clone());
             }
         }
         for name in source.union(&target) {
-            let mut next = Place {
-                listed: [source.contains(name), target.contains(name)],
-                ..place.clone()
-            };
-            let folder = if place.is_in_folder() {
-                next.names.pop()
-            } else {
-                None
-            };
+            let mut next =
+                Place { listed: [source.contains(name), target.contains(name)], ..place.clone() };
+            let folder = if place.is_in_folder() { next.names.pop() } else { None };
             let full = format!("{}{name}", folder.unwrap_or_default());
             let is_of_token = place.row.special == Some(Special::Leases) && is_token_hash(name);
             if name.is_empty() {
@@ -391,10 +367,8 @@ impl<'a> Walk<'a> {
         }
         if let (Some(Special::Versions), [Some(source), Some(_)]) = (row.special, &found) {
             let versions = source.get("versions").and_then(Json::as_object);
-            let kept = versions
-                .into_iter()
-                .flatten()
-                .filter(|(_, version)| version["destroyed"] != true);
+            let kept =
+                versions.into_iter().flatten().filter(|(_, version)| version["destroyed"] != true);
             let secret = format!("{}data/{name}", place.mount);
             done.steps
                 .extend(kept.map(|(number, _)| Step::Version(secret.clone(), number.clone())));
@@ -458,9 +432,7 @@ fn lockout_in_effect(shown: &Json) -> Json {
         ("disable", json!(false)),
     ];
     let setting = |(name, default)| {
-        let set = shown
-            .get(format!("user_lockout_{name}"))
-            .filter(|it| !is_zero(it));
+        let set = shown.get(format!("user_lockout_{name}")).filter(|it| !is_zero(it));
         (format!("lockout_{name}"), set.cloned().unwrap_or(default))
     };
     defaults.into_iter().map(setting).collect()
@@ -471,11 +443,7 @@ fn require(
     field: &str,
     is_valid: fn(&Json) -> bool,
 ) -> Result<(), Fault> {
-    match found
-        .iter()
-        .flatten()
-        .all(|data| data.get(field).is_some_and(is_valid))
-    {
+    match found.iter().flatten().all(|data| data.get(field).is_some_and(is_valid)) {
         true => Ok(()),
         false => Err(Fault::lacks(field)),
     }
@@ -486,9 +454,9 @@ fn check_form(place: &Place<'_>, found: &[Option<Data>; 2]) -> Result<(), Fault>
     // Tokens, leases and secret IDs are still listed just after they have expired.
     let must_exist = !place.names.is_empty() && place.row.post.is_none();
     match (place.row.special, found) {
-        (_, [None, None]) if must_exist => Err(Fault::Unread(
-            "it is listed, but neither server returns it".to_owned(),
-        )),
+        (_, [None, None]) if must_exist => {
+            Err(Fault::Unread("it is listed, but neither server returns it".to_owned()))
+        }
         (Some(Special::Versions), _) => require(found, "versions", Json::is_object),
         (Some(Special::Policy), _) => require(found, "policy", Json::is_string),
         (Some(Special::Audit), [None, _]) => Err(Fault::lacks("data")),
@@ -524,14 +492,12 @@ fn audit_devices(rules: &Rules, both: &[Data; 2], done: &mut Done<'_>) {
     };
     for name in both[0].keys() {
         let device = |all: &Data| all.get(name)?.as_object().cloned();
-        let finding = compare(
-            &both.each_ref().map(device),
-            [Rank::Wider; 2],
-            |old, new| match discards(new) && !discards(old) {
+        let finding = compare(&both.each_ref().map(device), [Rank::Wider; 2], |old, new| {
+            match discards(new) && !discards(old) {
                 true => vec![("options".to_owned(), Rank::Wider)],
                 false => rules.differing(old, new),
-            },
-        );
+            }
+        });
         done.findings.push((format!("sys/audit/{name}"), finding));
     }
 }
@@ -554,10 +520,7 @@ pub(crate) fn kind_of(class: &str, entry: &Json) -> String {
 
 /// Whether the last part of a lease ID is the hash of a token, such as that of a wrapped response.
 fn is_token_hash(name: &str) -> bool {
-    let hash = name
-        .split('.')
-        .next()
-        .and_then(|name| name.strip_prefix('h'));
+    let hash = name.split('.').next().and_then(|name| name.strip_prefix('h'));
     hash.is_some_and(|hash| hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 

@@ -25,9 +25,7 @@ impl FactSource for Session {
         let answer = match address {
             None => self.client.call(request).await,
             Some(address) => {
-                let client = self
-                    .client_of(address)
-                    .map_err(|failure| failure.first_line())?;
+                let client = self.client_of(address).map_err(|failure| failure.first_line())?;
                 let answer = tokio::time::timeout(ANSWER_TIME, client.call(request)).await;
                 answer.map_err(|_| "no answer in time")?
             }

@@ -28,21 +28,13 @@ impl Check {
         if seal["sealed"] == true {
             let (what, next) = match seal["initialized"] == false {
                 true => ("not initialized", "Run `holdfast operator init`."),
-                false => (
-                    "sealed",
-                    "Key holders unseal it with `holdfast operator unseal`.",
-                ),
+                false => ("sealed", "Key holders unseal it with `holdfast operator unseal`."),
             };
             let text = format!("nothing can be checked while the cluster is {what}");
             return Err(Failure::local(text).with_hint(next));
         }
-        let Report {
-            findings,
-            unchecked,
-            passed,
-            rehearsed,
-            has_failed,
-        } = Report::of(&settled_facts(session).await);
+        let Report { findings, unchecked, passed, rehearsed, has_failed } =
+            Report::of(&settled_facts(session).await);
         show(session.out, &findings, &unchecked, &passed, &rehearsed)?;
         if !has_failed {
             return Ok(());
@@ -100,29 +92,18 @@ fn show(
     for (check, found) in findings {
         let text = format!("{}: {}", found.what, found.why);
         rows.push(vec![weight(found).to_owned(), (*check).to_owned(), text]);
-        rows.push(vec![
-            String::new(),
-            String::new(),
-            format!("  {}", found.fix),
-        ]);
+        rows.push(vec![String::new(), String::new(), format!("  {}", found.fix)]);
     }
     // A node that is down is the same reason for many checks.
     for (at, (check, why)) in unchecked.iter().enumerate() {
         if unchecked[..at].iter().all(|(_, earlier)| earlier != why) {
             let same = unchecked[at + 1..].iter().filter(|(_, later)| later == why);
             let others = same.map(|(check, _)| *check).collect::<Vec<_>>().join(", ");
-            rows.push(vec![
-                "not checked".to_owned(),
-                (*check).to_owned(),
-                why.clone(),
-            ]);
-            rows.extend((!others.is_empty()).then(|| {
-                vec![
-                    String::new(),
-                    String::new(),
-                    format!("  Also for: {others}"),
-                ]
-            }));
+            rows.push(vec!["not checked".to_owned(), (*check).to_owned(), why.clone()]);
+            rows.extend(
+                (!others.is_empty())
+                    .then(|| vec![String::new(), String::new(), format!("  Also for: {others}")]),
+            );
         }
     }
     if !rows.is_empty() {
@@ -130,9 +111,7 @@ fn show(
         out.line("")?;
     }
     for (kind, date) in rehearsed {
-        out.line(&format!(
-            "A {kind} was last rehearsed successfully on {date}."
-        ))?;
+        out.line(&format!("A {kind} was last rehearsed successfully on {date}."))?;
     }
     match passed {
         [] => out.line("No check passed."),

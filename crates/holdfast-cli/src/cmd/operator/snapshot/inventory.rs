@@ -39,11 +39,7 @@ impl BackupInventory {
     ) -> Result<Self, Failure> {
         let (path, mut found) = (location.path.as_str(), Self::default());
         let is_folder = path.is_empty() || path.ends_with('/');
-        let mut folders = vec![if is_folder {
-            path.to_owned()
-        } else {
-            format!("{path}/")
-        }];
+        let mut folders = vec![if is_folder { path.to_owned() } else { format!("{path}/") }];
         let may_be_prefix = !(is_folder || location.is_local() && Path::new(path).is_dir());
         folders.retain(|_| !(may_be_prefix && location.is_local()));
         while let Some(folder) = folders.pop() {
@@ -75,9 +71,7 @@ impl BackupInventory {
         let mut found = Self::default();
         for object in list(location, prefix, with_deleted).await? {
             let rest = &object.name[prefix.len()..];
-            let time = rest
-                .strip_prefix('-')
-                .and_then(|rest| rest.split(['-', '.']).next());
+            let time = rest.strip_prefix('-').and_then(|rest| rest.split(['-', '.']).next());
             if archive_parts(&object.name).is_some_and(|(own, _)| own == prefix) {
                 found.archives.push(object.name);
             } else if rest.is_empty() || time.is_some_and(is_time_text) && !rest.ends_with('/') {
@@ -95,15 +89,9 @@ impl BackupInventory {
     pub(super) fn snapshots_of<'a>(&'a self, archive: &str) -> Vec<NamedSnapshot<'a>> {
         let (prefix, cluster) = archive_parts(archive).unwrap_or_default();
         let named = |object: &'a Object| {
-            let name = object
-                .name
-                .strip_prefix(prefix)?
-                .strip_prefix('-')?
-                .strip_suffix(".snap")?;
-            let (time, index) = name
-                .strip_suffix(cluster)?
-                .strip_suffix('-')?
-                .split_once('-')?;
+            let name =
+                object.name.strip_prefix(prefix)?.strip_prefix('-')?.strip_suffix(".snap")?;
+            let (time, index) = name.strip_suffix(cluster)?.strip_suffix('-')?.split_once('-')?;
             let (index, path) = (index.parse().ok()?, &object.name);
             is_time_text(time).then_some(NamedSnapshot { time, index, path })
         };
@@ -118,11 +106,7 @@ async fn list(
     prefix: &str,
     with_deleted: bool,
 ) -> Result<Vec<Object>, Failure> {
-    let listing = Listing {
-        prefix,
-        is_shallow: true,
-        ..Listing::default()
-    };
+    let listing = Listing { prefix, is_shallow: true, ..Listing::default() };
     match with_deleted {
         true => location.list_with_deleted(listing).await,
         false => location.list(listing).await,

@@ -54,9 +54,8 @@ impl List {
         for object in &inventory.files {
             let url = location.url(&object.name);
             if matches!(url.rsplit_once('.'), Some((_, "snap" | "snapshot"))) {
-                let ms = (object.modified.unix_timestamp_nanos() / 1_000_000)
-                    .try_into()
-                    .unwrap_or(0);
+                let ms =
+                    (object.modified.unix_timestamp_nanos() / 1_000_000).try_into().unwrap_or(0);
                 snapshots.insert((
                     Date::from_unix_ms(ms),
                     url.clone(),
@@ -123,9 +122,7 @@ impl List {
         }
         match catalog.plan(RestorePoint::Latest) {
             Ok(_) | Err(UnrestorablePoint::Empty) => {}
-            Err(why) => print_stderr(&one_line(&format!(
-                "warning: --at latest is refused: {why}"
-            ))),
+            Err(why) => print_stderr(&one_line(&format!("warning: --at latest is refused: {why}"))),
         }
         Ok(())
     }
@@ -145,12 +142,8 @@ async fn add_segments(
     let mut progress = Progress::new("intervals listed", Some(slices.len()));
     let list = async |slice: std::ops::Range<&str>| {
         let [after, before] = [slice.start, slice.end].map(|time| format!("{folder}{time}"));
-        let listing = Listing {
-            prefix: folder,
-            after: &after,
-            before: Some(&before),
-            ..Listing::default()
-        };
+        let listing =
+            Listing { prefix: folder, after: &after, before: Some(&before), ..Listing::default() };
         location.list_with_deleted(listing).await
     };
     let mut listed = stream::iter(slices).map(list).buffered(LISTED_AT_ONCE);
@@ -158,11 +151,8 @@ async fn add_segments(
     let mut add = |name: &SegmentName| urls.insert(location.url(&format!("{folder}{name}")));
     let mut ended = Vec::new();
     while let Some(objects) = listed.next().await.transpose()? {
-        let mut names = Vec::from_iter(
-            objects
-                .iter()
-                .filter_map(|object| SegmentName::parse(&object.name)),
-        );
+        let mut names =
+            Vec::from_iter(objects.iter().filter_map(|object| SegmentName::parse(&object.name)));
         others += objects.len() - names.len();
         names.sort_unstable();
         for name in names {
@@ -193,10 +183,7 @@ fn describe(span: &RestorableSpan, catalog: &ArchiveCatalog) -> Json {
         .spans
         .iter()
         .filter(|other| other.folder == span.folder && other.until > span.until);
-    let next = later
-        .map(|other| &other.from)
-        .min()
-        .filter(|next| **next > span.until);
+    let next = later.map(|other| &other.from).min().filter(|next| **next > span.until);
     json!({
         "timeline": span.from.timeline.to_string(),
         "from": rfc3339(span.from.date()),
@@ -220,18 +207,12 @@ fn print_tables<'a>(
         vec![
             short_time(&one["time"]),
             plain_text(&one["bytes"]),
-            plain_text(&one["url"])
-                + if one["deleted"] == true {
-                    " (deleted)"
-                } else {
-                    ""
-                },
+            plain_text(&one["url"]) + if one["deleted"] == true { " (deleted)" } else { "" },
         ]
     };
-    session.out.table(
-        &["Saved (UTC)", "Bytes", "Snapshot"],
-        &Vec::from_iter(snapshots.iter().map(row)),
-    )?;
+    session
+        .out
+        .table(&["Saved (UTC)", "Bytes", "Snapshot"], &Vec::from_iter(snapshots.iter().map(row)))?;
     let mut rows = Vec::new();
     for span in spans {
         let text = |field: &str| span[field].as_str().unwrap_or_default().to_owned();
@@ -248,23 +229,14 @@ fn print_tables<'a>(
             span["gap_until"].as_str().map(|_| "gap")
         };
         rows.extend(gap.map(|gap| {
-            vec![
-                gap.to_owned(),
-                text("until"),
-                text("gap_until"),
-                String::new(),
-                String::new(),
-            ]
+            vec![gap.to_owned(), text("until"), text("gap_until"), String::new(), String::new()]
         }));
     }
     if rows.is_empty() {
         return Ok(());
     }
     session.out.line("")?;
-    session.out.table(
-        &["Continuous backup", "From", "Until", "Indexes", "Timeline"],
-        &rows,
-    )?;
+    session.out.table(&["Continuous backup", "From", "Until", "Indexes", "Timeline"], &rows)?;
     session.out.line("\nThis follows from the names of the files. `holdfast operator snapshot verify LOCATION --at TIME` reads them.")
 }
 

@@ -55,10 +55,7 @@ impl Storage {
                 account.path_style = schedule["aws_s3_force_path_style"] == true;
                 account.virtual_hosted =
                     self.virtual_hosted || schedule["aws_s3_virtual_hosted_style"] == true;
-                (
-                    "aws_s3_endpoint",
-                    &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"],
-                )
+                ("aws_s3_endpoint", &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])
             }
             StorageService::Azure(account) => {
                 account.environment = setting(None, "azure_blob_environment", &[]);
@@ -103,19 +100,9 @@ impl Storage {
         }
         let mut file = tempfile::tempfile().map_err(not_stored)?;
         if let Err(failure) = location.copy(path, &mut file).await {
-            let listing = Listing {
-                prefix: path,
-                is_shallow: true,
-                ..Listing::default()
-            };
-            let listed = location
-                .list_with_deleted(listing)
-                .await
-                .unwrap_or_default();
-            if listed
-                .iter()
-                .any(|object| object.name.strip_suffix('/') == Some(path))
-            {
+            let listing = Listing { prefix: path, is_shallow: true, ..Listing::default() };
+            let listed = location.list_with_deleted(listing).await.unwrap_or_default();
+            if listed.iter().any(|object| object.name.strip_suffix('/') == Some(path)) {
                 return Err(no_snapshot(url));
             } else if !location.is_hidden(path) {
                 return Err(failure);
@@ -199,23 +186,15 @@ impl BackupLocation {
         listing: Listing<'_>,
     ) -> Result<Vec<Object>, Failure> {
         let mut all = self.list(listing).await?;
-        let Some((bucket, asker)) = self
-            .bucket
-            .as_ref()
-            .filter(|_| self.lists_versions.load(Relaxed))
+        let Some((bucket, asker)) =
+            self.bucket.as_ref().filter(|_| self.lists_versions.load(Relaxed))
         else {
             return Ok(all);
         };
         // A sample of versions would go on until it finds one.
-        let end = all
-            .last()
-            .filter(|_| listing.is_sample)
-            .map(|last| format!("{}\0", last.name));
-        let of_versions = Listing {
-            is_of_versions: true,
-            before: end.as_deref().or(listing.before),
-            ..listing
-        };
+        let end = all.last().filter(|_| listing.is_sample).map(|last| format!("{}\0", last.name));
+        let of_versions =
+            Listing { is_of_versions: true, before: end.as_deref().or(listing.before), ..listing };
         let earlier = match list_bucket(bucket, asker, of_versions).await {
             Err(why) if matches!(why.status(), Some(400..=404)) => {
                 if self.lists_versions.swap(false, Relaxed) {
@@ -229,9 +208,8 @@ impl BackupLocation {
         };
         let live = all.len();
         for object in earlier {
-            let is_read = all[..live]
-                .binary_search_by(|known| known.name.cmp(&object.name))
-                .is_err();
+            let is_read =
+                all[..live].binary_search_by(|known| known.name.cmp(&object.name)).is_err();
             if let Some(id) = object.version.clone() {
                 self.versions()
                     .entry(object.name.clone())
@@ -245,9 +223,7 @@ impl BackupLocation {
 
     /// Whether reads get a noncurrent version of a file.
     pub(super) fn is_hidden(&self, path: &str) -> bool {
-        self.versions()
-            .get(path)
-            .is_some_and(|version| version.is_read)
+        self.versions().get(path).is_some_and(|version| version.is_read)
     }
 
     pub(super) fn has_earlier(&self, path: &str) -> bool {
@@ -257,9 +233,7 @@ impl BackupLocation {
     /// Makes reads get the noncurrent version of a damaged file. Returns whether that changes anything.
     pub(super) fn fall_back(&self, path: &str) -> bool {
         let mut versions = self.versions();
-        versions
-            .get_mut(path)
-            .is_some_and(|version| !std::mem::replace(&mut version.is_read, true))
+        versions.get_mut(path).is_some_and(|version| !std::mem::replace(&mut version.is_read, true))
     }
 
     /// Says which of the files that are needed were deleted or overwritten.
@@ -289,12 +263,7 @@ impl BackupLocation {
         let mut part = Vec::new();
         File::open(path)
             .and_then(|file| {
-                ReadAt {
-                    file: &file,
-                    offset: from,
-                }
-                .take(PART_BYTES as u64)
-                .read_to_end(&mut part)
+                ReadAt { file: &file, offset: from }.take(PART_BYTES as u64).read_to_end(&mut part)
             })
             .map_err(cannot("read", Path::new(path)))?;
         Ok(part)
@@ -331,10 +300,7 @@ fn list_directory(listing: Listing<'_>) -> Result<Vec<Object>, Failure> {
     let directory = Path::new(if folder.is_empty() { "." } else { folder });
     let (failed, mut names) = (cannot("list", directory), std::collections::BTreeSet::new());
     for entry in directory.read_dir().map_err(failed)? {
-        let name = format!(
-            "{folder}{}",
-            entry.map_err(failed)?.file_name().to_string_lossy()
-        );
+        let name = format!("{folder}{}", entry.map_err(failed)?.file_name().to_string_lossy());
         // Only root can read that folder.
         if name.starts_with(listing.prefix) && listing.has(&name) && !name.ends_with("/lost+found")
         {
@@ -365,12 +331,9 @@ fn list_directory(listing: Listing<'_>) -> Result<Vec<Object>, Failure> {
 
 fn failed(bucket: &Bucket, path: &str, why: &BucketError) -> Failure {
     let (status, code, message) = match why {
-        BucketError::Refused {
-            status,
-            code,
-            message,
-            ..
-        } => (*status, code.as_str(), message.as_str()),
+        BucketError::Refused { status, code, message, .. } => {
+            (*status, code.as_str(), message.as_str())
+        }
         BucketError::Credentials(_) => (401, "", ""),
         _ => (0, "", ""),
     };

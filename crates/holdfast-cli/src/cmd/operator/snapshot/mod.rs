@@ -87,13 +87,9 @@ impl Source {
             return Ok((file, snapshot));
         };
         if self.file.is_file() {
-            return Err(Failure::local(
-                "--at needs the folder of a continuous backup, not a file",
-            ));
+            return Err(Failure::local("--at needs the folder of a continuous backup, not a file"));
         }
-        let location = self
-            .storage
-            .locate(&self.file.to_string_lossy(), &Json::Null)?;
+        let location = self.storage.locate(&self.file.to_string_lossy(), &Json::Null)?;
         Box::pin(point::checked(&location, at, self.timeline.as_deref())).await
     }
 }
@@ -187,9 +183,7 @@ impl EndSecretIds {
         input::confirm(question, self.yes)?;
         let request = Request::delete("sys/storage/raft/snapshot-secret-ids");
         session.call(request).await?;
-        session
-            .out
-            .done("Revoked. Issue new secret IDs to the services.")
+        session.out.done("Revoked. Issue new secret IDs to the services.")
     }
 }
 
@@ -231,11 +225,7 @@ impl OneFile {
             return Err(Failure::local("this command saves only to a file").with_hint(hint));
         }
         // Vault's CLI replaces the file. That happens here once the new snapshot is verified.
-        let mode = if session.is_vault() {
-            WriteMode::Replace
-        } else {
-            WriteMode::New
-        };
+        let mode = if session.is_vault() { WriteMode::Replace } else { WriteMode::New };
         let failed = cannot("write", &self.file);
         let output = new_file::open(&self.file, mode).map_err(failed)?;
         let shown = self.receive(session, output.as_file()).await?;
@@ -269,10 +259,7 @@ impl OneFile {
         progress.end();
         drop(to_verify);
         let checked = verifier.await.map_err(cannot("verify", &self.file))?;
-        Ok(verified(
-            &checked.map_err(|why| invalid(&self.file, &why))?,
-            length,
-        ))
+        Ok(verified(&checked.map_err(|why| invalid(&self.file, &why))?, length))
     }
 }
 
@@ -304,11 +291,7 @@ fn body_of(file: &File) -> Result<FileBody, Failure> {
 
 /// Sends a snapshot to a route of the root namespace, and returns the body of the response.
 async fn upload(session: &Session, route: &str, file: &File) -> Result<Json, Failure> {
-    let response = session
-        .client
-        .with_namespace("")
-        .upload(route, body_of(file)?)
-        .await?;
+    let response = session.client.with_namespace("").upload(route, body_of(file)?).await?;
     Ok(session.accept(response)?.body.unwrap_or_default())
 }
 
@@ -401,12 +384,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Progress {
     fn new(what: &'static str, total: Option<u64>) -> Self {
-        Self {
-            what,
-            total,
-            next: Instant::now() + PROGRESS_INTERVAL,
-            shown: false,
-        }
+        Self { what, total, next: Instant::now() + PROGRESS_INTERVAL, shown: false }
     }
 
     fn show(&mut self, bytes: u64) {
@@ -417,12 +395,7 @@ impl Progress {
         self.shown = true;
         let mib = |bytes: u64| bytes / (1024 * 1024);
         let of = self.total.map(|total| format!(" of {}", mib(total)));
-        let text = format!(
-            "\r{}{} MiB {}",
-            mib(bytes),
-            of.unwrap_or_default(),
-            self.what
-        );
+        let text = format!("\r{}{} MiB {}", mib(bytes), of.unwrap_or_default(), self.what);
         // If this fails, there is no terminal any more.
         drop(std::io::stderr().write_all(text.as_bytes()));
     }

@@ -9,9 +9,8 @@ const EXPECTED: &str =
     "expected `latest`, a log index, or a time with a zone, such as 2027-01-05T14:02:00Z";
 const NO_ZONE: &str = "the time has no zone; append Z for UTC, or an offset such as +01:00";
 const ZONE_NAME: &str = "names of zones other than UTC are ambiguous; use an offset such as +01:00";
-const MONTHS: [&str; 12] = [
-    "JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC",
-];
+const MONTHS: [&str; 12] =
+    ["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];
 const WEEKDAYS: [&str; 7] = ["MON", "TUE", "WED", "THU", "FRI", "SAT", "SUN"];
 
 pub(super) fn parse(text: &str) -> Result<RestorePoint, &'static str> {
@@ -44,24 +43,16 @@ pub(super) fn date(text: &str) -> Result<Date, &'static str> {
     let zone = rest.trim_start_matches(|c: char| c.is_ascii_digit() || ":.,".contains(c));
     let clock = &rest[..rest.len() - zone.len()];
     let (clock, fraction) = clock.split_once(['.', ',']).unwrap_or((clock, "0"));
-    let (day, clock) = (
-        digits(day, &['-', '/'], 4).ok_or(EXPECTED)?,
-        digits(clock, &[':'], 2).ok_or(EXPECTED)?,
-    );
+    let (day, clock) =
+        (digits(day, &['-', '/'], 4).ok_or(EXPECTED)?, digits(clock, &[':'], 2).ok_or(EXPECTED)?);
     // A fraction of a minute is not one of a second.
     if day.len() != 8 || !matches!((clock.len(), fraction), (6, _) | (4, "0")) {
         return Err(EXPECTED);
     }
     let (clock, zone) = in_24_hours(format!("{clock:0<6}"), zone.trim()).ok_or(EXPECTED)?;
     let offset = offset(zone.trim())?;
-    let [year, month, day, hour, minute, second] = [
-        &day[..4],
-        &day[4..6],
-        &day[6..],
-        &clock[..2],
-        &clock[2..4],
-        &clock[4..],
-    ];
+    let [year, month, day, hour, minute, second] =
+        [&day[..4], &day[4..6], &day[6..], &clock[..2], &clock[2..4], &clock[4..]];
     let rfc3339 = format!("{year}-{month}-{day}T{hour}:{minute}:{second}.{fraction}{offset}");
     let time =
         OffsetDateTime::parse(&rfc3339, &Rfc3339).or(Err("there is no such date or time"))?;
@@ -77,10 +68,7 @@ fn in_24_hours(clock: String, zone: &str) -> Option<(String, &str)> {
         _ if zone.ends_with(" PM") || zone.ends_with(" AM") => return None,
         _ => return Some((clock, zone)),
     };
-    let hour = clock[..2]
-        .parse::<u8>()
-        .ok()
-        .filter(|hour| (1..=12).contains(hour))?;
+    let hour = clock[..2].parse::<u8>().ok().filter(|hour| (1..=12).contains(hour))?;
     Some((format!("{:02}{}", hour % 12 + added, &clock[2..]), zone))
 }
 
@@ -108,14 +96,8 @@ fn digits(text: &str, separators: &[char], first_width: usize) -> Option<String>
 
 /// The zone as RFC 3339 spells it. A name after an offset, as Go and Java print it, adds nothing.
 fn offset(zone: &str) -> Result<String, &'static str> {
-    let rest = ["UTC", "GMT", "Z"]
-        .iter()
-        .find_map(|name| zone.strip_prefix(name));
-    let signed = rest
-        .unwrap_or(zone)
-        .trim_start()
-        .split([' ', '[', '('])
-        .next();
+    let rest = ["UTC", "GMT", "Z"].iter().find_map(|name| zone.strip_prefix(name));
+    let signed = rest.unwrap_or(zone).trim_start().split([' ', '[', '(']).next();
     match (signed.unwrap_or_default(), rest) {
         ("", Some(_)) => Ok("Z".to_owned()),
         ("", None) => Err(NO_ZONE),
@@ -162,22 +144,12 @@ mod tests {
             Mon, 04 Jan 2027 15:59:00 GMT|Mon Jan  4 15:59:00 UTC 2027|Mon Jan 4 7:59:00 2027 -0800|4 January 2027 16:59 UTC+1|@1799078340|\
             Mon Jan  4 03:59:00 PM UTC 2027";
         for text in same.split('|') {
-            assert_eq!(
-                parse(text),
-                Ok(RestorePoint::Date(Date::from_unix_ms(MS))),
-                "{text}"
-            );
+            assert_eq!(parse(text), Ok(RestorePoint::Date(Date::from_unix_ms(MS))), "{text}");
         }
-        for text in [
-            "2027-01-04T15:59:00.25Z",
-            "2027-01-04 15:59:00,250999 +0000",
-            "@1799078340.25",
-        ] {
-            assert_eq!(
-                parse(text),
-                Ok(RestorePoint::Date(Date::from_unix_ms(MS + 250))),
-                "{text}"
-            );
+        for text in
+            ["2027-01-04T15:59:00.25Z", "2027-01-04 15:59:00,250999 +0000", "@1799078340.25"]
+        {
+            assert_eq!(parse(text), Ok(RestorePoint::Date(Date::from_unix_ms(MS + 250))), "{text}");
         }
         assert_eq!(parse("17"), Ok(RestorePoint::Index(17)));
     }

@@ -52,16 +52,12 @@ impl<'a> PartialRestore<'a> {
 
     pub(super) async fn mount(self, mount: &str) -> Result<(), Failure> {
         let mut snapshot = load(&self.root, self.file, self.force).await?;
-        let copied = self
-            .copy(&self.session.full_path(mount), &mut snapshot)
-            .await;
+        let copied = self.copy(&self.session.full_path(mount), &mut snapshot).await;
         unload(&self.root, &snapshot).await;
         let (copied, out) = (copied?, self.session.out);
         let path = format!("{}{}", copied.namespace, copied.path);
-        let what = format!(
-            "{} records of the {} mount {mount} to {path}",
-            copied.records, copied.kind
-        );
+        let what =
+            format!("{} records of the {} mount {mount} to {path}", copied.records, copied.kind);
         if out.is_json() {
             return out.json(&json!(copied));
         }
@@ -70,10 +66,7 @@ impl<'a> PartialRestore<'a> {
         }
         let namespace = self.session.full_path("");
         let flag = self.session.namespace_flag();
-        let relative = path
-            .strip_prefix(&namespace)
-            .unwrap_or(&path)
-            .trim_end_matches('/');
+        let relative = path.strip_prefix(&namespace).unwrap_or(&path).trim_end_matches('/');
         out.line(&format!("Restored {what}\nIt has no leases, quotas or sync associations, and is paused: it runs no job, changes no external system, accepts no one-time code and signs no certificate. KV and transit serve requests all the same.\nTo resume it: holdfast operator resume --mount {relative}{flag}"))
     }
 
@@ -127,10 +120,9 @@ impl<'a> PartialRestore<'a> {
                 Err(error) => error,
             };
             let is_unloaded = error.to_string().contains("has no such snapshot");
-            let is_temporary = matches!(
-                error,
-                CallError::Unreachable { .. } | CallError::NoAnswer { .. }
-            ) || matches!(error.status(), Some(429 | 502..=504));
+            let is_temporary =
+                matches!(error, CallError::Unreachable { .. } | CallError::NoAnswer { .. })
+                    || matches!(error.status(), Some(429 | 502..=504));
             let mut failure = Failure::from(error);
             if Instant::now() > until || !is_unloaded && !is_temporary {
                 return Err(failure);
@@ -174,16 +166,12 @@ impl<'a> PartialRestore<'a> {
         let (mut result, mut lines) = ("unchanged", String::new());
         if now != then {
             (result, lines) = ("would be restored", difference(&now, &then));
-            out.done(&format!(
-                "--- the cluster\n+++ the snapshot\n{}",
-                lines.trim_end()
-            ))?;
+            out.done(&format!("--- the cluster\n+++ the snapshot\n{}", lines.trim_end()))?;
             if !self.dry_run {
                 input::confirm(&format!("Write this to {}?", saved.path), self.yes)?;
                 // A change after the difference was shown must not be overwritten.
                 body["cas"] = live["version"].as_u64().unwrap_or(0).into();
-                root.call(Request::post(&saved.path, without_nulls(&body).into()))
-                    .await?;
+                root.call(Request::post(&saved.path, without_nulls(&body).into())).await?;
                 result = "restored";
             }
         }
@@ -200,7 +188,5 @@ fn with_settings(policy: &Json) -> String {
         .into_iter()
         .filter(|name| policy[name] == true || policy[name].is_string());
     let settings = set.map(|name| format!("({name}: {})\n", policy[name]));
-    settings
-        .chain(policy["policy"].as_str().map(str::to_owned))
-        .collect()
+    settings.chain(policy["policy"].as_str().map(str::to_owned)).collect()
 }

@@ -50,10 +50,7 @@ pub(super) async fn checked(
     loop {
         let (path, failure) = match Box::pin(fetch(location, &next)).await {
             Ok((file, snapshot)) => {
-                let segments = next
-                    .objects
-                    .iter()
-                    .map(|name| format!("{}{name}", next.folder));
+                let segments = next.objects.iter().map(|name| format!("{}{name}", next.folder));
                 location.warn_of_hidden(segments.chain([next.base.clone()]));
                 print_stderr(&format!(
                     "The last change is of {}. To get the same state again: --at {} --timeline {}",
@@ -72,12 +69,8 @@ pub(super) async fn checked(
         inventory.files.retain(|file| file.name != next.base);
         skipped += 1;
         // The earlier base must lead to the same state.
-        let end = |plan: &RestorePlan| {
-            plan.objects
-                .iter()
-                .map(|name| (name.timeline, name.upto))
-                .max()
-        };
+        let end =
+            |plan: &RestorePlan| plan.objects.iter().map(|name| (name.timeline, name.upto)).max();
         let earlier = plan(location, &inventory, point, timeline).await.ok();
         let earlier =
             earlier.filter(|earlier| point != RestorePoint::Latest || end(earlier) >= end(&first));
@@ -161,10 +154,7 @@ async fn plan(
 
 /// A refusal speaks of one archive only, while another may have the point.
 fn warn_of_other_schedules(location: &BackupLocation, catalog: &ArchiveCatalog) {
-    let prefixes = catalog
-        .spans
-        .iter()
-        .filter_map(|span| span.folder.rsplit_once('.'));
+    let prefixes = catalog.spans.iter().filter_map(|span| span.folder.rsplit_once('.'));
     let urls: BTreeSet<_> = prefixes.map(|(prefix, _)| location.url(prefix)).collect();
     if urls.len() > 1 {
         let urls = Vec::from_iter(urls).join(", ");
@@ -179,29 +169,22 @@ async fn fetch(
     location: &BackupLocation,
     plan: &RestorePlan,
 ) -> Result<(File, Snapshot), BundleFailure> {
-    let (mut bundle, mut file) = (
-        BundleWriter::new(plan),
-        tempfile::tempfile().map_err(not_stored)?,
-    );
+    let (mut bundle, mut file) =
+        (BundleWriter::new(plan), tempfile::tempfile().map_err(not_stored)?);
     file.write_all(&bundle.start()).map_err(not_stored)?;
     let mut progress = Progress::new("segments received", Some(plan.objects.len()));
     let read = async |name| {
         let path = format!("{}{name}", plan.folder);
         let mut segment = location.read(&path, 0).await;
         if location.has_earlier(&path)
-            && segment
-                .as_ref()
-                .is_ok_and(|bytes| Segment::parse_named(name, bytes).is_err())
+            && segment.as_ref().is_ok_and(|bytes| Segment::parse_named(name, bytes).is_err())
             && location.fall_back(&path)
         {
             segment = location.read(&path, 0).await;
         }
         (name, path, segment)
     };
-    let mut segments = stream::iter(&plan.objects)
-        .map(read)
-        .buffered(FETCHED_AT_ONCE)
-        .enumerate();
+    let mut segments = stream::iter(&plan.objects).map(read).buffered(FETCHED_AT_ONCE).enumerate();
     while let Some((number, (name, path, segment))) = segments.next().await {
         let refused = |why| {
             Failure::local(one_line(&format!("{}{why}", location.url(&plan.folder))))
@@ -217,23 +200,17 @@ async fn fetch(
         progress.set(number + 1);
     }
     drop(progress);
-    file.write_all(&BundleWriter::BEFORE_BASE)
-        .map_err(not_stored)?;
+    file.write_all(&BundleWriter::BEFORE_BASE).map_err(not_stored)?;
     let (url, of_base) = (location.url(&plan.base), |failure| {
         BundleFailure::Base(plan.base.clone(), Box::new(failure))
     });
-    location
-        .copy(&plan.base, &mut file)
-        .await
-        .map_err(of_base)?;
+    location.copy(&plan.base, &mut file).await.map_err(of_base)?;
     file.rewind()
         .and_then(|()| file.write_all(&bundle.start()))
         .and_then(|()| file.rewind())
         .map_err(not_stored)?;
     let count = plan.objects.len() - 1;
-    print_stderr(&one_line(&format!(
-        "Checking {url} and its segments ({count})..."
-    )));
+    print_stderr(&one_line(&format!("Checking {url} and its segments ({count})...")));
     match fold(&file) {
         Ok(snapshot) => Ok((file, snapshot)),
         Err(why @ (SnapshotError::Io(_) | SnapshotError::Chain(_))) => {

@@ -139,15 +139,11 @@ impl Restore {
                 lines.extend(preview.differences.iter().map(|one| format!("  {one}")));
                 lines.extend(preview.conclusions());
             }
-            Ok(Err(why)) => lines.extend([
-                format!("There is no live state to compare: {why}."),
-                unknown(),
-            ]),
+            Ok(Err(why)) => {
+                lines.extend([format!("There is no live state to compare: {why}."), unknown()])
+            }
             Err(failure) => lines.extend([
-                format!(
-                    "The comparison with the live state failed: {}",
-                    failure.first_line()
-                ),
+                format!("The comparison with the live state failed: {}", failure.first_line()),
                 unknown(),
             ]),
         }
@@ -156,11 +152,7 @@ impl Restore {
                 "The MACs of the segments are not checked yet; the unseal checks them.".to_owned(),
             );
         }
-        let text = lines
-            .iter()
-            .map(|line| one_line(line))
-            .collect::<Vec<_>>()
-            .join("\n");
+        let text = lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n");
         if !session.out.is_json() {
             show(session, &shown)?;
             session.out.line(&format!("\n{text}\n"))?;
@@ -203,9 +195,7 @@ impl Restore {
         let kept = text("old_state").filter(|kept| kept != "n/a");
         if let Some(kept) = &kept {
             let node = text("node_id").unwrap_or_default();
-            session
-                .out
-                .line(&format!("The old state is on node {node}: {kept}"))?;
+            session.out.line(&format!("The old state is on node {node}: {kept}"))?;
         }
         session.out.line(&format!(
             "Restored {} records. The cluster is sealed: {} of the {} key shares of the snapshot unseal it (holdfast operator unseal).\nAll previous tokens are revoked: log in again, or run `holdfast operator generate-root` if no user can.\nThen `holdfast operator check` lists what is left to do.",

@@ -114,9 +114,9 @@ impl Schedule {
             Self::Delete { name } => {
                 let request = Request::delete(&format!("{CONFIG}/{name}"));
                 session.call(request).await?;
-                session.out.done(&format!(
-                    "Deleted (if it existed): {name}. Its snapshots are kept."
-                ))
+                session
+                    .out
+                    .done(&format!("Deleted (if it existed): {name}. Its snapshots are kept."))
             }
         }
     }
@@ -164,27 +164,16 @@ impl Set {
     /// Adds the endpoint and the credentials of this kind of store. The flags of another kind are refused, because the schedule
     /// would use the leader's identity instead.
     fn add_access(&self, kind: &str, body: &mut Json) -> Result<(), Failure> {
-        let has_region = self
-            .region
-            .as_ref()
-            .is_some_and(|region| !region.is_empty());
+        let has_region = self.region.as_ref().is_some_and(|region| !region.is_empty());
         for (is_given, flag, own) in [
             (
                 kind != "local" && (has_region || self.access_key.is_some()),
                 "--region or --access-key",
                 "aws-s3",
             ),
-            (
-                self.virtual_hosted == Some(true),
-                "--virtual-hosted",
-                "aws-s3",
-            ),
+            (self.virtual_hosted == Some(true), "--virtual-hosted", "aws-s3"),
             (self.account_key.is_some(), "--account-key", "azure-blob"),
-            (
-                self.service_account_key.is_some(),
-                "--service-account-key",
-                "google-gcs",
-            ),
+            (self.service_account_key.is_some(), "--service-account-key", "google-gcs"),
         ] {
             if is_given && kind != own {
                 return Err(Failure::local(format!(
@@ -234,9 +223,10 @@ impl Set {
         let is_same = |(field, value): (&String, &Json)| known[field] == *value;
         target.as_object()?.iter().all(is_same).then_some(())?;
         old.shortening(ScheduleRetention {
-            interval: self.every.as_deref().map_or(Some(old.interval), |every| {
-                Some(parse_duration(every).ok()?.as_secs())
-            })?,
+            interval: self
+                .every
+                .as_deref()
+                .map_or(Some(old.interval), |every| Some(parse_duration(every).ok()?.as_secs()))?,
             retain: self.keep.unwrap_or(old.retain),
             continuous: self.continuous.unwrap_or(old.continuous),
         })
@@ -266,29 +256,22 @@ impl Set {
                 .or_else(|| (known["aws_s3_virtual_hosted_style"] == true).then_some(false));
         }
         let mut body = self.target()?;
-        if let Some(shortening) = self
-            .shortening(&known, &body)
-            .filter(|_| !self.prune && std::io::stdin().is_terminal())
+        if let Some(shortening) =
+            self.shortening(&known, &body).filter(|_| !self.prune && std::io::stdin().is_terminal())
         {
-            input::confirm(
-                &format!("This {shortening}. Delete the older backups now?"),
-                false,
-            )?;
+            input::confirm(&format!("This {shortening}. Delete the older backups now?"), false)?;
             self.prune = true;
         }
-        let kind = [&body, &known]
-            .into_iter()
-            .find_map(|settings| settings["storage_type"].as_str());
+        let kind =
+            [&body, &known].into_iter().find_map(|settings| settings["storage_type"].as_str());
         let kind = kind.unwrap_or("aws-s3").to_owned();
         self.add_access(&kind, &mut body)?;
         (body["interval"], body["retain"]) = (self.every.into(), self.keep.into());
         (body["continuous"], body["prune"]) =
             (self.continuous.into(), self.prune.then_some(true).into());
         let request = Request::post(&path, without_nulls(&body).into());
-        let response = session
-            .call(request)
-            .await
-            .map_err(|failure| failure.map_text(with_flags))?;
+        let response =
+            session.call(request).await.map_err(|failure| failure.map_text(with_flags))?;
         let response = response.body.unwrap_or_default();
         if self.continuous == Some(true) && response["warnings"].to_string().contains("continuous")
         {
@@ -332,11 +315,9 @@ pub(super) fn destination(settings: &Json) -> Option<String> {
     let text = |field: &str| settings[field].as_str().unwrap_or_default();
     let bucket = match text("storage_type") {
         "aws-s3" => format!("s3://{}", text("aws_s3_bucket")),
-        "azure-blob" => format!(
-            "az://{}/{}",
-            text("azure_account_name"),
-            text("azure_container_name")
-        ),
+        "azure-blob" => {
+            format!("az://{}/{}", text("azure_account_name"), text("azure_container_name"))
+        }
         "google-gcs" => format!("gs://{}", text("google_gcs_bucket")),
         _ => return None,
     };
@@ -353,10 +334,7 @@ pub(super) async fn all(session: &Session) -> Result<Vec<Json>, Failure> {
     for name in names {
         let mut shown = Map::new();
         for route in [CONFIG, STATUS] {
-            let found = session
-                .client
-                .call(Request::get(&format!("{route}/{name}")))
-                .await?;
+            let found = session.client.call(Request::get(&format!("{route}/{name}"))).await?;
             shown.extend(found.data().cloned().unwrap_or_default());
         }
         shown.insert("name".to_owned(), name.into());
@@ -374,10 +352,7 @@ async fn probe_archives(session: &Session, all: &mut [Json]) {
         }
         let probed = session
             .client
-            .call(Request::get(&format!(
-                "{PROBE}/{}",
-                plain_text(&one["name"])
-            )))
+            .call(Request::get(&format!("{PROBE}/{}", plain_text(&one["name"]))))
             .await;
         one["archive"] = match probed {
             Ok(response) => response.body.unwrap_or_default()["data"]["archive"].take(),
@@ -435,16 +410,10 @@ async fn list(session: &Session) -> Result<(), Failure> {
         let held = held.map(|until| format!("existing files stay until {until}, after a restore or a shorter retention; `schedule set --prune` ends that"));
         let warnings =
             ["archive_damage", "last_retention_warning"].map(|field| one[field].as_str());
-        for warning in warnings
-            .into_iter()
-            .chain([held.as_deref()])
-            .flatten()
-            .filter(|text| !text.is_empty())
+        for warning in
+            warnings.into_iter().chain([held.as_deref()]).flatten().filter(|text| !text.is_empty())
         {
-            print_stderr(&one_line(&format!(
-                "{}: {warning}",
-                plain_text(&one["name"])
-            )));
+            print_stderr(&one_line(&format!("{}: {warning}", plain_text(&one["name"]))));
         }
     }
     Ok(())

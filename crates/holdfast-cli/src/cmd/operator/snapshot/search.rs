@@ -34,13 +34,7 @@ pub(super) async fn paths_for(
     for search in searches.iter().filter(|search| {
         timeline.is_some() && inventory.archives.len() > 1 && !search.snapshots.is_empty()
     }) {
-        if search
-            .chains()
-            .await?
-            .iter()
-            .flatten()
-            .any(|name| search.is_wanted(name))
-        {
+        if search.chains().await?.iter().flatten().any(|name| search.is_wanted(name)) {
             let own = search.folder.rsplit('.').next();
             searches.retain(|other| other.folder.rsplit('.').next() == own);
             break;
@@ -52,10 +46,7 @@ pub(super) async fn paths_for(
         if point == RestorePoint::Latest || shows_end || search.snapshots.is_empty() {
             paths.append(
                 &mut search
-                    .around(
-                        search.snapshots.len().saturating_sub(1),
-                        RestorePoint::Latest,
-                    )
+                    .around(search.snapshots.len().saturating_sub(1), RestorePoint::Latest)
                     .await?,
             );
         }
@@ -125,11 +116,8 @@ impl ArchiveSearch<'_> {
             return Ok(Vec::new());
         }
         let (chains, mut found) = (self.chains().await?, Vec::<(usize, u64, bool)>::new());
-        let mut own = Vec::from_iter(
-            (0..)
-                .zip(&chains)
-                .filter_map(|(at, name)| Some((at, name.as_ref()?))),
-        );
+        let mut own =
+            Vec::from_iter((0..).zip(&chains).filter_map(|(at, name)| Some((at, name.as_ref()?))));
         // Two timelines that were written at once can hide one from the bisection.
         if own.iter().any(|(_, name)| self.is_wanted(name)) {
             own.retain(|(_, name)| self.is_wanted(name));
@@ -163,17 +151,12 @@ impl ArchiveSearch<'_> {
     }
 
     fn is_wanted(&self, name: &SegmentName) -> bool {
-        self.timeline
-            .is_none_or(|wanted| wanted == name.timeline.to_string())
+        self.timeline.is_none_or(|wanted| wanted == name.timeline.to_string())
     }
 
     /// Lists from one snapshot to the next, and back as far as necessary.
     async fn around(&self, at: usize, point: RestorePoint) -> Result<BTreeSet<String>, Failure> {
-        let time = |at: usize| {
-            self.snapshots
-                .get(at)
-                .map_or(LAST_NAME, |snapshot| snapshot.time)
-        };
+        let time = |at: usize| self.snapshots.get(at).map_or(LAST_NAME, |snapshot| snapshot.time);
         if self.snapshots.is_empty() {
             // Any name tells the cluster.
             return Ok(BTreeSet::from_iter(self.list("", LAST_NAME, true).await?));
@@ -183,9 +166,7 @@ impl ArchiveSearch<'_> {
         let (mut based, mut has_base) = (BTreeSet::new(), false);
         loop {
             let mut met = BTreeSet::new();
-            let times = self.snapshots[from..until]
-                .iter()
-                .map(|snapshot| snapshot.time);
+            let times = self.snapshots[from..until].iter().map(|snapshot| snapshot.time);
             for slice in time_slices(time(from), times, time(until)) {
                 for path in self.list(slice.start, slice.end, false).await? {
                     match SegmentName::parse(&path) {
@@ -216,9 +197,7 @@ impl ArchiveSearch<'_> {
         };
         while after != LAST_NAME && !paths.iter().any(is_later) {
             let page = self.list(&after, LAST_NAME, true).await?;
-            page.last()
-                .map_or(LAST_NAME, |last| &last[self.folder.len()..])
-                .clone_into(&mut after);
+            page.last().map_or(LAST_NAME, |last| &last[self.folder.len()..]).clone_into(&mut after);
             paths.extend(page);
         }
         Ok(paths)
@@ -285,13 +264,8 @@ mod tests {
             let root = dir.path().to_str().unwrap().replace('\\', "/");
             let (paths, ends) = archive(&mut rng, &root);
             std::fs::create_dir(dir.path().join("p.aaaaaaaaaaaa")).unwrap();
-            paths
-                .iter()
-                .for_each(|path| std::fs::write(path, "").unwrap());
-            let location = Storage::default()
-                .locate(&root, &serde_json::Value::Null)
-                .ok()
-                .unwrap();
+            paths.iter().for_each(|path| std::fs::write(path, "").unwrap());
+            let location = Storage::default().locate(&root, &serde_json::Value::Null).ok().unwrap();
             let inventory = BackupInventory::take(&location, true).await.ok().unwrap();
             for _ in 0..20 {
                 let (date_ms, index) = ends[rng.usize(..ends.len())];

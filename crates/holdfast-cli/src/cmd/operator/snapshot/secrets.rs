@@ -23,16 +23,12 @@ pub(super) async fn restore(
     force: bool,
 ) -> Result<(), Failure> {
     let top = Location::find(session, path).await?;
-    let mount = session
-        .get(&format!("sys/internal/ui/mounts/{}", top.mount()))
-        .await?;
+    let mount = session.get(&format!("sys/internal/ui/mounts/{}", top.mount())).await?;
     let id = &load(session, file, force).await?;
     let restoring = Restoring {
         session,
         id,
-        namespace: mount["data"]["child_namespace"]
-            .as_str()
-            .unwrap_or_default(),
+        namespace: mount["data"]["child_namespace"].as_str().unwrap_or_default(),
         dry_run,
     };
     let outcomes = restoring.all(&top).await;
@@ -42,11 +38,7 @@ pub(super) async fn restore(
 
 /// Loads a snapshot into a node, and returns its ID.
 pub(super) async fn load(session: &Session, file: &File, force: bool) -> Result<String, Failure> {
-    let route = if force {
-        "sys/storage/raft/snapshot-load-force"
-    } else {
-        LOAD
-    };
+    let route = if force { "sys/storage/raft/snapshot-load-force" } else { LOAD };
     let loaded = super::upload(session, route, file).await?;
     loaded["data"]["snapshot_id"]
         .as_str()
@@ -62,10 +54,7 @@ pub(super) async fn unload(session: &Session, id: &str) {
 }
 
 fn warn(what: &str, error: CallError) {
-    print_stderr(&one_line(&format!(
-        "warning: {what}: {}",
-        Failure::from(error).first_line()
-    )));
+    print_stderr(&one_line(&format!("warning: {what}: {}", Failure::from(error).first_line())));
 }
 
 struct Restoring<'a> {
@@ -93,10 +82,7 @@ impl Restoring<'_> {
                 Some((path, Err(error)))
                     if !keys.is_empty() && error.to_string().contains("needs \"read\"") =>
                 {
-                    warn(
-                        &format!("if {path} is a secret too, it is not restored"),
-                        error,
-                    );
+                    warn(&format!("if {path} is a secret too, it is not restored"), error);
                 }
                 outcome => outcomes.extend(outcome),
             }
@@ -110,11 +96,7 @@ impl Restoring<'_> {
             }
             warn(&hint, error);
         }
-        for key in keys
-            .iter()
-            .filter_map(Json::as_str)
-            .filter(|key| !key.ends_with('/'))
-        {
+        for key in keys.iter().filter_map(Json::as_str).filter(|key| !key.ends_with('/')) {
             let path = format!("{}/{key}", top.path());
             outcomes.extend(self.one(&top.at(path.trim_start_matches('/'))).await);
         }
@@ -185,9 +167,7 @@ impl Restoring<'_> {
         if self.session.out.is_json() {
             self.session.out.json(&entries.into())?;
         } else {
-            self.session
-                .out
-                .table(&["Secret", "Result", "Notes"], &rows)?;
+            self.session.out.table(&["Secret", "Result", "Notes"], &rows)?;
         }
         let Some(code) = codes.first() else {
             return Ok(());

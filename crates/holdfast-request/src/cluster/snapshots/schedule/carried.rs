@@ -37,11 +37,7 @@ impl CarriedSchedules {
             let restored_ms = load(txn, &name)?.map_or(0, |restored| restored.window_ms());
             let replaced = record_names(&name).map(|record| txn.get(&record));
             let replaced = Result::<Vec<_>, _>::from_iter(replaced)?;
-            put(
-                txn,
-                &name,
-                records.into_iter().map(|it| it.map(Zeroizing::new)),
-            )?;
+            put(txn, &name, records.into_iter().map(|it| it.map(Zeroizing::new)))?;
             // Any member can write the carried row, so a schedule must be one that the API accepts.
             let checked = load(txn, &name)
                 .and_then(|schedule| Ok((schedule, RetentionPromise::load(txn, &name)?)));
@@ -53,10 +49,7 @@ impl CarriedSchedules {
                     promise.store(txn, &name)?;
                 }
                 _ => {
-                    tracing::error!(
-                        schedule = name,
-                        "cannot carry a schedule across the restore"
-                    );
+                    tracing::error!(schedule = name, "cannot carry a schedule across the restore");
                     put(txn, &name, replaced)?;
                 }
             }

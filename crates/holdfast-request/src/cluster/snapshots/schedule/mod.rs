@@ -107,9 +107,7 @@ pub(crate) fn health(txn: &mut Txn) -> Result<Option<(u64, u64)>, TxnError> {
     let mut failing = 0;
     for name in names(txn)? {
         let status = load_status(txn, &name)?;
-        let time_ms = status
-            .saved
-            .map_or(status.created_ms, |saved| saved.time_ms);
+        let time_ms = status.saved.map_or(status.created_ms, |saved| saved.time_ms);
         oldest_ms = Some(oldest_ms.map_or(time_ms, |oldest: u64| oldest.min(time_ms)));
         let is_paused = load(txn, &name)?.is_some_and(|schedule| schedule.is_paused(txn));
         failing += u64::from(status.failures > 0 || is_paused);
@@ -144,9 +142,6 @@ pub(crate) fn run_all(txn: &mut Txn) -> Result<(), TxnError> {
 
 /// Makes a schedule due.
 pub(super) fn run(txn: &mut Txn, name: &str) -> Result<(), TxnError> {
-    let status = Status {
-        next_ms: txn.now_ms(),
-        ..load_status(txn, name)?
-    };
+    let status = Status { next_ms: txn.now_ms(), ..load_status(txn, name)? };
     store_status(txn, name, &status)
 }

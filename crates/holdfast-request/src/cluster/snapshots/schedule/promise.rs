@@ -63,10 +63,7 @@ impl RetentionPromise {
 
     /// For a schedule that begins at a location now. What is there already is another's.
     pub(super) fn begin(txn: &Txn) -> Self {
-        Self {
-            owns_after: (txn.now_ms(), txn.index()),
-            ..Self::default()
-        }
+        Self { owns_after: (txn.now_ms(), txn.index()), ..Self::default() }
     }
 
     /// The time and the index in the names of its files are higher than these.
@@ -97,8 +94,7 @@ impl RetentionPromise {
             until_ms: loss.at_ms.saturating_add(schedule.window_ms()),
         });
         let all = self.hold.into_iter().chain(of_loss);
-        all.filter(|hold| hold.until_ms > txn.now_ms())
-            .reduce(RetentionHold::merged)
+        all.filter(|hold| hold.until_ms > txn.now_ms()).reduce(RetentionHold::merged)
     }
 }
 

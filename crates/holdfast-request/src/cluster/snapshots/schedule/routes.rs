@@ -163,9 +163,7 @@ fn change_files(
 fn accept_damage(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     known(ctx, call)?;
     if !ArchiveAudit::accept_damage(ctx.txn, call.param("name"))? {
-        return Err(Refusal::Invalid(
-            "no damage is known in this archive".to_owned(),
-        ));
+        return Err(Refusal::Invalid("no damage is known in this archive".to_owned()));
     }
     // The file may be one that the newest points need.
     run_now(ctx, call)
@@ -226,11 +224,7 @@ fn read_status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> 
     let lacks_base = schedule.continuous
         && status.failures > 0
         && (archive.anchor.is_empty() || archive.is_broken);
-    let next_ms = if lacks_base {
-        ctx.now_ms()
-    } else {
-        status.due_ms(ctx.txn)?
-    };
+    let next_ms = if lacks_base { ctx.now_ms() } else { status.due_ms(ctx.txn)? };
     let facts = ScheduleStatus {
         archive_damage: Some(ArchiveAudit::load(ctx.txn, name)?.damage_text()),
         retention_held_until: hold.map(|hold| rfc3339(calendar.date(hold.until_ms).truncated())),

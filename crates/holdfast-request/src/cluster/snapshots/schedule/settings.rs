@@ -22,11 +22,7 @@ const TEXT_BYTES_MAX: usize = 200;
 pub(crate) const NAME: Field = public("name", FieldKind::Text, "Name of the schedule.").in_path();
 pub(super) const SETTINGS: [Field; 31] = [
     NAME,
-    public(
-        "interval",
-        FieldKind::Duration,
-        "Time between snapshots, at least a minute.",
-    ),
+    public("interval", FieldKind::Duration, "Time between snapshots, at least a minute."),
     public(
         "retain",
         FieldKind::Integer,
@@ -59,11 +55,7 @@ pub(super) const SETTINGS: [Field; 31] = [
         "File name prefix; `holdfast-` and the name of the schedule by default.",
     ),
     public("aws_s3_bucket", FieldKind::Text, "Name of the bucket."),
-    public(
-        "aws_s3_region",
-        FieldKind::Text,
-        "Region of the bucket; `us-east-1` by default.",
-    ),
+    public("aws_s3_region", FieldKind::Text, "Region of the bucket; `us-east-1` by default."),
     public(
         "aws_s3_endpoint",
         FieldKind::Text,
@@ -84,46 +76,22 @@ pub(super) const SETTINGS: [Field; 31] = [
         FieldKind::Text,
         "AWS access key ID. Without a key, the leader's AWS identity is used.",
     ),
-    Field::new(
-        "aws_secret_access_key",
-        FieldKind::Text,
-        "AWS secret access key.",
-    ),
-    Field::new(
-        "aws_session_token",
-        FieldKind::Text,
-        "AWS session token of temporary credentials.",
-    ),
+    Field::new("aws_secret_access_key", FieldKind::Text, "AWS secret access key."),
+    Field::new("aws_session_token", FieldKind::Text, "AWS session token of temporary credentials."),
     public(
         "aws_s3_server_side_encryption",
         FieldKind::Boolean,
         "Use server-side encryption with S3 managed keys (AES256).",
     ),
-    public(
-        "aws_s3_enable_kms",
-        FieldKind::Boolean,
-        "Use server-side encryption with a KMS key.",
-    ),
-    public(
-        "aws_s3_kms_key",
-        FieldKind::Text,
-        "ID of the KMS key; the default key if empty.",
-    ),
+    public("aws_s3_enable_kms", FieldKind::Boolean, "Use server-side encryption with a KMS key."),
+    public("aws_s3_kms_key", FieldKind::Text, "ID of the KMS key; the default key if empty."),
     public(
         "aws_s3_disable_tls",
         FieldKind::Boolean,
         "Not supported: use an endpoint with http:// on this host.",
     ),
-    public(
-        "azure_account_name",
-        FieldKind::Text,
-        "Name of the storage account.",
-    ),
-    public(
-        "azure_container_name",
-        FieldKind::Text,
-        "Name of the container.",
-    ),
+    public("azure_account_name", FieldKind::Text, "Name of the storage account."),
+    public("azure_container_name", FieldKind::Text, "Name of the container."),
     Field::new(
         "azure_account_key",
         FieldKind::Text,
@@ -155,11 +123,7 @@ pub(super) const SETTINGS: [Field; 31] = [
         FieldKind::Text,
         "JSON key of a service account. Without a key, the leader's Google identity is used.",
     ),
-    public(
-        "google_endpoint",
-        FieldKind::Text,
-        "Endpoint URL in place of Google's.",
-    ),
+    public("google_endpoint", FieldKind::Text, "Endpoint URL in place of Google's."),
     public(
         "google_disable_tls",
         FieldKind::Boolean,
@@ -190,10 +154,7 @@ pub(crate) struct Schedule {
 impl Stored for Schedule {
     const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
-        Appended {
-            format: FormatGate::RESTORE_IDS,
-            members: &["after_restore"],
-        },
+        Appended { format: FormatGate::RESTORE_IDS, members: &["after_restore"] },
         Appended {
             format: FormatGate::CONTINUOUS_BACKUP,
             members: &["continuous", "has_segments"],
@@ -232,14 +193,8 @@ impl Schedule {
     pub(crate) fn has_prefix_of(&self, other: &Self) -> bool {
         // A directory ignores repeated slashes.
         let parts = |schedule: &Self| {
-            let folders = schedule
-                .path_prefix
-                .split('/')
-                .filter(|part| !part.is_empty());
-            (
-                folders.collect::<Vec<_>>().join("/"),
-                schedule.file_prefix.clone(),
-            )
+            let folders = schedule.path_prefix.split('/').filter(|part| !part.is_empty());
+            (folders.collect::<Vec<_>>().join("/"), schedule.file_prefix.clone())
         };
         parts(self) == parts(other)
     }
@@ -320,10 +275,7 @@ impl Schedule {
             .ok()
             .filter(|retain| (1..=RETAIN_MAX).contains(&i64::from(*retain)));
         // With the schedule's name, so that schedules do not delete each other's snapshots.
-        let file_prefix = text(
-            known.map(|known| &known.file_prefix),
-            &format!("holdfast-{name}"),
-        );
+        let file_prefix = text(known.map(|known| &known.file_prefix), &format!("holdfast-{name}"));
         let continuous = call
             .fields
             .boolean("continuous")

@@ -41,18 +41,13 @@ impl Status {
     /// Whether the last complete snapshot has other share sets than the cluster.
     pub(super) fn predates_rekey(&self, txn: &mut Txn) -> Result<bool, TxnError> {
         let saved = self.saved.as_ref();
-        saved.map_or(Ok(false), |saved| {
-            txn.has_rekeyed_since(saved.index, saved.time_ms)
-        })
+        saved.map_or(Ok(false), |saved| txn.has_rekeyed_since(saved.index, saved.time_ms))
     }
 
     /// When the next snapshot is due: at once after a rekey or a rotation, unless it waits to repeat a failure.
     pub(crate) fn due_ms(&self, txn: &mut Txn) -> Result<u64, TxnError> {
         let rotated_ms = txn.key_history()?.rotated_ms.min(txn.now_ms());
-        let predates_rotation = self
-            .saved
-            .as_ref()
-            .is_some_and(|saved| saved.time_ms < rotated_ms);
+        let predates_rotation = self.saved.as_ref().is_some_and(|saved| saved.time_ms < rotated_ms);
         if self.failures == 0 && (predates_rotation || self.predates_rekey(txn)?) {
             return Ok(self.next_ms.min(txn.now_ms()));
         }

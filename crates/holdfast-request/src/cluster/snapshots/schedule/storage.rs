@@ -103,11 +103,7 @@ impl Schedule {
                 (stored.name, stored.endpoint, StorageService::S3(account))
             }
         };
-        Some(Bucket {
-            name,
-            endpoint,
-            service,
-        })
+        Some(Bucket { name, endpoint, service })
     }
 
     /// Identifies the bucket, whichever way its address is spelled. Other names of a server remain unknown.
@@ -146,11 +142,7 @@ impl Schedule {
             (self.is_virtual_hosted, "aws_s3_virtual_hosted_style", newer),
             (!s3.region.chars().all(is_usual), "aws_s3_region", newer),
             (has_path, "aws_s3_endpoint", newer),
-            (
-                s3.key_id.is_empty(),
-                "aws_access_key_id",
-                FormatGate::CLOUD_IDENTITY,
-            ),
+            (s3.key_id.is_empty(), "aws_access_key_id", FormatGate::CLOUD_IDENTITY),
         ] {
             if is_set && !txn.supports(gate)? {
                 return Err(TxnError::NeedsUpgrade(field).into());
@@ -193,19 +185,11 @@ impl Schedule {
     pub(super) fn unused_bucket(&self, call: &Call) -> Option<String> {
         let (own, all) = (
             self.storage_type(),
-            [
-                ("aws_s3_bucket", S3),
-                ("azure_container_name", AZURE),
-                ("google_gcs_bucket", GOOGLE),
-            ],
+            [("aws_s3_bucket", S3), ("azure_container_name", AZURE), ("google_gcs_bucket", GOOGLE)],
         );
         let is_set = |field: &str| call.fields.text(field).is_some_and(|text| !text.is_empty());
-        let (field, _) = all
-            .into_iter()
-            .find(|(field, kind)| *kind != own && is_set(field))?;
-        Some(format!(
-            "{field} is not used, because storage_type is {own}"
-        ))
+        let (field, _) = all.into_iter().find(|(field, kind)| *kind != own && is_set(field))?;
+        Some(format!("{field} is not used, because storage_type is {own}"))
     }
 }
 
@@ -226,12 +210,8 @@ pub(super) fn written(
     let cloud = match (kind, known.and_then(|known| known.cloud.clone())) {
         (None | Some("local"), _) => None,
         (Some(S3), _) => {
-            let bucket = s3(
-                call,
-                known
-                    .and_then(|known| known.bucket.clone())
-                    .unwrap_or_default(),
-            )?;
+            let bucket =
+                s3(call, known.and_then(|known| known.bucket.clone()).unwrap_or_default())?;
             let field = "aws_s3_virtual_hosted_style";
             let is_virtual_hosted = call.fields.boolean(field);
             let is_virtual_hosted =
@@ -280,10 +260,7 @@ fn s3(call: &Call, mut bucket: StoredBucket) -> Result<StoredBucket, Refusal> {
     )?;
     let given = |name| call.fields.boolean(name);
     bucket.path_style = given("aws_s3_force_path_style").unwrap_or(bucket.path_style);
-    let encryption = match (
-        given("aws_s3_enable_kms"),
-        given("aws_s3_server_side_encryption"),
-    ) {
+    let encryption = match (given("aws_s3_enable_kms"), given("aws_s3_server_side_encryption")) {
         (None, None) => None,
         (Some(true), _) => Some("aws:kms"),
         (_, Some(true)) => Some("AES256"),
@@ -326,14 +303,10 @@ fn azure(call: &Call, mut container: StoredContainer) -> Result<StoredCloud, Ref
         ("", _) | ("shared", false) | ("managed" | "environment", true) => {
             return Ok(StoredCloud::Azure(container));
         }
-        ("shared", true) => (
-            "azure_account_key",
-            "is required if azure_auth_mode is shared",
-        ),
-        ("managed" | "environment", false) => (
-            "azure_account_key",
-            "is used only if azure_auth_mode is shared",
-        ),
+        ("shared", true) => ("azure_account_key", "is required if azure_auth_mode is shared"),
+        ("managed" | "environment", false) => {
+            ("azure_account_key", "is used only if azure_auth_mode is shared")
+        }
         _ => ("azure_auth_mode", "must be shared, managed or environment"),
     };
     Err(Refusal::field(field, text))
@@ -347,10 +320,7 @@ fn google(call: &Call, mut bucket: StoredGoogleBucket) -> Result<StoredCloud, Re
         && !bucket.key_file.is_empty()
         && call.fields.text(KEY).is_none()
     {
-        return Err(Refusal::field(
-            KEY,
-            "must be given again when google_endpoint changes",
-        ));
+        return Err(Refusal::field(KEY, "must be given again when google_endpoint changes"));
     }
     update(
         call,
