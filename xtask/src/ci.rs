@@ -292,7 +292,7 @@ impl Ci {
         let modules = install(&self.places, "js-linters", progress)?;
         let mut node = |arguments: [&str; 2]| {
             let mut command = Command::new("node");
-            command.current_dir(self.places.root.join("crates/holdfast-ui"));
+            command.current_dir(self.places.root.join("crates/server/ui"));
             command.env("NODE_PATH", &modules).args(arguments);
             check(progress, "js", &mut command)
         };

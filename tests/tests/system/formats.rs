@@ -104,7 +104,7 @@ async fn data_of_every_format_reads_as_it_did() {
         return record(&fixture(&format), format.parse().unwrap()).await;
     }
     // The schema names the newest format, so that one cannot lack its fixture.
-    let schema = include_str!("../../../crates/holdfast-barrier/tests/schema/stored.txt");
+    let schema = include_str!("../../../crates/encryption/barrier/tests/schema/stored.txt");
     let newest = schema.split_whitespace().nth(1).unwrap();
     for format in 2..=newest.parse::<u32>().unwrap() {
         let fixture = fixture(&format.to_string());

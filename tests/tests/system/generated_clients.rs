@@ -54,7 +54,7 @@ async fn operation_ids_are_unique_and_each_declared_one_has_a_route() {
             assert!(ids.insert(id), "{id} is not unique");
         }
     }
-    let declared = include_str!("../../../crates/holdfast-request/src/sys/openapi/operations.txt");
+    let declared = include_str!("../../../crates/server/request/src/sys/openapi/operations.txt");
     let lines = declared.lines().filter(|line| !line.starts_with('#'));
     for id in lines.filter_map(|line| line.split(' ').nth(2)) {
         assert!(id == "-" || ids.contains(id), "{id} has no route");

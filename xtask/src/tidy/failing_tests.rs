@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 const PLANS: &str = "chaos/gamedays/";
-const DRILLS: &str = "crates/holdfast-gameday/src/drills/";
+const DRILLS: &str = "crates/tools/gameday/src/drills/";
 
 /// Checks all files, which are given by their paths.
 pub(super) fn check(files: &BTreeMap<String, String>) -> Vec<String> {
@@ -39,7 +39,7 @@ fn calls_for_rules(path: &str, text: &str) -> Vec<String> {
     }
     let table = text
         .split_once("[(&str, Rule);")
-        .filter(|_| path.starts_with("crates/holdfast-readiness/"));
+        .filter(|_| path.starts_with("crates/libraries/readiness/"));
     let table = table.and_then(|(_, rest)| rest.split("];").next());
     let names = table.unwrap_or_default().split('"').skip(1).step_by(2);
     names.map(|name| format!("assert_rule_fails(\"{name}\",")).collect()
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn shipped_rules_and_alerts_need_their_tests() {
         for (path, call) in [
-            ("crates/holdfast-readiness/src/report.rs", "assert_rule_fails(\"key shares\","),
+            ("crates/libraries/readiness/src/report.rs", "assert_rule_fails(\"key shares\","),
             ("cluster-config/monitoring/rules.yml", "assert_fires(\"HoldfastNoLeader\","),
         ] {
             let text = std::fs::read_to_string(format!("{}/../{path}", env!("CARGO_MANIFEST_DIR")));

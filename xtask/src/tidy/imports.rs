@@ -1,6 +1,6 @@
 //! Keeps the imports within `holdfast-request` pointing one way. Its `lib.rs` explains the layers.
 
-const SOURCE: &str = "crates/holdfast-request/src/";
+const SOURCE: &str = "crates/server/request/src/";
 /// From top to bottom. A module can import only from those after it. Add new features here.
 const ORDER: &str = "pipeline core sys background telemetry \
     features::incident features::capabilities features::login features::leases features::wrapping \

@@ -21,7 +21,7 @@ use crate::{sim, sources};
 
 /// What the root of the repository can contain.
 const ROOT: &str = "\
-    .cargo .ci .gitattributes .github .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml \
+    .cargo .ci .git-blame-ignore-revs .gitattributes .github .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml \
     LICENSE README.md RELEASING.md SECURITY.md benches changelog chaos clippy.toml cluster-config crates deny.toml docs \
     fuzz packaging proto rustfmt.toml tests xtask";
 /// Most lines of a file, without inline tests.
@@ -31,15 +31,19 @@ const MAIN_LINES_MAX: usize = 80;
 /// Scans that return one page.
 const CURSOR_SCANS: [&str; 5] =
     ["read_below", "read_paths_below", "next_below", "read_next", "scan_ordered_after"];
+/// The file that implements them.
+const CURSOR_HOME: &str = "crates/encryption/barrier/src/listing.rs";
+/// The types on which verdicts rest.
+const WIRE: &str = "crates/libraries/wire/";
 /// Names of files and directories that do not describe the contents.
 const EMPTY_NAMES: [&str; 7] = ["util", "utils", "common", "helper", "helpers", "misc", "shared"];
 const UNFINISHED: [&str; 6] = ["// TODO", "// FIXME", "// XXX", "// HACK", "# TODO", "# FIXME"];
 /// The only places for `unsafe`: the Windows API, locked memory, and the shim that replaces libc functions to inject faults.
 const UNSAFE_HOMES: [&str; 3] =
-    ["crates/holdfast-os/src/windows.rs", "crates/holdfast-memory/", "chaos/shim/"];
+    ["crates/libraries/os/src/windows.rs", "crates/libraries/memory/", "chaos/shim/"];
 /// The only places that can call `Txn::key_admin`, besides tests.
-const KEY_ADMINS: [&str; 2] = ["holdfast-barrier/src/", "holdfast-request/src/seal/"];
-const CONFINED: [&str; 2] = ["holdfast-engines/src/", "holdfast-auth/src/"];
+const KEY_ADMINS: [&str; 2] = ["crates/encryption/barrier/src/", "crates/server/request/src/seal/"];
+const CONFINED: [&str; 2] = ["crates/mounts/engines/src/", "crates/mounts/auth/src/"];
 /// What their dependencies export for privileged code only.
 const PRIVILEGED: &str =
     "SysContext SysMethod Asker set_blocked install_proxy enable_identity( seal::";
@@ -74,6 +78,8 @@ pub(crate) fn run(places: &Places) -> Result<String> {
         }
     }
     let mut errors = graph::check(places)?;
+    errors.extend(crates::check(&files));
+    errors.extend(check_named_places(&files));
     errors.extend(test_targets::check(&files));
     errors.extend(locked_crates::check(&files));
     errors.extend(failing_tests::check(&files));
@@ -89,6 +95,21 @@ pub(crate) fn run(places: &Places) -> Result<String> {
     Ok(format!("{} files", files.len()))
 }
 
+/// Finds the places that rules name, but that have no file. After a move, such a rule would check nothing.
+fn check_named_places(files: &BTreeMap<String, String>) -> Vec<String> {
+    let lists = [&UNSAFE_HOMES[..], &KEY_ADMINS, &CONFINED, &output_files::EXEMPT];
+    let places =
+        lists.concat().into_iter().chain([CURSOR_HOME, WIRE]).chain(system_clock::readers());
+    let exists = |place: &str| {
+        let mut paths = files.keys().flat_map(|path| [Some(&**path), crates::in_crate(path)]);
+        paths.any(|path| path.is_some_and(|path| path.starts_with(place)))
+    };
+    places
+        .filter(|place| !exists(place))
+        .map(|place| format!("xtask/src/tidy: a rule names {place}, which does not exist"))
+        .collect()
+}
+
 /// What is wrong with a file, each with its place.
 fn check(path: &str, text: &str) -> Vec<String> {
     let mut errors = Vec::new();
@@ -97,11 +118,8 @@ fn check(path: &str, text: &str) -> Vec<String> {
         errors
             .push("is not allowed at the root; move it, or add it to xtask/src/tidy/mod.rs".into());
     }
-    if path.ends_with("Cargo.toml") {
-        errors.extend(crates::check(text));
-        if text.contains("[package]") && !text.contains("\n[lints") {
-            errors.push("has no lints; add `lints.workspace = true`".to_owned());
-        }
+    if path.ends_with("Cargo.toml") && text.contains("[package]") && !text.contains("\n[lints") {
+        errors.push("has no lints; add `lints.workspace = true`".to_owned());
     }
     if path.ends_with(".rs") && !text.starts_with("// This file is @generated") {
         errors.extend(check_rust_file(path, text));
@@ -128,9 +146,7 @@ fn check_rust_file(path: &str, text: &str) -> Vec<String> {
         statement.contains("&mut Vec::new()")
             && CURSOR_SCANS.iter().any(|scan| statement.contains(scan))
     };
-    if ![file!(), "crates/holdfast-barrier/src/listing.rs"].contains(&path)
-        && text.split(';').any(drops_cursor)
-    {
+    if ![file!(), CURSOR_HOME].contains(&path) && text.split(';').any(drops_cursor) {
         errors.push(
             "drops the cursor of a scan; read to the end, or use a scan that returns `Bounded`"
                 .to_owned(),
@@ -180,23 +196,22 @@ fn check_line(path: &str, line: &str, near: &[&str]) -> Option<&'static str> {
     if has(&["unsafe_code"]) && !may_be_unsafe {
         return Some("`unsafe` is allowed only in holdfast-memory, the shim and for Windows");
     }
-    if path.starts_with("crates/holdfast-wire/") && has(&["#[serde("]) && has(&["default"]) {
+    if path.starts_with(WIRE) && has(&["#[serde("]) && has(&["default"]) {
         return Some("a missing fact must be an error; use `Option` if an older release lacks it");
     }
     if line.starts_with("#[path") {
         return Some("includes a file from elsewhere; move the module, or make it a crate");
     }
     let is_test = path.starts_with("tests/") || path.contains("/tests/");
-    let is_confined = CONFINED.iter().any(|home| path.contains(home));
+    let is_confined = CONFINED.iter().any(|home| path.starts_with(home));
     if is_confined && PRIVILEGED.split(' ').any(|name| line.contains(name)) {
         return Some("engines and auth methods are confined; see \"Mounts\" in ARCHITECTURE.md");
     }
-    let is_key_admin = is_test || KEY_ADMINS.iter().any(|home| path.contains(home));
+    let is_key_admin = is_test || KEY_ADMINS.iter().any(|home| path.starts_with(home));
     if has(&["key_admin"]) && !is_key_admin && !line.starts_with("///") {
         return Some("only ceremonies and key rotation manage keys; move this to request/seal/");
     }
-    let is_simulated = path
-        .strip_prefix("crates/holdfast-")
+    let is_simulated = crates::in_crate(path)
         .and_then(|rest| rest.split_once("/src/"))
         .is_some_and(|(name, _)| SIMULATED.split(' ').any(|known| known == name));
     if is_simulated && !is_test && has(&["std::time::"]) && has(&["Instant"]) {
@@ -229,19 +244,19 @@ mod tests {
         for (path, text) in [
             ("notes.txt", ""),
             ("crates/a/src/a.rs", "//! A.\ntxn.read_below(a,\n&mut Vec::new(), 9)"),
-            ("crates/holdfast-wire/a.rs", "//! A.\n#[serde(default)]\n"),
-            ("crates/holdfast-cli/src/a.rs", "//! A.\nfs::write(a, b)\n"),
+            ("crates/libraries/wire/a.rs", "//! A.\n#[serde(default)]\n"),
+            ("crates/tools/cli/src/a.rs", "//! A.\nfs::write(a, b)\n"),
             ("crates/a/src/a.rs", "use std::fs;\n"),
             ("crates/a/src/a.rs", "//! A.\ntxn.key_admin()\n"),
-            ("crates/holdfast-auth/src/a.rs", "//! A.\nAsker::process()"),
-            ("crates/holdfast-connectors/src/database/mod.rs", "//! A.\nSystemTime::now()"),
-            ("crates/holdfast-host/src/a.rs", "//! A.\nClusterAuthority::generate(a)"),
+            ("crates/mounts/auth/src/a.rs", "//! A.\nAsker::process()"),
+            ("crates/mounts/connectors/src/database/mod.rs", "//! A.\nSystemTime::now()"),
+            ("crates/server/host/src/a.rs", "//! A.\nClusterAuthority::generate(a)"),
             ("crates/a/src/util.rs", "//! A.\n"),
             ("crates/a/src/a.rs", "//! A.\n#![expect(unsafe_code)]\n"),
             ("crates/a/src/a.rs", "//! A.\nfn a() {} // TODO: later\n"),
             ("crates/a/src/a.rs", "//! A.\nconst A: &str = \"/home/a\";\n"),
             ("crates/a/tests/a.rs", "//! A.\nfn a() { thread::sleep(SECOND) }\n"),
-            ("crates/holdfast-lease/src/a.rs", "//! A.\nuse std::time::{Duration, Instant};\n"),
+            ("crates/server/lease/src/a.rs", "//! A.\nuse std::time::{Duration, Instant};\n"),
             ("README.md", "curl https://pypi.org/simple\n"),
             ("deny.toml", "# FIXME\n"),
             ("Cargo.toml", "a = { version = \"0.10.0-alpha.37\" }\n"),
@@ -251,11 +266,20 @@ mod tests {
     }
 
     #[test]
+    fn rule_that_names_a_moved_file_is_found() {
+        let mut files = BTreeMap::new();
+        let missing = check_named_places(&files).len();
+        files.insert("crates/replication/consensus/src/clock.rs".to_owned(), String::new());
+        files.insert(format!("{WIRE}Cargo.toml"), String::new());
+        assert_eq!(check_named_places(&files).len() + 2, missing);
+    }
+
+    #[test]
     fn similar_text_passes() {
         for (path, text) in [
             ("README.md", "curl https://example.com/root/x secret/home/y\n"),
             ("Cargo.toml", "a = \"=0.10.0-alpha.37\"\n"),
-            ("crates/holdfast-memory/src/a.rs", "//! A.\n#![expect(unsafe_code)]\n"),
+            ("crates/libraries/memory/src/a.rs", "//! A.\n#![expect(unsafe_code)]\n"),
             (
                 "tests/src/a.rs",
                 "//! A.\nwhile !a() {\nassert!(now() < deadline);\n sleep(TICK);\n}\n",

@@ -1,20 +1,12 @@
 //! Finds commands that write a file without `OutputFile`, which handles pipes, devices and links.
 
+use super::crates::in_crate;
+
 /// The crates that get paths from users' commands.
-const CRATES: [&str; 6] = [
-    "holdfast",
-    "holdfast-agent",
-    "holdfast-cli",
-    "holdfast-kubernetes",
-    "holdfast-migrate",
-    "holdfast-scan",
-];
+const CRATES: [&str; 6] = ["holdfast", "agent", "cli", "kubernetes", "migrate", "scan"];
 /// Files in a private directory, Unix sockets, and the test that generates the CLI reference.
-const EXEMPT: [&str; 3] = [
-    "holdfast-agent/src/memory_files.rs",
-    "holdfast-agent/src/socket.rs",
-    "holdfast/src/help/reference.rs",
-];
+pub(super) const EXEMPT: [&str; 3] =
+    ["agent/src/memory_files.rs", "agent/src/socket.rs", "holdfast/src/help/reference.rs"];
 const WRITES: [&str; 8] = [
     "fs::write(",
     "fs::copy(",
@@ -27,8 +19,7 @@ const WRITES: [&str; 8] = [
 ];
 
 pub(super) fn check(path: &str, text: &str) -> Vec<String> {
-    let Some((name, file)) = path.strip_prefix("crates/").and_then(|path| path.split_once("/src/"))
-    else {
+    let Some((name, file)) = in_crate(path).and_then(|path| path.split_once("/src/")) else {
         return Vec::new();
     };
     let is_exempt = EXEMPT.iter().any(|own| path.contains(own));

@@ -156,7 +156,7 @@ async fn wrong_shares_and_files_are_refused_before_anything_is_written() {
     let bytes = fs::read(&file).unwrap();
     let mut flipped = bytes.clone();
     flipped[bytes.len() / 2] ^= 1;
-    let ours: &[u8] = include_bytes!("../../../../crates/holdfast-fuzz/data/new-cluster.snap");
+    let ours: &[u8] = include_bytes!("../../../../crates/testing/fuzz/data/new-cluster.snap");
     let other = moving.home.path().join("other.snap");
     for (content, text) in [
         (&bytes[..bytes.len() - 4], "damaged"),
