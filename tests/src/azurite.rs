@@ -47,9 +47,6 @@ impl Azurite {
     }
 
     /// Creates an empty file.
-    ///
-    /// # Errors
-    /// If the server refuses.
     pub async fn add_file(&self, name: &str) -> anyhow::Result<()> {
         self.put(&format!("/{}", name.replace('+', "%2B")), "").await
     }

@@ -30,9 +30,6 @@ impl Cluster {
 
     /// Sets the continuous schedule `main` to a destination, and creates what [`Self::unseal_restored`] and
     /// [`NumberedWriters`] need.
-    ///
-    /// # Errors
-    /// If the backup does not begin.
     pub async fn back_up_continuously(&self, mut schedule: Value) -> anyhow::Result<()> {
         (schedule["interval"], schedule["continuous"]) = ("6h".into(), true.into());
         for (path, body) in [
@@ -116,9 +113,6 @@ impl Cluster {
     }
 
     /// Unseals all nodes after a restore, and replaces the revoked root token with an operator's.
-    ///
-    /// # Errors
-    /// If the shares or the login are refused.
     pub async fn unseal_restored(&mut self, keys: Keys) -> anyhow::Result<()> {
         self.keys = keys;
         for node in &self.nodes {
@@ -184,9 +178,6 @@ impl NumberedWriters {
 
 impl AcknowledgedWrites {
     /// The RPO: the age of the oldest write that a restored cluster lacks.
-    ///
-    /// # Errors
-    /// If a node does not answer.
     pub async fn oldest_lost(&self, restored: &Cluster) -> anyhow::Result<Duration> {
         let root = restored.root(restored.nodes.len());
         for (age, path) in &self.0 {

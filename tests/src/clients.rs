@@ -43,9 +43,6 @@ fn recipe(language: &str) -> anyhow::Result<String> {
 
 impl Cluster {
     /// Builds a package or a file in the module of Vault's Go client. Returns the program.
-    ///
-    /// # Errors
-    /// If it does not compile.
     pub async fn build_go(&self, go: &Path, source: &Path) -> anyhow::Result<PathBuf> {
         let program = self.dir().join("go-client");
         let mut build = Command::new(go);

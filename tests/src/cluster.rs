@@ -72,9 +72,6 @@ pub struct Cluster {
 
 impl Cluster {
     /// Creates certificates and configurations in a directory, without starting the nodes.
-    ///
-    /// # Errors
-    /// If the server's program fails or a file cannot be written.
     pub fn create(dir: &Path, settings: &Settings) -> anyhow::Result<Self> {
         let count = settings.members.len();
         let certs = dir.join("certs");
@@ -118,9 +115,6 @@ impl Cluster {
     }
 
     /// Turns read leases on in the configurations, for these nodes or, without any, for all.
-    ///
-    /// # Errors
-    /// If a file cannot be read or written.
     pub fn configure_read_leases(&self, holders: &[usize]) -> anyhow::Result<()> {
         let keys = format!("[cluster]\nread_leases = true\nread_lease_holders = {holders:?}\n");
         for node in &self.nodes {
@@ -163,9 +157,6 @@ impl Cluster {
     }
 
     /// Starts all nodes.
-    ///
-    /// # Errors
-    /// If one does not respond.
     pub async fn start_all(&mut self) -> anyhow::Result<()> {
         for node in &mut self.nodes {
             node.try_start()?;

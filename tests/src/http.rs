@@ -86,9 +86,6 @@ impl Http {
     }
 
     /// Sends a request. Any HTTP status is `Ok`.
-    ///
-    /// # Errors
-    /// If the connection fails or the response is incomplete.
     pub async fn try_send(
         &self,
         method: &str,
@@ -116,9 +113,6 @@ impl Http {
     }
 
     /// Sends a GET request, or a POST request with a JSON text, and discards the response's body. For load generators.
-    ///
-    /// # Errors
-    /// If the connection fails or the response is incomplete.
     pub async fn status_only(
         &self,
         path: &str,
@@ -128,9 +122,6 @@ impl Http {
     }
 
     /// Like [`Http::status_only`], with the headers.
-    ///
-    /// # Errors
-    /// If the connection fails or the response is incomplete.
     pub async fn without_body(
         &self,
         path: &str,

@@ -117,9 +117,6 @@ impl Kubernetes {
 
     /// Asks the API server to admit a pod without storing it. Returns the admitted pod, or the refusal.
     ///
-    /// # Errors
-    /// If it is refused.
-    ///
     /// # Panics
     /// If there is no answer.
     pub async fn admit(&self, namespace: &str, pod: &Value) -> Result<Value, String> {

@@ -57,9 +57,6 @@ impl Seaweed {
     }
 
     /// Creates, reads or deletes an object of one byte, bypassing the S3 API.
-    ///
-    /// # Errors
-    /// If the server refuses.
     pub async fn send(&self, method: reqwest::Method, name: &str) -> reqwest::Result<()> {
         let request = self.http.request(method, format!("{}/buckets/backups/{name}", self.filer));
         request.body("x").send().await?.error_for_status().map(drop)

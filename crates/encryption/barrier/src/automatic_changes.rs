@@ -298,9 +298,6 @@ impl Barrier {
     }
 
     /// The automatic seals of the cluster and of this node. Asks their systems, all at once.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub async fn seal_reports(&self) -> Result<Vec<SealReport>, StorageFault> {
         let Some(config) = self.config()? else {
             return Ok(Vec::new());

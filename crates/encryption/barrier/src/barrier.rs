@@ -224,17 +224,11 @@ impl Barrier {
     }
 
     /// The seal configuration; `None` if the cluster is not initialised according to the local state.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn config(&self) -> Result<Option<SealConfig>, StorageFault> {
         SealConfig::of(&*self.replica.view()?)
     }
 
     /// The public seal status.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn seal_status(&self) -> Result<SealStatus, StorageFault> {
         let sealed = self.is_sealed();
         let view = self.replica.view()?;

@@ -29,9 +29,6 @@ impl<T> Bounded<T> {
     }
 
     /// Converts what was found.
-    ///
-    /// # Errors
-    /// Those of `convert`.
     pub fn try_map<U, E>(self, convert: impl FnOnce(T) -> Result<U, E>) -> Result<Bounded<U>, E> {
         match self {
             Self::All(found) => convert(found).map(Bounded::All),

@@ -129,9 +129,6 @@ impl Ceremony {
     }
 
     /// The open and the expired ceremonies of a kind, oldest first. A proposal ends when its holder is removed.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn stored(txn: &mut Txn, kind: CeremonyKind) -> Result<Vec<Arc<Self>>, TxnError> {
         let mut all = Vec::from_iter(txn.load::<Self>(&kind.record(None))?);
         let (config, mut seen) = (txn.trusted_seal_config()?, BTreeSet::new());
@@ -150,9 +147,6 @@ impl Ceremony {
     }
 
     /// The open ceremonies of a kind, oldest first.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn open(txn: &mut Txn, kind: CeremonyKind) -> Result<Vec<Arc<Self>>, TxnError> {
         let mut all = Self::stored(txn, kind)?;
         all.retain(|one| txn.now_ms() < one.expires_ms);
@@ -160,17 +154,11 @@ impl Ceremony {
     }
 
     /// The open ceremony of this one's kind and proposer.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn in_same_record(&self, txn: &mut Txn) -> Result<Option<Arc<Self>>, TxnError> {
         Ok(txn.load::<Self>(&self.record())?.filter(|one| txn.now_ms() < one.expires_ms))
     }
 
     /// Whether it has not ended.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn is_open(&self, txn: &mut Txn) -> Result<bool, TxnError> {
         Ok(self.in_same_record(txn)?.is_some_and(|one| one.id == self.id))
     }
@@ -197,17 +185,11 @@ impl Ceremony {
     }
 
     /// Opens it.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn store(&self, txn: &mut Txn) -> Result<(), TxnError> {
         txn.store(&self.record(), self)
     }
 
     /// Ends it. Returns false if it has ended already.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn end(&self, txn: &mut Txn) -> Result<bool, TxnError> {
         if !self.is_open(txn)? {
             return Ok(false);
@@ -239,9 +221,6 @@ impl Contribution {
     }
 
     /// Ends the ceremony. Returns false if it has ended already, or the set that authorised it was retired meanwhile.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn conclude(&self, txn: &mut Txn) -> Result<bool, TxnError> {
         let config = txn.trusted_seal_config()?;
         Ok(self.authorised_by.is_some_and(|set| config.threshold_of(set) > 0)
@@ -282,9 +261,6 @@ pub(crate) type CeremonyShares = BTreeMap<[u8; 16], Collected>;
 
 impl Barrier {
     /// Checks whether a text is a valid share of this cluster. One share authorises to start and cancel ceremonies.
-    ///
-    /// # Errors
-    /// When it is not.
     pub fn check_share(&self, text: &str) -> Result<(), UnsealError> {
         let config = self.config()?.ok_or(UnsealError::Uninitialized)?;
         ValidShare::parse(&config, text).map(drop)

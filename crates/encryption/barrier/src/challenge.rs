@@ -66,9 +66,6 @@ impl Barrier {
     }
 
     /// The log index of the last manual seal that this node knows; 0 if there was none.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn last_seal(&self) -> Result<u64, StorageFault> {
         last_seal(&*self.replica().view()?)
     }
@@ -80,9 +77,6 @@ impl Barrier {
     }
 
     /// A new challenge, and the public key for the request that answers it.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn issue_challenge(&self) -> Result<(String, [u8; 32]), StorageFault> {
         let (own, node) = (self.challenges(), self.replica().status().node.0);
         let now_s = own.since.elapsed().as_secs();
@@ -134,9 +128,6 @@ impl Barrier {
     }
 
     /// Encrypts the reply to it.
-    ///
-    /// # Errors
-    /// If the key is not usable.
     pub fn encrypt_holder_reply(
         &self,
         context: &HolderContext,

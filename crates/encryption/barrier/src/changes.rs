@@ -77,9 +77,6 @@ impl Barrier {
     }
 
     /// Like [`Barrier::changes_after`], for the entry at `index` only.
-    ///
-    /// # Errors
-    /// As [`Barrier::changes_after`].
     pub fn changes_at(
         &self,
         index: u64,
@@ -189,9 +186,6 @@ impl Txn {
 
     /// Identifies the history that log indexes belong to. It changes when a snapshot is restored, and when entries were lost
     /// with a majority of the nodes: then the same index is given to another entry.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn history(&self) -> Result<u32, TxnError> {
         let recovery = self.view.get(&SystemKey::Recovery.to_bytes())?;
         let recovered_at = recovery.map_or(0, |row| row.written_at);

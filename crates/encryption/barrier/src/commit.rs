@@ -42,9 +42,6 @@ impl Txn {
     }
 
     /// The outcome of the transaction with this id, as far as this view shows.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn outcome_of(&self, id: TxnId) -> Result<Option<Outcome>, TxnError> {
         let found = holdfast_machine::outcome_of(&*self.view, id)?;
         Ok(found.map(|(_, outcome)| outcome))

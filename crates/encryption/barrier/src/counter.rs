@@ -43,9 +43,6 @@ impl ShardedCounter {
     }
 
     /// The count, which the commit does not verify.
-    ///
-    /// # Errors
-    /// When the disk fails or a record cannot be decrypted. This applies to all methods.
     pub fn total(&self, txn: &mut Txn) -> Result<u64, TxnError> {
         let mut sum = 0_i64;
         for shard in 0..=u8::MAX {
@@ -55,9 +52,6 @@ impl ShardedCounter {
     }
 
     /// Adds one, unless the count has reached `max`. Returns whether it did.
-    ///
-    /// # Errors
-    /// As [`Self::total`].
     pub fn take(&mut self, txn: &mut Txn, max: u64) -> Result<bool, TxnError> {
         if txn.has_unshared_rows()? {
             if let Some(room) = max.checked_sub(self.base) {
@@ -73,9 +67,6 @@ impl ShardedCounter {
     }
 
     /// Adds one, also beyond `max`.
-    ///
-    /// # Errors
-    /// As [`Self::total`].
     pub fn force(&mut self, txn: &mut Txn, max: u64) -> Result<(), TxnError> {
         if self.base <= max {
             if self.take(txn, max)? {
@@ -88,9 +79,6 @@ impl ShardedCounter {
     }
 
     /// Lowers the count.
-    ///
-    /// # Errors
-    /// As [`Self::total`].
     pub fn subtract(&mut self, txn: &mut Txn, amount: u64) -> Result<(), TxnError> {
         if !txn.has_unshared_rows()? {
             self.base = self.base.saturating_sub(amount);
@@ -102,9 +90,6 @@ impl ShardedCounter {
     }
 
     /// Moves all shards into the base, which conflicts with every concurrent change. The limit may then change.
-    ///
-    /// # Errors
-    /// As [`Self::total`].
     pub fn fold(&mut self, txn: &mut Txn) -> Result<(), TxnError> {
         if txn.contains(&self.shards)? {
             self.base = self.total(txn)?;
@@ -118,9 +103,6 @@ impl ShardedCounter {
     }
 
     /// Deletes all rows. The owner must delete its record too.
-    ///
-    /// # Errors
-    /// As [`Self::total`].
     pub fn delete(mut self, txn: &mut Txn) -> Result<(), TxnError> {
         self.fold(txn)?;
         txn.delete(&self.shards)

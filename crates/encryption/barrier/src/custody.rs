@@ -113,18 +113,12 @@ impl Custody {
 
 impl Txn {
     /// The record of custody.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn custody(&mut self) -> Result<Custody, TxnError> {
         let stored = self.load::<Custody>(&record())?;
         Ok(stored.map_or_else(Custody::default, |stored| (*stored).clone()))
     }
 
     /// The seal configuration, with the holders of the encrypted record.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn trusted_seal_config(&mut self) -> Result<SealConfig, TxnError> {
         let mut config =
             SealConfig::of(&*self.view)?.ok_or(TxnError::Corrupt("seal configuration"))?;
@@ -171,9 +165,6 @@ impl Txn {
 
 impl KeyAdmin<'_> {
     /// Records the shares that this transaction has created. `holders` returns one for each share, or none.
-    ///
-    /// # Errors
-    /// When the state cannot be read, or `holders` fails.
     pub fn enroll_shares(
         &mut self,
         shares: &[Share],
@@ -212,9 +203,6 @@ impl KeyAdmin<'_> {
     }
 
     /// Records that a participant had their share. `key` is that of [`ShareCustody::proofs`].
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn note_proof(&mut self, by: &Participant, key: &str) -> Result<(), TxnError> {
         let (Some(set), Some(custody_key)) = (by.set, by.custody_key) else {
             return Ok(());
@@ -231,9 +219,6 @@ impl KeyAdmin<'_> {
     }
 
     /// Keeps a root token in place of an earlier one for the same key.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn keep_token(&mut self, token: KeptToken) -> Result<(), TxnError> {
         self.change_custody(|custody| {
             custody.tokens.retain(|one| one.recipient != token.recipient);

@@ -39,9 +39,6 @@ impl Txn {
     }
 
     /// Ends a credential for good. `expires_ms` is when it would have ended by itself, 0 = never.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn end_credential(
         &mut self,
         credential: &str,
@@ -80,9 +77,6 @@ impl Txn {
     }
 
     /// Whether a credential with this creation time has ended, although a restore has brought its record back.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn has_ended(
         &mut self,
         credential: &str,
@@ -114,9 +108,6 @@ impl Txn {
 
     /// Changes whenever [`Txn::has_ended`] can become true for a stored record: with each restore, and with
     /// [`Txn::end_restored_credentials`]. `None` if it is true for none.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn denials_id(&self) -> Result<Option<[u8; 32]>, TxnError> {
         if self.keys.restore_salt().is_empty() {
             return Ok(None);
@@ -128,9 +119,6 @@ impl Txn {
     }
 
     /// Ends all credentials from before the last restore. Returns false if no snapshot was restored.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn end_restored_credentials(&mut self) -> Result<bool, TxnError> {
         let last = self.keys.last_restore.get();
         let Some(last) = last.filter(|last| !last.salt.is_empty()) else {

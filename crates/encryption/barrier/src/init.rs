@@ -220,9 +220,6 @@ const fn put(key: Key, value: Vec<u8>) -> Write {
 }
 
 /// Checks the number of shares and the threshold.
-///
-/// # Errors
-/// When they are not valid.
 pub const fn check_share_counts(shares: u8, threshold: u8) -> Result<(), InitError> {
     if shares == 0 {
         return Err(InitError::Options("secret_shares", "must be 1 to 255"));

@@ -60,9 +60,6 @@ impl Instance {
 
 impl Barrier {
     /// Whether outgoing work is paused, as far as this node has applied the log.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn is_outbound_paused(&self) -> Result<bool, StorageFault> {
         Ok(Instance::of(&*self.replica().view()?)?.is_paused)
     }
@@ -70,17 +67,11 @@ impl Barrier {
 
 impl Txn {
     /// Whether outgoing work is paused. A pause begins only with a seal, so the commit need not verify this.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn is_outbound_paused(&self) -> Result<bool, TxnError> {
         Ok(Instance::of(&*self.view)?.is_paused)
     }
 
     /// Ends the pause. Returns whether there was one.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn resume_outbound(&mut self) -> Result<bool, TxnError> {
         let instance = Instance::of(&*self.view)?;
         self.system.extend(instance.resume());

@@ -67,17 +67,11 @@ impl KeyHistory {
 
 impl Txn {
     /// What restores have revived.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn key_history(&mut self) -> Result<KeyHistory, TxnError> {
         Ok(self.load(&record())?.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
     /// While a revived share set is valid: the names of the holders and seals whose keys had been removed.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn revived_holders(&mut self) -> Result<Option<Vec<String>>, TxnError> {
         let (history, config) = (self.key_history()?, self.trusted_seal_config()?);
         let is_revived =
@@ -89,9 +83,6 @@ impl Txn {
     }
 
     /// What [`Txn::note_revived_keys`] needs after a restore.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn keys_before_restore(&mut self) -> Result<(ClusterId, KeyHistory), TxnError> {
         let (mut history, config) = (self.key_history()?, self.trusted_seal_config()?);
         if self.revived_holders()?.is_none() {
@@ -102,9 +93,6 @@ impl Txn {
     }
 
     /// Compares the restored keys with those before the restore. Returns whether they are of the same cluster.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn note_revived_keys(
         &mut self,
         (cluster, mut history): (ClusterId, KeyHistory),
@@ -166,9 +154,6 @@ impl Txn {
     }
 
     /// Changes the record.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn change_key_history(
         &mut self,
         change: impl FnOnce(&mut KeyHistory),
@@ -181,9 +166,6 @@ impl Txn {
 
 impl KeyAdmin<'_> {
     /// Declares that the revived keys were retired as a routine, and are not exposed.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn accept_revived_keys(&mut self) -> Result<(), TxnError> {
         self.change_key_history(|history| {
             *history = KeyHistory { rotated_ms: history.rotated_ms, ..KeyHistory::default() }

@@ -94,7 +94,7 @@ impl Txn {
     /// All records below a name as relative paths with `/`, sorted.
     ///
     /// # Errors
-    /// As [`Txn::list`], and when there are more than `limit` records.
+    /// When there are more than `limit` records.
     pub fn walk(
         &mut self,
         name: &Name,
@@ -126,9 +126,6 @@ impl Txn {
     }
 
     /// The last segments of the names below a name that this transaction has written or deleted.
-    ///
-    /// # Errors
-    /// When the disk fails or a key cannot be decrypted.
     pub fn written_below(&mut self, name: &Name) -> Result<BTreeSet<String>, TxnError> {
         let keys = self.namespace_keys(name.namespace)?;
         let path = self.encrypt_name(name)?;
@@ -140,9 +137,6 @@ impl Txn {
     }
 
     /// Like [`Txn::read_below`], to the end.
-    ///
-    /// # Errors
-    /// As [`Txn::read_paths_below`].
     pub fn read_all_below<T: Stored>(
         &mut self,
         name: &Name,
@@ -152,9 +146,6 @@ impl Txn {
     }
 
     /// Like [`Txn::read_below`], for the first values.
-    ///
-    /// # Errors
-    /// As [`Txn::read_paths_below`].
     pub fn read_first_below<T: Stored>(
         &mut self,
         name: &Name,
@@ -166,9 +157,6 @@ impl Txn {
     }
 
     /// The committed value at a name, or else any one below it. It does not join the read set.
-    ///
-    /// # Errors
-    /// As [`Txn::read_paths_below`].
     pub fn read_any<T: Stored>(
         &mut self,
         name: &Name,
@@ -179,9 +167,6 @@ impl Txn {
     }
 
     /// Like [`Txn::read_paths_below`], with only the last segments of the names.
-    ///
-    /// # Errors
-    /// As [`Txn::read_paths_below`].
     pub fn read_below<T: Stored>(
         &mut self,
         name: &Name,
@@ -199,9 +184,6 @@ impl Txn {
     /// values mean that none are left.
     ///
     /// The commit does not verify these reads, so their number is not limited.
-    ///
-    /// # Errors
-    /// When the disk fails or a record cannot be decrypted or decoded.
     pub fn read_paths_below<T: Stored>(
         &mut self,
         name: &Name,
@@ -234,9 +216,6 @@ impl Txn {
 
     /// Up to `limit` committed records below a name, as relative segments in arbitrary order. Does not read the other
     /// records.
-    ///
-    /// # Errors
-    /// When the disk fails or a key cannot be decrypted.
     pub fn first_below(
         &mut self,
         name: &Name,
@@ -248,9 +227,6 @@ impl Txn {
     }
 
     /// Like [`Txn::first_below`], but starts after `cursor`, which is empty at first, and sets it to the last record.
-    ///
-    /// # Errors
-    /// As [`Txn::first_below`].
     pub fn next_below(
         &mut self,
         name: &Name,
@@ -272,9 +248,6 @@ impl Txn {
     }
 
     /// Up to `limit` names of an ordered class whose order is at most `up_to`, lowest order first.
-    ///
-    /// # Errors
-    /// When the disk fails or a key cannot be decrypted.
     pub fn scan_ordered(
         &mut self,
         namespace: NamespaceId,
@@ -290,9 +263,6 @@ impl Txn {
     }
 
     /// Like [`Txn::scan_ordered`], but starts after `cursor`, which is empty at first, and sets it to the last name.
-    ///
-    /// # Errors
-    /// As [`Txn::scan_ordered`].
     pub fn scan_ordered_after(
         &mut self,
         namespace: NamespaceId,
@@ -322,17 +292,11 @@ impl Txn {
     }
 
     /// The number of committed records below a name.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn count_below(&mut self, name: &Name, guard: ScanGuard<'_>) -> Result<usize, TxnError> {
         self.count_up_to(name, usize::MAX, guard)
     }
 
     /// Whether this many committed records are below a name.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn has_at_least(
         &mut self,
         name: &Name,
@@ -370,9 +334,6 @@ impl Txn {
 
     /// The entries directly below a name that contain the first `limit` committed records, in arbitrary order. Unlike
     /// [`Txn::list`], does not read the whole directory.
-    ///
-    /// # Errors
-    /// When the disk fails or a key cannot be decrypted.
     pub fn some_below(
         &mut self,
         name: &Name,

@@ -64,9 +64,6 @@ fn record_name(namespace: NamespaceId) -> Name {
 
 impl Txn {
     /// Creates the keys of a new namespace.
-    ///
-    /// # Errors
-    /// When the transaction is too large, or the disk fails.
     pub fn create_namespace(&mut self, namespace: NamespaceId) -> Result<(), TxnError> {
         if self.has_namespace(namespace)? {
             return Err(TxnError::Invariant("it replaces the keys of a namespace"));
@@ -78,9 +75,6 @@ impl Txn {
     }
 
     /// Whether a namespace has keys, so that its records can be read.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn has_namespace(&mut self, namespace: NamespaceId) -> Result<bool, TxnError> {
         Ok(namespace == NamespaceId::ROOT || self.contains(&record_name(namespace))?)
     }
@@ -107,9 +101,6 @@ impl Txn {
 impl KeyAdmin<'_> {
     /// Deletes the keys of a namespace. Its records can then not be read any more; [`Txn::delete_unreadable`] removes
     /// them.
-    ///
-    /// # Errors
-    /// When the transaction is too large, or the disk fails.
     pub fn erase_namespace(&mut self, namespace: NamespaceId) -> Result<(), TxnError> {
         self.namespaces.remove(&namespace);
         self.delete(&record_name(namespace))

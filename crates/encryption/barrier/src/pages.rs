@@ -83,9 +83,6 @@ impl Directories {
 
 impl Txn {
     /// The committed names below a name, sorted.
-    ///
-    /// # Errors
-    /// As [`Txn::list`].
     pub fn names(
         &mut self,
         name: &Name,
@@ -110,9 +107,6 @@ impl Txn {
     }
 
     /// The first `limit` of [`Txn::names`] that sort after `after` and are `wanted`.
-    ///
-    /// # Errors
-    /// As [`Txn::list`].
     pub fn page(
         &mut self,
         name: &Name,

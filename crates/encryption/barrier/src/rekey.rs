@@ -79,9 +79,6 @@ impl ShareBackup {
 
 impl Verification {
     /// The verification in progress.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn find(txn: &mut Txn) -> Result<Option<Arc<Self>>, TxnError> {
         txn.load(&record())
     }
@@ -110,9 +107,6 @@ impl Verification {
     }
 
     /// Starts again: nobody has shown a share. Returns the new verification.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn restart(&self, txn: &mut Txn) -> Result<Self, TxnError> {
         let mut next = self.clone();
         txn.fill_random(&mut next.id);
@@ -266,9 +260,6 @@ fn activate(txn: &mut Txn) -> Result<(), TxnError> {
 }
 
 /// Discards the next set. The active one stays. Does nothing if there is no next set.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn discard_next_shares(txn: &mut KeyAdmin<'_>) -> Result<(), TxnError> {
     let mut config = load(txn)?;
     if let Some(next) = config.next.take() {

@@ -158,9 +158,6 @@ impl Txn {
     }
 
     /// Whether a record has not been written since the last restore, not even with a new key.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn is_as_restored(&mut self, name: &Name) -> Result<bool, TxnError> {
         let path = self.encrypt_name(name)?;
         let restored_at = self.keys.last_restore.get().map_or(0, |last| last.index);

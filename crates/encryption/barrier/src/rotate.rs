@@ -147,9 +147,6 @@ impl KeyAdmin<'_> {
     }
 
     /// Erases the keys of all terms but the active one. Call it only if no record uses them (see [`KeyAdmin::reencrypt`]).
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn erase_old_terms(&mut self) -> Result<(), TxnError> {
         self.change_keyring(|ring, _| {
             let old: Vec<TermInfo> = ring.terms().collect();
@@ -163,9 +160,6 @@ impl KeyAdmin<'_> {
     }
 
     /// Replaces the root key. All shares and automatic seals stay valid.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn rotate_root_key(&mut self) -> Result<(), TxnError> {
         let config = SealConfig::of(&*self.view)?.ok_or(TxnError::Corrupt("seal configuration"))?;
         let keys = Arc::clone(&self.keys);
@@ -173,9 +167,6 @@ impl KeyAdmin<'_> {
     }
 
     /// Deletes the row from which other nodes learn a new root key, if it is an hour old.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn delete_next_root_keys(&mut self) -> Result<(), TxnError> {
         let key = SystemKey::NextRootKeys.to_bytes();
         if let Some(row) = self.view.get(&key)?

@@ -34,9 +34,6 @@ pub struct Reencrypted {
 
 impl KeyAdmin<'_> {
     /// Re-encrypts some of the records of old terms, beginning at a stored key. Their content does not change.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn reencrypt(&mut self, from: &[u8]) -> Result<Reencrypted, TxnError> {
         let prefix = [Space::Record as u8];
         // Any view that has the rotation will do: every write asserts its row, so later ones have the active term.
@@ -85,9 +82,6 @@ pub(crate) fn place_of(key: &[u8]) -> Option<Name> {
 
 impl Barrier {
     /// Counts all records, slowly, to not disturb requests.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub async fn count_records(&self) -> Result<u64, StorageFault> {
         let prefix = [Space::Record as u8];
         let (mut count, mut from) = (0, prefix.to_vec());

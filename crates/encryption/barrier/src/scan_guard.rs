@@ -45,9 +45,6 @@ impl Txn {
 
     /// Makes this transaction conflict with a concurrent one that claims the same text, in any case. Writes one of 256 empty
     /// records below `claims`, so most other texts do not conflict.
-    ///
-    /// # Errors
-    /// As [`Txn::put`].
     pub fn claim(&mut self, claims: &Name, text: &str) -> Result<(), TxnError> {
         let [slot, ..] = *blake3::hash(text.to_lowercase().as_bytes()).as_bytes();
         self.put(&claims.clone().with(slot.to_string()), Zeroizing::default())

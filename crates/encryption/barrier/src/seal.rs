@@ -169,18 +169,12 @@ impl SealConfig {
 
 impl Txn {
     /// The cluster's display name.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn display_name(&self) -> Result<String, TxnError> {
         let config = SealConfig::of(&*self.view)?.ok_or(TxnError::Corrupt("seal configuration"))?;
         Ok(config.cluster_name)
     }
 
     /// Changes the cluster's display name.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn set_display_name(&mut self, name: &str) -> Result<(), TxnError> {
         let mut config =
             SealConfig::of(&*self.view)?.ok_or(TxnError::Corrupt("seal configuration"))?;
@@ -291,9 +285,6 @@ const TRANSCRIPT_WAIT: Duration = Duration::from_secs(1);
 
 impl Barrier {
     /// Why the sealed nodes are sealed.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn seal_cause(&self) -> Result<SealCause, StorageFault> {
         let view = &*self.replica().view()?;
         let index = last_seal(view)?;

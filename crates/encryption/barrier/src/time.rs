@@ -34,9 +34,6 @@ impl ClockStatus {
 
 impl Barrier {
     /// Compares the local state with the clocks.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn clock_status(&self) -> Result<ClockStatus, StorageFault> {
         let view = self.replica().view()?;
         let (calendar, now_ms) = (Calendar::of(&*view)?, view.position().time_ms);

@@ -141,9 +141,6 @@ impl Transcripts {
 
 impl Txn {
     /// The transcripts that are kept, oldest first.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn transcripts(&mut self) -> Result<Vec<Transcript>, TxnError> {
         Ok(Transcripts::load(self)?.kept)
     }
@@ -175,9 +172,6 @@ impl Txn {
 
 impl KeyAdmin<'_> {
     /// Writes the transcript of a ceremony whose task this transaction has done.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn record_ceremony(&mut self, done: Completed) -> Result<(), TxnError> {
         let mut all = Transcripts::load(self)?;
         all.last += 1;

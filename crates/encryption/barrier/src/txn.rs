@@ -223,17 +223,11 @@ impl Txn {
     }
 
     /// Whether the cluster's format has this capability. The format never goes back, so it is not part of the read set.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn supports(&self, gate: FormatGate) -> Result<bool, TxnError> {
         Ok(gate.is_open_at(self.format()?))
     }
 
     /// The cluster's format.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn format(&self) -> Result<u32, TxnError> {
         Ok(self.view.format()?)
     }
@@ -251,9 +245,6 @@ impl Txn {
     }
 
     /// Whether more would be stored after it: more records, or over a KiB more in those that exist.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn stores_more(&self) -> Result<bool, TxnError> {
         let (mut records, mut bytes) = (0_i64, 0_i64);
         for (key, pending) in &self.writes {
@@ -297,9 +288,6 @@ impl Txn {
     }
 
     /// The plaintext of a record.
-    ///
-    /// # Errors
-    /// When the disk fails or the record does not open.
     pub fn get(&mut self, name: &Name) -> Result<Option<Zeroizing<Vec<u8>>>, TxnError> {
         let path = self.encrypt_name(name)?;
         if let Some(pending) = self.writes.get(&path.key) {
@@ -311,9 +299,6 @@ impl Txn {
 
     /// The committed plaintext of a record, which does not join the read set or count toward its
     /// limit. The caller must have read another record that changes whenever this one does.
-    ///
-    /// # Errors
-    /// As [`Txn::get`].
     pub fn peek(&mut self, name: &Name) -> Result<Option<Zeroizing<Vec<u8>>>, TxnError> {
         let path = self.encrypt_name(name)?;
         let row = self.view.get(&path.key)?;
@@ -321,9 +306,6 @@ impl Txn {
     }
 
     /// A typed value; kept decoded while the row stays as it is.
-    ///
-    /// # Errors
-    /// When the disk fails, or the record does not open or decode.
     pub fn load<T: Stored>(&mut self, name: &Name) -> Result<Option<Arc<T>>, TxnError> {
         let path = self.encrypt_name(name)?;
         if let Some(pending) = self.writes.get(&path.key) {
@@ -363,7 +345,7 @@ impl Txn {
     /// Creates or replaces a typed value.
     ///
     /// # Errors
-    /// As [`Txn::put`], and when the value sets a field that the cluster's format does not have yet.
+    /// When the transaction is too large, or the value sets a field that the cluster's format does not have yet.
     pub fn store<T: Stored>(&mut self, name: &Name, value: &T) -> Result<(), TxnError> {
         let (bytes, needs) = stored::encode(value);
         if let Some(needs) = needs
@@ -375,17 +357,11 @@ impl Txn {
     }
 
     /// Removes a record; does nothing when it is absent.
-    ///
-    /// # Errors
-    /// When the transaction is too large, or the disk fails.
     pub fn delete(&mut self, name: &Name) -> Result<(), TxnError> {
         self.write(name, None)
     }
 
     /// Whether a record stands at the name. Cheaper than [`Txn::get`]: nothing is opened.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn contains(&mut self, name: &Name) -> Result<bool, TxnError> {
         let path = self.encrypt_name(name)?;
         if let Some(pending) = self.writes.get_mut(&path.key) {
@@ -397,9 +373,6 @@ impl Txn {
     }
 
     /// Removes up to `limit` records at and below a name, unopened. Returns how many; fewer than `limit` means none are left.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn delete_below(
         &mut self,
         name: &Name,
@@ -429,9 +402,6 @@ impl Txn {
     }
 
     /// Removes up to `limit` records of a namespace whose keys were deleted. Returns how many.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn delete_unreadable(
         &mut self,
         namespace: NamespaceId,

@@ -222,9 +222,6 @@ impl Barrier {
     }
 
     /// Forgets the unnamed shares that came from an address, or all of them if one is given. A named share withdraws itself.
-    ///
-    /// # Errors
-    /// When the given share is not valid.
     pub async fn reset_attempt(
         &self,
         from: Option<IpAddr>,

@@ -62,9 +62,6 @@ impl<T: Eq> Eq for AssertedOnUse<T> {}
 impl Txn {
     /// Whether [`FormatGate::UNSHARED_ROWS`] is open. If not, the format joins the read set: a transaction that relies on a
     /// shared row must not commit after others have stopped writing it.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn has_unshared_rows(&mut self) -> Result<bool, TxnError> {
         let is_open = self.supports(FormatGate::UNSHARED_ROWS)?;
         if !is_open {
@@ -74,9 +71,6 @@ impl Txn {
     }
 
     /// Like [`Txn::load`], but the record does not join the read set.
-    ///
-    /// # Errors
-    /// As [`Txn::load`].
     pub fn load_unverified<T: Stored>(&mut self, name: &Name) -> Result<Option<Arc<T>>, TxnError> {
         // The keys of the namespace stay in the read set.
         self.namespace_keys(name.namespace)?;
@@ -119,9 +113,6 @@ impl Txn {
     }
 
     /// Ties a value from [`Txn::load_unverified`] to its record.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn assert_on_use<T>(
         &mut self,
         name: &Name,
@@ -139,17 +130,11 @@ impl Txn {
 
     /// Stores a value with a blind write: the last writer wins, and only readers of the record conflict. It is an ordinary
     /// write if this transaction has read the record, and before format 9.
-    ///
-    /// # Errors
-    /// As [`Txn::store`].
     pub fn overwrite<T: Stored>(&mut self, name: &Name, value: &T) -> Result<(), TxnError> {
         self.write_blind(name, |txn| txn.store(name, value))
     }
 
     /// Overwrites an empty record, for the writers of a range with [`crate::ScanGuard::Row`].
-    ///
-    /// # Errors
-    /// As [`Txn::put`].
     pub fn touch(&mut self, name: &Name) -> Result<(), TxnError> {
         self.write_blind(name, |txn| txn.put(name, Zeroizing::default()))
     }
@@ -157,9 +142,6 @@ impl Txn {
     /// Removes a record without reading its row, which may be in no cache. The transaction must also replace a record that
     /// changes whenever this one does. It is an ordinary deletion if this transaction has used the record, and before
     /// format 12.
-    ///
-    /// # Errors
-    /// As [`Txn::delete`].
     pub fn delete_unread(&mut self, name: &Name) -> Result<(), TxnError> {
         let key = &self.encrypt_name(name)?.key;
         let is_used = self.has_read(key) || self.writes.contains_key(key);

@@ -60,18 +60,12 @@ impl std::fmt::Display for SyntaxError {
 impl std::error::Error for SyntaxError {}
 
 /// Parses a policy and returns its members.
-///
-/// # Errors
-/// When the text is not valid.
 pub fn read(text: &str) -> Result<Vec<Member>, SyntaxError> {
     parse(text, false)
 }
 
 /// Parses a configuration and returns its members. Unlike a policy, it can have more notations of
 /// numbers (`0640`, `0x10`, `1e3`).
-///
-/// # Errors
-/// When the text is not valid.
 pub fn read_config(text: &str) -> Result<Vec<Member>, SyntaxError> {
     parse(text, true)
 }

@@ -77,9 +77,6 @@ impl MlDsaKey {
     }
 
     /// The public key as `SubjectPublicKeyInfo`.
-    ///
-    /// # Errors
-    /// When the library fails.
     pub fn public_key(&self) -> Result<Vec<u8>, KeyError> {
         let pair = self.pair()?;
         let der: PublicKeyX509Der<'_> =
@@ -88,18 +85,12 @@ impl MlDsaKey {
     }
 
     /// PKCS#8, with the seed.
-    ///
-    /// # Errors
-    /// When the library fails.
     pub fn pkcs8_der(&self) -> Result<Zeroizing<Vec<u8>>, KeyError> {
         let der = self.pair()?.to_pkcs8v1().map_err(|_| KeyError::Library)?;
         Ok(Zeroizing::new(der.as_ref().to_vec()))
     }
 
     /// Signs a message.
-    ///
-    /// # Errors
-    /// When the library fails.
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, KeyError> {
         let pair = self.pair()?;
         let mut signature = vec![0; self.key_type.signing().signature_len()];

@@ -150,9 +150,6 @@ pub fn pem_block(text: &str, accepted: &[PemKind]) -> Result<PemBlock, PemError>
 }
 
 /// Checks a setting with trusted CA certificates before it is stored. It may be empty.
-///
-/// # Errors
-/// As [`pem_blocks`].
 pub fn check_ca_pem(text: &str) -> Result<(), PemError> {
     if text.trim().is_empty() {
         return Ok(());
@@ -161,9 +158,6 @@ pub fn check_ca_pem(text: &str) -> Result<(), PemError> {
 }
 
 /// Checks a setting with a client's certificates, its key, or both, before it is stored. It may be empty.
-///
-/// # Errors
-/// As [`pem_blocks`].
 pub fn check_client_pem(text: &str) -> Result<(), PemError> {
     if text.trim().is_empty() {
         return Ok(());

@@ -43,9 +43,6 @@ pub struct PrivateKey {
 impl PrivateKey {
     /// Generates a key. `random` fills a buffer; RSA keys use the library's randomness instead. RSA keys take up to
     /// seconds: generate them in a lookup.
-    ///
-    /// # Errors
-    /// When the library fails.
     pub fn generate(
         key_type: KeyType,
         random: &mut dyn FnMut(&mut [u8]),
@@ -116,9 +113,6 @@ impl PrivateKey {
     }
 
     /// The Ed25519 key of a seed.
-    ///
-    /// # Errors
-    /// When the library fails.
     pub fn from_ed25519_seed(seed: &[u8; 32]) -> Result<Self, KeyError> {
         let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|_| KeyError::Library)?;
         Self::from_ed25519(&pair)
@@ -222,9 +216,6 @@ impl PrivateKey {
     }
 
     /// PKCS#1 for RSA, SEC1 for ECDSA, and PKCS#8 for Ed25519.
-    ///
-    /// # Errors
-    /// When the library fails.
     pub fn traditional_der(&self) -> Result<Zeroizing<Vec<u8>>, KeyError> {
         let der = match self.key_type {
             KeyType::Ed25519 => self.der.clone(),
@@ -244,9 +235,6 @@ impl PrivateKey {
     }
 
     /// [`Self::traditional_der`] in PEM.
-    ///
-    /// # Errors
-    /// When the library fails.
     pub fn traditional_pem(&self) -> Result<Zeroizing<String>, KeyError> {
         let label = match self.key_type {
             KeyType::Ed25519 => "PRIVATE KEY",
@@ -257,9 +245,6 @@ impl PrivateKey {
     }
 
     /// The public key.
-    ///
-    /// # Errors
-    /// When the library fails.
     pub fn public_key(&self) -> Result<PublicKey, KeyError> {
         let der: Result<PublicKeyX509Der<'_>, _> = match self.key_type {
             KeyType::Ed25519 => self.ed25519_pair()?.public_key().as_der(),

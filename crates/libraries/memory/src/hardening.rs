@@ -98,9 +98,6 @@ pub enum DeathSignal {
 ///
 /// The parent is the *thread* that started this process, so start children from a thread that lives long enough. If the
 /// parent has already ended, no signal is sent. To detect this, compare the parent's process id after the call.
-///
-/// # Errors
-/// When the kernel refuses.
 pub fn parent_death_signal(signal: DeathSignal) -> io::Result<()> {
     let number: libc::c_ulong = match signal {
         DeathSignal::Kill => 9,
@@ -114,9 +111,6 @@ pub fn parent_death_signal(signal: DeathSignal) -> io::Result<()> {
 }
 
 /// Raises the limit on open files to the hard limit, and returns it.
-///
-/// # Errors
-/// When the limit cannot be read or raised.
 pub fn raise_nofile_limit() -> io::Result<u64> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the limit outlives the call, which fills it.

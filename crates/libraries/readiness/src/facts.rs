@@ -147,9 +147,6 @@ async fn own_status(source: &impl FactSource, member: &HaMember) -> Fact<(HaStat
 
 /// The members of a response of `sys/ha-status`, with all views. Up to 0.3.0, a node does not send its view to its peers,
 /// so it is asked directly. If that fails, its view stays unknown.
-///
-/// # Errors
-/// If the response is malformed.
 pub async fn read_members(source: &impl FactSource, status: &Json) -> Fact<Vec<HaMember>> {
     let HaStatus { nodes: mut members, answered_by } = parse(HA_STATUS, status)?;
     // The leader may reach a node that a follower does not.

@@ -38,9 +38,6 @@ pub enum NamedHolderError {
 
 impl NamedHolder {
     /// Parses a holder with one PGP key, or with age recipients that commas separate.
-    ///
-    /// # Errors
-    /// If the name or a key is not valid.
     pub fn parse(text: &str) -> Result<Self, NamedHolderError> {
         let (name, keys) = text.split_once('=').ok_or(NamedHolderError::Form)?;
         let (name, keys) = (name.trim(), keys.trim());

@@ -21,9 +21,6 @@ pub fn dearmor(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Creates an armored age file.
-///
-/// # Errors
-/// If the operating system provides no random bytes.
 pub fn encrypt_with_passphrase(text: &str, passphrase: &str) -> Result<String, EncryptError> {
     let mut salt = [0; 16];
     aws_lc_rs::rand::fill(&mut salt).map_err(|_| EncryptError)?;

@@ -78,9 +78,6 @@ impl Redactor {
     }
 
     /// Returns the rest at the end of the stream.
-    ///
-    /// # Errors
-    /// As [`Self::push`].
     pub fn finish(&mut self) -> Result<Vec<u8>, Error> {
         let text = self.decode(&[], true)?;
         self.line.extend(self.masker.push(&text));

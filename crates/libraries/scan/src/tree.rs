@@ -77,9 +77,6 @@ fn scan_entry(scanner: &Scanner, root: &Path, entry: &DirEntry, report: &Report)
 }
 
 /// Scans a stream to its end.
-///
-/// # Errors
-/// When it cannot be read.
 pub fn scan_stream(
     scanner: &Scanner,
     from: impl Read,

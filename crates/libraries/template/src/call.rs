@@ -19,9 +19,6 @@ pub trait Functions {
 
     /// Calls a function with arguments that match its signature. The function charges the budget
     /// for what it computes.
-    ///
-    /// # Errors
-    /// When the function fails.
     fn call(&self, name: &str, call: &Call<'_>) -> Outcome;
 
     /// Why a function without a signature cannot be used.
@@ -83,9 +80,6 @@ impl Call<'_> {
     }
 
     /// The items of an argument.
-    ///
-    /// # Errors
-    /// When it is not a slice.
     pub fn list(&self, at: usize) -> Result<&[Value], &'static str> {
         match self.arguments.get(at) {
             Some(Value::List(list)) => Ok(&list.items),

@@ -26,18 +26,12 @@ pub fn read(path: &Path) -> io::Result<Zeroizing<String>> {
 }
 
 /// Reads a text file, and converts or keeps its line ends.
-///
-/// # Errors
-/// As for [`read`].
 pub fn read_with(path: &Path, line_ends: LineEnds) -> io::Result<Zeroizing<String>> {
     Ok(decode(&read_bytes(File::open(path)?)?, line_ends)?)
 }
 
 /// Reads certificates or keys in PEM. The text between the blocks can have any encoding: OpenSSL
 /// copies names there as it finds them.
-///
-/// # Errors
-/// As for [`read`].
 pub fn read_pem(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     let bytes = read_bytes(File::open(path)?)?;
     match decode(&bytes, LineEnds::Lf) {

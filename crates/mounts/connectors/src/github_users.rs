@@ -85,9 +85,6 @@ impl Api {
     }
 
     /// Whether the owner of a token is a member of an organization.
-    ///
-    /// # Errors
-    /// When GitHub does not answer as expected.
     pub async fn membership(&self, token: &str, organization_id: i64) -> Result<Membership, Error> {
         let answer = Request::get(self.url(&["user"])?).bearer(token).send().await?;
         if answer.status == 401 {

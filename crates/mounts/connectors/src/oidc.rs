@@ -130,9 +130,6 @@ impl Provider {
     }
 
     /// The provider's keys.
-    ///
-    /// # Errors
-    /// As [`Provider::metadata`].
     pub async fn keys(&self) -> Result<Keys, Error> {
         Ok(self.key_set(&self.metadata().await?))
     }
@@ -203,9 +200,6 @@ impl Provider {
     }
 
     /// Starts a device flow; `None` if the provider does not support it.
-    ///
-    /// # Errors
-    /// As [`Provider::exchange`].
     pub async fn device(&self, scope: &str) -> Result<Option<Device>, Error> {
         let metadata = self.metadata().await?;
         let Some(url) = &metadata.device_authorization_endpoint else {

@@ -82,9 +82,6 @@ impl Server {
     }
 
     /// Whether requests to this server are encrypted.
-    ///
-    /// # Errors
-    /// When the address is not valid.
     pub fn is_encrypted(&self) -> Result<bool, Error> {
         Ok(self.url(&[])?.scheme() == "https")
     }
@@ -156,9 +153,6 @@ impl Server {
     }
 
     /// Removes an account and closes its connections. Succeeds if there is none.
-    ///
-    /// # Errors
-    /// When the server does not answer, or refuses.
     pub async fn remove(&self, name: &str) -> Result<(), Error> {
         let status = self.send(Method::DELETE, &["users", name], None).await?.status;
         if (200..300).contains(&status) {

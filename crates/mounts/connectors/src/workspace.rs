@@ -143,9 +143,6 @@ impl Session<'_> {
     }
 
     /// A user's attributes by schema. `schemas` has their names, separated by commas.
-    ///
-    /// # Errors
-    /// When Google refuses the request.
     pub async fn attributes(&self, user: &str, schemas: &str) -> Result<Map<String, Json>, Error> {
         #[derive(Deserialize)]
         struct User {

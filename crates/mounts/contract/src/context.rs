@@ -178,9 +178,6 @@ impl Context<'_> {
 
     /// Whether a user of this auth method is locked out after failed logins. Ask before an expensive check of the
     /// credentials.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn is_locked_out(&mut self, alias: &str) -> Result<bool, Refusal> {
         if self.mount.lockout.disabled {
             return Ok(false);

@@ -109,9 +109,6 @@ impl HeldSecret {
 
 impl HeldScan {
     /// The next records at or below a folder of the mount, each with its path within the folder.
-    ///
-    /// # Errors
-    /// When a record cannot be read.
     pub fn records<T: Stored>(
         &mut self,
         ctx: &mut Context<'_>,
@@ -121,9 +118,6 @@ impl HeldScan {
     }
 
     /// Like [`Self::records`], for those that have many values.
-    ///
-    /// # Errors
-    /// As [`Self::records`].
     pub fn records_up_to<T: Stored>(
         &mut self,
         ctx: &mut Context<'_>,
@@ -140,9 +134,6 @@ impl HeldScan {
     }
 
     /// Describes the next [`Self::records`].
-    ///
-    /// # Errors
-    /// As [`Self::records`].
     pub fn describe<T: Stored>(
         &mut self,
         ctx: &mut Context<'_>,

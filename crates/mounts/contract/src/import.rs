@@ -51,9 +51,6 @@ pub fn described<T: DeserializeOwned>(data: &Json) -> Result<T, Refusal> {
 }
 
 /// Like [`described`], but converts the dates in members named `*_ms` to cluster time.
-///
-/// # Errors
-/// As [`described`].
 pub fn described_with_dates<T: DeserializeOwned>(
     calendar: &Calendar,
     data: &Json,

@@ -159,9 +159,6 @@ impl Lockout {
     }
 
     /// Whether a user is locked out.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn applies(
         txn: &mut Txn,
         namespace: NamespaceId,

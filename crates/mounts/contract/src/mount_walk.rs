@@ -58,9 +58,6 @@ impl<T: Clone + Default + Send + Sync + 'static> MountWalk<T> {
     }
 
     /// Does one transaction's part. Returns whether the walk has ended.
-    ///
-    /// # Errors
-    /// When the state cannot be read, or the visitor fails.
     pub fn step(
         &mut self,
         txn: &mut Txn,
@@ -100,9 +97,6 @@ impl<T: Clone + Default + Send + Sync + 'static> MountWalk<T> {
     }
 
     /// Answers a request with what the whole walk finds. Its route has the field [`CHILD_NAMESPACES`].
-    ///
-    /// # Errors
-    /// As [`Self::step`].
     pub fn answer(
         ctx: &mut SysContext<'_>,
         call: &Call,

@@ -326,9 +326,6 @@ fn place_name(namespace: NamespaceId, id: MountId) -> Name {
 }
 
 /// Finds the mount of a path. Also returns the path within the mount.
-///
-/// # Errors
-/// When the disk fails or a record cannot be decrypted. This applies to all functions of this module.
 pub fn find(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -349,9 +346,6 @@ pub fn find(
 }
 
 /// The committed mount with whose path a text begins, such as a rule of a policy. The commit does not verify these reads.
-///
-/// # Errors
-/// As [`find`].
 pub fn enclosing(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -370,9 +364,6 @@ pub fn enclosing(
 }
 
 /// The mount at exactly this path.
-///
-/// # Errors
-/// As [`find`].
 pub fn at(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -382,9 +373,6 @@ pub fn at(
 }
 
 /// The mount with this id, and whether it was removed. Removed mounts are found until their data is deleted.
-///
-/// # Errors
-/// As [`find`].
 pub fn by_id(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -400,9 +388,6 @@ pub fn by_id(
 }
 
 /// Whether the auth method of an alias is disabled. A migration can have passed its accessor to another mount.
-///
-/// # Errors
-/// As [`find`].
 pub fn is_disabled(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -414,9 +399,6 @@ pub fn is_disabled(
 }
 
 /// Whether a namespace has mounts that are not built in. Removed mounts count until their data is deleted.
-///
-/// # Errors
-/// As [`find`].
 pub fn has_own(txn: &mut Txn, namespace: NamespaceId) -> Result<bool, TxnError> {
     let builtin = BUILTIN.map(|id| id.to_string());
     let found = txn.some_below(
@@ -429,17 +411,11 @@ pub fn has_own(txn: &mut Txn, namespace: NamespaceId) -> Result<bool, TxnError> 
 
 /// All mounts, sorted by path. If there are thousands, the commit verifies only that none was added,
 /// moved or removed.
-///
-/// # Errors
-/// As [`find`].
 pub fn all(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<Arc<MountEntry>>, TxnError> {
     all_within(txn, namespace, "")
 }
 
 /// Like [`all`], for the mounts below a path such as `auth/`.
-///
-/// # Errors
-/// As [`find`].
 pub fn all_within(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -461,17 +437,11 @@ pub fn all_within(
 }
 
 /// All committed mounts, for requests that change nothing: the commit does not verify these reads.
-///
-/// # Errors
-/// As [`find`].
 pub fn committed(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<MountEntry>, TxnError> {
     committed_within(txn, namespace, "")
 }
 
 /// Like [`committed`], for the mounts at or below a path.
-///
-/// # Errors
-/// As [`find`].
 pub fn committed_within(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -483,9 +453,6 @@ pub fn committed_within(
 }
 
 /// The removed mounts whose data is not deleted yet. The commit does not verify these reads.
-///
-/// # Errors
-/// As [`find`].
 pub fn removed(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<MountEntry>, TxnError> {
     let found = txn.read_all_below::<Place>(&places(namespace), ScanGuard::PointInTime)?;
     let removed = found.into_iter().filter_map(|(_, place)| match place {
@@ -509,9 +476,6 @@ pub fn add(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Result<
 }
 
 /// Adds a mount at the path of one that this transaction has removed.
-///
-/// # Errors
-/// As [`find`].
 pub fn add_in_place(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -554,9 +518,6 @@ fn nesting_guard(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<Na
 }
 
 /// Whether there is a mount at a path or below it. The commit verifies this.
-///
-/// # Errors
-/// As [`find`].
 pub fn any_within(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<bool, TxnError> {
     let (name, guard) = (entry_name(namespace, path), nesting_guard(txn, namespace, path)?);
     let mut cursor = Vec::new();
@@ -616,9 +577,6 @@ pub fn check_free(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<(
 }
 
 /// Adds a mount without checking or counting it. For the initial mounts of a namespace.
-///
-/// # Errors
-/// As [`find`].
 pub fn insert(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Result<(), TxnError> {
     let path = entry.path.trim_end_matches('/').to_owned();
     change_generation(txn, namespace)?;
@@ -635,17 +593,11 @@ pub fn insert(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Resu
 }
 
 /// Replaces a mount's settings.
-///
-/// # Errors
-/// As [`find`].
 pub fn replace(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Result<(), TxnError> {
     txn.store(&entry_name(namespace, &entry.path), entry)
 }
 
 /// Removes a mount from its path. [`by_id`] finds its entry until [`forget`] is called.
-///
-/// # Errors
-/// As [`find`].
 pub fn remove(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Result<(), TxnError> {
     if txn.has_unshared_rows()? {
         change_count(txn, namespace, entry.id, |count, txn| count.subtract(txn, 1))?;
@@ -657,9 +609,6 @@ pub fn remove(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Resu
 }
 
 /// Stores the entry of a mount that is at no path.
-///
-/// # Errors
-/// As [`find`].
 pub fn store_removed(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -669,9 +618,6 @@ pub fn store_removed(
 }
 
 /// Deletes the entry of a removed mount, after its data was deleted.
-///
-/// # Errors
-/// As [`find`].
 pub fn forget(txn: &mut Txn, namespace: NamespaceId, id: MountId) -> Result<(), TxnError> {
     txn.delete(&place_name(namespace, id))
 }
@@ -681,9 +627,6 @@ fn imported_name(namespace: NamespaceId, accessor: &str) -> Name {
 }
 
 /// Whether a mount with this accessor exists that came from another server.
-///
-/// # Errors
-/// As [`find`].
 pub fn is_imported(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -693,9 +636,6 @@ pub fn is_imported(
 }
 
 /// See [`is_imported`].
-///
-/// # Errors
-/// As [`find`].
 pub fn mark_imported(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -705,9 +645,6 @@ pub fn mark_imported(
 }
 
 /// See [`is_imported`].
-///
-/// # Errors
-/// As [`find`].
 pub fn unmark_imported(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -727,9 +664,6 @@ pub fn generation_name(namespace: NamespaceId) -> Name {
 }
 
 /// Writes the row [`generation_name`].
-///
-/// # Errors
-/// As [`find`].
 pub fn change_generation(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
     txn.overwrite(&generation_name(namespace), &Generation(txn.index()))
 }

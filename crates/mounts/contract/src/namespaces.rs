@@ -96,9 +96,6 @@ fn path_name(path: &str) -> Name {
 }
 
 /// The namespace at a path; slashes around the path are ignored.
-///
-/// # Errors
-/// When the disk fails or a record cannot be decrypted. This applies to all functions of this module.
 pub fn at(txn: &mut Txn, path: &str) -> Result<Option<Arc<Namespace>>, TxnError> {
     if path.trim_matches('/').is_empty() {
         return Ok(Some(Arc::new(Namespace::root())));
@@ -107,9 +104,6 @@ pub fn at(txn: &mut Txn, path: &str) -> Result<Option<Arc<Namespace>>, TxnError>
 }
 
 /// The namespace with this id.
-///
-/// # Errors
-/// As [`at`].
 pub fn by_id(txn: &mut Txn, id: NamespaceId) -> Result<Option<Arc<Namespace>>, TxnError> {
     if id == NamespaceId::ROOT {
         return at(txn, "");
@@ -125,9 +119,6 @@ pub type Located = (Arc<Namespace>, Arc<MountEntry>, CanonPath);
 
 /// Finds the mount of a path, which may begin with namespaces below the given one. Mounts and namespaces cannot have the
 /// same path. If there is no mount, returns the last namespace of the path.
-///
-/// # Errors
-/// As [`at`].
 pub fn find_mount(
     txn: &mut Txn,
     mut namespace: Arc<Namespace>,
@@ -163,9 +154,6 @@ pub fn check_lock(txn: &mut Txn, namespace: &Namespace) -> Result<(), Refusal> {
 }
 
 /// Whether a namespace or one above it is locked.
-///
-/// # Errors
-/// As [`at`].
 pub fn is_locked(txn: &mut Txn, namespace: &Namespace) -> Result<bool, TxnError> {
     for (end, _) in namespace.path.match_indices('/') {
         let above = namespace.path.get(..end).unwrap_or_default();
@@ -181,9 +169,6 @@ fn locker_name(namespace: &Namespace) -> Name {
 }
 
 /// Locks a namespace for a caller whose token belongs to the namespace with the path `home`.
-///
-/// # Errors
-/// As [`at`].
 pub fn lock(
     txn: &mut Txn,
     namespace: &Namespace,
@@ -198,9 +183,6 @@ pub fn lock(
 
 /// The path of the namespace from which this one was locked; `None` if it has no lock. A lock of an earlier release counts as
 /// that of the root namespace.
-///
-/// # Errors
-/// As [`at`].
 pub fn locked_from(txn: &mut Txn, namespace: &Namespace) -> Result<Option<String>, TxnError> {
     if namespace.lock.is_empty() {
         return Ok(None);
@@ -211,9 +193,6 @@ pub fn locked_from(txn: &mut Txn, namespace: &Namespace) -> Result<Option<String
 }
 
 /// A namespace and all above it, from the inside out; empty if it was removed.
-///
-/// # Errors
-/// As [`at`].
 pub fn with_above(txn: &mut Txn, id: NamespaceId) -> Result<Vec<Arc<Namespace>>, TxnError> {
     let Some(own) = by_id(txn, id)? else {
         return Ok(Vec::new());
@@ -228,9 +207,6 @@ pub fn with_above(txn: &mut Txn, id: NamespaceId) -> Result<Vec<Arc<Namespace>>,
 }
 
 /// The ids of all namespaces below this one. The commit does not verify that there are no others.
-///
-/// # Errors
-/// As [`at`].
 pub fn all_below(txn: &mut Txn, id: NamespaceId) -> Result<Vec<NamespaceId>, TxnError> {
     let Some(own) = by_id(txn, id)? else {
         return Ok(Vec::new());
@@ -242,9 +218,6 @@ pub fn all_below(txn: &mut Txn, id: NamespaceId) -> Result<Vec<NamespaceId>, Txn
 }
 
 /// All namespaces, beginning with the root namespace. The commit does not verify these reads.
-///
-/// # Errors
-/// As [`at`].
 pub fn with_root(txn: &mut Txn) -> Result<Vec<Namespace>, TxnError> {
     let found = txn.read_all_below::<Namespace>(&path_name(""), ScanGuard::PointInTime)?;
     let below = found.into_iter().map(|(_, namespace)| namespace);
@@ -252,9 +225,6 @@ pub fn with_root(txn: &mut Txn) -> Result<Vec<Namespace>, TxnError> {
 }
 
 /// The namespaces directly below a path, by name.
-///
-/// # Errors
-/// As [`at`].
 pub fn children(txn: &mut Txn, path: &str, guard: ScanGuard<'_>) -> Result<Vec<String>, TxnError> {
     let found = txn.list(&path_name(path), guard)?;
     Ok(found.into_iter().map(|child| child.segment).collect())
@@ -312,17 +282,11 @@ pub fn create(
 }
 
 /// Replaces the settings of a namespace.
-///
-/// # Errors
-/// As [`at`].
 pub fn replace(txn: &mut Txn, namespace: &Namespace) -> Result<(), TxnError> {
     txn.store(&path_name(&namespace.path), namespace)
 }
 
 /// Removes a namespace from its path. Its data is deleted afterwards: see [`removed`].
-///
-/// # Errors
-/// As [`at`].
 pub fn remove(txn: &mut Txn, namespace: &Namespace) -> Result<(), TxnError> {
     txn.delete(&path_name(&namespace.path))?;
     txn.delete(&registry("id").with(namespace.id.to_string()))?;
@@ -332,9 +296,6 @@ pub fn remove(txn: &mut Txn, namespace: &Namespace) -> Result<(), TxnError> {
 }
 
 /// Ends the removal of a namespace, after its data was deleted.
-///
-/// # Errors
-/// As [`at`].
 pub fn forget(txn: &mut Txn, id: NamespaceId) -> Result<(), TxnError> {
     txn.delete(&removed().with(id.to_string()))
 }

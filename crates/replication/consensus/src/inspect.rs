@@ -40,9 +40,6 @@ pub enum EntryPayload {
 pub struct Unreadable(&'static str);
 
 /// Decodes a stored log entry. Equal entries have equal bytes.
-///
-/// # Errors
-/// When the bytes cannot be decoded.
 pub fn read_entry(stored: Bytes) -> Result<LogEntry, Unreadable> {
     let entry = codec::to_entry_bytes(stored).map_err(|_| Unreadable("log entry"))?;
     let payload = match entry.payload {
@@ -62,18 +59,12 @@ pub fn read_entry(stored: Bytes) -> Result<LogEntry, Unreadable> {
 }
 
 /// Decodes a stored log id, such as the committed one. Returns index, term and leader.
-///
-/// # Errors
-/// When the bytes cannot be decoded.
 pub fn read_log_id(stored: &[u8]) -> Result<(u64, u64, u64), Unreadable> {
     let id = codec::to_log_id_bytes(stored).map_err(|_| Unreadable("log id"))?;
     Ok((id.index, id.leader_id.term, id.leader_id.node_id))
 }
 
 /// Decodes a stored vote. Returns term, node, and whether a quorum granted it.
-///
-/// # Errors
-/// When the bytes cannot be decoded.
 pub fn read_vote(stored: &[u8]) -> Result<(u64, u64, bool), Unreadable> {
     let vote = codec::to_vote_bytes(stored).map_err(|_| Unreadable("vote"))?;
     Ok((vote.leader_id.term, vote.leader_id.node_id, vote.committed))
@@ -151,9 +142,6 @@ impl Consensus {
     }
 
     /// The stored entries in `from..to` that this node's log has.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn stored_entries(&self, from: u64, to: u64) -> Result<Vec<(u64, Bytes)>, StorageFault> {
         let bounds = self.inner.log.bounds();
         let from = from.max(bounds.purged.map_or(0, |purged| purged.index + 1));

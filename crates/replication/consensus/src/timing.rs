@@ -107,9 +107,6 @@ impl Preset {
 
 impl Timing {
     /// Checks the intervals against each other.
-    ///
-    /// # Errors
-    /// When they do not fit together.
     pub fn check(&self) -> Result<(), TimingError> {
         let ordered = !self.heartbeat.is_zero()
             && self.election_min >= self.heartbeat * 3

@@ -9,15 +9,9 @@ use std::collections::BTreeMap;
 /// Stored rows as bytes. They do not change while a batch is filled.
 pub trait Table {
     /// The stored row of a key.
-    ///
-    /// # Errors
-    /// If the disk fails.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageFault>;
 
     /// The index at which the row of a key was last written; 0 if there is none.
-    ///
-    /// # Errors
-    /// If the disk fails or the row is corrupt.
     fn written_at(&self, key: &[u8]) -> Result<u64, StorageFault> {
         self.get(key)?.map_or(Ok(0), |row| Row::written_at(&row))
     }

@@ -49,9 +49,6 @@ impl Calendar {
     pub const EMPTY: Self = Self { offsets: Vec::new(), jump: None, not_before_ms: 0 };
 
     /// The calendar of a view.
-    ///
-    /// # Errors
-    /// If the disk fails or the row is corrupt.
     pub fn of(view: &(impl View + ?Sized)) -> Result<Self, StorageFault> {
         let row = view.get(&SystemKey::Calendar.to_bytes())?;
         row.map_or_else(|| Ok(Self::default()), |row| Ok(Self::decode(&row.value)?.0))

@@ -120,9 +120,6 @@ fn is_covered(key: &[u8]) -> bool {
 }
 
 /// Computes the digest of all stored rows, hashed as `digest` does. Rows in other spaces are skipped.
-///
-/// # Errors
-/// If the scan fails.
 pub fn recompute(
     digest: &Digest,
     rows: impl Iterator<Item = Result<(Key, Vec<u8>), StorageFault>>,

@@ -69,9 +69,6 @@ const fn advice(format: &u32, supported: &Formats) -> &'static str {
 }
 
 /// The cluster's format in this view. It never goes back.
-///
-/// # Errors
-/// If the disk fails or the row is corrupt.
 pub fn cluster_format(view: &(impl View + ?Sized)) -> Result<u32, StorageFault> {
     let Some(row) = view.get(&SystemKey::Format.to_bytes())? else {
         return Ok(FIRST);

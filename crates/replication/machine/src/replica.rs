@@ -50,23 +50,14 @@ pub trait View: Send + Sync {
     fn position(&self) -> Position;
 
     /// Reads a row.
-    ///
-    /// # Errors
-    /// If the disk fails.
     fn get(&self, key: &[u8]) -> Result<Option<Row>, StorageFault>;
 
     /// The index at which a row was last written; 0 if there is none.
-    ///
-    /// # Errors
-    /// If the disk fails.
     fn written_at(&self, key: &[u8]) -> Result<u64, StorageFault> {
         Ok(self.get(key)?.map_or(0, |row| row.written_at))
     }
 
     /// The cluster's format: see [`crate::cluster_format`].
-    ///
-    /// # Errors
-    /// If the disk fails or the row is corrupt.
     fn format(&self) -> Result<u32, StorageFault> {
         crate::format::cluster_format(self)
     }
@@ -75,9 +66,6 @@ pub trait View: Send + Sync {
     fn outcomes(&self) -> Option<&OutcomeIndex>;
 
     /// The rows whose keys begin with `prefix`, starting at `from` (inclusive), in key order, at most `limit`.
-    ///
-    /// # Errors
-    /// If the disk fails or a row in the range is corrupt.
     fn scan(
         &self,
         prefix: &[u8],
@@ -86,9 +74,6 @@ pub trait View: Send + Sync {
     ) -> Result<Vec<(Key, Row)>, StorageFault>;
 
     /// Like [`View::scan`], but also ends after the row with which keys and values reach `bytes` bytes.
-    ///
-    /// # Errors
-    /// If the disk fails or a row in the range is corrupt.
     fn scan_bytes(
         &self,
         prefix: &[u8],
@@ -112,9 +97,6 @@ pub trait View: Send + Sync {
     }
 
     /// Like [`View::scan`], but returns only the keys, because values can be large.
-    ///
-    /// # Errors
-    /// If the disk fails.
     fn scan_keys(
         &self,
         prefix: &[u8],
@@ -338,9 +320,6 @@ pub trait PeerHandler: Send + Sync {
 pub trait Replica: Send + Sync {
     /// A consistent view of the local state. It may be stale; call [`Replica::read_index`] first for a linearizable
     /// one.
-    ///
-    /// # Errors
-    /// If the disk fails.
     fn view(&self) -> Result<Box<dyn View>, StorageFault>;
 
     /// Joins the next read-index round and waits until this node has applied that index. A [`Replica::view`] taken
@@ -420,9 +399,6 @@ pub trait Replica: Send + Sync {
 
     /// About `bytes` bytes of the log after the entry at `after`, at least one entry, as far as this node has applied it.
     /// `None` if the log does not go back that far.
-    ///
-    /// # Errors
-    /// If the disk fails.
     fn read_log(&self, _after: u64, _bytes: usize) -> Result<Option<AppliedLog>, StorageFault> {
         Ok(None)
     }

@@ -153,9 +153,6 @@ impl Row {
     }
 
     /// The index at which a stored row was last written.
-    ///
-    /// # Errors
-    /// As [`Row::decode`].
     pub fn written_at(bytes: &[u8]) -> Result<u64, StorageFault> {
         Ok(split_row(bytes)?.0)
     }

@@ -148,9 +148,6 @@ pub fn open(dir: &Path, options: &Options) -> Result<Stores, OpenError> {
 }
 
 /// Like [`open`], but a new directory gets this identity.
-///
-/// # Errors
-/// As [`open`].
 pub fn create(dir: &Path, options: &Options, store_id: StoreId) -> Result<Stores, OpenError> {
     let mut local = Local::new(options);
     local.store_id = Some(store_id);

@@ -14,9 +14,6 @@ pub enum TargetSearch {
 }
 
 /// Fails if `has_target` holds for another namespace than the request's, in which the caller has any rights.
-///
-/// # Errors
-/// Also when the state cannot be read.
 pub fn refuse_in_other_namespace(
     ctx: &mut SysContext<'_>,
     search: TargetSearch,

@@ -42,25 +42,16 @@ use holdfast_contract::MountEntry;
 use holdfast_types::NamespaceId;
 
 /// Revokes all tokens that an auth method issued.
-///
-/// # Errors
-/// When the state cannot be read, or the transaction is too large.
 pub fn revoke_mount_tokens(txn: &mut Txn, mount: &MountEntry) -> Result<(), TxnError> {
     token::revoke(txn, &token::mount_anchor(mount))
 }
 
 /// Revokes one token, given by its text.
-///
-/// # Errors
-/// As [`revoke_mount_tokens`].
 pub fn revoke_token(txn: &mut Txn, token: &str) -> Result<(), TxnError> {
     token::stored_key(txn, token).and_then(|key| token::revoke(txn, &key))
 }
 
 /// Revokes all tokens of a namespace.
-///
-/// # Errors
-/// As [`revoke_mount_tokens`].
 pub fn revoke_namespace_tokens(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
     match token::namespace_anchor(namespace) {
         Some(key) => token::revoke(txn, &key),
@@ -79,9 +70,6 @@ pub mod passwords {
 }
 
 /// Writes the initial `default` policy: part of a cluster's first records.
-///
-/// # Errors
-/// When the transaction is too large, or the disk fails.
 pub fn write_default_policy(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
     policy::write_default(txn, namespace)
 }

@@ -44,17 +44,11 @@ impl TokenLease {
     }
 
     /// Revokes the token and its descendants, and deletes what fits into the transaction.
-    ///
-    /// # Errors
-    /// When the state cannot be read. This applies to all functions of this module.
     pub fn revoke(&self, txn: &mut Txn) -> Result<(), TxnError> {
         revoke(txn, &self.key)
     }
 
     /// Like [`Self::revoke`], with three writes. The leader deletes the records.
-    ///
-    /// # Errors
-    /// As [`Self::revoke`].
     pub fn revoke_later(&self, txn: &mut Txn) -> Result<(), TxnError> {
         revoke_later(txn, &self.key)
     }
@@ -71,9 +65,6 @@ pub struct TokenLeases {
 
 impl TokenLeases {
     /// Begins a search.
-    ///
-    /// # Errors
-    /// As [`TokenLease::revoke`].
     pub fn of(txn: &mut Txn, namespace: NamespaceId) -> Result<Self, TxnError> {
         let methods = mounts::committed_within(txn, namespace, "auth/")?.into_iter();
         Ok(Self {
@@ -84,9 +75,6 @@ impl TokenLeases {
     }
 
     /// The lease with an ID, which can be from before a move of its auth method.
-    ///
-    /// # Errors
-    /// As [`TokenLease::revoke`].
     pub fn find(&self, txn: &mut Txn, id: &str) -> Result<Option<TokenLease>, TxnError> {
         let Some((_, key)) = id.rsplit_once("/h") else {
             return Ok(None);
@@ -107,9 +95,6 @@ impl TokenLeases {
     }
 
     /// The leases of the token with a keyed hash and of its ancestors.
-    ///
-    /// # Errors
-    /// As [`TokenLease::revoke`].
     pub fn lineage(&self, txn: &mut Txn, key: &str) -> Result<Vec<TokenLease>, TxnError> {
         let found = lineage(txn, key)?.into_iter();
         Ok(found.filter_map(|(key, record)| self.lease(key, record)).collect())
@@ -117,9 +102,6 @@ impl TokenLeases {
 
     /// The `wanted` leases among the next tokens after `cursor`, which is empty at first. Also
     /// returns whether these were the last tokens.
-    ///
-    /// # Errors
-    /// As [`TokenLease::revoke`].
     pub fn next_page(
         &mut self,
         txn: &mut Txn,
@@ -130,9 +112,6 @@ impl TokenLeases {
     }
 
     /// Like [`Self::next_page`], for the tokens of all namespaces, and also for root tokens.
-    ///
-    /// # Errors
-    /// As [`TokenLease::revoke`].
     pub fn next_tokens(
         &mut self,
         txn: &mut Txn,
@@ -213,9 +192,6 @@ impl TokenLeases {
 }
 
 /// The token with a keyed hash and its ancestors.
-///
-/// # Errors
-/// As [`TokenLease::revoke`].
 pub fn lineage(txn: &mut Txn, key: &str) -> Result<Vec<(String, TokenRecord)>, TxnError> {
     let (mut found, mut key) = (Vec::new(), key.to_owned());
     for _ in 0..=TOKEN_DEPTH_MAX {

@@ -27,9 +27,6 @@ const EXAMINED_AT_ONCE: usize = 10_000;
 const PAGE: usize = 1_000;
 
 /// Revokes all tokens of a user for whom [`create_user_root`] was called.
-///
-/// # Errors
-/// When the state cannot be read, or the transaction is too large.
 pub fn revoke_user(txn: &mut Txn, mount: &MountEntry, alias: &str) -> Result<(), TxnError> {
     revoke(txn, &user_anchor(mount, alias))
 }
@@ -44,25 +41,16 @@ pub fn key(txn: &Txn, token: &str) -> String {
 }
 
 /// The keyed hash under which the records of a token are stored.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn stored_key(txn: &mut Txn, token: &str) -> Result<String, TxnError> {
     crate::token::stored_key(txn, token)
 }
 
 /// Whether the token with this keyed hash is valid.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn is_valid(txn: &mut Txn, key: &str) -> Result<bool, TxnError> {
     Ok(validate(txn, key.to_owned())?.is_some())
 }
 
 /// Whether the owner of a lease is the keyed hash of a token whose record is gone, or that of an ancestor.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn was_deleted(txn: &mut Txn, owner: &str) -> Result<bool, TxnError> {
     if owner.len() != 64 || !owner.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Ok(false);
@@ -81,17 +69,11 @@ pub fn was_deleted(txn: &mut Txn, owner: &str) -> Result<bool, TxnError> {
 }
 
 /// Whether a token is valid, in whichever namespace and from whichever address.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn exists(txn: &mut Txn, token: &str) -> Result<bool, TxnError> {
     Ok(find_anywhere(txn, token)?.is_some())
 }
 
 /// The keyed hash of the valid token of a namespace with this accessor.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn key_of_accessor(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -155,9 +137,6 @@ impl TokenSearch {
 
 /// Up to `limit` valid tokens of the namespace that are `wanted`. While tokens are left to examine, the handler must
 /// return the reply in `Continue`, and is called again.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn search(
     ctx: &mut SysContext<'_>,
     limit: usize,
@@ -168,9 +147,6 @@ pub fn search(
 }
 
 /// Like [`search`], within one transaction.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn search_once(
     ctx: &mut SysContext<'_>,
     limit: usize,
@@ -183,9 +159,6 @@ pub fn search_once(
 }
 
 /// The number of tokens that an auth method has issued; with a role, in the form of [`role_of`], only those of its logins.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn count_issued(
     txn: &mut Txn,
     mount: &MountEntry,
@@ -221,9 +194,6 @@ pub fn count_issued(
 }
 
 /// The records of valid tokens, given by their keyed hashes, and of their descendants, at most `limit`.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn with_descendants(
     txn: &mut Txn,
     keys: Vec<String>,
@@ -253,17 +223,11 @@ pub fn with_descendants(
 }
 
 /// The record of a token, if it is valid and belongs to the context's namespace or one below it.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn find(ctx: &mut SysContext<'_>, token: &str) -> Result<Option<Arc<TokenRecord>>, Refusal> {
     Ok(crate::routes::find_token(ctx, token.trim())?.map(|valid| valid.record))
 }
 
 /// The record of the token of a namespace with this accessor, if it is valid.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn find_by_accessor(
     txn: &mut Txn,
     namespace: NamespaceId,

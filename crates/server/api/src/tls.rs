@@ -35,9 +35,6 @@ pub enum ClientCerts {
 
 impl TlsFiles {
     /// Reads the files as a listener does.
-    ///
-    /// # Errors
-    /// When they cannot be used.
     pub fn check(&self) -> Result<(), TlsError> {
         load(self).map(drop)
     }

@@ -10,9 +10,6 @@ fn names() -> Name {
 }
 
 /// Stores a checkpoint, unless a later one is known.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn store_checkpoint(txn: &mut Txn, checkpoint: &Checkpoint) -> Result<(), TxnError> {
     let name = names().with(&checkpoint.device).with(checkpoint.node.to_string());
     let known = txn.load::<Checkpoint>(&name)?;
@@ -23,9 +20,6 @@ pub fn store_checkpoint(txn: &mut Txn, checkpoint: &Checkpoint) -> Result<(), Tx
 }
 
 /// The last checkpoint of each device and node.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn newest(txn: &mut Txn) -> Result<Vec<Checkpoint>, TxnError> {
     let all = txn.read_all_below(&names(), ScanGuard::PointInTime)?;
     Ok(all.into_iter().map(|(_, checkpoint)| checkpoint).collect())

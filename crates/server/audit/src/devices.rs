@@ -281,9 +281,6 @@ impl Devices {
     }
 
     /// Checks that a new device accepts records on this node, before it is enabled.
-    ///
-    /// # Errors
-    /// When it does not.
     pub async fn check(
         &self,
         entry: &Entry,

@@ -71,9 +71,6 @@ fn name() -> Name {
 
 impl Settings {
     /// Reads the settings.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn load(txn: &mut Txn) -> Result<Arc<Self>, TxnError> {
         Ok(txn.load(&name())?.unwrap_or_default())
     }

@@ -58,9 +58,6 @@ fn hash(line: &str) -> String {
 
 impl SignedTranscripts {
     /// Signs lines. `authority` signs a text as the certificate authority, if the cluster has its key.
-    ///
-    /// # Errors
-    /// When `authority` fails.
     pub fn sign<E>(
         audit_key: AuditKey<'_>,
         lines: &[String],

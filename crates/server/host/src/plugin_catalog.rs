@@ -72,9 +72,6 @@ fn normal_version(text: &str) -> Option<String> {
 }
 
 /// All registered plugins, sorted by name and version.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn all(ctx: &mut SysContext<'_>) -> Result<Vec<Program>, Refusal> {
     let mut all = Vec::new();
     for child in ctx.txn.list(&folder(), ScanGuard::PointInTime)? {
@@ -122,9 +119,6 @@ fn new_revision(ctx: &SysContext<'_>) -> String {
 }
 
 /// The plugin with exactly this version. An empty one names the plugin without a version.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn find(
     ctx: &mut SysContext<'_>,
     name: &str,
@@ -214,9 +208,6 @@ pub fn register(ctx: &mut SysContext<'_>, mut program: Program) -> Result<(), Re
 }
 
 /// Removes the plugin that [`find`] finds, if there is one.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn deregister(ctx: &mut SysContext<'_>, name: &str, version: &str) -> Result<(), Refusal> {
     let Some(found) = find(ctx, name, version)? else {
         return Ok(());

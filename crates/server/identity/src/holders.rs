@@ -17,9 +17,6 @@ pub struct Holder {
 }
 
 /// The entities and groups that have one of these policies themselves. Examines at most `limit` of each kind.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn holders(
     txn: &mut Txn,
     namespace: NamespaceId,

@@ -66,9 +66,6 @@ pub fn login(ctx: &mut SysContext<'_>, login: &Login) -> Result<Option<Arc<Ident
 }
 
 /// Whether the entity with this alias on the context's mount is enabled. `None` if there is no such entity.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn is_enabled(ctx: &mut SysContext<'_>, alias: &str) -> Result<Option<bool>, Refusal> {
     let mount = ctx.mount;
     let mut store = Store::of(ctx);
@@ -118,9 +115,6 @@ pub fn load(
 }
 
 /// The identity with this entity id, and whether it is disabled. `None` if there is no such entity.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn find(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -217,9 +211,6 @@ fn identity(store: &mut Store<'_>, entity: &Entity) -> Result<Arc<Identity>, Ref
 }
 
 /// Whether an entity or a group has a committed alias with this accessor.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn has_aliases(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -233,9 +224,6 @@ pub fn has_aliases(
 }
 
 /// Removes some of the aliases on a removed auth mount. Returns whether there may be more.
-///
-/// # Errors
-/// When the state cannot be read or written.
 pub fn remove_aliases(
     txn: &mut Txn,
     namespace: NamespaceId,

@@ -113,9 +113,6 @@ fn entry(namespace: NamespaceId, at_ms: u64, what: &Expiring) -> Name {
 }
 
 /// Adds an entry. `at_ms` is in milliseconds since the Unix epoch.
-///
-/// # Errors
-/// When the transaction is too large, or the disk fails.
 pub fn schedule(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -126,9 +123,6 @@ pub fn schedule(
 }
 
 /// Removes an entry, if it exists.
-///
-/// # Errors
-/// As [`schedule`].
 pub fn unschedule(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -139,9 +133,6 @@ pub fn unschedule(
 }
 
 /// Moves an entry to another time. `None` stands for no entry.
-///
-/// # Errors
-/// As [`schedule`].
 pub fn reschedule(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -159,17 +150,11 @@ pub fn reschedule(
 }
 
 /// Up to `limit` entries that are due at `now_ms`, earliest first.
-///
-/// # Errors
-/// When the disk fails or a name cannot be decrypted.
 pub fn due(txn: &mut Txn, now_ms: u64, limit: usize) -> Result<Vec<DueItem>, TxnError> {
     due_after(txn, now_ms, &mut Vec::new(), limit)
 }
 
 /// Like [`due`], but starts after `cursor`, which is empty at first, and sets it to the last entry.
-///
-/// # Errors
-/// As [`due`].
 pub fn due_after(
     txn: &mut Txn,
     now_ms: u64,
@@ -204,9 +189,6 @@ pub fn due_after(
 }
 
 /// The time of the earliest entry, milliseconds since the Unix epoch; `None` when the index is empty.
-///
-/// # Errors
-/// As [`due`].
 pub fn next_ms(txn: &mut Txn) -> Result<Option<u64>, TxnError> {
     let first =
         txn.scan_ordered(NamespaceId::ROOT, Class::Expiry, u64::MAX, 1, ScanGuard::Repeated)?;

@@ -34,9 +34,6 @@ fn new_work(namespace: NamespaceId, mount: MountId, job: &str) -> Name {
 }
 
 /// Loads the record of a job.
-///
-/// # Errors
-/// When the disk fails or a record cannot be decrypted. This applies to all functions of this module.
 pub fn load(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -47,9 +44,6 @@ pub fn load(
 }
 
 /// Stores the record of a job and schedules its next run.
-///
-/// # Errors
-/// As [`load`].
 pub fn store(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -67,9 +61,6 @@ pub fn store(
 }
 
 /// Runs a job at this time, unless its next run is earlier.
-///
-/// # Errors
-/// As [`load`].
 pub fn run_by(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -97,9 +88,6 @@ pub fn run_by(
 }
 
 /// Records that a request has failed at the work of a job, and makes the job due. Its next run replaces the error.
-///
-/// # Errors
-/// As [`load`].
 pub fn report_failure(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -115,9 +103,6 @@ pub fn report_failure(
 }
 
 /// Makes the scheduled jobs of a mount due.
-///
-/// # Errors
-/// As [`load`].
 pub fn wake(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(), TxnError> {
     for job in txn.list(&jobs(namespace, mount), ScanGuard::PointInTime)? {
         run_by(txn, namespace, mount, &job.segment, txn.now_ms())?;
@@ -126,9 +111,6 @@ pub fn wake(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(),
 }
 
 /// Ends the jobs of a removed mount.
-///
-/// # Errors
-/// As [`load`].
 pub fn remove(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(), TxnError> {
     let all = jobs(namespace, mount);
     for job in txn.list(&all, ScanGuard::Tolerated("the job of a removed mount does not run"))? {

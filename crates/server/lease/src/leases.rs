@@ -79,9 +79,6 @@ fn link(namespace: NamespaceId, token_key: &str, id: &LeaseId) -> Name {
 }
 
 /// Loads a lease.
-///
-/// # Errors
-/// When the disk fails or a record cannot be decrypted. This applies to all functions of this module.
 pub fn load(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -91,9 +88,6 @@ pub fn load(
 }
 
 /// Creates or replaces a lease and moves its entry in the expiry index to `due_ms`.
-///
-/// # Errors
-/// As [`load`].
 pub fn store(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -111,9 +105,6 @@ pub fn store(
 }
 
 /// Deletes the links from the owners of a lease. After a restore, it can have two, each on a line of its `token_key`.
-///
-/// # Errors
-/// As [`load`].
 pub fn unlink(txn: &mut Txn, namespace: NamespaceId, lease: &Lease) -> Result<(), TxnError> {
     lease
         .token_key
@@ -122,9 +113,6 @@ pub fn unlink(txn: &mut Txn, namespace: NamespaceId, lease: &Lease) -> Result<()
 }
 
 /// Deletes the records of a revoked lease.
-///
-/// # Errors
-/// As [`load`].
 pub fn delete(txn: &mut Txn, namespace: NamespaceId, lease: &Lease) -> Result<(), TxnError> {
     let id = LeaseId::of(lease);
     reschedule(txn, namespace, lease.due_ms, None, &id.expiring())?;
@@ -135,9 +123,6 @@ pub fn delete(txn: &mut Txn, namespace: NamespaceId, lease: &Lease) -> Result<()
 }
 
 /// Marks a lease as revoked, if it exists. The leader or the caller removes its secret afterwards.
-///
-/// # Errors
-/// As [`load`].
 pub fn end(txn: &mut Txn, namespace: NamespaceId, id: &LeaseId) -> Result<(), TxnError> {
     let Some(lease) = load(txn, namespace, id)? else {
         return Ok(());
@@ -168,9 +153,6 @@ fn linked(segments: &[String]) -> Result<(NamespaceId, LeaseId), TxnError> {
 }
 
 /// Up to `limit` committed leases of a token, with their namespaces.
-///
-/// # Errors
-/// As [`load`].
 pub fn some_of_token(
     txn: &mut Txn,
     token_key: &str,
@@ -181,9 +163,6 @@ pub fn some_of_token(
 }
 
 /// The owners of the next `limit` leases that have one, after `cursor`, which is empty at first.
-///
-/// # Errors
-/// As [`load`].
 pub fn next_owners(
     txn: &mut Txn,
     cursor: &mut Vec<u8>,
@@ -196,9 +175,6 @@ pub fn next_owners(
 
 /// Marks up to `limit` leases of a token as revoked, and returns their number. Fewer than `limit` means that none are
 /// left.
-///
-/// # Errors
-/// As [`load`].
 pub fn end_of_token(
     txn: &mut Txn,
     token_key: &str,
@@ -227,9 +203,6 @@ pub fn end_of_token(
 /// Marks leases of a removed mount as revoked, and schedules another attempt for those whose revocation failed too often.
 /// Examines up to `limit` committed leases after `cursor`, which is empty at first, and sets it to the last one. Returns
 /// their number; 0 means that none are left.
-///
-/// # Errors
-/// As [`load`].
 pub fn end_of_mount(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -253,9 +226,6 @@ pub fn end_of_mount(
 }
 
 /// Up to `limit` committed leases of a mount below a path.
-///
-/// # Errors
-/// As [`load`].
 pub fn first_below(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -269,9 +239,6 @@ pub fn first_below(
 }
 
 /// Like [`first_below`], but starts after `cursor`, which is empty at first, and sets it to the last lease.
-///
-/// # Errors
-/// As [`load`].
 pub fn next_below(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -292,9 +259,6 @@ pub fn next_below(
 }
 
 /// The names of leases and directories directly below a path. Directories have a trailing slash.
-///
-/// # Errors
-/// As [`load`].
 pub fn list(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -310,17 +274,11 @@ pub fn list(
 }
 
 /// The number of committed leases of a mount.
-///
-/// # Errors
-/// As [`load`].
 pub fn count(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<usize, TxnError> {
     txn.count_below(&below(namespace, mount, ""), ScanGuard::PointInTime)
 }
 
 /// Whether a mount has committed leases.
-///
-/// # Errors
-/// As [`load`].
 pub fn exist(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -331,9 +289,6 @@ pub fn exist(
 }
 
 /// Whether a mount has leases, which need its settings to be revoked.
-///
-/// # Errors
-/// As [`load`].
 pub fn need_settings(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -344,9 +299,6 @@ pub fn need_settings(
 }
 
 /// Reads up to `limit` committed leases of a mount after `cursor`, and sets it to the last one.
-///
-/// # Errors
-/// When the disk fails or a record is corrupt.
 pub fn read_next(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -366,9 +318,6 @@ pub fn entity_owner(entity_id: &str) -> String {
 }
 
 /// Gives up to `limit` leases of a token to other owners, and returns their number. They still end by `end_ms`.
-///
-/// # Errors
-/// As [`load`].
 pub fn pass_on(
     txn: &mut Txn,
     token_key: &str,

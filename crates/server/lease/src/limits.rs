@@ -156,9 +156,6 @@ fn covers(limited: &str, path: &str) -> bool {
 }
 
 /// The limit that `owner` has set.
-///
-/// # Errors
-/// When the disk fails or a record cannot be decrypted. This applies to all functions of this module.
 pub fn get(
     txn: &mut Txn,
     owner: NamespaceId,
@@ -178,7 +175,7 @@ pub fn get(
 /// Sets the limit of `owner`. Existing leases are kept, even if there are more. `count` finds their number.
 ///
 /// # Errors
-/// As [`get`], and those of `count`.
+/// Those of `count`, besides those of storage.
 pub fn set(
     txn: &mut Txn,
     owner: NamespaceId,
@@ -198,9 +195,6 @@ pub fn set(
 }
 
 /// Removes the limit of `owner`.
-///
-/// # Errors
-/// As [`get`].
 pub fn remove(
     txn: &mut Txn,
     owner: NamespaceId,
@@ -245,9 +239,6 @@ fn list_path(
 }
 
 /// The number of existing leases. Does not count the tokens of auth methods.
-///
-/// # Errors
-/// As [`get`].
 pub fn count(txn: &mut Txn, namespace: NamespaceId, scope: &Scope) -> Result<u64, TxnError> {
     let leases = Name::new(namespace, Class::Lease);
     let of = |mount: &MountId| leases.clone().with(mount.to_string());
@@ -302,17 +293,11 @@ fn covering(
 }
 
 /// Counts a new lease or token. Returns false if a limit is reached; it must then not be created.
-///
-/// # Errors
-/// As [`get`].
 pub fn take(txn: &mut Txn, namespace: NamespaceId, counted: Counted<'_>) -> Result<bool, TxnError> {
     increase(txn, namespace, counted, true)
 }
 
 /// Counts an imported lease or token, also beyond a limit: it already exists.
-///
-/// # Errors
-/// As [`get`].
 pub fn add(txn: &mut Txn, namespace: NamespaceId, counted: Counted<'_>) -> Result<(), TxnError> {
     increase(txn, namespace, counted, false).map(drop)
 }
@@ -339,9 +324,6 @@ fn increase(
 }
 
 /// Counts a deleted lease or token.
-///
-/// # Errors
-/// As [`get`].
 pub fn give_back(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -354,9 +336,6 @@ pub fn give_back(
 }
 
 /// Subtracts the leases of a namespace that is being removed from the limits above it.
-///
-/// # Errors
-/// As [`get`].
 pub fn leave(txn: &mut Txn, namespace: &Namespace) -> Result<(), TxnError> {
     let above = namespaces::with_above(txn, namespace.id)?;
     for above in above.iter().filter(|above| above.id != namespace.id) {

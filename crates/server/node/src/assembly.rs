@@ -20,9 +20,6 @@ pub struct Assembly {
 impl Assembly {
     /// Starts consensus and everything above it on the current runtime. `environment` should have the same clock as
     /// `options`. `pipeline` creates the request pipeline: [`Core::new`], or one with additional kinds of mounts.
-    ///
-    /// # Errors
-    /// When consensus does not start.
     pub async fn start(
         options: Options,
         environment: Arc<dyn Environment>,

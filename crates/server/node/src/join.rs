@@ -85,9 +85,6 @@ impl NodeDir {
     }
 
     /// Whether this machine has begun to join a cluster and is not a member yet.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
     pub fn is_joining(&self) -> Result<bool, SetupError> {
         self.has(&self.file(JOINING_FILE))
     }

@@ -181,9 +181,6 @@ impl NodeDir {
     }
 
     /// The node's configuration; `None` if there is no node yet.
-    ///
-    /// # Errors
-    /// When the configuration is invalid.
     pub fn config(&self) -> Result<Option<Config>, SetupError> {
         let file = self.file("holdfast.toml");
         if !self.has(&file)? {
@@ -252,9 +249,6 @@ impl NodeDir {
     }
 
     /// Changes the region of the node. The others learn it from the node itself.
-    ///
-    /// # Errors
-    /// When the configuration is invalid, or a file cannot be written.
     pub fn set_region(&self, region: &str) -> Result<(), SetupError> {
         let Some(config) = self.config()? else {
             return Ok(());
@@ -341,9 +335,6 @@ impl NodeDir {
     }
 
     /// Removes the node, so that the machine can join again with another node id.
-    ///
-    /// # Errors
-    /// When a file cannot be removed.
     pub fn reset(&self) -> Result<(), SetupError> {
         // The configuration first: without it, the rest is not used.
         for name in ["holdfast.toml", "members.toml", "data"] {

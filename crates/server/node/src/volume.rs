@@ -8,9 +8,6 @@ use std::path::Path;
 
 /// If the store in a node's directory is writable by its group and closed to others, leaves the
 /// group no more access to the node's files than others have. Returns whether it did.
-///
-/// # Errors
-/// When a directory cannot be read or a mode cannot be changed.
 pub fn remove_group_access(dir: &Path) -> io::Result<bool> {
     let store = dir.join("data");
     let about = fs::symlink_metadata(&store).ok();

@@ -8,9 +8,6 @@ use holdfast_check::Ruling;
 use holdfast_sim::{Detail, Options, Outcome, catch_panic, run};
 
 /// Executes the command line and returns the exit code.
-///
-/// # Errors
-/// If the simulator itself fails.
 pub(crate) fn execute(args: &Args) -> anyhow::Result<Exit> {
     if let Some(what) = args.measure {
         return figures::measure(what, args);

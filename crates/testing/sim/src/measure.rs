@@ -75,9 +75,6 @@ pub fn measure_failover(seed: u64, loss: Loss, read_leases: bool) -> Result<Dura
 }
 
 /// Loads five voters and 26 non-voters in five regions. With read leases, every node holds one.
-///
-/// # Errors
-/// If the cluster does not start, a request fails, or the leader changes.
 pub fn measure_scale(seed: u64, load: Load, read_leases: bool) -> Result<ScaleResult, String> {
     on_virtual_time(seed, async {
         let cluster = stopped_cluster(seed, (5, 26), Geography::FiveRegions, read_leases);
@@ -89,9 +86,6 @@ pub fn measure_scale(seed: u64, load: Load, read_leases: bool) -> Result<ScaleRe
 
 /// Lets `clients` on each node write one secret again and again, with five voters and these non-voters in five regions.
 /// Returns how long that took, and the latencies of all writes.
-///
-/// # Errors
-/// If the cluster does not start, or a write fails.
 pub fn measure_hot_secret(
     seed: u64,
     non_voters: u64,

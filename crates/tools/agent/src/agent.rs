@@ -40,9 +40,6 @@ impl Drop for Removed {
 }
 
 /// Runs until a signal, the end of the command, or an error. Returns the exit code.
-///
-/// # Errors
-/// When the configuration cannot be used.
 pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Error> {
     for warning in &config.warnings {
         tracing::warn!("{warning}");

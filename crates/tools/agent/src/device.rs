@@ -196,9 +196,6 @@ impl Device {
     }
 
     /// The identity in a directory, if there is one.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn load(directory: &Path) -> Result<Option<Self>, Error> {
         let path = directory.join("device.json");
         let text = match std::fs::read(&path) {

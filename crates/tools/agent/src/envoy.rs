@@ -34,9 +34,6 @@ const REQUEST_BYTES_MAX: usize = 1024 * 1024;
 const SECRET_TYPE: &str = "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret";
 
 /// Serves Envoy until this is cancelled.
-///
-/// # Errors
-/// When the socket cannot be opened.
 pub(crate) async fn serve(config: Envoy, sources: Arc<Sources>) -> Result<u8, Error> {
     let socket = Socket::open(config.address, "the service for Envoy").await?;
     let service = SecretDiscoveryServiceServer::new(Service {

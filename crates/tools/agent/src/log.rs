@@ -31,9 +31,6 @@ pub struct LogSettings {
 }
 
 /// The level that one of Vault's names stands for.
-///
-/// # Errors
-/// When there is none.
 pub fn log_level(name: &str) -> Result<&'static str, &'static str> {
     match name.trim().to_ascii_lowercase().as_str() {
         "trace" => Ok("trace"),
@@ -46,18 +43,12 @@ pub fn log_level(name: &str) -> Result<&'static str, &'static str> {
 }
 
 /// A time such as `24h`, as the configuration accepts it.
-///
-/// # Errors
-/// When it is none.
 pub fn log_duration(text: &str) -> Result<Duration, &'static str> {
     crate::config::duration(text).ok_or("must be a time such as 30m or 24h")
 }
 
 impl LogSettings {
     /// Starts logging.
-    ///
-    /// # Errors
-    /// When the file cannot be opened.
     pub fn start(&self) -> Result<(), Error> {
         let level = self.level.unwrap_or("info");
         let Some(path) = &self.file else {

@@ -109,9 +109,6 @@ impl ApiServer {
     }
 
     /// The namespace of this process.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn namespace(&self) -> Result<String, ApiError> {
         Ok(read(&self.directory.join("namespace"))?.trim().to_owned())
     }

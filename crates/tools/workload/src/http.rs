@@ -49,8 +49,6 @@ pub(crate) struct HttpNodes {
 }
 
 impl HttpNodes {
-    /// # Errors
-    /// If the CA certificate is invalid or the HTTP client cannot be created.
     pub(crate) fn new(target: &Target, timeout: Duration) -> Result<Self, reqwest::Error> {
         // Fails only if a provider is installed already, which is then used.
         drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
@@ -75,9 +73,6 @@ impl HttpNodes {
 
 impl Request {
     /// The request for the server at this URL.
-    ///
-    /// # Errors
-    /// If the URL is invalid.
     pub fn to_http(&self, base: &str) -> Result<http::Request<String>, http::Error> {
         let mut url = format!("{}/v1/{}", base.trim_end_matches('/'), self.path);
         if let Some(version) = self.version {

@@ -72,9 +72,6 @@ struct State {
 
 impl Sampler {
     /// Starts polling every node at this interval. Times are those of the recorder.
-    ///
-    /// # Errors
-    /// If the HTTP client cannot be created.
     pub fn start(
         target: &Target,
         recorder: &Recorder,

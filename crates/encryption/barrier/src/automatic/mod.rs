@@ -216,9 +216,6 @@ fn is_lifted(view: &dyn View, keys: &OpenKeys) -> Result<bool, StorageFault> {
 
 impl KeyAdmin<'_> {
     /// Records that the last manual seal is over. The keys of this transaction prove it.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn lift_manual_seal(&mut self) -> Result<(), TxnError> {
         if is_lifted(&*self.view, &self.keys)? {
             return Ok(());

@@ -23,9 +23,6 @@ fn record() -> Name {
 
 impl Txn {
     /// What each retired audit key derives, from version 1.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn with_retired_audit_keys<T>(
         &mut self,
         derive: impl Fn(AuditKey<'_>) -> T,

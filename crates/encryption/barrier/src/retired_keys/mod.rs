@@ -32,9 +32,6 @@ impl Txn {
 
     /// Whether a rekey has issued or retired shares since the state with this log index and time. New shares count from
     /// their issue, because without verification they become the active set only at their first use.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn has_rekeyed_since(&mut self, index: u64, time_ms: u64) -> Result<bool, TxnError> {
         let row = self.read_row(&SystemKey::SealConfig.to_bytes())?;
         if row.is_none_or(|row| row.written_at <= index) {
@@ -69,9 +66,6 @@ impl Txn {
     }
 
     /// The number of retired root keys.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn count_retired_root_keys(&mut self) -> Result<usize, TxnError> {
         Ok(self.retired_root_keys()?.len())
     }
@@ -79,17 +73,11 @@ impl Txn {
 
 impl KeyAdmin<'_> {
     /// Erases the retired root keys. Only their own shares then open older snapshots.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn erase_retired_root_keys(&mut self) -> Result<(), TxnError> {
         self.delete(&root_keys_record())
     }
 
     /// Erases the keys of batch tokens that were retired up to a time, which revokes their tokens.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn erase_retired_batch_keys(&mut self, until_ms: u64) -> Result<(), TxnError> {
         let keys = self.keys.keyring.batch_key_times();
         // A key is retired when the next one is added.

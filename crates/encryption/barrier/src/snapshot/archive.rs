@@ -47,9 +47,6 @@ fn add(archive: &mut Builder<GzEncoder<Vec<u8>>>, part: &[u8], number: u64) -> i
 }
 
 /// The snapshot in a file, which is an archive or the snapshot itself.
-///
-/// # Errors
-/// When the file cannot be read.
 pub fn unpacked<'a>(mut file: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut start = Vec::new();
     file.by_ref().take(GZIP.len() as u64).read_to_end(&mut start)?;

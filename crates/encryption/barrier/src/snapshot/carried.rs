@@ -50,18 +50,12 @@ impl Txn {
     }
 
     /// Whether data from before the last restore waits to be taken.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn has_carried(&self) -> Result<bool, TxnError> {
         Ok(self.carried_row()?.is_some())
     }
 
     /// Takes the data from before the last restore: the transaction deletes the row. `None` if there is none, or if the keys do
     /// not open it. Any member can write such a row, so the content must be checked.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn take_carried(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>, TxnError> {
         let Some((key, row)) = self.carried_row()? else {
             return Ok(None);
@@ -72,9 +66,6 @@ impl Txn {
     }
 
     /// The same without deleting the row.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn peek_carried(&self) -> Result<Option<Zeroizing<Vec<u8>>>, TxnError> {
         let (key, context) = (key_of(&self.keys), context(self.keys.cluster));
         let row = self.carried_row()?;

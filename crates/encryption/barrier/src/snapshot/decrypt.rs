@@ -18,9 +18,6 @@ pub struct DecryptedRecords {
 
 impl Txn {
     /// Decrypts every record, and discards the plaintext. It blocks.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn decrypt_all(mut self) -> Result<DecryptedRecords, TxnError> {
         let prefix = [Space::Record as u8];
         let (mut counts, mut from) = (DecryptedRecords::default(), prefix.to_vec());

@@ -82,9 +82,6 @@ impl<R: Read> SnapshotReader<R> {
     }
 
     /// The next rows in key order. None are left after an empty list; the digest was then correct.
-    ///
-    /// # Errors
-    /// When the file is damaged or cannot be read.
     pub fn next_rows(&mut self) -> Result<Vec<(Key, Row)>, SnapshotError> {
         if self.end.is_some() {
             return Ok(Vec::new());
@@ -228,9 +225,6 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// Reads a whole snapshot, which can be in an archive, and checks it.
-    ///
-    /// # Errors
-    /// When it is damaged, or cannot be read.
     pub fn check(source: impl Read) -> Result<Self, SnapshotError> {
         let mut reader = SnapshotReader::open(unpacked(source)?)?;
         let mut keys = Vec::new();

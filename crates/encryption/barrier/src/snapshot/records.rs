@@ -44,9 +44,6 @@ impl RowPages {
 impl Txn {
     /// Copies the next records below a name of a snapshot, except those in some folders. The cursor is empty at first.
     /// Returns how many it has read; 0 at the end.
-    ///
-    /// # Errors
-    /// When a record does not open, or the disk fails.
     pub fn copy_from(
         &mut self,
         (saved, from): (&mut Self, &Name),
@@ -74,9 +71,6 @@ impl Txn {
 
     /// Visits the records below a name that differ in a snapshot of this cluster, with the segments after the name. Each
     /// record takes one from `budget`, and at 0 the comparison is incomplete. It blocks.
-    ///
-    /// # Errors
-    /// When a record does not open, or the disk fails.
     pub fn compare_with(
         &mut self,
         saved: &mut Self,
@@ -126,9 +120,6 @@ impl Txn {
     }
 
     /// Whether restoring a snapshot would make key shares valid that are not valid now.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn lacks_shares_of(&self, saved: &Self) -> Result<bool, TxnError> {
         let (now, then) = (SealConfig::of(&*self.view)?, SealConfig::of(&*saved.view)?);
         Ok(then.iter().flat_map(SealConfig::seals).any(|old| {
@@ -137,9 +128,6 @@ impl Txn {
     }
 
     /// Whether the state of a snapshot would open snapshots of this one.
-    ///
-    /// # Errors
-    /// When the snapshot cannot be read.
     pub fn is_opened_by(&self, saved: &mut Self) -> Result<bool, TxnError> {
         let mut known = saved.retired_root_keys()?.chain([saved.keys.root_key.duplicate()]);
         Ok(known.any(|key| key.expose().ct_eq(self.keys.root_key.expose()).into()))

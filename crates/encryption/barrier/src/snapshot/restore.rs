@@ -165,17 +165,11 @@ type Writes = Result<Vec<Write>, RestoreError>;
 
 impl Barrier {
     /// Whether a snapshot is being restored, or a restore was interrupted.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn is_restoring(&self) -> Result<bool, StorageFault> {
         is_running(&*self.replica().view()?)
     }
 
     /// Whether an unseal of this node has found that the restored archive was altered. Nobody can have a token then.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn has_rejected_restore(&self) -> Result<bool, StorageFault> {
         Ok(self.has_rejected(self.replica().view()?.written_at(&SystemKey::Keyring.to_bytes())?))
     }
@@ -185,9 +179,6 @@ impl Barrier {
     }
 
     /// Whether a file that begins so can complete the interrupted restore. True if there is none.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn accepts_snapshot(&self, beginning: &[u8; 32]) -> Result<bool, StorageFault> {
         let mark = Mark::of(&*self.replica().view()?)?;
         Ok(mark.is_none_or(|(mark, _)| {
@@ -542,9 +533,6 @@ impl Barrier {
     }
 
     /// Ends the pause after a restore while the cluster is still sealed.
-    ///
-    /// # Errors
-    /// When the cluster does not accept the write.
     pub async fn resume_outbound(&self) -> Result<(), RestoreError> {
         let write = Instance::of(&*self.replica().view()?)?.resume();
         match write {

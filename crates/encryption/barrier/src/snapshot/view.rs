@@ -56,9 +56,6 @@ pub enum OpenError {
 
 impl OpenSnapshot {
     /// Reads and checks a whole file, without moving its position.
-    ///
-    /// # Errors
-    /// When it is damaged, or cannot be read.
     pub fn new(file: File) -> Result<Self, SnapshotError> {
         let mut reader =
             SnapshotReader::open(BufReader::new(holdfast_os::ReadAt { file: &file, offset: 0 }))?;
@@ -90,9 +87,6 @@ impl OpenSnapshot {
     }
 
     /// The number of records at and below a name. It reads two parts. The transaction is one in this snapshot.
-    ///
-    /// # Errors
-    /// When the file cannot be read.
     pub fn count_below(&self, txn: &mut Txn, name: &Name) -> Result<usize, TxnError> {
         let key = &txn.encrypt_name(name)?.key;
         Ok(self.0.rows_before(&after_prefix(key))? - self.0.rows_before(key)?)

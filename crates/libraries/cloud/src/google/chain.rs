@@ -80,9 +80,6 @@ impl Chain {
     }
 
     /// The email address of the service account; `None` for a user or a federated principal.
-    ///
-    /// # Errors
-    /// When the source fails.
     pub async fn email(&self) -> Result<Option<String>, Error> {
         if let Some(file) = self.file()? {
             return Ok(file.email());
@@ -94,9 +91,6 @@ impl Chain {
     }
 
     /// The project in the credentials file, in `GOOGLE_CLOUD_PROJECT`, or of the machine.
-    ///
-    /// # Errors
-    /// When the source fails.
     pub async fn project(&self) -> Result<Option<String>, Error> {
         let named = self.variable("GOOGLE_CLOUD_PROJECT").map(str::to_owned);
         if let Some(file) = self.file()? {

@@ -15,9 +15,6 @@ const ENDPOINT: &str = "CLOUDSDK_API_ENDPOINT_OVERRIDES_IAMCREDENTIALS";
 impl Chain {
     /// An identity token from the metadata server, which also describes the instance. `account` is
     /// `default` or the email address of the machine's service account.
-    ///
-    /// # Errors
-    /// When the metadata server does not answer, or refuses.
     pub async fn identity_token(
         &self,
         account: &str,

@@ -20,9 +20,6 @@ const SUBMODULE: &str = "160000";
 /// Scans the files that commits added or changed: those in a range such as `main..HEAD`, or all.
 ///
 /// A secret is reported for the first commit that contains it. Those that a file had before the range are left out.
-///
-/// # Errors
-/// When `git` fails.
 pub fn scan_history(
     scanner: &Scanner,
     repository: &Path,
@@ -61,9 +58,6 @@ pub fn scan_history(
 }
 
 /// Scans the staged files. Secrets that the last commit already has are left out.
-///
-/// # Errors
-/// When `git` fails.
 pub fn scan_staged(scanner: &Scanner, repository: &Path, report: &Report) -> Result<(), Error> {
     let head = git(repository)
         .args(["rev-parse", "--quiet", "--verify", "HEAD"])

@@ -58,9 +58,6 @@ impl Builder {
     }
 
     /// The index as text.
-    ///
-    /// # Errors
-    /// When there are no random numbers.
     pub fn finish(&self) -> Result<String, IndexError> {
         let mut salt = [0; SALT_BYTES];
         getrandom::fill(&mut salt).map_err(|_| IndexError::Crypto)?;

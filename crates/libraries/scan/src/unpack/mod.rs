@@ -28,9 +28,6 @@ const EXPANDED_BYTES_MAX: u64 = 16 << 30;
 const RATIO_MAX: u64 = 250;
 
 /// Scans a file and passes on its secrets. An entry's place is `archive!/name`.
-///
-/// # Errors
-/// When the file itself cannot be read.
 pub(crate) fn scan_file(
     scanner: &Scanner,
     report: &Report,

@@ -46,9 +46,6 @@ fn or_gone(result: Result<(), Error>) -> Result<(), Error> {
 
 impl Account {
     /// Looks up a role of this account by its name; `None` if there is none.
-    ///
-    /// # Errors
-    /// When AWS does not answer, or refuses.
     pub async fn role(&self, name: &str) -> Result<Option<IamRole>, Error> {
         let answer = match self.iam("GetRole", parameters(&[("RoleName", name)])).await {
             Err(why) if why.is("NoSuchEntity") => return Ok(None),

@@ -192,9 +192,6 @@ fn add_tags(parameters: &mut Parameters, tags: &[(String, String)]) {
 
 impl Account {
     /// Checks regions and addresses.
-    ///
-    /// # Errors
-    /// When one is not valid.
     pub fn check(&self) -> Result<(), Error> {
         for service in [Service::Iam, Service::Sts] {
             self.endpoint(service)?;
@@ -212,9 +209,6 @@ impl Account {
     }
 
     /// Does a task.
-    ///
-    /// # Errors
-    /// When AWS does not answer, or refuses.
     pub async fn run(&self, task: &Task) -> Result<Answer, Error> {
         let keys = match task {
             Task::Keys(user) => {

@@ -36,9 +36,6 @@ impl Secrets {
     }
 
     /// The names of all secrets with the prefix.
-    ///
-    /// # Errors
-    /// When AWS does not answer, or refuses.
     pub async fn names(&self) -> Result<Vec<String>, Error> {
         let mut names = Vec::new();
         let mut request = json!({ "MaxResults": 100 });
@@ -57,9 +54,6 @@ impl Secrets {
     }
 
     /// The current value: `SecretString`, or `SecretBinary` in base64.
-    ///
-    /// # Errors
-    /// When AWS does not answer, or refuses.
     pub async fn value(&self, name: &str) -> Result<Json, Error> {
         let request = json!({ "SecretId": name });
         let answer = self.call("GetSecretValue", &request).await?;

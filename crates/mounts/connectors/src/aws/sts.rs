@@ -61,9 +61,6 @@ pub fn sts_error_code(body: &[u8]) -> Option<String> {
 
 impl Account {
     /// The account of a role, with credentials for the shortest time that STS allows.
-    ///
-    /// # Errors
-    /// When AWS does not answer, or refuses.
     pub async fn assume(&self, role: &str, external_id: &str) -> Result<Self, Error> {
         let given = parameters(&[
             ("RoleArn", role),

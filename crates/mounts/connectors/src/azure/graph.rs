@@ -38,9 +38,6 @@ pub struct NewSecret {
 
 impl Tenant {
     /// Adds a secret to the tenant's own application. Also returns the id of the current one, if it can be identified.
-    ///
-    /// # Errors
-    /// When Microsoft refuses.
     pub async fn add_own_secret(
         &self,
         name: &str,
@@ -56,9 +53,6 @@ impl Tenant {
     }
 
     /// Removes the secret with this id from the tenant's own application.
-    ///
-    /// # Errors
-    /// When Microsoft refuses.
     pub async fn remove_own_secret(&self, key_id: &str) -> Result<(), Error> {
         let client = self.client(Api::Graph).await?;
         let own = client.application_of_client(&self.client_id).await?.id;
@@ -92,9 +86,6 @@ impl Client<'_> {
     }
 
     /// Creates an application, unless it exists.
-    ///
-    /// # Errors
-    /// When Microsoft refuses.
     pub async fn create_application(
         &self,
         name: &str,
@@ -133,9 +124,6 @@ impl Client<'_> {
 
     /// Deletes the applications with this name and their principals. `for_good` also empties the recycle bin. Returns false
     /// if there are none.
-    ///
-    /// # Errors
-    /// When Microsoft refuses.
     pub async fn delete_principal(&self, name: &str, for_good: bool) -> Result<bool, Error> {
         let found = self.find("/v1.0/applications", "displayName", name).await?;
         for application in &found {
@@ -151,9 +139,6 @@ impl Client<'_> {
     }
 
     /// Deletes an application and its principal by their object ids, as far as they exist.
-    ///
-    /// # Errors
-    /// When Microsoft refuses.
     pub async fn delete_by_id(
         &self,
         application: &str,
@@ -191,9 +176,6 @@ impl Client<'_> {
     }
 
     /// Adds a secret to an application, which may be new.
-    ///
-    /// # Errors
-    /// When Microsoft refuses.
     pub async fn add_secret(&self, id: &str, name: &str, ends_s: u64) -> Result<NewSecret, Error> {
         let ends = holdfast_types::rfc3339(Date::from_unix_s(ends_s));
         let new = json!({ "passwordCredential": { "displayName": name, "endDateTime": ends } });
@@ -210,9 +192,6 @@ impl Client<'_> {
     }
 
     /// Removes the secrets of an application that have this name. Returns false if there are none.
-    ///
-    /// # Errors
-    /// When Microsoft refuses.
     pub async fn remove_secret(&self, id: &str, name: &str) -> Result<bool, Error> {
         let is_meant = |secret: &Json| secret["displayName"] == name;
         let found = self.secrets(id, is_meant).await?;
@@ -223,9 +202,6 @@ impl Client<'_> {
     }
 
     /// Removes the secret with this key id, if the application has it.
-    ///
-    /// # Errors
-    /// When Microsoft refuses.
     pub async fn remove_secret_by_id(&self, id: &str, key_id: &str) -> Result<(), Error> {
         let found = self.secrets(id, |secret| secret["keyId"] == key_id).await?;
         if found.is_empty() {
@@ -268,9 +244,6 @@ impl Client<'_> {
     }
 
     /// The ids and names of the groups with this name, or of the one with this id.
-    ///
-    /// # Errors
-    /// When Microsoft refuses.
     pub async fn groups(&self, id: &str, name: &str) -> Result<Vec<(String, String)>, Error> {
         let found = if id.is_empty() {
             self.find("/v1.0/groups", "displayName", name).await?
@@ -282,9 +255,6 @@ impl Client<'_> {
     }
 
     /// Adds a principal to a group.
-    ///
-    /// # Errors
-    /// When Microsoft refuses.
     pub async fn add_member(&self, group: &str, principal: &str) -> Result<(), Error> {
         let path = format!("/v1.0/groups/{}/members/$ref", escape(group));
         let graph = self.tenant.cloud.graph;

@@ -18,9 +18,6 @@ const PAGES_MAX: usize = 4000;
 
 impl Tenant {
     /// Authenticates for the vault with this address.
-    ///
-    /// # Errors
-    /// When Microsoft does not answer, or refuses the secret.
     pub async fn key_vault<'a>(&'a self, vault: &'a str) -> Result<Client<'a>, Error> {
         self.client_for(self.cloud.vault, vault).await
     }
@@ -32,9 +29,6 @@ fn path(name: &str) -> String {
 
 impl Client<'_> {
     /// The names of all secrets of a vault, and whether each is enabled.
-    ///
-    /// # Errors
-    /// When Azure does not answer, or refuses.
     pub async fn secret_names(&self) -> Result<Vec<(String, bool)>, Error> {
         let mut names = Vec::new();
         let mut next = format!("/secrets?{VERSION}");
@@ -54,9 +48,6 @@ impl Client<'_> {
     }
 
     /// The current value of a secret; `None` if there is none.
-    ///
-    /// # Errors
-    /// When Azure does not answer, or refuses.
     pub async fn secret(&self, name: &str) -> Result<Option<Zeroizing<String>>, Error> {
         let answer = self.call(Method::GET, &path(name), None).await?;
         if not_found::in_azure(&answer) {

@@ -146,9 +146,6 @@ pub struct Client<'a> {
 
 impl Tenant {
     /// Authenticates for an API.
-    ///
-    /// # Errors
-    /// When Microsoft does not answer, or refuses the secret.
     pub async fn client(&self, api: Api) -> Result<Client<'_>, Error> {
         let host = match api {
             Api::Graph => self.cloud.graph,

@@ -123,9 +123,6 @@ impl ResourceId {
 
 impl Client<'_> {
     /// A resource; `None` if it does not exist.
-    ///
-    /// # Errors
-    /// When Azure refuses.
     pub async fn resource(&self, id: &ResourceId) -> Result<Option<Resource>, Error> {
         let Some(version) = self.api_version(id).await? else {
             return Ok(None);
@@ -175,9 +172,6 @@ impl Client<'_> {
     }
 
     /// Whether a resource group contains the user-assigned managed identity with this object ID.
-    ///
-    /// # Errors
-    /// When Azure refuses.
     pub async fn has_identity(
         &self,
         subscription: &str,

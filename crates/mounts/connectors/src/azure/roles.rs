@@ -9,9 +9,6 @@ const VERSION: &str = "api-version=2022-04-01";
 
 impl Client<'_> {
     /// The ids and names of the role definitions with this name in a scope, or of the one with this id.
-    ///
-    /// # Errors
-    /// When Azure refuses.
     pub async fn roles(
         &self,
         scope: &str,
@@ -30,9 +27,6 @@ impl Client<'_> {
     }
 
     /// Assigns a role to a principal. The assignment's id is a UUID that the caller chooses.
-    ///
-    /// # Errors
-    /// When Azure refuses.
     pub async fn assign(
         &self,
         scope: &str,
@@ -49,9 +43,6 @@ impl Client<'_> {
     }
 
     /// Removes an assignment of a role.
-    ///
-    /// # Errors
-    /// When Azure refuses.
     pub async fn remove_assignment(&self, scope: &str, id: &str) -> Result<(), Error> {
         self.delete(&assignment(scope, id)).await
     }

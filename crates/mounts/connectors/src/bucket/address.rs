@@ -132,9 +132,6 @@ impl Bucket {
     }
 
     /// Checks the settings without a request.
-    ///
-    /// # Errors
-    /// When one is not valid.
     pub fn check(&self) -> Result<(), BucketError> {
         match &self.service {
             StorageService::Azure(AzureAccount { login: AzureLogin::Key(key), .. }) => {
@@ -193,9 +190,6 @@ impl Bucket {
     }
 
     /// The URL of the bucket, without a final slash.
-    ///
-    /// # Errors
-    /// When a setting is not valid.
     pub fn url(&self) -> Result<String, BucketError> {
         let name = &self.name;
         // Google allows longer names with dots.

@@ -101,9 +101,6 @@ pub struct Upload<'a> {
 
 impl Bucket {
     /// Begins a file.
-    ///
-    /// # Errors
-    /// When the store refuses. This applies to all requests.
     pub async fn create<'a>(&'a self, name: &'a str) -> Result<Upload<'a>, BucketError> {
         let transport = Transport::new(self, "begin an upload");
         let (store, path) = transport.store(name)?;
@@ -117,9 +114,6 @@ impl Bucket {
     }
 
     /// Writes a small file with one request, which is not repeated.
-    ///
-    /// # Errors
-    /// As [`Self::create`].
     pub async fn put(&self, name: &str, body: Vec<u8>) -> Result<(), BucketError> {
         let transport = Transport::new(self, "write a file").once();
         let (store, path) = transport.store(name)?;
@@ -128,9 +122,6 @@ impl Bucket {
     }
 
     /// Reads a part of a file, or of one of its versions. It is empty after the end.
-    ///
-    /// # Errors
-    /// As [`Self::create`].
     pub async fn read(
         &self,
         name: &str,
@@ -154,9 +145,6 @@ impl Bucket {
     }
 
     /// The size of a file in bytes.
-    ///
-    /// # Errors
-    /// As [`Self::create`].
     pub async fn size(&self, name: &str) -> Result<u64, BucketError> {
         let transport = Transport::new(self, "examine a file");
         let (store, path) = transport.store(name)?;
@@ -166,9 +154,6 @@ impl Bucket {
 
     /// How a file is protected now. S3 tells only callers with the permissions `s3:GetObjectRetention` and
     /// `s3:GetObjectLegalHold`.
-    ///
-    /// # Errors
-    /// As [`Self::create`].
     pub async fn lock(&self, name: &str) -> Result<Option<Lock>, BucketError> {
         let transport = Transport::new(self, "examine a file");
         let answer = match transport.ask(Method::HEAD, &self.file_url(name)?).await {
@@ -194,9 +179,6 @@ impl Bucket {
     }
 
     /// Deletes a file. Succeeds if there is none. A bucket with versioning only hides the file, even if it is locked.
-    ///
-    /// # Errors
-    /// As [`Self::create`].
     pub async fn delete(&self, name: &str) -> Result<(), BucketError> {
         // For Azure, the library has only batches, whose inner requests the transport cannot sign.
         let (transport, url) = (Transport::new(self, "delete a file"), self.file_url(name)?);
@@ -209,9 +191,6 @@ impl Bucket {
 
 impl Upload<'_> {
     /// Sends the next part. All but the last must have [`PART_BYTES`].
-    ///
-    /// # Errors
-    /// As [`Bucket::create`].
     pub async fn add(&mut self, part: Vec<u8>) -> Result<(), BucketError> {
         let transport = Transport::new(self.bucket, "upload a part");
         let (store, path) = transport.store(self.name)?;
@@ -223,9 +202,6 @@ impl Upload<'_> {
 
     /// Makes the file of all parts. The caller must read it back, because a repeated request cannot tell whether the first
     /// has succeeded.
-    ///
-    /// # Errors
-    /// As [`Bucket::create`].
     pub async fn finish(&self) -> Result<(), BucketError> {
         let transport = Transport::new(self.bucket, "complete an upload").slow();
         let (store, path) = transport.store(self.name)?;
@@ -237,9 +213,6 @@ impl Upload<'_> {
     }
 
     /// Deletes the parts. Azure has no request for that, and deletes them after a week.
-    ///
-    /// # Errors
-    /// As [`Bucket::create`].
     pub async fn cancel(self) -> Result<(), BucketError> {
         let transport = Transport::new(self.bucket, "abort an upload");
         let (store, path) = transport.store(self.name)?;

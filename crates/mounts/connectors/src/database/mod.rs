@@ -248,9 +248,6 @@ const fn login_state(is_locked: &bool) -> &'static str {
 
 impl Server {
     /// Does a task.
-    ///
-    /// # Errors
-    /// When the database cannot be reached in time, or refuses a statement.
     pub async fn run(&self, task: &Task) -> Result<Warning, Error> {
         let run = async {
             let _slot = slot(self.url.clone(), self.connections_max).await;

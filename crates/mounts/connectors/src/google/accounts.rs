@@ -99,9 +99,6 @@ impl Client<'_> {
     }
 
     /// Creates an account, unless it exists.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn create_account(&self, project: &str, email: &str) -> Result<Account, Error> {
         let id = email.split('@').next().unwrap_or_default();
         let url = self.url("iam", &format!("projects/{}/serviceAccounts", escape(project)));
@@ -115,9 +112,6 @@ impl Client<'_> {
     }
 
     /// Deletes an account, if it exists.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn delete_account(&self, email: &str) -> Result<(), Error> {
         self.delete(&account_path("", email)).await
     }
@@ -141,9 +135,6 @@ impl Client<'_> {
     }
 
     /// Gives this client the role Service Account Token Creator on a new account.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn allow_impersonation(&self, email: &str) -> Result<(), Error> {
         let Some(own) = self.email().await? else {
             return Ok(());
@@ -163,9 +154,6 @@ impl Client<'_> {
 
     /// An access token of another account, which must grant this one the role Service Account Token Creator.
     /// With `is_new`, waits until Google knows the account and the role.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn impersonate(
         &self,
         email: &str,
@@ -198,9 +186,6 @@ impl Client<'_> {
     }
 
     /// Uploads the certificate of a key, unless the account has it already. Returns the key's id.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn upload_key(&self, email: &str, certificate: &str) -> Result<String, Error> {
         let keys = format!("{}/keys", account_path("", email));
         if let Some(digest) = key_digest(certificate)
@@ -216,9 +201,6 @@ impl Client<'_> {
     }
 
     /// Deletes the key with this [`key_digest`]. Returns false if the account does not have it, or does not exist.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn remove_key(
         &self,
         project: &str,
@@ -234,18 +216,12 @@ impl Client<'_> {
     }
 
     /// Deletes the key with this id, if the client's own account has it.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn delete_own_key(&self, project: &str, id: &str) -> Result<(), Error> {
         let email = self.email().await?.unwrap_or_default();
         self.delete_key(project, &email, id).await
     }
 
     /// Deletes the key with this id, if the account has it.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn delete_key(&self, project: &str, email: &str, id: &str) -> Result<(), Error> {
         let account = account_path(project, email);
         self.delete(&format!("{account}/keys/{}", escape(id))).await

@@ -68,9 +68,6 @@ impl ServiceAccount {
 
 impl Client<'_> {
     /// The project of the identity of the process, if this client uses it and it has one.
-    ///
-    /// # Errors
-    /// When the source of the identity fails.
     pub async fn project_of_process(&self) -> Result<Option<String>, Error> {
         match self.source {
             Source::Key(_) => Ok(None),

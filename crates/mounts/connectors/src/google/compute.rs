@@ -33,9 +33,6 @@ impl Client<'_> {
     }
 
     /// Describes an instance; `None` if it does not exist.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn instance(
         &self,
         project: &str,
@@ -51,9 +48,6 @@ impl Client<'_> {
     }
 
     /// Whether an instance group exists and contains an instance. `place` is `zones` or `regions`, and the name of one.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn is_in_group(
         &self,
         project: &str,
@@ -85,9 +79,6 @@ impl Client<'_> {
     }
 
     /// The type and the id of a project, of its folders and of its organization.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn ancestry(&self, project: &str) -> Result<Vec<(String, String)>, Error> {
         let path = format!("projects/{}:getAncestry", escape(project));
         let url = self.url("cloudresourcemanager", &path);

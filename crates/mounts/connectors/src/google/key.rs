@@ -68,9 +68,6 @@ impl Key {
     }
 
     /// A new access token. Spaces separate the scopes.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses the key.
     pub async fn access_token(&self, scopes: &str, ca_pem: &str) -> Result<AccessToken, Error> {
         #[derive(Deserialize)]
         struct Granted {

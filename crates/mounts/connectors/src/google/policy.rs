@@ -15,9 +15,6 @@ const ATTEMPTS_MAX: u32 = 5;
 impl Client<'_> {
     /// Gives an account exactly these roles on a resource. Its roles with conditions are removed.
     /// With `only`, it keeps the roles that are not in that list, and those with a condition.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn set_roles(
         &self,
         resource: &Resource,

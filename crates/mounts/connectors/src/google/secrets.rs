@@ -76,9 +76,6 @@ impl<'a> Project<'a> {
     }
 
     /// The names of all secrets.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn names(&self) -> Result<Vec<String>, Error> {
         let mut names = Vec::new();
         let mut next = String::new();
@@ -98,9 +95,6 @@ impl<'a> Project<'a> {
     }
 
     /// The latest version, decoded; `None` if there is none.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
     pub async fn latest(&self, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
         payload(self.access(name).await?)
     }

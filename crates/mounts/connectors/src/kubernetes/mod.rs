@@ -47,9 +47,6 @@ pub struct ServiceAccount {
 
 impl Cluster {
     /// The service account of a token; `None` if the token is not valid for any of the audiences.
-    ///
-    /// # Errors
-    /// When the API server does not answer, or refuses the request.
     pub async fn review(
         &self,
         token: &str,
@@ -95,9 +92,6 @@ impl Cluster {
     }
 
     /// The labels of a namespace. `token` is used if there is no other.
-    ///
-    /// # Errors
-    /// As [`Cluster::review`].
     pub async fn labels(
         &self,
         token: &str,
@@ -111,9 +105,6 @@ impl Cluster {
     }
 
     /// The annotations of a service account. `token` is used if there is no other.
-    ///
-    /// # Errors
-    /// As [`Cluster::review`].
     pub async fn annotations(
         &self,
         token: &str,

@@ -123,9 +123,6 @@ pub struct Token {
 
 impl Cluster {
     /// Creates the objects of a grant, then the token. After an error, some objects may exist: call [`Self::withdraw`].
-    ///
-    /// # Errors
-    /// When the API server does not answer, or refuses a request.
     pub async fn grant(&self, grant: &Grant, valid_s: u64) -> Result<Token, Error> {
         for object in &grant.objects {
             let mut body: Json = serde_json::from_str(&object.content).unwrap_or_default();
@@ -163,9 +160,6 @@ impl Cluster {
 
     /// Deletes the objects of a grant, which ends the token unless its account existed before. Tries all of them, and
     /// succeeds if none exists.
-    ///
-    /// # Errors
-    /// As [`Self::grant`], the first one.
     pub async fn withdraw(&self, grant: &Grant) -> Result<(), Error> {
         let mut result = Ok(());
         for object in &grant.objects {

@@ -100,9 +100,6 @@ pub enum Passwords {
 
 impl Connection {
     /// Changes an entry.
-    ///
-    /// # Errors
-    /// When the directory refuses the change or does not answer.
     pub async fn change(&mut self, change: &Change) -> Result<(), Error> {
         gate::pass().await;
         self.ldap.with_timeout(self.timeout);
@@ -133,9 +130,6 @@ impl Connection {
     }
 
     /// Sets the password of an entry.
-    ///
-    /// # Errors
-    /// When the directory refuses the password or does not answer.
     pub async fn set_password(
         &mut self,
         dn: &str,

@@ -272,9 +272,6 @@ impl Connection {
     }
 
     /// Continues without a name.
-    ///
-    /// # Errors
-    /// When the directory does not allow that.
     pub async fn become_anonymous(&mut self) -> Result<(), Error> {
         match self.simple_bind("", "").await? {
             0 => Ok(()),

@@ -34,9 +34,6 @@ pub struct Ciphertext<'a> {
 
 impl Seal {
     /// Decrypts what Vault encrypted with the same key.
-    ///
-    /// # Errors
-    /// When the system does not answer or refuses.
     pub async fn decrypt_foreign(
         &self,
         given: &Given,

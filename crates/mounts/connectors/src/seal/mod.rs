@@ -141,9 +141,6 @@ impl Seal {
     }
 
     /// Checks the settings without using them.
-    ///
-    /// # Errors
-    /// What is wrong.
     pub fn check(&self) -> Result<(), String> {
         let name = self.name();
         let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
@@ -162,9 +159,6 @@ impl Seal {
     }
 
     /// Encrypts a key for a cluster.
-    ///
-    /// # Errors
-    /// When the system does not answer or refuses.
     pub async fn encrypt(&self, cluster: &str, key: &Key) -> Result<Encrypted, Error> {
         let bytes = match self {
             Self::Transit(seal) => return seal.encrypt(cluster, key).await,
@@ -182,9 +176,6 @@ impl Seal {
     }
 
     /// Decrypts a key of a cluster.
-    ///
-    /// # Errors
-    /// When the system does not answer or refuses.
     pub async fn decrypt(&self, cluster: &str, encrypted: &[u8]) -> Result<Key, Error> {
         let bytes = match self {
             Self::Transit(seal) => seal.decrypt(encrypted).await,
@@ -204,9 +195,6 @@ impl Seal {
 
     /// Whether the system now encrypts with another version of its key than it did for this ciphertext. Needs only the
     /// permissions to encrypt and decrypt.
-    ///
-    /// # Errors
-    /// When the system does not answer or refuses.
     pub async fn is_outdated(&self, cluster: &str, encrypted: &[u8]) -> Result<bool, Error> {
         let work = Box::pin(async {
             match self {

@@ -253,8 +253,6 @@ pub(super) enum Material {
 }
 
 impl Material {
-    /// # Errors
-    /// When the cryptographic library fails.
     pub(super) fn pair(private: PrivateKey) -> Result<Self, Refusal> {
         let public = private.public_key().map_err(failed)?;
         Ok(Self::Pair { private, public })

@@ -98,9 +98,6 @@ impl Outcomes {
 
 /// The outcome of a transaction and the index of the log entry that had it. `None` if there was none so far, or it is not
 /// remembered any more.
-///
-/// # Errors
-/// If the disk fails.
 pub fn outcome_of(view: &dyn View, txn_id: TxnId) -> Result<Option<(u64, Outcome)>, StorageFault> {
     let get = |key: &[u8]| view.get(key);
     // The index is shared with newer views, so it does not tell whether this one has a ring.
@@ -124,9 +121,6 @@ impl<'a> AppliedIndexes<'a> {
     }
 
     /// Whether the transaction in the entry at `index` was applied there. `None` if that is not remembered.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub fn took_effect(&mut self, id: TxnId, index: u64) -> Result<Option<bool>, StorageFault> {
         let find = |row: &[Remembered]| {
             row.iter()

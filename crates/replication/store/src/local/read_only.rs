@@ -24,9 +24,6 @@ pub fn lock(dir: &Path) -> Result<Box<dyn Send + Sync>, OpenError> {
 }
 
 /// A row of the state.
-///
-/// # Errors
-/// If the state cannot be read.
 pub fn read_row(dir: &Path, key: &[u8]) -> Result<Option<Row>, StorageFault> {
     let (local, root) = (Local::new(&Options::default()), dir.join("state"));
     let Some(number) = current_generation(&local, &root)? else {
@@ -43,9 +40,6 @@ pub fn read_row(dir: &Path, key: &[u8]) -> Result<Option<Row>, StorageFault> {
 }
 
 /// Passes the entries of the log to `visit`, in order.
-///
-/// # Errors
-/// If the log cannot be read.
 pub fn read_entries(dir: &Path, visit: &mut dyn FnMut(Bytes)) -> Result<(), StorageFault> {
     let dir = dir.join("log");
     if !super::log::is_created(&dir)? {

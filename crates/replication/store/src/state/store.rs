@@ -115,9 +115,6 @@ impl StateStore {
     /// Removes deleted and replaced rows whose keys begin with one of the prefixes from the state's files, and removes
     /// partial snapshots that are not being received. Rows remain that an open view has, and in the current snapshot
     /// until the next one. Blocks on the disk, but does not delay `apply`.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub fn erase_deleted(&self, prefixes: &[Vec<u8>]) -> Result<(), StorageFault> {
         self.faults.check()?;
         let generation = Arc::clone(&self.applier.lock().generation);
@@ -141,9 +138,6 @@ impl StateStore {
     /// - If `space` is exhausted, nothing is written.
     ///
     /// Blocks on the disk, but does not delay `apply`.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub fn reclaim(&self, space: DiskSpace) -> Result<bool, StorageFault> {
         self.faults.check()?;
         let generation = Arc::clone(&self.applier.lock().generation);
@@ -156,9 +150,6 @@ impl StateStore {
 
     /// Builds a snapshot at the applied position and makes it the current one. Blocks on the disk; `apply` waits
     /// during the last part. The state is flushed, so it is durable up to the snapshot's position.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub fn build_snapshot(&self) -> Result<SnapshotHandle, StorageFault> {
         self.faults.check()?;
         let generation = Arc::clone(&self.applier.lock().generation);
@@ -188,9 +179,6 @@ impl StateStore {
     }
 
     /// Marks the data directory, so that it opens in quarantine from now on. `why` is for operators.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub fn retire(&self, why: &str) -> Result<(), StorageFault> {
         let file = self.root.with_file_name(RETIRED_FILE);
         files::replace_file(&*self.disk, &file, why.as_bytes())

@@ -103,9 +103,6 @@ impl DigestCheck {
 
 impl StateStore {
     /// Begins to check the digest at the applied position.
-    ///
-    /// # Errors
-    /// If the disk fails.
     pub fn check_digest(&self) -> Result<DigestCheck, StorageFault> {
         // Otherwise a state that fits into the cache would never be read from its files again.
         self.disk.evict_blocks();

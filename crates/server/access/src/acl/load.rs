@@ -33,9 +33,6 @@ pub fn acl_of(
 }
 
 /// Like [`acl_of`], as if the caller also had the given policy. It replaces a stored one with the same name.
-///
-/// # Errors
-/// As [`acl_of`].
 pub fn acl_with(
     txn: &mut Txn,
     namespace: NamespaceId,

@@ -14,9 +14,6 @@ pub struct Finding {
 }
 
 /// Examines a policy. `now_ms` is in milliseconds since the Unix epoch.
-///
-/// # Errors
-/// When the policy is invalid.
 pub fn lint(text: &str, now_ms: u64) -> Result<Vec<Finding>, PolicyError> {
     let policy = parse(text)?;
     let mut findings = lint_literals(&policy);

@@ -216,18 +216,12 @@ fn root(namespace: NamespaceId) -> Name {
 }
 
 /// The names of all password policies, sorted.
-///
-/// # Errors
-/// When the disk fails.
 pub(crate) fn list(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<String>, TxnError> {
     let stored = txn.list(&root(namespace), ScanGuard::PointInTime)?;
     Ok(stored.into_iter().map(|child| child.segment).collect())
 }
 
 /// Loads a password policy.
-///
-/// # Errors
-/// When the disk fails or the record cannot be decrypted.
 pub(crate) fn load(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -256,9 +250,6 @@ pub(crate) fn store(
 }
 
 /// Deletes a password policy, if it exists.
-///
-/// # Errors
-/// When the transaction is too large, or the disk fails.
 pub(crate) fn delete(txn: &mut Txn, namespace: NamespaceId, name: &str) -> Result<(), TxnError> {
     txn.delete(&root(namespace).with(name))
 }

@@ -232,9 +232,6 @@ const PATTERN_CHARACTERS: &[char] = &['/', '*', '+'];
 
 impl PatternTemplate {
     /// Parses a pattern. `None` if it contains no template.
-    ///
-    /// # Errors
-    /// As [`Pattern::parse`].
     pub(crate) fn parse(text: &str) -> Result<Option<Self>, PatternError> {
         let Some(mut template) = Template::parse(text)? else {
             return Ok(None);

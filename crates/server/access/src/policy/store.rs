@@ -81,9 +81,6 @@ fn entry(name: &PolicyName) -> Expiring {
 }
 
 /// Loads a policy, unless it has ended. `root` is never stored.
-///
-/// # Errors
-/// When the disk fails or the record cannot be decrypted.
 pub fn load(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -137,9 +134,6 @@ fn initial_ceiling() -> Arc<StoredPolicy> {
 }
 
 /// Creates or replaces a policy.
-///
-/// # Errors
-/// When the transaction is too large, or the disk fails.
 pub fn store(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -162,9 +156,6 @@ pub fn store(
 }
 
 /// Deletes a policy if it exists.
-///
-/// # Errors
-/// As [`store`].
 pub fn delete(txn: &mut Txn, namespace: NamespaceId, name: &PolicyName) -> Result<(), TxnError> {
     let stored = txn.load::<StoredPolicy>(&name_of(namespace, name))?;
     let end_ms = stored.and_then(|stored| stored.ends_ms);
@@ -173,9 +164,6 @@ pub fn delete(txn: &mut Txn, namespace: NamespaceId, name: &PolicyName) -> Resul
 }
 
 /// Handles a due entry of the expiry index: deletes the policy if it ends at this time.
-///
-/// # Errors
-/// As [`store`].
 pub fn expire(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -204,9 +192,6 @@ pub fn list(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<String>, TxnErr
 }
 
 /// The next stored policies after a cursor, in arbitrary order; none at the end. The commit does not verify these reads.
-///
-/// # Errors
-/// As [`load`].
 pub fn page(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -217,9 +202,6 @@ pub fn page(
 }
 
 /// Writes the initial `default` policy.
-///
-/// # Errors
-/// As [`store`].
 pub(crate) fn write_default(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
     store(
         txn,

@@ -297,9 +297,6 @@ fn check_format(txn: &Txn, name: &PolicyName, text: &str, parsed: &Policy) -> Re
 }
 
 /// The paths of the engines of KV version 2 in which a policy has rules.
-///
-/// # Errors
-/// When storage fails.
 pub fn versioned_mounts(
     ctx: &mut SysContext<'_>,
     policy: &Policy,

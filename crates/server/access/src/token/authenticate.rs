@@ -20,9 +20,6 @@ pub(crate) struct Valid {
 }
 
 /// The token with this key, if it and all its ancestors are valid in the transaction's view.
-///
-/// # Errors
-/// When the state cannot be read.
 pub(crate) fn validate(txn: &mut Txn, key: String) -> Result<Option<Valid>, TxnError> {
     let Some(record) = load(txn, &key)?.filter(|record| record.is_valid_in(txn)) else {
         return Ok(None);
@@ -94,9 +91,6 @@ pub fn authenticate(
 }
 
 /// The token with this text, if it and all its ancestors are valid.
-///
-/// # Errors
-/// When the state cannot be read.
 pub(crate) fn find(txn: &mut Txn, token: &str) -> Result<Option<Valid>, TxnError> {
     let opened = if batch::is_batch(token) {
         batch::open(txn, token)?

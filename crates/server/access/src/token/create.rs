@@ -171,9 +171,6 @@ fn random_token(txn: &Txn) -> Zeroizing<String> {
 }
 
 /// Creates the anchor of an auth mount's tokens. Revoking it revokes them all.
-///
-/// # Errors
-/// When the transaction is too large, or the disk fails.
 pub fn create_mount_root(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -219,9 +216,6 @@ pub(super) fn login_anchor(
 }
 
 /// Creates the anchor of a new namespace's tokens. Revoking it revokes them all.
-///
-/// # Errors
-/// As [`create_mount_root`].
 pub fn create_namespace_root(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
     match namespace_anchor(namespace) {
         Some(key) => store_anchor(txn, namespace, &key, None, 0),
@@ -339,9 +333,6 @@ fn count_login(txn: &mut Txn, namespace: NamespaceId, issuer: &Issuer) -> Result
 }
 
 /// Creates the token for a wrapped response. It can do nothing but unwrap it. It ends with its parent, if it has one.
-///
-/// # Errors
-/// When the state cannot be read, or the transaction is too large.
 pub fn create_wrapping_token(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -380,9 +371,6 @@ pub fn create_wrapping_token(
 }
 
 /// A valid wrapping token and the name of its content.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn find_wrapping_token(
     txn: &mut Txn,
     token: &str,
@@ -408,17 +396,11 @@ pub(crate) const WRAPPING_POLICY: &str = "response-wrapping";
 pub(crate) const ROOT_PATH: &str = "auth/token/root";
 
 /// Creates a root token, which has all rights and does not expire.
-///
-/// # Errors
-/// When the transaction is too large, or the disk fails.
 pub fn create_root_token(txn: &mut Txn) -> Result<Zeroizing<String>, TxnError> {
     create_root(txn, None, None).map_err(internal)
 }
 
 /// Creates a root token with a time to live in seconds.
-///
-/// # Errors
-/// When the transaction is too large, or the disk fails.
 pub fn create_expiring_root_token(
     txn: &mut Txn,
     ttl_s: u64,

@@ -11,9 +11,6 @@ use std::collections::BTreeSet;
 
 /// Processes an entry of the expiry index: marks an expired token, or deletes a marked one and its descendants.
 /// Removes stale entries. Returns [`Revoked::More`] when the budget is used up.
-///
-/// # Errors
-/// When the state cannot be read, or the transaction is too large.
 pub fn expire(
     txn: &mut Txn,
     key: &str,
@@ -49,9 +46,6 @@ fn is_marked(record: &TokenRecord) -> bool {
 }
 
 /// Deletes tokens that an earlier transaction has marked, as far as this one allows.
-///
-/// # Errors
-/// When the state cannot be read, or the transaction is too large.
 pub fn delete_marked(txn: &mut Txn, keys: &BTreeSet<String>) -> Result<(), TxnError> {
     let mut budget = Budget::of(REVOKED_AT_ONCE_MAX);
     for key in keys {

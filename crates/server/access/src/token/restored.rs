@@ -25,9 +25,6 @@ pub struct RestoredTokenSweep {
 
 impl RestoredTokenSweep {
     /// Does one transaction's part. Returns whether the sweep has ended.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
     pub fn step(&mut self, txn: &mut Txn) -> Result<bool, TxnError> {
         let guard = ScanGuard::Tolerated("a new token does not predate the restore");
         let mut left = AT_ONCE;
@@ -73,9 +70,6 @@ fn token_of(txn: &mut Txn, lease: &Lease) -> Result<Option<Arc<TokenRecord>>, Tx
 }
 
 /// When the token of a lease expires, or has expired. That revokes the lease.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn token_end_ms(txn: &mut Txn, lease: &Lease) -> Result<u64, TxnError> {
     let Some(token) = token_of(txn, lease)? else {
         return Ok(u64::MAX);
@@ -87,9 +81,6 @@ pub fn token_end_ms(txn: &mut Txn, lease: &Lease) -> Result<u64, TxnError> {
 }
 
 /// Gives a restored lease the times that it had before the restore. Its token is older, and must not end it.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn extend_restored_lease(
     txn: &mut Txn,
     namespace: NamespaceId,

@@ -54,9 +54,6 @@ impl Budget {
 
 /// Revokes a token and all its descendants. Their records are deleted right after the commit, as far as one transaction
 /// allows. Does nothing if the token does not exist.
-///
-/// # Errors
-/// When the state cannot be read, or the transaction is too large.
 pub(crate) fn revoke(txn: &mut Txn, key: &str) -> Result<(), TxnError> {
     match load(txn, key)? {
         // A token that was revoked without its children must leave them valid.
@@ -78,9 +75,6 @@ pub(crate) fn revoke_later(txn: &mut Txn, key: &str) -> Result<(), TxnError> {
 
 /// Revokes a token without its children, which become orphans. Does nothing if the token is not valid: its children are
 /// then invalid too and must stay so.
-///
-/// # Errors
-/// As [`revoke`].
 pub(crate) fn revoke_orphan(txn: &mut Txn, key: &str) -> Result<(), TxnError> {
     let Some(valid) = validate(txn, key.to_owned())? else {
         return Ok(());

@@ -14,9 +14,6 @@ use std::collections::BTreeSet;
 const DELETED: ScanGuard<'_> = ScanGuard::Mark("the token is deleted");
 
 /// The keyed hashes of the tokens that own the next `limit` cubbyhole records of a namespace; none after the last.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn next_cubbyholes(
     txn: &mut Txn,
     namespace: NamespaceId,
@@ -32,9 +29,6 @@ pub fn next_cubbyholes(
 }
 
 /// Deletes up to `limit` records of a cubbyhole, unless its token exists. Returns their number.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn delete_stranded_cubbyhole(
     txn: &mut Txn,
     namespace: NamespaceId,

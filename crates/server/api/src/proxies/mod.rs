@@ -37,9 +37,6 @@ pub struct TrustedProxies {
 
 impl TrustedProxies {
     /// The rules in these settings.
-    ///
-    /// # Errors
-    /// If an address is not a CIDR block.
     pub fn of(settings: &ClusterSettings) -> Result<Self, String> {
         let networks = |list: &[String]| -> Result<Vec<_>, String> {
             let parse = |text: &String| {

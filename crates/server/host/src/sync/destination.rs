@@ -428,9 +428,6 @@ fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// The credentials of the next destinations, with paths below `sys/`.
-///
-/// # Errors
-/// When a record cannot be read.
 pub fn held(ctx: &mut SysContext<'_>, scan: &mut HeldScan) -> Result<Vec<HeldSecret>, Refusal> {
     let page = ctx.txn.read_below::<Destination>(
         &all(ctx.namespace),

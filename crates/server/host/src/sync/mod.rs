@@ -67,9 +67,6 @@ pub struct Due {
 }
 
 /// The namespaces that have, or had, secrets with copies.
-///
-/// # Errors
-/// When the disk fails, or a record cannot be decrypted.
 pub fn namespaces(txn: &mut Txn) -> Result<Vec<NamespaceId>, TxnError> {
     let ids = txn.list(&used(), ScanGuard::Repeated)?.into_iter();
     let parsed = ids.map(|id| id.segment.parse::<NamespaceId>());
@@ -80,9 +77,6 @@ pub fn namespaces(txn: &mut Txn) -> Result<Vec<NamespaceId>, TxnError> {
 /// The associations of a namespace whose secret has changed, or which have to be compared with their copies. Each namespace
 /// needs a transaction of its own, because the size of one is limited. Nothing may be committed with it: these reads are not
 /// verified.
-///
-/// # Errors
-/// When the disk fails, or a record cannot be decrypted.
 pub fn due(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<Due>, TxnError> {
     let now_ms = txn.now_ms();
     let mut due = Vec::new();
@@ -155,9 +149,6 @@ pub fn advance(ctx: &mut SysContext<'_>, due: &Due) -> Result<bool, Refusal> {
 
 /// Records a failure that [`advance`] could not store, such as a panic or a record that is too large, and delays the next
 /// attempt.
-///
-/// # Errors
-/// When the disk fails, or a record cannot be decrypted.
 pub fn park(txn: &mut Txn, due: &Due, why: &Refusal) -> Result<(), TxnError> {
     let name = association::name(due.namespace, &due.secret, &due.destination);
     let Some(known) = txn.load::<Association>(&name)? else {
@@ -170,9 +161,6 @@ pub fn park(txn: &mut Txn, due: &Due, why: &Refusal) -> Result<(), TxnError> {
 }
 
 /// Whether the last attempt left an error, or a copy that is not up to date.
-///
-/// # Errors
-/// When the disk fails, or a record cannot be decrypted.
 pub fn is_failing(txn: &mut Txn, due: &Due) -> Result<bool, TxnError> {
     let name = association::name(due.namespace, &due.secret, &due.destination);
     let known = txn.load::<Association>(&name)?;
@@ -180,9 +168,6 @@ pub fn is_failing(txn: &mut Txn, due: &Due) -> Result<bool, TxnError> {
 }
 
 /// Forgets a namespace that was deleted.
-///
-/// # Errors
-/// When the transaction is too large, or the disk fails.
 pub fn forget_namespace(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
     txn.delete(&used().with(namespace.to_string()))
 }

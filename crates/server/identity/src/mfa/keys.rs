@@ -98,9 +98,6 @@ pub(crate) fn share_a_method(
 
 /// When wrong codes lock an entity out. They are counted for all methods together, so the lowest
 /// `max_validation_attempts` of the methods for which it has a key applies.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn lockout(
     txn: &mut Txn,
     namespace: NamespaceId,

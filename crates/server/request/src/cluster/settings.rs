@@ -307,9 +307,6 @@ pub(crate) fn display_name(fields: &Fields) -> Result<Option<&str>, Refusal> {
 }
 
 /// The key holders' address without a final slash.
-///
-/// # Errors
-/// When it is not a protected origin.
 pub fn holder_address(text: &str) -> Result<String, &'static str> {
     let text = text.trim_end_matches('/');
     let is_host = |host: &str| {

@@ -12,9 +12,6 @@ const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
 
 /// The fields of a login with the AWS identity of this process, for `holdfast login`.
-///
-/// # Errors
-/// When there are no credentials.
 pub async fn aws_login(
     role: &str,
     region: &str,

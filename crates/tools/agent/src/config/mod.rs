@@ -86,9 +86,6 @@ pub(crate) enum TokenUse {
 
 impl Config {
     /// Reads files, and the files in directories.
-    ///
-    /// # Errors
-    /// When one cannot be read, or the configuration is not valid.
     pub fn load(paths: &[PathBuf]) -> Result<Self, Error> {
         let mut report = Report::default();
         let members = files::read(paths, &mut report)?;
@@ -96,9 +93,6 @@ impl Config {
     }
 
     /// Parses a text.
-    ///
-    /// # Errors
-    /// When it is not valid.
     pub fn parse(text: &str) -> Result<Self, ConfigError> {
         let members = holdfast_hcl::read_config(text);
         let members = members.map_err(|error| ConfigError(error.to_string()))?;
@@ -166,9 +160,6 @@ impl Config {
     }
 
     /// Reads the files of all templates, and checks the syntax of all templates.
-    ///
-    /// # Errors
-    /// When one cannot be read or is not valid.
     pub fn load_templates(&mut self) -> Result<(), Error> {
         crate::writer::load(self)
     }

@@ -76,9 +76,6 @@ pub async fn ssh_public_keys(client: &Client, paths: &[String]) -> Result<Vec<St
 
 impl SshAgent {
     /// Checks that the keys can be used and opens the socket, in a directory of its own if no path is given.
-    ///
-    /// # Errors
-    /// When a key cannot be read, or the socket cannot be opened.
     pub async fn open(
         client: Client,
         keys: SshKeys,
@@ -112,9 +109,6 @@ impl SshAgent {
     }
 
     /// Serves until the command has ended, and returns its exit code. Without a command, serves until a signal.
-    ///
-    /// # Errors
-    /// When the command cannot be started.
     pub async fn serve(self, command: &[OsString]) -> Result<u8, Error> {
         let mut signals = Signals::listen()?;
         let (sender, login) = Login::channel();

@@ -33,9 +33,6 @@ const PROTOCOL: &str = "v1alpha1";
 const MOUNT_TIME: Duration = Duration::from_secs(60);
 
 /// Answers the driver on these sockets until `stop` resolves.
-///
-/// # Errors
-/// When a socket cannot be created.
 pub async fn serve(
     sockets: &[PathBuf],
     connection: Connection,

@@ -82,9 +82,6 @@ pub enum WebhookError {
 }
 
 /// Answers the API server until `stop` resolves, and then finishes the requests in flight.
-///
-/// # Errors
-/// When the port or the certificate cannot be used.
 pub async fn serve(
     address: SocketAddr,
     defaults: Defaults,

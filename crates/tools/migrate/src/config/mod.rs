@@ -74,9 +74,6 @@ pub struct Translated {
 }
 
 /// The files that Vault reads for `-config=PATH`, in alphabetical order.
-///
-/// # Errors
-/// When a directory cannot be listed.
 pub fn files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);

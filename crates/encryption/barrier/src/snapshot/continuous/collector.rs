@@ -83,9 +83,6 @@ pub struct SegmentCollector {
 
 impl Txn {
     /// See [`crate::snapshot::SnapshotHeader::fingerprint`].
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn cluster_fingerprint(&self) -> Result<String, TxnError> {
         Ok(fingerprint(self.keys.cluster, Instance::of(&*self.view)?.id))
     }
@@ -103,17 +100,11 @@ impl Txn {
     }
 
     /// Whether the chain of this segment can still be continued.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn continues_chain(&self, name: &SegmentName) -> Result<bool, TxnError> {
         Ok(self.timeline()? == name.timeline && ending_after(&*self.view, name.upto)?.is_none())
     }
 
     /// Begins a chain after the state of this transaction.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn begin_chain(&mut self) -> Result<SegmentCollector, TxnError> {
         let (mut id, position) = ([0; 8], self.view.position());
         self.keys.environment.fill(&mut id);
@@ -139,9 +130,6 @@ impl Txn {
 
     /// Continues a chain after one of its segments. `None` unless that is authentic and part of this state's history,
     /// which it is not after all disks were rolled back.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn resume_chain(
         &mut self,
         last: &Segment<'_>,
@@ -180,9 +168,6 @@ impl ArchiveChain {
     }
 
     /// Whether a snapshot that was taken before this transaction began can be a base of the chain.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn lasts_until(&self, txn: &Txn) -> Result<bool, TxnError> {
         Ok(ending_after(&*txn.view, self.valid_at)?.is_none())
     }
@@ -245,9 +230,6 @@ impl SegmentCollector {
     }
 
     /// Adds the next part of the log. It also works on a node that was sealed since.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub fn read(&mut self, replica: &dyn Replica) -> Result<LogProgress, StorageFault> {
         let applied = replica.view()?.position().index;
         let Some(log) = replica.read_log(self.position.index, LOG_PART_BYTES)? else {

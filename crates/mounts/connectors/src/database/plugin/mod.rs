@@ -159,9 +159,6 @@ impl Program {
 
     /// Starts a new process on this node and stops it again. Returns the version that the plugin
     /// reports; empty if it reports none.
-    ///
-    /// # Errors
-    /// When the plugin does not start or does not answer.
     pub async fn probe(&self) -> Result<String, Error> {
         let probe = async {
             let process = Plugins::current()?.start(self).await?;
@@ -200,9 +197,6 @@ impl Database {
     /// Does a task, and returns the name of the account. That of a new account differs from the
     /// task's if the plugin ignores its template. [`Action::Check`] only connects, because the
     /// protocol cannot ask whether an account exists.
-    ///
-    /// # Errors
-    /// When the plugin does not start, does not answer in time, or reports an error.
     pub async fn run(&self, task: &Task, new: &NewAccount) -> Result<String, Error> {
         match timeout(TIME_MAX, self.with_each_password(task, new)).await {
             Ok(Err(Error::Connect(text))) => Err(Error::Connect(self.redacted(&text, task))),

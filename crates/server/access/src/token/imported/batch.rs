@@ -260,9 +260,6 @@ pub(crate) fn open(txn: &mut Txn, token: &str) -> Result<Option<TokenRecord>, Tx
 }
 
 /// Refuses the batch tokens that Vault creates from now on. Part of finishing a migration.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn close_batch_keys(txn: &mut Txn) -> Result<(), TxnError> {
     let Some(known) = txn.load::<BatchKeys>(&name(KEYS))? else {
         return Ok(());
@@ -395,9 +392,6 @@ pub(super) fn remove_parent(ctx: &mut SysContext<'_>, hash: &str) -> Result<(), 
 }
 
 /// Whether the cluster has keys of Vault's batch tokens.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn has_batch_keys(txn: &mut Txn) -> Result<bool, TxnError> {
     txn.contains(&name(KEYS))
 }

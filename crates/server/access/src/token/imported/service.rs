@@ -119,9 +119,6 @@ pub const fn is_imported(accessor: &str) -> bool {
 }
 
 /// Whether the imported token with this accessor was revoked or used up here.
-///
-/// # Errors
-/// When the state cannot be read.
 pub fn was_revoked(txn: &mut Txn, accessor: &str) -> Result<bool, TxnError> {
     Ok(History::load(txn, accessor)?.revoked)
 }

@@ -20,14 +20,8 @@ pub trait NodeTrust: Send {
     /// Whether this CA has issued its certificate.
     fn is_issued_by(&self, ca_pem: &str) -> bool;
     /// Adds or removes a CA.
-    ///
-    /// # Errors
-    /// When the files cannot be changed or used.
     fn set_trusted(&mut self, ca_pem: &str, is_trusted: bool) -> Result<(), String>;
     /// Replaces key and certificate with those of the stored CA.
-    ///
-    /// # Errors
-    /// As [`Self::set_trusted`].
     fn renew(&mut self) -> Result<(), String>;
 }
 
