@@ -79,8 +79,7 @@ async fn phase(nodes: &[Http], request: Request, credentials: &Value, span: Dura
         let node = nodes[client % nodes.len()].clone();
         let (method, path, body) = request(n, &credentials);
         async move {
-            let sent = node.try_send(method, &path, body).await;
-            sent.is_ok_and(|answer| answer.status == 200)
+            node.try_send(method, &path, body).await.is_ok_and(|answer| answer.status == 200)
         }
     })
     .await

@@ -81,12 +81,13 @@ impl Redis {
     /// `None` if Redis is not installed.
     async fn start() -> Option<Self> {
         let port = free_port();
-        let process = Command::new("redis-server")
+        let Ok(process) = Command::new("redis-server")
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
             .args(["--save", "", "--appendonly", "no", "--requirepass", "bench"])
             .stdout(Stdio::null())
-            .spawn();
-        let Ok(process) = process.map(Process) else {
+            .spawn()
+            .map(Process)
+        else {
             progress("no redis-server: database accounts are not measured");
             return None;
         };

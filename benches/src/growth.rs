@@ -56,8 +56,7 @@ pub(crate) async fn measure(
 
 /// The sizes of the steps up to `largest`. There is none if it is 0.
 fn counts(largest: u64, divisors: &[u64]) -> Vec<u64> {
-    let counts = divisors.iter().map(|divisor| largest / divisor);
-    counts.filter(|count| *count > 0).collect()
+    divisors.iter().map(|divisor| largest / divisor).filter(|count| *count > 0).collect()
 }
 
 /// Creates an AppRole role, and returns what logs in with it.

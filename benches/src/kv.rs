@@ -16,8 +16,7 @@ pub(crate) struct Kv {
 
 impl Kv {
     pub(crate) async fn of_holdfast(cluster: &Cluster) -> anyhow::Result<Self> {
-        let nodes = cluster.nodes.iter();
-        let nodes = nodes.map(|node| (cluster.root(node.id), node.pid()));
+        let nodes = cluster.nodes.iter().map(|node| (cluster.root(node.id), node.pid()));
         Self::log_in(nodes.collect()).await
     }
 
@@ -41,10 +40,9 @@ impl Kv {
             "secret_id": secret["data"]["secret_id"],
         });
         let made = post(root, "auth/bench/login", login).await?;
-        let token = made["auth"]["client_token"].as_str();
-        let token = token.context("the login gave no token")?;
-        let nodes = nodes.iter().map(|(node, pid)| (node.with_token(token), *pid));
-        let (nodes, processes) = nodes.unzip();
+        let token = made["auth"]["client_token"].as_str().context("the login gave no token")?;
+        let (nodes, processes) =
+            nodes.iter().map(|(node, pid)| (node.with_token(token), *pid)).unzip();
         Ok(Self { nodes, processes })
     }
 

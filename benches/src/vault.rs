@@ -26,8 +26,9 @@ impl Vault {
         let mut dir = tempfile::Builder::new();
         let dir = dir.prefix("holdfast-bench-vault-").tempdir()?;
         let ca = certificates(dir.path())?;
-        let started = (0..3).map(|number| start_node(program, dir.path(), number));
-        let started = started.collect::<anyhow::Result<Vec<_>>>()?;
+        let started = (0..3)
+            .map(|number| start_node(program, dir.path(), number))
+            .collect::<anyhow::Result<Vec<_>>>()?;
         let (processes, addresses): (Vec<_>, Vec<_>) = started.into_iter().unzip();
         let client = |address: &String| Http::trusting(address, Some(&ca));
         let nodes: Vec<Http> = addresses.iter().map(client).collect();
@@ -47,16 +48,17 @@ impl Vault {
         }
         try_until("three voters of Vault", STEP_TIME, || async {
             let shown = root.get("sys/storage/raft/configuration").await.body;
-            let servers = shown["data"]["config"]["servers"].as_array();
-            let voters = servers.into_iter().flatten();
+            let voters = shown["data"]["config"]["servers"].as_array().into_iter().flatten();
             match voters.filter(|server| server["voter"] == true).count() {
                 3 => Ok(()),
                 voters => Err(voters),
             }
         })
         .await?;
-        let nodes = nodes.iter().zip(&processes);
-        let nodes = nodes.map(|(node, process)| (node.with_token(token), process.0.id()));
+        let nodes = nodes
+            .iter()
+            .zip(&processes)
+            .map(|(node, process)| (node.with_token(token), process.0.id()));
         Ok(Self {
             servers: Servers {
                 kv: Kv::log_in(nodes.collect()).await?,

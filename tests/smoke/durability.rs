@@ -157,8 +157,7 @@ async fn without_quorum_only_stale_reads_succeed() {
     let root = cluster.root(kept);
     let old = root.with_header("X-Holdfast-Consistency", "stale");
     eventually("the node to learn how old its state is", || async {
-        let answer = old.get("secret/data/a").await;
-        answer.header("x-holdfast-age-ms").is_some()
+        old.get("secret/data/a").await.header("x-holdfast-age-ms").is_some()
     })
     .await;
     for id in 1..=3 {
@@ -173,9 +172,8 @@ async fn without_quorum_only_stale_reads_succeed() {
     .await;
     root.post("secret/data/a", json!({ "data": { "a": "c" } })).await.expect(503);
     // Stale reads still work.
-    let answer = old.get("secret/data/a").await.expect(200);
-    let age = answer.header("x-holdfast-age-ms");
-    assert!(age.is_some(), "a stale read must report its age");
+    let stale = old.get("secret/data/a").await.expect(200);
+    assert!(stale.header("x-holdfast-age-ms").is_some(), "a stale read must report its age");
     let back = if kept == 1 { 2 } else { 1 };
     cluster.start(back).await;
     cluster.leader().await;

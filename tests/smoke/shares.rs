@@ -79,8 +79,8 @@ async fn holder_sees_shares_given_for_a_restarted_node() {
     })
     .await;
     submit(&http, "sys/unseal", json!({ "key": shares[0] })).await;
-    let addresses = cluster.nodes.iter().map(|node| node.api.as_str());
-    let addresses = addresses.collect::<Vec<_>>().join(",");
+    let addresses =
+        cluster.nodes.iter().map(|node| node.api.as_str()).collect::<Vec<_>>().join(",");
     let join = [&JOIN[..], &["--addr", addresses.as_str()]].concat();
     let joined = text(&run(&cluster, 1, &join, &shares[1]));
     assert!(joined.contains("1 of 2 holders have taken part"), "{joined}");

@@ -18,8 +18,7 @@ async fn write(
     let path = format!("secret/data/upgrade/{name}");
     while !stop.load(Ordering::Relaxed) {
         let body = json!({ "data": { "n": written.load(Ordering::Relaxed) } });
-        let sent = client.write(&path, body).await;
-        sent.map_err(|error| error.to_string())?;
+        client.write(&path, body).await.map_err(|error| error.to_string())?;
         written.fetch_add(1, Ordering::Relaxed);
     }
     Ok(())

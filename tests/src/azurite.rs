@@ -67,8 +67,8 @@ impl Azurite {
         let signature = STANDARD.encode(hmac::sign(&key, signed.as_bytes()));
         let request = headers
             .iter()
-            .fold(self.http.put(url), |request, (name, value)| request.header(*name, *value));
-        let request = request.header("authorization", format!("SharedKey {ACCOUNT}:{signature}"));
+            .fold(self.http.put(url), |request, (name, value)| request.header(*name, *value))
+            .header("authorization", format!("SharedKey {ACCOUNT}:{signature}"));
         request.header("content-length", 0).send().await?.error_for_status()?;
         Ok(())
     }

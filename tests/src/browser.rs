@@ -64,8 +64,7 @@ impl Browser {
 
     /// A phone's requests since the last call, with headers and bodies.
     pub async fn requests(&self) -> String {
-        let log = self.send("se/log", json!({ "type": "performance" }));
-        log.await.to_string()
+        self.send("se/log", json!({ "type": "performance" })).await.to_string()
     }
 
     async fn launch(is_phone: bool) -> Self {

@@ -23,8 +23,8 @@ const GUIDE_LISTENER: &str = "127.0.0.1:8100";
 pub async fn must_succeed(mut command: Command) {
     command.stdin(Stdio::null()).kill_on_drop(true);
     let run = tokio::time::timeout(DEADLINE, command.output()).await;
-    let ended = run.expect("the client's tests must end in time");
-    let ended = ended.expect("the client's tests must start");
+    let ended =
+        run.expect("the client's tests must end in time").expect("the client's tests must start");
     assert!(
         ended.status.success(),
         "{}\n{}",

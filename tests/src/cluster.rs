@@ -195,8 +195,8 @@ impl Cluster {
             let answer = http.try_send("PUT", "sys/init", Some(body.clone())).await?;
             ensure!(answer.status == 200, answer.text);
             Ok(answer.body)
-        });
-        let answer = answer.await?;
+        })
+        .await?;
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let shares = answer["keys"].as_array().into_iter().flatten();
         self.keys = Keys {
@@ -227,8 +227,10 @@ impl Cluster {
 
     /// A cluster in a temporary directory.
     fn temporary(count: usize, tls: bool, log_level: &'static str) -> Self {
-        let dir = tempfile::Builder::new().prefix("holdfast-test-").tempdir();
-        let dir = dir.expect("a temporary directory");
+        let dir = tempfile::Builder::new()
+            .prefix("holdfast-test-")
+            .tempdir()
+            .expect("a temporary directory");
         let member =
             |address| Member { region: "test".to_owned(), listen: address, advertised: address };
         let settings = Settings {
@@ -322,8 +324,12 @@ impl Cluster {
     /// Panics after an error. The message contains the logs, which are deleted with the cluster.
     fn require(&self, done: anyhow::Result<()>) {
         if let Err(error) = done {
-            let logs = self.nodes.iter().map(|node| fs::read_to_string(&node.log));
-            let logs: Vec<String> = logs.map(Result::unwrap_or_default).collect();
+            let logs: Vec<String> = self
+                .nodes
+                .iter()
+                .map(|node| fs::read_to_string(&node.log))
+                .map(Result::unwrap_or_default)
+                .collect();
             panic!("{error:#}\n{}", logs.join("\n"));
         }
     }
@@ -384,8 +390,7 @@ impl Cluster {
                 seen.extend(answer.map(|answer| answer.body["leader_id"].clone()));
             }
             seen.dedup();
-            let leader = running().find(|node| seen == [json!(node.id)]);
-            leader.map(|node| node.id).ok_or(seen)
+            running().find(|node| seen == [json!(node.id)]).map(|node| node.id).ok_or(seen)
         })
         .await
     }
@@ -394,8 +399,7 @@ impl Cluster {
     pub async fn followers(&self) -> Vec<usize> {
         let leader = self.leader().await;
         let running = self.nodes.iter().filter(|node| node.runs());
-        let ids = running.map(|node| node.id);
-        ids.filter(|id| *id != leader).collect()
+        running.map(|node| node.id).filter(|id| *id != leader).collect()
     }
 
     /// The directory with all files of the cluster.

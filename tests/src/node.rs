@@ -34,8 +34,7 @@ fn built(variable: &str, file: &str, package: &str) -> PathBuf {
         return path.into();
     }
     let test = std::env::current_exe().expect("a test has a path");
-    let mut above = test.ancestors().map(|dir| dir.join(file));
-    let found = above.find(|path| path.is_file());
+    let found = test.ancestors().map(|dir| dir.join(file)).find(|path| path.is_file());
     found.unwrap_or_else(|| panic!("build {file} first: cargo build -p {package}"))
 }
 
@@ -71,8 +70,11 @@ impl Node {
     /// If it is already running or cannot be started.
     pub fn try_start(&mut self) -> anyhow::Result<()> {
         ensure!(!self.runs(), "node {} is already running", self.id);
-        let log = OpenOptions::new().create(true).append(true).open(&self.log);
-        let log = log.with_context(|| format!("cannot open {}", self.log.display()))?;
+        let log = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(&self.log)
+            .with_context(|| format!("cannot open {}", self.log.display()))?;
         let mut command = match &self.launcher[..] {
             [] => Command::new(&self.binary),
             [launcher, arguments @ ..] => {
@@ -156,8 +158,7 @@ impl Node {
     /// # Panics
     /// If it is not running.
     pub fn signal(&self, name: &str) {
-        let process = self.process.as_ref();
-        process.expect("the process is not running").signal(name);
+        self.process.as_ref().expect("the process is not running").signal(name);
     }
 
     /// The process id.
@@ -166,8 +167,7 @@ impl Node {
     /// If it is not running.
     #[must_use]
     pub fn pid(&self) -> u32 {
-        let process = self.process.as_ref();
-        process.expect("the process is not running").0.id()
+        self.process.as_ref().expect("the process is not running").0.id()
     }
 
     /// Whether the process is running, as far as is known.

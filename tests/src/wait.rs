@@ -39,8 +39,7 @@ where
     F: FnMut() -> Fut,
     Fut: Future<Output = Result<T, S>>,
 {
-    let value = try_until(what, limit, probe).await;
-    value.unwrap_or_else(|error| panic!("{error}"))
+    try_until(what, limit, probe).await.unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Waits until the probe says yes, and panics after fifteen seconds.

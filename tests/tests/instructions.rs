@@ -120,8 +120,7 @@ async fn start() -> (Cluster, PathBuf) {
     cluster.initialize(1, 1).await;
     cluster.unseal(1).await;
     let mount = json!({ "type": "kv", "options": { "version": "2" } });
-    let mounted = cluster.root(1).post("sys/mounts/secret", mount).await;
-    mounted.expect(204);
+    cluster.root(1).post("sys/mounts/secret", mount).await.expect(204);
     (cluster, profiles)
 }
 
@@ -141,8 +140,11 @@ async fn request(root: &Http, method: &str, name: &str) -> Response {
 
 fn control(process: u32, arguments: &[&str]) {
     let process = process.to_string();
-    let run = Command::new("callgrind_control").args(arguments).arg(process).output();
-    let run = run.expect("callgrind_control runs");
+    let run = Command::new("callgrind_control")
+        .args(arguments)
+        .arg(process)
+        .output()
+        .expect("callgrind_control runs");
     assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
 }
 

@@ -100,14 +100,12 @@ impl Args {
         self.words.remove(at);
         ensure!(at < self.words.len(), "`{name}` requires a value");
         let value = self.words.remove(at);
-        let parsed = value.parse().map(Some);
-        parsed.map_err(|_| anyhow!("`{value}` is not a valid value of `{name}`"))
+        value.parse().map(Some).map_err(|_| anyhow!("`{value}` is not a valid value of `{name}`"))
     }
 
     /// The first argument before `--`, unless it is a flag.
     pub(crate) fn first_word(&mut self) -> Option<String> {
-        let is_word = self.words.first().is_some_and(|word| !word.starts_with('-'));
-        is_word.then(|| self.words.remove(0))
+        self.words.first().is_some_and(|word| !word.starts_with('-')).then(|| self.words.remove(0))
     }
 
     /// Puts an argument before all others.

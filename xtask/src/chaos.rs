@@ -113,8 +113,9 @@ fn nightly(places: &Places, mut args: Args) -> Result<ExitCode> {
     };
     let reports = places.target.join("chaos");
     let mutants = reports.join("mutants.ndjson");
-    let results = fs::create_dir_all(&reports).and_then(|()| File::create(&mutants));
-    let results = results.with_context(|| format!("cannot write {}", mutants.display()))?;
+    let results = fs::create_dir_all(&reports)
+        .and_then(|()| File::create(&mutants))
+        .with_context(|| format!("cannot write {}", mutants.display()))?;
     let mut scenarios = harness(places, Profile::Optimized);
     scenarios.args(["sweep", "--budget", &format!("{minutes}m"), "--mutants"]);
     scenarios.arg(&mutants);
@@ -136,8 +137,9 @@ fn nightly(places: &Places, mut args: Args) -> Result<ExitCode> {
 
 /// Whether this is a range of seeds. Checked here, so that an error is reported at once and not after hours.
 fn is_range(seeds: &str) -> bool {
-    let ends = seeds.split_once("..");
-    let ends = ends.and_then(|(from, to)| Some((from.parse::<u64>().ok()?, to.parse().ok()?)));
+    let ends = seeds
+        .split_once("..")
+        .and_then(|(from, to)| Some((from.parse::<u64>().ok()?, to.parse().ok()?)));
     ends.is_some_and(|(from, to)| from < to)
 }
 

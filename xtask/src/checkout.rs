@@ -74,8 +74,7 @@ impl Checkout {
         if this.backdated_files(root)?.iter().try_for_each(touch).is_err() {
             this.delete()?;
         }
-        let registered = this.register(root);
-        registered.with_context(|| format!("cannot write to {}", this.home.display()))?;
+        this.register(root).with_context(|| format!("cannot write to {}", this.home.display()))?;
         Ok(this)
     }
 

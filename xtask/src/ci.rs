@@ -125,8 +125,8 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
         println!("\n{}", lines.join("\n"));
         println!("  total    {:>14}", duration(started.elapsed()));
     }
-    let failed = results.iter().filter(|ended| !ended.success);
-    let failed: Vec<&str> = failed.map(|ended| ended.name).collect();
+    let failed: Vec<&str> =
+        results.iter().filter(|ended| !ended.success).map(|ended| ended.name).collect();
     if ci.count != Count::default() {
         println!("\n{}", ci.count);
     }
@@ -148,8 +148,8 @@ fn choose(args: &mut Args, is_full: bool) -> Result<Vec<Step>> {
     if let Some(name) = only.iter().chain(&from).find(|name| !is_known(name)) {
         bail!("there is no command or step `{name}`; see `cargo xtask help`");
     }
-    let steps = STEPS.into_iter();
-    let steps = steps.skip_while(|(name, ..)| from.as_ref().is_some_and(|from| from != name));
+    let steps =
+        STEPS.into_iter().skip_while(|(name, ..)| from.as_ref().is_some_and(|from| from != name));
     let is_chosen = |(name, ..): &Step| match only.as_slice() {
         [] => is_full || !FULL.contains(name) || from.as_deref() == Some(name),
         only => only.iter().any(|only| only == name),

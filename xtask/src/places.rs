@@ -26,8 +26,7 @@ pub(crate) struct Places {
 
 /// The directory in an environment variable. An empty variable counts as unset.
 pub(crate) fn folder(variable: &str) -> Option<PathBuf> {
-    let value = env::var_os(variable).filter(|value| !value.is_empty());
-    value.map(PathBuf::from)
+    env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
 
 impl Places {

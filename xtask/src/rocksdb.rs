@@ -137,8 +137,8 @@ fn build(places: &Places, compile: &str, need: Need, work: &Path) -> Result<()> 
     let lz4 = crate_source(&metadata, "lz4-sys")?.join("liblz4/lib");
     symlink(lz4, work.join("lz4"))?;
     symlink(source.join("build_version.cc"), work.join("version.cc"))?;
-    let list = fs::read_to_string(source.join(SOURCE_LIST));
-    let list = list.context("cannot read RocksDB's source list")?;
+    let list = fs::read_to_string(source.join(SOURCE_LIST))
+        .context("cannot read RocksDB's source list")?;
     for (number, text) in group_sources(&list, groups).iter().enumerate() {
         fs::write(work.join(format!("group_{number:02}.cc")), text)?;
     }
@@ -187,8 +187,7 @@ fn features(manifest: &str) -> Result<String> {
 
 /// The text after the first `before`, up to `after`.
 fn between<'a>(text: &'a str, before: &str, after: &str) -> Result<&'a str> {
-    let found = text.split_once(before);
-    let found = found.and_then(|(_, rest)| rest.split_once(after));
+    let found = text.split_once(before).and_then(|(_, rest)| rest.split_once(after));
     Ok(found.with_context(|| format!("no {before:?} found"))?.0)
 }
 

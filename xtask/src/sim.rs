@@ -119,8 +119,7 @@ pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
     apply.env("GIT_CEILING_DIRECTORIES", &places.checkout.home);
     let patched = capture(apply.current_dir(&copy)).map_err(|why| {
         let (why, copy) = (why.to_string(), copy.display());
-        let errors = why.lines().filter_map(|line| line.strip_prefix("error: "));
-        let errors: Vec<&str> = errors.filter(|error| error.contains("patch")).collect();
+        let errors: Vec<&str> = why.lines().filter_map(|line| line.strip_prefix("error: ")).filter(|error| error.contains("patch")).collect();
         let errors = errors.join("\n");
         anyhow!(
             "{errors}\n{MUTANTS} does not apply. Make the changes in its `.rej` files by hand in the copy, then \
@@ -203,9 +202,10 @@ mod tests {
     fn different_or_missing_trace_is_an_error() {
         use serde_json::json;
         let run = |traces: &[(u64, &str)]| {
-            let traces = traces.iter();
-            let traces = traces.map(|(seed, trace)| json!({ "seed": seed, "trace": trace }));
-            let traces: Vec<_> = traces.collect();
+            let traces: Vec<_> = traces
+                .iter()
+                .map(|(seed, trace)| json!({ "seed": seed, "trace": trace }))
+                .collect();
             json!({ "seeds": traces.len(), "traces": traces })
         };
         let first = run(&[(0, "a"), (1, "b"), (2, "c")]);

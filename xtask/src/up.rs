@@ -31,8 +31,10 @@ pub(crate) fn build(places: &Places, profile: Profile) -> Result<PathBuf> {
 /// Builds the server and becomes `holdfast dev`, with a cluster that stays for the next time.
 pub(crate) fn run(places: &Places, args: Args) -> Result<ExitCode> {
     let binary = build(places, Profile::Dev)?;
-    let state = folder("XDG_STATE_HOME").or_else(|| Some(env::home_dir()?.join(".local/state")));
-    let state = state.context("HOME is not set")?.join("holdfast/dev");
+    let state = folder("XDG_STATE_HOME")
+        .or_else(|| Some(env::home_dir()?.join(".local/state")))
+        .context("HOME is not set")?
+        .join("holdfast/dev");
     let given = args.rest();
     child::exec(Command::new(binary).arg("dev").args(default_flags(&given, &state)).args(given))
 }

@@ -93,8 +93,8 @@ impl Workspace {
     }
 
     pub(crate) fn parse(metadata: &Value) -> Option<Self> {
-        let packages = metadata["packages"].as_array()?.iter().map(Package::parse);
-        let packages = packages.collect::<Option<_>>()?;
+        let packages =
+            metadata["packages"].as_array()?.iter().map(Package::parse).collect::<Option<_>>()?;
         Some(Self { packages })
     }
 

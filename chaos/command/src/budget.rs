@@ -10,8 +10,7 @@ pub(crate) fn breaks(view: &ClusterView, cost: Cost, chosen: &[u64]) -> BTreeSet
     match cost {
         Cost::Nothing => BTreeSet::new(),
         Cost::Cut if !is_smaller_side => {
-            let others = view.nodes.iter().filter(|id| !chosen.contains(id));
-            others.copied().collect()
+            view.nodes.iter().filter(|id| !chosen.contains(id)).copied().collect()
         }
         Cost::Targets | Cost::Lost | Cost::Cut => chosen.iter().copied().collect(),
     }

@@ -508,8 +508,7 @@ impl Param {
 
     /// The given value, else the default.
     fn of(&self, params: &Params) -> f64 {
-        let given = params.get(self.name).and_then(|given| self.read(given));
-        given.unwrap_or(self.default)
+        params.get(self.name).and_then(|given| self.read(given)).unwrap_or(self.default)
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "a whole number in the range")]

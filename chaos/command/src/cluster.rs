@@ -119,8 +119,11 @@ impl Cluster {
 
     /// Asks the leader to demote a follower that is not among these nodes. Returns the status of the response.
     pub(crate) async fn demote_another(&self, leader: u64, nodes: &[u64]) -> anyhow::Result<u16> {
-        let other = self.ids().into_iter().find(|id| *id != leader && !nodes.contains(id));
-        let other = other.context("there is no other follower")?;
+        let other = self
+            .ids()
+            .into_iter()
+            .find(|id| *id != leader && !nodes.contains(id))
+            .context("there is no other follower")?;
         let body = serde_json::json!({ "server_id": other.to_string() });
         let http = self.root(leader)?;
         Ok(http.try_send("POST", "sys/storage/raft/demote", Some(body)).await?.status.as_u16())

@@ -54,8 +54,10 @@ pub(crate) fn capabilities() -> &'static [Capability] {
     static FOUND: OnceLock<Vec<Capability>> = OnceLock::new();
     FOUND.get_or_init(|| {
         let disk = SmallDisk::create();
-        let mounted = disk.as_ref().map(|_| "an image was mounted".to_owned());
-        let mounted = mounted.map_err(|error| anyhow!("{error:#}"));
+        let mounted = disk
+            .as_ref()
+            .map(|_| "an image was mounted".to_owned())
+            .map_err(|error| anyhow!("{error:#}"));
         let faults = catalogue::ALL.iter().filter(|fault| needs_test(fault));
         let tested = faults.map(|fault| Capability::new(fault.name, attempt(fault, &disk)));
         let first = Capability::new(DISK_IMAGE, mounted);
@@ -79,10 +81,10 @@ pub(crate) fn missing(scenario: &Scenario) -> Option<String> {
         return None;
     }
     let failed = capabilities().iter().filter(|one| !one.works);
-    let why = failed
+    let why: Vec<String> = failed
         .filter(|one| needs.contains(&one.name))
-        .map(|one| format!("{} is not supported here: {}", one.name, one.why));
-    let why: Vec<String> = why.collect();
+        .map(|one| format!("{} is not supported here: {}", one.name, one.why))
+        .collect();
     (!why.is_empty()).then(|| why.join("; "))
 }
 
@@ -122,8 +124,10 @@ impl Worker {
             None => dir.path().join("data"),
         };
         fs::create_dir_all(data.join("log"))?;
-        let shim = with_shim.then(|| Shim::create(&dir.path().join("control"), &data));
-        let shim = shim.transpose()?.map(Arc::new);
+        let shim = with_shim
+            .then(|| Shim::create(&dir.path().join("control"), &data))
+            .transpose()?
+            .map(Arc::new);
         let output = dir.path().join("output");
         let environment = shim.iter().flat_map(|shim| shim.environment.clone());
         let child = Command::new("sh")
@@ -175,8 +179,8 @@ fn attempt(fault: &Fault, disk: &anyhow::Result<SmallDisk>) -> anyhow::Result<St
         Ok(small) => Some(&small.disk),
         Err(_) => return Err(anyhow!("disk images are not supported")),
     };
-    let params = fault.params.iter().map(|param| (param.name.to_owned(), param.least()));
-    let params: Params = params.collect();
+    let params: Params =
+        fault.params.iter().map(|param| (param.name.to_owned(), param.least())).collect();
     let mut worker = Worker::start(WORK, disk, fault.shim)?;
     let seen = match fault.action {
         Action::Affect(begin) => {

@@ -199,8 +199,7 @@ fn read_log(
 ) -> anyhow::Result<NodeLog> {
     let bounds = stores.log.bounds();
     let purged = bounds.purged.as_ref().map(|purged| purged.index);
-    let committed = stores.log.committed();
-    let committed = committed.map(|mark| read_log_id(&mark)).transpose()?;
+    let committed = stores.log.committed().map(|mark| read_log_id(&mark)).transpose()?;
     let mut log = NodeLog {
         node,
         purged: purged.unwrap_or(0),

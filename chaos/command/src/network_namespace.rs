@@ -27,8 +27,7 @@ pub(crate) fn enter() -> anyhow::Result<()> {
 }
 
 fn is_supported() -> bool {
-    let probe = unshare().arg("true").output();
-    probe.is_ok_and(|done| done.status.success())
+    unshare().arg("true").output().is_ok_and(|done| done.status.success())
 }
 
 /// A command that runs its arguments in a new namespace, under the same process id.

@@ -20,8 +20,10 @@ pub(crate) fn environment(
     plan: &RunPlan,
     options: &RunOptions,
 ) -> anyhow::Result<Vec<(String, String)>> {
-    let version = Command::new(&options.binary).arg("--version").output();
-    let version = version.with_context(|| format!("running {}", options.binary.display()))?;
+    let version = Command::new(&options.binary)
+        .arg("--version")
+        .output()
+        .with_context(|| format!("running {}", options.binary.display()))?;
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let processors = std::thread::available_parallelism().map_or(0, usize::from);
     let shape = &plan.scenario.cluster;
@@ -168,9 +170,10 @@ fn figures(run: &Run) -> Vec<[String; 2]> {
         *all += 1;
         *effective += u64::from(fault.verified);
     }
-    let faults =
-        faults.iter().map(|(kind, (all, effective))| format!("{kind} {effective} of {all}"));
-    let faults: Vec<String> = faults.collect();
+    let faults: Vec<String> = faults
+        .iter()
+        .map(|(kind, (all, effective))| format!("{kind} {effective} of {all}"))
+        .collect();
     let operations = format!("{done} done, {refused} refused, {unknown} unknown");
     let mut rows = vec![("operations", operations), ("faults", faults.join(", "))];
     let losses = leader_losses(Summary::of(run).first_acks_ns);

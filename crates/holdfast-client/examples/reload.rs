@@ -18,8 +18,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut watch = client.watch("secret/example/settings");
     watch.connect().await?;
     loop {
-        let settings = client.kv2("secret").get("example/settings", None).await?;
-        let settings = settings.and_then(|found| found.data).unwrap_or_default();
+        let settings = client
+            .kv2("secret")
+            .get("example/settings", None)
+            .await?
+            .and_then(|found| found.data)
+            .unwrap_or_default();
         println!("level: {}", settings["level"]);
         if settings["level"] == "stop" {
             return Ok(());

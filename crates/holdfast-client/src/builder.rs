@@ -329,9 +329,12 @@ impl ClientBuilder {
     /// # Errors
     /// When an address or the CA certificate is not valid.
     pub fn build(mut self) -> Result<Client, BuildError> {
-        let server_name = self.server_name.as_deref();
-        let server_name = server_name.map(|name| ServerName::new(name, &self.addresses));
-        let server_name = server_name.transpose()?.flatten();
+        let server_name = self
+            .server_name
+            .as_deref()
+            .map(|name| ServerName::new(name, &self.addresses))
+            .transpose()?
+            .flatten();
         if let Some(named) = &server_name {
             self.addresses = vec![named.address().to_owned()];
         }

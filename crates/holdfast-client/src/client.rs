@@ -232,8 +232,7 @@ impl Client {
     ) -> Result<(Raw, Option<Token>), CallError> {
         let path = (request.method != reqwest::Method::GET).then_some(&*request.path);
         let write = WriteInFlight { client: self, path };
-        let result = self.send_with_valid_token(request).await;
-        result.inspect_err(|error| write.failed(error.kind()))
+        self.send_with_valid_token(request).await.inspect_err(|error| write.failed(error.kind()))
     }
 
     async fn send_with_valid_token(

@@ -58,8 +58,7 @@ impl Client {
             }
         }
         let region = &self.shared.region;
-        let probes = known.into_iter().take(ADDRESSES_MAX);
-        let probes = probes.map(|(address, found)| async move {
+        let probes = known.into_iter().take(ADDRESSES_MAX).map(|(address, found)| async move {
             let time = self.time_to_answer(&address).await;
             let elsewhere = !region.is_empty() && *region != found;
             let cost: Cost = (time.is_none(), elsewhere, time.unwrap_or_default());

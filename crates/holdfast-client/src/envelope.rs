@@ -22,8 +22,7 @@ impl Response {
     /// Whether the answer is a wrapping token instead of the content.
     #[must_use]
     pub fn is_wrapped(&self) -> bool {
-        let info = self.body.as_ref().and_then(|body| body.get("wrap_info"));
-        info.is_some_and(Json::is_object)
+        self.body.as_ref().and_then(|body| body.get("wrap_info")).is_some_and(Json::is_object)
     }
 
     /// The envelope; `None` when the answer has no body.

@@ -85,8 +85,8 @@ impl fmt::Display for ServerRefusal {
             };
             return write!(f, "the server answered {}: {meaning}", self.status);
         }
-        let reasons = self.errors.iter().flat_map(|error| items(error));
-        let reasons = reasons.collect::<Vec<_>>().join("; ");
+        let reasons =
+            self.errors.iter().flat_map(|error| items(error)).collect::<Vec<_>>().join("; ");
         write!(f, "the server answered {}: {reasons}", self.status)
     }
 }

@@ -49,8 +49,7 @@ struct NodeState {
 
 impl NodeState {
     fn within(&self, age: Duration) -> Option<NodeHealth> {
-        let recent = self.last.filter(|(at, _)| at.elapsed() < age);
-        recent.map(|(_, health)| health)
+        self.last.filter(|(at, _)| at.elapsed() < age).map(|(_, health)| health)
     }
 }
 

@@ -40,11 +40,13 @@ pub(crate) fn intercept(
     if !request.query.is_empty() {
         url.query_pairs_mut().extend_pairs(&request.query);
     }
-    let headers = headers.iter().map(|(name, value)| {
-        let text = String::from_utf8_lossy(value.as_bytes()).into_owned();
-        (name.to_string(), (!value.is_sensitive()).then_some(text))
-    });
-    let mut headers: Vec<_> = headers.collect();
+    let mut headers: Vec<_> = headers
+        .iter()
+        .map(|(name, value)| {
+            let text = String::from_utf8_lossy(value.as_bytes()).into_owned();
+            (name.to_string(), (!value.is_sensitive()).then_some(text))
+        })
+        .collect();
     if request.merge_patch {
         let kind = "application/merge-patch+json".to_owned();
         headers.push(("content-type".to_owned(), Some(kind)));

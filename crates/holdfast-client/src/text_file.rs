@@ -26,8 +26,10 @@ pub(crate) fn read_text(path: &Path) -> Result<Zeroizing<String>, SdkError> {
             [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
             _ => str::from_utf8(&bytes).ok().map(str::to_owned),
         };
-        let text = text.map(Zeroizing::new).filter(|text| !text.contains('\0'));
-        let text = text.ok_or_else(|| io::Error::other("the file is not UTF-8"))?;
+        let text = text
+            .map(Zeroizing::new)
+            .filter(|text| !text.contains('\0'))
+            .ok_or_else(|| io::Error::other("the file is not UTF-8"))?;
         match text.trim_start_matches('\u{feff}').trim() {
             "" => Err(io::Error::other("the file is empty")),
             text => Ok(Zeroizing::new(text.to_owned())),

@@ -111,8 +111,8 @@ impl TpmKey {
             return Ok(None);
         };
         let damaged = || Error::other("the file of the TPM's key is damaged");
-        let der = STANDARD.decode(body.split_whitespace().collect::<String>());
-        let der = der.map_err(|_| damaged())?;
+        let der =
+            STANDARD.decode(body.split_whitespace().collect::<String>()).map_err(|_| damaged())?;
         let (public, private) = decode(&der).ok_or_else(damaged)?;
         let dir = tempfile::tempdir()?;
         std::fs::write(dir.path().join("public"), public)?;
@@ -211,8 +211,7 @@ fn run(dir: &Path, program: &str, args: &[&str], input: &[u8]) -> Result<()> {
     let mut command = Command::new(program);
     command.current_dir(dir).arg("-Q").args(args);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
-    let child = command.stderr(Stdio::piped()).spawn();
-    let mut child = child.map_err(|error| {
+    let mut child = command.stderr(Stdio::piped()).spawn().map_err(|error| {
         Error::new(error.kind(), format!("cannot start {program} (package tpm2-tools): {error}"))
     })?;
     if let Some(mut stdin) = child.stdin.take() {
@@ -224,8 +223,11 @@ fn run(dir: &Path, program: &str, args: &[&str], input: &[u8]) -> Result<()> {
         return Ok(());
     }
     let text = String::from_utf8_lossy(&output.stderr);
-    let reason = text.lines().find(|line| line.starts_with("ERROR: "));
-    let reason = reason.unwrap_or_default().replace(char::is_control, "");
+    let reason = text
+        .lines()
+        .find(|line| line.starts_with("ERROR: "))
+        .unwrap_or_default()
+        .replace(char::is_control, "");
     Err(Error::other(format!("{program} failed: {reason}")))
 }
 
@@ -235,8 +237,7 @@ pub(crate) struct HandshakeKey(pub(crate) Arc<TpmKey>);
 
 impl SigningKey for HandshakeKey {
     fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
-        let is_offered = offered.contains(&self.scheme());
-        is_offered.then(|| Box::new(self.clone()) as _)
+        offered.contains(&self.scheme()).then(|| Box::new(self.clone()) as _)
     }
 
     fn algorithm(&self) -> SignatureAlgorithm {
@@ -246,8 +247,7 @@ impl SigningKey for HandshakeKey {
 
 impl Signer for HandshakeKey {
     fn sign(&self, message: &[u8]) -> std::result::Result<Vec<u8>, rustls::Error> {
-        let signature = self.0.sign(message);
-        signature.map_err(|error| rustls::Error::General(error.to_string()))
+        self.0.sign(message).map_err(|error| rustls::Error::General(error.to_string()))
     }
 
     fn scheme(&self) -> SignatureScheme {

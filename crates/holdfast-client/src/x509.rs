@@ -40,8 +40,7 @@ fn first(content: &[u8]) -> Option<&[u8]> {
 
 /// The content of an extension's value.
 fn extension<'a>(fields: &[AnyRef<'a>], oid: &[u8]) -> Option<&'a [u8]> {
-    let tagged = fields.last().copied();
-    let tagged = tagged.filter(|last| last.tag().is_context_specific())?;
+    let tagged = fields.last().copied().filter(|last| last.tag().is_context_specific())?;
     let all = values(first(tagged.value())?)?;
     let found = all.into_iter().find(|one| first(one.value()) == Some(oid))?;
     first(values(found.value())?.pop()?.value())
@@ -58,8 +57,12 @@ impl Certificate {
         let [serial, _, issuer, _, subject, ..] = fields[usize::from(has_version)..] else {
             return None;
         };
-        let serial = serial.value().iter().skip_while(|byte| **byte == 0);
-        let serial: Vec<String> = serial.map(|byte| format!("{byte:02x}")).collect();
+        let serial: Vec<String> = serial
+            .value()
+            .iter()
+            .skip_while(|byte| **byte == 0)
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
         let named = |name: AnyRef<'_>, key_id: Option<&[u8]>| KeyName {
             name: name.value().to_vec(),
             key_id: key_id.map(<[u8]>::to_vec),

@@ -33,8 +33,7 @@ impl Drop for DatabaseServer {
 /// The directory of PostgreSQL's programs, if it is installed.
 fn postgres_programs() -> Option<PathBuf> {
     let versions = std::fs::read_dir("/usr/lib/postgresql").ok()?;
-    let programs = versions.map(|version| version.unwrap().path().join("bin"));
-    programs.max()
+    versions.map(|version| version.unwrap().path().join("bin")).max()
 }
 
 /// Whether a program is there. Tests without it are skipped, but not in CI.

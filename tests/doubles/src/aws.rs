@@ -32,8 +32,7 @@ impl Aws {
     /// The number of requests that contain a text, such as `/latest/` or `s3 by ASIAWEB`.
     pub fn count(&self, text: &str) -> usize {
         let state = self.state.lock().unwrap();
-        let requests = state.requests.iter();
-        requests.filter(|line| line.contains(text)).count()
+        state.requests.iter().filter(|line| line.contains(text)).count()
     }
 }
 

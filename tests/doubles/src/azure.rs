@@ -42,8 +42,7 @@ impl Azure {
     /// The number of requests that contain a text, such as `/metadata/` or `/unwrapkey`.
     pub fn count(&self, text: &str) -> usize {
         let state = self.state.lock().unwrap();
-        let requests = state.requests.iter();
-        requests.filter(|line| line.contains(text)).count()
+        state.requests.iter().filter(|line| line.contains(text)).count()
     }
 
     /// Answers this many requests with 410.
@@ -132,8 +131,7 @@ impl State {
         };
         let id = fields.get("client_id").or_else(|| fields.get("object_id"));
         let id = id.map(|id| format!("-{id}")).unwrap_or_default();
-        let given = self.token.clone();
-        given.unwrap_or_else(|| format!("{api}-canary-{source}{id}"))
+        self.token.clone().unwrap_or_else(|| format!("{api}-canary-{source}{id}"))
     }
 
     fn grant(&self, form: &Fields) -> Answer {

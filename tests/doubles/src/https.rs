@@ -96,8 +96,7 @@ async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> Option<Received> {
             let (line, headers) = head.split_once("\r\n").unwrap();
             let length = headers.lines().find_map(|header| {
                 let (name, value) = header.split_once(": ")?;
-                let is_length = name.eq_ignore_ascii_case("content-length");
-                is_length.then(|| value.parse::<usize>().unwrap())
+                name.eq_ignore_ascii_case("content-length").then(|| value.parse::<usize>().unwrap())
             });
             if body.len() >= length.unwrap_or(0) {
                 return Some(Received {

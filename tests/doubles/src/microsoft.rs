@@ -236,8 +236,7 @@ impl Microsoft {
         let body = serde_json::from_str(&received.body).unwrap_or_default();
         if path.starts_with("/v1.0/") {
             assert!(received.headers.contains("Bearer graph"));
-            let refused = self.temporary_error(&path);
-            refused.unwrap_or_else(|| self.graph(method, &path, &body))
+            self.temporary_error(&path).unwrap_or_else(|| self.graph(method, &path, &body))
         } else {
             assert!(received.headers.contains("Bearer management"));
             if path.contains("/Microsoft.Authorization/") {

@@ -39,8 +39,7 @@ fn template(name: &str, source: &str, actions: &str) -> String {
 /// Waits until a file has another text, and returns it.
 async fn next(file: &Path, before: &str) -> String {
     until(&format!("{} to change", file.display()), LIMIT, || async {
-        let text = read_to_string(file).ok().filter(|text| text != before);
-        text.ok_or("unchanged")
+        read_to_string(file).ok().filter(|text| text != before).ok_or("unchanged")
     })
     .await
 }

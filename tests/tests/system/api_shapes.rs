@@ -354,8 +354,8 @@ async fn tokens_see_only_their_mounts_and_capabilities() {
     let rules =
         json!({ "policy": "path \"secret/data/app/*\" { capabilities = [\"read\", \"create\"] }" });
     root.post("sys/policies/acl/app", rules).await.expect(204);
-    let made = root.post("auth/token/create", json!({ "policies": ["app"] })).await;
-    let made = made.expect(200).body;
+    let made =
+        root.post("auth/token/create", json!({ "policies": ["app"] })).await.expect(200).body;
     let app = cluster.http(1).with_token(made["auth"]["client_token"].as_str().expect("a token"));
 
     let seen = app.get("sys/internal/ui/mounts").await.expect(200).body["data"].clone();

@@ -28,8 +28,7 @@ fn run(cluster: &Cluster, node: usize, token: &str, args: &[&str], code: i32) ->
 /// The argument of a command that a text tells the user to run.
 fn after(text: &str, command: &str) -> String {
     let (_, found) = text.split_once(command).expect("a command to run");
-    let argument = found.split_whitespace().next();
-    argument.expect("its argument").to_owned()
+    found.split_whitespace().next().expect("its argument").to_owned()
 }
 
 /// Creates two users; the second one is a lead. Returns their tokens.

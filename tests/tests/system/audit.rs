@@ -11,8 +11,7 @@ fn file(cluster: &Cluster, id: usize) -> PathBuf {
 
 fn records(path: &Path) -> Vec<Json> {
     let text = std::fs::read_to_string(path).expect("an audit file");
-    let records = text.lines().map(serde_json::from_str);
-    records.map(|record| record.expect("a record")).collect()
+    text.lines().map(serde_json::from_str).map(|record| record.expect("a record")).collect()
 }
 
 /// Runs `holdfast audit` with these arguments.

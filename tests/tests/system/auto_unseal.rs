@@ -61,8 +61,7 @@ pub(crate) async fn token_for_key(root: &Http) -> String {
     root.post("sys/policies/acl/unseal", json!({ "policy": rules })).await.expect(204);
     let token = json!({ "policies": ["unseal"], "period": "24h", "no_parent": true });
     let token = root.post("auth/token/create", token).await.expect(200);
-    let token = token.body["auth"]["client_token"].as_str();
-    token.expect("a token").to_owned()
+    token.body["auth"]["client_token"].as_str().expect("a token").to_owned()
 }
 
 pub(crate) fn transit(name: &str, hub: &Cluster) -> String {
@@ -264,16 +263,16 @@ async fn cloud(moto: &Path) -> (Process, String) {
     let client = reqwest::Client::builder().no_proxy().build().expect("a client");
     let scope = "Credential=A/20260101/eu-west-1/kms/aws4_request, SignedHeaders=host, Signature=0";
     let created = until("a key of KMS", Duration::from_secs(30), || async {
-        let request = client.post(&address).body("{}");
-        let request = request
+        let request = client
+            .post(&address)
+            .body("{}")
             .header("x-amz-target", "TrentService.CreateKey")
             .header("content-type", "application/x-amz-json-1.1")
             .header("authorization", format!("AWS4-HMAC-SHA256 {scope}"));
         let answer = request.send().await.map_err(|error| error.to_string())?;
         let text = answer.text().await.map_err(|error| error.to_string())?;
         let body: Value = serde_json::from_str(&text).map_err(|_| text)?;
-        let id = body["KeyMetadata"]["KeyId"].as_str().map(str::to_owned);
-        id.ok_or_else(|| body.to_string())
+        body["KeyMetadata"]["KeyId"].as_str().map(str::to_owned).ok_or_else(|| body.to_string())
     })
     .await;
     let section = format!(

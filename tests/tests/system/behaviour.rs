@@ -5,8 +5,7 @@ use serde_json::{Value, json};
 
 async fn token(by: &Http, wanted: Value) -> String {
     let made = by.post("auth/token/create", wanted).await.expect(200).body;
-    let token = made["auth"]["client_token"].as_str();
-    token.expect("a token").to_owned()
+    made["auth"]["client_token"].as_str().expect("a token").to_owned()
 }
 
 #[tokio::test]
@@ -17,8 +16,7 @@ async fn write_is_read_on_another_node_by_index() {
         let (here, there) = (followers[round % 2], followers[(round + 1) % 2]);
         let body = json!({ "data": { "round": round } });
         let written = cluster.root(here).post("secret/data/ryw", body).await.expect(200);
-        let index = written.header("x-vault-index");
-        let index = index.expect("a write gives its index");
+        let index = written.header("x-vault-index").expect("a write gives its index");
         let after = cluster.root(there).with_header("X-Vault-Index", index);
         let read = after.get("secret/data/ryw").await.expect(200);
         assert_eq!(read.body["data"]["data"]["round"], json!(round));

@@ -11,8 +11,8 @@ use std::process::Command;
 fn authority_and_client(name: &str) -> (String, String) {
     let mut params = CertificateParams::new(Vec::new()).expect("no names");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key"));
-    let authority = authority.expect("an authority");
+    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key"))
+        .expect("an authority");
     let mut client = CertificateParams::new(Vec::new()).expect("no names");
     client.distinguished_name.push(DnType::CommonName, name);
     let key = KeyPair::generate().expect("a key");
@@ -43,8 +43,8 @@ async fn follower_accepts_client_certificate() {
             .no_proxy()
             .build()
             .expect("an HTTP client");
-        let request = client.post(format!("{follower}/v1/{path}"));
-        let request = request.header("X-Vault-Token", token).body("{}");
+        let request =
+            client.post(format!("{follower}/v1/{path}")).header("X-Vault-Token", token).body("{}");
         let answer = request.send().await.expect("an answer");
         let status = answer.status().as_u16();
         let body: Value = answer.json().await.expect("JSON");

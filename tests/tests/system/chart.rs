@@ -160,8 +160,7 @@ async fn pods_meet_the_restricted_standard(kubernetes: &Kubernetes) {
         // The StatefulSet's controller would add it.
         let claim = json!({ "name": "data", "persistentVolumeClaim": { "claimName": "data" } });
         spec["volumes"].as_array_mut().expect("volumes").push(claim);
-        let admitted = kubernetes.admit("holdfast", &pod(&spec)).await;
-        admitted.expect(workload);
+        kubernetes.admit("holdfast", &pod(&spec)).await.expect(workload);
     }
 }
 
@@ -273,10 +272,11 @@ async fn chart_installs_with_least_privilege() {
     install(&kubernetes, "three-machines", &values).await;
     let spec = kubernetes.get(nodes).await["spec"].clone();
     assert_eq!(spec["replicas"], json!(3));
-    let variables = spec["template"]["spec"]["containers"][0]["env"].as_array();
-    let mut variables = variables.into_iter().flatten();
-    let seals = variables.find(|variable| variable["name"] == "HOLDFAST_SEAL");
-    let seals = seals.and_then(|variable| variable["value"].as_str());
+    let mut variables =
+        spec["template"]["spec"]["containers"][0]["env"].as_array().into_iter().flatten();
+    let seals = variables
+        .find(|variable| variable["name"] == "HOLDFAST_SEAL")
+        .and_then(|variable| variable["value"].as_str());
     let seals: Value = serde_json::from_str(seals.expect("seals")).expect("JSON");
     assert_eq!(seals, values["server"]["seals"]);
     let granted = [

@@ -19,16 +19,14 @@ impl Killer {
         let mut options = File::options();
         let control = options.read(true).write(true).create_new(true).open(control);
         let killer = Self(control.expect("a control file"));
-        let resized = killer.0.set_len(layout::PAGE_BYTES as u64);
-        resized.expect("a control file");
+        killer.0.set_len(layout::PAGE_BYTES as u64).expect("a control file");
         killer.set(layout::MAGIC_AT, layout::MAGIC);
         killer
     }
 
     fn set(&self, word: usize, value: u64) {
         let bytes = value.to_ne_bytes();
-        let written = self.0.write_all_at(&bytes, word as u64 * 8);
-        written.expect("a control file");
+        self.0.write_all_at(&bytes, word as u64 * 8).expect("a control file");
     }
 
     /// Counts the syncs from now on, and kills the server before the one after `skip`.
@@ -58,8 +56,7 @@ impl Killer {
 
     fn get(&self, word: usize) -> u64 {
         let mut bytes = [0; 8];
-        let read = self.0.read_exact_at(&mut bytes, word as u64 * 8);
-        read.expect("a control file");
+        self.0.read_exact_at(&mut bytes, word as u64 * 8).expect("a control file");
         u64::from_ne_bytes(bytes)
     }
 }
@@ -68,8 +65,7 @@ impl Killer {
 const NEVER: u64 = u64::MAX;
 
 fn texts(list: &Json) -> Vec<String> {
-    let texts = list.as_array().into_iter().flatten();
-    texts.filter_map(Json::as_str).map(str::to_owned).collect()
+    list.as_array().into_iter().flatten().filter_map(Json::as_str).map(str::to_owned).collect()
 }
 
 /// The answer, unless the server refuses or dies.
@@ -183,8 +179,7 @@ async fn shares_in_hand_open_the_data_after_any_crash() {
         check_data(&cluster).await;
         let cancel = json!({ "key": hand[0][0] });
         let http = cluster.http(1);
-        let cancelled = http.send("DELETE", "sys/rekey/init", Some(cancel));
-        cancelled.await.expect(204);
+        http.send("DELETE", "sys/rekey/init", Some(cancel)).await.expect(204);
     }
     for path in ["sys/rotate/keyring", "sys/rotate/root"] {
         killer.arm(NEVER);

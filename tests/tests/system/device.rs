@@ -179,8 +179,8 @@ fn certify(tcti: &str, dir: &Path) -> String {
     let key = rcgen::SubjectPublicKeyInfo::from_pem(&key).expect("a key");
     let mut params = CertificateParams::new(Vec::new()).expect("no names");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let maker = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key"));
-    let maker = maker.expect("an authority");
+    let maker = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key"))
+        .expect("an authority");
     let certificate = CertificateParams::new(Vec::new()).expect("no names");
     let certificate = certificate.signed_by(&key, &maker).expect("a certificate");
     let file = path("endorsement.der");

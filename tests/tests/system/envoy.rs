@@ -79,11 +79,14 @@ fn request(names: &[&str], response: Option<&DiscoveryResponse>) -> DiscoveryReq
 
 /// Verifies what Envoy would use, and returns the certificate.
 fn verify(response: &DiscoveryResponse) -> Vec<u8> {
-    let secrets = response.resources.iter().map(|resource| {
-        let secret = Secret::decode(&*resource.value).expect("a secret");
-        (secret.name, secret.r#type.expect("a type"))
-    });
-    let secrets: Vec<_> = secrets.collect();
+    let secrets: Vec<_> = response
+        .resources
+        .iter()
+        .map(|resource| {
+            let secret = Secret::decode(&*resource.value).expect("a secret");
+            (secret.name, secret.r#type.expect("a type"))
+        })
+        .collect();
     let [(app, Type::TlsCertificate(certificate)), (domain, Type::ValidationContext(context))] =
         secrets.as_slice()
     else {
@@ -94,8 +97,7 @@ fn verify(response: &DiscoveryResponse) -> Vec<u8> {
         source.clone().expect("PEM").inline_bytes
     };
     let certificates = |pem: &[u8]| -> Vec<CertificateDer<'static>> {
-        let found = CertificateDer::pem_slice_iter(pem);
-        found.collect::<Result<_, _>>().expect("certificates")
+        CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().expect("certificates")
     };
     let chain = certificates(&pem(&certificate.certificate_chain));
     let key = PrivateKeyDer::from_pem_slice(&pem(&certificate.private_key)).expect("a key");
@@ -105,8 +107,9 @@ fn verify(response: &DiscoveryResponse) -> Vec<u8> {
     assert_eq!(trusted.len(), 1, "only the authority that issues");
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted);
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-    let verifier = verifier.build().expect("a verifier");
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
+        .build()
+        .expect("a verifier");
     verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).expect("a valid chain");
     let leaf = webpki::EndEntityCert::try_from(&chain[0]).expect("a certificate");
     assert_eq!(leaf.valid_uri_names().collect::<Vec<_>>(), [APP]);
@@ -114,8 +117,10 @@ fn verify(response: &DiscoveryResponse) -> Vec<u8> {
 }
 
 async fn next(responses: &mut Streaming<DiscoveryResponse>) -> DiscoveryResponse {
-    let response = timeout(Duration::from_secs(20), responses.message()).await;
-    let response = response.expect("a response in time").expect("a response");
+    let response = timeout(Duration::from_secs(20), responses.message())
+        .await
+        .expect("a response in time")
+        .expect("a response");
     response.expect("an open stream")
 }
 
@@ -154,8 +159,8 @@ async fn envoy_gets_and_keeps_a_valid_certificate() {
         assert_eq!(refused.expect("a refusal").code(), Code::NotFound);
     }
     send(request(&["spiffe://example.com/other"], Some(&renewed)));
-    let refused = timeout(Duration::from_secs(20), responses.message()).await;
-    let refused = refused.expect("an end in time").err();
+    let refused =
+        timeout(Duration::from_secs(20), responses.message()).await.expect("an end in time").err();
     assert_eq!(refused.expect("a refusal").code(), Code::NotFound);
     let log = std::fs::read_to_string(cluster.dir().join("envoy.log")).expect("a log");
     assert!(!log.contains("PRIVATE KEY"), "{log}");

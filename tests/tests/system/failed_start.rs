@@ -77,8 +77,8 @@ async fn after_a_power_cut() -> Cluster {
     cluster.node(1).stop();
     cluster.start(1).await;
     cluster.unseal(1).await;
-    let files = fs::read_dir(cluster.node(1).data.join("log")).unwrap();
-    let files = files.map(|file| file.unwrap().path());
+    let files =
+        fs::read_dir(cluster.node(1).data.join("log")).unwrap().map(|file| file.unwrap().path());
     let wal = files.filter(|file| file.extension().is_some_and(|it| it == "log")).max();
     let wal = File::options().write(true).open(wal.unwrap()).unwrap();
     let len = wal.metadata().unwrap().len();

@@ -54,17 +54,14 @@ async fn health_and_seal_status_report_node_state() {
     let mut cluster = Cluster::uninitialized(1).await;
     let mut health = HealthClient::with_origin(channel(), origin(&cluster, 1));
     let mut seal = SealClient::with_origin(channel(), origin(&cluster, 1));
-    let before = health.check(CheckRequest {}).await.expect("an answer");
-    let before = before.into_inner();
+    let before = health.check(CheckRequest {}).await.expect("an answer").into_inner();
     assert!(!before.serving && !before.initialized && before.sealed);
     cluster.initialize(3, 2).await;
-    let status = seal.status(SealStatusRequest {}).await.expect("an answer");
-    let status = status.into_inner();
+    let status = seal.status(SealStatusRequest {}).await.expect("an answer").into_inner();
     assert!(status.initialized && status.sealed);
     assert_eq!((status.threshold, status.shares), (2, 3));
     cluster.unseal(1).await;
-    let after = health.check(CheckRequest {}).await.expect("an answer");
-    let after = after.into_inner();
+    let after = health.check(CheckRequest {}).await.expect("an answer").into_inner();
     assert!(after.serving && after.has_leader && !after.standby);
     assert!(!after.version.is_empty());
     let status = seal.status(SealStatusRequest {}).await.expect("an answer");
@@ -88,8 +85,7 @@ async fn secret_written_on_one_node_is_read_on_another() {
     let mut here = KvV2Client::with_origin(channel(), origin(&cluster, followers[0]));
     let mut there = KvV2Client::with_origin(channel(), origin(&cluster, followers[1]));
     let first = put("app/db", r#"{"n":1.10,"user":"ada"}"#, Some(0));
-    let made = here.put(with_token(root, first.clone())).await.expect("put");
-    let made = made.into_inner();
+    let made = here.put(with_token(root, first.clone())).await.expect("put").into_inner();
     assert_eq!(made.metadata.as_ref().map(|metadata| metadata.version), Some(1));
     assert!(made.index > 0);
     let twice = here.put(with_token(root, first)).await.expect_err("cas");
@@ -97,8 +93,8 @@ async fn secret_written_on_one_node_is_read_on_another() {
 
     // Reads are linearizable by default; the second request asks for the index of the write.
     for want in [None, Some(Want::AtLeastIndex(made.index))] {
-        let read = there.get(with_token(root, get("app/db", want))).await;
-        let read = read.expect("get").into_inner();
+        let read =
+            there.get(with_token(root, get("app/db", want))).await.expect("get").into_inner();
         assert_eq!(read.data_json.as_deref(), Some(r#"{"n":1.10,"user":"ada"}"#));
         assert!(read.index >= made.index);
     }
@@ -118,8 +114,11 @@ async fn secret_written_on_one_node_is_read_on_another() {
         versions: Vec::new(),
     };
     there.delete(with_token(root, delete)).await.expect("delete");
-    let gone = here.get(with_token(root, get("app/db", None))).await;
-    let gone = gone.expect("the metadata of a deleted version").into_inner();
+    let gone = here
+        .get(with_token(root, get("app/db", None)))
+        .await
+        .expect("the metadata of a deleted version")
+        .into_inner();
     assert_eq!(gone.data_json, None);
     let metadata = gone.metadata.expect("metadata");
     assert!(!metadata.deletion_time.is_empty() && !metadata.destroyed);

@@ -177,8 +177,7 @@ async fn alice(root: &Http) -> String {
     write(root, "sys/auth/userpass", method).await;
     write(root, "auth/userpass/users/alice", password.clone()).await;
     let login = write(root, "auth/userpass/login/alice", password).await;
-    let id = login["auth"]["entity_id"].as_str();
-    id.expect("an id").to_owned()
+    login["auth"]["entity_id"].as_str().expect("an id").to_owned()
 }
 
 #[tokio::test]

@@ -32,8 +32,7 @@ fn failure(cluster: &Cluster, node: usize, args: &[&str]) -> String {
 
 fn openssl(dir: &Path, args: &str) -> String {
     let mut command = Command::new("/usr/bin/openssl");
-    let output = command.args(args.split(' ')).current_dir(dir).output();
-    let output = output.expect("openssl");
+    let output = command.args(args.split(' ')).current_dir(dir).output().expect("openssl");
     let text = [output.stdout, output.stderr].concat();
     let text = String::from_utf8_lossy(&text).into_owned();
     assert!(output.status.success(), "{args}: {text}");

@@ -204,8 +204,7 @@ impl Moto {
 
     /// Sends a request, such as `CreateSecret`, until it succeeds.
     pub(crate) async fn call(&self, action: &str, body: Json) -> Json {
-        let http = reqwest::Client::builder().no_proxy().build();
-        let http = http.expect("an HTTP client");
+        let http = reqwest::Client::builder().no_proxy().build().expect("an HTTP client");
         until("moto to answer", Duration::from_secs(60), || async {
             let request = http
                 .post(&self.endpoint)

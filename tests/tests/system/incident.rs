@@ -26,10 +26,7 @@ async fn leaked_token(root: &Http) -> (String, String) {
     root.post("sys/policies/acl/all", policy).await.expect(204);
     let request = json!({ "policies": ["all"] });
     let made = root.post("auth/token/create", request).await.expect(200);
-    let text = |name: &str| {
-        let value = made.body["auth"][name].as_str();
-        value.expect("a text").to_owned()
-    };
+    let text = |name: &str| made.body["auth"][name].as_str().expect("a text").to_owned();
     (text("client_token"), text("accessor"))
 }
 

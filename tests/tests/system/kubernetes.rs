@@ -35,8 +35,7 @@ struct Fixture {
 fn manifest(name: &str) -> Vec<Value> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../cluster-config/kubernetes");
     let text = std::fs::read_to_string(dir.join(name)).expect("a manifest");
-    let objects = text.split("\n---\n").map(serde_saphyr::from_str);
-    objects.collect::<Result<_, _>>().expect("valid YAML")
+    text.split("\n---\n").map(serde_saphyr::from_str).collect::<Result<_, _>>().expect("valid YAML")
 }
 
 impl Fixture {
@@ -162,8 +161,7 @@ async fn csi_provider_delivers_files(fixture: &Fixture) {
         })
     };
     // With the rights of its manifest, the provider depends on the driver's token.
-    let refused = mount(&socket, "a", attributes("app")).await;
-    let refused = refused.err().expect("a refusal");
+    let refused = mount(&socket, "a", attributes("app")).await.err().expect("a refusal");
     assert!(refused.message().contains("tokenRequests"), "{refused}");
     let request = json!({ "spec": { "audiences": ["vault"] } });
     let tokens = "/api/v1/namespaces/default/serviceaccounts/app/token";
@@ -224,8 +222,7 @@ fn annotated_pod(more: &[(&str, &str)]) -> Value {
 }
 
 fn names(list: &Value) -> Vec<&str> {
-    let items = list.as_array().into_iter().flatten();
-    items.filter_map(|item| item["name"].as_str()).collect()
+    list.as_array().into_iter().flatten().filter_map(|item| item["name"].as_str()).collect()
 }
 
 async fn webhook_adds_the_agent(fixture: &Fixture) {
@@ -271,8 +268,7 @@ async fn webhook_adds_the_agent(fixture: &Fixture) {
     let own = annotated_pod(&[("role", ""), ("agent-configmap", "own"), ("tls-secret", "own")]);
     kubernetes.admit("default", &own).await.expect("a pod");
     let proxied = annotated_pod(&[("agent-inject-token", "true"), ("proxy-address", "http://a")]);
-    let refusal = kubernetes.admit("default", &proxied).await;
-    let refusal = refusal.expect_err("a refusal");
+    let refusal = kubernetes.admit("default", &proxied).await.expect_err("a refusal");
     let log = fixture.log("webhook");
     for text in [refusal, log] {
         assert!(text.contains("annotation proxy-address"), "{text}");
@@ -287,8 +283,9 @@ async fn init_container_writes_the_files(fixture: &Fixture, pod: &Value) {
     let here = |text: &Value| {
         let text = text.as_str().expect("text");
         let root = dir.to_str().expect("text");
-        let text = text.replace("/vault/secrets", &format!("{root}/secrets"));
-        let text = text.replace("/holdfast/token", root);
+        let text = text
+            .replace("/vault/secrets", &format!("{root}/secrets"))
+            .replace("/holdfast/token", root);
         text.replace("/holdfast/config", root)
     };
     let annotations = &pod["metadata"]["annotations"];

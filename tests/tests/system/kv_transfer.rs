@@ -59,8 +59,8 @@ async fn folder_is_checked_before_any_secret_moves() {
         path "secret/metadata/app/private" { capabilities = ["deny"] }"#;
     let policy = json!({ "policy": policy });
     root.post("sys/policies/acl/dev", policy).await.expect(204);
-    let made = root.post("auth/token/create", json!({ "policies": ["dev"] }));
-    let made = made.await.expect(200).body;
+    let made =
+        root.post("auth/token/create", json!({ "policies": ["dev"] })).await.expect(200).body;
     let dev = made["auth"]["client_token"].as_str().expect("a token");
 
     let (_, errors) = run(&cluster, dev, "mv secret/app/ secret/new/", 2);

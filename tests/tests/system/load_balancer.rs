@@ -126,8 +126,7 @@ async fn log_in(client: &reqwest::Client, url: &str, login: &Json) -> Result<Str
     let response = request.json(login).send().await.expect("a response");
     let status = response.status().as_u16();
     let body: Json = response.json().await.unwrap_or_default();
-    let token = body["auth"]["client_token"].as_str();
-    token.map(str::to_owned).ok_or(status)
+    body["auth"]["client_token"].as_str().map(str::to_owned).ok_or(status)
 }
 
 /// Each node and client address with a request below this path in the audit logs.
@@ -177,8 +176,8 @@ async fn check_bound_logins(cluster: &Cluster, url: &str, login: &Json) {
 async fn check_grpc_and_events(cluster: &Cluster, url: &str) {
     let token = cluster.keys.root_token.as_str();
     let ca = cluster.api_ca.clone().expect("a CA");
-    let sdk = Client::builder().addr(url).ca_cert(ca).token(Token::new(token));
-    let sdk = sdk.build().expect("a client");
+    let sdk =
+        Client::builder().addr(url).ca_cert(ca).token(Token::new(token)).build().expect("a client");
     let mut watch = sdk.watch("secret/");
     watch.connect().await.expect("a subscription");
     let secret = json!({ "data": { "a": "b" } });

@@ -164,8 +164,8 @@ pub(crate) async fn await_voters(via: &Machine, keys: &Keys, machines: &[&Machin
     let http = via.http().with_token(&keys.root);
     until("all members to have a vote", Duration::from_secs(40), || async {
         let answer = http.get("sys/storage/raft/configuration").await;
-        let servers = answer.body["data"]["config"]["servers"].as_array().cloned();
-        let servers = servers.unwrap_or_default();
+        let servers =
+            answer.body["data"]["config"]["servers"].as_array().cloned().unwrap_or_default();
         let found = servers.iter().map(|server| {
             let id = server["node_id"].as_str().unwrap().to_owned();
             (id, server["voter"].as_bool().unwrap())

@@ -76,15 +76,19 @@ impl Prometheus {
     fn start(cluster: &Cluster, token: &str) -> Self {
         let dir = cluster.dir().join("prometheus");
         std::fs::create_dir(&dir).unwrap();
-        let hosts = cluster.nodes.iter().map(|node| node.api.as_str());
-        let hosts: Vec<&str> = hosts.map(|api| api.strip_prefix("https://").unwrap()).collect();
+        let hosts: Vec<&str> = cluster
+            .nodes
+            .iter()
+            .map(|node| node.api.as_str())
+            .map(|api| api.strip_prefix("https://").unwrap())
+            .collect();
         let config = text("prometheus.yml")
             .replace("10.0.0.1:8200, 10.0.0.2:8200, 10.0.0.3:8200", &hosts.join(", "))
             .replace("15s", "1s");
         assert!(config.contains(hosts[0]), "{config}");
         let rules = text("rules.yml");
-        let rules = rules.lines().filter(|line| !line.starts_with("        for: "));
-        let rules: Vec<&str> = rules.collect();
+        let rules: Vec<&str> =
+            rules.lines().filter(|line| !line.starts_with("        for: ")).collect();
         let ca = cluster.api_ca.as_deref().unwrap();
         for (name, content) in [
             ("prometheus.yml", &*config),

@@ -36,8 +36,8 @@ impl Visitor {
     /// Opens an address, or sends a form there. Follows redirects to the end, and returns the last page.
     async fn open(&mut self, url: &str, mut form: Option<&[(&str, &str)]>) -> String {
         let no_redirects = reqwest::redirect::Policy::none();
-        let client = reqwest::Client::builder().redirect(no_redirects).no_proxy();
-        let client = client.build().expect("a client");
+        let client =
+            reqwest::Client::builder().redirect(no_redirects).no_proxy().build().expect("a client");
         let mut url = Url::parse(url).expect("an address");
         for _ in 0..20 {
             let request = match form.take() {
@@ -71,8 +71,7 @@ impl Visitor {
 /// The part of a page between a text and the next quotation mark.
 fn after(page: &str, text: &str) -> String {
     let (_, found) = page.split_once(text).unwrap_or_else(|| panic!("{page}"));
-    let found = found.split('"').next().expect("a text");
-    found.replace("&#38;", "&")
+    found.split('"').next().expect("a text").replace("&#38;", "&")
 }
 
 #[tokio::test]

@@ -91,9 +91,10 @@ async fn github_job_gets_a_masked_secret() {
     let role = configure(&root, address).await;
     let text = std::fs::read_to_string(recipe("github-actions.yml")).expect("a recipe");
     let workflow: Value = serde_saphyr::from_str(&text).expect("valid YAML");
-    let script = workflow["jobs"]["deploy"]["steps"][1]["run"].as_str().expect("a script");
-    let script =
-        script.replace("./deploy.sh", "echo \"deployed with ${#DEPLOY_PASSWORD} characters\"");
+    let script = workflow["jobs"]["deploy"]["steps"][1]["run"]
+        .as_str()
+        .expect("a script")
+        .replace("./deploy.sh", "echo \"deployed with ${#DEPLOY_PASSWORD} characters\"");
     let mut fork = role["bound_claims"].clone();
     fork["repository"] = json!("fork/app");
     for (claims, is_allowed) in [(&role["bound_claims"], true), (&fork, false)] {

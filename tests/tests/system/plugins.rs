@@ -41,8 +41,7 @@ impl Setup {
             node.variables.push(("TMPDIR".into(), dir.clone().into()));
         }
         fs::create_dir(dir.join("accounts")).expect("a directory");
-        let summed = Command::new("sha256sum").arg(&built).output();
-        let summed = summed.expect("sha256sum runs").stdout;
+        let summed = Command::new("sha256sum").arg(&built).output().expect("sha256sum runs").stdout;
         let setup = Self {
             cluster: cluster.made_ready().await,
             sha256: String::from_utf8_lossy(&summed[..64]).into_owned(),
@@ -113,8 +112,7 @@ impl Setup {
 
     /// Returns the response, and the new account.
     async fn credentials(&self, role: &str) -> (Json, Json) {
-        let response = self.root().get(&format!("db/creds/{role}")).await;
-        let body = response.expect(200).body;
+        let body = self.root().get(&format!("db/creds/{role}")).await.expect(200).body;
         let account = self.account(text(&body["data"]["username"]));
         assert_eq!(account["password"], body["data"]["password"]);
         (body, account)
@@ -247,8 +245,7 @@ async fn plugin_rotates_static_and_root_passwords() {
     let crash = json!({ "root_rotation_statements": "CRASH" });
     setup.post("db/config/files", crash).await;
     let root = setup.root();
-    let failed = root.post("db/rotate-root/files", json!({})).await;
-    failed.expect(502);
+    root.post("db/rotate-root/files", json!({})).await.expect(502);
     assert_ne!(setup.account("admin")["password"], ROOT_PASSWORD);
     setup.credentials("files").await;
     let usual = json!({ "root_rotation_statements": [] });

@@ -54,8 +54,7 @@ fn proxy(cluster: &Cluster, arguments: &[&str]) -> Command {
 fn run(cluster: &Cluster, arguments: &[&str], script: &str) -> String {
     let script = format!("exec 2>&1\n{script}");
     let mut command = proxy(cluster, arguments);
-    let ended = command.args(["--", "sh", "-c", &script]).output();
-    let ended = ended.expect("holdfast proxy");
+    let ended = command.args(["--", "sh", "-c", &script]).output().expect("holdfast proxy");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     text(&ended.stdout) + &text(&ended.stderr)
 }

@@ -147,8 +147,7 @@ async fn only_the_chosen_nodes_and_the_leader_hold_leases() {
         let is_right = |node: &Value| {
             node["read_lease"] == (node["node_id"] == 2 || node["active_node"] == true)
         };
-        let are_right = nodes.iter().all(is_right);
-        are_right.then_some(()).ok_or(status.text)
+        nodes.iter().all(is_right).then_some(()).ok_or(status.text)
     })
     .await;
     let other = cluster.followers().await.into_iter().find(|id| *id != 2);

@@ -106,8 +106,7 @@ async fn two_of_five_nodes_go_on_without_the_others() {
     assert!(text.contains("1 of 2 holders have approved"), "{text}");
     assert!(text.contains("Recovered: node"), "{text}");
     let root = cluster.root(5);
-    let transcripts = root.post("sys/ceremonies/transcripts", json!({})).await;
-    let transcripts = transcripts.expect(200).text;
+    let transcripts = root.post("sys/ceremonies/transcripts", json!({})).await.expect(200).text;
     assert!(transcripts.contains(r#"\"kind\":\"recover\""#), "{transcripts}");
 
     for n in 0..30 {

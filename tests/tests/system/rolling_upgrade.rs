@@ -31,8 +31,9 @@ impl Writer {
         nodes.sort_by_key(|one| one.id != node);
         let client = Client::builder()
             .addrs(nodes.iter().map(|one| one.api.clone()))
-            .token(Token::new(token.to_owned()));
-        let client = client.build().expect("a client");
+            .token(Token::new(token.to_owned()))
+            .build()
+            .expect("a client");
         let written = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&written);
         let is_busy = Arc::new(AtomicBool::new(false));

@@ -350,8 +350,10 @@ async fn application_notices_no_fault() {
 
 #[tokio::test]
 async fn application_and_typed_calls_work_with_vault() {
-    let programs = client_program("HOLDFAST_SDK_APP").zip(client_program("HOLDFAST_VAULT"));
-    let Some((application, programs)) = programs.filter(|_| is_isolated()) else {
+    let Some((application, programs)) = client_program("HOLDFAST_SDK_APP")
+        .zip(client_program("HOLDFAST_VAULT"))
+        .filter(|_| is_isolated())
+    else {
         return;
     };
     let Some(postgres) = DatabaseServer::postgres() else {

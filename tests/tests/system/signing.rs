@@ -11,15 +11,13 @@ use std::time::Duration;
 async fn with_transit() -> Cluster {
     let cluster = Cluster::ready(1).await;
     let engine = json!({ "type": "transit" });
-    let mounted = cluster.root(1).post("sys/mounts/transit", engine).await;
-    mounted.expect(204);
+    cluster.root(1).post("sys/mounts/transit", engine).await.expect(204);
     cluster
 }
 
 async fn create_key(cluster: &Cluster, name: &str, kind: &str) {
     let path = format!("transit/keys/{name}");
-    let made = cluster.root(1).post(&path, json!({ "type": kind })).await;
-    made.expect(200);
+    cluster.root(1).post(&path, json!({ "type": kind })).await.expect(200);
 }
 
 /// A shell that finds `holdfast` and the cluster, but no configuration of the user.
@@ -79,8 +77,7 @@ async fn cosign_signs_with_transit_keys() {
     }
     // An engine at another path.
     let engine = json!({ "type": "transit" });
-    let mounted = cluster.root(1).post("sys/mounts/team/keys", engine).await;
-    mounted.expect(204);
+    cluster.root(1).post("sys/mounts/team/keys", engine).await.expect(204);
     let script = "export TRANSIT_SECRET_ENGINE_PATH=team/keys; rm cosign.pub; ";
     let made = format!("{script} cosign generate-key-pair --kms hashivault://release; {sign}");
     done(&cluster, &made);
@@ -143,8 +140,7 @@ async fn openssh_logs_in_with_transit_keys() {
     assert!(!is_welcome(&cluster, &with("other")));
     // The server knows only the first version.
     let root = cluster.root(1);
-    let rotated = root.post("transit/keys/ed25519/rotate", json!({})).await;
-    rotated.expect(200);
+    root.post("transit/keys/ed25519/rotate", json!({})).await.expect(200);
     assert!(is_welcome(&cluster, &with("ed25519")));
 
     let script = "echo \"[$VAULT_TOKEN]\"; stat -c %a $SSH_AUTH_SOCK; echo $SSH_AUTH_SOCK; exit 7";
@@ -215,8 +211,8 @@ async fn agent_without_command_ends_with_a_signal() {
             (true, text) => Ok(text),
             (false, text) => Err(text),
         }
-    });
-    let listed = listed.await;
+    })
+    .await;
     let public = done(&cluster, "holdfast ssh-agent --key transit/keys/anna --public");
     assert_eq!(listed, public);
     agent.signal("TERM");

@@ -22,8 +22,7 @@ fn run(cluster: &Cluster, line: &str, code: i32) -> String {
 
 async fn put(cluster: &Cluster, password: &str) {
     let secret = json!({ "data": { "password": password } });
-    let written = cluster.root(1).post("secret/data/app/db", secret).await;
-    written.expect(200);
+    cluster.root(1).post("secret/data/app/db", secret).await.expect(200);
 }
 
 /// AWS, and a cluster that copies `secret/app/db` there.

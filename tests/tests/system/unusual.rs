@@ -27,8 +27,7 @@ async fn token(cluster: &Cluster, name: &str) -> String {
     root.post(&path, policy).await.expect(204);
     let wanted = json!({ "policies": [name] });
     let made = root.post("auth/token/create", wanted).await.expect(200);
-    let token = made.body["auth"]["client_token"].as_str();
-    token.expect("a token").to_owned()
+    made.body["auth"]["client_token"].as_str().expect("a token").to_owned()
 }
 
 #[tokio::test]
@@ -61,8 +60,7 @@ async fn unusual_access_is_found_and_marked_as_expected() {
     let shown = holdfast(&cluster, 3, &["unusual"]);
     let next = format!("holdfast unusual expect {id}");
     assert!(shown.contains(expected) && shown.contains(&next), "{shown}");
-    let metrics = cluster.root(2).get("sys/metrics?format=prometheus").await;
-    let metrics = metrics.expect(200).text;
+    let metrics = cluster.root(2).get("sys/metrics?format=prometheus").await.expect(200).text;
     let counted: Vec<_> =
         metrics.lines().filter(|line| line.starts_with("holdfast_unusual_access_total")).collect();
     assert_eq!(counted, ["holdfast_unusual_access_total 1"]);

@@ -35,8 +35,7 @@ async fn token(cluster: &Cluster, policy: &str) -> String {
     root.post("sys/policies/acl/test", body).await.expect(204);
     let wanted = json!({ "policies": ["test"] });
     let made = root.post("auth/token/create", wanted).await.expect(200);
-    let token = made.body["auth"]["client_token"].as_str();
-    token.expect("a token").to_owned()
+    made.body["auth"]["client_token"].as_str().expect("a token").to_owned()
 }
 
 #[tokio::test]
@@ -51,8 +50,7 @@ async fn leader_loss_costs_no_write_and_no_event() {
     for watch in &mut watches {
         watch.connect().await.expect("a subscription");
     }
-    let writer = client(&cluster, leader, &cluster.keys.root_token);
-    let writer = writer.build().expect("a client");
+    let writer = client(&cluster, leader, &cluster.keys.root_token).build().expect("a client");
     for number in 1..=WRITES {
         if number == WRITES / 3 {
             cluster.node(leader).kill();
@@ -60,17 +58,20 @@ async fn leader_loss_costs_no_write_and_no_event() {
         let started = Instant::now();
         let secrets = writer.kv2("secret");
         let value = json!({ "number": number });
-        let hidden = secrets.put("hidden", &value, None).await;
-        hidden.expect("a write during the loss of the leader");
-        let written = secrets.put("app/db", &value, None).await;
-        let written = written.expect("a write during the loss of the leader");
+        secrets.put("hidden", &value, None).await.expect("a write during the loss of the leader");
+        let written = secrets
+            .put("app/db", &value, None)
+            .await
+            .expect("a write during the loss of the leader");
         assert_eq!(written.version, number, "every write took effect once");
         assert!(started.elapsed() < 2 * DEADLINE);
     }
     for watch in &mut watches {
         for number in 1..=WRITES {
-            let event = timeout(Duration::from_secs(20), watch.next()).await;
-            let event = event.expect("an event in time").expect("a subscription");
+            let event = timeout(Duration::from_secs(20), watch.next())
+                .await
+                .expect("an event in time")
+                .expect("a subscription");
             let Event::Changed(change) = event else {
                 panic!("the log was not purged, so nothing can be missed")
             };
@@ -129,8 +130,10 @@ async fn changes_are_printed_and_examples_work() {
         let mut reloading = run(&program, &cluster).spawn().expect("a process");
         let mut lines = BufReader::new(reloading.stdout.take().expect("output")).lines();
         for level in ["info", "stop"] {
-            let line = timeout(Duration::from_secs(20), lines.next_line()).await;
-            let line = line.expect("a line in time").expect("output");
+            let line = timeout(Duration::from_secs(20), lines.next_line())
+                .await
+                .expect("a line in time")
+                .expect("output");
             assert_eq!(line, Some(format!("level: \"{level}\"")));
             let body = json!({ "data": { "level": "stop" } });
             root.post("secret/data/example/settings", body).await.expect(200);
@@ -157,12 +160,11 @@ async fn log_in_and_read(cluster: &Cluster) {
     let login = |secret_id: &str| {
         let credentials = json!({ "role_id": role_id, "secret_id": secret_id });
         let client = Client::builder().addr(&*cluster.nodes[0].api);
-        let client = client.inline_login("auth/approle/login", &credentials);
-        client.build().expect("a client")
+        client.inline_login("auth/approle/login", &credentials).build().expect("a client")
     };
     let client = login(&secret_id);
-    let found = client.kv2("secret").get("app/db", None).await;
-    let found = found.expect("a secret").expect("a secret").data;
+    let found =
+        client.kv2("secret").get("app/db", None).await.expect("a secret").expect("a secret").data;
     assert_eq!(found.expect("data")["user"], "ada");
     let denied = client.kv2("secret").get("hidden", None).await.err();
     assert_eq!(denied.and_then(|error| error.status()), Some(403));

@@ -111,8 +111,12 @@ impl Dependencies {
                 components.insert(id, component);
             }
             ensure!(!text("license").is_empty(), "{id} declares no license");
-            let authors = package["authors"].as_array().into_iter().flatten();
-            let authors = authors.filter_map(Value::as_str).map(str::to_owned);
+            let authors = package["authors"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str)
+                .map(str::to_owned);
             let component = Component {
                 name: text("name").to_owned(),
                 version: text("version").to_owned(),
@@ -212,11 +216,13 @@ impl Native {
         let header = read(&folder.join(self.header))?;
         let mut parts = Vec::new();
         for name in self.macros {
-            let value = header.lines().find_map(|line| {
-                let mut words = line.split_whitespace();
-                (words.next()? == "#define" && words.next()? == *name).then(|| words.next())?
-            });
-            let value = value.with_context(|| format!("{} has no {name}", self.header))?;
+            let value = header
+                .lines()
+                .find_map(|line| {
+                    let mut words = line.split_whitespace();
+                    (words.next()? == "#define" && words.next()? == *name).then(|| words.next())?
+                })
+                .with_context(|| format!("{} has no {name}", self.header))?;
             parts.push(value.trim_matches('"'));
         }
         Ok(Component {

@@ -285,8 +285,9 @@ impl Dist<'_> {
         let pages = tree.join("share/man/man1");
         self.run(Command::new(&program).args(["man", "--dir"]).arg(&pages))?;
         self.run(Command::new("gzip").arg("-9nr").arg(&pages))?;
-        let unit = self.source("packaging/holdfast.service")?;
-        let unit = unit.replace("=/usr/bin/holdfast", "=/usr/local/bin/holdfast");
+        let unit = self
+            .source("packaging/holdfast.service")?
+            .replace("=/usr/bin/holdfast", "=/usr/local/bin/holdfast");
         write(&tree.join(UNIT), &unit)
     }
 

@@ -162,8 +162,7 @@ fn dev_server(root: &Root, user: &str, entry_point: &str) -> Result<()> {
 
 /// Runs a program that must succeed, and returns its output.
 fn output(command: &mut Command) -> Result<String> {
-    let ended = command.output();
-    let ended = ended.with_context(|| format!("cannot run {command:?}"))?;
+    let ended = command.output().with_context(|| format!("cannot run {command:?}"))?;
     let printed = String::from_utf8_lossy(&ended.stdout).into_owned();
     let errors = String::from_utf8_lossy(&ended.stderr);
     let status = ended.status;

@@ -224,9 +224,8 @@ fn list(places: &Places, workspace: &Workspace, artifacts: &[Value]) -> Result<B
             continue;
         };
         if artifact["profile"]["test"] == true {
-            let binary = test_binary(package, artifact);
-            let binary =
-                binary.with_context(|| format!("cargo built an unknown test: {artifact}"))?;
+            let binary = test_binary(package, artifact)
+                .with_context(|| format!("cargo built an unknown test: {artifact}"))?;
             built.tests.extend(tests_of(&Arc::new(binary))?);
         } else if let (SHIM, Some(file)) = (&*package.name, artifact["filenames"][0].as_str()) {
             built.variables.push(("HOLDFAST_SHIM", file.into()));

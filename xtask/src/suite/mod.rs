@@ -173,14 +173,12 @@ impl Suite {
 
     /// The library that injects disk faults.
     pub(crate) fn shim(&self) -> Result<&OsString> {
-        let mut variables = self.built.variables.iter();
-        let found = variables.find(|(name, _)| *name == "HOLDFAST_SHIM");
+        let found = self.built.variables.iter().find(|(name, _)| *name == "HOLDFAST_SHIM");
         Ok(&found.context("cargo did not build the shim")?.1)
     }
 
     fn tests(&self, ignored: bool) -> Vec<Test> {
-        let tests = self.built.tests.iter();
-        tests.filter(|it| it.is_ignored == ignored).cloned().collect()
+        self.built.tests.iter().filter(|it| it.is_ignored == ignored).cloned().collect()
     }
 
     /// The file that says which tests passed in the first part, and the stamp of the server and of the repository's files,

@@ -29,8 +29,7 @@ impl PastTimes {
 
     /// Whether the test took over a second, and computed for less than a third of that.
     fn mostly_waits(&self, id: &str) -> bool {
-        let times = self.0.get(id);
-        times.is_some_and(|&[took, computed]| took > 1000 && computed * 3 < took)
+        self.0.get(id).is_some_and(|&[took, computed]| took > 1000 && computed * 3 < took)
     }
 
     /// Whether the tests with these IDs may run at once. There is a place for each job, and half as many more for tests

@@ -202,15 +202,18 @@ mod tests {
             Verdict::Unsupported(String::new()),
         ];
         let took = Duration::ZERO;
-        let finished = all.iter().cloned().zip(verdicts);
-        let finished = finished.map(|(test, verdict)| Finished {
-            test,
-            verdict,
-            took,
-            computed: took,
-            setup_failed: false,
-        });
-        let finished: Vec<Finished> = finished.collect();
+        let finished: Vec<Finished> = all
+            .iter()
+            .cloned()
+            .zip(verdicts)
+            .map(|(test, verdict)| Finished {
+                test,
+                verdict,
+                took,
+                computed: took,
+                setup_failed: false,
+            })
+            .collect();
         let rest = || -> Vec<String> {
             let rest = second_part(&file, &all, stamp(&[&input]).unwrap()).unwrap();
             rest.into_iter().map(|test| test.name).collect()

@@ -143,8 +143,10 @@ impl Runner<'_> {
         let name = id.replace(" --", "-").replace(' ', "-").replace("::", "-");
         let mut dirs = (1..).map(|attempt| self.failures.join(format!("{name}.{attempt}")));
         let dir = dirs.find(|dir| !dir.exists()).context("no free name")?;
-        let excerpts = ended.scratch.save_logs(&dir);
-        let excerpts = excerpts.with_context(|| format!("cannot write {}", dir.display()))?;
+        let excerpts = ended
+            .scratch
+            .save_logs(&dir)
+            .with_context(|| format!("cannot write {}", dir.display()))?;
         eprintln!("{excerpts}    its logs are in {}", dir.display());
         Ok(())
     }
@@ -183,8 +185,8 @@ impl Runner<'_> {
         let computed = child::count_processor_time(&running.process).unwrap_or(took);
         let status = running.process.try_wait()?;
         let take = |file: &Path| -> Result<String> {
-            let bytes = fs::read(file);
-            let bytes = bytes.with_context(|| format!("cannot read {}", file.display()))?;
+            let bytes =
+                fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
             Ok(String::from_utf8_lossy(&bytes).into_owned())
         };
         let output = take(&running.scratch.output())?;
@@ -193,8 +195,7 @@ impl Runner<'_> {
         }
         let reports = take(&running.scratch.reports())?;
         let reported = |prefix: &str| {
-            let mut lines = reports.lines();
-            lines.find_map(|line| Some(line.strip_prefix(prefix)?.to_owned()))
+            reports.lines().find_map(|line| Some(line.strip_prefix(prefix)?.to_owned()))
         };
         let verdict = match status {
             None => Verdict::Failed(format!("{output}\nkilled after {}", duration(self.limit))),
@@ -243,8 +244,7 @@ mod tests {
 
     fn verdicts(names: &[&str], limit: Duration) -> Vec<Verdict> {
         let home = tempfile::tempdir().unwrap();
-        let finished = run_in(home.path(), names, limit);
-        finished.into_iter().map(|it| it.verdict).collect()
+        run_in(home.path(), names, limit).into_iter().map(|it| it.verdict).collect()
     }
 
     fn run_in(home: &Path, names: &[&str], limit: Duration) -> Vec<Finished> {

@@ -11,8 +11,9 @@ pub(super) fn check(files: &BTreeMap<String, String>) -> Vec<String> {
         path.ends_with("/tests.rs") || path.contains("/tests/") && path.ends_with(".rs")
     };
     let tests = files.iter().filter(|(path, _)| is_test(path));
-    let lines = tests.flat_map(|(_, text)| text.lines());
-    let lines = lines.filter(|line| !line.trim_start().starts_with("//"));
+    let lines = tests
+        .flat_map(|(_, text)| text.lines())
+        .filter(|line| !line.trim_start().starts_with("//"));
     // Without white space, so that the formatting of a call does not matter.
     let code: String = lines.flat_map(str::split_whitespace).collect();
     let mut errors = Vec::new();
@@ -39,8 +40,8 @@ fn calls_for_rules(path: &str, text: &str) -> Vec<String> {
     }
     let table = text
         .split_once("[(&str, Rule);")
-        .filter(|_| path.starts_with("crates/libraries/readiness/"));
-    let table = table.and_then(|(_, rest)| rest.split("];").next());
+        .filter(|_| path.starts_with("crates/libraries/readiness/"))
+        .and_then(|(_, rest)| rest.split("];").next());
     let names = table.unwrap_or_default().split('"').skip(1).step_by(2);
     names.map(|name| format!("assert_rule_fails(\"{name}\",")).collect()
 }

@@ -19,8 +19,8 @@ pub(super) fn check(path: &str, text: &str) -> Vec<String> {
     if matches!(file, "lib.rs" | "features/mod.rs") || file.ends_with("/tests.rs") {
         return Vec::new();
     }
-    let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
-    let module: Vec<&str> = module.split('/').collect();
+    let module: Vec<&str> =
+        file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
     let Some(own) = layer(&module) else {
         return vec!["has no layer: add it to xtask/src/tidy/imports.rs".to_owned()];
     };
@@ -48,8 +48,7 @@ pub(super) fn check(path: &str, text: &str) -> Vec<String> {
 /// The position of a module in [`ORDER`].
 fn layer(module: &[&str]) -> Option<usize> {
     let name = format!("{}::", module.join("::"));
-    let mut layers = ORDER.split_whitespace();
-    layers.position(|layer| name.starts_with(&format!("{layer}::")))
+    ORDER.split_whitespace().position(|layer| name.starts_with(&format!("{layer}::")))
 }
 
 /// The paths that begin with `crate::` or `super::`, from the root of the crate.

@@ -46,8 +46,8 @@ pub(super) fn read(path: &Path) -> anyhow::Result<String> {
 
 /// Checks a history, with the plan of the run if its repro.json is in the same directory.
 fn judge(path: &Path) -> anyhow::Result<(Vec<Verdict>, Option<&'static str>)> {
-    let history = History::from_ndjson(&read(path)?);
-    let history = history.with_context(|| format!("reading {}", path.display()))?;
+    let history = History::from_ndjson(&read(path)?)
+        .with_context(|| format!("reading {}", path.display()))?;
     let beside = path.with_file_name("repro.json");
     if !beside.exists() {
         return Ok((judge_history(&history, None), Some(NO_PLAN)));
@@ -66,8 +66,8 @@ pub(crate) struct Report {
 }
 
 pub(super) fn report(args: &Report) -> anyhow::Result<Exit> {
-    let run = holdfast_report::read(&read(&args.dir.join("run.json"))?);
-    let run = run.context("reading run.json")?;
+    let run =
+        holdfast_report::read(&read(&args.dir.join("run.json"))?).context("reading run.json")?;
     write_pages(&run, &args.dir)?;
     if args.json {
         println!("{}", holdfast_report::json(&run));

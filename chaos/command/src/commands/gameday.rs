@@ -29,8 +29,7 @@ pub(crate) struct Gameday {
 
 fn variable(name: &str) -> Option<String> {
     let read = |prefix: &str| std::env::var(format!("{prefix}_{name}")).ok();
-    let mut values = ["HOLDFAST", "VAULT"].into_iter().filter_map(read);
-    values.find(|value| !value.is_empty())
+    ["HOLDFAST", "VAULT"].into_iter().filter_map(read).find(|value| !value.is_empty())
 }
 
 pub(super) fn run(args: Gameday) -> anyhow::Result<Exit> {

@@ -44,8 +44,10 @@ pub(super) fn list(args: &List) -> anyhow::Result<Exit> {
             (Kind::Workloads, "workloads", json!(Plan::default())),
             (Kind::Checkers, "checkers", checkers.iter().map(checker).collect()),
         ];
-        let wanted = all.into_iter().filter(|(kind, ..)| is_wanted(*kind));
-        let wanted = wanted.map(|(_, name, value)| (name.to_owned(), value));
+        let wanted = all
+            .into_iter()
+            .filter(|(kind, ..)| is_wanted(*kind))
+            .map(|(_, name, value)| (name.to_owned(), value));
         println!("{:#}", Value::Object(wanted.collect()));
         return Ok(Exit::Pass);
     }
@@ -113,11 +115,11 @@ pub(crate) struct Doctor {
 pub(super) fn doctor(args: &Doctor) -> anyhow::Result<Exit> {
     let capabilities = doctor::capabilities();
     let scenarios = Scenario::all()?.into_iter();
-    let blocked = scenarios.filter_map(|one| Some([one.name.clone(), doctor::missing(&one)?]));
-    let blocked: Vec<[String; 2]> = blocked.collect();
+    let blocked: Vec<[String; 2]> =
+        scenarios.filter_map(|one| Some([one.name.clone(), doctor::missing(&one)?])).collect();
     if args.json {
-        let blocked = blocked.iter().map(|[name, why]| json!({ "scenario": name, "why": why }));
-        let blocked: Value = blocked.collect();
+        let blocked: Value =
+            blocked.iter().map(|[name, why]| json!({ "scenario": name, "why": why })).collect();
         println!("{:#}", json!({ "faults": capabilities, "blocked": blocked }));
         return Ok(Exit::Pass);
     }

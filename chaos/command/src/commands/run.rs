@@ -48,8 +48,8 @@ impl Options {
         if let Some(given) = &self.out {
             return Ok(given.clone());
         }
-        let base = std::env::var_os("HOLDFAST_CHAOS_REPORTS");
-        let base = base.map_or_else(|| "chaos-reports".into(), PathBuf::from);
+        let base = std::env::var_os("HOLDFAST_CHAOS_REPORTS")
+            .map_or_else(|| "chaos-reports".into(), PathBuf::from);
         std::fs::create_dir_all(&base).with_context(|| format!("creating {}", base.display()))?;
         let mut dir = base.join(name);
         for number in 2_u32.. {

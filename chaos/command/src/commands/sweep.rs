@@ -200,8 +200,8 @@ impl Results {
 
     /// Notes what is missing when the time is over: scenarios that never ran, and runs of the given seeds.
     fn end_early(&mut self, seeds: Option<&Range<u64>>) {
-        let never_run = self.scenarios.iter().skip(self.rows.len());
-        let never_run: Vec<String> = never_run.map(|(name, _)| name.clone()).collect();
+        let never_run: Vec<String> =
+            self.scenarios.iter().skip(self.rows.len()).map(|(name, _)| name.clone()).collect();
         let mut missing = Vec::new();
         if let Some(seeds) = seeds {
             let expected = (seeds.end - seeds.start) * self.scenarios.len() as u64;
@@ -252,8 +252,11 @@ impl Results {
             row.summary = format!("{} operations", run.history.operations.len());
             drop(std::fs::remove_dir_all(dir));
         } else {
-            let worst = run.verdicts.iter().find(|verdict| verdict.ruling == run.ruling());
-            let worst = worst.map(|verdict| format!("{}: {}", verdict.checker, verdict.summary));
+            let worst = run
+                .verdicts
+                .iter()
+                .find(|verdict| verdict.ruling == run.ruling())
+                .map(|verdict| format!("{}: {}", verdict.checker, verdict.summary));
             row.summary = worst.unwrap_or_default();
             row.notes.clone_from(&run.notes);
         }
@@ -297,9 +300,12 @@ impl Results {
     /// The summary for the terminal.
     fn describe(&self) -> String {
         let sweep = &self.sweep;
-        let failed = self.rows.iter().filter(|row| row.exit != Exit::Pass);
-        let failed = failed.map(|row| [row.exit.word().to_owned(), row.reproduce.clone()]);
-        let failed: Vec<_> = failed.collect();
+        let failed: Vec<_> = self
+            .rows
+            .iter()
+            .filter(|row| row.exit != Exit::Pass)
+            .map(|row| [row.exit.word().to_owned(), row.reproduce.clone()])
+            .collect();
         let mut text = String::new();
         for skipped in &sweep.left_out {
             text += &format!("SKIPPED       {}: {}\n", skipped.scenario, skipped.reason);
@@ -317,8 +323,8 @@ impl Results {
             text += &format!("leader lost {losses}\n");
         }
         text += &table(2, &failed);
-        let missed = sweep.mutants.iter().filter(|row| !row.killed);
-        let missed: Vec<&str> = missed.map(|row| row.name.as_str()).collect();
+        let missed: Vec<&str> =
+            sweep.mutants.iter().filter(|row| !row.killed).map(|row| row.name.as_str()).collect();
         if !missed.is_empty() {
             text += &format!("seeded bugs that were not found: {}\n", missed.join(", "));
         }
@@ -388,8 +394,7 @@ mod tests {
             results.scenarios.push(("leader-kill".to_owned(), scenario));
             let (_asked, stop) = watch::channel(false);
             let nowhere = Path::new("/no/server");
-            let ended = results.run_all(&typed(words), nowhere, nowhere, stop).await;
-            ended.unwrap();
+            results.run_all(&typed(words), nowhere, nowhere, stop).await.unwrap();
             assert_eq!(results.exit(), Exit::Inconclusive, "{words}");
             assert!(results.describe().contains(message), "{words}");
             results.is_interrupted = true;

@@ -237,14 +237,16 @@ pub(crate) fn largest_table(dir: &Path) -> anyhow::Result<PathBuf> {
     list(dir, &mut files)?;
     files.retain(|path| is_kind("table", &path.to_string_lossy()));
     let bytes = |path: &PathBuf| fs::metadata(path).map_or(0, |file| file.len());
-    let largest = files.into_iter().max_by_key(bytes);
-    largest.with_context(|| format!("{} has no table", dir.display()))
+    files.into_iter().max_by_key(bytes).with_context(|| format!("{} has no table", dir.display()))
 }
 
 /// Flips a bit of the middle byte in place, so that a running node never sees a shorter file.
 pub(crate) fn flip_middle_bit(path: &Path, bit: u8) -> anyhow::Result<()> {
-    let file = File::options().read(true).write(true).open(path);
-    let file = file.with_context(|| format!("damaging {}", path.display()))?;
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .open(path)
+        .with_context(|| format!("damaging {}", path.display()))?;
     let (mut byte, middle) = ([0], file.metadata()?.len() / 2);
     file.read_exact_at(&mut byte, middle)?;
     Ok(file.write_all_at(&[byte[0] ^ (1 << bit)], middle)?)

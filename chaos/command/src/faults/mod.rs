@@ -79,13 +79,11 @@ impl Target {
     }
 
     pub(crate) fn disk(&self) -> anyhow::Result<Arc<NodeDisk>> {
-        let disk = self.disk.clone();
-        disk.with_context(|| format!("node {} has no disk image", self.node))
+        self.disk.clone().with_context(|| format!("node {} has no disk image", self.node))
     }
 
     fn shim(&self) -> anyhow::Result<Arc<Shim>> {
-        let shim = self.shim.clone();
-        shim.with_context(|| format!("node {} runs without the shim", self.node))
+        self.shim.clone().with_context(|| format!("node {} runs without the shim", self.node))
     }
 }
 

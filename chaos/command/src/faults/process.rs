@@ -135,8 +135,9 @@ impl Limit {
             with_left: |process, left| {
                 let status = fs::read_to_string(process.file("status"))?;
                 let used = status.lines().find_map(|line| line.strip_prefix("VmData:"));
-                let used = used.and_then(|used| used.trim().strip_suffix(" kB")?.parse().ok());
-                let used: u64 = used.context("/proc does not show the memory of a process")?;
+                let used: u64 = used
+                    .and_then(|used| used.trim().strip_suffix(" kB")?.parse().ok())
+                    .context("/proc does not show the memory of a process")?;
                 Ok(used * 1024 + left)
             },
             lowered: 0,
@@ -235,11 +236,13 @@ impl Group {
         let pid = self.process.pid.to_string();
         let groups = fs::read_to_string(self.process.file("cgroup"))?;
         let paths = groups.lines().filter_map(|line| line.splitn(3, ':').nth(2));
-        let former = paths.map(|path| hierarchy.join(path.trim_start_matches('/'))).find(|group| {
-            let members = fs::read_to_string(group.join("cgroup.procs"));
-            members.is_ok_and(|members| members.lines().any(|member| member == pid))
-        });
-        let former = former.context("/proc does not show the control group of a process")?;
+        let former = paths
+            .map(|path| hierarchy.join(path.trim_start_matches('/')))
+            .find(|group| {
+                let members = fs::read_to_string(group.join("cgroup.procs"));
+                members.is_ok_and(|members| members.lines().any(|member| member == pid))
+            })
+            .context("/proc does not show the control group of a process")?;
         let dir = hierarchy.join(Process::unique_name());
         fs::create_dir(&dir).with_context(|| format!("creating {}", dir.display()))?;
         self.settings.retain(|(file, _)| dir.join(file).exists());
@@ -286,8 +289,7 @@ impl Effect for Group {
         let (dir, _) = self.dirs.as_ref().context("there is no control group")?;
         let (file, name) = self.observed;
         let text = fs::read_to_string(dir.join(file)).with_context(|| format!("reading {file}"))?;
-        let number = text.lines().find_map(|line| line.strip_prefix(name));
-        let number = number.unwrap_or("0");
+        let number = text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or("0");
         Ok(Evidence::new(number != "0", format!("{name}{number}")))
     }
 

@@ -66,14 +66,12 @@ impl Shim {
 
     /// Writes a word in one call, so that the shim never reads half of it.
     fn set(&self, at: usize, word: u64) -> anyhow::Result<()> {
-        let written = self.file.write_all_at(&word.to_ne_bytes(), at as u64 * 8);
-        written.context("writing a control file")
+        self.file.write_all_at(&word.to_ne_bytes(), at as u64 * 8).context("writing a control file")
     }
 
     fn get(&self, at: usize) -> anyhow::Result<u64> {
         let mut word = [0; 8];
-        let read = self.file.read_exact_at(&mut word, at as u64 * 8);
-        read.context("reading a control file")?;
+        self.file.read_exact_at(&mut word, at as u64 * 8).context("reading a control file")?;
         Ok(u64::from_ne_bytes(word))
     }
 }

@@ -230,9 +230,11 @@ fn seed_determines_the_flipped_bits_in_one_file() {
         let mut changed = Vec::new();
         for (kind, file) in files {
             let bytes = fs::read(dir.path().join(file)).unwrap();
-            let flipped =
-                bytes.iter().zip(&original).map(|(one, other)| (one ^ other).count_ones());
-            let flipped: Vec<u32> = flipped.collect();
+            let flipped: Vec<u32> = bytes
+                .iter()
+                .zip(&original)
+                .map(|(one, other)| (one ^ other).count_ones())
+                .collect();
             assert_eq!(flipped[1_000..].iter().sum::<u32>(), 0, "only written data is damaged");
             changed.push((kind, flipped.iter().sum::<u32>()));
         }

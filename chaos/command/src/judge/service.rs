@@ -35,8 +35,7 @@ fn first_fault_ns(history: &History) -> u64 {
 pub(super) fn stability(history: &History) -> Verdict {
     let mut judge = VerdictBuilder::new("stability");
     let from_ns = first_fault_ns(history);
-    let leading = history.samples.iter();
-    let leading = leading.filter(|one| one.state == NodeState::Leader);
+    let leading = history.samples.iter().filter(|one| one.state == NodeState::Leader);
     let (before, after): (Vec<_>, Vec<_>) = leading.partition(|one| one.at_ns < from_ns);
     let first = before.iter().map(|one| (one.term, one.node)).max();
     let mut leaders: BTreeSet<(u64, u64)> = after.iter().map(|one| (one.term, one.node)).collect();
@@ -116,8 +115,8 @@ pub(super) fn lease_waits(history: &History, lease: Duration) -> Verdict {
             judge.add_violation(violation(fault, &what, &[slowest]));
         }
         // Writes that wait for the same lease overlap.
-        let waited = writes.iter().filter(|write| write.1 > lease_ns / 2);
-        let waited: Vec<&Operation> = waited.map(|write| write.0).collect();
+        let waited: Vec<&Operation> =
+            writes.iter().filter(|write| write.1 > lease_ns / 2).map(|write| write.0).collect();
         let first = waited.iter().copied().min_by_key(|one| one.end_ns());
         let last = waited.iter().copied().max_by_key(|one| one.invoked_ns);
         if let Some((first, last)) = first.zip(last)
@@ -136,8 +135,7 @@ pub(super) fn lease_waits(history: &History, lease: Duration) -> Verdict {
 
 /// Writes that conflict with no other. The latency of the others includes their retries.
 fn independent_writes(history: &History) -> impl Iterator<Item = &Operation> {
-    let operations = history.operations.iter();
-    operations.filter(|one| matches!(one.action, Action::Issue { .. }))
+    history.operations.iter().filter(|one| matches!(one.action, Action::Issue { .. }))
 }
 
 /// The 95th percentile of each node's writes before the first fault.

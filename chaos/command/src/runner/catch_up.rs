@@ -19,8 +19,7 @@ fn is_member(sample: &NodeSample) -> bool {
 /// Waits until every node that is not lost is unsealed, follows the same leader and has applied everything that was
 /// committed at the start of the wait. Returns what was still missing at the timeout.
 pub(super) async fn wait_for_all(sampler: &Sampler, lost: &BTreeSet<u64>) -> Option<String> {
-    let committed = sampler.latest().into_iter().map(|sample| sample.committed);
-    let goal = committed.max().unwrap_or(0);
+    let goal = sampler.latest().into_iter().map(|sample| sample.committed).max().unwrap_or(0);
     let waited = try_until("all nodes to catch up", CATCH_UP_TIMEOUT, || {
         ready(lagging(&sampler.latest(), goal, lost).map_or(Ok(()), Err))
     });

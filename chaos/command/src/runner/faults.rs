@@ -211,8 +211,8 @@ impl Timeline<'_> {
     /// Heals the faults whose time is over, or all. If one cannot be healed, the others are healed nevertheless.
     pub(super) fn heal(&mut self, all: bool) -> anyhow::Result<()> {
         let now = Instant::now();
-        let due = self.active.extract_if(.., |active| all || active.until <= now);
-        let due: Vec<Active> = due.collect();
+        let due: Vec<Active> =
+            self.active.extract_if(.., |active| all || active.until <= now).collect();
         let mut result = Ok(());
         for mut active in due {
             let seen = block_in_place(|| self.end(&mut active));

@@ -100,8 +100,10 @@ pub(crate) async fn run(
     stop: watch::Receiver<bool>,
 ) -> anyhow::Result<Run> {
     // Only its owner can read it, because it contains private keys.
-    let dir = tempfile::Builder::new().prefix("holdfast-chaos-").tempdir();
-    let mut dir = dir.context("creating a temporary directory")?;
+    let mut dir = tempfile::Builder::new()
+        .prefix("holdfast-chaos-")
+        .tempdir()
+        .context("creating a temporary directory")?;
     dir.disable_cleanup(options.keep == Keep::Always);
     let error = match run_in(dir.path(), plan, options, stop.clone()).await {
         Ok(run) => return Ok(run),

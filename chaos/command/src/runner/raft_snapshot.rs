@@ -96,9 +96,7 @@ async fn overfill_log(http: &Http, progress: &Progress) -> anyhow::Result<()> {
 }
 
 async fn log_bytes(http: &Http) -> anyhow::Result<u64> {
-    let metrics = http.try_send("GET", "sys/metrics?format=prometheus", None);
-    let metrics = metrics.await?.text;
-    let mut lines = metrics.lines();
-    let bytes = lines.find_map(|line| line.strip_prefix("holdfast_raft_log_bytes "));
+    let metrics = http.try_send("GET", "sys/metrics?format=prometheus", None).await?.text;
+    let bytes = metrics.lines().find_map(|line| line.strip_prefix("holdfast_raft_log_bytes "));
     Ok(bytes.context("its size is not reported")?.parse()?)
 }

@@ -54,8 +54,10 @@ impl Testbed {
             (1..=shape.nodes).map(|id| (id, free_address())).collect();
         let distance = |from, to| shape.distance(from, to);
         let relay = Relay::start(&listens, seed, distance, &dir.join(PACKETS))?;
-        let peers = listens.iter().map(|(id, listen)| Ok((*listen, relay.address(*id)?)));
-        let peers: Vec<_> = peers.collect::<anyhow::Result<_>>()?;
+        let peers: Vec<_> = listens
+            .iter()
+            .map(|(id, listen)| Ok((*listen, relay.address(*id)?)))
+            .collect::<anyhow::Result<_>>()?;
         let mut cluster = Cluster::create(dir, binary, shape, &peers)?;
         let faults = scenario.faults();
         let mut faults = faults.iter().filter_map(|name| catalogue::find(name));

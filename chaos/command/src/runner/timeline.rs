@@ -174,8 +174,7 @@ impl Timeline<'_> {
     /// otherwise when the fault is healed. Nodes that are lost are not restarted.
     fn restart_exited(&mut self) -> anyhow::Result<()> {
         let nodes = self.testbed.cluster.nodes_mut();
-        let exited = nodes.filter_map(|(id, node)| Some((id, node.ended()?)));
-        let exited: Vec<_> = exited.collect();
+        let exited: Vec<_> = nodes.filter_map(|(id, node)| Some((id, node.ended()?))).collect();
         for (node, status) in exited {
             if !self.is_affected(node) && !self.facts.damaged.contains(&node) {
                 self.restart_at.insert(node, Instant::now() + RESTART_DELAY);
@@ -191,8 +190,7 @@ impl Timeline<'_> {
 
     fn show(&self) {
         let counts = self.recorder.counts();
-        let leader = self.sampler.leader();
-        let leader = leader.map_or("none".to_owned(), |id| format!("n{id}"));
+        let leader = self.sampler.leader().map_or("none".to_owned(), |id| format!("n{id}"));
         self.progress.show(&format!(
             "{} ok, {} refused, {} unknown   leader {leader}   faults {}",
             counts.ok,

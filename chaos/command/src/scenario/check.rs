@@ -163,8 +163,9 @@ impl ClusterShape {
                 Some(ids.len())
             }
             Target::Region { region } => {
-                let nodes = self.regions.nodes(region);
-                let nodes = nodes
+                let nodes = self
+                    .regions
+                    .nodes(region)
                     .with_context(|| format!("target: `{region}` is not in [cluster.regions]"));
                 Some(nodes?.len())
             }

@@ -21,8 +21,7 @@ async fn cluster(count: usize) -> Cluster {
 
 async fn audited(cluster: Cluster) -> Cluster {
     let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    let enabled = cluster.root(1).post("sys/audit/file", device).await;
-    enabled.expect(204);
+    cluster.root(1).post("sys/audit/file", device).await.expect(204);
     cluster
 }
 
@@ -88,8 +87,7 @@ fn paused(cluster: &Cluster) -> Vec<usize> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
         stat.rsplit_once(") ").unwrap().1.starts_with('T')
     };
-    let nodes = cluster.nodes.iter().filter(|node| is_paused(node.pid()));
-    nodes.map(|node| node.id).collect()
+    cluster.nodes.iter().filter(|node| is_paused(node.pid())).map(|node| node.id).collect()
 }
 
 /// What the audit log says about rehearsals: event, plan and caller.
@@ -116,12 +114,10 @@ async fn token(cluster: &Cluster) -> String {
     let text = include_str!("../../../../docs/operations/game-days.md");
     let policy = text.split("```hcl").nth(1).unwrap();
     let policy = json!({ "policy": policy.split("```").next() });
-    let stored = root.post("sys/policies/acl/gameday", policy).await;
-    stored.expect(204);
+    root.post("sys/policies/acl/gameday", policy).await.expect(204);
     let request = json!({ "policies": ["gameday"], "display_name": "ops" });
     let made = root.post("auth/token/create", request).await.expect(200);
-    let token = made.body["auth"]["client_token"].as_str();
-    token.unwrap().to_owned()
+    made.body["auth"]["client_token"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test]
@@ -142,8 +138,7 @@ async fn rehearsal_needs_audit_and_confirmation_and_is_recorded() {
     assert!(text(&unready).contains("NOT READY  there is no audit device"));
 
     let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    let enabled = cluster.root(1).post("sys/audit/file", device).await;
-    enabled.expect(204);
+    cluster.root(1).post("sys/audit/file", device).await.expect(204);
     let wrong = run(&["--confirm", "prod"]);
     assert_eq!(wrong.status.code(), Some(3), "{wrong:?}");
     let dry = run(&[]);
@@ -159,8 +154,7 @@ async fn rehearsal_needs_audit_and_confirmation_and_is_recorded() {
     let event = |event: &str| [event, "leader-loss", "token-ops"].map(str::to_owned);
     assert_eq!(recorded(&cluster), [event("begin"), event("end")]);
     assert!(paused(&cluster).is_empty());
-    let left = cluster.root(1).get("sys/namespaces/gameday").await;
-    left.expect(404);
+    cluster.root(1).get("sys/namespaces/gameday").await.expect(404);
 }
 
 #[tokio::test]
@@ -234,8 +228,7 @@ async fn loss_of_a_lease_holders_region_is_rehearsed() {
     let brief = changed(&cluster, "holder-region-loss", &[("\"1m\"", "\"8s\"")]);
     // Nodes learn of each other's leases from pings.
     eventually("the plan to find a holder", || async {
-        let planned = gameday(&cluster, &["plan", &brief]).output();
-        planned.unwrap().status.success()
+        gameday(&cluster, &["plan", &brief]).output().unwrap().status.success()
     })
     .await;
 

@@ -136,8 +136,7 @@ impl Barrier {
     ) -> Result<Prepared, AutomaticSealError> {
         let failed = |error| AutomaticSealError::Provider(provider.name().to_owned(), error);
         let seal_key = self.random_key();
-        let encrypted = answer(provider.encrypt(cluster, &seal_key));
-        let encrypted = encrypted.await.map_err(failed)?;
+        let encrypted = answer(provider.encrypt(cluster, &seal_key)).await.map_err(failed)?;
         if encrypted.bytes.len() > ENCRYPTED_BYTES_MAX {
             let text = format!("it returned more than {ENCRYPTED_BYTES_MAX} bytes for a key");
             return Err(failed(ProviderError(text)));

@@ -370,8 +370,7 @@ impl Barrier {
     /// The set that authorises a ceremony, if there are enough shares of it. They must open the root key: commitments
     /// alone do not authorise, because somebody could have changed them on disk.
     fn authorised_by(&self, ceremony: [u8; 16]) -> Result<Option<SetId>, CeremonyError> {
-        let config = self.config().map_err(UnsealError::from)?;
-        let config = config.ok_or(UnsealError::Uninitialized)?;
+        let config = self.config().map_err(UnsealError::from)?.ok_or(UnsealError::Uninitialized)?;
         let keys = self.open_keys().ok_or(BeginError::Sealed)?;
         let ceremonies = self.ceremonies.lock();
         let collected = ceremonies.get(&ceremony);

@@ -99,8 +99,9 @@ impl Barrier {
         let now_s = self.challenges().since.elapsed().as_secs();
         let is_current = |issued_s: &u64| now_s.saturating_sub(*issued_s) < AGE_S_MAX;
         let issued_s = text.split('.').nth(1).and_then(|part| part.parse().ok());
-        let issued_s = issued_s.filter(|issued_s| is_own.into() && is_current(issued_s));
-        let issued_s = issued_s.ok_or(ChallengeError::Expired)?;
+        let issued_s = issued_s
+            .filter(|issued_s| is_own.into() && is_current(issued_s))
+            .ok_or(ChallengeError::Expired)?;
         if used.contains_key(challenge) {
             return Err(ChallengeError::Used);
         }

@@ -90,8 +90,7 @@ impl Barrier {
     ) -> impl Future<Output = Result<Committed, CommitError>> {
         let span = commit_span(&txn);
         let proposed = self.propose(txn, deadline, false);
-        let committed = proposed.map(|done| done?.or(Err(CommitError::Conflict)));
-        committed.instrument(span)
+        proposed.map(|done| done?.or(Err(CommitError::Conflict))).instrument(span)
     }
 
     /// Like [`Barrier::commit`], for a caller that waits for its turn if keys are contended.

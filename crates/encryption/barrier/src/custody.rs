@@ -91,8 +91,7 @@ impl Custody {
 
     /// The named holders of a set, in the order in which they were given.
     pub fn holders(&self, set: SetId) -> impl Iterator<Item = &(KeyHolder, String)> {
-        let shares = self.shares.iter().filter(move |one| one.set == set);
-        shares.filter_map(|one| one.holder.as_ref())
+        self.shares.iter().filter(move |one| one.set == set).filter_map(|one| one.holder.as_ref())
     }
 
     fn entry(&mut self, (set, share): (SetId, u8), custody_key: [u8; 32]) -> &mut ShareCustody {

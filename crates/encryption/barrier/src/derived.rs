@@ -78,8 +78,11 @@ impl Txn {
     pub(crate) fn read_set(&self, keep: impl Fn(&[u8]) -> bool) -> Vec<(Key, u64)> {
         let all = std::iter::once(&self.asserts).chain(self.derived.iter().map(|reads| &**reads));
         let used = self.optional.iter().filter_map(|read| read.if_used());
-        let kept = all.flatten().chain(used).filter(|(key, _)| keep(key));
-        let kept = kept.filter(|(key, _)| !self.writes.contains_key(*key));
+        let kept = all
+            .flatten()
+            .chain(used)
+            .filter(|(key, _)| keep(key))
+            .filter(|(key, _)| !self.writes.contains_key(*key));
         let mut rows: Vec<(Key, u64)> = kept.map(|(key, at)| (key.clone(), *at)).collect();
         rows.sort_unstable();
         rows.dedup();
@@ -92,8 +95,8 @@ impl Txn {
     pub(crate) fn commit_asserts(&self) -> Result<Vec<(Key, u64)>, TxnError> {
         let is_quiet = |revision: &u64| self.index() >= revision + QUIET_ENTRIES;
         let reads_any = !self.derived.is_empty() || self.asserts.keys().any(|key| is_revised(key));
-        let revision = self.revision()?.filter(is_quiet);
-        let revision = revision.filter(|_| reads_any && !self.is_linearizable());
+        let revision =
+            self.revision()?.filter(is_quiet).filter(|_| reads_any && !self.is_linearizable());
         let mut asserts = self.read_set(|key| revision.is_none() || !is_revised(key));
         asserts.extend(revision.map(|revision| (REVISION.to_vec(), revision)));
         if asserts.len() > TXN_ASSERTS_MAX {

@@ -33,8 +33,7 @@ impl Txn {
     /// # Errors
     /// When the data is too large.
     pub fn encrypt_for_client(&self, plaintext: &[u8]) -> Result<Vec<u8>, TxnError> {
-        let ciphertext = self.encrypt_text(BATCH_TOKEN, plaintext);
-        ciphertext.ok_or(TxnError::TooLarge("token"))
+        self.encrypt_text(BATCH_TOKEN, plaintext).ok_or(TxnError::TooLarge("token"))
     }
 
     /// Encrypts a message to another node. It can decrypt it only while it is unsealed.
@@ -47,8 +46,7 @@ impl Txn {
         to: NodeId,
         plaintext: &[u8],
     ) -> Result<Vec<u8>, TxnError> {
-        let ciphertext = self.encrypt_text(&message(from, to), plaintext);
-        ciphertext.ok_or(TxnError::TooLarge("message"))
+        self.encrypt_text(&message(from, to), plaintext).ok_or(TxnError::TooLarge("message"))
     }
 
     fn encrypt_text(&self, purpose: &str, plaintext: &[u8]) -> Option<Vec<u8>> {

@@ -91,8 +91,7 @@ impl Txn {
             return Ok(Arc::clone(keys));
         }
         let record = self.load::<KeyRecord>(&record_name(namespace))?;
-        let keys = record.and_then(|record| record.keys.clone());
-        let keys = keys.ok_or(TxnError::NoNamespace)?;
+        let keys = record.and_then(|record| record.keys.clone()).ok_or(TxnError::NoNamespace)?;
         self.namespaces.insert(namespace, Arc::clone(&keys));
         Ok(keys)
     }

@@ -67,8 +67,7 @@ pub(crate) struct Directories(Mutex<VecDeque<(Key, Depth, Kept)>>);
 impl Directories {
     fn get(&self, key: &[u8], depth: Depth) -> Option<Kept> {
         let all = self.0.lock();
-        let found = all.iter().find(|kept| kept.0 == key && kept.1 == depth);
-        found.map(|kept| Arc::clone(&kept.2))
+        all.iter().find(|kept| kept.0 == key && kept.1 == depth).map(|kept| Arc::clone(&kept.2))
     }
 
     fn replace(&self, key: Key, depth: Depth, directory: Option<Kept>) {
@@ -119,8 +118,7 @@ impl Txn {
         self.note_scan(guard)?;
         let page = |directory: &Directory| -> Vec<String> {
             let range = (Bound::Excluded(after), Bound::Unbounded);
-            let names = directory.names.range::<str, _>(range);
-            let names = names.filter(|name| wanted(name));
+            let names = directory.names.range::<str, _>(range).filter(|name| wanted(name));
             names.take(limit).cloned().collect()
         };
         let path = self.encrypt_name(name)?;
@@ -142,8 +140,7 @@ impl Txn {
             names: names.into_iter().collect(),
         };
         let found = page(&directory);
-        let kept = directory.may_be_kept();
-        let kept = kept.then(|| Arc::new(Mutex::new(directory)));
+        let kept = directory.may_be_kept().then(|| Arc::new(Mutex::new(directory)));
         keys.directories.replace(path.key.clone(), depth, kept);
         Ok(found)
     }

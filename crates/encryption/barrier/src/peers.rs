@@ -159,8 +159,7 @@ impl Barrier {
     /// Sends shares to all other nodes. Returns how far each is with unsealing.
     pub(crate) async fn distribute(&self, given: &Given, change: Change) -> Vec<NodeSeal> {
         let status = self.replica().status();
-        let others = status.members.iter().map(|member| member.id);
-        let others = others.filter(|id| *id != status.node);
+        let others = status.members.iter().map(|member| member.id).filter(|id| *id != status.node);
         let send = |node| async move {
             let state = self.send_shares(node, given, change).await;
             NodeSeal { node, state }
@@ -220,8 +219,7 @@ impl Barrier {
 
     async fn receive_shares(&self, from: NodeId, message: Shares) -> Result<Answer, String> {
         // If this node does not catch up in time, it may not know the set yet and refuse the shares.
-        let waited = self.replica().wait_applied(message.applied, CATCH_UP);
-        let _applied = waited.await;
+        let _applied = self.replica().wait_applied(message.applied, CATCH_UP).await;
         let config = self.initialized()?;
         let shares = self.decrypt_from(&config, from, SHARES, &message.shares)?;
         let shares = shares::decode(&config, &shares);
@@ -353,8 +351,7 @@ impl Barrier {
     }
 
     async fn ask(&self, node: NodeId, ask: &Ask, deadline: Duration) -> Result<Answer, String> {
-        let asked = self.replica().ask_peer(node, encode(ask), deadline);
-        let answer = asked.await.map_err(text)?;
+        let answer = self.replica().ask_peer(node, encode(ask), deadline).await.map_err(text)?;
         match postcard::from_bytes(&answer) {
             Ok(Answer::Refused(why)) => Err(why),
             Ok(answer) => Ok(answer),
@@ -401,8 +398,7 @@ impl Barrier {
             return Err(UNEXPECTED.to_owned());
         };
         let txn = self.begin_local().map_err(text)?;
-        let answer = txn.decrypt_from_node(node, own, &ciphertext);
-        answer.ok_or_else(|| UNEXPECTED.to_owned())
+        txn.decrypt_from_node(node, own, &ciphertext).ok_or_else(|| UNEXPECTED.to_owned())
     }
 
     async fn pass_on(&self, from: NodeId, ciphertext: &[u8]) -> Result<Answer, String> {
@@ -461,8 +457,7 @@ impl Barrier {
     }
 
     fn initialized(&self) -> Result<SealConfig, String> {
-        let config = self.config().map_err(text)?;
-        config.ok_or_else(|| UnsealError::Uninitialized.to_string())
+        self.config().map_err(text)?.ok_or_else(|| UnsealError::Uninitialized.to_string())
     }
 
     fn encrypt_to(

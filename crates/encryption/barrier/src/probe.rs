@@ -75,8 +75,7 @@ impl Barrier {
     }
 
     async fn write_probe(&self, value: Option<ProbeValue>) -> Result<(), String> {
-        let begun = self.begin(Freshness::Linearizable, STEP_TIME).await;
-        let mut txn = begun.map_err(text)?;
+        let mut txn = self.begin(Freshness::Linearizable, STEP_TIME).await.map_err(text)?;
         match value {
             Some(value) => txn.put(&name(), Zeroizing::new(value.to_vec())),
             None => txn.delete(&name()),
@@ -114,8 +113,7 @@ impl Barrier {
 
     /// Whether a linearizable read on this node finds this value.
     pub(crate) async fn has_probe(&self, value: Option<ProbeValue>) -> Result<bool, String> {
-        let begun = self.begin(Freshness::Linearizable, STEP_TIME).await;
-        let mut txn = begun.map_err(text)?;
+        let mut txn = self.begin(Freshness::Linearizable, STEP_TIME).await.map_err(text)?;
         let found = txn.get(&name()).map_err(text)?;
         Ok(found.as_ref().map(|found| found.as_slice()) == value.as_ref().map(|value| &value[..]))
     }

@@ -138,9 +138,12 @@ impl Txn {
     /// The later of the last restore and the last quorum recovery.
     #[must_use]
     pub fn history_loss(&self) -> Option<HistoryLoss> {
-        let restored = self.keys.last_restore.get().filter(|last| last.at_ms > 0);
-        let restored =
-            restored.map(|last| HistoryLoss { at_ms: last.at_ms, after_ms: last.snapshot_ms });
+        let restored = self
+            .keys
+            .last_restore
+            .get()
+            .filter(|last| last.at_ms > 0)
+            .map(|last| HistoryLoss { at_ms: last.at_ms, after_ms: last.snapshot_ms });
         restored.into_iter().chain(self.last_recovery()).max_by_key(|loss| loss.at_ms)
     }
 

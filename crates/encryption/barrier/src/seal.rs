@@ -110,8 +110,8 @@ impl SealConfig {
 
     /// How many shares of a set unseal the cluster.
     pub(crate) fn threshold_of(&self, set: SetId) -> u8 {
-        let sets = self.seals().map(|seal| &seal.shares);
-        let mut sets = sets.filter(|shares| shares.set_id() == set);
+        let mut sets =
+            self.seals().map(|seal| &seal.shares).filter(|shares| shares.set_id() == set);
         sets.next().map_or(0, ShareSet::threshold)
     }
 

@@ -187,8 +187,12 @@ impl Collected {
         let is_complete = |seal: &&ShareSeal| self.count(seal) >= seal.shares.threshold();
         let seal = config.seals().find(is_complete)?;
         let set = seal.shares.set_id();
-        let shares = self.shares.iter().filter(|held| held.valid.set == set);
-        let shares: Vec<Share> = shares.map(|held| held.valid.share.duplicate()).collect();
+        let shares: Vec<Share> = self
+            .shares
+            .iter()
+            .filter(|held| held.valid.set == set)
+            .map(|held| held.valid.share.duplicate())
+            .collect();
         let open = || {
             let seal_key = holdfast_crypto::combine(&shares).ok()?;
             let context = config.root_context();

@@ -104,8 +104,7 @@ fn record() -> Name {
 }
 
 fn fingerprints(config: &SealConfig) -> Vec<[u8; 16]> {
-    let sets = config.seals().map(|seal| seal.shares.fingerprint());
-    sets.collect()
+    config.seals().map(|seal| seal.shares.fingerprint()).collect()
 }
 
 impl Transcripts {

@@ -252,8 +252,7 @@ impl Txn {
                 0 => None,
                 _ => self.view.get(key)?.map(|row| row.value.len()),
             };
-            let after = pending.plaintext.as_ref();
-            let after = after.map(|plain| plain.len() + RECORD_OVERHEAD);
+            let after = pending.plaintext.as_ref().map(|plain| plain.len() + RECORD_OVERHEAD);
             records += i64::from(after.is_some()) - i64::from(before.is_some());
             let size = |len: Option<usize>| i64::try_from(len.unwrap_or(0)).unwrap_or(i64::MAX);
             bytes += size(after) - size(before);
@@ -472,8 +471,7 @@ impl Txn {
         let keys = if namespace == NamespaceId::ROOT {
             &self.keys.root
         } else {
-            let used = self.namespaces.get(&namespace);
-            used.ok_or(TxnError::NoNamespace)?
+            self.namespaces.get(&namespace).ok_or(TxnError::NoNamespace)?
         };
         let keyring = self.keyring();
         let key = keyring.record_key(term, namespace, keys.seed.as_ref());

@@ -302,8 +302,7 @@ impl Barrier {
         config: &SealConfig,
         root_key: SecretKey,
     ) -> Result<OpenKeys, UnsealError> {
-        let wrapped = view.get(&SystemKey::Keyring.to_bytes())?;
-        let wrapped = wrapped.ok_or(UnsealError::Damaged)?;
+        let wrapped = view.get(&SystemKey::Keyring.to_bytes())?.ok_or(UnsealError::Damaged)?;
         let context = config.keyring_context();
         let plain = holdfast_crypto::unwrap_bytes(&root_key, &context, &wrapped.value)
             .map_err(|_| UnsealError::Damaged)?;

@@ -49,12 +49,16 @@ impl<T: DeserializeOwned + Send + Sync + 'static> LiveSource for KvSource<T> {
     type Value = T;
 
     async fn fetch(&mut self) -> Result<Option<T>, SdkError> {
-        let data = self.client.typed::<Json>(self.request.clone(), self.part).await;
-        let data =
-            data.inspect_err(|error| drop(self.last.take_if(|_| !error.kind().is_transient())))?;
+        let data = self
+            .client
+            .typed::<Json>(self.request.clone(), self.part)
+            .await
+            .inspect_err(|error| drop(self.last.take_if(|_| !error.kind().is_transient())))?;
         let is_new = self.last.take().is_none_or(|last| last != data);
-        let value = is_new.then(|| decode(&data)).transpose();
-        let value = value.map_err(|error| error.about(&self.request.path))?;
+        let value = is_new
+            .then(|| decode(&data))
+            .transpose()
+            .map_err(|error| error.about(&self.request.path))?;
         self.last = Some(data);
         Ok(value)
     }

@@ -68,8 +68,10 @@ impl Files {
             fs::create_dir_all(dir).with_context(attempted)?;
             (dir.canonicalize().with_context(attempted)?, None)
         } else {
-            let made = tempfile::Builder::new().prefix("holdfast-dev-").tempdir();
-            let made = made.context("cannot create a temporary directory")?;
+            let made = tempfile::Builder::new()
+                .prefix("holdfast-dev-")
+                .tempdir()
+                .context("cannot create a temporary directory")?;
             (made.path().to_owned(), Some(made))
         };
         let state = if let Some(state) = State::read(&dir.join("dev.json"))? {
@@ -138,8 +140,12 @@ impl State {
         );
         for node in &self.nodes {
             let (id, peer) = (node.id, node.peer_addr);
-            let api = node.api_addr.split_once("://").map(|(_, address)| address);
-            let api: SocketAddr = api.context("no URL")?.parse()?;
+            let api: SocketAddr = node
+                .api_addr
+                .split_once("://")
+                .map(|(_, address)| address)
+                .context("no URL")?
+                .parse()?;
             let wanted = args.listen()?.filter(|wanted| id == 1 && wanted.port() != 0);
             ensure!(
                 wanted.is_none_or(|wanted| client_address(wanted) == api),

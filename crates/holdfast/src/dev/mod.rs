@@ -74,8 +74,9 @@ impl DevArgs {
             return Ok(None);
         };
         let host = if text.starts_with(':') { "0.0.0.0" } else { "" };
-        let found = format!("{host}{text}").to_socket_addrs();
-        let found = found.with_context(|| format!("--listen {text}: expected HOST:PORT"))?;
+        let found = format!("{host}{text}")
+            .to_socket_addrs()
+            .with_context(|| format!("--listen {text}: expected HOST:PORT"))?;
         Ok(found.min_by_key(SocketAddr::is_ipv6))
     }
 }
@@ -205,8 +206,7 @@ fn print_summary(files: &Files, args: &DevArgs, took: Duration) -> anyhow::Resul
     )?;
     for node in &state.nodes {
         let pid = node.pid.unwrap_or_default();
-        let region = node.region.as_ref();
-        let region = region.map_or_else(String::new, |name| format!("   {name}"));
+        let region = node.region.as_ref().map_or_else(String::new, |name| format!("   {name}"));
         writeln!(out, "  node {}       {}   pid {pid}{region}", node.id, node.api_addr)?;
     }
     for key in state.unseal_keys.iter().filter(|_| !is_vault) {

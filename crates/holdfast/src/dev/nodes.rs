@@ -42,8 +42,8 @@ impl Nodes {
                 log.as_deref(),
                 args.read_leases || node.region.is_some(),
                 args,
-            );
-            let child = child.with_context(|| format!("cannot start node {id}"))?;
+            )
+            .with_context(|| format!("cannot start node {id}"))?;
             node.pid = Some(child.id());
             started.0.push(Node { id, log, child, exited: false });
         }

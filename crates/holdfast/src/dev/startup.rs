@@ -126,8 +126,7 @@ async fn enable_kv(root: &Client, nodes: &mut Nodes, version: &str) -> anyhow::R
 
 /// Enables a file audit device, if it is not enabled yet.
 async fn enable_audit(root: &Client) -> Result<(), CallError> {
-    let devices = root.read("sys/audit").await?;
-    let devices = devices.and_then(|it| it.data).unwrap_or_default();
+    let devices = root.read("sys/audit").await?.and_then(|it| it.data).unwrap_or_default();
     if !devices.contains_key("file/") {
         let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
         root.write("sys/audit/file", device).await?;

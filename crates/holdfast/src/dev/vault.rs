@@ -67,8 +67,9 @@ impl VaultArgs {
 
     fn read(&mut self, path: &Path) -> anyhow::Result<()> {
         if path.is_dir() {
-            let files = fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path()));
-            let mut files = files.collect::<Result<Vec<_>, _>>()?;
+            let mut files = fs::read_dir(path)?
+                .map(|entry| entry.map(|entry| entry.path()))
+                .collect::<Result<Vec<_>, _>>()?;
             files.retain(|it| it.extension().is_some_and(|it| it == "hcl" || it == "json"));
             files.sort();
             self.config.append(&mut files);

@@ -13,8 +13,8 @@ fn clap_definition_is_valid() {
 #[test]
 fn each_visible_command_is_in_exactly_one_group() {
     let root = command(SERVER_COMMANDS, Dialect::Holdfast);
-    let visible = root.get_subcommands().filter(|one| !one.is_hide_set());
-    let mut visible: Vec<_> = visible.map(Command::get_name).collect();
+    let mut visible: Vec<_> =
+        root.get_subcommands().filter(|one| !one.is_hide_set()).map(Command::get_name).collect();
     let mut grouped: Vec<_> = GROUPS.iter().flat_map(|group| group.1.split(' ')).collect();
     visible.sort_unstable();
     grouped.sort_unstable();

@@ -50,8 +50,8 @@ async fn prepare_now(
     args: &ServerArgs,
 ) -> anyhow::Result<Config> {
     if !args.join.is_empty() {
-        let token = input::secret(args.token.as_deref(), "Invitation (hidden): ");
-        let token = token.map_err(|failure| anyhow::anyhow!(failure.text))?;
+        let token = input::secret(args.token.as_deref(), "Invitation (hidden): ")
+            .map_err(|failure| anyhow::anyhow!(failure.text))?;
         if let Some(config) = known {
             // Until it is a member, the machine can join again with another address.
             let moves = dir.is_joining()? && !has_address(&config, address.as_ref());
@@ -289,8 +289,7 @@ fn explained(error: SetupError) -> anyhow::Error {
 }
 
 fn addresses(texts: &[String]) -> anyhow::Result<Vec<NodeAddress>> {
-    let parsed = texts.iter().map(|text| text.parse().context("--join"));
-    parsed.collect()
+    texts.iter().map(|text| text.parse().context("--join")).collect()
 }
 
 fn parse_address(text: &str) -> anyhow::Result<NodeAddress> {
@@ -298,8 +297,7 @@ fn parse_address(text: &str) -> anyhow::Result<NodeAddress> {
 }
 
 fn created(dir: &NodeDir) -> anyhow::Result<Config> {
-    let config = dir.config()?;
-    config.ok_or_else(|| SetupError::NoConfiguration(dir.file("")).into())
+    dir.config()?.ok_or_else(|| SetupError::NoConfiguration(dir.file("")).into())
 }
 
 fn show_next_steps(dir: &Path, address: &NodeAddress) {

@@ -152,8 +152,7 @@ mod tests {
         ] {
             assert_eq!(get(&cache, 0, offered).await, expected);
         }
-        let cached = cache.get(0, async { Err("down") }).await;
-        cached.unwrap().discard();
+        cache.get(0, async { Err("down") }).await.unwrap().discard();
         assert_eq!(get(&cache, 0, Some(("new", 3600))).await, "new");
     }
 

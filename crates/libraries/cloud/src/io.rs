@@ -129,8 +129,7 @@ pub(crate) fn accepted((status, body): (u16, Vec<u8>)) -> Result<Vec<u8>, String
 
 /// The reason that a source gives, as an error may contain it.
 pub(crate) fn shortened(reason: &str) -> String {
-    let plain = reason.chars().filter(|c| !c.is_control());
-    plain.take(REASON_MAX).collect()
+    reason.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect()
 }
 
 async fn send(call: Call, is_metadata: bool) -> Result<(u16, Vec<u8>), String> {

@@ -371,8 +371,10 @@ impl Reader<'_> {
     fn hex(&mut self, digits: usize) -> Result<u32, SyntaxError> {
         let mut code: u32 = 0;
         for _ in 0..digits {
-            let digit = self.next().and_then(|c| c.to_digit(16));
-            let digit = digit.ok_or_else(|| self.wrong("escape sequence has too few digits"))?;
+            let digit = self
+                .next()
+                .and_then(|c| c.to_digit(16))
+                .ok_or_else(|| self.wrong("escape sequence has too few digits"))?;
             code = code << 4 | digit;
         }
         Ok(code)

@@ -47,8 +47,7 @@ impl Hash {
     /// Finds a hash function by its name, such as `sha2-256`.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
-        let found = NAMES.iter().find(|(_, known)| *known == name);
-        found.map(|(hash, _)| *hash)
+        NAMES.iter().find(|(_, known)| *known == name).map(|(hash, _)| *hash)
     }
 
     /// The first hash function whose hashes have this length in bytes.

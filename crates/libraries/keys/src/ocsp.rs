@@ -27,8 +27,7 @@ fn hash(algorithm: ObjectIdentifier, bytes: &[u8]) -> Option<Vec<u8>> {
 
 /// Every hash by which a request can name a key. The PKI engine stores them in its index.
 pub fn hashes(key: &[u8]) -> impl Iterator<Item = Vec<u8>> {
-    let algorithms = [SHA1, SHA256, SHA384, SHA512].into_iter();
-    algorithms.filter_map(move |algorithm| hash(algorithm, key))
+    [SHA1, SHA256, SHA384, SHA512].into_iter().filter_map(move |algorithm| hash(algorithm, key))
 }
 
 /// A request.

@@ -159,8 +159,10 @@ impl PrivateKey {
             (ObjectIdentifier::from_der(third.value()).ok()?, der)
         };
         let members = Vec::<AnyRef<'_>>::from_der(key).ok()?;
-        let seed = members.get(1).filter(|seed| seed.tag() == Tag::OctetString);
-        let seed = seed.filter(|_| ED25519_CURVES.contains(&curve))?;
+        let seed = members
+            .get(1)
+            .filter(|seed| seed.tag() == Tag::OctetString)
+            .filter(|_| ED25519_CURVES.contains(&curve))?;
         Self::from_ed25519_seed(seed.value().try_into().ok()?).ok()
     }
 
@@ -186,8 +188,7 @@ impl PrivateKey {
     fn from_rsa(pair: &RsaKeyPair) -> Result<Self, KeyError> {
         let bits = pair.public_modulus_len() * 8;
         let of_size = |key_type: &KeyType| key_type.rsa_bits() == Some(bits);
-        let key_type = KeyType::ALL.into_iter().find(of_size);
-        let key_type = key_type.ok_or(KeyError::InvalidKey)?;
+        let key_type = KeyType::ALL.into_iter().find(of_size).ok_or(KeyError::InvalidKey)?;
         let der: Pkcs8V1Der<'_> = pair.as_der().map_err(|_| KeyError::Library)?;
         Ok(Self::new(key_type, der.as_ref()))
     }
@@ -279,8 +280,8 @@ impl PrivateKey {
             KeyType::Rsa2048 | KeyType::Rsa3072 | KeyType::Rsa4096 => {
                 let (_, digest) = prepared(self.key_type, scheme, message)?;
                 let (padding, salt) = rsa_padding(self.key_type, scheme)?;
-                let encoding = RsaSignatureEncoding::get(padding, digest.algorithm());
-                let encoding = encoding.ok_or(KeyError::UnsupportedScheme)?;
+                let encoding = RsaSignatureEncoding::get(padding, digest.algorithm())
+                    .ok_or(KeyError::UnsupportedScheme)?;
                 let encoding = encoding.copy_with_pss_salt_length(salt);
                 let pair = self.rsa_pair()?;
                 let mut signature = vec![0; pair.public_modulus_len()];
@@ -324,8 +325,7 @@ impl PrivateKey {
         let key = PrivateDecryptingKey::from_pkcs8(&self.der).map_err(|_| KeyError::Library)?;
         let key = Pkcs1PrivateDecryptingKey::new(key).map_err(|_| KeyError::Library)?;
         let mut buffer = Zeroizing::new(vec![0; key.min_output_size()]);
-        let plaintext = key.decrypt(ciphertext, &mut buffer);
-        let length = plaintext.map_err(|_| KeyError::Cipher)?.len();
+        let length = key.decrypt(ciphertext, &mut buffer).map_err(|_| KeyError::Cipher)?.len();
         buffer.truncate(length);
         Ok(buffer)
     }
@@ -369,7 +369,7 @@ pub(crate) fn rsa_padding(
 fn ecdsa_pair(key_type: KeyType, hash: crate::Hash, der: &[u8]) -> Result<EcdsaKeyPair, KeyError> {
     let curve = curve_of(key_type).ok_or(KeyError::Unsupported)?;
     let hash = crate::public::algorithm(hash).ok_or(KeyError::UnsupportedScheme)?;
-    let algorithm = EcdsaSigningAlgorithm::get(curve, hash, EcdsaSignatureFormat::ASN1);
-    let algorithm = algorithm.ok_or(KeyError::UnsupportedScheme)?;
+    let algorithm = EcdsaSigningAlgorithm::get(curve, hash, EcdsaSignatureFormat::ASN1)
+        .ok_or(KeyError::UnsupportedScheme)?;
     EcdsaKeyPair::from_private_key_der(algorithm, der).map_err(|_| KeyError::InvalidKey)
 }

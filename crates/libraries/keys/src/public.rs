@@ -51,8 +51,7 @@ impl PublicKey {
         let bits = RsaParameters::public_modulus_len(rsa.as_ref()).ok();
         let bits = bits.and_then(|bits| usize::try_from(bits).ok());
         let of_size = |key_type: &KeyType| key_type.rsa_bits().is_some_and(|own| Some(own) == bits);
-        let key_type = KeyType::ALL.into_iter().find(of_size);
-        let key_type = key_type.ok_or(KeyError::InvalidKey)?;
+        let key_type = KeyType::ALL.into_iter().find(of_size).ok_or(KeyError::InvalidKey)?;
         let parsed = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, der).parse();
         Self::from_parsed(key_type, &parsed.map_err(|_| KeyError::InvalidKey)?)
     }
@@ -146,8 +145,8 @@ impl PublicKey {
             }
             return Ok(algorithm.verify_digest_sig(der, &digest, signature).is_ok());
         }
-        let algorithm = RsaParameters::get(padding, digest.algorithm(), KeySize::Rsa2048);
-        let algorithm = algorithm.ok_or(KeyError::UnsupportedScheme)?;
+        let algorithm = RsaParameters::get(padding, digest.algorithm(), KeySize::Rsa2048)
+            .ok_or(KeyError::UnsupportedScheme)?;
         let algorithm = algorithm.copy_with_pss_salt_length(salt);
         Ok(algorithm.verify_digest_sig(der, &digest, signature).is_ok())
     }
@@ -193,8 +192,7 @@ impl PublicKey {
         let key = PublicEncryptingKey::from_der(&self.der).map_err(|_| KeyError::Library)?;
         let key = Pkcs1PublicEncryptingKey::new(key).map_err(|_| KeyError::Library)?;
         let mut buffer = vec![0; key.ciphertext_size()];
-        let ciphertext = key.encrypt(plaintext, &mut buffer);
-        let length = ciphertext.map_err(|_| KeyError::Cipher)?.len();
+        let length = key.encrypt(plaintext, &mut buffer).map_err(|_| KeyError::Cipher)?.len();
         buffer.truncate(length);
         Ok(buffer)
     }

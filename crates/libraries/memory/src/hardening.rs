@@ -144,8 +144,12 @@ mod tests {
         assert!(report.dumpable_off && report.core_limit_zero && report.no_new_privs);
         assert_eq!(status_line("NoNewPrivs:"), "1");
         let limits = std::fs::read_to_string("/proc/self/limits").expect("procfs is mounted");
-        let core = limits.lines().find(|line| line.starts_with("Max core file size"));
-        let core: Vec<_> = core.expect("the limit is there").split_whitespace().collect();
+        let core: Vec<_> = limits
+            .lines()
+            .find(|line| line.starts_with("Max core file size"))
+            .expect("the limit is there")
+            .split_whitespace()
+            .collect();
         assert_eq!(core[4..6], ["0", "0"]);
         // SAFETY: this attribute takes no pointers.
         assert_eq!(unsafe { libc::prctl(libc::PR_GET_DUMPABLE) }, 0);

@@ -148,8 +148,10 @@ impl ProcessGroup {
             command.process_group(0);
         }
         let child = command.spawn()?;
-        let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-        let pid = pid.ok_or_else(|| io::Error::other("it has no process id"))?;
+        let pid = child
+            .id()
+            .and_then(|id| Pid::from_raw(id.cast_signed()))
+            .ok_or_else(|| io::Error::other("it has no process id"))?;
         Ok((child, Self { pid, shares_terminal }))
     }
 

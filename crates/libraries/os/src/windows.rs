@@ -191,8 +191,7 @@ impl SignalListener {
 }
 
 pub fn listen(signal: Signal) -> io::Result<SignalListener> {
-    let events = (signal == Signal::INT).then(ctrl_c);
-    events.transpose().map(SignalListener)
+    (signal == Signal::INT).then(ctrl_c).transpose().map(SignalListener)
 }
 
 pub fn survive(_: Signal) {}

@@ -33,8 +33,7 @@ pub fn lost(members: &[HaMember]) -> Option<Lost> {
     if count == 0 || missing == 0 {
         return None;
     }
-    let silent = silent.iter().map(|member| member.node_id.to_string());
-    let silent: Vec<String> = silent.collect();
+    let silent: Vec<String> = silent.iter().map(|member| member.node_id.to_string()).collect();
     let start = match missing {
         1 => format!("Start node {}.", silent.join(" or ")),
         all if all == silent.len() => format!("Start the nodes {}.", silent.join(" and ")),

@@ -97,8 +97,11 @@ pub(crate) fn automatic_seals(facts: &Facts, checked: &mut Checked) -> Fact<()> 
 
 pub(crate) fn encryption(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let members = facts.members.as_ref()?;
-    let plain = members.iter().filter(|member| member.api_address.starts_with("http://"));
-    let plain: Vec<String> = plain.map(|member| member.node_id.to_string()).collect();
+    let plain: Vec<String> = members
+        .iter()
+        .filter(|member| member.api_address.starts_with("http://"))
+        .map(|member| member.node_id.to_string())
+        .collect();
     if !plain.is_empty() {
         checked.add(
             Weight::Serious,
@@ -278,11 +281,13 @@ pub(crate) fn versions(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         versions.entry(&health.version).or_default().push(id.to_string());
     }
     if versions.len() > 1 {
-        let shown = versions.iter().map(|(version, nodes)| {
-            let nodes = nodes.join(", ");
-            format!("{version} (nodes: {nodes})")
-        });
-        let shown: Vec<String> = shown.collect();
+        let shown: Vec<String> = versions
+            .iter()
+            .map(|(version, nodes)| {
+                let nodes = nodes.join(", ");
+                format!("{version} (nodes: {nodes})")
+            })
+            .collect();
         checked.add(
             Weight::Advice,
             format!("The nodes run different versions: {}", shown.join("; ")),

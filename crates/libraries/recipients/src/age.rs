@@ -179,8 +179,7 @@ impl HolderKey {
     }
 
     fn public(&self) -> PublicKey {
-        let public = self.private().compute_public_key();
-        let public = public.expect("a private key has a public one");
+        let public = self.private().compute_public_key().expect("a private key has a public one");
         PublicKey(public.as_ref().try_into().expect("it has 32 bytes"))
     }
 

@@ -93,8 +93,11 @@ fn part_to_encrypt_to(key: SignedPublicKey, now: Timestamp) -> Result<Part, Reci
 /// The newest signature by which the owner states the key's properties.
 fn own_signature(key: &SignedPublicKey) -> Option<&Signature> {
     let primary = &key.primary_key;
-    let direct = key.details.direct_signatures.iter();
-    let direct = direct.filter(|signature| signature.verify_key(primary).is_ok());
+    let direct = key
+        .details
+        .direct_signatures
+        .iter()
+        .filter(|signature| signature.verify_key(primary).is_ok());
     let users = key.details.users.iter().flat_map(|user| {
         user.signatures.iter().filter(|signature| {
             signature.typ() != Some(SignatureType::CertRevocation)
@@ -109,10 +112,7 @@ fn subkey_encrypts(primary: &PublicKey, subkey: &SignedPublicSubKey, now: Timest
     let valid: Vec<&Signature> = signatures
         .filter(|signature| signature.verify_subkey_binding(primary, &subkey.key).is_ok())
         .collect();
-    let of_type = |typ| {
-        let all = valid.iter();
-        all.filter(move |signature| signature.typ() == Some(typ))
-    };
+    let of_type = |typ| valid.iter().filter(move |signature| signature.typ() == Some(typ));
     let binding = of_type(SignatureType::SubkeyBinding).max_by_key(|signature| time_of(signature));
     subkey.key.algorithm().can_encrypt()
         && of_type(SignatureType::SubkeyRevocation).next().is_none()

@@ -80,8 +80,7 @@ impl EscapeReader<'_> {
             found.clear();
             self.read_layers(at, layers, &mut found);
             let end_of = |byte: u8| {
-                let same = found.iter().filter(|one| one.code == u32::from(byte));
-                same.map(|one| one.end).max()
+                found.iter().filter(|one| one.code == u32::from(byte)).map(|one| one.end).max()
             };
             end = end_of(sign).or(end);
             match end_of(b'\\') {
@@ -182,7 +181,6 @@ fn entity(name: &str) -> Option<u32> {
     let sign =
         PUNCTUATION.split(' ').find_map(|entry| entry.strip_prefix(name)?.parse::<char>().ok());
     sign.map(u32::from).or_else(|| {
-        let mut letters = LATIN_1.split(' ').zip(0xa0..);
-        letters.find(|(known, _)| *known == name).map(|(_, code)| code)
+        LATIN_1.split(' ').zip(0xa0..).find(|(known, _)| *known == name).map(|(_, code)| code)
     })
 }

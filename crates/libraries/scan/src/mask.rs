@@ -60,8 +60,11 @@ fn is_worth_hiding(value: &str) -> bool {
 impl Masker {
     /// Hides these values from now on, except common settings. Each line of a longer text counts as a value.
     pub fn add<'a>(&mut self, values: impl IntoIterator<Item = &'a str>) {
-        let lines = values.into_iter().flat_map(str::lines).map(str::trim);
-        let lines = lines.filter(|line| is_worth_hiding(line));
+        let lines = values
+            .into_iter()
+            .flat_map(str::lines)
+            .map(str::trim)
+            .filter(|line| is_worth_hiding(line));
         let forms = lines.flat_map(forms).filter(|form| form.len() >= BYTES_MIN);
         self.matcher.add(forms.map(|form| Zeroizing::new(form.as_bytes().to_vec())));
     }

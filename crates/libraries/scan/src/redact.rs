@@ -169,8 +169,7 @@ fn between_values(line: &[u8]) -> usize {
     let is_end = |byte: &u8| byte.is_ascii_whitespace() || b"\"',".contains(byte);
     let first = line.len().saturating_sub(SECRET_BYTES_MAX);
     let end = line.get(first..).unwrap_or_default();
-    let last = end.iter().rposition(is_end);
-    last.map_or(line.len(), |at| first + at + 1)
+    end.iter().rposition(is_end).map_or(line.len(), |at| first + at + 1)
 }
 
 #[cfg(test)]

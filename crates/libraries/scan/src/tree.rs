@@ -104,8 +104,7 @@ mod tests {
         let report = Report::new(Allowed::read(dir.path()).unwrap());
         scan_tree(&Scanner::new(None), dir.path(), &report).unwrap();
         assert!(report.skipped().is_empty());
-        let findings = report.findings().into_iter();
-        findings.map(|finding| (finding.place.file, finding.line)).collect()
+        report.findings().into_iter().map(|finding| (finding.place.file, finding.line)).collect()
     }
 
     #[test]

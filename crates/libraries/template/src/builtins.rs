@@ -53,8 +53,7 @@ pub(crate) fn call(name: &str, call: &Call<'_>) -> Outcome {
 }
 
 fn present(value: &Value) -> Result<&Value, &'static str> {
-    let value = Some(value).filter(|value| !value.is_absent());
-    value.ok_or("the value is null or does not exist")
+    Some(value).filter(|value| !value.is_absent()).ok_or("the value is null or does not exist")
 }
 
 fn length(value: &Value) -> Outcome {
@@ -69,8 +68,7 @@ fn length(value: &Value) -> Outcome {
 
 fn position(value: &Value, end: usize) -> Result<usize, &'static str> {
     let position = value.integer().ok_or("an index is not an integer")?;
-    let position = usize::try_from(position).ok().filter(|at| *at < end);
-    position.ok_or("an index is out of range")
+    usize::try_from(position).ok().filter(|at| *at < end).ok_or("an index is out of range")
 }
 
 fn index(value: Value, key: &Value) -> Outcome {
@@ -118,8 +116,8 @@ fn order(one: &Value, other: &Value) -> Result<Ordering, &'static str> {
     }
     let integers = one.integer().zip(other.integer());
     let texts = one.bytes().zip(other.bytes());
-    let order = integers.map(|(one, other)| one.cmp(&other));
-    let order = order.or(texts.map(|(one, other)| one.cmp(other)));
+    let order =
+        integers.map(|(one, other)| one.cmp(&other)).or(texts.map(|(one, other)| one.cmp(other)));
     order.ok_or(INCOMPATIBLE)
 }
 

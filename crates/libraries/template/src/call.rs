@@ -49,8 +49,7 @@ impl Call<'_> {
     /// An argument of the type `s`.
     #[must_use]
     pub fn bytes(&self, at: usize) -> &[u8] {
-        let bytes = self.arguments.get(at).and_then(Value::bytes);
-        bytes.unwrap_or_default()
+        self.arguments.get(at).and_then(Value::bytes).unwrap_or_default()
     }
 
     /// An argument of the type `s`, for a function that works on characters.
@@ -105,8 +104,7 @@ impl Call<'_> {
     /// When there is none, or it fails.
     pub fn render(&self, name: &str, dot: &Value) -> Result<Vec<u8>, Fault> {
         let mut out = Vec::new();
-        let rendered = self.run.include(name, dot, &mut out)?;
-        rendered.map_err(|error| error.to_string())?;
+        self.run.include(name, dot, &mut out)?.map_err(|error| error.to_string())?;
         Ok(out)
     }
 }
@@ -119,8 +117,7 @@ pub(crate) fn parameter(signature: &str, at: usize, count: usize) -> Result<u8, 
         false => count == letters.len(),
     };
     let letter = letters.get(at).or(letters.last()).copied();
-    let letter = fits.then_some(letter.unwrap_or(b'a'));
-    letter.ok_or("a function has the wrong number of arguments")
+    fits.then_some(letter.unwrap_or(b'a')).ok_or("a function has the wrong number of arguments")
 }
 
 /// Converts an argument to the type of its parameter, which Go does only for constants and nil.

@@ -55,8 +55,7 @@ impl Run<'_> {
     ) -> Result<Result<(), Error>, &'static str> {
         let budget = self.settings.budget;
         budget.spend(name.len() / STEP_SIZE)?;
-        let nodes = self.template.defined.get(name);
-        let nodes = nodes.ok_or("there is no template with this name")?;
+        let nodes = self.template.defined.get(name).ok_or("there is no template with this name")?;
         budget.nested(|| Frame::new(self, dot, out, true).nodes(nodes, dot).map(drop))
     }
 }
@@ -140,10 +139,12 @@ impl<'a> Frame<'a> {
                 });
             }
             Kind::Include(name, pipeline) => {
-                let dot = pipeline.as_ref().map(|one| self.pipeline(one, dot));
-                let dot = dot.transpose()?.unwrap_or(Value::Missing);
-                let included = self.run.include(name, &dot, self.out);
-                included.map_err(at(node.line, name))??;
+                let dot = pipeline
+                    .as_ref()
+                    .map(|one| self.pipeline(one, dot))
+                    .transpose()?
+                    .unwrap_or(Value::Missing);
+                self.run.include(name, &dot, self.out).map_err(at(node.line, name))??;
             }
             Kind::Break => return Ok(Flow::Break),
             Kind::Continue => return Ok(Flow::Continue),
@@ -185,8 +186,8 @@ impl<'a> Frame<'a> {
     fn variable(&mut self, name: &str, line: usize) -> Done<&mut Value> {
         let steps = self.variables.len() * (1 + name.len() / STEP_SIZE) / STEP_SIZE;
         self.budget.spend(steps).map_err(at(line, name))?;
-        let found = self.variables.iter_mut().rfind(|(known, _)| *known == name);
-        let found = found.map(|(_, value)| value);
+        let found =
+            self.variables.iter_mut().rfind(|(known, _)| *known == name).map(|(_, value)| value);
         found.ok_or_else(|| Error::new(line, name, "there is an unknown variable"))
     }
 
@@ -230,8 +231,7 @@ impl<'a> Frame<'a> {
             Term::Constant(value) => value.clone(),
             Term::Variable(name) => self.variable(name, line)?.clone(),
             Term::Pipeline(inner) => {
-                let value = budget.nested(|| self.pipeline(inner, dot));
-                value.map_err(at(line, ""))??
+                budget.nested(|| self.pipeline(inner, dot)).map_err(at(line, ""))??
             }
             Term::Function(name) => {
                 let own = given.take_if(|_| fields.is_empty());
@@ -242,8 +242,8 @@ impl<'a> Frame<'a> {
             let method = format!("{}.{name}", value.type_name());
             budget.spend(name.len() / STEP_SIZE).map_err(at(line, ""))?;
             value = if self.run.settings.functions.signature(&method).is_some() {
-                let own = given.take_if(|_| index + 1 == fields.len());
-                let mut own = own.unwrap_or(Given::none(line));
+                let mut own =
+                    given.take_if(|_| index + 1 == fields.len()).unwrap_or(Given::none(line));
                 own.receiver = Some(value);
                 self.call(&method, own, dot)?
             } else {
@@ -260,8 +260,7 @@ impl<'a> Frame<'a> {
     fn call(&mut self, name: &str, given: Given<'a>, dot: &Value) -> Done<Value> {
         let functions = self.run.settings.functions;
         let supplied = functions.signature(name);
-        let signature = supplied.or_else(|| builtins::signature(name));
-        let signature = signature.unwrap_or_default();
+        let signature = supplied.or_else(|| builtins::signature(name)).unwrap_or_default();
         let mut values = Vec::from_iter(given.receiver);
         let count = values.len() + given.arguments.len() + usize::from(given.piped.is_some());
         let failed = at::<Fault>(given.line, name);
@@ -280,8 +279,7 @@ impl<'a> Frame<'a> {
             values.push(call::convert(value, letter(values.len())?, false).map_err(&failed)?);
         }
         let bytes: usize = values.iter().filter_map(Value::bytes).map(<[u8]>::len).sum();
-        let spent = self.budget.spend(bytes / STEP_SIZE);
-        spent.map_err(at(given.line, name))?;
+        self.budget.spend(bytes / STEP_SIZE).map_err(at(given.line, name))?;
         let call = Call { arguments: &values, run: self.run };
         match supplied {
             Some(_) => functions.call(name, &call).map_err(failed),

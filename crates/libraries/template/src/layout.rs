@@ -21,8 +21,8 @@ pub fn format_time(time: OffsetDateTime, layout: &str) -> String {
             rest.strip_prefix(**part).is_some_and(|after| !is_word(after))
         };
         let part = parts.iter().find(is_next);
-        let part = part.map(|part| (part_of(time, part), part.len()));
-        let part = part.or_else(|| fraction(time, rest));
+        let part =
+            part.map(|part| (part_of(time, part), part.len())).or_else(|| fraction(time, rest));
         let (text, length) = part.unwrap_or_else(|| (next.to_string(), next.len_utf8()));
         out.push_str(&text);
         rest = &rest[length..];

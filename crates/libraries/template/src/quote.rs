@@ -7,9 +7,9 @@ use unicode_properties::{GeneralCategoryGroup as Group, UnicodeGeneralCategory a
 pub fn runes(bytes: &[u8]) -> impl Iterator<Item = (Option<char>, &[u8])> {
     bytes.utf8_chunks().flat_map(|chunk| {
         let valid = chunk.valid();
-        let chars = valid.char_indices();
-        let chars =
-            chars.map(move |(at, one)| (Some(one), &valid.as_bytes()[at..][..one.len_utf8()]));
+        let chars = valid
+            .char_indices()
+            .map(move |(at, one)| (Some(one), &valid.as_bytes()[at..][..one.len_utf8()]));
         chars.chain(chunk.invalid().chunks(1).map(|byte| (None, byte)))
     })
 }

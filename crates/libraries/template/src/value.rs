@@ -145,8 +145,7 @@ impl Value {
         name: &'static str,
         fields: impl IntoIterator<Item = (&'a str, Self)>,
     ) -> Self {
-        let fields = fields.into_iter();
-        let fields = fields.map(|(name, value)| (name.to_owned(), value));
+        let fields = fields.into_iter().map(|(name, value)| (name.to_owned(), value));
         Self::Struct(Rc::new(Struct { name, fields: fields.collect() }))
     }
 

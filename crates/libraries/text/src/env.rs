@@ -98,8 +98,7 @@ fn is_expanded(after: &str) -> bool {
 fn unquoted(text: &str) -> Read<'_> {
     let (line, rest) = first_line(text);
     let mut hashes = line.match_indices('#').map(|(at, _)| &line[..at]);
-    let value = hashes.find(|before| before.ends_with(char::is_whitespace));
-    let value = value.unwrap_or(line).trim();
+    let value = hashes.find(|before| before.ends_with(char::is_whitespace)).unwrap_or(line).trim();
     let doubts = [
         value.contains('#').then_some(HASH),
         value.ends_with('\\').then_some(BACKSLASH),

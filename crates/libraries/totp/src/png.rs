@@ -13,8 +13,7 @@ pub(super) fn qr_code(text: &str, size: usize) -> Option<Vec<u8>> {
     let width = modules * scale;
     let dark = |x: usize, y: usize| {
         let inside = |at: usize| (at / scale).checked_sub(MARGIN).filter(|at| *at < code.width());
-        let module = inside(x).zip(inside(y));
-        module.is_some_and(|at| code[at] == Color::Dark)
+        inside(x).zip(inside(y)).is_some_and(|at| code[at] == Color::Dark)
     };
     let pixels: Vec<u8> =
         (0..width * width).map(|at| if dark(at % width, at / width) { 0 } else { 255 }).collect();

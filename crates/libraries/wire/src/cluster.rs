@@ -144,9 +144,10 @@ impl fmt::Display for ScheduleRetention {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.period_s();
         let units = [(86_400, "days"), (3600, "hours"), (60, "minutes")];
-        let unit =
-            units.into_iter().find(|(size, _)| seconds.is_multiple_of(*size) && seconds > *size);
-        let (size, unit) = unit.unwrap_or((1, "seconds"));
+        let (size, unit) = units
+            .into_iter()
+            .find(|(size, _)| seconds.is_multiple_of(*size) && seconds > *size)
+            .unwrap_or((1, "seconds"));
         match (self.continuous, seconds / size) {
             (true, count) => write!(f, "every point of {count} {unit}"),
             (false, count) => write!(f, "{} snapshot(s) in {count} {unit}", self.retain),

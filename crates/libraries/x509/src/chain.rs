@@ -81,8 +81,7 @@ impl<'a> Chain<'a> {
         algorithms: Algorithms<'_>,
     ) -> Result<usize, CertificateError> {
         check(&self.leaf, purpose, now)?;
-        let usage = self.leaf.key_usage();
-        let usage = usage.map_err(|_| CertificateError::BadEncoding)?;
+        let usage = self.leaf.key_usage().map_err(|_| CertificateError::BadEncoding)?;
         if usage.is_some_and(|it| !it.value.digital_signature() && !it.value.key_encipherment()) {
             return Err(CertificateError::InvalidPurpose);
         }
@@ -91,8 +90,7 @@ impl<'a> Chain<'a> {
         }
         let mut search =
             Search { chain: self, purpose, now, algorithms, signatures_left: SIGNATURES_MAX };
-        let anchor = search.anchor(&mut vec![&self.leaf]);
-        anchor.ok_or(CertificateError::UnknownIssuer)
+        search.anchor(&mut vec![&self.leaf]).ok_or(CertificateError::UnknownIssuer)
     }
 
     /// Whether a subject alternative name is that of the host, for certificates that webpki cannot parse.

@@ -33,8 +33,9 @@ pub fn verify_tls12(
 ) -> Result<HandshakeSignatureValid, Error> {
     let key = public_key(certificate)?;
     let mapping = algorithms.mapping.iter();
-    let named = mapping.filter(|(scheme, _)| *scheme == signature.scheme);
-    let named = named.flat_map(|(_, algorithms)| algorithms.iter().copied());
+    let named = mapping
+        .filter(|(scheme, _)| *scheme == signature.scheme)
+        .flat_map(|(_, algorithms)| algorithms.iter().copied());
     if chain::is_signature(&key, named, message, signature.signature()) {
         return Ok(HandshakeSignatureValid::assertion());
     }

@@ -62,8 +62,7 @@ fn key() -> KeyPair {
 fn passes(root: &Made, chain: &[&Made]) -> bool {
     let verifier = ClientVerifier::requiring(vec![root.der().clone()]).unwrap();
     let chain: Vec<_> = chain.iter().map(|made| made.der().clone()).collect();
-    let verified = verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now());
-    verified.is_ok()
+    verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).is_ok()
 }
 
 /// The extensions are those of a root, two intermediate CAs and a client.

@@ -21,9 +21,9 @@ impl Lookup for Hash {
 
     fn run(&self) -> BoxFuture<'_, Result<String, LookupError>> {
         let hashed = Argon2::default().hash_password(self.0.as_bytes());
-        let text = hashed.map(|hash: PasswordHash| hash.to_string());
-        let text =
-            text.map_err(|_| LookupError::Failed("the password cannot be hashed".to_owned()));
+        let text = hashed
+            .map(|hash: PasswordHash| hash.to_string())
+            .map_err(|_| LookupError::Failed("the password cannot be hashed".to_owned()));
         Box::pin(async { text })
     }
 }
@@ -46,9 +46,7 @@ impl Lookup for Verify {
                 bcrypt::verify(self.password.as_bytes(), hash).unwrap_or(false)
             } else {
                 PasswordHash::new(hash).is_ok_and(|hash| {
-                    let verified =
-                        Argon2::default().verify_password(self.password.as_bytes(), &hash);
-                    verified.is_ok()
+                    Argon2::default().verify_password(self.password.as_bytes(), &hash).is_ok()
                 })
             };
             Ok(matches && self.hash.is_some())

@@ -159,8 +159,8 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn known(ctx: &mut Context<'_>, call: &Call) -> Result<User, Refusal> {
-    let user = load(ctx, call.param("username"))?;
-    let user = user.ok_or_else(|| Refusal::Invalid("username does not exist".to_owned()))?;
+    let user = load(ctx, call.param("username"))?
+        .ok_or_else(|| Refusal::Invalid("username does not exist".to_owned()))?;
     Ok((*user).clone())
 }
 
@@ -227,8 +227,8 @@ fn resume(ctx: &mut Context<'_>, login: &Login) -> Result<bool, Refusal> {
 
 /// A token is renewed only while its user exists and has the same policies.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let user = load(ctx, &issuer.alias)?;
-    let user = user.ok_or_else(|| Refusal::Invalid("the user no longer exists".to_owned()))?;
+    let user = load(ctx, &issuer.alias)?
+        .ok_or_else(|| Refusal::Invalid("the user no longer exists".to_owned()))?;
     if user.settings.policies != issuer.policies {
         return Err(Refusal::Invalid("policies have changed, not renewing".to_owned()));
     }

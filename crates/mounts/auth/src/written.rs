@@ -98,8 +98,7 @@ impl Written {
 
 /// The name under which responses repeat a token field if the client used it.
 pub(crate) fn deprecated_name(name: &str) -> Option<&'static str> {
-    let found = DEPRECATED.iter().find(|(current, _)| *current == name);
-    found.map(|(_, older)| older[0])
+    DEPRECATED.iter().find(|(current, _)| *current == name).map(|(_, older)| older[0])
 }
 
 fn policies(fields: &Fields) -> Option<Vec<String>> {

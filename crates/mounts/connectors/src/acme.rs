@@ -39,8 +39,7 @@ pub async fn page(
     time: Duration,
 ) -> Option<Vec<u8>> {
     let url = Url::parse(url).ok()?;
-    let page = timeout(time, read(url, &PORTS, resolver, is_allowed, time)).await;
-    page.ok().flatten()
+    timeout(time, read(url, &PORTS, resolver, is_allowed, time)).await.ok().flatten()
 }
 
 async fn read(
@@ -117,8 +116,7 @@ fn client(
 ) -> Option<Client> {
     tls::install_provider();
     // With port 0, that of the URL is used.
-    let addresses = addresses.iter().map(|ip| SocketAddr::new(*ip, 0));
-    let addresses: Vec<SocketAddr> = addresses.collect();
+    let addresses: Vec<SocketAddr> = addresses.iter().map(|ip| SocketAddr::new(*ip, 0)).collect();
     let builder = Client::builder()
         .tls_backend_rustls()
         .tls_danger_accept_invalid_certs(true)

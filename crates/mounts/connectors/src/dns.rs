@@ -92,14 +92,12 @@ async fn records<T>(
 }
 
 async fn system_servers() -> Vec<SocketAddr> {
-    let text = tokio::fs::read_to_string("/etc/resolv.conf").await;
-    let text = text.unwrap_or_default();
+    let text = tokio::fs::read_to_string("/etc/resolv.conf").await.unwrap_or_default();
     let server = |line: &str| -> Option<IpAddr> {
         let mut words = line.split_whitespace();
         (words.next() == Some("nameserver")).then(|| words.next()?.parse().ok())?
     };
-    let found = text.lines().filter_map(server).take(SERVERS_MAX);
-    found.map(|ip| SocketAddr::new(ip, 53)).collect()
+    text.lines().filter_map(server).take(SERVERS_MAX).map(|ip| SocketAddr::new(ip, 53)).collect()
 }
 
 /// A query with a random id. The question begins at byte 12.

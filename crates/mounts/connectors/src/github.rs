@@ -73,9 +73,8 @@ impl Secrets for Repository {
         }
         let answer = self.call(Method::GET, "public-key", None).await?;
         let Key { key_id, key } = answer.successful()?.json()?;
-        let ciphertext = encrypt(&key, value.as_bytes());
-        let ciphertext =
-            ciphertext.ok_or(Error::Value("GitHub has sent a public key that is not valid"))?;
+        let ciphertext = encrypt(&key, value.as_bytes())
+            .ok_or(Error::Value("GitHub has sent a public key that is not valid"))?;
         let mut body = json!({ "encrypted_value": ciphertext, "key_id": key_id });
         if !self.visibility.is_empty() {
             body["visibility"] = json!(self.visibility);

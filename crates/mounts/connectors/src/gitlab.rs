@@ -46,8 +46,8 @@ impl Variables {
             name => format!("{}/{name}?filter[environment_scope]={scope}", self.url),
         };
         let token = HeaderName::from_static("private-token");
-        let request = Request::new(method, url).trust(&self.ca_pem);
-        let request = request.header(token, self.token.as_str());
+        let request =
+            Request::new(method, url).trust(&self.ca_pem).header(token, self.token.as_str());
         request.optional_json(body).send().await
     }
 }

@@ -289,8 +289,8 @@ mod tests {
         let generate = || KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).unwrap();
         let key = generate();
         let signer =
-            EcdsaKeyPair::from_pkcs8(&ECDSA_P521_SHA512_FIXED_SIGNING, &key.serialize_der());
-        let signer = signer.unwrap();
+            EcdsaKeyPair::from_pkcs8(&ECDSA_P521_SHA512_FIXED_SIGNING, &key.serialize_der())
+                .unwrap();
         let token = |algorithm: &str| {
             let header = URL_SAFE_NO_PAD.encode(json!({ "alg": algorithm }).to_string());
             let signed = format!("{header}.{}", URL_SAFE_NO_PAD.encode("{}"));

@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 pub(crate) fn decode(written: &[String]) -> Vec<String> {
     let decoded = written.iter().flat_map(|entry| {
         let bytes = STANDARD.decode(entry.trim().replace(['\r', '\n'], "")).ok();
-        let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-        let text = text.unwrap_or_else(|| entry.clone());
+        let text =
+            bytes.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_else(|| entry.clone());
         serde_json::from_str::<Vec<String>>(&text).unwrap_or_else(|_| vec![text])
     });
     decoded.filter(|text| !text.trim().is_empty()).collect()

@@ -69,8 +69,8 @@ impl Directory {
             "" => format!("https://admin.{}", file.domain),
             endpoint => endpoint.to_owned(),
         };
-        let base = Url::parse(&format!("{base}/admin/directory/v1"));
-        let base = base.map_err(|_| http::Error::Url)?;
+        let base =
+            Url::parse(&format!("{base}/admin/directory/v1")).map_err(|_| http::Error::Url)?;
         let assertion = self.assertion(&file).ok_or(Error::Key("cannot sign"))?;
         let request = Request::post(&file.token_uri).form(&[
             ("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"),

@@ -173,15 +173,13 @@ impl Fields {
     /// older names. Use it only for responses: policies have checked the decoded value.
     #[must_use]
     pub fn written(&self, name: &str) -> Option<&Json> {
-        let found = self.written.iter().find(|(key, _)| *key == name);
-        found.map(|(_, raw)| raw)
+        self.written.iter().find(|(key, _)| *key == name).map(|(_, raw)| raw)
     }
 
     /// How the client wrote a duration, such as `"2h"`. Globs in policies are about this form.
     #[must_use]
     pub fn notation(&self, name: &str) -> Option<&Json> {
-        let found = self.notations.iter().find(|(key, _)| *key == name);
-        found.map(|(_, raw)| raw)
+        self.notations.iter().find(|(key, _)| *key == name).map(|(_, raw)| raw)
     }
 
     /// All decoded values.

@@ -101,8 +101,7 @@ pub fn ignored_warning(members: &Map<String, Json>) -> Option<String> {
         return None;
     }
     let shorten = |name: &String| name.chars().take(64).collect();
-    let named = members.keys().take(UNKNOWN_NAMES_MAX);
-    let mut names: Vec<String> = named.map(shorten).collect();
+    let mut names: Vec<String> = members.keys().take(UNKNOWN_NAMES_MAX).map(shorten).collect();
     if members.len() > names.len() {
         names.push(format!("and {} more", members.len() - names.len()));
     }

@@ -298,8 +298,7 @@ impl Value {
             Self::TextList(list) => Json::from(list.clone()),
             Self::IntegerList(list) => Json::from(list.clone()),
             Self::TextMap(pairs) => {
-                let pairs = pairs.iter();
-                pairs.map(|(key, value)| (key.clone(), Json::from(value.as_str()))).collect()
+                pairs.iter().map(|(key, value)| (key.clone(), Json::from(value.as_str()))).collect()
             }
             Self::Json(json) => json.clone(),
         }

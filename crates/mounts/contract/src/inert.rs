@@ -32,8 +32,11 @@ impl InertFields {
     /// Adds the inert and refused fields among `declared` to the object in a response. Refused ones have their defaults.
     pub fn show(&self, declared: &[Field], object: &mut Json) {
         for field in declared {
-            let written = self.0.iter().find(|(name, _)| name == field.name);
-            let written = written.and_then(|(_, json)| serde_json::from_str(json).ok());
+            let written = self
+                .0
+                .iter()
+                .find(|(name, _)| name == field.name)
+                .and_then(|(_, json)| serde_json::from_str(json).ok());
             if let Some(value) = written.or_else(|| field.default()) {
                 object[field.name] = value;
             }
@@ -80,8 +83,7 @@ mod tests {
         for default in [json!(60), json!("1m"), json!(""), json!(null)] {
             write(stored, &json!({ "window": default })).unwrap();
         }
-        let error = write(stored, &json!({ "window": 61 })).unwrap_err();
-        let text = error.to_string();
+        let text = write(stored, &json!({ "window": 61 })).unwrap_err().to_string();
         assert!(text.contains("window") && text.contains("Use `period`."));
     }
 }

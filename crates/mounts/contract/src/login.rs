@@ -417,8 +417,7 @@ pub fn shown_networks(cidrs: &[String]) -> Vec<String> {
 
 fn network(text: &str) -> Option<IpNet> {
     let single = || text.parse::<IpAddr>().ok().map(IpNet::from);
-    let block = text.parse().or_else(|_| holdfast_types::normal_cidr(text).parse());
-    block.ok().or_else(single)
+    text.parse().or_else(|_| holdfast_types::normal_cidr(text).parse()).ok().or_else(single)
 }
 
 #[cfg(test)]
@@ -430,8 +429,7 @@ mod tests {
     fn updated(values: Vec<(&'static str, Value)>) -> Result<TokenSettings, String> {
         let mut settings = TokenSettings::default();
         let fields = Fields::new(values, Map::new());
-        let result = settings.update(&fields);
-        result.map(|()| settings).map_err(|why| why.to_string())
+        settings.update(&fields).map(|()| settings).map_err(|why| why.to_string())
     }
 
     #[test]

@@ -238,8 +238,7 @@ impl Lookups {
         let same = |answered: &&Answered| answered.question.downcast_ref::<Q>() == Some(question);
         let answer = self.answered.iter().find(same)?.answer.clone();
         Some(answer.map(|answer| {
-            let typed = answer.downcast::<A>();
-            typed.expect("the answer has the type that the question declares")
+            answer.downcast::<A>().expect("the answer has the type that the question declares")
         }))
     }
 
@@ -292,8 +291,7 @@ impl Lookups {
     /// The [`Lookup::lease_data`] of the first answer that has any.
     #[must_use]
     pub fn lease_data(&self) -> Option<String> {
-        let mut answers = self.answered.iter();
-        answers.find_map(|answered| answered.lease_data.clone())
+        self.answered.iter().find_map(|answered| answered.lease_data.clone())
     }
 
     /// The number of questions that were answered or abandoned.

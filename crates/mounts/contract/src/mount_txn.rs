@@ -191,7 +191,6 @@ impl<'a> MountTxn<'a> {
     }
 
     fn own<'c>(&self, credential: &'c str) -> Result<&'c str, TxnError> {
-        let is_own = credential.contains(&self.mount.to_string());
-        is_own.then_some(credential).ok_or(FOREIGN)
+        credential.contains(&self.mount.to_string()).then_some(credential).ok_or(FOREIGN)
     }
 }

@@ -300,8 +300,7 @@ impl MountEntry {
     /// An option's value.
     #[must_use]
     pub fn option(&self, name: &str) -> Option<&str> {
-        let mut options = self.options.iter();
-        options.find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+        self.options.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 }
 
@@ -351,8 +350,10 @@ pub fn enclosing(
     namespace: NamespaceId,
     text: &str,
 ) -> Result<Option<MountEntry>, TxnError> {
-    let prefixes = text.match_indices('/').map(|(end, _)| &text[..end]);
-    let prefixes = prefixes.take_while(|prefix| CanonPath::parse(prefix).is_ok());
+    let prefixes = text
+        .match_indices('/')
+        .map(|(end, _)| &text[..end])
+        .take_while(|prefix| CanonPath::parse(prefix).is_ok());
     for prefix in prefixes.take(MOUNT_SEGMENTS_MAX) {
         let first =
             txn.read_any::<MountEntry>(&entry_name(namespace, prefix), ScanGuard::PointInTime)?;

@@ -78,8 +78,7 @@ impl Matched {
         let before = mount.matches('/').count();
         let mut names = Vec::new();
         for (at, part) in self.route.pattern.split('/').enumerate() {
-            let param = part.strip_prefix('{');
-            let Some(param) = param.and_then(|part| part.strip_suffix('}')) else {
+            let Some(param) = part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) else {
                 continue;
             };
             let name = param.trim_end_matches('*');

@@ -46,8 +46,8 @@ pub fn ldif(input: &[u8]) {
         let fields = [("Username", "v_1"), ("Password", value)];
         let changes = ldif::changes(&text, &|template, insert, budget| {
             template::expand(template, &facts(value), &fields, insert, budget)
-        });
-        let changes = changes.ok()?;
+        })
+        .ok()?;
         assert!(changes.len() <= ldif::CHANGES_MAX);
         Some(changes.iter().map(outline).collect::<Vec<_>>())
     };
@@ -63,8 +63,7 @@ fn outline(change: &Change) -> Vec<String> {
     match change {
         Change::Add { attributes, .. } => attributes.iter().map(counted).collect(),
         Change::Modify { edits, .. } => {
-            let edits = edits.iter();
-            edits.map(|(edit, one)| format!("{edit:?} {}", counted(one))).collect()
+            edits.iter().map(|(edit, one)| format!("{edit:?} {}", counted(one))).collect()
         }
         Change::Delete { .. } => vec!["delete".to_owned()],
         Change::Rename { parent, .. } => vec![format!("rename {}", parent.is_some())],

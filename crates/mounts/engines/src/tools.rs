@@ -97,8 +97,9 @@ fn random(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         (None, "") => usize::try_from(given.unwrap_or(32)).ok(),
         (None, text) => text.parse().ok(),
     };
-    let count = count.filter(|count| (1..=RANDOM_BYTES_MAX).contains(count));
-    let count = count.ok_or_else(|| Refusal::field("bytes", "must be 1 to 131072"))?;
+    let count = count
+        .filter(|count| (1..=RANDOM_BYTES_MAX).contains(count))
+        .ok_or_else(|| Refusal::field("bytes", "must be 1 to 131072"))?;
     let mut bytes = Zeroizing::new(vec![0; count]);
     ctx.txn.fill_random(&mut bytes);
     let text = encode(call, "base64", &bytes)?;
@@ -106,8 +107,8 @@ fn random(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn hash(_: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let input = base64(call.fields.text("input").unwrap_or_default());
-    let input = input.ok_or_else(|| Refusal::field("input", "must be base 64"))?;
+    let input = base64(call.fields.text("input").unwrap_or_default())
+        .ok_or_else(|| Refusal::field("input", "must be base 64"))?;
     let sum = encode(call, "hex", &hash_of(call)?.digest(&input))?;
     Ok(Reply::json(json!({ "sum": sum })))
 }

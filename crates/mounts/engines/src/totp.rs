@@ -159,9 +159,9 @@ impl Named for StoredKey {
             return Ok(Reply::none());
         }
         let size = usize::try_from(fields.integer("qr_size").unwrap_or(200)).ok();
-        let size = size.filter(|size| *size <= QR_SIZE_MAX);
-        let size =
-            size.ok_or_else(|| Refusal::field("qr_size", &format!("must be 0 to {QR_SIZE_MAX}")))?;
+        let size = size
+            .filter(|size| *size <= QR_SIZE_MAX)
+            .ok_or_else(|| Refusal::field("qr_size", &format!("must be 0 to {QR_SIZE_MAX}")))?;
         let too_long = || Refusal::field("account_name", "is too long for a QR code");
         let barcode = key.barcode(size).ok_or_else(too_long)?;
         Ok(Reply::json(json!({ "barcode": barcode, "url": key.url().as_str() })))
@@ -170,8 +170,7 @@ impl Named for StoredKey {
 
 fn new_secret(ctx: &Context<'_>, call: &Call) -> Result<Vec<u8>, Refusal> {
     let size = usize::try_from(call.fields.integer("key_size").unwrap_or(20)).ok();
-    let size = size.filter(|size| KEY_BYTES.contains(size));
-    let size = size.ok_or_else(|| {
+    let size = size.filter(|size| KEY_BYTES.contains(size)).ok_or_else(|| {
         Refusal::field("key_size", "must be 10 to 128; unlike Vault, Holdfast refuses shorter keys")
     })?;
     let mut secret = vec![0; size];
@@ -180,8 +179,9 @@ fn new_secret(ctx: &Context<'_>, call: &Call) -> Result<Vec<u8>, Refusal> {
 }
 
 fn given_secret(call: &Call, from_url: Option<String>) -> Result<Vec<u8>, Refusal> {
-    let text = from_url.or_else(|| call.fields.text("key").map(str::to_owned));
-    let text = text.ok_or_else(|| Refusal::field("key", "is required, unless generate is true"))?;
+    let text = from_url
+        .or_else(|| call.fields.text("key").map(str::to_owned))
+        .ok_or_else(|| Refusal::field("key", "is required, unless generate is true"))?;
     let mut text = Zeroizing::new(text.to_ascii_uppercase());
     text.retain(|c| !c.is_ascii_whitespace() && c != '=');
     // Services pick random letters, so the bits after the last whole byte need not be zero.
@@ -212,8 +212,8 @@ fn algorithm(call: &Call, from_url: Option<&str>) -> Result<Algorithm, Refusal> 
 
 /// Reads a number that must be one of a few values. The first one is the default.
 fn one_of(call: &Call, name: &str, from_url: Option<i64>, allowed: &[u32]) -> Result<u32, Refusal> {
-    let requested = from_url.or_else(|| call.fields.integer(name));
-    let requested = requested.unwrap_or_else(|| i64::from(allowed[0]));
+    let requested =
+        from_url.or_else(|| call.fields.integer(name)).unwrap_or_else(|| i64::from(allowed[0]));
     let found = allowed.iter().find(|value| i64::from(**value) == requested);
     found.copied().ok_or_else(|| {
         let values: Vec<String> = allowed.iter().map(u32::to_string).collect();

@@ -176,8 +176,7 @@ impl ClockCheck {
                 self.trusted.differs_since.get_or_insert(oldest);
             }
             let farthest = skews.iter().map(|skew| skew.unsigned_abs()).max();
-            let beyond = farthest.filter(|apart| *apart > limit.unsigned_abs());
-            beyond.map(ClockError::Disputed)
+            farthest.filter(|apart| *apart > limit.unsigned_abs()).map(ClockError::Disputed)
         }
     }
 }

@@ -174,8 +174,7 @@ pub(crate) fn to_vote_bytes(bytes: &[u8]) -> Result<Vote, Malformed> {
 
 pub(crate) fn append_request(message: pb::AppendRequest) -> Result<AppendRequest, Malformed> {
     let vote = to_vote(message.vote.as_ref())?;
-    let entries = message.entries.into_iter().map(to_entry);
-    let entries = entries.collect::<Result<Vec<_>, _>>()?;
+    let entries = message.entries.into_iter().map(to_entry).collect::<Result<Vec<_>, _>>()?;
     // The log of a node with such an entry would count as newer than those of all later leaders.
     let is_newer = |entry: &Entry| entry.log_id.leader_id.term > vote.leader_id.term;
     if entries.iter().any(is_newer) {

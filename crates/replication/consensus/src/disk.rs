@@ -143,8 +143,7 @@ fn voters(inner: &Inner, own: Option<DiskSpace>) -> Vec<VoterDisk> {
         (view.is_some(), view.and_then(|view| view.disk))
     };
     let metrics = metrics(&raft);
-    let voters = metrics.membership_config.membership().voter_ids();
-    let voters = voters.map(|id| {
+    let voters = metrics.membership_config.membership().voter_ids().map(|id| {
         let (answers, space) = voter(id);
         VoterDisk { id: NodeId(id), answers, room: room(space) }
     });

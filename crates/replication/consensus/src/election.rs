@@ -103,8 +103,12 @@ async fn follow(inner: &Inner, raft: &Raft, retry_at: &mut Instant) -> Option<Du
         return Some(timeout - standing.silence);
     }
     let overdue = standing.silence - timeout;
-    let others = standing.voters.iter().copied();
-    let others: Vec<u64> = others.filter(|id| *id != inner.node() && Some(*id) != leader).collect();
+    let others: Vec<u64> = standing
+        .voters
+        .iter()
+        .copied()
+        .filter(|id| *id != inner.node() && Some(*id) != leader)
+        .collect();
     let (ahead, round_trip) = leader_rank::competitors(inner, &others);
     // A pre-vote, the vote request, and the time for the candidate's disk.
     let slot = round_trip.min(timing.heartbeat) * 2 + timing.heartbeat / 2;

@@ -249,8 +249,7 @@ impl Inner {
         if !last.is_empty() {
             return last.clone();
         }
-        let configured = self.configured.iter();
-        configured.map(|member| (member.id.0, member.info.clone())).collect()
+        self.configured.iter().map(|member| (member.id.0, member.info.clone())).collect()
     }
 
     /// The members by the last membership that is known to be committed; empty if there is none. After a crash that may be an
@@ -260,8 +259,8 @@ impl Inner {
             return BTreeMap::new();
         };
         let membership = metrics(raft).committed_membership_config;
-        let nodes = membership.membership().nodes();
-        let nodes = nodes.filter(|(id, _)| !self.removed_before.contains(id));
+        let nodes =
+            membership.membership().nodes().filter(|(id, _)| !self.removed_before.contains(id));
         nodes.map(|(id, info)| (*id, info.clone())).collect()
     }
 

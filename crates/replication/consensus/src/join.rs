@@ -98,8 +98,8 @@ fn voters(inner: &Inner) -> BTreeSet<u64> {
 async fn create_cluster(inner: &Inner) -> Result<(), String> {
     let members: BTreeMap<u64, _> =
         inner.configured.iter().map(|member| (member.id.0, member.info.clone())).collect();
-    let membership = Membership::new(vec![voters(inner)], members);
-    let membership = membership.map_err(|error| error.to_string())?;
+    let membership =
+        Membership::new(vec![voters(inner)], members).map_err(|error| error.to_string())?;
     let leader = LeaderId { term: 0, node_id: inner.node() };
     let mut payloads = vec![Payload::Membership(membership)];
     payloads.extend(format::of_new_cluster(inner));

@@ -69,8 +69,7 @@ impl LogAdapter {
         // A follower that is far behind must not delay the heartbeats of the others.
         let stored = if self.log.is_only_on_disk(from) {
             let log = Arc::clone(&self.log);
-            let read = host::blocking(move || log.read(from, to, max_bytes));
-            read.await.map_err(io::Error::other)?
+            host::blocking(move || log.read(from, to, max_bytes)).await.map_err(io::Error::other)?
         } else {
             self.log.read(from, to, max_bytes)
         };

@@ -56,10 +56,11 @@ pub(crate) fn last(log: &LogStore) -> Result<Option<LogId>, String> {
         let id = purged.map(|purged| codec::to_log_id_bytes(&purged.log_id));
         return id.transpose().map_err(|error| error.to_string());
     };
-    let found = log.read(index, index + 1, usize::MAX);
-    let found = found.map_err(|fault| fault.to_string())?.pop();
-    let entry = found.map(|(_, bytes)| codec::to_entry_bytes(bytes));
-    let entry = entry.transpose().map_err(|error| error.to_string())?;
+    let found = log.read(index, index + 1, usize::MAX).map_err(|fault| fault.to_string())?.pop();
+    let entry = found
+        .map(|(_, bytes)| codec::to_entry_bytes(bytes))
+        .transpose()
+        .map_err(|error| error.to_string())?;
     Ok(entry.map(|entry| entry.log_id))
 }
 

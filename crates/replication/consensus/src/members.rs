@@ -207,8 +207,7 @@ async fn promote(
         if seen.membership_config.membership().get_node(&id).is_none() {
             return Err(refused("there is no member with this id"));
         }
-        let replicated = seen.replication.as_ref();
-        let matched = replicated.and_then(|all| all.get(&id).copied().flatten());
+        let matched = seen.replication.as_ref().and_then(|all| all.get(&id).copied().flatten());
         let last = seen.last_log_index.unwrap_or(0);
         if matched.is_some_and(|matched| matched.index + LAG_MAX >= last) {
             break seen;

@@ -91,8 +91,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 impl PeerClient {
     async fn call(&self, channel: Channel, body: Ask, deadline: Duration) -> RpcResult<Answer> {
-        let answer = self.link.call(self.target, channel, body, deadline).await;
-        answer.map_err(rpc_error)
+        self.link.call(self.target, channel, body, deadline).await.map_err(rpc_error)
     }
 
     async fn call_vote(
@@ -113,8 +112,7 @@ impl PeerClient {
 
 /// Raft stores a higher term from an answer too.
 pub(crate) fn check_term(link: &Link, vote: &Vote) -> RpcResult<()> {
-    let possible = link.check_term(vote.leader_id.term);
-    possible.map_err(|_| malformed_answer())
+    link.check_term(vote.leader_id.term).map_err(|_| malformed_answer())
 }
 
 pub(crate) fn rpc_error(error: LinkError) -> RPCError<TypeConfig> {

@@ -78,8 +78,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
         inner.link.known.retain(|id| peers.contains_key(&NodeId(id)));
         if current.as_ref() != Some(&peers) {
             let left_behind = inner.recovery.lock().left_behind.clone();
-            let pinged = peers.keys().map(|id| id.0);
-            let pinged = pinged.filter(|id| !left_behind.contains_key(id));
+            let pinged = peers.keys().map(|id| id.0).filter(|id| !left_behind.contains_key(id));
             ping_tasks.update(&inner, &pinged.collect());
             inner.link.transport.set_peers(peers.clone());
             current = Some(peers);

@@ -88,8 +88,10 @@ pub(crate) async fn send(inner: &Inner, batch: Vec<Queued>, time: Duration) -> V
 
 async fn to_leader(inner: &Inner, leader: u64, batch: &[Queued], time: Duration) -> Vec<Attempt> {
     if leader == inner.node() {
-        let commands = batch.iter().map(|queued| Command::borrow_from(&queued.command));
-        let commands = commands.map(|command| command.expect("this node has encoded it"));
+        let commands = batch
+            .iter()
+            .map(|queued| Command::borrow_from(&queued.command))
+            .map(|command| command.expect("this node has encoded it"));
         let takes_turns = batch.iter().map(|queued| queued.takes_turns);
         write_in_turn(inner, leader, commands.zip(takes_turns).collect(), time).await
     } else if inner.peers.accepts_batches(leader) {
@@ -245,10 +247,10 @@ pub(crate) async fn serve(
     from: u64,
     requests: &[pb::ProposeRequest],
 ) -> Option<Vec<pb::ProposeResponse>> {
-    let commands = requests
+    let commands: Vec<_> = requests
         .iter()
-        .map(|request| Some((Command::borrow_from(&request.command)?, request.takes_turns)));
-    let commands: Vec<_> = commands.collect::<Option<_>>()?;
+        .map(|request| Some((Command::borrow_from(&request.command)?, request.takes_turns)))
+        .collect::<Option<_>>()?;
     let time = requests.iter().map(|request| request.deadline_ms).max()?;
     let bytes = requests.iter().map(|request| request.command.len()).sum();
     let attempts = match inner.proposals.try_acquire_many(permits(bytes)) {
@@ -273,8 +275,7 @@ pub(crate) async fn serve(
 fn response(attempt: Attempt) -> pb::ProposeResponse {
     let result = match attempt {
         Attempt::Applied(Answer { index, outcome: Some(outcome) }) => {
-            let outcome = postcard::to_vec(&outcome).expect("an outcome always encodes");
-            let outcome = outcome.into();
+            let outcome = postcard::to_vec(&outcome).expect("an outcome always encodes").into();
             Answered::Applied(pb::Applied { index, outcome })
         }
         Attempt::NotLeader(leader) => {

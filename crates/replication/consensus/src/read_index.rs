@@ -115,8 +115,7 @@ async fn on_leader(raft: &Raft, time: Duration) -> Result<Reply, Unavailable> {
 async fn ask(inner: &Inner, leader: u64, time: Duration) -> Reply {
     use pb::read_index_response::Result as Answered;
     // A vote is saved before it is granted, so this node has helped to elect no later leader so far.
-    let vote = inner.log.vote();
-    let vote = vote.and_then(|saved| codec::to_vote_bytes(&saved).ok());
+    let vote = inner.log.vote().and_then(|saved| codec::to_vote_bytes(&saved).ok());
     let body = pb::request::Body::ReadIndex(pb::ReadIndexRequest {
         deadline_ms: millis(time),
         vote: vote.as_ref().map(codec::vote),
@@ -147,8 +146,7 @@ async fn confirmed_by(raft: &Raft, pair: [u64; 2], vote: Vote) -> Option<u64> {
         let has_quorum =
             pair[0] != pair[1] && membership.get_joint_config().iter().all(is_majority);
         // Before an entry of its own term, a leader may not know all that is committed.
-        let committed = state.local_committed();
-        let committed = committed.filter(|id| id.leader_id == vote.leader_id);
+        let committed = state.local_committed().filter(|id| id.leader_id == vote.leader_id);
         committed.filter(|_| leads && has_quorum).map(|id| id.index)
     });
     confirmed.await.ok().flatten()

@@ -35,8 +35,10 @@ pub(crate) fn reconcile(log: &LogStore, state: &StateStore) -> Result<(), String
 }
 
 fn entry_at(log: &LogStore, index: u64) -> Result<Option<LogId>, String> {
-    let found = log.read(index, index.saturating_add(1), usize::MAX);
-    let found = found.map_err(|fault| fault.to_string())?.pop();
+    let found = log
+        .read(index, index.saturating_add(1), usize::MAX)
+        .map_err(|fault| fault.to_string())?
+        .pop();
     let id = found.map(|(_, bytes)| codec::to_entry_bytes(bytes).map(|entry| entry.log_id));
     id.transpose().map_err(|error| error.to_string())
 }

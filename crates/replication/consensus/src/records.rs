@@ -24,8 +24,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The record of a node as applied here.
 pub(crate) fn get(inner: &Inner, id: u64) -> Result<Option<NodeRecord>, Unavailable> {
-    let record = read(inner, id)?.transpose();
-    record.map_err(|error| Unavailable::Stopped(error.to_string()))
+    read(inner, id)?.transpose().map_err(|error| Unavailable::Stopped(error.to_string()))
 }
 
 /// The same; a record that cannot be decoded is not an error here.
@@ -33,8 +32,11 @@ fn read(
     inner: &Inner,
     id: u64,
 ) -> Result<Option<Result<NodeRecord, NodeRecordError>>, Unavailable> {
-    let row = inner.state.view().get(&SystemKey::Node(id).to_bytes());
-    let row = row.map_err(|error| Unavailable::Stopped(error.to_string()))?;
+    let row = inner
+        .state
+        .view()
+        .get(&SystemKey::Node(id).to_bytes())
+        .map_err(|error| Unavailable::Stopped(error.to_string()))?;
     Ok(row.map(|row| NodeRecord::from_bytes(&row.value)))
 }
 

@@ -109,20 +109,24 @@ pub(crate) fn plan(inner: &Inner) -> Result<RecoveryPlan, String> {
     let remains = Remains::of(inner)?;
     let raft = inner.raft().map_err(|why| why.to_string())?;
     let voters: BTreeSet<u64> = metrics(&raft).membership_config.voter_ids().collect();
-    let members = remains.left.iter().chain(&remains.lost).map(|(id, info)| {
-        let last = match inner.peers.get(*id) {
-            _ if *id == inner.node() => Some(remains.last),
-            view => view.and_then(|view| view.last),
-        };
-        RecoveryMember {
-            id: NodeId(*id),
-            region: info.region.clone(),
-            voter: voters.contains(id),
-            stays: remains.left.contains_key(id),
-            last_index: last.map(|last| last.index),
-        }
-    });
-    let mut members: Vec<RecoveryMember> = members.collect();
+    let mut members: Vec<RecoveryMember> = remains
+        .left
+        .iter()
+        .chain(&remains.lost)
+        .map(|(id, info)| {
+            let last = match inner.peers.get(*id) {
+                _ if *id == inner.node() => Some(remains.last),
+                view => view.and_then(|view| view.last),
+            };
+            RecoveryMember {
+                id: NodeId(*id),
+                region: info.region.clone(),
+                voter: voters.contains(id),
+                stays: remains.left.contains_key(id),
+                last_index: last.map(|last| last.index),
+            }
+        })
+        .collect();
     members.sort_unstable_by_key(|member| member.id);
     Ok(RecoveryPlan {
         id: remains.plan_id(inner),
@@ -165,8 +169,7 @@ pub(crate) async fn change_log(
     if raft.shutdown().await.is_err() {
         tracing::warn!("raft did not stop cleanly");
     }
-    let written = write(inner, &remains).await;
-    written.inspect_err(|why| inner.fail(why))
+    write(inner, &remains).await.inspect_err(|why| inner.fail(why))
 }
 
 /// Appends the new membership and the recovery record to the log.
@@ -186,8 +189,8 @@ async fn write(inner: &Inner, remains: &Remains) -> Result<RecoveryRecord, Strin
         left_behind,
         get_vote: others.collect(),
     };
-    let membership = Membership::new(vec![BTreeSet::from([own])], remains.left.clone());
-    let membership = membership.map_err(|error| error.to_string())?;
+    let membership = Membership::new(vec![BTreeSet::from([own])], remains.left.clone())
+        .map_err(|error| error.to_string())?;
     let mut command =
         records::row_command(remains.last.index, SystemKey::Recovery, replaces, record.to_bytes());
     if let Command::Transaction(txn) = &mut command {

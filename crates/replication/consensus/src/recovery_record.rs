@@ -37,8 +37,12 @@ impl RecoveryRecord {
 
 /// The record as applied here, and the index at which it was written.
 pub(crate) fn read(inner: &Inner) -> Result<(u64, RecoveryRecord), Unavailable> {
-    let row = inner.state.view().get(&SystemKey::Recovery.to_bytes());
-    let Some(row) = row.map_err(|fault| Unavailable::Stopped(fault.to_string()))? else {
+    let Some(row) = inner
+        .state
+        .view()
+        .get(&SystemKey::Recovery.to_bytes())
+        .map_err(|fault| Unavailable::Stopped(fault.to_string()))?
+    else {
         return Ok((0, RecoveryRecord::default()));
     };
     match RecoveryRecord::from_bytes(&row.value) {

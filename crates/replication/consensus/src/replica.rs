@@ -167,8 +167,12 @@ impl Replica for Consensus {
     fn disks(&self) -> Vec<(NodeId, DiskSpace)> {
         let own = self.inner.disks.lock().own;
         let own = own.map(|space| (NodeId(self.inner.node()), space));
-        let peers = self.inner.peers.all().into_iter();
-        let peers = peers.filter_map(|(id, view)| Some((NodeId(id), view.disk?)));
+        let peers = self
+            .inner
+            .peers
+            .all()
+            .into_iter()
+            .filter_map(|(id, view)| Some((NodeId(id), view.disk?)));
         own.into_iter().chain(peers).collect()
     }
 

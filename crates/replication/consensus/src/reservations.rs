@@ -215,8 +215,7 @@ async fn hold(inner: &Inner, wanted: WantedKeys) -> Option<()> {
         return Some(());
     }
     let body = pb::request::Body::Release(number);
-    let released = inner.link.call(leader, Channel::Forward, body, RELEASE_TIME);
-    released.await.ok().map(drop)
+    inner.link.call(leader, Channel::Forward, body, RELEASE_TIME).await.ok().map(drop)
 }
 
 async fn ask(inner: &Inner, leader: u64, request: pb::ReserveRequest) -> Option<u64> {

@@ -87,9 +87,11 @@ impl Server {
             return Err(refusal(Reason::NotServing, text));
         }
         inner.link.check_term(term_of(&body)).map_err(malformed)?;
-        let store = request.header.map(|header| header.store_id);
-        let store = store.and_then(|id| <[u8; 16]>::try_from(&*id).ok());
-        let store = store.map(StoreId);
+        let store = request
+            .header
+            .map(|header| header.store_id)
+            .and_then(|id| <[u8; 16]>::try_from(&*id).ok())
+            .map(StoreId);
         match &body {
             Ask::Ping(ping) => return Ok(Answer::Ping(pong(inner, (from, store), ping))),
             Ask::Vote(request) | Ask::PreVote(request) => {
@@ -122,8 +124,9 @@ impl Server {
                 result.map(Answer::Propose).ok_or_else(malformed_command)
             }
             Ask::ProposeBatch(request) => {
-                let results = propose_batch::serve(inner, &raft, from, &request.proposals).await;
-                let results = results.ok_or_else(malformed_command)?;
+                let results = propose_batch::serve(inner, &raft, from, &request.proposals)
+                    .await
+                    .ok_or_else(malformed_command)?;
                 Ok(Answer::ProposeBatch(pb::ProposeBatchResponse { results }))
             }
             Ask::Reserve(request) => reserve(inner, &raft, from, &request).await,
@@ -164,8 +167,7 @@ impl Server {
         let Some(handler) = handler.and_then(|handler| handler.upgrade()) else {
             return Err(refusal(Reason::Unavailable, "this node is starting or stopping"));
         };
-        let message = handler.handle(NodeId(from), request.message.into()).await;
-        let message = message.into();
+        let message = handler.handle(NodeId(from), request.message.into()).await.into();
         Ok(Answer::Barrier(pb::BarrierMessage { message }))
     }
 

@@ -63,8 +63,7 @@ async fn receive(
     }
     let raft = inner.raft().map_err(|why| refusal(Reason::NotServing, why.to_string()))?;
     let vote = codec::to_vote(open.vote.as_ref()).map_err(|_| malformed())?;
-    let possible = inner.link.check_term(vote.leader_id.term);
-    possible.map_err(|_| malformed())?;
+    inner.link.check_term(vote.leader_id.term).map_err(|_| malformed())?;
     let own = raft.metrics().borrow_watched().vote;
     if own > vote {
         return Ok(Some(own));

@@ -79,8 +79,7 @@ pub(crate) async fn send(
 
 fn to_vote(link: &Link, vote: &pb::Vote) -> Result<Vote, LinkError> {
     let vote = codec::to_vote(Some(vote)).map_err(|_| unreadable())?;
-    let possible = link.check_term(vote.leader_id.term);
-    possible.map(|()| vote).map_err(|_| unreadable())
+    link.check_term(vote.leader_id.term).map(|()| vote).map_err(|_| unreadable())
 }
 
 fn unreadable() -> LinkError {

@@ -29,8 +29,7 @@ impl StoredMembers {
         if let Some(Ok(stored)) = stored.map(codec::to_stored_membership) {
             found.add(stored.membership().clone());
         }
-        let applied_index = applied.log_id.map(|_| applied.position.index);
-        let mut next = applied_index.map_or(0, |index| index + 1);
+        let mut next = applied.log_id.map(|_| applied.position.index).map_or(0, |index| index + 1);
         while let Ok(entries) = stores.log.read(next, u64::MAX, APPEND_BYTES_MAX)
             && !entries.is_empty()
         {

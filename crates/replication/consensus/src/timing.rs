@@ -223,8 +223,10 @@ mod tests {
             let preset: Preset = preset.parse().unwrap();
             let timing = preset.timing();
             assert_eq!(timing.check(), Ok(()));
-            let config = timing.config("c", Snapshots::default()).validate();
-            let config = config.expect("openraft takes the preset");
+            let config = timing
+                .config("c", Snapshots::default())
+                .validate()
+                .expect("openraft takes the preset");
             assert_eq!(config.enable_pre_vote, Some(true));
             assert_eq!(config.enable_leader_restore, Some(false));
             assert!(!config.enable_elect, "it would ignore the promise");

@@ -118,8 +118,11 @@ impl<B: AsRef<[u8]>> Transaction<B> {
     /// have it in its header.
     #[must_use]
     pub fn hash(&self) -> TxnHash {
-        let rows = self.asserts.iter().map(|(key, _)| key.as_ref().len());
-        let rows = rows.chain(self.writes.iter().map(|write| write.key().len()));
+        let rows = self
+            .asserts
+            .iter()
+            .map(|(key, _)| key.as_ref().len())
+            .chain(self.writes.iter().map(|write| write.key().len()));
         // One buffer, because the hash function is slow with small parts.
         let mut message = Vec::with_capacity(16 + rows.map(|len| len + 17).sum::<usize>());
         message.extend_from_slice(&self.txn_id.0);

@@ -60,8 +60,8 @@ pub struct VoterDisk {
 #[must_use]
 pub fn full_disks(voters: &[VoterDisk]) -> Vec<NodeId> {
     let is_full = |voter: &&VoterDisk| voter.answers && voter.room >= DiskRoom::Full;
-    let with_room = voters.iter().filter(|voter| voter.answers);
-    let with_room = with_room.filter(|voter| voter.room < DiskRoom::Full);
+    let with_room =
+        voters.iter().filter(|voter| voter.answers).filter(|voter| voter.room < DiskRoom::Full);
     if with_room.count() * 2 > voters.len() {
         return Vec::new();
     }
@@ -94,14 +94,12 @@ mod tests {
     fn full_disks_matter_if_needed_for_a_majority() {
         use DiskRoom::{Enough, Exhausted, Full, Low};
         let full = |voters: &[(bool, DiskRoom)]| {
-            let voters = voters.iter().zip(1..);
-            let voters = voters.map(|((answers, room), id)| VoterDisk {
+            let voters = voters.iter().zip(1..).map(|((answers, room), id)| VoterDisk {
                 id: NodeId(id),
                 answers: *answers,
                 room: *room,
             });
-            let full = full_disks(&voters.collect::<Vec<_>>());
-            full.into_iter().map(|id| id.0).collect::<Vec<_>>()
+            full_disks(&voters.collect::<Vec<_>>()).into_iter().map(|id| id.0).collect::<Vec<_>>()
         };
         assert_eq!(full(&[(true, Full)]), [1]);
         assert!(full(&[(true, Low)]).is_empty());

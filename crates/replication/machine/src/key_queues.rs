@@ -113,16 +113,14 @@ impl KeyQueues {
         let table = self.0.lock();
         !table.holders.is_empty()
             && keys.any(|key| {
-                let holder = table.holders.get(&key);
-                holder.is_some_and(|id| counts(*id, &table.tickets[id]))
+                table.holders.get(&key).is_some_and(|id| counts(*id, &table.tickets[id]))
             })
     }
 }
 
 impl QueueTable {
     fn ticket(&mut self, id: TicketId) -> &mut TicketState {
-        let ticket = self.tickets.get_mut(&id);
-        ticket.expect("a ticket is listed until it is dropped")
+        self.tickets.get_mut(&id).expect("a ticket is listed until it is dropped")
     }
 
     /// Takes from a ticket the keys that it holds or waits for, except `kept`, and returns them.

@@ -320,8 +320,7 @@ fn is_blind(
 /// Whether a new value of the row [`SystemKey::SealEpoch`] names another last seal than the old row. Nodes that have not
 /// seen that seal yet would keep their keys.
 fn hides_seal(value: &[u8], old: Option<&[u8]>) -> Result<bool, StorageFault> {
-    let old = old.map(Row::decode).transpose()?;
-    let last = old.map_or(0, |row| row.last_seal());
+    let last = old.map(Row::decode).transpose()?.map_or(0, |row| row.last_seal());
     Ok(earlier_seal(value).is_some_and(|named| named != last))
 }
 

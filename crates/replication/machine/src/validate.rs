@@ -28,8 +28,11 @@ pub(crate) fn check(
     if txn.asserts.len() > TXN_ASSERTS_MAX || txn.writes.len() > TXN_WRITES_MAX {
         return Err(Malformed::Rows);
     }
-    let asserted = txn.asserts.iter().map(|(key, _)| key.as_ref());
-    let asserted = asserted.filter(|key| !has_revision || *key != REVISION);
+    let asserted = txn
+        .asserts
+        .iter()
+        .map(|(key, _)| key.as_ref())
+        .filter(|key| !has_revision || *key != REVISION);
     let written = txn.writes.iter().map(Write::key);
     let mut keys: Vec<&[u8]> = asserted.chain(written).collect();
     // The first fault in the order of the keys is the stored outcome, so duplicates count only

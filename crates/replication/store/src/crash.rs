@@ -316,8 +316,9 @@ fn crash_during_install_leaves_old_or_new_state() {
         let installed = noted(dir).contains(&"installed".to_owned());
         assert!(index == 39 || (index == 4 && !installed), "at {index}");
         stores.state.verify_digest().unwrap();
-        let generations = fs::read_dir(dir.join("data/state")).unwrap();
-        let generations = generations.filter(|entry| entry.as_ref().unwrap().path().is_dir());
+        let generations = fs::read_dir(dir.join("data/state"))
+            .unwrap()
+            .filter(|entry| entry.as_ref().unwrap().path().is_dir());
         assert_eq!(generations.count(), 1, "the other generation was removed");
         receive_and_install(&stores, &package);
         assert_eq!(stores.state.applied().position.index, 39);

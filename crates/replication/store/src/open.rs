@@ -178,9 +178,8 @@ pub(crate) fn open_on(
     let faults = Arc::new(Faults::new(lock, Suspicion::of(disk, dir)));
     let is_suspect = faults.suspicion.is_recorded()?;
     let vote_floor = files::read_if_there(&**disk, &dir.join(VOTE_FLOOR_FILE))?;
-    let retired = files::read_if_there(&**disk, &dir.join(RETIRED_FILE))?;
-    let retired =
-        retired.map(|why| Quarantine { what: String::from_utf8_lossy(&why).into_owned() });
+    let retired = files::read_if_there(&**disk, &dir.join(RETIRED_FILE))?
+        .map(|why| Quarantine { what: String::from_utf8_lossy(&why).into_owned() });
     let root = dir.join("state");
     let stored = FoundState::inspect(disk, &root, identity.is_none())?;
     let mut damage = is_suspect.then(|| stored.verify().err()).flatten();

@@ -244,8 +244,7 @@ async fn handshake(
         _ => builder.http1_only(),
     };
     let chain = session.peer_certificates().unwrap_or_default();
-    let chain = chain.iter().map(|certificate| certificate.to_vec());
-    let certificates = chain.collect();
+    let certificates = chain.iter().map(|certificate| certificate.to_vec()).collect();
     requests(stream, &builder, client, certificates, shared, &activity).await
 }
 

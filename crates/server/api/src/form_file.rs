@@ -107,8 +107,8 @@ mod tests {
         one\r\n--two\r\n--b--\r\n";
 
     fn in_parts(text: &str, length: usize) -> Body {
-        let parts = text.as_bytes().chunks(length).map(Bytes::copy_from_slice);
-        let parts: Vec<Result<Bytes, Infallible>> = parts.map(Ok).collect();
+        let parts: Vec<Result<Bytes, Infallible>> =
+            text.as_bytes().chunks(length).map(Bytes::copy_from_slice).map(Ok).collect();
         Body::from_stream(stream::iter(parts))
     }
 

@@ -38,8 +38,8 @@ pub(crate) async fn answer(dispatch: &Dispatch, incoming: Incoming, origin: &Ori
             return refused(&incoming, Refusal::NotFound);
         };
         let mount = dispatch.answer(request, origin).await;
-        let found = mount.result.as_ref().ok();
-        let found = found.and_then(|reply| below_mount(reply.data.as_ref()?, &path));
+        let found =
+            mount.result.as_ref().ok().and_then(|reply| below_mount(reply.data.as_ref()?, &path));
         (prefix, rest) = match found {
             Some((prefix, rest)) => (prefix, Some(rest)),
             // Auth methods are also described at the names of their types.
@@ -73,8 +73,7 @@ fn below_mount<'a>(mount: &Map<String, Json>, path: &'a str) -> Option<(String, 
     let at = mount.get("path")?.as_str()?.trim_end_matches('/');
     let kind = mount.get("type")?.as_str()?;
     let is_auth = mount.get("accessor")?.as_str()?.starts_with("auth_");
-    let within = path.strip_prefix("auth/").filter(|_| is_auth);
-    let rest = within.unwrap_or(path).strip_prefix(at)?;
+    let rest = path.strip_prefix("auth/").filter(|_| is_auth).unwrap_or(path).strip_prefix(at)?;
     let prefix = match mount.get("options")?.get("version").and_then(Json::as_str) {
         _ if is_auth => format!("/auth/{kind}"),
         Some(version) => format!("/{{{kind}_v{version}_mount_path}}"),
@@ -86,8 +85,11 @@ fn below_mount<'a>(mount: &Map<String, Json>, path: &'a str) -> Option<(String, 
 /// The help for a path in a mount, or for the whole mount if `rest` is empty.
 fn fragment(document: &Map<String, Json>, prefix: &str, rest: &str) -> Option<Json> {
     let start = format!("{prefix}/");
-    let all = document.get("paths")?.as_object()?.iter();
-    let all = all.filter_map(|(template, item)| Some((template.strip_prefix(&start)?, item)));
+    let all = document
+        .get("paths")?
+        .as_object()?
+        .iter()
+        .filter_map(|(template, item)| Some((template.strip_prefix(&start)?, item)));
     let (help, items): (String, Vec<_>) = if rest.is_empty() {
         let items: Vec<_> = all.collect();
         let lines = items.iter().map(|(template, item)| entry(template, item));

@@ -118,8 +118,7 @@ impl HttpFront {
             } else {
                 BodyClass::of_token(incoming.token.as_deref())
             };
-            let arriving = self.bodies.read(body, class, origin.source(), deadline);
-            let whole = arriving.await?;
+            let whole = self.bodies.read(body, class, origin.source(), deadline).await?;
             let ocsp = whole.ocsp_request(incoming.path.as_str());
             incoming.body = ocsp.map_or_else(|| whole.object(headers), Ok)?;
             origin.body = whole.memory;

@@ -108,8 +108,7 @@ impl Devices {
         let devices = Arc::clone(&self.running.read().devices);
         let mut draining = self.draining.lock();
         draining.retain(|device| device.state().waiting_bytes > 0);
-        let all = devices.iter().chain(draining.iter());
-        all.map(|device| device.state()).collect()
+        devices.iter().chain(draining.iter()).map(|device| device.state()).collect()
     }
 
     /// Whether requests are refused, because no required device stores records.
@@ -165,8 +164,8 @@ impl Devices {
 
     /// Stores the file devices for [`Devices::for_sealed_node`]. Their options contain no credentials.
     fn remember(&self, settings: &Settings) {
-        let entries = settings.devices.iter();
-        let entries: Vec<&Entry> = entries.filter(|entry| entry.kind == "file").collect();
+        let entries: Vec<&Entry> =
+            settings.devices.iter().filter(|entry| entry.kind == "file").collect();
         let (Some(directory), Ok(text)) =
             (self.directories.own.clone(), serde_json::to_vec(&entries))
         else {

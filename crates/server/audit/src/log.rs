@@ -133,8 +133,7 @@ pub(crate) fn sync_directory(path: &Path) -> Result<()> {
 
 /// The position after the last complete line, and where that line ends.
 fn last_line(file: &mut File) -> Result<(Option<Link>, u64)> {
-    let length = file.metadata()?.len();
-    let from = length.saturating_sub(TAIL_BYTES_MAX);
+    let from = file.metadata()?.len().saturating_sub(TAIL_BYTES_MAX);
     file.seek(SeekFrom::Start(from))?;
     let mut tail = Vec::new();
     file.take(TAIL_BYTES_MAX).read_to_end(&mut tail)?;

@@ -168,8 +168,7 @@ impl Record {
                 response.add_pairs("data", error.map(|error| (&name, error)));
             }
         }
-        let caller = self.auth.as_ref().filter(|_| self.has_caller);
-        let auth = caller.or(login.as_ref());
+        let auth = self.auth.as_ref().filter(|_| self.has_caller).or(login.as_ref());
         self.line(auth, Some(&response), result.as_ref().err(), now_ms)
     }
 
@@ -447,8 +446,11 @@ fn add_data(
 fn add_headers(request: &mut Members, subject: &Subject<'_>, hasher: &Hasher) {
     let mut shown = Vec::new();
     for (name, hash) in crate::settings::audited(subject.headers) {
-        let values = subject.client.headers.get_all(name).iter();
-        let values: Vec<_> = values
+        let values: Vec<_> = subject
+            .client
+            .headers
+            .get_all(name)
+            .iter()
             .map(|value| match String::from_utf8_lossy(value.as_bytes()) {
                 value if hash => hasher.text(&value).into(),
                 value => value,

@@ -239,9 +239,10 @@ fn disable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn hash(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = settings(ctx)?;
     let path = path(call)?;
-    let device = settings.devices.iter().find(|device| device.path == path);
-    let device = device
-        .ok_or_else(|| Refusal::field("path", "is not an audit device: unknown audit backend"))?;
+    let device =
+        settings.devices.iter().find(|device| device.path == path).ok_or_else(|| {
+            Refusal::field("path", "is not an audit device: unknown audit backend")
+        })?;
     let hasher = Hasher::new(ctx.txn.audit_key(), &device.accessor);
     let input = call.fields.text("input").unwrap_or_default();
     let mut shown = json!({ "hash": hasher.text(input) });
@@ -255,18 +256,20 @@ fn hash(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn list_checkpoints(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     settings(ctx)?;
-    let shown = checkpoints::newest(ctx.txn)?.into_iter().map(|known| {
-        json!({
-            "device": known.device,
-            "node": known.node,
-            "seq": known.seq,
-            "hash": known.hash,
-            "key": known.key,
-            "time": rfc3339(Date::from_unix_ms(known.time_ms)),
-            "time_ms": known.time_ms,
+    let shown: Vec<Json> = checkpoints::newest(ctx.txn)?
+        .into_iter()
+        .map(|known| {
+            json!({
+                "device": known.device,
+                "node": known.node,
+                "seq": known.seq,
+                "hash": known.hash,
+                "key": known.key,
+                "time": rfc3339(Date::from_unix_ms(known.time_ms)),
+                "time_ms": known.time_ms,
+            })
         })
-    });
-    let shown: Vec<Json> = shown.collect();
+        .collect();
     Ok(Reply::json(json!({ "checkpoints": shown })))
 }
 

@@ -171,8 +171,8 @@ async fn connect(to: &Remote, directory: &Path) -> Result<Link> {
                 .with_root_certificates(roots)
                 .with_no_client_auth();
             let host = address.rsplit_once(':').map_or("", |(host, _)| host);
-            let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-            let name = name.map_err(Error::other)?;
+            let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+                .map_err(Error::other)?;
             let stream = tcp::connect(address).await?;
             let connector = TlsConnector::from(Arc::new(config));
             Box::new(connector.connect(name, stream).await?)

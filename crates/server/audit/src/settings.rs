@@ -59,8 +59,9 @@ pub struct Entry {
 
 /// The audited headers: those that are configured, and those that Vault always records.
 pub(crate) fn audited(configured: &[(String, bool)]) -> impl Iterator<Item = (&str, bool)> {
-    let always = ["correlation-id", "user-agent", "x-correlation-id"].into_iter();
-    let always = always.filter(|name| configured.iter().all(|(known, _)| known != name));
+    let always = ["correlation-id", "user-agent", "x-correlation-id"]
+        .into_iter()
+        .filter(|name| configured.iter().all(|(known, _)| known != name));
     let configured = configured.iter().map(|(name, hash)| (name.as_str(), *hash));
     configured.chain(always.map(|name| (name, false)))
 }
@@ -86,8 +87,7 @@ impl Entry {
     /// An option's value.
     #[must_use]
     pub fn option(&self, name: &str) -> Option<&str> {
-        let mut options = self.options.iter();
-        options.find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+        self.options.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// Whether an option is set to true.
@@ -323,8 +323,7 @@ fn remote(entry: &Entry) -> Result<Remote, Refusal> {
     let option = |name: &str| entry.option(name).unwrap_or_default();
     let ca_pem = holdfast_keys::pem_normalized(option("ca_cert")).to_string();
     if entry.kind == "http" {
-        let url = reqwest::Url::parse(option("url"));
-        let url = url.map_err(|_| wrong("`url` must be a URL"))?;
+        let url = reqwest::Url::parse(option("url")).map_err(|_| wrong("`url` must be a URL"))?;
         if !matches!(url.scheme(), "http" | "https") || !url.username().is_empty() {
             return Err(wrong("`url` must begin with https:// or http://, without a user"));
         }
@@ -360,8 +359,8 @@ fn remote(entry: &Entry) -> Result<Remote, Refusal> {
         if tag.len() > 48 || !tag.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(wrong("`tag` must be at most 48 printable characters"));
         }
-        let facility = crate::syslog::facility(option("facility"));
-        let facility = facility.ok_or_else(|| wrong("`facility` is not known"))?;
+        let facility = crate::syslog::facility(option("facility"))
+            .ok_or_else(|| wrong("`facility` is not known"))?;
         Some((facility, tag.to_owned()))
     } else {
         None

@@ -83,8 +83,7 @@ impl SignedTranscripts {
     #[must_use]
     pub fn file(&self, lines: &[String]) -> String {
         let last = serde_json::to_string(self).expect("texts can be encoded");
-        let lines = lines.iter().chain([&last]);
-        lines.flat_map(|line| [line, "\n"]).collect()
+        lines.iter().chain([&last]).flat_map(|line| [line, "\n"]).collect()
     }
 
     /// Checks that a file is as it was signed by the owner of [`Self::key`]. Compare the key with the cluster's, or verify the
@@ -94,8 +93,10 @@ impl SignedTranscripts {
     /// When any byte was changed.
     pub fn verify(file: &str) -> Result<(Vec<&str>, Self), TranscriptsError> {
         let mut lines: Vec<&str> = file.split_inclusive('\n').collect();
-        let last = lines.pop().and_then(|last| last.strip_suffix('\n'));
-        let last = last.ok_or(TranscriptsError::Signature)?;
+        let last = lines
+            .pop()
+            .and_then(|last| last.strip_suffix('\n'))
+            .ok_or(TranscriptsError::Signature)?;
         let signed: Self = serde_json::from_str(last).map_err(|_| TranscriptsError::Signature)?;
         // The same values can be written differently.
         let is_same = serde_json::to_string(&signed).is_ok_and(|text| text == last);

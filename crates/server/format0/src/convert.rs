@@ -77,10 +77,11 @@ impl<'a> Converter<'a> {
         let table = keys.encrypt_name(&PlainName::new(Class::Mount, ["logical"]));
         node.for_each(&table, |key, row| {
             let plaintext = keys.decrypt(Class::Mount, key, &row.value);
-            let mount = plaintext.and_then(|plaintext| {
-                postcard::from_bytes::<(Mount, bool)>(plaintext.strip_prefix(&[VERSION])?).ok()
-            });
-            let (mut mount, is_cubbyhole) = mount.ok_or(MigrateError::Corrupt("a mount"))?;
+            let (mut mount, is_cubbyhole) = plaintext
+                .and_then(|plaintext| {
+                    postcard::from_bytes::<(Mount, bool)>(plaintext.strip_prefix(&[VERSION])?).ok()
+                })
+                .ok_or(MigrateError::Corrupt("a mount"))?;
             let old_id = mount.id.to_string();
             if is_cubbyhole {
                 mount.id = CUBBYHOLE;
@@ -114,10 +115,12 @@ impl<'a> Converter<'a> {
     }
 
     fn convert(&mut self, key: &[u8], row: &Row) -> Result<Option<Record>, MigrateError> {
-        let name = self.keys.decrypt_name(key);
-        let mut name = name.ok_or(MigrateError::Corrupt("the name of a record"))?;
-        let plaintext = self.keys.decrypt(name.class, key, &row.value);
-        let mut plaintext = plaintext.ok_or(MigrateError::Corrupt("a record"))?;
+        let mut name =
+            self.keys.decrypt_name(key).ok_or(MigrateError::Corrupt("the name of a record"))?;
+        let mut plaintext = self
+            .keys
+            .decrypt(name.class, key, &row.value)
+            .ok_or(MigrateError::Corrupt("a record"))?;
         match (name.class, name.segments.first().map(String::as_str)) {
             (Class::Mount, Some("logical" | "generation")) | (Class::Config, Some("sweep")) => {
                 return Ok(None);

@@ -112,8 +112,8 @@ impl Keys {
     }
 
     pub(crate) fn decrypt_name(&self, key: &[u8]) -> Option<PlainName> {
-        let rest = key.strip_prefix(&[Space::Record as u8])?.strip_prefix(&ROOT.0)?;
-        let (class, mut rest) = rest.split_first_chunk()?;
+        let (class, mut rest) =
+            key.strip_prefix(&[Space::Record as u8])?.strip_prefix(&ROOT.0)?.split_first_chunk()?;
         let mut name = PlainName::new(Class::from_number(u16::from_be_bytes(*class))?, []);
         if name.class.is_ordered() {
             let (order, segments) = rest.split_first_chunk()?;

@@ -76,8 +76,7 @@ impl Migration {
     /// How many more shares [`Migration::convert`] needs.
     #[must_use]
     pub fn missing_shares(&self) -> usize {
-        let source = self.source.as_ref();
-        let needed = source.map_or(0, |(_, config)| config.shares.threshold());
+        let needed = self.source.as_ref().map_or(0, |(_, config)| config.shares.threshold());
         usize::from(needed).saturating_sub(self.shares.len())
     }
 
@@ -111,8 +110,8 @@ impl Migration {
         if given < needed {
             return Err(MigrateError::TooFewShares { given, needed });
         }
-        let keys = Keys::unseal(node, config, &self.shares);
-        let keys = keys.ok_or(MigrateError::Corrupt("the key ring"))?;
+        let keys = Keys::unseal(node, config, &self.shares)
+            .ok_or(MigrateError::Corrupt("the key ring"))?;
         let mut converter = Converter::new(node, &keys, config.created_ms)?;
 
         progress(Phase::Converting, 0);

@@ -58,14 +58,25 @@ impl OldNode {
             return Err(MigrateError::Quarantined(quarantine.what.clone()));
         }
         let applied = stores.state.applied();
-        let membership = applied.membership.map(pb::StoredMembership::decode);
-        let membership =
-            membership.transpose().map_err(|_| MigrateError::Corrupt("the membership"))?;
-        let last = applied.log_id.as_deref().map(read_log_id).transpose();
-        let last = last.map_err(|_| MigrateError::Corrupt("the applied log id"))?;
-        let last = last.map(|(index, term, leader)| LogId { term, leader, index });
-        let vote = stores.log.vote().as_deref().map(holdfast_consensus::read_vote).transpose();
-        let vote = vote.map_err(|_| MigrateError::Corrupt("the vote"))?;
+        let membership = applied
+            .membership
+            .map(pb::StoredMembership::decode)
+            .transpose()
+            .map_err(|_| MigrateError::Corrupt("the membership"))?;
+        let last = applied
+            .log_id
+            .as_deref()
+            .map(read_log_id)
+            .transpose()
+            .map_err(|_| MigrateError::Corrupt("the applied log id"))?
+            .map(|(index, term, leader)| LogId { term, leader, index });
+        let vote = stores
+            .log
+            .vote()
+            .as_deref()
+            .map(holdfast_consensus::read_vote)
+            .transpose()
+            .map_err(|_| MigrateError::Corrupt("the vote"))?;
         let mut node = Self {
             state: stores.state.view(),
             changes: BTreeMap::new(),
@@ -93,8 +104,8 @@ impl OldNode {
             match payload {
                 pb::entry::Payload::Membership(members) if !is_applied => self.membership = members,
                 pb::entry::Payload::Command(bytes) => {
-                    let command = Command::from_bytes(&bytes);
-                    let command = command.ok_or(MigrateError::Corrupt("a log entry"))?;
+                    let command =
+                        Command::from_bytes(&bytes).ok_or(MigrateError::Corrupt("a log entry"))?;
                     self.time_ms = self.time_ms.max(command.proposed_at_ms());
                     if let Command::Transaction(txn) = command
                         && (refused.remove(&(id.index, txn.txn_id))

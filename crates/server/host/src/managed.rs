@@ -287,8 +287,7 @@ impl Inspect {
         if public.key_type().rsa_bits().is_some() {
             // Some modules support only SHA-1 here, where it is as good: nothing depends on collisions.
             for hash in [Hash::Sha256, Hash::Sha1] {
-                let ciphertext = public.encrypt_oaep(hash, b"test");
-                let ciphertext = ciphertext.map_err(|why| refused(&why))?;
+                let ciphertext = public.encrypt_oaep(hash, b"test").map_err(|why| refused(&why))?;
                 let decrypted = self.ask(ModuleTask::Decrypt { hash, ciphertext }).await;
                 if decrypted.is_ok_and(|decrypted| *decrypted == b"test") {
                     oaep = Some(hash);
@@ -365,8 +364,7 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn stored(ctx: &mut SysContext<'_>, call: &Call) -> Result<Arc<ManagedKey>, Refusal> {
     ctx.require_root_namespace()?;
-    let found = ctx.txn.load(&records().with(call.param("name")))?;
-    found.ok_or(Refusal::NotFound)
+    ctx.txn.load(&records().with(call.param("name")))?.ok_or(Refusal::NotFound)
 }
 
 fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -376,8 +374,10 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 /// The type of key that a request asks for, and the field that says so.
 fn wanted(fields: &Fields) -> Result<Option<(KeyType, &'static str)>, Refusal> {
     if let Some(name) = fields.text("curve").filter(|name| !name.is_empty()) {
-        let curve = CURVES.iter().find(|(known, _)| *known == name);
-        let curve = curve.ok_or_else(|| Refusal::field("curve", "must be P256, P384 or P521"))?;
+        let curve = CURVES
+            .iter()
+            .find(|(known, _)| *known == name)
+            .ok_or_else(|| Refusal::field("curve", "must be P256, P384 or P521"))?;
         return Ok(Some((curve.1, "curve")));
     }
     let bits = fields.integer("key_bits").filter(|bits| *bits != 0);
@@ -388,8 +388,8 @@ fn wanted(fields: &Fields) -> Result<Option<(KeyType, &'static str)>, Refusal> {
 /// A text of the request, or else the stored one.
 fn text(fields: &Fields, name: &str, old: Option<&String>) -> Result<String, Refusal> {
     let given = fields.text(name).filter(|text| !text.is_empty());
-    let text = given.or(old.map(String::as_str));
-    let text = text.ok_or_else(|| Refusal::field(name, "is required"))?;
+    let text =
+        given.or(old.map(String::as_str)).ok_or_else(|| Refusal::field(name, "is required"))?;
     if text.len() > NAME_BYTES_MAX {
         let what = format!("must have at most {NAME_BYTES_MAX} bytes");
         return Err(Refusal::field(name, &what));
@@ -420,8 +420,7 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         ModuleTask::PublicKey
     };
     let found = inspect(ctx, &module, &label, task)?;
-    let found = (*found).as_ref();
-    let found = found.map_err(|why| Refusal::field("key_label", why))?;
+    let found = (*found).as_ref().map_err(|why| Refusal::field("key_label", why))?;
     if let Some((key_type, field)) = wanted
         && key_type != found.public.key_type()
     {

@@ -155,15 +155,13 @@ fn check(program: &Program) -> Result<(), Refusal> {
         let text = "must be the file's SHA-256 checksum as 64 hexadecimal digits";
         return Err(Refusal::field("sha256", text));
     }
-    let texts = program.args.iter().chain(&program.env);
-    let bytes: usize = texts.map(|text| text.len() + 1).sum();
+    let bytes: usize = program.args.iter().chain(&program.env).map(|text| text.len() + 1).sum();
     if program.command.len() + bytes > COMMAND_BYTES_MAX {
         return Err(Refusal::Invalid(format!(
             "command, args and env have more than {COMMAND_BYTES_MAX} bytes"
         )));
     }
-    let checked = program.check();
-    checked.map_err(|(field, why)| Refusal::field(field, why))
+    program.check().map_err(|(field, why)| Refusal::field(field, why))
 }
 
 /// Registers a plugin, or replaces the one with its name and version, if it starts on this node.

@@ -168,16 +168,14 @@ pub(crate) fn show(
 fn find<T: Record>(store: &mut Store<'_>, id: &str) -> Result<Option<(Arc<T>, usize)>, Refusal> {
     let owner = store.by_alias_id::<T>(id)?;
     Ok(owner.and_then(|owner| {
-        let mut aliases = owner.subject().aliases.iter();
-        let at = aliases.position(|alias| alias.id == id)?;
+        let at = owner.subject().aliases.iter().position(|alias| alias.id == id)?;
         Some((owner, at))
     }))
 }
 
 fn read<T: Record>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     Store::of(ctx).by_visible_alias::<T>(call.param("id"))?.ok_or(Refusal::NotFound)?;
-    let found = find::<T>(&mut Store::of(ctx), call.param("id"))?;
-    let (owner, at) = found.ok_or(Refusal::NotFound)?;
+    let (owner, at) = find::<T>(&mut Store::of(ctx), call.param("id"))?.ok_or(Refusal::NotFound)?;
     let subject = owner.subject();
     Ok(Reply::data(show(ctx, &*owner, &subject.aliases[at])?))
 }
@@ -259,8 +257,7 @@ fn write<T: Aliased>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
         if T::HAS_ONE {
             return Err(name_taken::<T>(T::ALIAS_TAKEN));
         }
-        let mut aliases = owner.subject().aliases.iter();
-        let at = aliases.position(|alias| alias.accessor == accessor);
+        let at = owner.subject().aliases.iter().position(|alias| alias.accessor == accessor);
         known = at.map(|at| (owner, at));
     }
     let target =

@@ -128,8 +128,7 @@ impl Managed for Entity {
         let direct = store.direct_groups(self)?;
         let direct_ids: Vec<String> = direct.iter().map(|of| of.subject.id.clone()).collect();
         let all = store.with_parents(direct)?;
-        let inherited = all.keys().filter(|id| !direct_ids.contains(id));
-        let inherited: Vec<&String> = inherited.collect();
+        let inherited: Vec<&String> = all.keys().filter(|id| !direct_ids.contains(id)).collect();
         let mut data = Object::new();
         show_subject(ctx.txn.calendar(), &self.subject, ctx.namespace, &mut data);
         let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
@@ -230,12 +229,12 @@ fn merge(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let unknown = |field| move || Refusal::field(field, Entity::UNKNOWN_ID);
     let namespace = ctx.namespace;
     let mut store = Store::of(ctx);
-    let known = store.get::<Entity>(text(call, "to_entity_id").unwrap_or_default())?;
-    let known = known.ok_or_else(unknown("to_entity_id"))?;
+    let known = store
+        .get::<Entity>(text(call, "to_entity_id").unwrap_or_default())?
+        .ok_or_else(unknown("to_entity_id"))?;
     let mut target = (*known).clone();
     for id in from {
-        let source = store.get::<Entity>(id)?;
-        let source = source.ok_or_else(unknown("from_entity_ids"))?;
+        let source = store.get::<Entity>(id)?.ok_or_else(unknown("from_entity_ids"))?;
         if source.subject.id == target.subject.id {
             let text = "must not contain to_entity_id";
             return Err(Refusal::field("from_entity_ids", text));

@@ -44,8 +44,8 @@ fn examine<T: Record>(
         .reported(&mut is_all);
     for (_, record) in &records {
         let subject = record.subject();
-        let own = subject.policy_names().filter(|own| policies.contains(own));
-        let own: Vec<String> = own.collect();
+        let own: Vec<String> =
+            subject.policy_names().filter(|own| policies.contains(own)).collect();
         if !own.is_empty() {
             found.push(Holder {
                 kind: T::KIND,

@@ -64,11 +64,14 @@ pub(crate) fn as_write(
     key: &str,
     fields: Object,
 ) -> Result<Call, Refusal> {
-    let route = routes.iter().find(|route| route.pattern == pattern);
-    let route = route.ok_or(Refusal::Internal("an import names an unknown route"))?;
+    let route = routes
+        .iter()
+        .find(|route| route.pattern == pattern)
+        .ok_or(Refusal::Internal("an import names an unknown route"))?;
     let path = CanonPath::parse(key).ok();
-    let path = path.filter(|path| path.as_str() == key && !key.is_empty() && !key.contains('/'));
-    let path = path.ok_or_else(|| Refusal::field("key", "must be one segment of a path"))?;
+    let path = path
+        .filter(|path| path.as_str() == key && !key.is_empty() && !key.contains('/'))
+        .ok_or_else(|| Refusal::field("key", "must be one segment of a path"))?;
     let name = route.pattern.split(['{', '}']).nth(1).unwrap_or_default();
     let params = vec![(name, key.to_owned())];
     let (fields, unknown) = decode(route, &params, &[], fields)?;
@@ -89,8 +92,7 @@ pub(crate) fn check_id(field: &str, id: &str) -> Result<(), Refusal> {
 
 /// The ID with which a key begins, and the rest.
 pub(crate) fn split(key: &str) -> Result<(&str, &str), Refusal> {
-    let parts = key.split_once('/');
-    parts.ok_or_else(|| Refusal::field("key", "must begin with an ID and a slash"))
+    key.split_once('/').ok_or_else(|| Refusal::field("key", "must begin with an ID and a slash"))
 }
 
 pub(crate) fn existing<T: Record>(store: &mut Store<'_>, id: &str) -> Result<Arc<T>, Refusal> {
@@ -305,8 +307,8 @@ fn described_alias(
     let call = as_write(aliases::ROUTES, "entity-alias/id/{id}", id, given.fields)?;
     let accessor = text(&call, "mount_accessor").unwrap_or_default();
     let mount = mounts::at(ctx.txn, ctx.namespace, &given.mount)?;
-    let mount = mount.filter(|mount| mount.is_auth() && mount.accessor == accessor);
     let mount = mount
+        .filter(|mount| mount.is_auth() && mount.accessor == accessor)
         .ok_or_else(|| Refusal::field("mount", "is no auth method with the alias's accessor"))?;
     let name = text(&call, "name").unwrap_or_default();
     check_name(name)?;

@@ -134,8 +134,8 @@ fn policies(txn: &Txn, call: &Call) -> Result<Option<Vec<String>>, Refusal> {
     };
     let mut names = Vec::new();
     for text in given.iter().filter(|text| !text.is_empty()) {
-        let name = PolicyName::parse(text);
-        let name = name.map_err(|why| Refusal::field("policies", &why.to_string()))?;
+        let name =
+            PolicyName::parse(text).map_err(|why| Refusal::field("policies", &why.to_string()))?;
         if name.is_root() || name.is_internal() {
             let text = "must not contain root or internal policies (policies cannot contain root)";
             return Err(Refusal::field("policies", text));

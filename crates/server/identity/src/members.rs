@@ -98,8 +98,7 @@ impl Changes {
         }
         let current = all(store, group)?;
         let without = |all: &[String], other: &[String]| -> Vec<String> {
-            let only = all.iter().filter(|id| other.binary_search(id).is_err());
-            only.cloned().collect()
+            all.iter().filter(|id| other.binary_search(id).is_err()).cloned().collect()
         };
         let changes =
             Self { removed: without(&current, wanted), added: without(wanted, &current), draft };
@@ -154,8 +153,7 @@ fn set_member(
     membership: &Membership,
     is_member: bool,
 ) -> Result<(), Refusal> {
-    let known = store.get::<Entity>(id)?;
-    let known = known.ok_or_else(|| unknown_member(store, FIELD, UNKNOWN))?;
+    let known = store.get::<Entity>(id)?.ok_or_else(|| unknown_member(store, FIELD, UNKNOWN))?;
     let mut entity = with_membership(&known, membership, is_member)?;
     store.put(Some(&*known), &mut entity)
 }

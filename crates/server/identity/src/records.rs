@@ -47,8 +47,7 @@ pub(crate) fn read_by_name<T: Managed>(
 pub(crate) fn write<T: Managed>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
     if let Some(id) = text(call, "id") {
-        let known = store.get(id)?;
-        let known = known.ok_or_else(|| Refusal::field("id", T::UNKNOWN_ID))?;
+        let known = store.get(id)?.ok_or_else(|| Refusal::field("id", T::UNKNOWN_ID))?;
         return T::save(&mut store, call, Some(known), None);
     }
     let name = text(call, "name");
@@ -64,8 +63,7 @@ pub(crate) fn write_by_id<T: Managed>(
     call: &Call,
 ) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
-    let known = store.get(call.param("id"))?;
-    let known = known.ok_or_else(|| Refusal::field("id", T::UNKNOWN_ID))?;
+    let known = store.get(call.param("id"))?.ok_or_else(|| Refusal::field("id", T::UNKNOWN_ID))?;
     T::save(&mut store, call, Some(known), None)
 }
 

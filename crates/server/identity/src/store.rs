@@ -182,8 +182,7 @@ impl Record for Entity {
                 self.subject.id.clone(),
             ]
         };
-        let merged = self.merged.iter().map(merged);
-        merged.chain(self.groups.iter().map(member)).collect()
+        self.merged.iter().map(merged).chain(self.groups.iter().map(member)).collect()
     }
 
     fn changed(&mut self) {

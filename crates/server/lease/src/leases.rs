@@ -251,8 +251,10 @@ pub fn next_below(
         txn.next_below(&below(namespace, mount, path), cursor, limit, ScanGuard::PointInTime)?;
     let prefix = path.trim_matches('/');
     let id = |segments: Vec<String>| {
-        let parts = std::iter::once(prefix.to_owned()).chain(segments);
-        let parts: Vec<String> = parts.filter(|part| !part.is_empty()).collect();
+        let parts: Vec<String> = std::iter::once(prefix.to_owned())
+            .chain(segments)
+            .filter(|part| !part.is_empty())
+            .collect();
         LeaseId { mount, path: parts.join("/") }
     };
     Ok(found.into_iter().map(id).collect())

@@ -166,8 +166,7 @@ pub fn get(
     let Some(found) = txn.load::<LeaseLimits>(&name)? else {
         return Ok(None);
     };
-    let mut limits = found.limits.iter();
-    let own = limits.find(|(known, _)| *known == owner);
+    let own = found.limits.iter().find(|(known, _)| *known == owner);
     let used = found.counter(txn, &name).total(txn)?;
     Ok(own.map(|(_, max)| LeaseLimit { max: *max, used }))
 }

@@ -134,8 +134,7 @@ impl Renewal {
 
     fn load_files(&mut self) -> Result<(), String> {
         let identity = load_identity(&self.config).map_err(|error| error.to_string())?;
-        let renewed = self.transport.renew(&identity);
-        renewed.map_err(|error| error.to_string())?;
+        self.transport.renew(&identity).map_err(|error| error.to_string())?;
         self.identity = identity;
         if let Some(files) = api_files(&self.config) {
             for live in &self.listeners {
@@ -149,8 +148,8 @@ impl Renewal {
 
     /// Tells operators when the certificates expire.
     fn report(&self) {
-        let api = api_files(&self.config);
-        let api = api.and_then(|files| holdfast_text::read_pem(&files.cert_file).ok());
+        let api = api_files(&self.config)
+            .and_then(|files| holdfast_text::read_pem(&files.cert_file).ok());
         self.core.set_certificates(Certificates {
             peer: Some(self.identity.expires_at()),
             authority: self.identity.authority_expires_at(),

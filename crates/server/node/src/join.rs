@@ -144,10 +144,9 @@ impl NodeDir {
         let via = options.via.url();
         let token = Invitation::parse(&options.token).ok_or(SetupError::Token)?;
         // The answer is verified below. Nothing secret is sent before.
-        let unverified = client(identity)?.addr(&via).skip_verify(true).attempts(1);
-        let unverified = unverified.build()?;
-        let shown = unverified.call(Request::get("sys/cluster/authority"));
-        let shown = shown.await?.body.unwrap_or_default();
+        let unverified = client(identity)?.addr(&via).skip_verify(true).attempts(1).build()?;
+        let shown =
+            unverified.call(Request::get("sys/cluster/authority")).await?.body.unwrap_or_default();
         let shown = shown["data"]["certificate"].as_str().unwrap_or_default();
         let Some(ca_pem) = token.verified_authority(shown) else {
             return Err(SetupError::OtherCluster(via));
@@ -227,8 +226,7 @@ async fn ask_to_join(
         let reason = answer["reason"].as_str().unwrap_or_default();
         return Ok(Answer::NotAdded(reason.to_owned()));
     }
-    let certificate = answer["certificate"].as_str();
-    let certificate = certificate.ok_or(SetupError::Answer("certificate"))?;
+    let certificate = answer["certificate"].as_str().ok_or(SetupError::Answer("certificate"))?;
     let dir = NodeDir::new(file.parent().unwrap_or_else(|| Path::new(".")));
     // The running node uses the new file by itself.
     let bundle = certificate_file(&key, certificate);
@@ -278,13 +276,11 @@ fn read_identity(
     invitation: String,
 ) -> Result<NewNode, SetupError> {
     let text = |name: &'static str| {
-        let text = answer[name].as_str().map(str::to_owned);
-        text.ok_or(SetupError::Answer(name))
+        answer[name].as_str().map(str::to_owned).ok_or(SetupError::Answer(name))
     };
-    let id = answer["node_id"].as_u64();
-    let id = id.ok_or(SetupError::Answer("node_id"))?;
-    let members = Vec::<Member>::deserialize(&answer["members"]);
-    let mut members = members.map_err(|_| SetupError::Answer("members"))?;
+    let id = answer["node_id"].as_u64().ok_or(SetupError::Answer("node_id"))?;
+    let mut members = Vec::<Member>::deserialize(&answer["members"])
+        .map_err(|_| SetupError::Answer("members"))?;
     members.retain(|member| member.id != id);
     members.push(Member { id, ..own });
     let invited: Vec<String> = optional(answer, "tls_names")?;

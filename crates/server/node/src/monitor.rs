@@ -90,8 +90,10 @@ impl Message {
                 ("@module", self.target.to_owned()),
                 ("@message", self.text.clone()),
             ];
-            let members = own.into_iter().chain(self.fields.iter().cloned());
-            let members = members.map(|(name, value)| (name.to_owned(), Json::from(value)));
+            let members = own
+                .into_iter()
+                .chain(self.fields.iter().cloned())
+                .map(|(name, value)| (name.to_owned(), Json::from(value)));
             return format!("{}\n", Json::Object(Map::from_iter(members)));
         }
         let field = |(name, text): &(&str, String)| {

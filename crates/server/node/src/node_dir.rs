@@ -411,8 +411,7 @@ fn with_tls_names(text: &str, names: &[String]) -> Option<Zeroizing<String>> {
     if let Some(known) = old.tls_names {
         edited.replace_range(known.span(), &value.to_string());
     } else {
-        let before = text.get(..old.ca_file.span().start)?;
-        let line = before.rfind('\n').map_or(0, |end| end + 1);
+        let line = text.get(..old.ca_file.span().start)?.rfind('\n').map_or(0, |end| end + 1);
         edited.insert_str(line, &format!("tls_names = {value}\n"));
     }
     let written = peer(&edited)?.tls_names?.into_inner();

@@ -128,10 +128,9 @@ impl Preflight {
             self.errors.push(format!("node.data_dir: {why}"));
         }
         let audit = config.audit.directory.iter().map(|dir| ("audit.directory", dir));
-        let allowed = config.audit.allowed_directories.iter();
-        let allowed = allowed.map(|dir| ("audit.allowed_directories", dir));
-        let snapshots = config.snapshots.directory.iter();
-        let snapshots = snapshots.map(|dir| ("snapshots.directory", dir));
+        let allowed =
+            config.audit.allowed_directories.iter().map(|dir| ("audit.allowed_directories", dir));
+        let snapshots = config.snapshots.directory.iter().map(|dir| ("snapshots.directory", dir));
         for (key, directory) in audit.chain(allowed).chain(snapshots) {
             if let Err(why) = check_writable(directory) {
                 self.warnings.push(format!("{key}: {why}"));
@@ -189,8 +188,8 @@ impl Preflight {
 
 /// Whether this user can write in a directory, or create it.
 fn check_writable(directory: &Path) -> Result<(), String> {
-    let existing = directory.ancestors().find(|path| path.exists());
-    let existing = existing.unwrap_or_else(|| Path::new("."));
+    let existing =
+        directory.ancestors().find(|path| path.exists()).unwrap_or_else(|| Path::new("."));
     if !existing.is_dir() {
         return Err(format!("{} is not a directory", existing.display()));
     }

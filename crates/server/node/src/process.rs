@@ -29,10 +29,12 @@ impl Process for OwnProcess {
                 listener["tls_client_ca_file"] = ca_file.to_string_lossy().into();
             }
         }
-        let seals = config.seals.iter().map(|seal| (seal.name(), seal.kind()));
-        let seals = seals.chain([("shamir", "shamir")]);
-        let seals =
-            seals.map(|(name, kind)| json!({ "name": name, "type": kind, "disabled": false }));
+        let seals = config
+            .seals
+            .iter()
+            .map(|seal| (seal.name(), seal.kind()))
+            .chain([("shamir", "shamir")])
+            .map(|(name, kind)| json!({ "name": name, "type": kind, "disabled": false }));
         let format = match config.log.format {
             LogFormat::Text => "standard",
             LogFormat::Json => "json",

@@ -44,8 +44,7 @@ impl SealProvider for Provider {
     ) -> BoxFuture<'a, Result<EncryptedKey, ProviderError>> {
         Box::pin(async move {
             let key = Zeroizing::new(*key.expose());
-            let encrypted = self.0.encrypt(&cluster.to_string(), &key).await;
-            let encrypted = encrypted.map_err(failed)?;
+            let encrypted = self.0.encrypt(&cluster.to_string(), &key).await.map_err(failed)?;
             Ok(EncryptedKey { bytes: encrypted.bytes, depends_on: encrypted.by_cluster })
         })
     }
@@ -56,8 +55,7 @@ impl SealProvider for Provider {
         encrypted: &'a [u8],
     ) -> BoxFuture<'a, Result<SecretKey, ProviderError>> {
         Box::pin(async move {
-            let key = self.0.decrypt(&cluster.to_string(), encrypted).await;
-            let mut key = key.map_err(failed)?;
+            let mut key = self.0.decrypt(&cluster.to_string(), encrypted).await.map_err(failed)?;
             Ok(SecretKey::from_bytes(&mut key))
         })
     }

@@ -66,8 +66,10 @@ impl LiveSettings {
         if core.barrier().is_sealed() {
             return Ok(());
         }
-        let read = core.cluster_settings(&self.of_cluster).await;
-        let read = read.map_err(|error| format!("cannot read the cluster settings: {error}"))?;
+        let read = core
+            .cluster_settings(&self.of_cluster)
+            .await
+            .map_err(|error| format!("cannot read the cluster settings: {error}"))?;
         if read != self.of_cluster {
             tracing::info!(revision = read.number, "cluster settings changed");
             (self.of_cluster, self.is_copy_saved) = (read, false);

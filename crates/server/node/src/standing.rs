@@ -26,8 +26,7 @@ pub(crate) struct Standing {
 impl Standing {
     pub(crate) fn new(config: &Config) -> Result<Self, StartError> {
         // The directory of a node with this file contains everything of the node.
-        let files = config.cluster.members_file.as_deref();
-        let dir = files.and_then(Path::parent);
+        let dir = config.cluster.members_file.as_deref().and_then(Path::parent);
         let remedy = format!(
             "this node was removed; to use the machine again, save its audit logs and backups, empty {} and join with a new invitation (`holdfast cluster invite`)",
             dir.unwrap_or(&config.node.data_dir).display()

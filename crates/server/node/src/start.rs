@@ -382,8 +382,8 @@ async fn start_node(
     let audit_directories = config.audit.allowed_directories.clone();
     let process = crate::process::OwnProcess(config.clone());
     let unseal_from_peers = config.cluster.unseal_from_peers;
-    let non_voters = config.cluster.members.iter().filter(|one| !one.voter);
-    let non_voters = non_voters.map(|one| one.id).collect();
+    let non_voters =
+        config.cluster.members.iter().filter(|one| !one.voter).map(|one| one.id).collect();
     let (consensus, transport, identity) = raft_threads.run(start_consensus(config, port)).await?;
     let host: Arc<dyn Host> = Arc::new(SystemHost);
     let environment = Arc::new(SystemEnvironment);
@@ -456,10 +456,9 @@ async fn open_stores(dir: &Path) -> Result<Stores, StartError> {
             None => holdfast_store::open(&at, &StoreOptions::default()).map(Ok),
         }
     })
-    .await;
-    let opened = opened
-        .unwrap_or_else(|_| Err(OpenError::Io("opening the data directory panicked".to_owned())));
-    let opened = opened.map_err(|source| StartError::Store { dir: dir.to_owned(), source });
+    .await
+    .unwrap_or_else(|_| Err(OpenError::Io("opening the data directory panicked".to_owned())))
+    .map_err(|source| StartError::Store { dir: dir.to_owned(), source });
     Ok(opened??)
 }
 

@@ -43,8 +43,11 @@ impl Levels {
     }
 
     pub(crate) fn filter(&self) -> EnvFilter {
-        let own = LOGGERS.iter().zip(self.loggers);
-        let own: String = own.map(|((_, target), level)| format!(",{target}={level}")).collect();
+        let own: String = LOGGERS
+            .iter()
+            .zip(self.loggers)
+            .map(|((_, target), level)| format!(",{target}={level}"))
+            .collect();
         // Libraries log only errors and warnings, because their other messages may contain secrets.
         EnvFilter::new(format!(
             "warn,openraft=error,quinn=error,rustls=error,h2=error,hyper=error{own}"
@@ -71,8 +74,7 @@ pub(crate) fn set_logger(logger: Option<&str>, level: Option<tracing::Level>) {
 /// The loggers with their levels.
 pub(crate) fn loggers() -> Vec<(&'static str, tracing::Level)> {
     let levels = LEVELS.lock().unwrap_or_else(PoisonError::into_inner);
-    let names = LOGGERS.iter().map(|(name, _)| *name);
-    names.zip(levels.loggers).collect()
+    LOGGERS.iter().map(|(name, _)| *name).zip(levels.loggers).collect()
 }
 
 fn change(edit: impl FnOnce(&mut Levels)) {

@@ -194,8 +194,7 @@ mod tests {
     #[test]
     fn spans_of_two_nodes_form_one_trace() {
         let exporter = Kept::default();
-        let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone());
-        let provider = provider.build();
+        let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
         let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));
         let client = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         tracing::subscriber::with_default(

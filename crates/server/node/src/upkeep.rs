@@ -125,9 +125,8 @@ impl Upkeep {
     /// Completes the restore of a snapshot.
     async fn restore_members(&self) -> Result<(), String> {
         let file = &self.config.peer.ca_file;
-        let trusted = holdfast_text::read(file);
-        let trusted =
-            trusted.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+        let trusted = holdfast_text::read(file)
+            .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
         let restored = self.core.restore_members(&trusted).await;
         restored.map_err(|error| format!("cannot restore what is known of the members: {error}"))
     }
@@ -185,15 +184,18 @@ impl Upkeep {
             return Ok(());
         }
         let status = self.consensus.status();
-        let members = status.members.into_iter().map(|member| Member {
-            id: member.id.0,
-            peer_addr: member.peer_addr,
-            api_addr: member.api_addr,
-            region: member.region,
-            zone: member.zone,
-            voter: member.voter,
-        });
-        let members: Vec<Member> = members.collect();
+        let members: Vec<Member> = status
+            .members
+            .into_iter()
+            .map(|member| Member {
+                id: member.id.0,
+                peer_addr: member.peer_addr,
+                api_addr: member.api_addr,
+                region: member.region,
+                zone: member.zone,
+                voter: member.voter,
+            })
+            .collect();
         let has_own = members.iter().any(|member| member.id == self.config.node.id);
         if !has_own || members == *saved {
             return Ok(());

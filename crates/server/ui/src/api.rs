@@ -234,8 +234,7 @@ impl<'a> Client<'a> {
             let is_file = response.extensions().get::<Download>().is_some();
             return Ok((!is_file).then_some(body));
         }
-        let errors = body["errors"].as_array();
-        let errors = errors.into_iter().flatten().filter_map(Json::as_str);
+        let errors = body["errors"].as_array().into_iter().flatten().filter_map(Json::as_str);
         Err(Failure {
             status: status.as_u16(),
             errors: errors.map(str::to_owned).collect(),
@@ -258,8 +257,8 @@ impl<'a> Client<'a> {
             return Ok(Answer::Json(body));
         }
         let mut reply = of_type("application/octet-stream", Bytes::new());
-        let saved = HeaderValue::from_bytes(format!("attachment; filename=\"{name}\"").as_bytes());
-        let saved = saved.unwrap_or(HeaderValue::from_static("attachment"));
+        let saved = HeaderValue::from_bytes(format!("attachment; filename=\"{name}\"").as_bytes())
+            .unwrap_or(HeaderValue::from_static("attachment"));
         reply.headers_mut().insert(CONTENT_DISPOSITION, saved);
         reply.extensions_mut().insert(Download);
         Ok(Answer::File(reply))
@@ -296,15 +295,16 @@ impl<'a> Client<'a> {
 
     /// What the session may do on each path.
     pub(crate) async fn capabilities(&self, paths: &[&str]) -> Vec<Vec<String>> {
-        let answer = self.write("sys/capabilities-self", json!({ "paths": paths })).await;
-        let answer = answer.unwrap_or_default();
+        let answer = self
+            .write("sys/capabilities-self", json!({ "paths": paths }))
+            .await
+            .unwrap_or_default();
         let of = |path: &&str| -> Vec<String> {
             // Without an answer, the page offers everything, and the API decides.
             let Some(granted) = answer["data"][*path].as_array() else {
                 return vec!["root".to_owned()];
             };
-            let granted = granted.iter().filter_map(Json::as_str);
-            granted.map(str::to_owned).collect()
+            granted.iter().filter_map(Json::as_str).map(str::to_owned).collect()
         };
         paths.iter().map(of).collect()
     }

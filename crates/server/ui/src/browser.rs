@@ -33,9 +33,7 @@ impl Form {
 
     /// A field; empty if it is missing.
     pub(crate) fn get(&self, name: &str) -> &str {
-        let mut fields = self.fields.iter();
-        let found = fields.find(|(field, _)| field == name);
-        found.map_or("", |(_, value)| value)
+        self.fields.iter().find(|(field, _)| field == name).map_or("", |(_, value)| value)
     }
 
     /// A field without spaces around it.

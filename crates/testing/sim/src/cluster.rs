@@ -77,8 +77,8 @@ impl Cluster {
             events.event(&format!("client {client} to node {node}: {action:?} -> {outcome:?}"));
         });
         let members: Vec<Member> = (1..=size).map(|id| geography.member(id)).collect();
-        let nodes = (1..=size).map(|id| (id, new_node(&setup, &trace, id, members.clone())));
-        let nodes: BTreeMap<u64, Node> = nodes.collect();
+        let nodes: BTreeMap<u64, Node> =
+            (1..=size).map(|id| (id, new_node(&setup, &trace, id, members.clone()))).collect();
         Self {
             conditions,
             members: Arc::new(Members::of(voters, size)),
@@ -105,8 +105,7 @@ impl Cluster {
     /// Nodes that are not retired.
     pub(crate) fn ids(&self) -> Vec<u64> {
         let nodes = self.nodes.lock();
-        let current = nodes.values().filter(|node| !node.retired);
-        current.map(|node| node.id).collect()
+        nodes.values().filter(|node| !node.retired).map(|node| node.id).collect()
     }
 
     /// A node id that was never used.
@@ -276,8 +275,8 @@ impl Cluster {
         self.rng.shuffle(&mut sets);
         for mut set in sets {
             self.rng.shuffle(&mut set.shares);
-            let shares = set.shares.iter().take(set.threshold).map(Secret::new);
-            let shares: Vec<Secret> = shares.collect();
+            let shares: Vec<Secret> =
+                set.shares.iter().take(set.threshold).map(Secret::new).collect();
             if self.handle(id).is_none() {
                 break;
             }
@@ -301,13 +300,14 @@ impl Cluster {
     /// All keys of the key holders and the keys behind them, which must not appear in plaintext.
     pub(crate) fn canaries(&self) -> Vec<Vec<u8>> {
         let keys = self.keys.lock();
-        let active = self.active_nodes().into_iter();
-        let mut handles = active.filter_map(|node| self.handle(node));
-        let protected = handles.find_map(|handle| {
-            let mut sets = keys.held().iter();
-            sets.find_map(|set| handle.core.barrier().keys_behind(&set.shares))
-        });
-        let protected = protected.into_iter().flatten().map(|key| key.to_vec());
+        let mut handles = self.active_nodes().into_iter().filter_map(|node| self.handle(node));
+        let protected = handles
+            .find_map(|handle| {
+                keys.held().iter().find_map(|set| handle.core.barrier().keys_behind(&set.shares))
+            })
+            .into_iter()
+            .flatten()
+            .map(|key| key.to_vec());
         protected.chain(keys.canaries()).collect()
     }
 
@@ -320,8 +320,7 @@ impl Cluster {
     /// What was reported for a checker.
     pub(crate) fn reported(&self, checker: &str) -> Vec<String> {
         let findings = self.findings.lock();
-        let own = findings.iter().filter(|(name, _)| *name == checker);
-        own.map(|(_, what)| what.clone()).collect()
+        findings.iter().filter(|(name, _)| *name == checker).map(|(_, what)| what.clone()).collect()
     }
 
     /// Records whether a fault had an observable effect.

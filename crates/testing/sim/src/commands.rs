@@ -23,8 +23,8 @@ pub(crate) fn execute(args: &Args) -> anyhow::Result<Exit> {
     }
     if let Some(seed) = args.replay {
         let detail = if args.messages { Detail::All } else { Detail::Events };
-        let outcome = catch_panic(|| run(seed, Options { detail, ..options }));
-        let outcome = outcome.map_err(|message| anyhow!("seed {seed} panicked: {message}"))?;
+        let outcome = catch_panic(|| run(seed, Options { detail, ..options }))
+            .map_err(|message| anyhow!("seed {seed} panicked: {message}"))?;
         if args.json {
             println!("{}", output::transcript_json(&outcome));
         } else {

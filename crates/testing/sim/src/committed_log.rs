@@ -107,9 +107,10 @@ impl CommittedLog {
     /// an entry when it was read.
     pub(crate) fn log(&self) -> NodeLog {
         let indexes = self.entries.keys().rev();
-        let first =
-            indexes.copied().reduce(|after, index| if index + 1 == after { index } else { after });
-        let first = first.unwrap_or(0);
+        let first = indexes
+            .copied()
+            .reduce(|after, index| if index + 1 == after { index } else { after })
+            .unwrap_or(0);
         let whole = self.entries.range(first..);
         NodeLog {
             node: COMMITTED_LOG_ID,
@@ -123,8 +124,7 @@ impl CommittedLog {
 
     /// The entries after an index.
     pub(crate) fn after(&self, index: u64) -> impl DoubleEndedIterator<Item = (u64, &Bytes)> {
-        let later = self.entries.range(index + 1..);
-        later.map(|(index, (entry, _))| (*index, entry))
+        self.entries.range(index + 1..).map(|(index, (entry, _))| (*index, entry))
     }
 
     /// Adds the nonces of all records ever written.
@@ -154,8 +154,7 @@ impl CommittedLog {
 
     /// The last entry committed before a term.
     fn last_before(&self, term: u64) -> Option<u64> {
-        let mut committed = self.entries.iter().rev();
-        let (index, _) = committed.find(|(_, (_, of))| *of < term)?;
+        let (index, _) = self.entries.iter().rev().find(|(_, (_, of))| *of < term)?;
         Some(*index)
     }
 

@@ -29,9 +29,11 @@ pub(crate) fn logs(cluster: &Cluster, committed_log: &CommittedLog) -> Vec<NodeL
     let nodes = cluster.nodes.lock();
     let stored = nodes.values().map(|node| {
         let durable = node.disk.durable_log();
-        let committed = durable.committed.as_deref();
-        let committed = committed.and_then(|bytes| read_log_id(bytes).ok());
-        let committed = committed.map_or(0, |(index, ..)| index);
+        let committed = durable
+            .committed
+            .as_deref()
+            .and_then(|bytes| read_log_id(bytes).ok())
+            .map_or(0, |(index, ..)| index);
         // The stored committed index is updated only occasionally and not synced.
         let running = node.running.as_ref().map_or(0, |node| node.glance().committed);
         NodeLog {
@@ -117,8 +119,12 @@ fn observed(
     let mut verdicts = Vec::new();
     let mut answers = cluster.reported("answers");
     // Internal errors were reported, unless a disk fault explains them.
-    let unexpected = cluster.recorder.unexpected().kept.into_iter();
-    let unexpected = unexpected.filter(|answer| answer.invalid_body || answer.status != 500);
+    let unexpected = cluster
+        .recorder
+        .unexpected()
+        .kept
+        .into_iter()
+        .filter(|answer| answer.invalid_body || answer.status != 500);
     answers.extend(unexpected.map(|one| format!("node {} answered {}", one.node, one.describe())));
     let reported = |checker| cluster.reported(checker);
     let (asked, size) = (history.operations.len(), cluster.ids().len());

@@ -65,8 +65,8 @@ fn scale(args: &Args) -> Result<()> {
         for leases in [false, true] {
             let name = format!("{writes} writes/s, {reads} reads/s, leases {leases}");
             show_progress(&name);
-            let result = measure_scale(args.seeds.start, Load { writes, reads }, leases);
-            let result = result.map_err(|why| anyhow!("{name}: {why}"))?;
+            let result = measure_scale(args.seeds.start, Load { writes, reads }, leases)
+                .map_err(|why| anyhow!("{name}: {why}"))?;
             show_progress("");
             let traffic = [result.sent, result.received, result.sent_by_others];
             let write = percentile_ms(&result.writes, 50);

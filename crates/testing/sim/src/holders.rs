@@ -40,8 +40,7 @@ impl Keys {
 
     /// What must not appear in plaintext: all shares and root tokens that the cluster ever returned.
     pub(crate) fn canaries(&self) -> impl Iterator<Item = Vec<u8>> {
-        let returned = self.returned.iter();
-        returned.map(|text| Secret::new(text).canary())
+        self.returned.iter().map(|text| Secret::new(text).canary())
     }
 
     pub(crate) fn root(&self) -> Secret {

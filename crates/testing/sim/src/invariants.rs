@@ -141,8 +141,7 @@ impl InvariantChecker {
     ) -> NodeChanges {
         let id = process_id.node;
         let glance = running.glance();
-        let before = self.seen.get(&id).copied();
-        let before = before.filter(|seen| seen.life == process_id.life);
+        let before = self.seen.get(&id).copied().filter(|seen| seen.life == process_id.life);
         if before.is_some_and(|before| before.glance == glance) {
             return NodeChanges::default();
         }
@@ -181,8 +180,7 @@ impl InvariantChecker {
     /// The last known digest of a node's state.
     fn digest_of(&self, id: u64) -> Vec<(u64, String)> {
         let digest = self.seen.get(&id).and_then(|seen| seen.digest);
-        let sample = digest.map(|(index, digest)| (index, hex::encode(digest)));
-        sample.into_iter().collect()
+        digest.map(|(index, digest)| (index, hex::encode(digest))).into_iter().collect()
     }
 }
 
@@ -192,8 +190,7 @@ fn missing_durable_vote(node: &Node, running: &Running) -> Option<String> {
         return None;
     }
     let term = running.glance().term;
-    let stored = node.disk.durable_log().vote;
-    let saved = stored.and_then(|vote| read_vote(&vote).ok());
+    let saved = node.disk.durable_log().vote.and_then(|vote| read_vote(&vote).ok());
     let saved = saved.is_some_and(|(saved, ..)| saved >= term);
     (!saved).then(|| {
         format!("node {} became leader in term {term}, but its vote is not on its disk", node.id)

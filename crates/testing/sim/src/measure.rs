@@ -147,15 +147,13 @@ async fn prepare(cluster: &Cluster) -> Result<u64, String> {
     let kv = json!({ "type": "kv", "options": { "version": "2" } });
     let mount = Request::write("sys/mounts/measured", Some(&cluster.root_token()), kv);
     for request in [mount, write(cluster, 0)] {
-        let done = insist(cluster, &cluster.ids(), request).await;
-        done.map_err(|why| why.to_string())?;
+        insist(cluster, &cluster.ids(), request).await.map_err(|why| why.to_string())?;
     }
     read_leases::wait_for_holders(cluster).await?;
     // Long enough for the nodes to measure their round trips, and to end at any moment between two heartbeats.
     let rng = Rng::new(cluster.setup.seed, "measurement");
     sleep(Duration::from_millis(rng.number(5000..6000))).await;
-    let leader = cluster.leader();
-    leader.ok_or_else(|| "the cluster has no leader".to_owned())
+    cluster.leader().ok_or_else(|| "the cluster has no leader".to_owned())
 }
 
 fn write(cluster: &Cluster, secret: u64) -> Request {
@@ -183,8 +181,7 @@ async fn failover(cluster: &Cluster, loss: Loss) -> Result<Duration, String> {
         let node = std::slice::from_ref(id);
         Box::pin(insist(cluster, node, write(cluster, *id)))
     });
-    let first = select_ok(writes).await;
-    first.map(|_| lost_at.elapsed()).map_err(|why| why.to_string())
+    select_ok(writes).await.map(|_| lost_at.elapsed()).map_err(|why| why.to_string())
 }
 
 async fn scale(cluster: &Cluster, load: Load) -> Result<ScaleResult, String> {

@@ -255,8 +255,7 @@ pub(crate) async fn start(
         log_journal_bytes: 128 << 10,
         ..holdfast_store::Options::default()
     };
-    let stores = disk.open(&options, spawn);
-    let stores = stores.map_err(|error| error.to_string())?;
+    let stores = disk.open(&options, spawn).map_err(|error| error.to_string())?;
     let transport = setup.network.join(NodeId(id));
     let mut options = Options::new(NodeId(id), CLUSTER, members, stores, transport);
     options.learners = setup.layout.non_voter_ids().map(NodeId).collect();
@@ -272,8 +271,8 @@ pub(crate) async fn start(
                 .with_backup_destination(setup.bucket.clone())
                 .with_ca_generator(crate::ca_rotation::authority)
         })
-        .await;
-    let assembly = assembly.map_err(|error| error.to_string())?;
+        .await
+        .map_err(|error| error.to_string())?;
     let fatal = Arc::new(OnceLock::new());
     let (consensus, reported) = (assembly.consensus.clone(), Arc::clone(&fatal));
     let watch = tokio::spawn(hosted(Arc::clone(&host), async move {

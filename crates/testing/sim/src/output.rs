@@ -27,8 +27,8 @@ pub(crate) fn table(total: &Total) {
     for (what, value) in rows(total) {
         println!("{what:<38} {value:>20}");
     }
-    let exercised = total.exercised.iter();
-    let exercised: Vec<String> = exercised.map(|(what, times)| format!("{what} {times}")).collect();
+    let exercised: Vec<String> =
+        total.exercised.iter().map(|(what, times)| format!("{what} {times}")).collect();
     println!("occurrences: {}", exercised.join(", "));
 }
 
@@ -77,8 +77,7 @@ pub(crate) fn replay(seed: u64, options: Options) -> String {
 
 /// The result of a sweep as JSON, optionally with the trace hash of each seed.
 pub(crate) fn json(total: &Total, traces: bool) -> Value {
-    let failed = total.failed.iter().map(|failed| entry(&failed.outcome));
-    let failed: Vec<Value> = failed.collect();
+    let failed: Vec<Value> = total.failed.iter().map(|failed| entry(&failed.outcome)).collect();
     let mut shown = json!({
         "seeds": total.seeds,
         "virtual_ns": total.virtual_ns,
@@ -124,8 +123,7 @@ pub(crate) fn transcript_json(outcome: &Outcome) -> Value {
 
 /// The trace hash of each seed.
 fn traces_json(total: &Total) -> Value {
-    let traces = total.traces.iter();
-    traces.map(|(seed, trace)| json!({ "seed": seed, "trace": trace })).collect()
+    total.traces.iter().map(|(seed, trace)| json!({ "seed": seed, "trace": trace })).collect()
 }
 
 pub(crate) fn transcript(outcome: &Outcome) {

@@ -30,8 +30,7 @@ pub(crate) fn take() -> Vec<String> {
 /// The messages and locations of all panics during `work`.
 pub fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     install_hook();
-    let done = std::panic::catch_unwind(AssertUnwindSafe(work));
-    done.map_err(|_| take().join("; then "))
+    std::panic::catch_unwind(AssertUnwindSafe(work)).map_err(|_| take().join("; then "))
 }
 
 fn record(info: &PanicHookInfo<'_>) {

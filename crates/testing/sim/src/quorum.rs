@@ -21,8 +21,7 @@ pub(crate) fn missing_quorum(
     }
     let quorum = size / 2 + 1;
     committed.iter().find_map(|(index, entry)| {
-        let holders = nodes.values().filter(|node| holds(node, *index, entry));
-        let holders: Vec<u64> = holders.map(|node| node.id).collect();
+        let holders: Vec<u64> = nodes.values().filter(|node| holds(node, *index, entry)).map(|node| node.id).collect();
         let few = (holders.len() as u64) < quorum;
         few.then(|| {
             format!(
@@ -46,8 +45,8 @@ pub(crate) fn missing_votes(
         return None;
     }
     let term = running.glance().term;
-    let voters = members.all.iter().filter(|(_, votes)| **votes);
-    let voters: Vec<u64> = voters.map(|(id, _)| *id).collect();
+    let voters: Vec<u64> =
+        members.all.iter().filter(|(_, votes)| **votes).map(|(id, _)| *id).collect();
     // A node that voted in a later term may have voted in this one too.
     let has_voted = |id: &&u64| {
         let vote = nodes.get(*id)?.disk.durable_log_within(0..0).vote?;

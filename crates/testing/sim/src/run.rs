@@ -501,8 +501,7 @@ async fn supervise(cluster: &Cluster, faults: &mut Faults) {
         let why = {
             let nodes = cluster.nodes.lock();
             let running = nodes.get(&id).and_then(|node| node.running.as_ref());
-            let why = running.and_then(crate::node::Running::fatal_error);
-            why.map(str::to_owned)
+            running.and_then(crate::node::Running::fatal_error).map(str::to_owned)
         };
         if let Some(why) = why {
             let ended = format!("node {id} exited: {why}");

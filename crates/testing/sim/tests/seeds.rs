@@ -88,8 +88,9 @@ fn lost_writes_on_lying_disks_are_found() {
 fn stale_reads_with_excess_drift_are_found() {
     let options = Options { excess_drift: true, ..Options::new(true) };
     let mut outcomes = (0..20).map(|seed| run(seed, options));
-    let caught = outcomes.find(|outcome| outcome.found_by("linearizability"));
-    let caught = caught.expect("linearizability found no stale read in twenty seeds");
+    let caught = outcomes
+        .find(|outcome| outcome.found_by("linearizability"))
+        .expect("linearizability found no stale read in twenty seeds");
     assert!(caught.found_by("read-leases"), "the invariant sees it too");
 }
 

@@ -93,8 +93,7 @@ impl rcgen::PublicKeyData for TpmPublic {
 
 impl rcgen::SigningKey for TpmPublic {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
-        let signature = self.key.sign(message);
-        signature.map_err(|_| rcgen::Error::RemoteKeyError)
+        self.key.sign(message).map_err(|_| rcgen::Error::RemoteKeyError)
     }
 }
 
@@ -211,9 +210,8 @@ impl Device {
             }
             Err(error) => return Err(Error::io(format!("read {}", path.display()))(error)),
         };
-        let settings = serde_json::from_slice(&text);
-        let settings =
-            settings.map_err(|_| Error::invalid(format!("{} is damaged", path.display())))?;
+        let settings = serde_json::from_slice(&text)
+            .map_err(|_| Error::invalid(format!("{} is damaged", path.display())))?;
         Ok(Some(Self { directory: directory.to_owned(), settings }))
     }
 
@@ -291,8 +289,8 @@ impl Device {
     /// How the device reaches the cluster and shows its key.
     #[must_use]
     pub fn connection(&self) -> Connection {
-        let addresses = self.settings["addresses"].as_array();
-        let addresses = addresses.into_iter().flatten().filter_map(Json::as_str);
+        let addresses =
+            self.settings["addresses"].as_array().into_iter().flatten().filter_map(Json::as_str);
         let authority = self.directory.join("authority.pem");
         Connection {
             addresses: addresses.map(str::to_owned).collect(),
@@ -366,11 +364,12 @@ impl Device {
     pub async fn log_in(&self, client: &Client) -> Result<Token, Error> {
         let request = Request::post(&format!("{}/login", self.mount()), json!({}));
         let attempted = || Error::call("log in as this device");
-        let response = client.call(request).await;
-        let secret = response.and_then(holdfast_client::Response::secret);
-        let auth = secret.map_err(attempted())?.and_then(|secret| secret.auth);
-        let auth = auth.ok_or(CallError::InvalidRequest("the response has no token"));
-        let auth = auth.map_err(attempted())?;
+        let secret = client.call(request).await.and_then(holdfast_client::Response::secret);
+        let auth = secret
+            .map_err(attempted())?
+            .and_then(|secret| secret.auth)
+            .ok_or(CallError::InvalidRequest("the response has no token"))
+            .map_err(attempted())?;
         let token = json!({
             "token": auth.client_token.expose(),
             "ends": now_s() + auth.lease_duration,
@@ -436,8 +435,8 @@ pub(crate) async fn keep_renewed(device: Option<Device>) -> Result<u8, Error> {
 
 /// Proves that a key is in a TPM.
 async fn prove(client: &Client, invitation: &Invitation, key: &TpmKey) -> Result<String, Error> {
-    let certificate = key.endorsement_certificate();
-    let certificate = certificate.map_err(Error::io("read the certificate of the TPM"))?;
+    let certificate =
+        key.endorsement_certificate().map_err(Error::io("read the certificate of the TPM"))?;
     // The TPM's memory for it can be larger.
     let parsed = x509_parser::parse_x509_certificate(&certificate);
     let (rest, _) = parsed.map_err(|_| Error::invalid("the TPM has no valid certificate"))?;
@@ -450,8 +449,9 @@ async fn prove(client: &Client, invitation: &Invitation, key: &TpmKey) -> Result
     let made = client.call(request).await;
     let made = data(made.map_err(Error::call("verify the TPM"))?);
     let credential = made["credential"].as_str().unwrap_or_default();
-    let credential = STANDARD.decode(credential);
-    let credential = credential.map_err(|_| Error::invalid("the response has no credential"))?;
+    let credential = STANDARD
+        .decode(credential)
+        .map_err(|_| Error::invalid("the response has no credential"))?;
     let secret = key.activate(&credential);
     Ok(hex::encode(secret.map_err(Error::io("prove that the key is in the TPM"))?))
 }

@@ -80,8 +80,7 @@ impl Written<'_> {
         }
         let before = open_present(self.path, self.owner.user);
         let had = before.as_ref().and_then(|(_, found)| access(found));
-        let mode = self.mode.or_else(|| had.map(|had| had.mode));
-        let mode = mode.unwrap_or(MODE);
+        let mode = self.mode.or_else(|| had.map(|had| had.mode)).unwrap_or(MODE);
         let owner = Owner {
             user: self.owner.user.or_else(|| had.map(|had| had.user)),
             group: self.owner.group.or_else(|| had.map(|had| had.group)),
@@ -131,8 +130,7 @@ fn send(path: &Path, content: &[u8]) -> io::Result<bool> {
 }
 
 fn parent(path: &Path) -> &Path {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    parent.unwrap_or_else(|| Path::new("."))
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
 }
 
 fn write(path: &Path, content: &[u8], mode: u32, owner: Owner, must_own: bool) -> io::Result<()> {

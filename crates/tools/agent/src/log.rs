@@ -134,8 +134,7 @@ impl LogFile {
         let entries = fs::read_dir(self.path.with_file_name("."))?;
         let mut times: Vec<u128> = entries.flatten().filter_map(time).collect();
         times.sort_unstable();
-        let mut older = times.into_iter().rev().skip(kept);
-        older.try_for_each(|time| fs::remove_file(named(time)))
+        times.into_iter().rev().skip(kept).try_for_each(|time| fs::remove_file(named(time)))
     }
 }
 

@@ -38,10 +38,8 @@ impl Login {
     /// The client with the current token. Waits for the first login.
     pub(crate) async fn client(&self) -> Client {
         let mut current = self.current.clone();
-        let client = {
-            let found = current.wait_for(Option::is_some).await;
-            found.ok().and_then(|client| client.clone())
-        };
+        let client =
+            { current.wait_for(Option::is_some).await.ok().and_then(|client| client.clone()) };
         match client {
             Some(client) => client,
             // The process is ending.

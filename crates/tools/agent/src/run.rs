@@ -119,8 +119,8 @@ fn on_change(options: &RunOptions) -> Result<OnChange, Error> {
         None => Ok(OnChange::Nothing),
         Some("restart") => Ok(OnChange::Restart(Signal::TERM)),
         Some(name) => {
-            let signal = signals::by_name(name);
-            let signal = signal.ok_or_else(|| Error::invalid(format!("{name} is not a signal")))?;
+            let signal = signals::by_name(name)
+                .ok_or_else(|| Error::invalid(format!("{name} is not a signal")))?;
             if !options.files {
                 return Err(Error::invalid(
                     "the environment variables of a running command cannot change: use --files with a signal, or --watch to restart it",
@@ -154,8 +154,9 @@ async fn collect(sources: &Sources, options: &RunOptions) -> Result<Variables, E
     }
     for Variable { name, path, key } in &options.variables {
         let body = sources.get(&Query::Read(path.clone())).await?;
-        let value = fields(&body).and_then(|fields| fields.get(key));
-        let value = value.ok_or_else(|| Error::invalid(format!("{path} has no key {key}")))?;
+        let value = fields(&body)
+            .and_then(|fields| fields.get(key))
+            .ok_or_else(|| Error::invalid(format!("{path} has no key {key}")))?;
         add(name.clone(), value)?;
     }
     Ok(all)

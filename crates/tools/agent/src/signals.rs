@@ -33,8 +33,7 @@ const PASSED: [Signal; 7] = [
 pub(crate) fn by_name(name: &str) -> Option<Signal> {
     let upper = name.trim().to_ascii_uppercase();
     let short = upper.strip_prefix("SIG").unwrap_or(&upper);
-    let found = NAMES.iter().find(|(name, _)| *name == short);
-    found.map(|(_, signal)| *signal)
+    NAMES.iter().find(|(name, _)| *name == short).map(|(_, signal)| *signal)
 }
 
 /// The signals that this process receives.

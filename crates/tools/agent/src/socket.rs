@@ -77,8 +77,10 @@ impl Socket {
                     return Err(Error::invalid(text));
                 }
                 // Nobody else can connect before the socket has its mode and owner.
-                let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-                let parent = parent.unwrap_or_else(|| std::path::Path::new("."));
+                let parent = path
+                    .parent()
+                    .filter(|parent| !parent.as_os_str().is_empty())
+                    .unwrap_or_else(|| std::path::Path::new("."));
                 let private = holdfast_os::runtime_dir(parent, ".holdfast-").map_err(&failed)?;
                 let first = private.path().join("s");
                 let listener = holdfast_os::bind_socket(&first, mode, [owner.user, owner.group])
@@ -194,8 +196,9 @@ fn read(files: &TlsFiles) -> Result<Arc<ServerConfig>, Error> {
         Error::invalid("tls_cert_file and tls_key_file are not a certificate and its key in PEM")
     };
     let certificate = read_pem(&files.certificate)?;
-    let chain = CertificateDer::pem_slice_iter(&certificate);
-    let chain: Vec<_> = chain.collect::<Result<_, _>>().map_err(|_| invalid())?;
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(&certificate)
+        .collect::<Result<_, _>>()
+        .map_err(|_| invalid())?;
     let key = PrivateKeyDer::from_pem_slice(&read_pem(&files.key)?).map_err(|_| invalid())?;
     let mut provider = rustls::crypto::aws_lc_rs::default_provider();
     provider.cipher_suites.clone_from(&files.cipher_suites);
@@ -204,8 +207,9 @@ fn read(files: &TlsFiles) -> Result<Arc<ServerConfig>, Error> {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(path) => {
             let pem = read_pem(path)?;
-            let roots = CertificateDer::pem_slice_iter(&pem).flatten();
-            let roots = roots.filter(|der| RootCertStore::empty().add(der.clone()).is_ok());
+            let roots = CertificateDer::pem_slice_iter(&pem)
+                .flatten()
+                .filter(|der| RootCertStore::empty().add(der.clone()).is_ok());
             let verifier = holdfast_x509::ClientVerifier::requiring(roots.collect());
             let missing = || Error::invalid("tls_client_ca_file has no certificate in PEM");
             Arc::new(verifier.ok_or_else(missing)?)
@@ -213,12 +217,12 @@ fn read(files: &TlsFiles) -> Result<Arc<ServerConfig>, Error> {
     };
     let versions: Vec<_> =
         files.cipher_suites.iter().map(rustls::SupportedCipherSuite::version).collect();
-    let config = ServerConfig::builder_with_provider(provider)
+    let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)
         .map_err(|_| invalid())?
         .with_client_cert_verifier(clients)
-        .with_single_cert(chain, key);
-    let mut config = config.map_err(|_| invalid())?;
+        .with_single_cert(chain, key)
+        .map_err(|_| invalid())?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }

@@ -40,8 +40,7 @@ pub(crate) fn load(config: &mut Config) -> Result<(), Error> {
     let mut all: Vec<&mut TemplateText> = files.chain(variables).collect();
     all.iter_mut().try_for_each(|template| template.load())?;
     let calls = |template: &&mut TemplateText| -> BTreeSet<String> {
-        let calls = template.source.certificates();
-        calls.map(|call| call.split_whitespace().collect()).collect()
+        template.source.certificates().map(|call| call.split_whitespace().collect()).collect()
     };
     let calls: Vec<BTreeSet<String>> = all.iter().map(calls).collect();
     for (template, own) in all.into_iter().zip(&calls) {
@@ -191,8 +190,7 @@ fn write(template: &FileTemplate, text: &[u8]) -> Result<bool, RenderError> {
         creates_directories: template.creates_directories,
         keeps_backup: template.keeps_backup,
     };
-    let changed = file.replace(text);
-    let changed = changed.map_err(|error| RenderError::new(error, true))?;
+    let changed = file.replace(text).map_err(|error| RenderError::new(error, true))?;
     if changed {
         let file = template.destination.display();
         tracing::info!(%file, "template rendered");
@@ -227,8 +225,8 @@ pub(crate) async fn variables(
             RenderError::new(format!("{variable}: {error}"), error.is_temporary)
         };
         let bytes = source.source.render(sources).await.map_err(failed)?;
-        let text = str::from_utf8(&bytes);
-        let text = text.map_err(|_| failed(RenderError::new("the value is not text", false)))?;
+        let text = str::from_utf8(&bytes)
+            .map_err(|_| failed(RenderError::new("the value is not text", false)))?;
         all.insert(variable.clone(), Zeroizing::new(text.to_owned()));
     }
     Ok(all)

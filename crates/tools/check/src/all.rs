@@ -109,8 +109,7 @@ pub fn overall(verdicts: &[Verdict]) -> Ruling {
 /// prefix that shows it.
 #[must_use]
 pub fn first_visible_ns(history: &History, checker: &str) -> Option<u64> {
-    let mut all = OF_DATA.iter().chain(&OF_NODES);
-    let (_, check) = all.find(|(name, _)| *name == checker)?;
+    let (_, check) = OF_DATA.iter().chain(&OF_NODES).find(|(name, _)| *name == checker)?;
     let violated = |at_ns| check(&known_at(history, at_ns)).ruling == Ruling::Violation;
     if violated(0) {
         // The logs alone show the violation.

@@ -27,8 +27,7 @@ pub fn cas(history: &History) -> Verdict {
 }
 
 fn anomalies(versions: &Versions<'_>, kinds: &[Anomaly]) -> Vec<Violation> {
-    let found = versions.anomalies.iter();
-    let found = found.filter(|(kind, _)| kinds.contains(kind));
+    let found = versions.anomalies.iter().filter(|(kind, _)| kinds.contains(kind));
     found.map(|(_, violation)| violation.clone()).collect()
 }
 

@@ -250,8 +250,7 @@ fn check_old_versions(number: u64, key: &Key<'_>, verdict: &mut VerdictBuilder) 
         let id = read.op.id;
         let put = key.puts.iter().find(|put| put.version() == Some(*version));
         let written = |value| {
-            let mut unknown = key.puts.iter().filter(|put| put.version().is_none());
-            unknown.any(|put| put.value == value)
+            key.puts.iter().filter(|put| put.version().is_none()).any(|put| put.value == value)
         };
         let what = match (put, read.seen.value) {
             (Some(put), Some(value)) if value != put.value => {

@@ -244,8 +244,7 @@ pub(crate) fn sample(node: u64, at_ns: u64) -> NodeSample {
 ///
 /// Operation `n` starts at 10 × (n + 1) ns, or at `from=`, and ends 5 ns later, or at `to=`.
 pub(crate) fn history(script: &str) -> History {
-    let steps = script.split(';').map(str::trim);
-    let steps = steps.filter(|step| !step.is_empty());
+    let steps = script.split(';').map(str::trim).filter(|step| !step.is_empty());
     History {
         operations: steps.zip(0..).map(|(step, id)| operation(step, id)).collect(),
         ended_ns: 1_000_000,
@@ -254,8 +253,7 @@ pub(crate) fn history(script: &str) -> History {
 }
 
 fn field(words: &str, name: &str) -> Option<u64> {
-    let mut values = words.split(' ').filter_map(|word| word.strip_prefix(name));
-    values.find_map(|value| value.parse().ok())
+    words.split(' ').filter_map(|word| word.strip_prefix(name)).find_map(|value| value.parse().ok())
 }
 
 fn operation(step: &str, id: u64) -> Operation {

@@ -72,10 +72,8 @@ fn first_writes(
     bounds: LivenessBounds,
     verdict: &mut VerdictBuilder,
 ) {
-    let after = || {
-        let all = history.operations.iter();
-        all.filter(|op| is_write(op) && op.invoked_ns >= healed_ns)
-    };
+    let after =
+        || history.operations.iter().filter(|op| is_write(op) && op.invoked_ns >= healed_ns);
     let asked: BTreeSet<u64> = after().map(|op| op.node).collect();
     let mut first: BTreeMap<u64, u64> = BTreeMap::new();
     for op in after().filter(|op| op.is_ok()) {

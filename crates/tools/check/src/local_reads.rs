@@ -11,10 +11,11 @@ use crate::{Action, Operation};
 
 /// Checks the local reads of one secret.
 pub(crate) fn check_key(key: &Key<'_>, returned: &Returned<'_>, verdict: &mut VerdictBuilder) {
-    let writes = key.puts.iter().map(|put| put.op);
-    let writes = writes.chain(key.deletes.iter().copied());
-    let all = writes.chain(key.reads.iter().map(|read| read.op));
-    let mut all: Vec<&Operation> = all.filter(|op| op.index().is_some()).collect();
+    let writes = key.puts.iter().map(|put| put.op).chain(key.deletes.iter().copied());
+    let mut all: Vec<&Operation> = writes
+        .chain(key.reads.iter().map(|read| read.op))
+        .filter(|op| op.index().is_some())
+        .collect();
     all.sort_by_key(|op| (op.index(), op.id));
     for read in key.reads.iter().filter(|read| read.op.is_local()) {
         // What lies at or before the read's own index is checked as for every read.

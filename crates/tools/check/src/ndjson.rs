@@ -120,8 +120,7 @@ fn read<T: DeserializeOwned>(line: usize, event: &RawValue) -> Result<T, NdjsonE
     serde_path_to_error::deserialize(&mut json).or_else(|why| {
         let inner = why.inner().to_string();
         // serde's text for a missing field contains only the field name. Its other texts may quote the input.
-        let missing = inner.strip_prefix("missing field `");
-        let missing = missing.and_then(|rest| rest.split('`').next());
+        let missing = inner.strip_prefix("missing field `").and_then(|rest| rest.split('`').next());
         let field = format!("{}.{}", why.path(), missing.unwrap_or_default());
         let field = field.trim_matches('.');
         refuse(line, format!("field `{field}` of the event is missing or not valid"))

@@ -84,12 +84,10 @@ impl<'a> Node<'a> {
         // predate that process.
         let requested = self.samples.partition_point(|sample| sample.at_ns <= unseal.invoked_ns);
         let after = &self.samples[requested..];
-        let replaced = after.first().and_then(|requested| {
-            let mut later = after.iter();
-            later.find(|sample| sample.life > requested.life)
-        });
-        let end_ns = unseal.end_ns();
-        end_ns.min(replaced.map_or(u64::MAX, |sample| sample.at_ns))
+        let replaced = after
+            .first()
+            .and_then(|requested| after.iter().find(|sample| sample.life > requested.life));
+        unseal.end_ns().min(replaced.map_or(u64::MAX, |sample| sample.at_ns))
     }
 
     fn check_seal(&self, seal: &'a Operation, verdict: &mut VerdictBuilder) {

@@ -68,12 +68,14 @@ fn check_lists(
     verdict: &mut VerdictBuilder,
 ) {
     // For each secret, the write that was acknowledged first.
-    let first = keys.iter().filter_map(|(number, key)| {
-        let acknowledged = key.puts.iter().filter(|put| put.op.is_ok());
-        let first = acknowledged.min_by_key(|put| (put.op.end_ns(), put.op.id))?;
-        Some((*number, first.op))
-    });
-    let first: Vec<(u64, &Operation)> = first.collect();
+    let first: Vec<(u64, &Operation)> = keys
+        .iter()
+        .filter_map(|(number, key)| {
+            let acknowledged = key.puts.iter().filter(|put| put.op.is_ok());
+            let first = acknowledged.min_by_key(|put| (put.op.end_ns(), put.op.id))?;
+            Some((*number, first.op))
+        })
+        .collect();
     for op in &history.operations {
         let (Action::List { .. }, Some(seen)) = (&op.action, op.seen()) else {
             continue;
@@ -95,8 +97,8 @@ fn check_lists(
 fn check_versions(key: &Key<'_>, verdict: &mut VerdictBuilder) {
     let versions = Versions::of(key);
     for read in &key.reads {
-        let visible = key.puts.iter().filter(|put| put.op.is_ok());
-        let visible = visible.filter(|put| read.op.must_reflect(put.op));
+        let visible =
+            key.puts.iter().filter(|put| put.op.is_ok()).filter(|put| read.op.must_reflect(put.op));
         let newest = visible.max_by_key(|put| put.version());
         let Some((put, least)) = newest.and_then(|put| Some((put, put.version()?))) else {
             continue;

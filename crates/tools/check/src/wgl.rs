@@ -147,8 +147,10 @@ fn search(key: &Key<'_>, steps_max: u64) -> Ruling {
         }
         // A task can be the next one unless another had ended before it was invoked.
         let ended_ns = open[..at].iter().map(|task| tasks[*task].end_ns).min();
-        let next = open.get(at).copied();
-        let next = next.filter(|task| ended_ns.is_none_or(|end| tasks[*task].invoked_ns <= end));
+        let next = open
+            .get(at)
+            .copied()
+            .filter(|task| ended_ns.is_none_or(|end| tasks[*task].invoked_ns <= end));
         if let Some(task) = next {
             let fits = tasks[task].step.apply(state);
             if let Some(after) = fits.filter(|after| seen.insert((done ^ hashes[task], *after))) {

@@ -197,19 +197,20 @@ pub(crate) fn parse(
     let mut levels =
         std::iter::successors(matches.as_ref().ok(), |level| Some(level.subcommand()?.1));
     let prints_field = levels.any(|level| level.try_contains_id("field").unwrap_or(false));
-    let cli = matches.and_then(|matches| {
-        let cli = Cli::from_arg_matches(&matches)?;
-        Ok(Cli { matches, ..cli })
-    });
-    let mut cli = cli.map_err(|message| {
-        // The exit code is the same if printing fails.
-        drop(message.print());
-        ExitCode::from(match message.kind() {
-            ErrorKind::InvalidSubcommand if dialect.is_vault() && !is_known => EXIT_UNKNOWN,
-            _ if message.use_stderr() => EXIT_LOCAL,
-            _ => 0,
+    let mut cli = matches
+        .and_then(|matches| {
+            let cli = Cli::from_arg_matches(&matches)?;
+            Ok(Cli { matches, ..cli })
         })
-    })?;
+        .map_err(|message| {
+            // The exit code is the same if printing fails.
+            drop(message.print());
+            ExitCode::from(match message.kind() {
+                ErrorKind::InvalidSubcommand if dialect.is_vault() && !is_known => EXIT_UNKNOWN,
+                _ if message.use_stderr() => EXIT_LOCAL,
+                _ => 0,
+            })
+        })?;
     cli.global.dialect = dialect;
     cli.completed(&command, prints_field).map_err(|text| {
         print_stderr(&format!("error: {text}"));

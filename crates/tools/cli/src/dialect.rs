@@ -69,8 +69,7 @@ impl Dialect {
         if !self.is_vault() {
             return given.to_owned();
         }
-        let segments = given.trim().split('/');
-        let segments = segments.filter(|segment| !matches!(*segment, "" | "."));
+        let segments = given.trim().split('/').filter(|segment| !matches!(*segment, "" | "."));
         segments.collect::<Vec<_>>().join("/")
     }
 

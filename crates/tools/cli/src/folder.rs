@@ -203,8 +203,11 @@ fn unreadable(directory: &Path, error: &std::io::Error) -> Failure {
 fn entries(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
     let failed = |error| unreadable(directory, &error);
     let entries = std::fs::read_dir(directory).map_err(failed)?;
-    let paths = entries.take(ENTRIES_MAX + 1).map(|entry| entry.map(|entry| entry.path()));
-    let mut paths: Vec<PathBuf> = paths.collect::<Result<_, _>>().map_err(failed)?;
+    let mut paths: Vec<PathBuf> = entries
+        .take(ENTRIES_MAX + 1)
+        .map(|entry| entry.map(|entry| entry.path()))
+        .collect::<Result<_, _>>()
+        .map_err(failed)?;
     paths.sort_unstable();
     Ok(paths)
 }

@@ -254,8 +254,10 @@ fn fit(widths: &mut [usize], headings: &[&str], terminal: usize) {
     let others = names.len() * GAP.len() + (*last).min(terminal / 3);
     let room = terminal.saturating_sub(others);
     while names.iter().sum::<usize>() > room {
-        let widest = names.iter_mut().zip(headings);
-        let widest = widest.filter(|(width, heading)| **width > heading.len().max(NAME_CHARS_MIN));
+        let widest = names
+            .iter_mut()
+            .zip(headings)
+            .filter(|(width, heading)| **width > heading.len().max(NAME_CHARS_MIN));
         match widest.max_by_key(|(width, _)| **width) {
             Some((width, _)) => *width -= 1,
             None => return,

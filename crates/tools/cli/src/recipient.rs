@@ -74,8 +74,7 @@ fn read_file(path: &Path) -> Result<String, Failure> {
     // Exported PGP keys are binary. Recipients of age can have comments.
     Ok(match holdfast_text::decode(&bytes, LineEnds::Lf) {
         Ok(text) => {
-            let lines = text.lines().filter(|line| !line.starts_with('#'));
-            lines.collect::<Vec<_>>().join("\n")
+            text.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join("\n")
         }
         Err(_) => STANDARD.encode(&bytes),
     })

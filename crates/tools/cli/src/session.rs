@@ -473,8 +473,11 @@ impl Settings {
         }
         let ca_hint = if ca_file.is_some() { CA_SOURCES } else { "" };
         let ca_file = ca_file.or(own.authority);
-        let ca_pem = ca_file.as_deref().map(input::authorities).transpose();
-        let ca_pem = ca_pem.map_err(|failure| failure.with_hint(ca_hint))?;
+        let ca_pem = ca_file
+            .as_deref()
+            .map(input::authorities)
+            .transpose()
+            .map_err(|failure| failure.with_hint(ca_hint))?;
         let client_files = certificate.iter().chain(&key).cloned().collect();
         let client_pem = certificate.map(|path| client_pem(path, key)).transpose();
         let client_hint = if uses_device { "" } else { CLIENT_SOURCES };

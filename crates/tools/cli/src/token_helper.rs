@@ -19,13 +19,12 @@ impl TokenHelper {
         let chosen = dialect.variable("CONFIG_PATH");
         let of_bao =
             Some(home.join(".bao")).filter(|file| dialect == Dialect::Bao && file.is_file());
-        let file = chosen.map(PathBuf::from).or(of_bao);
-        let file = file.unwrap_or_else(|| home.join(".vault"));
+        let file = chosen.map(PathBuf::from).or(of_bao).unwrap_or_else(|| home.join(".vault"));
         if !file.is_file() {
             return Ok(None);
         }
-        let members = holdfast_hcl::read_config(&input::file_text(&file)?);
-        let members = members.map_err(cannot("read", &file))?;
+        let members =
+            holdfast_hcl::read_config(&input::file_text(&file)?).map_err(cannot("read", &file))?;
         let helper = members.iter().find(|member| member.key == "token_helper");
         match helper.map(|member| &member.value) {
             None => Ok(None),

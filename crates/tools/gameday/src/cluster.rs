@@ -86,8 +86,7 @@ pub(crate) async fn survey(
 /// Adds a result to those that the cluster keeps.
 pub(crate) async fn keep_result(connection: &Connection, result: &Json) -> anyhow::Result<()> {
     let client = connection.patient_client(&[], "")?;
-    let kept = patiently(|| client.write(RESULTS_ROUTE, result.clone())).await;
-    kept.map(drop).context(RESULTS_ROUTE)
+    patiently(|| client.write(RESULTS_ROUTE, result.clone())).await.map(drop).context(RESULTS_ROUTE)
 }
 
 /// Repeats a call while the cluster is unavailable.
@@ -213,21 +212,18 @@ impl Members {
 
     /// The members with these ids.
     pub(crate) fn only(&self, ids: &[u64]) -> Vec<&Member> {
-        let chosen = self.all.iter().filter(|member| ids.contains(&member.id));
-        chosen.collect()
+        self.all.iter().filter(|member| ids.contains(&member.id)).collect()
     }
 
     /// The ids of sealed members.
     pub(crate) fn sealed(&self) -> BTreeSet<u64> {
-        let sealed = self.all.iter().filter(|member| member.sealed);
-        sealed.map(|member| member.id).collect()
+        self.all.iter().filter(|member| member.sealed).map(|member| member.id).collect()
     }
 
     /// The ids of the members that hold a read lease. The leader's does not count: it may have one only as the leader.
     pub(crate) fn holders(&self) -> BTreeSet<u64> {
         let holders = self.all.iter().filter(|member| member.read_lease);
-        let ids = holders.map(|member| member.id);
-        ids.filter(|id| Some(*id) != self.leader).collect()
+        holders.map(|member| member.id).filter(|id| Some(*id) != self.leader).collect()
     }
 
     pub(crate) fn are_ready(&self) -> bool {
@@ -267,15 +263,12 @@ impl Members {
         for member in &self.all {
             view.nodes.push(member.id);
             if !member.region.is_empty() {
-                let region = view.regions.0.entry(member.region.clone());
-                region.or_default().push(member.id);
+                view.regions.0.entry(member.region.clone()).or_default().push(member.id);
             }
         }
         let voters = self.all.iter().filter(|member| member.voter).count();
         let minority = voters.saturating_sub(1) / 2;
-        let chosen = view.choose(&fault.target, u64::try_from(minority)?, 0);
-        let chosen = chosen.filter(|ids| !ids.is_empty() && self.only(ids).len() == ids.len());
-        let chosen = chosen.with_context(|| {
+        let chosen = view.choose(&fault.target, u64::try_from(minority)?, 0).filter(|ids| !ids.is_empty() && self.only(ids).len() == ids.len()).with_context(|| {
             let target = json!(fault.target);
             format!("fault.target: the cluster has no node for the target {target}; compare the plan with the nodes and regions of `holdfast operator members`")
         })?;
@@ -290,8 +283,7 @@ impl Members {
 
 pub(crate) async fn ask(client: &Client, path: &str) -> anyhow::Result<Json> {
     let request = Request::get(path).consistency(Consistency::Stale);
-    let answer = client.call(request).await;
-    let answer = answer.with_context(|| format!("reading {path}"))?;
+    let answer = client.call(request).await.with_context(|| format!("reading {path}"))?;
     Ok(answer.body.unwrap_or_default())
 }
 
@@ -359,8 +351,11 @@ impl Namespace {
             self.owner().await? == NamespaceOwner::Nobody,
             "the namespace gameday was created after the checks; nothing was done"
         );
-        let created = self.root.write(NAMESPACE_ROUTE, body).await;
-        let created = created.context("creating the namespace gameday")?;
+        let created = self
+            .root
+            .write(NAMESPACE_ROUTE, body)
+            .await
+            .context("creating the namespace gameday")?;
         let uuid = created
             .and_then(|created| created.data?.get("uuid").cloned())
             .context("the new namespace gameday has no UUID")?;

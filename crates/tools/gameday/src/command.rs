@@ -157,9 +157,10 @@ async fn rehearse(
     mut stop: watch::Receiver<bool>,
 ) -> anyhow::Result<Exit> {
     let (choice, connection) = (&args.choice, &tool.connection);
-    let named = choice.plan.as_ref();
-    let named =
-        named.with_context(|| format!("name a plan: `{} gameday plan` lists them", tool.name))?;
+    let named = choice
+        .plan
+        .as_ref()
+        .with_context(|| format!("name a plan: `{} gameday plan` lists them", tool.name))?;
     let plan = &Plan::find(named)?;
     let hosts = &choice.hosts.open(choice.set.iter().cloned().collect());
     plan.check_settings(&hosts.settings)?;
@@ -189,11 +190,14 @@ async fn rehearse(
     if !is_ready || args.confirm.is_none() {
         return Ok(if is_ready { Exit::Pass } else { Exit::Inconclusive });
     }
-    let file = args.report.as_ref().map(|path| {
-        let file = OutputFile::open(path, WriteMode::Replace);
-        file.with_context(|| format!("nothing was done: cannot write {}", path.display()))
-    });
-    let file = file.transpose()?;
+    let file = args
+        .report
+        .as_ref()
+        .map(|path| {
+            let file = OutputFile::open(path, WriteMode::Replace);
+            file.with_context(|| format!("nothing was done: cannot write {}", path.display()))
+        })
+        .transpose()?;
     let timeline = LiveTimeline::new(Progress::new(!tool.json, plan.name.clone()));
     let (mut evidence, namespace) = course.run(&mut stop, &timeline).await?;
     evidence.facts.extend_from_slice(&operator.facts);

@@ -64,8 +64,7 @@ pub struct Connection {
 
 impl Connection {
     pub(crate) fn token(&self) -> anyhow::Result<&Token> {
-        let token = self.token.as_ref();
-        token.context("no token: set HOLDFAST_TOKEN or run `holdfast login`")
+        self.token.as_ref().context("no token: set HOLDFAST_TOKEN or run `holdfast login`")
     }
 
     /// The addresses of these members if this machine reaches them all, and otherwise those that the user gave.
@@ -150,8 +149,8 @@ impl Scripts {
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();
-        let done = timeout(SCRIPT_TIME, running).await;
-        let done = done
+        let done = timeout(SCRIPT_TIME, running)
+            .await
             .map_err(|_| Unmet::unknown("its script takes too long"))?
             .map_err(|why| Unmet::unknown(format!("the plan needs `sh`: {why}")))?;
         let hint = match done.status.code() {

@@ -198,8 +198,9 @@ impl Faults {
 async fn until_begun(node: u64, shell: &mut Child) -> anyhow::Result<()> {
     let stdout = shell.stdout.as_mut().context("a shell without output")?;
     let mut lines = BufReader::new(stdout).lines();
-    let line = timeout(ANSWER_TIME, lines.next_line()).await;
-    let line = line.with_context(|| format!("node {node}: its host does not answer"))?;
+    let line = timeout(ANSWER_TIME, lines.next_line())
+        .await
+        .with_context(|| format!("node {node}: its host does not answer"))?;
     if line?.as_deref() == Some("begun") {
         return Ok(());
     }
@@ -217,8 +218,9 @@ async fn until_begun(node: u64, shell: &mut Child) -> anyhow::Result<()> {
 
 /// Waits until a shell has ended, after closing its input. Returns what it printed.
 async fn finished(node: u64, shell: Child) -> anyhow::Result<String> {
-    let done = timeout(ANSWER_TIME, shell.wait_with_output()).await;
-    let done = done.with_context(|| format!("node {node}: its host does not answer"))??;
+    let done = timeout(ANSWER_TIME, shell.wait_with_output())
+        .await
+        .with_context(|| format!("node {node}: its host does not answer"))??;
     let error = String::from_utf8_lossy(&done.stderr);
     let error = match error.trim() {
         "" => format!("its shell ended with {}", done.status),
@@ -234,8 +236,7 @@ fn whole(script: &str) -> String {
 }
 
 fn fill(command: &str, member: &Member) -> String {
-    let command = command.replace("{host}", host_of(&member.api));
-    command.replace("{id}", &member.id.to_string())
+    command.replace("{host}", host_of(&member.api)).replace("{id}", &member.id.to_string())
 }
 
 /// One word for a shell.

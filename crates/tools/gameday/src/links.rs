@@ -96,8 +96,12 @@ impl Links {
                 links.members.insert(member.id, (Link::new(&connection.addresses, 0), false));
             }
         }
-        let direct = members.all.iter().filter(|member| member.is_direct);
-        let direct: Vec<String> = direct.map(|member| member.api.clone()).collect();
+        let direct: Vec<String> = members
+            .all
+            .iter()
+            .filter(|member| member.is_direct)
+            .map(|member| member.api.clone())
+            .collect();
         let is_node = |given: &String| direct.iter().any(|own| is_same_place(given, own));
         links.has_balancer = !connection.addresses.iter().all(is_node);
         let front = if links.has_balancer { &connection.addresses } else { &direct };
@@ -135,15 +139,18 @@ impl Links {
         let sent = timeout(if is_read_back { READ_TIME } else { REQUEST_TIME }, async {
             match client.forward(http).await {
                 Ok(response) => {
-                    let named = response.headers().get(NODE_HEADER);
-                    let named = named.and_then(|id| id.to_str().ok()?.parse().ok());
+                    let named = response
+                        .headers()
+                        .get(NODE_HEADER)
+                        .and_then(|id| id.to_str().ok()?.parse().ok());
                     (Response::receive(response).await, named)
                 }
                 Err(CallError::Unreachable { .. }) => (Exchange::NotSent, None),
                 Err(_) => (Exchange::Lost, None),
             }
-        });
-        let sent = sent.await.unwrap_or((Exchange::Lost, None));
+        })
+        .await
+        .unwrap_or((Exchange::Lost, None));
         // A balancer may have bound the connection to a node that does not serve. Among several addresses the SDK chooses.
         let is_served = matches!(&sent.0, Exchange::Answered(response) if response.status < 500);
         if !is_served && link.addresses.len() == 1 {
@@ -205,8 +212,7 @@ impl Nodes for Links {
 /// Whether two URLs have an IP address and port in common.
 fn is_same_place(one: &str, other: &str) -> bool {
     let [places, others] = [one, other].map(|url| {
-        let places = Url::parse(url).ok().and_then(|url| url.socket_addrs(|| None).ok());
-        places.unwrap_or_default()
+        Url::parse(url).ok().and_then(|url| url.socket_addrs(|| None).ok()).unwrap_or_default()
     });
     one == other || places.iter().any(|place| others.contains(place))
 }

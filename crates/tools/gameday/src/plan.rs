@@ -164,8 +164,7 @@ impl Plan {
         if let Some((_, text)) = SHIPPED.iter().find(|(name, _)| *name == named) {
             return Ok((*text).to_owned());
         }
-        let text = holdfast_text::read(named.as_ref());
-        let text = text.with_context(|| {
+        let text = holdfast_text::read(named.as_ref()).with_context(|| {
             format!(
                 "`{named}` is not among the plans of `gameday plan`, and cannot be read as a file"
             )

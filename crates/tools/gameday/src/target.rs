@@ -50,8 +50,7 @@ impl Regions {
 
     /// The region of a node.
     pub fn of(&self, node: u64) -> Option<&str> {
-        let found = self.0.iter().find(|(_, nodes)| nodes.contains(&node));
-        found.map(|(name, _)| name.as_str())
+        self.0.iter().find(|(_, nodes)| nodes.contains(&node)).map(|(name, _)| name.as_str())
     }
 }
 

@@ -194,10 +194,8 @@ impl Drop for Progress {
 
 /// Aligns rows in columns, two spaces apart. The last column is not padded.
 pub fn table<const N: usize>(indent: usize, rows: &[[String; N]]) -> String {
-    let width = |column: usize| {
-        let cells = rows.iter().map(|row| row[column].chars().count());
-        cells.max().unwrap_or(0)
-    };
+    let width =
+        |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
     let widths: Vec<usize> = (0..N).map(width).collect();
     let mut text = String::new();
     for row in rows {

@@ -214,8 +214,7 @@ impl ApiServer {
         if let Some((kind, body)) = body {
             request = request.header(CONTENT_TYPE, kind).body(body.to_string());
         }
-        let sent = request.send().await;
-        sent.map_err(|error| ApiError::NoAnswer(error.without_url()))
+        request.send().await.map_err(|error| ApiError::NoAnswer(error.without_url()))
     }
 }
 
@@ -242,12 +241,11 @@ async fn refusal(answer: Response) -> ApiError {
     // The message about an invalid object can quote it, and the object can be a Secret.
     let message = if status == StatusCode::UNPROCESSABLE_ENTITY {
         let causes = body["details"]["causes"].as_array();
-        let fields = causes.into_iter().flatten();
-        let fields: Vec<&str> = fields.filter_map(|cause| cause["field"].as_str()).collect();
+        let fields: Vec<&str> =
+            causes.into_iter().flatten().filter_map(|cause| cause["field"].as_str()).collect();
         format!("invalid {}", fields.join(", "))
     } else {
-        let message = body["message"].as_str();
-        message.or(status.canonical_reason()).unwrap_or_default().to_owned()
+        body["message"].as_str().or(status.canonical_reason()).unwrap_or_default().to_owned()
     };
     ApiError::Refused { status: status.as_u16(), message }
 }
@@ -266,8 +264,11 @@ impl Watch {
                 let line: Vec<u8> = self.read.drain(..=end).collect();
                 return serde_json::from_slice(&line).map(Some).map_err(|_| ApiError::Malformed);
             }
-            let chunk = self.answer.chunk().await;
-            let Some(chunk) = chunk.map_err(|error| ApiError::NoAnswer(error.without_url()))?
+            let Some(chunk) = self
+                .answer
+                .chunk()
+                .await
+                .map_err(|error| ApiError::NoAnswer(error.without_url()))?
             else {
                 return Ok(None);
             };

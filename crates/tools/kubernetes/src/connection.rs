@@ -62,8 +62,9 @@ pub(crate) async fn log_in(
     let mount = mount.strip_prefix("auth/").unwrap_or(mount);
     let body = json!({ "role": role, "jwt": jwt });
     let answer = client.write(&format!("auth/{mount}/login"), body).await?;
-    let auth = answer.and_then(|answer| answer.auth);
-    let auth = auth.ok_or(CallError::Malformed("a login without a token"))?;
+    let auth = answer
+        .and_then(|answer| answer.auth)
+        .ok_or(CallError::Malformed("a login without a token"))?;
     let valid = Duration::from_secs(auth.lease_duration);
     let valid = Some(valid).filter(|valid| !valid.is_zero());
     Ok((client.with_token(auth.client_token), valid))

@@ -40,6 +40,5 @@ fn chain(error: &dyn std::error::Error) -> String {
 
 /// Makes a text that others have chosen fit for a log.
 fn one_line(text: &str) -> String {
-    let text = text.chars().filter(|c| !c.is_control());
-    text.take(ERROR_CHARS_MAX).collect()
+    text.chars().filter(|c| !c.is_control()).take(ERROR_CHARS_MAX).collect()
 }

@@ -30,8 +30,7 @@ pub(crate) fn convert(
             if lease["secret"].is_null() {
                 return Ok(());
             }
-            let mut mounts = namespace.mounts.iter();
-            let mount = mounts.find(|mount| id.starts_with(mount.path.as_str()));
+            let mount = namespace.mounts.iter().find(|mount| id.starts_with(mount.path.as_str()));
             let missing = || Error::Record("its secrets engine no longer exists".to_owned());
             let mount = mount.ok_or_else(missing)?;
             let Some(data) = engines::lease::data(mount, &lease)? else {

@@ -113,8 +113,7 @@ impl Record {
     }
 
     fn rest(&self) -> Vec<&str> {
-        let set = self.0.iter().filter(|(_, value)| !is_zero(value));
-        set.map(|(name, _)| name.as_str()).collect()
+        self.0.iter().filter(|(_, value)| !is_zero(value)).map(|(name, _)| name.as_str()).collect()
     }
 }
 

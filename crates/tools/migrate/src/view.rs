@@ -50,8 +50,7 @@ impl<'a> View<'a> {
     /// What follows a prefix in all keys that begin with it, at any depth, in order.
     pub(crate) fn names(&self, prefix: &str) -> impl Iterator<Item = &'a str> + use<'a> {
         let prefix = format!("{}{prefix}", self.prefix);
-        let keys = self.storage.keys(&prefix);
-        keys.filter_map(move |key| key.strip_prefix(prefix.as_str()))
+        self.storage.keys(&prefix).filter_map(move |key| key.strip_prefix(prefix.as_str()))
     }
 
     /// Marks all keys that begin with a prefix. Only for what users do not miss, such as indexes and caches.

@@ -273,10 +273,14 @@ struct Shown<'a> {
 impl<'a> Evidence<'a> {
     fn of(run: &'a Run, verdict: &'a Verdict, violation: &'a Violation) -> Self {
         let ids = &violation.operations[..violation.operations.len().min(OPERATIONS_MAX)];
-        let operations = run.history.operations.iter();
-        let operations: Vec<_> = operations.filter(|one| ids.contains(&one.id)).collect();
-        let times = operations.iter().flat_map(|one| [Some(one.invoked_ns), one.returned_ns]);
-        let times: Vec<u64> = times.chain([violation.at_ns]).flatten().collect();
+        let operations: Vec<_> =
+            run.history.operations.iter().filter(|one| ids.contains(&one.id)).collect();
+        let times: Vec<u64> = operations
+            .iter()
+            .flat_map(|one| [Some(one.invoked_ns), one.returned_ns])
+            .chain([violation.at_ns])
+            .flatten()
+            .collect();
         let first_ns = times.iter().copied().min().unwrap_or(0);
         let last_ns = times.iter().copied().max().unwrap_or(0);
         let axis = TimeAxis::new((first_ns, last_ns), 260.0, 4.0);
@@ -336,8 +340,7 @@ impl SweepPage<'_> {
 #[must_use]
 pub fn html_index(sweep: &Sweep) -> String {
     let faults: usize = sweep.runs.iter().map(|run| run.faults).sum();
-    let lasted = sweep.runs.iter().map(|run| run.duration_ns);
-    let lasted = lasted.fold(0, u64::saturating_add);
+    let lasted = sweep.runs.iter().map(|run| run.duration_ns).fold(0, u64::saturating_add);
     let notes = [
         format!("in {}", faults.of("fault")),
         "over all runs".to_owned(),

@@ -110,8 +110,7 @@ impl Run {
         if ids.len() > 2 && ids.len() == self.nodes.len() {
             return format!("all {} nodes", ids.len());
         }
-        let names = ids.iter().take(12).map(|id| self.node_name(*id));
-        names.collect::<Vec<_>>().join(", ")
+        ids.iter().take(12).map(|id| self.node_name(*id)).collect::<Vec<_>>().join(", ")
     }
 }
 

@@ -126,8 +126,7 @@ impl Summary {
 
     /// Summarises a run whose figures are known already.
     pub(crate) fn with(run: &Run, figures: &Figures) -> Self {
-        let losses = figures.faults.iter();
-        let losses = losses.filter(|times| times.leader_lost && times.quorum_left);
+        let losses = figures.faults.iter().filter(|times| times.leader_lost && times.quorum_left);
         Self {
             stem: run.stem(),
             scenario: run.scenario.clone(),

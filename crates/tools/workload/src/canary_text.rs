@@ -18,8 +18,7 @@ impl CanaryText {
     pub(crate) fn new(seed: u64) -> Self {
         let rng = Rng::new(seed, "canaries");
         let mark = || -> String {
-            let letters = (0..MARK_BYTES).filter_map(|_| rng.pick(ALPHABET));
-            letters.map(char::from).collect()
+            (0..MARK_BYTES).filter_map(|_| rng.pick(ALPHABET)).map(char::from).collect()
         };
         Self { value: mark(), name: mark() }
     }

@@ -216,8 +216,9 @@ impl<'a> Client<'a> {
                 return Some(response.seen());
             }
             let names = response.data()["keys"].as_array()?.iter();
-            let keys = names.map(|name| canary_text.key_of(name.as_str()?));
-            let mut keys = keys.collect::<Option<Vec<u64>>>()?;
+            let mut keys = names
+                .map(|name| canary_text.key_of(name.as_str()?))
+                .collect::<Option<Vec<u64>>>()?;
             keys.sort_unstable();
             Some(Seen { keys, ..response.seen() })
         })
@@ -324,8 +325,8 @@ impl<'a> Client<'a> {
         };
         let action = Action::Redeem { credential: *label, kind: *kind };
         self.run(node, action, Kind::Credential, request, |response| {
-            let value = response.data()["value"].as_str();
-            let value = value.map(|text| session.canary_text.number(text));
+            let value =
+                response.data()["value"].as_str().map(|text| session.canary_text.number(text));
             Some(Seen { value: value.flatten(), ..response.seen() })
         })
         .await

@@ -162,8 +162,7 @@ impl Response {
     #[must_use]
     pub fn says(&self, words: &str) -> bool {
         let errors = self.body["errors"].as_array().into_iter().flatten();
-        let mut texts = errors.filter_map(Json::as_str);
-        texts.any(|text| text.contains(words))
+        errors.filter_map(Json::as_str).any(|text| text.contains(words))
     }
 
     /// Whether a 404 is a valid result of reading a secret. It then has no error message, unless the state is older than

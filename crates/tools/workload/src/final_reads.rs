@@ -63,8 +63,9 @@ impl Finished {
         let (nodes, ends) = (&nodes, Instant::now() + timeout);
         let keys = (0..session.keys.count()).map(|key| check_key(session, nodes, key, ends));
         let (keys, incomplete) = count(keys).await;
-        let tried = tokens(session, nodes).into_iter();
-        let tried = tried.map(|(check, nodes)| try_on(session, nodes, check, ends));
+        let tried = tokens(session, nodes)
+            .into_iter()
+            .map(|(check, nodes)| try_on(session, nodes, check, ends));
         let (tokens, undecided) = count(tried).await;
         FinalReads { keys, incomplete, tokens, undecided }
     }
@@ -109,8 +110,7 @@ fn tokens(session: &Session, nodes: &[u64]) -> Vec<(Check, Vec<u64>)> {
     let tokens = session.tokens.lock();
     let revoked = sample(&tokens.revoked, SAMPLE);
     let all = tokens.valid.iter().chain(revoked).cloned();
-    let credentials = sample(&tokens.credentials, SAMPLE).cloned();
-    let credentials = credentials.zip(nodes.iter().cycle());
+    let credentials = sample(&tokens.credentials, SAMPLE).cloned().zip(nodes.iter().cycle());
     all.map(|token| (Check::Token(token), nodes.to_vec()))
         .chain(credentials.map(|(one, node)| (Check::Credential(one), vec![*node])))
         .collect()
@@ -118,8 +118,8 @@ fn tokens(session: &Session, nodes: &[u64]) -> Vec<(Check, Vec<u64>)> {
 
 /// Runs checks, some of them concurrently. Returns how many were completed and how many not.
 async fn count(checks: impl Iterator<Item = impl Future<Output = Option<()>>>) -> (u64, u64) {
-    let checks = futures::stream::iter(checks).buffer_unordered(AT_ONCE);
-    let checks: Vec<Option<()>> = checks.collect().await;
+    let checks: Vec<Option<()>> =
+        futures::stream::iter(checks).buffer_unordered(AT_ONCE).collect().await;
     let done = checks.iter().flatten().count();
     (done as u64, (checks.len() - done) as u64)
 }

@@ -143,16 +143,19 @@ pub async fn unseal(
     };
     let requests: Vec<Request> = shares.iter().map(request).collect();
     let limit = if at_once { shares.len().max(1) } else { 1 };
-    let submitted = futures::stream::iter(requests).map(|request| async move {
-        let mut is_open = false;
-        let read = |response: &Response| {
-            is_open = !response.body["sealed"].as_bool()?;
-            Some(Seen::default())
-        };
-        let sent = recorder.send(nodes, node, Kind::Credential, request, Some(id), read);
-        (sent.await.0, is_open)
-    });
-    let submitted: Vec<(Outcome, bool)> = submitted.buffered(limit).collect().await;
+    let submitted: Vec<(Outcome, bool)> = futures::stream::iter(requests)
+        .map(|request| async move {
+            let mut is_open = false;
+            let read = |response: &Response| {
+                is_open = !response.body["sealed"].as_bool()?;
+                Some(Seen::default())
+            };
+            let sent = recorder.send(nodes, node, Kind::Credential, request, Some(id), read);
+            (sent.await.0, is_open)
+        })
+        .buffered(limit)
+        .collect()
+        .await;
     let is_open = submitted.iter().any(|(_, is_open)| *is_open);
     let outcome = if is_open {
         Outcome::Ok(Seen::default())

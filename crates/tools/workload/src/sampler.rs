@@ -120,10 +120,8 @@ impl Sampler {
     /// The leader with the highest term among the latest samples.
     #[must_use]
     pub fn leader(&self) -> Option<u64> {
-        let latest = self.latest().into_iter();
-        let leaders = latest.filter(|sample| sample.state == NodeState::Leader);
-        let leader = leaders.max_by_key(|sample| sample.term);
-        leader.map(|sample| sample.node)
+        let leaders = self.latest().into_iter().filter(|sample| sample.state == NodeState::Leader);
+        leaders.max_by_key(|sample| sample.term).map(|sample| sample.node)
     }
 
     /// Stops polling and returns all samples in order of time.

@@ -88,8 +88,10 @@ impl Session {
     /// All patterns that must not appear anywhere: canaries, the root token, tokens and credentials.
     pub(crate) fn canaries(&self) -> Vec<Vec<u8>> {
         let tokens = self.tokens.lock();
-        let created = tokens.valid.iter().chain(&tokens.revoked);
-        let created: Vec<&Secret> = created
+        let created: Vec<&Secret> = tokens
+            .valid
+            .iter()
+            .chain(&tokens.revoked)
             .map(|token| &token.secret)
             .chain(tokens.credentials.iter().map(|one| &one.secret))
             .collect();

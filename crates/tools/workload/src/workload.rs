@@ -204,8 +204,7 @@ async fn run_client(session: Arc<Session>, number: u32) {
             _ => rng.number(BACKOFF_MS..3 * BACKOFF_MS),
         };
         let next = Duration::from_millis(rng.number(period_ms / 2..period_ms * 3 / 2 + 1));
-        let pause = next.saturating_sub(began.elapsed());
-        let pause = pause.max(Duration::from_millis(backoff_ms));
+        let pause = next.saturating_sub(began.elapsed()).max(Duration::from_millis(backoff_ms));
         if !pause.is_zero() {
             tokio::time::sleep(pause).await;
         }

@@ -281,8 +281,8 @@ async fn killed_leader_is_unsealed_after_restart() {
     };
     assert!(operations.iter().any(refused));
     let of_victim = samples.iter().filter(|sample| sample.node == victim);
-    let lives = of_victim.map(|sample| (sample.life, sample.state == NodeState::Down));
-    let lives: BTreeSet<(u64, bool)> = lives.collect();
+    let lives: BTreeSet<(u64, bool)> =
+        of_victim.map(|sample| (sample.life, sample.state == NodeState::Down)).collect();
     assert!(lives.contains(&(1, true)) && lives.contains(&(2, false)), "{lives:?}");
     assert_correct(operations, samples);
 }

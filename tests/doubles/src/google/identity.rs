@@ -23,8 +23,7 @@ fn new_key() -> KeyPair {
 /// Both keys have the same id, so only the signature tells them apart.
 fn signed(key: &KeyPair, claims: &Json) -> String {
     let header = json!({ "alg": "RS256", "kid": "key", "typ": "JWT" });
-    let parts = [&header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
-    let text = parts.join(".");
+    let text = [&header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     let signature = URL_SAFE_NO_PAD.encode(key.sign(text.as_bytes()).unwrap());
     format!("{text}.{signature}")
 }

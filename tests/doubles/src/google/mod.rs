@@ -69,8 +69,7 @@ fn error(status: u16, message: &str) -> Answer {
 }
 
 fn public_key(certificate: &str) -> Vec<u8> {
-    let pem = Pem::iter_from_buffer(certificate.as_bytes()).next();
-    let pem = pem.unwrap().unwrap();
+    let pem = Pem::iter_from_buffer(certificate.as_bytes()).next().unwrap().unwrap();
     let certificate = pem.parse_x509().unwrap();
     certificate.public_key().subject_public_key.data.to_vec()
 }
@@ -82,8 +81,7 @@ impl Google {
         assert_eq!(form["grant_type"], "urn:ietf:params:oauth:grant-type:jwt-bearer");
         let assertion = form["assertion"].as_ref();
         // The id of the key is optional.
-        let key_id = decode_header(assertion).unwrap().kid;
-        let key_id = key_id.unwrap_or_else(|| "first".to_owned());
+        let key_id = decode_header(assertion).unwrap().kid.unwrap_or_else(|| "first".to_owned());
         let mut rules = Validation::new(Algorithm::RS256);
         rules.set_audience(&[format!("{}/token", self.url)]);
         rules.set_issuer(&[ROOT]);
@@ -228,8 +226,9 @@ impl Google {
         }
         let callers = [("root", ROOT), ("machine", APP), ("federated", FEDERATED)];
         let has = |token: &str| received.headers.contains(&format!("Bearer {token}-token"));
-        let caller = callers.into_iter().find(|(token, _)| has(token));
-        let Some((_, caller)) = caller.filter(|_| !self.is_revoked) else {
+        let Some((_, caller)) =
+            callers.into_iter().find(|(token, _)| has(token)).filter(|_| !self.is_revoked)
+        else {
             return error(401, "Request had invalid authentication credentials.");
         };
         let body: Json = serde_json::from_str(&received.body).unwrap_or_default();

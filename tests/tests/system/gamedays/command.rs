@@ -125,12 +125,12 @@ async fn failover_is_proven_where_only_the_balancer_can_be_reached() {
     );
     let kept = &stage.cluster.root(1).get("sys/gameday/results").await.body["data"]["results"][0];
     assert_eq!([&kept["rehearsed"], &kept["report_sha256"]], ["failover", hash]);
-    let logs = stage
+    let logs: Vec<String> = stage
         .cluster
         .nodes
         .iter()
-        .map(|node| fs::read_to_string(node.data.join("audit/audit.log")).unwrap());
-    let logs: Vec<String> = logs.collect();
+        .map(|node| fs::read_to_string(node.data.join("audit/audit.log")).unwrap())
+        .collect();
     assert!(logs.concat().lines().any(|line| line.contains(hash) && line.contains("\"passed\"")));
     let acknowledged = report["verdicts"][0]["checked"].as_u64().unwrap();
     for log in logs {

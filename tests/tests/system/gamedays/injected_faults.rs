@@ -86,8 +86,7 @@ async fn isolation_keeps_the_quorum_and_ends_in_every_way() {
     cluster.node(id).kill();
     until_serving(&cluster, other).await;
     eventually("only the third node to count", || async {
-        let refused = peer.post(PATH, isolate(other, "1h")).await;
-        refused.expect(400).text.contains("1 of 3 voters")
+        peer.post(PATH, isolate(other, "1h")).await.expect(400).text.contains("1 of 3 voters")
     })
     .await;
 }

@@ -43,8 +43,7 @@ fn writes(address: &str) -> Vec<(String, Json)> {
         let body: Json = serde_json::from_str(&body).expect("JSON");
         (format!("auth/{path}"), body)
     };
-    let lines = text.lines().filter(|line| !line.starts_with('#'));
-    lines.map(write).collect()
+    text.lines().filter(|line| !line.starts_with('#')).map(write).collect()
 }
 
 /// The `auth` of a login; null if it is refused.
@@ -224,8 +223,7 @@ async fn people_keep_their_entities_and_changed_passwords() {
         check_same_client(&pair, &old, &log_in(&pair.new, path, password(text)).await).await;
     }
 
-    let changed = pair.new.post("auth/userpass/users/bob/password", password("canary-here"));
-    changed.await.expect(204);
+    pair.new.post("auth/userpass/users/bob/password", password("canary-here")).await.expect(204);
     for user in ["ann", "bob"] {
         pair.write(&format!("auth/userpass/users/{user}/password"), password("canary-2")).await;
     }

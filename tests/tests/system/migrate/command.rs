@@ -179,8 +179,8 @@ async fn records_of_vault_1_1_move() {
     let file = run.home.path().join("old.snap").display().to_string();
     std::fs::write(&file, include_bytes!("vault-1.1/vault.snap")).expect("a file");
     let report = run.run(&[&file], include_str!("vault-1.1/unseal-key")).json;
-    let omitted = report["omitted"].as_array().expect("a list").iter();
-    let omitted: Vec<_> = omitted.map(|one| &one["what"]).collect();
+    let omitted: Vec<_> =
+        report["omitted"].as_array().expect("a list").iter().map(|one| &one["what"]).collect();
     assert_eq!(omitted, ["ssh/roles/ca (SSH roles)"], "{report}");
     for role in ["app", "batch"] {
         let body = json!({ "role_id": role, "secret_id": "secret" });

@@ -136,8 +136,7 @@ async fn secrets_keep_their_versions_times_and_settings() {
     for path in ["two/config", "was/config", "was/metadata/a/b", "was/data/a/b"] {
         alike(&both, path).await;
     }
-    let undelete = both.new.post("two/undelete/history", json!({ "versions": [4] }));
-    undelete.await.expect(204);
+    both.new.post("two/undelete/history", json!({ "versions": [4] })).await.expect(204);
     both.new.get("two/data/history?version=4").await.expect(200);
     same_totp_keys(&both).await;
 }

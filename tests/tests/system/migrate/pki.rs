@@ -224,8 +224,8 @@ async fn acme(
     path: &str,
     payload: Json,
 ) -> Response {
-    let nonce = server.get("pki/acme/new-nonce").await;
-    let nonce = nonce.header("replay-nonce").expect("a nonce");
+    let response = server.get("pki/acme/new-nonce").await;
+    let nonce = response.header("replay-nonce").expect("a nonce");
     let mut header =
         json!({ "alg": "ES256", "nonce": nonce, "url": format!("{DIRECTORY}/{path}") });
     let (x, y) = key.public_key_raw()[1..].split_at(32);

@@ -21,8 +21,7 @@ async fn start() -> Option<Move> {
 
 async fn text(http: &Http, path: &str, body: Json, pointer: &str) -> String {
     let body = http.post(path, body).await.expect(200).body;
-    let found = body.pointer(pointer).and_then(Json::as_str);
-    found.expect(pointer).to_owned()
+    body.pointer(pointer).and_then(Json::as_str).expect(pointer).to_owned()
 }
 
 async fn issue(http: &Http, path: &str, body: Json) -> String {
@@ -107,8 +106,7 @@ async fn service_and_batch_tokens_work_as_clients_hold_them() {
     for token in [&far, &both.root_token] {
         new.with_token(token).get(LOOKUP).await.expect(403);
     }
-    let revoked = new.post("auth/token/revoke", json!({ "token": parent }));
-    revoked.await.expect(204);
+    new.post("auth/token/revoke", json!({ "token": parent })).await.expect(204);
     for token in [&parent, &below, &batch] {
         new.with_token(token).get(LOOKUP).await.expect(403);
     }
@@ -142,8 +140,7 @@ async fn cubbyholes_wrapped_responses_and_leases_move_with_their_tokens() {
     let secret = json!({ "value": "canary" });
     let owners = [child(old, json!({})).await, child(old, json!({ "id": "canary-id" })).await];
     for token in &owners {
-        let written = old.with_token(token).post("cubbyhole/a/b", secret.clone()).await;
-        written.expect(204);
+        old.with_token(token).post("cubbyhole/a/b", secret.clone()).await.expect(204);
     }
     let owner = old.with_token(&owners[0]);
     let batch = child(&owner, json!({ "type": "batch" })).await;
@@ -173,8 +170,7 @@ async fn cubbyholes_wrapped_responses_and_leases_move_with_their_tokens() {
     }
 
     assert_eq!(both.run(&["finish"], "").code, 0);
-    let revoked = new.post("auth/token/revoke", json!({ "token": owners[0] }));
-    revoked.await.expect(204);
+    new.post("auth/token/revoke", json!({ "token": owners[0] })).await.expect(204);
     for id in &leases {
         eventually("the lease to end with its token", || async {
             lease_lookup(new, id).await.is_null()

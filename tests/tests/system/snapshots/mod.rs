@@ -62,8 +62,7 @@ async fn create_operator(root: &Http) {
 async fn operator_token(client: &Http) -> String {
     let body = json!({ "password": "a long password" });
     let answer = client.post("auth/userpass/login/op", body).await.expect(200);
-    let token = answer.body["auth"]["client_token"].as_str();
-    token.expect("a token").to_owned()
+    answer.body["auth"]["client_token"].as_str().expect("a token").to_owned()
 }
 
 async fn log_in(client: &Http) -> Http {
@@ -112,8 +111,7 @@ async fn state_is_restored_into_running_and_new_clusters() {
     assert_eq!(value(&operator, "app").await, json!("old"));
     assert_eq!(value(&operator, "later").await, Json::Null);
     // The former root token is not listed as one that can be used.
-    let access = operator.get("sys/access/secret/data/app").await;
-    let access = access.expect(200).text;
+    let access = operator.get("sys/access/secret/data/app").await.expect(200).text;
     let has_token = |policy: &str| access.contains(&format!("\"policies\":[\"{policy}\"]"));
     assert!(has_token("operator") && !has_token("root"), "{access}");
     done(&snapshot(&cluster, 1, "", &["verify", &kept]));
@@ -218,8 +216,8 @@ async fn await_trust(machine: &Machine, ca_file: &Path) {
         let output = Command::new(CURL)
             .args(["-sS", "--noproxy", "*", "--cacert", text(ca_file)])
             .arg(format!("{base}/v1/sys/seal-status"))
-            .output();
-        let output = output.expect("curl");
+            .output()
+            .expect("curl");
         assert!(output.status.success(), "{output:?}");
     }
 }
@@ -281,8 +279,7 @@ async fn recover(lost: &mut Machine, new: &mut Machine, keys: Keys) -> Keys {
 
 /// Sends a PUT to S3 until it succeeds. moto checks neither the signature nor the checksum, but needs both.
 async fn put_to_s3(moto: &Moto, path: &str, body: &'static str) {
-    let http = reqwest::Client::builder().no_proxy().build();
-    let http = http.expect("an HTTP client");
+    let http = reqwest::Client::builder().no_proxy().build().expect("an HTTP client");
     let signature = "AWS4-HMAC-SHA256 Credential=a/20260101/us-east-1/s3/aws4_request";
     until("moto to answer", Duration::from_secs(60), || async {
         let request = http
@@ -390,8 +387,7 @@ async fn snapshots_in_s3_are_listed_and_restored() {
 
     // Without the hold, retention deletes what is not locked.
     let schedule = "sys/storage/raft/snapshot-auto/config/hourly";
-    let pruned = operator.post(schedule, json!({ "prune": true })).await;
-    pruned.expect(204);
+    operator.post(schedule, json!({ "prune": true })).await.expect(204);
     let newest = next_snapshot(&new, &token, "run").await;
     let listed = done(&snapshot(&new, 1, &token, &["list"]));
     assert_eq!(listed.as_array().map(Vec::len), Some(3), "{listed}");
@@ -441,10 +437,8 @@ async fn save_that_meets_damage_leaves_no_file_and_says_where_to_look() {
     }
     cluster.node(1).stop();
     let data = cluster.node(1).data.clone();
-    let files = std::fs::read_dir(data.join("state/1")).unwrap();
-    let files = files.map(|file| file.unwrap().path());
-    let table = files.max_by_key(|file| file.metadata().unwrap().len());
-    let table = table.unwrap();
+    let files = std::fs::read_dir(data.join("state/1")).unwrap().map(|file| file.unwrap().path());
+    let table = files.max_by_key(|file| file.metadata().unwrap().len()).unwrap();
     let mut bytes = std::fs::read(&table).unwrap();
     bytes[200_000] ^= 1;
     std::fs::write(&table, bytes).unwrap();

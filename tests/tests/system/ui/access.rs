@@ -50,8 +50,7 @@ impl Site {
     async fn login(&self, name: &str, password: &str) -> Option<Value> {
         let (path, http) = (format!("auth/userpass/login/{name}"), self.cluster.http(1));
         let mut response = http.post(&path, json!({ "password": password })).await;
-        let succeeded = response.status.is_success();
-        succeeded.then(|| response.body["auth"].take())
+        response.status.is_success().then(|| response.body["auth"].take())
     }
 
     async fn sign_in(&self, auth: &Value) {

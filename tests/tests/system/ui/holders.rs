@@ -28,8 +28,7 @@ async fn await_state(cluster: &Cluster, pointer: &str, value: Json) {
     for node in cluster.nodes.iter().filter(|node| node.runs()) {
         until(pointer, Duration::from_mins(1), || async {
             let state = cluster.http(node.id).get("sys/ceremonies").await;
-            let shown = state.body.pointer(pointer).filter(|shown| **shown == value);
-            shown.map(drop).ok_or(state.text)
+            state.body.pointer(pointer).filter(|shown| **shown == value).map(drop).ok_or(state.text)
         })
         .await;
     }

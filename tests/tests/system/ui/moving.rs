@@ -132,8 +132,8 @@ async fn copy_with_few_rights(desk: &Desk) {
     let (browser, root) = (&desk.browser, &desk.root);
     let policy = json!({ "policy": DEVELOPER });
     root.post("sys/policies/acl/dev", policy).await.expect(204);
-    let made = root.post("auth/token/create", json!({ "policies": ["dev"] }));
-    let made = made.await.expect(200).body;
+    let made =
+        root.post("auth/token/create", json!({ "policies": ["dev"] })).await.expect(200).body;
     let token = made["auth"]["client_token"].as_str().expect("a token");
     browser.sign_in(&desk.api, token, "").await;
 

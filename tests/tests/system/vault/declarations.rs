@@ -64,8 +64,7 @@ fn methods(item: &Value) -> Vec<&'static str> {
     let lists = parameters.any(|one| one["name"] == "list" && one["required"] == true);
     let read = if lists { "LIST" } else { "GET" };
     let all = [("get", read), ("post", "POST"), ("patch", "PATCH"), ("delete", "DELETE")];
-    let declared = all.into_iter().filter(|(key, _)| !item[key].is_null());
-    declared.map(|(_, method)| method).collect()
+    all.into_iter().filter(|(key, _)| !item[key].is_null()).map(|(_, method)| method).collect()
 }
 
 /// The properties of the body of a write.

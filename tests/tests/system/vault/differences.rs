@@ -32,8 +32,7 @@ pub(super) fn listed_decisions() -> Vec<String> {
 pub(super) fn unlisted(found: &BTreeMap<String, String>) -> Vec<String> {
     let list = list();
     let is_listed = |place: &str| {
-        let mut patterns = list.difference.iter().flat_map(|one| &one.responses);
-        patterns.any(|pattern| matches(pattern, place))
+        list.difference.iter().flat_map(|one| &one.responses).any(|pattern| matches(pattern, place))
     };
     let unlisted = found.iter().filter(|(place, _)| !is_listed(place));
     unlisted.map(|(place, how)| format!("{place}: {how}")).collect()

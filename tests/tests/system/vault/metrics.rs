@@ -35,8 +35,7 @@ async fn vault_metrics_have_vaults_shape_and_report_a_sealed_node() {
     let has_vaults_shape =
         || async { shapes(&scrape(&cluster).await) == shapes(include_str!("metrics.txt")) };
     eventually("the metrics of metrics.txt, and no other", has_vaults_shape).await;
-    let leader = cluster.root(cluster.leader().await);
-    let telegraf = leader.with_header("accept", "application/json");
+    let telegraf = cluster.root(cluster.leader().await).with_header("accept", "application/json");
     let json = telegraf.get("sys/metrics").await.expect(200).body;
     assert!(json["Timestamp"].as_str().unwrap().ends_with(" +0000 UTC"));
     for (kind, name, field) in [

@@ -130,8 +130,11 @@ async fn routes_that_vault_has_too_answer_as_vault_does() {
         if plan.skips(route) || !matches(&chosen, &route.pattern) {
             continue;
         }
-        let mount = plan.mounts.iter().find(|mount| route.pattern.starts_with(&mount.path));
-        let mount = mount.expect("requests.txt has every mount");
+        let mount = plan
+            .mounts
+            .iter()
+            .find(|mount| route.pattern.starts_with(&mount.path))
+            .expect("requests.txt has every mount");
         let steps = plan.steps(route, &mount.setup);
         report.add(&steps, &play(&mut sides, &steps).await);
         if route.has("POST") || route.has("DELETE") {

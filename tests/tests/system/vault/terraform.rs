@@ -12,8 +12,7 @@ use std::path::PathBuf;
 
 /// Creates the IAM user `app`, as soon as the emulator has started.
 async fn create_iam_user(moto: &Moto) {
-    let http = reqwest::Client::builder().no_proxy().build();
-    let http = http.expect("an HTTP client");
+    let http = reqwest::Client::builder().no_proxy().build().expect("an HTTP client");
     eventually("moto to answer", || async {
         let scope = "AWS4-HMAC-SHA256 Credential=a/20260101/us-east-1/iam/aws4_request";
         let request = http

@@ -112,8 +112,7 @@ struct Link {
 
 impl Link {
     fn rule(&self) -> Rule {
-        let rules = self.rules.values().copied();
-        rules.fold(Rule::default(), Rule::and)
+        self.rules.values().copied().fold(Rule::default(), Rule::and)
     }
 
     /// When a packet is sent on: never, once or twice. May flip bits in it.
@@ -179,8 +178,7 @@ impl Recording {
         }
         self.bytes += packet.len();
         // With a separator, so that no secret is found across two packets.
-        let written = self.file.write_all(packet);
-        let written = written.and_then(|()| self.file.write_all(b"\n--\n"));
+        let written = self.file.write_all(packet).and_then(|()| self.file.write_all(b"\n--\n"));
         self.has_failed |= written.is_err();
     }
 }
@@ -280,8 +278,10 @@ impl Relay {
     /// The address at which peers reach a node.
     pub(crate) fn address(&self, node: u64) -> anyhow::Result<SocketAddr> {
         let nodes = &self.inner.nodes;
-        let place = nodes.iter().position(|(id, _)| *id == node);
-        let place = place.with_context(|| format!("there is no node {node}"))?;
+        let place = nodes
+            .iter()
+            .position(|(id, _)| *id == node)
+            .with_context(|| format!("there is no node {node}"))?;
         Ok(self.inner.sockets[place * (nodes.len() + 1)].local_addr()?)
     }
 

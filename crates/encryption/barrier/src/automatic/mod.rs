@@ -158,8 +158,7 @@ impl Automatic {
 
 /// The clusters that the seals depend on.
 pub(crate) fn dependencies(seals: &[AutomaticSeal]) -> Vec<String> {
-    let clusters = seals.iter().map(|seal| seal.depends_on.clone());
-    clusters.filter(|cluster| !cluster.is_empty()).collect()
+    seals.iter().map(|seal| seal.depends_on.clone()).filter(|cluster| !cluster.is_empty()).collect()
 }
 
 impl SealConfig {
@@ -364,11 +363,13 @@ impl Barrier {
         let fault = |fault: StorageFault| ProviderError(fault.to_string());
         // The state may have changed while the system answered.
         let view = self.replica().view().map_err(fault)?;
-        let config = SealConfig::of(&*view).map_err(fault)?;
-        let config = config.ok_or_else(|| ProviderError("not initialized".to_owned()))?;
+        let config = SealConfig::of(&*view)
+            .map_err(fault)?
+            .ok_or_else(|| ProviderError("not initialized".to_owned()))?;
         let root_key = root_key(&config, name, seal_key)?;
-        let keys = self.decrypt_keys(&*view, &config, root_key);
-        let keys = keys.map_err(|_| ProviderError("the stored key ring is damaged".to_owned()))?;
+        let keys = self
+            .decrypt_keys(&*view, &config, root_key)
+            .map_err(|_| ProviderError("the stored key ring is damaged".to_owned()))?;
         if !is_lifted(&*view, &keys).map_err(fault)? {
             let text = "an operator has sealed the cluster";
             return Err(ProviderError(text.to_owned()));
@@ -428,8 +429,11 @@ pub(crate) fn root_key(
     name: &str,
     seal_key: &SecretKey,
 ) -> Result<SecretKey, ProviderError> {
-    let seal = config.automatic.iter().find(|seal| seal.name == name);
-    let seal = seal.ok_or_else(|| ProviderError("it was removed".to_owned()))?;
+    let seal = config
+        .automatic
+        .iter()
+        .find(|seal| seal.name == name)
+        .ok_or_else(|| ProviderError("it was removed".to_owned()))?;
     unwrap_key(seal_key, &config.root_context(), &seal.wrapped_root)
         .map_err(|_| ProviderError("it returned a key that does not open this cluster".to_owned()))
 }

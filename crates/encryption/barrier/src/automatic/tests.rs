@@ -97,8 +97,7 @@ async fn cluster() -> (Arc<MemoryReplica>, Arc<Safe>, [Arc<Barrier>; 2], Vec<Str
     let replica = Arc::new(MemoryReplica::new());
     let safe = Arc::new(Safe::default());
     let nodes = [node(&replica, &safe), node(&replica, &safe)];
-    let made = nodes[0].initialize(&OPTIONS, SOON, |_| Ok(())).await;
-    let shares = made.ok().unwrap().shares;
+    let shares = nodes[0].initialize(&OPTIONS, SOON, |_| Ok(())).await.ok().unwrap().shares;
     let shares = shares.iter().map(|share| share.to_hex().to_string());
     minutes(1).await;
     assert!(nodes.iter().all(|node| !node.is_sealed()));

@@ -23,8 +23,7 @@ impl SnapshotWriter {
     pub fn archived(self) -> impl Iterator<Item = Result<Vec<u8>, StorageFault>> {
         let mut archive = Builder::new(GzEncoder::new(Vec::new(), Compression::none()));
         self.zip(1..).map(move |(part, number)| {
-            let piece = add(&mut archive, &part?, number);
-            piece.map_err(|error| StorageFault(error.to_string()))
+            add(&mut archive, &part?, number).map_err(|error| StorageFault(error.to_string()))
         })
     }
 }

@@ -91,8 +91,8 @@ impl<R: Read> SnapshotReader<R> {
         match read_part(&mut self.source, &mut self.hasher)? {
             (ROWS, body) => self.rows(&body),
             (END, body) => {
-                let end = SnapshotEnd::decode(&body);
-                let end = end.ok_or(SnapshotError::Damaged("the last part is malformed"))?;
+                let end = SnapshotEnd::decode(&body)
+                    .ok_or(SnapshotError::Damaged("the last part is malformed"))?;
                 if end.digest != *digest.as_bytes() {
                     return Err(SnapshotError::Damaged("the digest is wrong"));
                 }
@@ -171,8 +171,9 @@ fn decode(mut body: &[u8]) -> Result<Vec<(Key, Row)>, SnapshotError> {
     let mut rows = Vec::new();
     while !body.is_empty() {
         let (length, rest) = body.split_first_chunk::<2>().ok_or_else(malformed)?;
-        let key = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)));
-        let (key, rest) = key.ok_or_else(malformed)?;
+        let (key, rest) = rest
+            .split_at_checked(usize::from(u16::from_be_bytes(*length)))
+            .ok_or_else(malformed)?;
         let (length, rest) = rest.split_first_chunk::<4>().ok_or_else(malformed)?;
         let length = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
         let (row, rest) = rest.split_at_checked(length).ok_or_else(malformed)?;

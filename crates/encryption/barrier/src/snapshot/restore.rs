@@ -128,8 +128,8 @@ impl Mark {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let bytes = postcard::serialize_with_flavor(self, vec![MARK_VERSION]);
-        let mut bytes = bytes.expect("plain data that postcard can encode");
+        let mut bytes = postcard::serialize_with_flavor(self, vec![MARK_VERSION])
+            .expect("plain data that postcard can encode");
         bytes.extend(self.cluster.iter().flat_map(|cluster| cluster.0));
         bytes
     }
@@ -204,8 +204,7 @@ impl Barrier {
         restorer: Restorer,
         keep: Keep,
     ) -> Result<Restored, RestoreError> {
-        let fresh = self.replica().read_index(PROPOSAL_TIME).await;
-        fresh.map_err(RestoreError::Unavailable)?;
+        self.replica().read_index(PROPOSAL_TIME).await.map_err(RestoreError::Unavailable)?;
         // The node forgets its keys when the cluster is sealed.
         let marks = self.begin_local().ok().map(|txn| Marks::of(&txn.keys));
         let (mut mark, mut marked_at) = self.mark(snapshot, restorer).await?;
@@ -309,8 +308,7 @@ impl Barrier {
         }
         let current = SealConfig::of(&*txn.view)?;
         let is_valid = |seal: &ShareSeal| {
-            let mut seals = current.iter().flat_map(SealConfig::seals);
-            seals.any(|valid| valid.shares == seal.shares)
+            current.iter().flat_map(SealConfig::seals).any(|valid| valid.shares == seal.shares)
         };
         if !snapshot.seal.seals().all(is_valid) {
             return refuse(
@@ -370,8 +368,8 @@ impl Barrier {
             row(&old.config),
             row(&old.keyring),
             marks,
-        );
-        let writer = writer.map_err(|fault| fault.to_string())?;
+        )
+        .map_err(|fault| fault.to_string())?;
         let (done, kept) = oneshot::channel();
         // The receiver is gone if this restore has ended.
         let work = move || drop(done.send(keep(writer)));
@@ -602,8 +600,7 @@ mod tests {
     #[tokio::test]
     async fn keys_rotate_after_old_root_key_was_restored() {
         let (barrier, share) = Barrier::unsealed_for_test().await;
-        let parts = barrier.snapshot().unwrap();
-        let file: Vec<u8> = parts.flat_map(Result::unwrap).collect();
+        let file: Vec<u8> = barrier.snapshot().unwrap().flat_map(Result::unwrap).collect();
         let mut txn = barrier.begin_local().unwrap();
         txn.key_admin().rotate_root_key().unwrap();
         barrier.commit(txn, DEADLINE).await.unwrap();
@@ -614,8 +611,7 @@ mod tests {
             Ok(Snapshot::check(&*old).unwrap())
         });
         let operator = Restorer::Operator { force: false };
-        let restored = barrier.restore(&snapshot, &*file, operator, keep);
-        restored.await.unwrap();
+        barrier.restore(&snapshot, &*file, operator, keep).await.unwrap();
         barrier.submit_share(&share, None).await.unwrap();
         let mut txn = barrier.begin_local().unwrap();
         txn.key_admin().rotate_keyring().unwrap();

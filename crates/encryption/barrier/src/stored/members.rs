@@ -6,8 +6,7 @@ use std::fmt::Error;
 /// The first of these members whose encoding is not a single zero.
 pub(super) fn first_set(value: &impl Serialize, names: &[&str]) -> Option<&'static str> {
     let search = Search { names, seen: 0, set: None };
-    let found = value.serialize(search);
-    found.expect("the appended members are the last ones of a struct")
+    value.serialize(search).expect("the appended members are the last ones of a struct")
 }
 
 struct Search<'a> {

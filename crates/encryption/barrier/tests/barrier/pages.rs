@@ -21,9 +21,9 @@ fn check_pages(txn: &mut Txn) {
         let mut paged: Vec<String> = Vec::new();
         loop {
             let after = paged.last().map_or("", String::as_str);
-            let page =
-                txn.page(&name(&["dir"]), depth, after, 70, |_| true, ScanGuard::PointInTime);
-            let page = page.unwrap();
+            let page = txn
+                .page(&name(&["dir"]), depth, after, 70, |_| true, ScanGuard::PointInTime)
+                .unwrap();
             if page.is_empty() {
                 break;
             }

@@ -165,8 +165,7 @@ async fn shares_and_nodes_survive_new_root_keys() {
     let old_ring = cluster.keyring();
     for _ in 0..2 {
         rotate(&one).await;
-        let rotated = change(&one, |txn| txn.key_admin().rotate_root_key().unwrap()).await;
-        rotated.unwrap();
+        change(&one, |txn| txn.key_admin().rotate_root_key().unwrap()).await.unwrap();
     }
     for node in [&one, &away, &cluster.node().await] {
         put(node, NamespaceId::ROOT, "more").await;

@@ -52,8 +52,7 @@ impl Node {
     }
 
     async fn begin(&self) -> Txn {
-        let begun = self.barrier.begin(Freshness::Linearizable, SOON).await;
-        begun.unwrap()
+        self.barrier.begin(Freshness::Linearizable, SOON).await.unwrap()
     }
 
     async fn put(&self, key: &str, text: &str) {
@@ -69,13 +68,11 @@ impl Node {
     }
 
     fn save(&self) -> Vec<u8> {
-        let parts = self.barrier.snapshot().unwrap();
-        parts.flat_map(Result::unwrap).collect()
+        self.barrier.snapshot().unwrap().flat_map(Result::unwrap).collect()
     }
 
     fn save_archive(&self) -> Vec<u8> {
-        let pieces = self.barrier.snapshot().unwrap().archived();
-        pieces.flat_map(Result::unwrap).collect()
+        self.barrier.snapshot().unwrap().archived().flat_map(Result::unwrap).collect()
     }
 
     async fn restore(&self, file: &[u8], restorer: Restorer) -> Result<(), RestoreError> {
@@ -97,8 +94,7 @@ impl Node {
             *kept.lock().unwrap() = old;
             Ok(read)
         });
-        let restored = self.barrier.restore(&snapshot, source, restorer, keep);
-        restored.await.map(drop)
+        self.barrier.restore(&snapshot, source, restorer, keep).await.map(drop)
     }
 }
 

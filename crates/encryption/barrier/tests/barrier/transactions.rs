@@ -286,9 +286,9 @@ async fn values_are_read_in_steps_without_conflicts() {
     let mut seen = Vec::new();
     for expected in [140, 140, 20, 0] {
         let mut txn = begin(&barrier).await;
-        let step =
-            txn.read_below::<Thing>(&name(&["values"]), &mut cursor, 140, ScanGuard::PointInTime);
-        let step = step.unwrap();
+        let step = txn
+            .read_below::<Thing>(&name(&["values"]), &mut cursor, 140, ScanGuard::PointInTime)
+            .unwrap();
         assert_eq!(step.len(), expected);
         seen.extend(step.into_iter().map(|(last, value)| {
             assert_eq!(last, value.0);

@@ -122,8 +122,12 @@ impl Keyring {
             return Ok(Arc::clone(key));
         }
         drop(derived);
-        let found = self.parts.terms.iter().find(|known| known.info.term == term);
-        let found = found.ok_or(RecordKeyError::UnknownTerm(term))?;
+        let found = self
+            .parts
+            .terms
+            .iter()
+            .find(|known| known.info.term == term)
+            .ok_or(RecordKeyError::UnknownTerm(term))?;
         let term_key = found.key.as_ref().ok_or(RecordKeyError::Retired(term))?;
         let key = Arc::new(derive_record_key(term_key, namespace, seed));
         let mut derived = self.derived.write().unwrap_or_else(PoisonError::into_inner);
@@ -158,8 +162,12 @@ impl Keyring {
     /// # Errors
     /// If the term is unknown or active.
     pub fn retire(&mut self, term: u32) -> Result<(), RetireError> {
-        let found = self.parts.terms.iter_mut().find(|known| known.info.term == term);
-        let found = found.ok_or(RetireError::Unknown(term))?;
+        let found = self
+            .parts
+            .terms
+            .iter_mut()
+            .find(|known| known.info.term == term)
+            .ok_or(RetireError::Unknown(term))?;
         if found.info.state == TermState::Active {
             return Err(RetireError::Active(term));
         }
@@ -173,8 +181,7 @@ impl Keyring {
     /// The name key of the root namespace. The keys of other namespaces are records in the root namespace.
     #[must_use]
     pub fn name_key(&self) -> &SecretKey {
-        let root = self.parts.names.get(&NamespaceId::ROOT);
-        root.expect("a ring has the root namespace")
+        self.parts.names.get(&NamespaceId::ROOT).expect("a ring has the root namespace")
     }
 
     /// HMAC-SHA-256 of the concatenated prefix and parts, with the newest token key.
@@ -197,8 +204,7 @@ impl Keyring {
     /// The key for batch tokens with this version.
     #[must_use]
     pub fn batch_key_of(&self, version: u32) -> Option<&SecretKey> {
-        let mut keys = self.parts.batch.iter();
-        keys.find(|known| known.version == version).map(|found| &found.key)
+        self.parts.batch.iter().find(|known| known.version == version).map(|found| &found.key)
     }
 
     /// Adds a term, and a key for new batch tokens whose version is the term's number. The older keys still decrypt.

@@ -76,8 +76,7 @@ impl Chain {
     /// When a shared file is malformed.
     pub async fn region(&self) -> Result<Option<String>, Error> {
         let files = SharedConfig::new();
-        let found = files.resolve_region(&self.context).await;
-        found.map_err(|why| Error(why.to_string()))
+        files.resolve_region(&self.context).await.map_err(|why| Error(why.to_string()))
     }
 
     /// The current credentials.

@@ -20,8 +20,7 @@ const PARTITIONS: [(&str, &str, &str); 7] = [
 
 /// The domain of a region's partition, and the region of its IAM.
 fn partition(region: &str) -> (&'static str, &'static str) {
-    let mut partitions = PARTITIONS.into_iter();
-    let found = partitions.find(|(prefix, ..)| region.starts_with(*prefix));
+    let found = PARTITIONS.into_iter().find(|(prefix, ..)| region.starts_with(*prefix));
     found.map_or((DOMAIN, DEFAULT), |(_, domain, iam)| (domain, iam))
 }
 

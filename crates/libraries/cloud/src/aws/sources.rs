@@ -77,8 +77,7 @@ async fn profile(context: &Context) -> Result<Option<Credential>, Error> {
         check_readable(context, variable, usual)?;
     }
     let files = SharedConfig::new();
-    let profile = files.load(context).await;
-    let profile = profile.map_err(|why| failed(FILES, why))?;
+    let profile = files.load(context).await.map_err(|why| failed(FILES, why))?;
     let refused = |what: &str| failed(FILES, format!("the profile {:?} {what}", profile.name()));
     let setting = |name: &str| profile.get(name).filter(|text| !text.is_empty());
     let unsupported = |name: &str| {
@@ -115,8 +114,7 @@ fn check_readable(context: &Context, variable: &str, usual: &str) -> Result<(), 
     let Some(path) = path else {
         return Ok(());
     };
-    let read = io::read(Path::new(&path)).map(drop);
-    read.map_err(|why| failed(FILES, why))
+    io::read(Path::new(&path)).map(drop).map_err(|why| failed(FILES, why))
 }
 
 /// The endpoint of ECS or EKS Pod Identity; `None` if there is none.
@@ -148,8 +146,8 @@ async fn instance(context: &Context) -> Result<Found, Error> {
 }
 
 fn found(source: &'static str, provided: Provided) -> Result<Found, Error> {
-    let credential = provided.map_err(|why| failed(source, reason(&why)))?;
-    let credential = credential
+    let credential = provided
+        .map_err(|why| failed(source, reason(&why)))?
         .filter(|it| !it.access_key_id.is_empty() && !it.secret_access_key.is_empty())
         .ok_or_else(|| failed(source, "there is no access key"))?;
     let key = Key {

@@ -112,8 +112,7 @@ impl Chain {
             return Err(failed("this is not a virtual machine"));
         }
         let url = self.metadata_url("instance?api-version=2021-02-01");
-        let body = get(url, METADATA_HEADER).await;
-        let body = body.map_err(|why| failed(&why))?;
+        let body = get(url, METADATA_HEADER).await.map_err(|why| failed(&why))?;
         let body: Json = serde_json::from_slice(&body).unwrap_or_default();
         let text = |name: &str| body["compute"][name].as_str().map(str::to_owned);
         let required = |name: &str| text(name).ok_or_else(|| failed("the response is malformed"));

@@ -50,8 +50,8 @@ impl Token {
             let seconds = number.as_u64().or_else(|| number.as_str()?.parse().ok())?;
             start.checked_add(Duration::from_secs(seconds))
         };
-        let expires = after(SystemTime::UNIX_EPOCH, "expires_on");
-        let expires = expires.or_else(|| after(SystemTime::now(), "expires_in"));
+        let expires = after(SystemTime::UNIX_EPOCH, "expires_on")
+            .or_else(|| after(SystemTime::now(), "expires_in"));
         let text = Zeroizing::new(text.to_owned());
         Some(Expiring::new(Self { text, source }, expires))
     }

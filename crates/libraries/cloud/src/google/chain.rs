@@ -181,11 +181,13 @@ impl Chain {
         let why = |error: reqsign_core::Error| http.failure().unwrap_or_else(|| error.to_string());
         let credential = provided.map_err(|error| unavailable(source, why(error)))?;
         let token = credential.as_ref().and_then(|credential| credential.token());
-        let token = token.filter(|token| !token.access_token().is_empty());
-        let token = token.ok_or_else(|| unavailable(source, "there is no access token"))?;
+        let token = token
+            .filter(|token| !token.access_token().is_empty())
+            .ok_or_else(|| unavailable(source, "there is no access token"))?;
         let named = self.variable("GOOGLE_CLOUD_UNIVERSE_DOMAIN");
-        let domain = file.and_then(|file| file.facts.universe_domain);
-        let domain = domain.unwrap_or_else(|| named.unwrap_or(DOMAIN).to_owned());
+        let domain = file
+            .and_then(|file| file.facts.universe_domain)
+            .unwrap_or_else(|| named.unwrap_or(DOMAIN).to_owned());
         self.logged.call_once(|| tracing::info!(source, "google credentials found"));
         let expires = token.expires_at().map(Timestamp::as_system_time);
         let secret = Zeroizing::new(token.access_token().to_owned());

@@ -55,8 +55,8 @@ impl Chain {
         };
         let http = self.http();
         let body = Zeroizing::new(http.send(call).await.map_err(|why| failed(&why))?);
-        let signed = serde_json::from_slice::<Signed>(&body);
-        let signed = signed.map_err(|_| failed("Google answered with unexpected data"))?;
+        let signed = serde_json::from_slice::<Signed>(&body)
+            .map_err(|_| failed("Google answered with unexpected data"))?;
         Ok(Zeroizing::new(signed.signed_jwt))
     }
 }

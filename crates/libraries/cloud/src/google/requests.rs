@@ -34,8 +34,7 @@ impl Http {
             io::ask_metadata(call).await
         };
         let host = url.host_str().unwrap_or_default();
-        let body = answer.and_then(io::accepted);
-        body.map_err(|why| format!("{host}: {why}"))
+        answer.and_then(io::accepted).map_err(|why| format!("{host}: {why}"))
     }
 }
 

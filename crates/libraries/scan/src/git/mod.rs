@@ -128,8 +128,11 @@ fn scan_changes(
     mut changes: Child,
     report: &Report,
 ) -> Result<(), Error> {
-    let output = changes.stdout.take().map(BufReader::new);
-    let mut output = output.ok_or_else(|| Error::Git("it has no output".to_owned()))?;
+    let mut output = changes
+        .stdout
+        .take()
+        .map(BufReader::new)
+        .ok_or_else(|| Error::Git("it has no output".to_owned()))?;
     let mut objects = Objects::open(repository)?;
     let mut scanned = HashSet::new();
     let mut reported = BTreeSet::new();

@@ -51,8 +51,7 @@ impl Repository {
     fn staged(&self) -> Vec<(String, u64)> {
         let report = Report::default();
         scan_staged(&Scanner::new(None), self.0.path(), &report).unwrap();
-        let findings = report.findings().into_iter();
-        findings.map(|found| (found.place.file, found.line)).collect()
+        report.findings().into_iter().map(|found| (found.place.file, found.line)).collect()
     }
 }
 

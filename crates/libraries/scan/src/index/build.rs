@@ -32,8 +32,7 @@ impl Builder {
     pub fn add(&mut self, value: &str, owned: &Owned) {
         match hardest_part(value) {
             Some(part) => {
-                let owners = self.values.entry(part.to_owned());
-                owners.or_default().insert(owned.clone());
+                self.values.entry(part.to_owned()).or_default().insert(owned.clone());
             }
             None => self.refused += 1,
         }
@@ -135,8 +134,7 @@ fn hardest_part(value: &str) -> Option<&str> {
         public &= !line.starts_with("-----END ");
         is_secret
     });
-    let parts = lines.flat_map(parts).take(PARTS_MAX);
-    let parts = parts.filter(|part| is_random(part.as_bytes()));
+    let parts = lines.flat_map(parts).take(PARTS_MAX).filter(|part| is_random(part.as_bytes()));
     let rated = parts.filter_map(|part| Some((bits(part, revealed(part))?, part)));
     let best = rated.max_by(|(one, _), (other, _)| one.total_cmp(other));
     best.filter(|(bits, part)| *bits >= BITS_MIN && LENGTH.contains(&part.len()))

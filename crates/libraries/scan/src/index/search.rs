@@ -56,8 +56,7 @@ impl Around {
         let side = LENGTH.end() / 2 + WINDOW_BYTES;
         let (before, after) = text.split_at(last + 1);
         let numbered = |bytes: &[u8], first: usize| -> Vec<(usize, u8)> {
-            let all = (first..).zip(bytes.iter().copied());
-            all.filter(|(_, byte)| !is_break(*byte)).collect()
+            (first..).zip(bytes.iter().copied()).filter(|(_, byte)| !is_break(*byte)).collect()
         };
         // Enough for lines that are as short as a value can be.
         let start = before.len().saturating_sub(4 * side);

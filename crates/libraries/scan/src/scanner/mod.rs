@@ -197,8 +197,7 @@ impl Scanner {
         }
         let end = text.len().min(start + SECRET_BYTES_MAX);
         let captures = pattern.captures(text.get(start..end)?)?;
-        let groups = captures.iter().flatten();
-        let secret = groups.last()?;
+        let secret = captures.iter().flatten().last()?;
         let range = start + secret.start()..start + secret.end();
         Some((range, (rule.check)(secret.as_bytes())))
     }
@@ -295,8 +294,7 @@ fn is_allowed(text: &[u8], at: usize) -> bool {
     let before = before.unwrap_or_default().rsplit(is_end).next();
     let after = after.unwrap_or_default().split(is_end).next();
     let contains = |part: Option<&[u8]>| {
-        let mut windows = part.unwrap_or_default().windows(ALLOW.len());
-        windows.any(|window| window == ALLOW)
+        part.unwrap_or_default().windows(ALLOW.len()).any(|window| window == ALLOW)
     };
     contains(before) || contains(after)
 }

@@ -20,7 +20,6 @@ fn upper(length: usize) -> String {
 }
 
 /// A secret for each rule. The rule finds what follows the bar.
-#[expect(clippy::too_many_lines, reason = "one line for each rule")]
 fn examples() -> Vec<(&'static str, String)> {
     let github = part(30);
     let github_check = String::from_utf8(checksum(github.as_bytes()).to_vec()).unwrap();

@@ -63,8 +63,8 @@ fn escape(
     };
     let end = digits.end;
     let digits = rest.get(digits).filter(|digits| !digits.starts_with('+'));
-    let code = digits.and_then(|digits| u32::from_str_radix(digits, radix).ok());
-    let code = code.ok_or(BAD_ESCAPE)?;
+    let code =
+        digits.and_then(|digits| u32::from_str_radix(digits, radix).ok()).ok_or(BAD_ESCAPE)?;
     *chars = rest[end..].chars();
     if matches!(letter, 'u' | 'U') {
         let char = char::from_u32(code).ok_or(BAD_ESCAPE)?;
@@ -96,8 +96,7 @@ pub(super) fn number(text: &str, keeps_digits: bool) -> Read<Value> {
     }
     let plain = written.replace('_', "").to_ascii_lowercase();
     let value = if !is_hex && plain.contains(['.', 'e']) {
-        let float = plain.parse().ok().filter(|float: &f64| float.is_finite());
-        float.map(Value::Float)
+        plain.parse().ok().filter(|float: &f64| float.is_finite()).map(Value::Float)
     } else {
         let (sign, digits) = plain.split_at(usize::from(plain.starts_with(['+', '-'])));
         let (radix, digits) = match digits.split_at_checked(2) {
@@ -107,8 +106,7 @@ pub(super) fn number(text: &str, keeps_digits: bool) -> Read<Value> {
             _ if digits.starts_with('0') => (8, digits),
             _ => (10, digits),
         };
-        let int = i64::from_str_radix(&format!("{sign}{digits}"), radix);
-        int.ok().map(Value::Int)
+        i64::from_str_radix(&format!("{sign}{digits}"), radix).ok().map(Value::Int)
     };
     Ok((value.ok_or(BAD_NUMBER)?, written.len()))
 }

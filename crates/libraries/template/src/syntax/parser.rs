@@ -105,8 +105,7 @@ impl<'a> Parser<'a> {
 
     /// The length of the right delimiter with its trim marker, if it is next.
     fn closing(&self) -> Option<usize> {
-        let marked = self.rest.strip_prefix(SPACE);
-        let marked = marked.and_then(|rest| rest.strip_prefix('-'));
+        let marked = self.rest.strip_prefix(SPACE).and_then(|rest| rest.strip_prefix('-'));
         let right = self.syntax.right;
         match marked {
             Some(rest) if rest.starts_with(right) => Some(right.len() + 2),
@@ -129,8 +128,8 @@ impl<'a> Parser<'a> {
 
     fn close(&mut self) -> Parsed<()> {
         self.skip_space();
-        let length = self.closing();
-        let length = length.ok_or_else(|| self.wrong("an action does not end where it should"))?;
+        let length =
+            self.closing().ok_or_else(|| self.wrong("an action does not end where it should"))?;
         self.advance(length);
         if length > self.syntax.right.len() {
             self.advance(self.rest.len() - self.rest.trim_start_matches(SPACE).len());
@@ -199,8 +198,7 @@ impl<'a> Parser<'a> {
     }
 
     fn comment(&mut self) -> Parsed<()> {
-        let end = self.rest.find("*/");
-        let end = end.ok_or_else(|| self.wrong("a comment is not closed"))?;
+        let end = self.rest.find("*/").ok_or_else(|| self.wrong("a comment is not closed"))?;
         self.advance(end + 2);
         if self.closing().is_none() {
             return Err(self.wrong("the delimiter must directly follow a comment"));

@@ -105,8 +105,8 @@ pub(super) fn delete_links(ctx: &mut Context<'_>, role: &Role) -> Result<(), Txn
 
 fn role_of(ctx: &mut Context<'_>, key: &str) -> Result<Option<Arc<Role>>, Refusal> {
     stored_name(ctx, key)?;
-    let name = key.strip_prefix("role/");
-    let name = name.ok_or_else(|| Refusal::field("key", "must be role/NAME"))?;
+    let name =
+        key.strip_prefix("role/").ok_or_else(|| Refusal::field("key", "must be role/NAME"))?;
     role::named(ctx, name)
 }
 
@@ -195,8 +195,8 @@ impl SecretIdDescription {
 fn put_secret_id(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
     let (accessor, given) =
         described_with_dates::<SecretIdDescription>(ctx.txn.calendar(), data)?.checked(ctx)?;
-    let target = target(ctx, key)?;
-    let target = target.ok_or_else(|| Refusal::Invalid("its role has not moved".to_owned()))?;
+    let target =
+        target(ctx, key)?.ok_or_else(|| Refusal::Invalid("its role has not moved".to_owned()))?;
     let role_key = &target.role.key;
     let mut link =
         Link { accessor, uses: given.uses, expires_ms: given.expires_ms, is_removed: false };

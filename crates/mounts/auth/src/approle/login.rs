@@ -94,8 +94,7 @@ fn verify(ctx: &mut Context<'_>, role_id: &str, secret_id: &str) -> Result<Optio
 /// A token is renewed only while its role exists under the same role ID.
 pub(super) fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
     let name = record_name(ctx.root(), &issuer.alias);
-    let role = ctx.txn.load::<Role>(&name)?;
-    let role = role.ok_or_else(|| {
+    let role = ctx.txn.load::<Role>(&name)?.ok_or_else(|| {
         Refusal::Invalid("the role no longer exists, or has another role ID".to_owned())
     })?;
     Ok(role.settings.clone())

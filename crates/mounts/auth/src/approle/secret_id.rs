@@ -357,15 +357,16 @@ fn metadata(call: &Call) -> Result<Vec<(String, String)>, Refusal> {
         None => return Ok(Vec::new()),
         Some(Json::String(text)) if text.trim().is_empty() => return Ok(Vec::new()),
         Some(Json::String(text)) => {
-            let decoded = STANDARD.decode(text.replace(['\r', '\n'], "")).ok();
-            let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
+            let decoded = STANDARD
+                .decode(text.replace(['\r', '\n'], ""))
+                .ok()
+                .and_then(|bytes| String::from_utf8(bytes).ok());
             let text = decoded.as_ref().unwrap_or(text).trim();
             if text.starts_with('{') {
                 text.into()
             } else {
                 // Unlike in other maps, commas separate the pairs here, as in Vault.
-                let pairs = text.split(',').map(str::trim);
-                pairs.filter(|pair| !pair.is_empty()).collect()
+                text.split(',').map(str::trim).filter(|pair| !pair.is_empty()).collect()
             }
         }
         Some(object) => object.clone(),

@@ -244,8 +244,8 @@ fn read_client(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     if config.no_client {
         return Err(Refusal::NotFound);
     }
-    let headers = config.allowed_sts_header_values.iter();
-    let headers: Vec<String> = headers.map(|name| header_name(name)).collect();
+    let headers: Vec<String> =
+        config.allowed_sts_header_values.iter().map(|name| header_name(name)).collect();
     let mut shown = json!({
         "sts_endpoint": config.sts_endpoint,
         "sts_region": config.sts_region,

@@ -64,8 +64,8 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let question = WhoSigned::parse(&call.fields, &config).map_err(Refusal::Invalid)?;
     let verdict = ctx.lookup(&question)?;
     let signer = signer(&verdict)?;
-    let principal = arn::canonical(&signer.arn);
-    let principal = principal.ok_or_else(|| refused("only users and roles of AWS can log in"))?;
+    let principal = arn::canonical(&signer.arn)
+        .ok_or_else(|| refused("only users and roles of AWS can log in"))?;
     let name = match call.fields.text("role").unwrap_or_default() {
         "" => holdfast_contract::normal_name(arn::short_name(&principal)),
         name => short("role", name)?.to_owned(),

@@ -122,8 +122,10 @@ impl Lookup for WhoSigned {
 
     fn run(&self) -> BoxFuture<'_, Result<Verdict, LookupError>> {
         Box::pin(async {
-            let kind = self.headers.get("content-type");
-            let kind = kind.map_or("application/x-www-form-urlencoded", String::as_str);
+            let kind = self
+                .headers
+                .get("content-type")
+                .map_or("application/x-www-form-urlencoded", String::as_str);
             let url = &self.endpoint.url;
             let mut request = match &self.parameters {
                 Parameters::Body(body) => Request::post(url).body(kind, body.as_bytes().to_vec()),
@@ -138,8 +140,8 @@ impl Lookup for WhoSigned {
                 request = request.header(HOST, host.as_str());
             }
             for (name, value) in &self.headers {
-                let name = HeaderName::from_bytes(name.as_bytes());
-                let name = name.map_err(|_| failed("the signed request has an invalid header"))?;
+                let name = HeaderName::from_bytes(name.as_bytes())
+                    .map_err(|_| failed("the signed request has an invalid header"))?;
                 request = request.header(name, value.as_str());
             }
             let answer = request.send().await.map_err(|error| {
@@ -149,8 +151,9 @@ impl Lookup for WhoSigned {
             if answer.status != 200 {
                 return refusal(answer.status, sts_error_code(&answer.body));
             }
-            let answer = answer.json::<Answer>();
-            let answer = answer.map_err(|_| failed("AWS STS answered with unexpected data"))?;
+            let answer = answer
+                .json::<Answer>()
+                .map_err(|_| failed("AWS STS answered with unexpected data"))?;
             let response = answer.get_caller_identity_response;
             Ok(Verdict::Signed(response.get_caller_identity_result))
         })
@@ -238,8 +241,10 @@ impl WhoSigned {
     pub(super) fn parse(fields: &Fields, config: &Config) -> Result<Self, String> {
         let url = decode(fields.text("iam_request_url")).ok_or("iam_request_url is invalid")?;
         let (parameters, url) = Parameters::parse(fields, &url)?;
-        let given = fields.json("iam_request_headers").and_then(headers);
-        let given = given.ok_or("iam_request_headers is invalid, or has a header twice")?;
+        let given = fields
+            .json("iam_request_headers")
+            .and_then(headers)
+            .ok_or("iam_request_headers is invalid, or has a header twice")?;
         let authorization = given.get("authorization");
         let (scope, signed) = parameters.signature(authorization)?;
         // KEY/DATE/REGION/sts/aws4_request
@@ -265,8 +270,8 @@ impl WhoSigned {
             if name == "accept" && value == "application/json" {
                 continue;
             }
-            let extra = config.allowed_sts_header_values.iter();
-            let mut extra = extra.map(|name| name.to_ascii_lowercase());
+            let mut extra =
+                config.allowed_sts_header_values.iter().map(|name| name.to_ascii_lowercase());
             if SENT.contains(&name.as_str())
                 || SENT_IF_SIGNED.contains(&name.as_str()) && is_signed(name)
                 || name.as_str() == SERVER_ID

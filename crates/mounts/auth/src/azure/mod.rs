@@ -69,8 +69,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let config = Config::require(ctx)?;
     let tenant = config.tenant()?;
     let identity = Identity::of(ctx, &tenant, &config.resource, jwt)?;
-    let role = role::load(ctx, name)?.filter(|role| role.admits(&identity));
-    let role = role.ok_or_else(|| {
+    let role = role::load(ctx, name)?.filter(|role| role.admits(&identity)).ok_or_else(|| {
         refused("invalid role name, or the role is not for this service principal or its groups")
     })?;
     let found = place::check(ctx, &tenant, &role.bound, &identity, &given)?;
@@ -93,8 +92,9 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let role = role::load(ctx, &issuer.role)?.filter(|role| role.admits_principal(&issuer.alias));
-    let role = role.ok_or_else(|| {
+    let role = role::load(ctx, &issuer.role)?
+        .filter(|role| role.admits_principal(&issuer.alias))
+        .ok_or_else(|| {
         refused("the role does not exist any more, or is not for this service principal")
     })?;
     Ok(role.settings.clone())

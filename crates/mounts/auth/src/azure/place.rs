@@ -86,8 +86,8 @@ impl Place {
             "" => None,
             written => {
                 let form = "must have the form /subscriptions/ID/resourceGroups/GROUP/providers/PROVIDER/TYPE/NAME";
-                let id = ResourceId::parse(written);
-                let id = id.ok_or_else(|| Refusal::field("resource_id", form))?;
+                let id = ResourceId::parse(written)
+                    .ok_or_else(|| Refusal::field("resource_id", form))?;
                 Some((written.to_owned(), id))
             }
         };

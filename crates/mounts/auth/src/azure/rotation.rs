@@ -28,8 +28,7 @@ impl Lookup for Add {
 
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
         Box::pin(async {
-            let added = self.0.add_own_secret(&self.1, self.2).await;
-            added.map_err(LookupError::failed)
+            self.0.add_own_secret(&self.1, self.2).await.map_err(LookupError::failed)
         })
     }
 }
@@ -56,10 +55,7 @@ impl Lookup for Remove {
     const WORK: Work = Work::Change;
 
     fn run(&self) -> BoxFuture<'_, Result<(), LookupError>> {
-        Box::pin(async {
-            let removed = self.0.remove_own_secret(&self.1).await;
-            removed.map_err(LookupError::failed)
-        })
+        Box::pin(async { self.0.remove_own_secret(&self.1).await.map_err(LookupError::failed) })
     }
 }
 

@@ -66,9 +66,13 @@ impl Identity {
         if text("oid").is_empty() {
             return Err("the token has no object ID");
         }
-        let groups = claims.get("groups").and_then(Json::as_array);
-        let groups = groups.into_iter().flatten().filter_map(Json::as_str);
-        let groups = groups.filter(|group| !group.is_empty());
+        let groups = claims
+            .get("groups")
+            .and_then(Json::as_array)
+            .into_iter()
+            .flatten()
+            .filter_map(Json::as_str)
+            .filter(|group| !group.is_empty());
         // With a user-assigned identity, `xms_mirid` names the identity and `xms_az_rid` the resource.
         let origin = match text("xms_az_rid") {
             "" => text("xms_mirid"),

@@ -152,13 +152,11 @@ impl<'a> Certificate<'a> {
     }
 
     pub(super) fn units(&self) -> Vec<&str> {
-        let units = self.0.subject().iter_organizational_unit();
-        units.filter_map(|unit| unit.as_str().ok()).collect()
+        self.0.subject().iter_organizational_unit().filter_map(|unit| unit.as_str().ok()).collect()
     }
 
     pub(super) fn organizations(&self) -> Vec<&str> {
-        let names = self.0.subject().iter_organization();
-        names.filter_map(|name| name.as_str().ok()).collect()
+        self.0.subject().iter_organization().filter_map(|name| name.as_str().ok()).collect()
     }
 
     /// The text in an extension that contains one of ASN.1's string types.
@@ -182,16 +180,15 @@ impl<'a> Certificate<'a> {
     }
 
     fn extension(&self, oid: &str) -> Option<&[u8]> {
-        let mut found = self.0.iter_extensions();
-        let found = found.find(|extension| extension.oid.to_id_string() == oid)?;
+        let found =
+            self.0.iter_extensions().find(|extension| extension.oid.to_id_string() == oid)?;
         Some(found.value)
     }
 
     /// The name of the identity: the common name or, without one, the first alternative name.
     pub(super) fn alias(&self) -> Option<&str> {
         let others = || [self.uris(), self.dns_names(), self.emails()].concat();
-        let name = self.common_name();
-        let name = name.or_else(|| others().first().copied());
+        let name = self.common_name().or_else(|| others().first().copied());
         name.filter(|name| !name.is_empty() && name.len() <= crate::NAME_BYTES_MAX)
     }
 

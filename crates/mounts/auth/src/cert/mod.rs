@@ -333,8 +333,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let refused =
         || Refusal::Invalid("invalid certificate or no client certificate supplied".to_owned());
     let chain = Arc::clone(&ctx.client.certificates);
-    let client = chain.first().and_then(|der| Certificate::parse(der));
-    let client = client.ok_or_else(refused)?;
+    let client = chain.first().and_then(|der| Certificate::parse(der)).ok_or_else(refused)?;
     let roles = match call.fields.text("name").unwrap_or_default() {
         "" => names(ctx, "role")?,
         name => vec![short("name", name)?.to_owned()],
@@ -379,8 +378,7 @@ fn identifiers(chain: &[Vec<u8>]) -> Option<String> {
 /// A token is renewed only with its certificate, and while the role accepts that and has the same policies.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
     let refused = |text: &str| Refusal::Invalid(text.to_owned());
-    let role = load(ctx, &issuer.role)?;
-    let role = role.ok_or_else(|| refused("the role no longer exists"))?;
+    let role = load(ctx, &issuer.role)?.ok_or_else(|| refused("the role no longer exists"))?;
     if role.settings.policies != issuer.policies {
         return Err(refused("policies have changed, not renewing"));
     }

@@ -171,8 +171,7 @@ pub(super) fn permits(
     trusted: &[Vec<u8>],
 ) -> Result<bool, Refusal> {
     let chain = std::sync::Arc::clone(&ctx.client.certificates);
-    let known = chain.iter().skip(1).chain(trusted);
-    let known = known.chain(&settings.responders);
+    let known = chain.iter().skip(1).chain(trusted).chain(&settings.responders);
     let status =
         match question(&chain, known, settings, ctx.txn.checked_date(ctx.now_ms())?.unix_s()) {
             Some(Question::SelfSigned) => return Ok(true),
@@ -278,8 +277,8 @@ impl Ask {
     async fn ask(&self, server: &str, deadline: Instant) -> Result<Status, String> {
         let issuer = Certificate::parse(&self.issuer).ok_or("invalid issuer")?;
         let client = Certificate::parse(&self.certificate).ok_or("invalid certificate")?;
-        let id = CertificateId::new(issuer.subject_der(), issuer.key(), client.serial());
-        let id = id.ok_or("unusual serial number")?;
+        let id = CertificateId::new(issuer.subject_der(), issuer.key(), client.serial())
+            .ok_or("unusual serial number")?;
         let body = id.request().ok_or("unusual serial number")?;
         let mut failure = "no time left".to_owned();
         for _ in 0..=self.retries {
@@ -311,8 +310,9 @@ impl Ask {
         }
         let data = ResponseData::from_der(&data).map_err(|_| "malformed answer")?;
         let mut answers = data.responses.iter();
-        let found = answers.find(|found| found.certificate.is_same(id));
-        let found = found.ok_or("the answer is about another certificate")?;
+        let found = answers
+            .find(|found| found.certificate.is_same(id))
+            .ok_or("the answer is about another certificate")?;
         if !self.is_current(found) {
             return Err("the answer is outdated");
         }

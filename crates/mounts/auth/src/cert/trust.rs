@@ -66,8 +66,7 @@ impl Check<'_> {
 
     /// Whether it may issue certificates and is valid.
     fn is_authority(&self, der: &[u8]) -> bool {
-        let parsed = Certificate::parse(der);
-        parsed.is_some_and(|found| found.is_authority() && self.is_usable(&found))
+        Certificate::parse(der).is_some_and(|found| found.is_authority() && self.is_usable(&found))
     }
 
     /// The first role with an authority to which the chain leads. All authorities are tried in one search, which limits
@@ -76,11 +75,13 @@ impl Check<'_> {
         let ders: Vec<CertificateDer<'_>> =
             self.chain.iter().map(|der| der.as_slice().into()).collect();
         let (client, others) = ders.split_first()?;
-        let trusted = roles.iter().flat_map(|named| {
-            let authorities = named.1.trusted.iter().filter(|der| self.is_authority(der));
-            authorities.map(|der| (*named, CertificateDer::from(der.as_slice())))
-        });
-        let trusted: Vec<(&Named, CertificateDer<'_>)> = trusted.collect();
+        let trusted: Vec<(&Named, CertificateDer<'_>)> = roles
+            .iter()
+            .flat_map(|named| {
+                let authorities = named.1.trusted.iter().filter(|der| self.is_authority(der));
+                authorities.map(|der| (*named, CertificateDer::from(der.as_slice())))
+            })
+            .collect();
         let mut anchors: Vec<TrustAnchor<'_>> = Vec::new();
         let mut owners: Vec<&Named> = Vec::new();
         let mut roots = Vec::new();

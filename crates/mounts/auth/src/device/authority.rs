@@ -135,8 +135,7 @@ impl Authority {
         ctx: &Context<'_>,
         subject: &Subject<'_>,
     ) -> Result<String, Refusal> {
-        let key = SubjectPublicKeyInfo::from_der(subject.public_key);
-        let key = key.map_err(|_| {
+        let key = SubjectPublicKeyInfo::from_der(subject.public_key).map_err(|_| {
             Refusal::Invalid("the type of the connection's key is not supported".to_owned())
         })?;
         let names = vec![subject.name.to_owned()];

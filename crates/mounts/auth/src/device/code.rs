@@ -36,8 +36,7 @@ impl Code {
 
     /// Reads a code. What follows a second dot is for the device.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let text = text.trim().strip_prefix(PREFIX)?;
-        let text = text.split('.').next()?;
+        let text = text.trim().strip_prefix(PREFIX)?.split('.').next()?;
         let bytes = Zeroizing::new(URL_SAFE_NO_PAD.decode(text).ok()?);
         let (id, rest) = bytes.split_first_chunk()?;
         let (proof, name) = rest.split_first_chunk()?;

@@ -319,8 +319,7 @@ fn invited(
         Refusal::Invalid(text.to_owned())
     };
     let code = Code::parse(call.fields.text("code").unwrap_or_default());
-    let code = code.filter(|code| code.is_genuine(ctx));
-    let code = code.ok_or_else(refused)?;
+    let code = code.filter(|code| code.is_genuine(ctx)).ok_or_else(refused)?;
     let device = load(ctx, &code.name)?.ok_or_else(refused)?;
     let is_open = device.code == code.id && device.code_ends_ms > ctx.now_ms();
     let is_own =

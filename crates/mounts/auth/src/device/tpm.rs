@@ -72,8 +72,7 @@ pub(super) fn challenge(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Ref
     let certificate = STANDARD.decode(given.unwrap_or_default()).ok();
     let authorities = config(ctx)?.tpm_authorities;
     let now_s = ctx.txn.checked_date(ctx.now_ms())?.unix_s();
-    let endorsed = certificate.and_then(|der| endorsed_key(&authorities, &der, now_s));
-    let endorsed = endorsed.ok_or_else(|| {
+    let endorsed = certificate.and_then(|der| endorsed_key(&authorities, &der, now_s)).ok_or_else(|| {
         let text = "is not an RSA certificate that one of tpm_authorities in the auth method's configuration has issued";
         Refusal::field("endorsement_certificate", text)
     })?;
@@ -99,8 +98,7 @@ fn endorsed_key(authorities: &[Vec<u8>], certificate: &[u8], now_s: u64) -> Opti
     let algorithms = webpki::ALL_VERIFICATION_ALGS;
     let usage = KeyUsage::required_if_present(ENDORSEMENT);
     let verified = EndEntityCert::try_from(&der).and_then(|endorsement| {
-        let path = endorsement.verify_for_usage(algorithms, &anchors, &[], time, usage, None, None);
-        path.map(drop)
+        endorsement.verify_for_usage(algorithms, &anchors, &[], time, usage, None, None).map(drop)
     });
     if verified.is_err() {
         anchor_of(certificate, &[], &authorities, Purpose::Other(ENDORSEMENT), time)?;
@@ -131,9 +129,9 @@ fn credential(
     name: &[u8],
     secret: &[u8; 32],
 ) -> Result<Vec<u8>, Refusal> {
-    let encrypted_seed = endorsed.encrypt_oaep_for(Hash::Sha256, b"IDENTITY\0", seed);
-    let encrypted_seed =
-        encrypted_seed.map_err(|_| Refusal::Internal("cannot encrypt for a TPM"))?;
+    let encrypted_seed = endorsed
+        .encrypt_oaep_for(Hash::Sha256, b"IDENTITY\0", seed)
+        .map_err(|_| Refusal::Internal("cannot encrypt for a TPM"))?;
     let key = derive(seed, b"STORAGE", name, 128);
     let key = Array::try_from(&key[..16]).map_err(|_| Refusal::Internal("length of a key"))?;
     let mut identity = [&[0, 32][..], secret].concat();

@@ -40,8 +40,9 @@ pub(super) fn check(
     now_s: u64,
 ) -> Result<Proof, Refusal> {
     let claim = |name: &str| claims.get(name).unwrap_or(&Json::Null);
-    let expires_s = claim("exp").as_u64();
-    let Some(expires_s) = expires_s.filter(|at_s| at_s.saturating_add(CLOCK_S) >= now_s) else {
+    let Some(expires_s) =
+        claim("exp").as_u64().filter(|at_s| at_s.saturating_add(CLOCK_S) >= now_s)
+    else {
         return Err(refused("JWT is expired or does not have proper 'exp' claim"));
     };
     let start = claim("nbf");

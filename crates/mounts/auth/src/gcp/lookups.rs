@@ -27,10 +27,7 @@ impl Lookup for Verify {
     const WORK: Work = Work::Network;
 
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
-        Box::pin(async {
-            let verified = verify_jwt(&self.token, &self.endpoint).await;
-            verified.map_err(unavailable)
-        })
+        Box::pin(async { verify_jwt(&self.token, &self.endpoint).await.map_err(unavailable) })
     }
 }
 

@@ -76,8 +76,9 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             "the role does not exist or is not for this address, or no key of Google or of the JWT's subject has signed the JWT",
         )
     };
-    let role = role::load(ctx, name)?.filter(|role| role.settings.admits(ctx.client.ip()));
-    let role = role.ok_or_else(|| unverified(ctx, "there is no such role for this address"))?;
+    let role = role::load(ctx, name)?
+        .filter(|role| role.settings.admits(ctx.client.ip()))
+        .ok_or_else(|| unverified(ctx, "there is no such role for this address"))?;
     let config = Config::load(ctx)?;
     let verified = ctx.lookup(&Verify {
         token: Zeroizing::new(token.to_owned()),
@@ -212,13 +213,13 @@ fn metadata(
 
 /// A token is renewed only while its role has the same policies, and still admits its account and instance.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let role = role::load(ctx, &issuer.role)?;
-    let role = role.ok_or_else(|| refused("the role no longer exists"))?;
+    let role =
+        role::load(ctx, &issuer.role)?.ok_or_else(|| refused("the role no longer exists"))?;
     if role.settings.policies != issuer.policies {
         return Err(refused("policies on the role have changed, cannot renew"));
     }
-    let proof = serde_json::from_str::<Proof>(&issuer.proof);
-    let proof = proof.map_err(|_| Refusal::Internal("invalid proof"))?;
+    let proof = serde_json::from_str::<Proof>(&issuer.proof)
+        .map_err(|_| Refusal::Internal("invalid proof"))?;
     let config = Config::load(ctx)?;
     authorize(ctx, &config, &role, &proof)?;
     Ok(role.settings.clone())

@@ -366,8 +366,7 @@ fn to_edit(ctx: &mut Context<'_>, call: &Call, kind: Type) -> Result<(Role, Vec<
     if removed.is_empty() && call.fields.texts("add").unwrap_or_default().is_empty() {
         return Err(refused("must provide at least one value to add or remove"));
     }
-    let role = load(ctx, call.param("name"))?;
-    let role = role.ok_or_else(|| refused("the role does not exist"))?;
+    let role = load(ctx, call.param("name"))?.ok_or_else(|| refused("the role does not exist"))?;
     if role.kind != kind {
         let (own, needed) = (role.kind.name(), kind.name());
         let text =

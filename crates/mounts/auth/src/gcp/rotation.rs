@@ -54,8 +54,7 @@ impl Lookup for Upload {
         Box::pin(async {
             let certificate = certificate(&self.key).map_err(LookupError::failed)?;
             let client = self.by.client().await.map_err(LookupError::failed)?;
-            let id = client.upload_key(&self.email, &certificate).await;
-            id.map_err(LookupError::failed)
+            client.upload_key(&self.email, &certificate).await.map_err(LookupError::failed)
         })
     }
 }

@@ -166,8 +166,7 @@ impl Attempt {
         let invalid = || Refusal::Invalid("Expired or missing OAuth state.".to_owned());
         let state = call.fields.text("state").unwrap_or_default();
         let bytes = URL_SAFE_NO_PAD.decode(state).ok();
-        let bytes = bytes.filter(|bytes| bytes.len() <= STATE_BYTES_MAX);
-        let bytes = bytes.ok_or_else(invalid)?;
+        let bytes = bytes.filter(|bytes| bytes.len() <= STATE_BYTES_MAX).ok_or_else(invalid)?;
         let (data, mac) = bytes.split_last_chunk::<32>().ok_or_else(invalid)?;
         if !bool::from(keyed(ctx, b"state   ", data).ct_eq(mac)) {
             return Err(invalid());
@@ -345,14 +344,18 @@ fn allows_redirect(role: &Role, given: &str) -> bool {
 
 fn callback(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (attempt, used) = Attempt::of(ctx, call)?;
-    let role = role::load(ctx, &attempt.role)?.filter(|role| role.oidc);
-    let role = role.ok_or_else(|| refused(ctx, "the role no longer exists"))?;
+    let role = role::load(ctx, &attempt.role)?
+        .filter(|role| role.oidc)
+        .ok_or_else(|| refused(ctx, "the role no longer exists"))?;
     let direct = role.mode == Mode::Direct;
     if !direct {
         attempt.check_client(ctx, call)?;
     }
-    let code = call.fields.text("code").filter(|code| !code.is_empty());
-    let code = code.ok_or_else(|| Refusal::Invalid(provider_error(call)))?;
+    let code = call
+        .fields
+        .text("code")
+        .filter(|code| !code.is_empty())
+        .ok_or_else(|| Refusal::Invalid(provider_error(call)))?;
     if direct && used.is_some() {
         return Ok(page("You are logged in. You can close this window.", ""));
     }
@@ -400,8 +403,9 @@ fn provider_error(call: &Call) -> String {
 fn poll(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (attempt, used) = Attempt::of(ctx, call)?;
     attempt.check_client(ctx, call)?;
-    let role = role::load(ctx, &attempt.role)?.filter(|role| role.oidc);
-    let role = role.ok_or_else(|| refused(ctx, "the role no longer exists"))?;
+    let role = role::load(ctx, &attempt.role)?
+        .filter(|role| role.oidc)
+        .ok_or_else(|| refused(ctx, "the role no longer exists"))?;
     let claims = if attempt.device_code.is_empty() {
         let claims = used.ok_or_else(|| Refusal::Invalid("authorization_pending".to_owned()))?;
         serde_json::from_str(&claims).map_err(|_| Refusal::Internal("stored claims"))?

@@ -112,8 +112,8 @@ pub(super) fn check_bounds(claims: &Claims, role: &Role) -> Result<(), Reason> {
         return Err("claim sub does not match".to_owned());
     }
     for bound in &role.bound_claims {
-        let found = find(claims, &bound.claim);
-        let found = found.ok_or_else(|| format!("claim {} is missing", bound.claim))?;
+        let found = find(claims, &bound.claim)
+            .ok_or_else(|| format!("claim {} is missing", bound.claim))?;
         let mut given = items(found).iter().filter_map(scalar);
         if !given.any(|text| bound.values.iter().any(|value| role.allows(value, &text))) {
             return Err(format!("claim {} does not match", bound.claim));
@@ -179,8 +179,8 @@ impl User {
     ) -> Result<Self, Reason> {
         let claim = role.user_claim.as_str();
         let is_name = |name: &&str| !name.is_empty() && name.len() <= NAME_BYTES_MAX;
-        let name = Self::name_in(claims, role);
-        let name = name.ok_or_else(|| format!("claim {claim} is no name of a user"))?;
+        let name = Self::name_in(claims, role)
+            .ok_or_else(|| format!("claim {claim} is no name of a user"))?;
         // `check_strictly` decides whether the claim may be missing.
         let groups = match role.groups_claim.as_str() {
             "" => None,

@@ -111,8 +111,8 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         _ if why == EXPIRED => Refusal::Invalid(REFUSED_AS_EXPIRED.to_owned()),
         refusal => refusal,
     })?;
-    let access_token = call.fields.text("distributed_claim_access_token");
-    let access_token = access_token.unwrap_or_default().trim();
+    let access_token =
+        call.fields.text("distributed_claim_access_token").unwrap_or_default().trim();
     let ca_pem = &config.discovery_ca_pem;
     config.provider.add_groups(ctx, &mut claims, role, access_token, ca_pem)?;
     workspace::add_claims(ctx, &config, role, &mut claims)?;
@@ -146,8 +146,8 @@ fn admit(
     role: &Role,
     claims: &Claims,
 ) -> Result<Reply, Refusal> {
-    let user = User::of(claims, role, config.provider.separator());
-    let user = user.map_err(|why| refused(ctx, &why))?;
+    let user =
+        User::of(claims, role, config.provider.separator()).map_err(|why| refused(ctx, &why))?;
     check_strictly(claims, role)?;
     user.check_size()?;
     let mut metadata = user.metadata;
@@ -165,7 +165,7 @@ fn admit(
 }
 
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let role = role::load(ctx, &issuer.role)?;
-    let role = role.ok_or_else(|| Refusal::Invalid("the role no longer exists".to_owned()))?;
+    let role = role::load(ctx, &issuer.role)?
+        .ok_or_else(|| Refusal::Invalid("the role no longer exists".to_owned()))?;
     Ok(role.settings.clone())
 }

@@ -367,8 +367,7 @@ fn bounds(given: &Json) -> Result<Vec<Bound>, Refusal> {
         let values: Option<Vec<String>> = values.iter().map(super::claims::scalar).collect();
         Some(Bound { claim: claim.clone(), values: values?, is_list })
     };
-    let claims = given.as_object().into_iter().flatten();
-    let bounds: Option<Vec<Bound>> = claims.map(one).collect();
+    let bounds: Option<Vec<Bound>> = given.as_object().into_iter().flatten().map(one).collect();
     bounds.ok_or_else(|| Refusal::field("bound_claims", "values must be strings or lists of them"))
 }
 
@@ -395,9 +394,11 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
     let has_no_types = role.typed_claims.is_empty() && !role.bound_claims.is_empty();
-    let mappings = role.claim_mappings.iter();
-    let mappings = mappings.map(|(claim, key)| (claim.clone(), Json::from(key.as_str())));
-    let mappings: serde_json::Map<String, Json> = mappings.collect();
+    let mappings: serde_json::Map<String, Json> = role
+        .claim_mappings
+        .iter()
+        .map(|(claim, key)| (claim.clone(), Json::from(key.as_str())))
+        .collect();
     let mode = MODES.iter().find(|(_, mode)| *mode == role.mode);
     let mut reply = Reply::json(json!({
         "role_type": if role.oidc { "oidc" } else { "jwt" },

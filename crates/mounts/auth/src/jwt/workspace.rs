@@ -18,8 +18,7 @@ use zeroize::Zeroizing;
 pub(super) const KEY: &str = "gsuite_service_account";
 
 fn text<'a>(settings: &'a Object, name: &str) -> &'a str {
-    let value = settings.get(name);
-    value.and_then(Json::as_str).unwrap_or_default()
+    settings.get(name).and_then(Json::as_str).unwrap_or_default()
 }
 
 /// Terraform sends the number as a string.

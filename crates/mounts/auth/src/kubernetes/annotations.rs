@@ -23,8 +23,7 @@ impl Lookup for Annotations {
 
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
         Box::pin(async {
-            let found = self.cluster.annotations(&self.token, &self.account).await;
-            found.map_err(unavailable)
+            self.cluster.annotations(&self.token, &self.account).await.map_err(unavailable)
         })
     }
 }

@@ -259,8 +259,7 @@ fn read_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = short("name", call.param("name"))?;
-    let known = load_role(ctx, name)?;
-    let mut role = known.map_or_else(Role::default, |role| (*role).clone());
+    let mut role = load_role(ctx, name)?.map_or_else(Role::default, |role| (*role).clone());
     update_settings(&mut role.settings, &call.fields)?;
     role.alias_metadata.update(&call.fields)?;
     for (list, field) in [
@@ -339,8 +338,7 @@ impl Lookup for Review {
                     return Ok(None);
                 }
             }
-            let reviewed = self.cluster.review(&self.token, &self.audiences).await;
-            reviewed.map_err(unavailable)
+            self.cluster.review(&self.token, &self.audiences).await.map_err(unavailable)
         })
     }
 }
@@ -359,8 +357,7 @@ impl Lookup for Labels {
 
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
         Box::pin(async {
-            let labels = self.cluster.labels(&self.token, &self.namespace).await;
-            labels.map_err(unavailable)
+            self.cluster.labels(&self.token, &self.namespace).await.map_err(unavailable)
         })
     }
 }
@@ -378,8 +375,9 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     };
     let role_name = short("role", given("role")?)?.to_owned();
     let token = given("jwt")?.trim().to_owned();
-    let config = ctx.txn.load::<Config>(&config_name(ctx))?;
-    let config = config
+    let config = ctx
+        .txn
+        .load::<Config>(&config_name(ctx))?
         .ok_or_else(|| Refusal::Invalid("could not load backend configuration".to_owned()))?;
     let role = load_role(ctx, &role_name)?;
     match check(ctx, &config, role.as_deref(), &token)? {
@@ -462,8 +460,7 @@ fn audiences(claims: &Claims) -> Vec<String> {
     match claims.get("aud") {
         Some(Json::String(one)) => vec![one.clone()],
         Some(Json::Array(list)) => {
-            let texts = list.iter().filter_map(Json::as_str).take(16);
-            texts.map(str::to_owned).collect()
+            list.iter().filter_map(Json::as_str).take(16).map(str::to_owned).collect()
         }
         _ => Vec::new(),
     }
@@ -478,8 +475,10 @@ fn admitted(
 ) -> Login {
     let ServiceAccount { namespace, name, uid } = account;
     // Tokens from before Kubernetes 1.24 belong to a secret.
-    let secret = claims.get("kubernetes.io/serviceaccount/secret.name");
-    let secret = secret.and_then(Json::as_str).unwrap_or_default();
+    let secret = claims
+        .get("kubernetes.io/serviceaccount/secret.name")
+        .and_then(Json::as_str)
+        .unwrap_or_default();
     let metadata = [
         ("role", role_name.as_str()),
         ("service_account_name", &name),
@@ -500,8 +499,8 @@ fn admitted(
 }
 
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let role = load_role(ctx, &issuer.role)?;
-    let role = role.ok_or_else(|| Refusal::Invalid("the role no longer exists".to_owned()))?;
+    let role = load_role(ctx, &issuer.role)?
+        .ok_or_else(|| Refusal::Invalid("the role no longer exists".to_owned()))?;
     Ok(role.settings.clone())
 }
 

@@ -408,8 +408,7 @@ impl Config {
     }
 
     fn urls(&self) -> impl Iterator<Item = &str> {
-        let urls = self.url.split(',').map(str::trim);
-        urls.filter(|url| !url.is_empty())
+        self.url.split(',').map(str::trim).filter(|url| !url.is_empty())
     }
 
     pub(super) fn server(&self) -> Server {

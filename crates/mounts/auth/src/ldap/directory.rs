@@ -50,10 +50,7 @@ impl Lookup for Ask {
     const WORK: Work = Work::Network;
 
     fn run(&self) -> BoxFuture<'_, Result<Found, LookupError>> {
-        Box::pin(async {
-            let found = self.answer().await;
-            found.map_err(|why| LookupError::Failed(why.to_string()))
-        })
+        Box::pin(async { self.answer().await.map_err(|why| LookupError::Failed(why.to_string())) })
     }
 }
 
@@ -173,11 +170,11 @@ impl Ask {
         if config.upndomain.is_empty() || config.has_vault_names {
             return entry.texts(&config.userattr).map(str::to_owned).collect();
         }
-        let principals = entry.texts(PRINCIPAL).filter_map(|name| name.rsplit_once('@'));
-        let principals =
-            principals.filter(|(_, domain)| domain.eq_ignore_ascii_case(&config.upndomain));
-        let names = principals.map(|(name, _)| name).chain(entry.texts(ACCOUNT));
-        names.map(str::to_owned).collect()
+        let principals = entry
+            .texts(PRINCIPAL)
+            .filter_map(|name| name.rsplit_once('@'))
+            .filter(|(_, domain)| domain.eq_ignore_ascii_case(&config.upndomain));
+        principals.map(|(name, _)| name).chain(entry.texts(ACCOUNT)).map(str::to_owned).collect()
     }
 
     /// The entry of a user. There is none if the filter matches several.

@@ -177,8 +177,11 @@ fn write_grant(
     let case_sensitive = is_case_sensitive(ctx)?;
     let sorted = |field: &str| {
         let given = texts(&call.fields, field)?.unwrap_or_default();
-        let names = given.iter().map(|name| group_name(case_sensitive, name));
-        let names: BTreeSet<String> = names.filter(|name| !name.is_empty()).collect();
+        let names: BTreeSet<String> = given
+            .iter()
+            .map(|name| group_name(case_sensitive, name))
+            .filter(|name| !name.is_empty())
+            .collect();
         Ok::<_, Refusal>(Vec::from_iter(names))
     };
     let grant = Grant { policies: sorted("policies")?, groups: sorted("groups")? };
@@ -239,8 +242,8 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         alias: alias.to_owned(),
         text: "invalid credentials: invalid username or password",
     };
-    let config = config(ctx)?;
-    let config = config.ok_or_else(|| Refusal::Invalid("ldap is not configured".to_owned()))?;
+    let config =
+        config(ctx)?.ok_or_else(|| Refusal::Invalid("ldap is not configured".to_owned()))?;
     if ctx.is_locked_out(&username)? {
         return Err(Refusal::Denied);
     }

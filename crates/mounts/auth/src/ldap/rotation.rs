@@ -43,8 +43,7 @@ impl SetPassword {
 }
 
 pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let known = super::config(ctx)?.filter(|config| config.has_account());
-    let known = known.ok_or_else(|| {
+    let known = super::config(ctx)?.filter(|config| config.has_account()).ok_or_else(|| {
         let text =
             "auth is not using authenticated search, no root to rotate; set binddn and bindpass";
         Refusal::Invalid(text.to_owned())

@@ -128,8 +128,7 @@ impl Error {
     /// A code that is one word is shown to everyone: callers decide by it.
     fn refused(action: &'static str, status: u16, code: &str, message: &str) -> Self {
         let short = |text: &str| {
-            let plain = text.chars().filter(|c| !c.is_control());
-            plain.take(MESSAGE_MAX).collect::<String>()
+            text.chars().filter(|c| !c.is_control()).take(MESSAGE_MAX).collect::<String>()
         };
         Self::Refused {
             action,
@@ -322,8 +321,7 @@ impl Account {
         }
         let kind = "application/x-www-form-urlencoded; charset=utf-8";
         // `max_retries` is the only limit.
-        let request = request.without_retries();
-        let answer = request.body(kind, body.into_bytes()).send().await?;
+        let answer = request.without_retries().body(kind, body.into_bytes()).send().await?;
         let text = String::from_utf8_lossy(&answer.body).into_owned();
         let text = Zeroizing::new(text);
         match answer.status {

@@ -41,8 +41,7 @@ impl Secrets {
         let mut request = json!({ "MaxResults": 100 });
         for _ in 0..PAGES_MAX {
             let answer = self.call("ListSecrets", &request).await?;
-            let secrets = answer["SecretList"].as_array();
-            let page = secrets.ok_or(Error::Unexpected("ListSecrets"))?;
+            let page = answer["SecretList"].as_array().ok_or(Error::Unexpected("ListSecrets"))?;
             let page = page.iter().filter_map(|secret| secret["Name"].as_str());
             names.extend(page.filter(|name| name.starts_with(&self.prefix)).map(str::to_owned));
             match answer["NextToken"].as_str() {

@@ -87,8 +87,7 @@ impl Account {
     /// Asks who owns the key. This needs no rights.
     async fn try_key(&self) -> Result<(), Error> {
         let nothing = Parameters::new();
-        let asked = self.call_once(Service::Sts, "GetCallerIdentity", &nothing);
-        asked.await.map(drop)
+        self.call_once(Service::Sts, "GetCallerIdentity", &nothing).await.map(drop)
     }
 
     pub(super) async fn open(&self, session: &Session) -> Result<Answer, Error> {

@@ -113,8 +113,7 @@ impl Client<'_> {
     pub async fn create_principal(&self, app_id: &str) -> Result<Result<String, Error>, Error> {
         let new = json!({ "appId": app_id });
         let path = "/v1.0/servicePrincipals";
-        let answer = self.call_while(lacks_application, Method::POST, path, Some(&new));
-        let answer = answer.await?;
+        let answer = self.call_while(lacks_application, Method::POST, path, Some(&new)).await?;
         let is_early = lacks_application(&answer);
         match answer.accepted() {
             Err(why) if is_early => Ok(Err(why)),
@@ -169,8 +168,7 @@ impl Client<'_> {
         let key = json!([self.base, self.tenant.id, self.tenant.client_id, id]).to_string();
         let mut changing = CHANGING.lock();
         changing.retain(|_, lock| lock.strong_count() > 0);
-        let lock = changing.get(&key).and_then(Weak::upgrade);
-        let lock = lock.unwrap_or_default();
+        let lock = changing.get(&key).and_then(Weak::upgrade).unwrap_or_default();
         changing.insert(key, Arc::downgrade(&lock));
         lock
     }
@@ -182,8 +180,11 @@ impl Client<'_> {
         let path = format!("/v1.0/applications/{}/addPassword", escape(id));
         let lock = self.lock_of(id);
         let _changing = lock.lock().await;
-        let made = self.call_while(|answer| answer.status == 404, Method::POST, &path, Some(&new));
-        let made: Json = made.await?.accepted()?.json()?;
+        let made: Json = self
+            .call_while(|answer| answer.status == 404, Method::POST, &path, Some(&new))
+            .await?
+            .accepted()?
+            .json()?;
         let secret = Zeroizing::new(text(&made, "secretText"));
         if secret.is_empty() {
             return Err(self.malformed());
@@ -259,7 +260,6 @@ impl Client<'_> {
         let path = format!("/v1.0/groups/{}/members/$ref", escape(group));
         let graph = self.tenant.cloud.graph;
         let body = json!({ "@odata.id": format!("{graph}/v1.0/directoryObjects/{principal}") });
-        let added = self.call_while(is_unknown, Method::POST, &path, Some(&body));
-        added.await?.accepted().map(drop)
+        self.call_while(is_unknown, Method::POST, &path, Some(&body)).await?.accepted().map(drop)
     }
 }

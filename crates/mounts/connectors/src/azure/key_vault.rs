@@ -98,8 +98,7 @@ impl Client<'_> {
         let answer: Json = self.send(request).await?.accepted()?.json()?;
         let value = answer["value"].as_str().unwrap_or_default();
         let bytes = URL_SAFE_NO_PAD.decode(value.trim_end_matches('=')).ok();
-        let bytes = bytes.filter(|bytes| !bytes.is_empty());
-        bytes.map(Zeroizing::new).ok_or_else(|| self.malformed())
+        bytes.filter(|bytes| !bytes.is_empty()).map(Zeroizing::new).ok_or_else(|| self.malformed())
     }
 }
 

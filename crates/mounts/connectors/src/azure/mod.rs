@@ -94,8 +94,7 @@ impl Cloud {
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let name = if name.is_empty() { CLOUDS[0].0 } else { name };
-        let found = CLOUDS.iter().find(|(own, _)| own.eq_ignore_ascii_case(name));
-        found.map(|(_, cloud)| *cloud)
+        CLOUDS.iter().find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, cloud)| *cloud)
     }
 
     /// The cloud of a vault with this address.
@@ -113,8 +112,7 @@ impl Cloud {
         let host = url.trim_end_matches('/');
         let is_in =
             |cloud: &Self| host.strip_suffix(domain(cloud)).is_some_and(|rest| rest.ends_with('.'));
-        let mut clouds = CLOUDS.iter().map(|(_, cloud)| *cloud);
-        clouds.find(is_in).unwrap_or(CLOUDS[0].1)
+        CLOUDS.iter().map(|(_, cloud)| *cloud).find(is_in).unwrap_or(CLOUDS[0].1)
     }
 
     /// The DNS suffix of its storage accounts.

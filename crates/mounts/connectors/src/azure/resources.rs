@@ -111,8 +111,7 @@ impl ResourceId {
 
     /// Its type within the provider, such as `sites/slots`.
     fn kind(&self) -> String {
-        let types = self.0[6..].iter().step_by(2).map(String::as_str);
-        types.collect::<Vec<_>>().join("/")
+        self.0[6..].iter().step_by(2).map(String::as_str).collect::<Vec<_>>().join("/")
     }
 
     fn path(&self) -> String {
@@ -135,8 +134,7 @@ impl Client<'_> {
         let found: Json = answer.accepted()?.json()?;
         let identity = &found["identity"];
         let assigned = identity["userAssignedIdentities"].as_object();
-        let all = assigned.into_iter().flat_map(serde_json::Map::values);
-        let all = all.chain([identity]);
+        let all = assigned.into_iter().flat_map(serde_json::Map::values).chain([identity]);
         let principals = all.filter_map(|identity| identity["principalId"].as_str());
         let scale_set = text(&found["properties"]["virtualMachineScaleSet"], "id");
         Ok(Some(Resource {
@@ -164,8 +162,11 @@ impl Client<'_> {
         let kind = id.kind();
         let mut types = provider["resourceTypes"].as_array().into_iter().flatten();
         let found = types.find(|known| text(known, "resourceType").eq_ignore_ascii_case(&kind));
-        let versions = found.and_then(|found| found["apiVersions"].as_array());
-        let versions = versions.into_iter().flatten().filter_map(Json::as_str);
+        let versions = found
+            .and_then(|found| found["apiVersions"].as_array())
+            .into_iter()
+            .flatten()
+            .filter_map(Json::as_str);
         // Versions are dates.
         let best = versions.max_by_key(|version| (!version.contains("preview"), *version));
         Ok(best.map(str::to_owned))

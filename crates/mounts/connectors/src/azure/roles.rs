@@ -38,8 +38,7 @@ impl Client<'_> {
             "roleDefinitionId": role, "principalId": principal, "principalType": "ServicePrincipal",
         } });
         let path = assignment(scope, id);
-        let assigned = self.call_while(is_unknown, Method::PUT, &path, Some(&body));
-        assigned.await?.accepted().map(drop)
+        self.call_while(is_unknown, Method::PUT, &path, Some(&body)).await?.accepted().map(drop)
     }
 
     /// Removes an assignment of a role.

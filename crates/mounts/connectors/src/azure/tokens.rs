@@ -48,8 +48,7 @@ async fn token_of_chain(
     let chain = CHAIN.get().ok_or_else(|| {
         failed("there is no client secret, and this process has no Azure identity")
     })?;
-    let token = chain.token(wanted).await;
-    token.map_err(|why| failed(&why.to_string()))
+    chain.token(wanted).await.map_err(|why| failed(&why.to_string()))
 }
 
 impl Cloud {
@@ -105,8 +104,7 @@ impl Tenant {
         audience: &str,
         base: &str,
     ) -> Result<Arc<Expiring<Token>>, Error> {
-        let url = Url::parse(base).ok().filter(|_| is_protected(base));
-        let url = url.ok_or(Error::Url)?;
+        let url = Url::parse(base).ok().filter(|_| is_protected(base)).ok_or(Error::Url)?;
         // With its own CA, a mount would accept another server under the cloud's name.
         let is_trusted = is_of_cloud(audience, &url) && self.ca_pem.is_empty();
         let wanted = Wanted {

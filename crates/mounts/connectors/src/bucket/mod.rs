@@ -117,8 +117,7 @@ impl Bucket {
     pub async fn put(&self, name: &str, body: Vec<u8>) -> Result<(), BucketError> {
         let transport = Transport::new(self, "write a file").once();
         let (store, path) = transport.store(name)?;
-        let written = store.put(&path, body.into()).await;
-        written.map(drop).map_err(|why| transport.cause(&why))
+        store.put(&path, body.into()).await.map(drop).map_err(|why| transport.cause(&why))
     }
 
     /// Reads a part of a file, or of one of its versions. It is empty after the end.
@@ -216,14 +215,12 @@ impl Upload<'_> {
     pub async fn cancel(self) -> Result<(), BucketError> {
         let transport = Transport::new(self.bucket, "abort an upload");
         let (store, path) = transport.store(self.name)?;
-        let aborted = store.abort_multipart(&path, &self.id).await;
-        aborted.map_err(|why| transport.cause(&why))
+        store.abort_multipart(&path, &self.id).await.map_err(|why| transport.cause(&why))
     }
 }
 
 fn parse_time(text: &str) -> Option<OffsetDateTime> {
-    let time = OffsetDateTime::parse(text, &Rfc3339);
-    time.or_else(|_| OffsetDateTime::parse(text, &Rfc2822)).ok()
+    OffsetDateTime::parse(text, &Rfc3339).or_else(|_| OffsetDateTime::parse(text, &Rfc2822)).ok()
 }
 
 fn path_of(name: &str) -> Result<Path, BucketError> {

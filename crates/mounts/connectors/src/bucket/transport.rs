@@ -143,8 +143,8 @@ impl Transport {
         url: &str,
         parse: impl Fn(Response) -> Result<T, BucketError>,
     ) -> Result<T, BucketError> {
-        let request = ::http::Request::builder().method(method).uri(url);
-        let request = request.body(HttpRequestBody::empty());
+        let request =
+            ::http::Request::builder().method(method).uri(url).body(HttpRequestBody::empty());
         Box::pin(self.repeat(request.or(Err(http::Error::Url))?, parse)).await
     }
 
@@ -204,8 +204,8 @@ impl Transport {
         let url = Url::parse(&self.bucket.service_url()?).or(Err(http::Error::Url))?;
         let signed = match &self.bucket.service {
             StorageService::S3(account) => {
-                let key = signing_key(&account.key, "s3", &url).await;
-                let key = key.map_err(|why| unavailable(&why))?;
+                let key =
+                    signing_key(&account.key, "s3", &url).await.map_err(|why| unavailable(&why))?;
                 let credential = AwsCredential {
                     key_id: key.id,
                     secret_key: key.secret.to_string(),
@@ -218,8 +218,10 @@ impl Transport {
                     AzureLogin::Key(key) => AzureCredential::AccessKey(azure_key(key)?),
                     AzureLogin::Identity { client_id, only_managed } => {
                         let cloud = self.bucket.azure_cloud(account)?;
-                        let token = cloud.storage_token(&url, client_id, *only_managed).await;
-                        let token = token.map_err(|why| unavailable(&why))?;
+                        let token = cloud
+                            .storage_token(&url, client_id, *only_managed)
+                            .await
+                            .map_err(|why| unavailable(&why))?;
                         AzureCredential::BearerToken(token.text.to_string())
                     }
                 };
@@ -268,8 +270,7 @@ impl Transport {
         let body = body.to_bytes();
         if matches!(head.method, Method::PUT | Method::POST) {
             head.headers.insert(CONTENT_LENGTH, body.len().into());
-            let kind = head.headers.entry(CONTENT_TYPE);
-            kind.or_insert(HeaderValue::from_static(BYTES));
+            head.headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(BYTES));
         }
         if head.method == Method::PUT {
             let checksum = header(&BASE64.encode(&Md5::digest(&body)))?;
@@ -308,8 +309,7 @@ impl Transport {
             status = 206;
         }
         // The library requires it also of a chunked answer.
-        let length = answer.headers.entry(CONTENT_LENGTH);
-        length.or_insert_with(|| body.len().into());
+        answer.headers.entry(CONTENT_LENGTH).or_insert_with(|| body.len().into());
         let mut response = HttpResponse::new(body.into());
         *response.status_mut() = status.try_into().map_err(|why| self.unexpected(why))?;
         *response.headers_mut() = answer.headers;
@@ -326,8 +326,7 @@ impl HttpConnector for Transport {
 #[async_trait::async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let served = self.serve(request).await;
-        served.map_err(|why| HttpError::new(HttpErrorKind::Unknown, why))
+        self.serve(request).await.map_err(|why| HttpError::new(HttpErrorKind::Unknown, why))
     }
 }
 

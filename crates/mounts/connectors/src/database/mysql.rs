@@ -54,8 +54,7 @@ impl<'a> Address<'a> {
             _ if place.is_empty() => ("127.0.0.1", 3306),
             _ => (place, 3306),
         };
-        let mut options = query.split('&');
-        let tls = options.find_map(|option| option.strip_prefix("tls="));
+        let tls = query.split('&').find_map(|option| option.strip_prefix("tls="));
         Some(Self {
             account: match account.split_once(':') {
                 Some(both) => both,

@@ -74,8 +74,8 @@ pub(super) fn parse(query: &str) -> Result<Options, Error> {
                 options.warning = Some(text);
             }
             "timeout" => {
-                let time = holdfast_types::parse_duration(&value);
-                let time = time.map_err(|_| wrong("must be a duration such as 5s"))?;
+                let time = holdfast_types::parse_duration(&value)
+                    .map_err(|_| wrong("must be a duration such as 5s"))?;
                 if !time.is_zero() {
                     options.connect_timeout = time;
                 }

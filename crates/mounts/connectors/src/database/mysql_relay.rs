@@ -41,8 +41,8 @@ pub(super) async fn open(
     let given = Opts::from(options.clone());
     let host = given.ip_or_hostname();
     let name = if tls_name.is_empty() { host } else { tls_name };
-    let name = ServerName::try_from(name.to_owned());
-    let name = name.map_err(|_| Error::Connect("invalid host name".to_owned()))?;
+    let name = ServerName::try_from(name.to_owned())
+        .map_err(|_| Error::Connect("invalid host name".to_owned()))?;
     let connector = TlsConnector::from(Arc::new(tls));
     let target = Target::Tcp(host, given.tcp_port());
     let opened = outbound::connect(target, |addresses| async move {

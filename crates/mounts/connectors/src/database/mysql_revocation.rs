@@ -201,8 +201,7 @@ async fn listed_hosts(connection: &mut Conn, name: &str) -> Option<BTreeSet<Stri
 pub fn named_hosts(statements: &[String]) -> BTreeSet<String> {
     const QUOTES: [char; 3] = ['\'', '"', '`'];
     let host = |after: &str| {
-        let after = after.trim_start_matches(QUOTES).trim_start();
-        let after = after.strip_prefix('@')?.trim_start();
+        let after = after.trim_start_matches(QUOTES).trim_start().strip_prefix('@')?.trim_start();
         let ends = |c: char| QUOTES.contains(&c) || c.is_whitespace() || c == ';' || c == ',';
         let host = after.trim_start_matches(QUOTES).split(ends).next()?;
         (!host.is_empty() && host != "%").then(|| host.to_owned())

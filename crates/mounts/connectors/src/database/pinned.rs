@@ -60,8 +60,7 @@ async fn postgres_where(
         _ => 0,
     };
     for at in (0..count).map(|step| (first % count + step) % count) {
-        let port = ports.get(at).or(ports.first());
-        let port = port.copied().unwrap_or(POSTGRES_PORT);
+        let port = ports.get(at).or(ports.first()).copied().unwrap_or(POSTGRES_PORT);
         let address = given.get(at).map(IpAddr::to_string);
         let mut socket = None;
         let (target, name) = match (hosts.get(at), address.as_deref()) {
@@ -85,8 +84,7 @@ async fn postgres_where(
             };
             let time = config.get_connect_timeout().copied();
             let late = |_| Err("timed out".into());
-            let done = timeout(time.unwrap_or(super::TIME_MAX), login).await;
-            done.unwrap_or_else(late)
+            timeout(time.unwrap_or(super::TIME_MAX), login).await.unwrap_or_else(late)
         });
         match opened.await {
             Ok(Ok(connected)) => return Ok(Ok(connected)),

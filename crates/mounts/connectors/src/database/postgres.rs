@@ -55,10 +55,7 @@ async fn connect(server: &Server) -> Result<Postgres, Error> {
         Some(password) => vec![password],
         // Without a password, the server may accept the client's certificate.
         None if server.passwords.is_empty() => vec![Vec::new()],
-        None => {
-            let own = server.passwords.iter();
-            own.map(|password| password.as_bytes().to_vec()).collect()
-        }
+        None => server.passwords.iter().map(|password| password.as_bytes().to_vec()).collect(),
     };
     let mut failed = Error::Timeout;
     for password in passwords {

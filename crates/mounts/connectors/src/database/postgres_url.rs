@@ -105,8 +105,7 @@ pub(super) fn settings(server: &Server) -> Result<Settings, Error> {
     if config.get_hosts().is_empty() && config.get_hostaddrs().is_empty() {
         return Err(WRONG);
     }
-    let user = config.get_user().unwrap_or("{{username}}");
-    let user = user.replace("{{name}}", "{{username}}");
+    let user = config.get_user().unwrap_or("{{username}}").replace("{{name}}", "{{username}}");
     config.user(user.replace("{{username}}", &server.username));
     config.application_name(options.application.as_deref().unwrap_or("holdfast"));
     if let Some(database) = &options.database {
@@ -118,8 +117,8 @@ pub(super) fn settings(server: &Server) -> Result<Settings, Error> {
     let (mode, verify) = options.protection(server)?;
     config.ssl_mode(mode);
     let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
-    let tls = tls::client(&server.ca_pem, &server.client_pem, &versions, verify);
-    let mut tls = tls.ok_or(Error::Tls)?;
+    let mut tls =
+        tls::client(&server.ca_pem, &server.client_pem, &versions, verify).ok_or(Error::Tls)?;
     tls.enable_sni = !options.omits_sni;
     Ok(Settings {
         config,

@@ -29,8 +29,12 @@ pub(super) fn check(server: &Server) -> Result<(), Error> {
 fn address(server: &Server) -> Result<(String, u16, Option<ClientConfig>), Error> {
     let wrong = || Error::Url("expected a host and a port");
     let url = Url::parse(&server.url).map_err(|_| wrong())?;
-    let host = url.host_str().filter(|host| !host.is_empty());
-    let host = host.ok_or_else(wrong)?.trim_matches(['[', ']']).to_owned();
+    let host = url
+        .host_str()
+        .filter(|host| !host.is_empty())
+        .ok_or_else(wrong)?
+        .trim_matches(['[', ']'])
+        .to_owned();
     let tls = (url.scheme() == "rediss").then(|| {
         tls::client(&server.ca_pem, "", rustls::DEFAULT_VERSIONS, server.verify()).ok_or(Error::Tls)
     });

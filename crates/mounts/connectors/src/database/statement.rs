@@ -294,8 +294,8 @@ impl Scan {
     fn follows_password(&self) -> bool {
         let plain = Place::Quoted { by: '\'', backslash: false };
         let before = self.done.strip_suffix('\'').unwrap_or_default().trim_end();
-        let keyword = before.len().checked_sub("password".len());
-        let keyword = keyword.and_then(|start| before.get(start..));
+        let keyword =
+            before.len().checked_sub("password".len()).and_then(|start| before.get(start..));
         self.place == plain && keyword.is_some_and(|word| word.eq_ignore_ascii_case("password"))
     }
 }

@@ -82,8 +82,8 @@ impl Key {
         let mut header = Header::new(Algorithm::RS256);
         header.kid = Some(self.id.clone());
         let key = EncodingKey::from_rsa_der(&self.der);
-        let assertion = encode(&header, &claims, &key).map(Zeroizing::new);
-        let assertion = assertion.map_err(|_| Error::Header)?;
+        let assertion =
+            encode(&header, &claims, &key).map(Zeroizing::new).map_err(|_| Error::Header)?;
         let form = [
             ("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"),
             ("assertion", assertion.as_str()),

@@ -55,8 +55,9 @@ impl KeyFile {
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         // The parser's error is discarded, because it may quote the key.
         let file = serde_json::from_str::<File>(text).ok();
-        let file = file.filter(|file| file.kind == "service_account");
-        let file = file.ok_or("must be the JSON file of a service account's key")?;
+        let file = file
+            .filter(|file| file.kind == "service_account")
+            .ok_or("must be the JSON file of a service account's key")?;
         let key = PrivateKey::from_pem(&file.private_key).ok();
         let key = key.filter(|key| key.key_type().rsa_bits().is_some());
         if !is_protected(&file.token_uri) {

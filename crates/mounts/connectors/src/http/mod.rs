@@ -295,8 +295,7 @@ impl Request {
     /// # Errors
     /// When the request is not valid, or there is no complete answer within the limits.
     pub async fn send(self) -> Result<Response, Error> {
-        let url = Url::parse(&self.url).ok().filter(is_web);
-        let url = url.ok_or(Error::Url)?;
+        let url = Url::parse(&self.url).ok().filter(is_web).ok_or(Error::Url)?;
         let started = Instant::now();
         let mut retries = Retries::new(self.repeat, self.timeout);
         loop {
@@ -324,8 +323,11 @@ impl Request {
             };
             let failed =
                 |why: &str| Error::Failed { host: answer.host.clone(), why: why.to_owned() };
-            let next = url.join(location).ok().filter(is_web);
-            let next = next.ok_or_else(|| failed("redirect to an invalid URL"))?;
+            let next = url
+                .join(location)
+                .ok()
+                .filter(is_web)
+                .ok_or_else(|| failed("redirect to an invalid URL"))?;
             if url.scheme() == "https" && next.scheme() != "https" {
                 return Err(failed("redirect from TLS to plain HTTP"));
             }
@@ -383,8 +385,7 @@ impl Request {
         let silence = self.silence_max.unwrap_or(Duration::MAX);
         let sent = self.body.as_ref().map_or(0, |body| body.len() as u64);
         let limit = silence.saturating_add(Duration::from_secs(sent / SLOW_BYTES_PER_S));
-        let answer = timeout(limit, request.send()).await.map_err(silent)?;
-        let mut answer = answer.map_err(failed)?;
+        let mut answer = timeout(limit, request.send()).await.map_err(silent)?.map_err(failed)?;
         let mut body = Zeroizing::new(Vec::new());
         while let Some(chunk) =
             timeout(silence, answer.chunk()).await.map_err(silent)?.map_err(failed)?
@@ -437,8 +438,7 @@ impl Response {
         let error = &body["error"];
         let texts = [&error["message"], &body["error_description"], error];
         let text = texts.into_iter().find_map(Json::as_str)?;
-        let line = text.lines().next()?.chars();
-        let line = line.filter(|c| !c.is_control()).take(REASON_MAX);
+        let line = text.lines().next()?.chars().filter(|c| !c.is_control()).take(REASON_MAX);
         Some(outbound::quote(line.collect()))
     }
 

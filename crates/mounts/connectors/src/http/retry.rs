@@ -110,8 +110,7 @@ mod tests {
         ] {
             let repeats = |repeat| {
                 let mut retries = Retries::new(repeat, TIMEOUT);
-                let wait = retries.wait(status, &headers(asked), Duration::ZERO);
-                wait.is_some()
+                retries.wait(status, &headers(asked), Duration::ZERO).is_some()
             };
             assert_eq!(repeats(Repeat::IfNotDone), of_change, "{status}");
             assert_eq!(repeats(Repeat::IfTemporary), of_idempotent, "{status}");

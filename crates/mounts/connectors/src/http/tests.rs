@@ -30,8 +30,7 @@ async fn answering(text: &str) -> String {
 #[tokio::test]
 async fn answers_are_limited_and_errors_show_no_path() {
     let long = answering("HTTP/1.1 200 OK\r\nContent-Length: 11\r\n\r\nhello world").await;
-    let refused = send(Request::get(&long).answer_bytes_max(10)).await;
-    let text = refused.err().unwrap().to_string();
+    let text = send(Request::get(&long).answer_bytes_max(10)).await.err().unwrap().to_string();
     assert!(text.contains("larger than 10") && !text.contains("canary"));
     let gone = "http://127.0.0.1:1/canary?canary";
     let text = send(Request::get(gone)).await.err().unwrap().to_string();

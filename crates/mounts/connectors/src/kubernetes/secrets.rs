@@ -40,14 +40,15 @@ impl Namespace {
 
 fn value_of(secret: &Json) -> Zeroizing<String> {
     let data = secret["data"].as_object().into_iter().flatten();
-    let decoded = data.map(|(key, value)| {
-        let encoded = value.as_str().unwrap_or_default();
-        let text = STANDARD.decode(encoded).ok();
-        let text = text.and_then(|bytes| String::from_utf8(bytes).ok());
-        // Another one than a text was not written by us. It only has to differ from all texts.
-        (key.as_str(), text.unwrap_or_else(|| format!("\0{encoded}")))
-    });
-    let decoded: BTreeMap<&str, String> = decoded.collect();
+    let decoded: BTreeMap<&str, String> = data
+        .map(|(key, value)| {
+            let encoded = value.as_str().unwrap_or_default();
+            let text =
+                STANDARD.decode(encoded).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+            // Another one than a text was not written by us. It only has to differ from all texts.
+            (key.as_str(), text.unwrap_or_else(|| format!("\0{encoded}")))
+        })
+        .collect();
     Zeroizing::new(json!(decoded).to_string())
 }
 

@@ -105,8 +105,7 @@ impl Connection {
         self.ldap.with_timeout(self.timeout);
         let done = match change {
             Change::Add { dn, attributes } => {
-                let attributes = attributes.iter();
-                let attributes = attributes.map(|own| (own.name.as_bytes(), own.values()));
+                let attributes = attributes.iter().map(|own| (own.name.as_bytes(), own.values()));
                 self.ldap.add(dn, attributes.collect()).await
             }
             Change::Modify { dn, edits } => {

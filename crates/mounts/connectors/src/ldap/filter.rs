@@ -43,8 +43,7 @@ pub fn without_double_parentheses(filter: &str) -> String {
             last_pair = Some((start, at));
         }
     }
-    let kept = filter.char_indices().filter(|(at, _)| is_kept[*at]);
-    kept.map(|(_, c)| c).collect()
+    filter.char_indices().filter(|(at, _)| is_kept[*at]).map(|(_, c)| c).collect()
 }
 
 #[cfg(test)]

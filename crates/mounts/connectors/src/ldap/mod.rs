@@ -199,14 +199,12 @@ impl Entry {
     /// The values of an attribute. Names of attributes ignore case.
     #[must_use]
     pub fn values(&self, attribute: &str) -> &[Vec<u8>] {
-        let found = self.attributes.get(&attribute.to_ascii_lowercase());
-        found.map_or(&[], Vec::as_slice)
+        self.attributes.get(&attribute.to_ascii_lowercase()).map_or(&[], Vec::as_slice)
     }
 
     /// The values of an attribute that are text.
     pub fn texts(&self, attribute: &str) -> impl Iterator<Item = &str> {
-        let values = self.values(attribute).iter();
-        values.filter_map(|value| str::from_utf8(value).ok())
+        self.values(attribute).iter().filter_map(|value| str::from_utf8(value).ok())
     }
 }
 
@@ -232,8 +230,12 @@ impl Connection {
     /// When none does, or the settings are invalid.
     pub async fn open(server: &Server) -> Result<Self, Error> {
         let mut failed = Error::Connect("no URL".to_owned());
-        let urls = server.urls.iter().filter(|url| is_url(url));
-        let urls: Vec<Url> = urls.filter_map(|url| Url::parse(url).ok()).collect();
+        let urls: Vec<Url> = server
+            .urls
+            .iter()
+            .filter(|url| is_url(url))
+            .filter_map(|url| Url::parse(url).ok())
+            .collect();
         for url in &urls {
             let usual = if url.scheme() == "ldaps" { 636 } else { 389 };
             let host = url.host_str().unwrap_or_default();
@@ -310,14 +312,10 @@ impl Connection {
         }
         self.ldap.with_timeout(self.timeout);
         self.ldap.with_search_options(SearchOptions::new().deref(aliases));
-        let found = self.ldap.streaming_search_with(
-            adapters,
-            search.base,
-            scope,
-            search.filter,
-            attributes,
-        );
-        let mut found = found.await?;
+        let mut found = self
+            .ldap
+            .streaming_search_with(adapters, search.base, scope, search.filter, attributes)
+            .await?;
         let mut entries = Vec::new();
         while let Some(entry) = found.next().await? {
             if entries.len() == search.limit {

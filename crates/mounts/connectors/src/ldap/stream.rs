@@ -59,8 +59,8 @@ async fn connect(
             start_tls(&mut remote).await?;
         }
         let connector = TlsConnector::from(Arc::new(server.connection_tls().ok_or(Error::Tls)?));
-        let name = ServerName::try_from(host.to_owned());
-        let name = name.map_err(|_| Error::Connect("invalid host name".to_owned()))?;
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| Error::Connect("invalid host name".to_owned()))?;
         let remote = connector.connect(name, remote).await.map_err(failed)?;
         tasks.spawn(relay(far, remote));
     } else {

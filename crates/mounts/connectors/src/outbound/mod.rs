@@ -106,8 +106,7 @@ pub(crate) struct Filter {
 impl Filter {
     /// That of the current asker.
     pub(crate) fn current() -> Result<Self, Error> {
-        let filter = ASKER.try_with(|asker| asker.filter.clone());
-        filter.map_err(|_| Error::NoAsker)
+        ASKER.try_with(|asker| asker.filter.clone()).map_err(|_| Error::NoAsker)
     }
 
     /// The permitted ones of a host's addresses: at least one.
@@ -214,8 +213,7 @@ pub(crate) fn without_certificate_names(error: String) -> String {
 }
 
 fn namespace() -> String {
-    let known = ASKER.try_with(|asker| asker.namespace.clone());
-    known.unwrap_or_default()
+    ASKER.try_with(|asker| asker.namespace.clone()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -229,8 +227,7 @@ pub(crate) mod tests {
     }
 
     async fn open(target: Target<'_>) -> Result<Vec<SocketAddr>, Error> {
-        let opened = connect(target, |addresses| async { Ok::<_, ()>(addresses) });
-        opened.await.map(Result::unwrap)
+        connect(target, |addresses| async { Ok::<_, ()>(addresses) }).await.map(Result::unwrap)
     }
 
     #[tokio::test]

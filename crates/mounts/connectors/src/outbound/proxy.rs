@@ -201,8 +201,7 @@ impl Proxies {
         if rules.proxy_from_environment {
             let variable = |name: &str| {
                 let set = |name: &str| environment(name).filter(|text| !text.trim().is_empty());
-                let text = set(name).or_else(|| set(&name.to_lowercase()));
-                text.map(Zeroizing::new)
+                set(name).or_else(|| set(&name.to_lowercase())).map(Zeroizing::new)
             };
             let proxy = |name: &'static str| variable(name).map(|text| Proxy::parse(name, &text));
             proxies.https = proxy("HTTPS_PROXY").transpose()?;

@@ -111,8 +111,7 @@ fn unmapped(network: IpNet) -> Option<IpNet> {
         return None;
     };
     let length = network.prefix_len().checked_sub(96)?;
-    let network = Ipv4Net::new(network.addr().to_ipv4_mapped()?, length);
-    network.ok().map(IpNet::V4)
+    Ipv4Net::new(network.addr().to_ipv4_mapped()?, length).ok().map(IpNet::V4)
 }
 
 /// Which lists apply.

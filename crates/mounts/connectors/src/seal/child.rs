@@ -50,7 +50,6 @@ pub(super) async fn run(mut command: Command, input: &[u8]) -> Result<Zeroizing<
     }
     let reason = String::from_utf8_lossy(&reason);
     let line = reason.lines().find(|line| line.starts_with("ERROR: ")).unwrap_or_default();
-    let line = line.chars().filter(|c| !c.is_control()).take(REASON_MAX);
-    let line: String = line.collect();
+    let line: String = line.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect();
     Err(Error::Refused(format!("{program} failed ({status}) {line}").trim_end().to_owned()))
 }

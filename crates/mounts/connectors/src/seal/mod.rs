@@ -166,8 +166,7 @@ impl Seal {
             Self::GcpKms(seal) => Asker::process().scope(seal.encrypt(cluster, key)).await,
             Self::AzureKeyVault(seal) => Asker::process().scope(seal.encrypt(key)).await,
             Self::Pkcs11(seal) => {
-                let encrypted = seal.wrap(cluster, true, key.as_slice()).await;
-                encrypted.map(|bytes| bytes.to_vec())
+                seal.wrap(cluster, true, key.as_slice()).await.map(|bytes| bytes.to_vec())
             }
             Self::Tpm(seal) => seal.encrypt(key).await,
             Self::KeyFile(seal) => seal.encrypt(cluster, key),

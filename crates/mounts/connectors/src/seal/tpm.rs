@@ -81,8 +81,8 @@ impl Tpm {
             std::fs::read(dir.join(name)).map_err(|error| Error::Refused(error.to_string()))
         };
         let (public, private) = (read("public")?, read("private")?);
-        let length = u16::try_from(public.len());
-        let length = length.map_err(|_| Error::refused("the TPM's public part is too long"))?;
+        let length = u16::try_from(public.len())
+            .map_err(|_| Error::refused("the TPM's public part is too long"))?;
         Ok([&length.to_be_bytes()[..], &public, &private].concat())
     }
 

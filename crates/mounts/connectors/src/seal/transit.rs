@@ -83,8 +83,9 @@ impl Transit {
         let text = Zeroizing::new(STANDARD.encode(key));
         let body = json!({ "plaintext": text.as_str() });
         let answer = self.use_key(&self.token()?, "encrypt", body).await?;
-        let ciphertext = answer["data"]["ciphertext"].as_str();
-        let ciphertext = ciphertext.ok_or_else(|| Error::refused("it returned no ciphertext"))?;
+        let ciphertext = answer["data"]["ciphertext"]
+            .as_str()
+            .ok_or_else(|| Error::refused("it returned no ciphertext"))?;
         Ok(Encrypted { bytes: ciphertext.as_bytes().to_vec(), by_cluster })
     }
 

@@ -79,8 +79,7 @@ pub(crate) fn client(
 #[must_use]
 pub fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
     let pem = pem_normalized(pem);
-    let all = CertificateDer::pem_slice_iter(pem.as_bytes());
-    all.collect::<Result<_, _>>().ok()
+    CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().ok()
 }
 
 /// Applies the rules of the Web PKI, and those of [`Chain`] to what they refuse.

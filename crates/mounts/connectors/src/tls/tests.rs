@@ -40,8 +40,7 @@ fn accepts(trusted: &Made, chain: &[&Made], host: &str) -> bool {
     let verifier = Verifier::new(&trusted.pem(), Verify::Full).unwrap();
     let chain: Vec<_> = chain.iter().map(|made| made.der().clone()).collect();
     let host = ServerName::try_from(host).unwrap();
-    let verified = verifier.verify_server_cert(&chain[0], &chain[1..], &host, &[], UnixTime::now());
-    verified.is_ok()
+    verifier.verify_server_cert(&chain[0], &chain[1..], &host, &[], UnixTime::now()).is_ok()
 }
 
 #[test]

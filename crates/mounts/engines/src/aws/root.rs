@@ -215,8 +215,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     root.inert.update(FIELDS, fields);
     let mut reply = Reply::none();
     reply.warnings.extend(names::check(ctx, &root.username_template)?);
-    let checked = root.account().check();
-    checked.map_err(|why| Refusal::Invalid(why.to_string()))?;
+    root.account().check().map_err(|why| Refusal::Invalid(why.to_string()))?;
     ROOT.store(ctx, &root)?;
     Ok(reply)
 }

@@ -96,8 +96,7 @@ fn aws_role(role: &Role, call: &Call) -> Result<String, Refusal> {
 fn session_s(role: &Role, call: &Call) -> Result<u64, Refusal> {
     let given = call.fields.seconds("ttl");
     let usual = Some(role.session_s).filter(|time| *time > 0);
-    let wanted = given.filter(|time| *time > 0).or(usual);
-    let wanted = wanted.unwrap_or(SESSION_S);
+    let wanted = given.filter(|time| *time > 0).or(usual).unwrap_or(SESSION_S);
     let longest = match role.session_max_s {
         0 => u64::MAX,
         longest => longest,
@@ -113,8 +112,7 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let role = Role::ALL.load(ctx, &leased.role)?.ok_or(Refusal::Denied)?;
     let account = root::load(ctx)?.account();
     let made = upstream::change(ctx, account, task(&role, &leased, lease)?)?;
-    let key = made.keys.first();
-    let key = key.ok_or(Refusal::Internal("no key in the answer"))?;
+    let key = made.keys.first().ok_or(Refusal::Internal("no key in the answer"))?;
     let token = Some(&*key.token).filter(|token| !token.is_empty());
     let mut data = object::of([
         ("access_key", json!(key.id)),

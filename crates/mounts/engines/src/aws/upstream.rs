@@ -55,6 +55,5 @@ pub(super) fn change(
 /// Does a task that creates a key.
 pub(super) fn new_key(ctx: &mut Context<'_>, account: Account, task: Task) -> Result<Key, Refusal> {
     let made = change(ctx, account, task)?;
-    let key = made.keys.first().cloned();
-    key.ok_or(Refusal::Internal("no key in the answer"))
+    made.keys.first().cloned().ok_or(Refusal::Internal("no key in the answer"))
 }

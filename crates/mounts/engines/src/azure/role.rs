@@ -253,8 +253,8 @@ impl Task<Tenant> for Find {
         if !self.roles.is_empty() {
             let management = tenant.client(Api::Management).await?;
             for role in &self.roles {
-                let found = management.roles(&role.scope, &role.role_id, &role.role_name);
-                let mut found = found.await?;
+                let mut found =
+                    management.roles(&role.scope, &role.role_id, &role.role_name).await?;
                 let Some((role_id, role_name)) = found.pop().filter(|_| found.is_empty()) else {
                     return Ok(Err("a role of azure_roles was not found exactly once".to_owned()));
                 };

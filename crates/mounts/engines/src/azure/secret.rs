@@ -68,8 +68,8 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
         now_ms: ctx.txn.date(ctx.stamp_ms()).unix_ms(),
         fill: &|bytes| ctx.txn.fill_random(bytes),
     };
-    let name = template::render(NAMES, &facts);
-    let name = name.map_err(|_| Refusal::Internal("the template for names is wrong"))?;
+    let name = template::render(NAMES, &facts)
+        .map_err(|_| Refusal::Internal("the template for names is wrong"))?;
     let mut lease = NewLease::new(&Secret::new(ctx, name, &role));
     lease.ttl_s = role.ttl_s;
     lease.max_ttl_s = if role.max_ttl_s == 0 { role.explicit_max_ttl_s } else { role.max_ttl_s };

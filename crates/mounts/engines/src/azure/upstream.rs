@@ -75,8 +75,7 @@ impl Task<Tenant> for Add {
 
     async fn run(&self, tenant: &Tenant) -> Result<NewSecret, Error> {
         let client = tenant.client(Api::Graph).await?;
-        let new = client.add_secret(&self.application, &self.name, self.ends_s);
-        new.await
+        client.add_secret(&self.application, &self.name, self.ends_s).await
     }
 }
 
@@ -158,8 +157,7 @@ impl Task<Tenant> for Grant {
         if !self.roles.is_empty() {
             let client = tenant.client(Api::Management).await?;
             for role in &self.roles {
-                let assigned = client.assign(&role.scope, &role.id, &role.role, &self.principal);
-                assigned.await?;
+                client.assign(&role.scope, &role.id, &role.role, &self.principal).await?;
             }
         }
         if !self.groups.is_empty() {

@@ -30,8 +30,8 @@ pub(super) fn of_role(
     connection: &str,
     role: &str,
 ) -> Result<Arc<Connection>, Refusal> {
-    let found = load(ctx, connection)?;
-    let found = found.ok_or_else(|| Refusal::field("db_name", "is not a configured connection"))?;
+    let found = load(ctx, connection)?
+        .ok_or_else(|| Refusal::field("db_name", "is not a configured connection"))?;
     let admits = |pattern: &String| match pattern.split_once('*') {
         None => pattern == role,
         Some((start, end)) => {
@@ -184,8 +184,7 @@ fn plugin_version(
     if database_plugins().any(|built_in| built_in == name) {
         return Ok(String::new());
     }
-    let version = fields.text("plugin_version");
-    let version = version.unwrap_or(&stored.plugin_version);
+    let version = fields.text("plugin_version").unwrap_or(&stored.plugin_version);
     if let Some(found) = ctx.host().plugin_version(name, version)? {
         return Ok(found);
     }
@@ -202,8 +201,7 @@ fn plugin_version(
 
 /// Checks the settings of a driver without connecting. Returns warnings.
 fn check_built_in(server: &Server, fields: &Fields) -> Result<Vec<String>, Refusal> {
-    let checked = server.check();
-    let warning = checked.map_err(|why| Refusal::Invalid(why.to_string()))?;
+    let warning = server.check().map_err(|why| Refusal::Invalid(why.to_string()))?;
     let mut unknown = fields.payload().clone();
     // Clients repeat it in the body.
     unknown.shift_remove("name");

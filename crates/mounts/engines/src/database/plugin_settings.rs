@@ -135,9 +135,7 @@ impl PluginSettings {
 
     /// The texts that errors must not contain.
     pub(super) fn secrets(&self) -> Vec<String> {
-        let settings = self.0.iter();
-        let secrets = settings.flat_map(|(name, value)| secrets_in(name, value));
-        secrets.collect()
+        self.0.iter().flat_map(|(name, value)| secrets_in(name, value)).collect()
     }
 
     /// The settings without their secrets.
@@ -176,9 +174,7 @@ fn shown_value(name: &str, value: &Json, secrets: &mut Vec<String>) -> Option<Js
             shown.into()
         }
         Json::Array(items) => {
-            let items = items.iter();
-            let shown = items.filter_map(|item| shown_value(name, item, secrets));
-            shown.collect()
+            items.iter().filter_map(|item| shown_value(name, item, secrets)).collect()
         }
         Json::Object(members) => shown_members(members, secrets).into(),
         other => other.clone(),

@@ -276,8 +276,7 @@ impl Connection {
 
     /// When the account's own password is rotated; `None` if only on request.
     pub(super) fn active_schedule(&self) -> Option<&Schedule> {
-        let schedule = self.rotation_schedule.as_ref();
-        schedule.filter(|_| !self.disable_automated_rotation)
+        self.rotation_schedule.as_ref().filter(|_| !self.disable_automated_rotation)
     }
 
     pub(super) fn check_can_rotate(&self) -> Result<(), Refusal> {
@@ -311,8 +310,7 @@ impl Connection {
         if self.plugin_name == REDSHIFT {
             return Some(System::PostgreSql);
         }
-        let known = PLUGINS.iter().find(|(name, _)| *name == self.plugin_name);
-        known.map(|(_, system)| *system)
+        PLUGINS.iter().find(|(name, _)| *name == self.plugin_name).map(|(_, system)| *system)
     }
 
     pub(super) fn is_external(&self) -> bool {

@@ -106,8 +106,7 @@ impl Rotating for StaticRole {
         let mut task = Task::new(Action::SetPassword, &credential.id);
         task.password = Zeroizing::new(credential.secret.clone());
         task.statements.clone_from(&self.statements);
-        let changed = upstream::try_change(ctx, &connection, task)?;
-        changed.map_err(Refusal::Invalid)?;
+        upstream::try_change(ctx, &connection, task)?.map_err(Refusal::Invalid)?;
         Ok(credential.clone())
     }
 }

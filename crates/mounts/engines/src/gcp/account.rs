@@ -114,8 +114,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let account = all(call).load(ctx, call.param("name"))?;
-    let account = account.ok_or(Refusal::NotFound)?;
+    let account = all(call).load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
     let mut reply = Reply::json(json!({
         "service_account_email": account.email,
         "service_account_project": account.project,

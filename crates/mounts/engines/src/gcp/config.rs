@@ -143,8 +143,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 
 impl Config {
     fn use_file(&mut self, text: &str) -> Result<(), Refusal> {
-        let file = KeyFile::parse(text);
-        let file = file.map_err(|what| Refusal::field("credentials", what))?;
+        let file = KeyFile::parse(text).map_err(|what| Refusal::field("credentials", what))?;
         super::account::check_email("credentials", &file.email)?;
         self.forget_key();
         self.email = file.email;
@@ -187,8 +186,12 @@ impl Config {
 
     /// The client for Google's APIs.
     pub(super) fn service_account(&self) -> Result<Arc<ServiceAccount>, Refusal> {
-        let der = self.key.as_ref().map(PrivateKey::traditional_der).transpose();
-        let der = der.map_err(|_| Refusal::Internal("the key has no PKCS#1 form"))?;
+        let der = self
+            .key
+            .as_ref()
+            .map(PrivateKey::traditional_der)
+            .transpose()
+            .map_err(|_| Refusal::Internal("the key has no PKCS#1 form"))?;
         Ok(Arc::new(ServiceAccount {
             key: der.map(|der| Key {
                 email: self.email.clone(),

@@ -81,8 +81,7 @@ pub(super) fn lease(
     }
     let config = config::load(ctx)?;
     let key = new_key::generate(ctx, KeyType::Rsa2048)?;
-    let public = key.public_key();
-    let public = public.map_err(|_| Refusal::Internal("the key has no public key"))?;
+    let public = key.public_key().map_err(|_| Refusal::Internal("the key has no public key"))?;
     let mut lease = NewLease::new(&Key {
         email: account.email.clone(),
         project: account.project.clone(),
@@ -100,8 +99,8 @@ pub(super) fn lease(
 fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let key: Key = lease.data()?;
     let config = config::load(ctx)?;
-    let private = PrivateKey::from_pem(&lease.secret);
-    let private = private.map_err(|_| Refusal::Internal("the lease has no key"))?;
+    let private = PrivateKey::from_pem(&lease.secret)
+        .map_err(|_| Refusal::Internal("the lease has no key"))?;
     let from_s = ctx.txn.checked_date(lease.issued_ms)?.unix_s().saturating_sub(CLOCK_S);
     let to_s = ctx.txn.checked_date(lease.last_ms)?.unix_s().saturating_add(CLOCK_S);
     let certificate = pki::envelope(ctx, &private, from_s, to_s)?;

@@ -278,8 +278,12 @@ fn remove(ctx: &mut Context<'_>, account: &Created) -> Result<(), Refusal> {
 fn new_id(ctx: &Context<'_>, name: &str) -> String {
     let mut random = [0; 6];
     ctx.txn.fill_random(&mut random);
-    let letters = name.chars().filter(char::is_ascii_alphanumeric).take(10);
-    let letters: String = letters.collect::<String>().to_ascii_lowercase();
+    let letters: String = name
+        .chars()
+        .filter(char::is_ascii_alphanumeric)
+        .take(10)
+        .collect::<String>()
+        .to_ascii_lowercase();
     format!("vault{letters}-{}", HEXLOWER.encode(&random))
 }
 
@@ -319,8 +323,7 @@ impl Roleset {
 
     /// When the job may have something to delete.
     fn due_ms(&self) -> Option<u64> {
-        let accounts = self.left.iter().chain(&self.next).chain(&self.old);
-        accounts.map(|account| account.until_ms).min()
+        self.left.iter().chain(&self.next).chain(&self.old).map(|account| account.until_ms).min()
     }
 
     /// Takes an account that the job must delete now.

@@ -22,8 +22,7 @@ impl Task<ServiceAccount> for Impersonate {
 
     async fn run(&self, by: &ServiceAccount) -> Result<AccessToken, Error> {
         let client = by.client().await?;
-        let token = client.impersonate(&self.email, &self.scopes, self.ttl_s, self.is_new);
-        token.await
+        client.impersonate(&self.email, &self.scopes, self.ttl_s, self.is_new).await
     }
 }
 

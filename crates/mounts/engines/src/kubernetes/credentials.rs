@@ -61,8 +61,7 @@ impl Lookup for Labels {
 
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
         Box::pin(async {
-            let labels = self.cluster.labels("", &self.namespace).await;
-            labels.map_err(LookupError::failed)
+            self.cluster.labels("", &self.namespace).await.map_err(LookupError::failed)
         })
     }
 }
@@ -81,8 +80,7 @@ impl Lookup for Create {
 
     fn run(&self) -> BoxFuture<'_, Result<Token, LookupError>> {
         Box::pin(async {
-            let token = self.cluster.grant(&self.grant, self.valid_s).await;
-            token.map_err(LookupError::failed)
+            self.cluster.grant(&self.grant, self.valid_s).await.map_err(LookupError::failed)
         })
     }
 }
@@ -166,8 +164,8 @@ fn objects(role: &Role, namespace: &str, name: &str, in_cluster: bool) -> Vec<Ob
         content: content.to_string(),
     };
     if !role.service_account_name.is_empty() {
-        let secret = role.revocable_tokens;
-        let secret = secret.then(|| object(ObjectKind::Secret, json!({ "type": "Opaque" })));
+        let secret =
+            role.revocable_tokens.then(|| object(ObjectKind::Secret, json!({ "type": "Opaque" })));
         return secret.into_iter().collect();
     }
     let mut objects = vec![object(ObjectKind::ServiceAccount, json!({}))];

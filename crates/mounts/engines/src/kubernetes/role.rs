@@ -197,8 +197,7 @@ fn normalise(
     };
     let text = normal(given).filter(|text| text.len() <= DOCUMENT_BYTES_MAX);
     *target = text.ok_or_else(|| Refusal::field(field, &format!("{what} ({DOCUMENT_LIMITS})")))?;
-    let text = given.as_str().filter(|_| !target.is_empty());
-    text.unwrap_or_default().clone_into(written);
+    given.as_str().filter(|_| !target.is_empty()).unwrap_or_default().clone_into(written);
     Ok(())
 }
 

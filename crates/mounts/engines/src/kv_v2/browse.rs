@@ -34,8 +34,8 @@ fn walk(ctx: &mut Context<'_>, name: &MountName) -> Result<Vec<String>, Refusal>
 fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
     let paths = inherited::keys(ctx, "", walk)?;
     let reads = ctx.root().with(names::LAST_READ);
-    let reads = ctx.txn.read_all_below::<LastRead>(&reads, ScanGuard::PointInTime)?;
-    let reads: BTreeMap<String, LastRead> = reads.into_iter().collect();
+    let reads: BTreeMap<String, LastRead> =
+        ctx.txn.read_all_below::<LastRead>(&reads, ScanGuard::PointInTime)?.into_iter().collect();
     let secret = |path: String| StoredSecret {
         read_ms: Some(reads.get(&path).map_or(0, |read| read.at_ms)),
         read_path: format!("{READ}{path}"),
@@ -89,8 +89,7 @@ fn inventory(
         };
         let name = names::last_read(ctx, &segments.join("/"));
         let read = ctx.txn.load::<LastRead>(&name)?;
-        let mut custom = secret.custom_metadata.iter();
-        let class = custom.find(|(key, _)| key == CLASS);
+        let class = secret.custom_metadata.iter().find(|(key, _)| key == CLASS);
         ages.push(SecretAge {
             class: class.map_or_else(String::new, |(_, class)| class.clone()),
             used_ms: read.map_or(0, |read| read.at_ms).max(current.created_ms),

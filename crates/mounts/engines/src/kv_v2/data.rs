@@ -68,10 +68,8 @@ impl RequestedVersion {
 
 /// Reads the value of a version that is not destroyed.
 fn stored(ctx: &mut Context<'_>, path: &str, number: u64) -> Result<Object, Refusal> {
-    let name = inherited::find(ctx, path)?;
-    let name = name.unwrap_or_else(|| names::value(ctx, path, number));
-    let value = object::read(&mut ctx.txn, &name)?;
-    value.ok_or(Refusal::Internal("version of a secret has no value"))
+    let name = inherited::find(ctx, path)?.unwrap_or_else(|| names::value(ctx, path, number));
+    object::read(&mut ctx.txn, &name)?.ok_or(Refusal::Internal("version of a secret has no value"))
 }
 
 /// The caller's read of a secret, for the reply.

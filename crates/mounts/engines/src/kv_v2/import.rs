@@ -178,8 +178,7 @@ fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
         let name = names::value(ctx, path, *number);
         put_text(&mut ctx.txn, &name, text)?;
     }
-    let added = secret.with_value().filter(|number| !has_value(&old, *number));
-    let added: Vec<u64> = added.collect();
+    let added: Vec<u64> = secret.with_value().filter(|number| !has_value(&old, *number)).collect();
     for number in added.iter().rev().step_by(added.len() / CHECKED_MAX + 1) {
         if !ctx.txn.contains(&names::value(ctx, path, *number))? {
             let text = format!(

@@ -117,8 +117,7 @@ fn missing(key: &str) -> Refusal {
 fn value(ctx: &mut Context<'_>, path: &str, key: &str) -> Result<String, Refusal> {
     let data = data::latest(ctx, path)?;
     let value = data.as_ref().and_then(|data| data.get(key)?.as_str());
-    let value = value.filter(|value| !value.is_empty());
-    value.map(str::to_owned).ok_or_else(|| missing(key))
+    value.filter(|value| !value.is_empty()).map(str::to_owned).ok_or_else(|| missing(key))
 }
 
 /// Sends a value to the webhook.
@@ -189,8 +188,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     for (field, text) in [("key", &found.key), ("password_policy", &found.password_policy)] {
         data.insert(field.to_owned(), text.as_str().into());
     }
-    let origin = Url::parse(&found.webhook_url).ok();
-    let origin = origin.map(|url| url.origin().ascii_serialization());
+    let origin = Url::parse(&found.webhook_url).ok().map(|url| url.origin().ascii_serialization());
     data.insert("webhook_url".to_owned(), origin.into());
     Ok(Reply::data(data))
 }

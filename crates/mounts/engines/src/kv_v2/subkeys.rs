@@ -6,8 +6,7 @@ use serde_json::Value as Json;
 
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let depth = call.fields.integer("depth").filter(|depth| *depth > 0);
-    let depth = depth.and_then(|depth| usize::try_from(depth).ok());
-    let depth = depth.unwrap_or(usize::MAX);
+    let depth = depth.and_then(|depth| usize::try_from(depth).ok()).unwrap_or(usize::MAX);
     let requested = RequestedVersion::find(ctx, call)?;
     let value = requested.value(ctx, call)?;
     requested.answer(ctx.txn.calendar(), "subkeys", value.map(|value| keys(value, depth)))

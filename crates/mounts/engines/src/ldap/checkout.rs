@@ -46,8 +46,8 @@ pub(super) fn check_out(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Ref
         return Err(Refusal::Unavailable(text.to_owned()));
     }
     for name in &set.accounts {
-        let account = library::load_account(ctx, name)?;
-        let Some(mut account) = account.filter(Account::is_available) else {
+        let Some(mut account) = library::load_account(ctx, name)?.filter(Account::is_available)
+        else {
             continue;
         };
         let mut random = [0; 16];

@@ -261,8 +261,7 @@ impl Config {
     }
 
     fn urls(&self) -> impl Iterator<Item = &str> {
-        let urls = self.url.split(',').map(str::trim);
-        urls.filter(|url| !url.is_empty())
+        self.url.split(',').map(str::trim).filter(|url| !url.is_empty())
     }
 
     pub(super) fn server(&self) -> Server {
@@ -417,8 +416,7 @@ pub(super) fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> 
 /// Sets the next password of the engine's own account, if a rotation has not finished. If the directory does not accept it,
 /// returns the reason and forgets it.
 pub(super) fn finish_rotation(ctx: &mut Context<'_>) -> Result<Option<String>, Refusal> {
-    let found = CONFIG.load(ctx)?;
-    let Some(found) = found.filter(|config| !config.next_bindpass.is_empty()) else {
+    let Some(found) = CONFIG.load(ctx)?.filter(|config| !config.next_bindpass.is_empty()) else {
         return Ok(None);
     };
     let account = if found.upndomain.is_empty() {

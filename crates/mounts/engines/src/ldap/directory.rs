@@ -34,8 +34,7 @@ impl Lookup for Find {
         Box::pin(async {
             let mut directory = open(&self.config).await.map_err(LookupError::failed)?;
             for account in &self.accounts {
-                let found = find(&mut directory, &self.config, account).await;
-                found.map_err(LookupError::Failed)?;
+                find(&mut directory, &self.config, account).await.map_err(LookupError::Failed)?;
             }
             Ok(())
         })

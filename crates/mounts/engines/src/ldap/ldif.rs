@@ -30,8 +30,8 @@ struct Line<'a> {
 pub(crate) fn decode(text: &str) -> Cow<'_, str> {
     // LDIF contains colons, base 64 does not.
     let plain: String = text.split_whitespace().collect();
-    let decoded = BASE64.decode(plain.as_bytes()).ok();
-    let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
+    let decoded =
+        BASE64.decode(plain.as_bytes()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     decoded.map_or(Cow::Borrowed(text), Cow::Owned)
 }
 

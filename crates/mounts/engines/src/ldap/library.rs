@@ -199,8 +199,8 @@ impl Named for Set {
         for old in before.iter().filter(|old| !has(&set.accounts, old)) {
             remove(ctx, old)?;
         }
-        let new = set.accounts.iter().filter(|new| !has(&before, new));
-        let new: Vec<String> = new.cloned().collect();
+        let new: Vec<String> =
+            set.accounts.iter().filter(|new| !has(&before, new)).cloned().collect();
         add(ctx, &config, name, &new)?;
         Self::ALL.store(ctx, name, &set)?;
         if !new.is_empty() {

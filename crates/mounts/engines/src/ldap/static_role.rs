@@ -141,8 +141,7 @@ impl StaticRole {
     /// Checks that the directory has the accounts.
     fn find(&self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
         let config = config::load(ctx)?;
-        let names = self.accounts().names();
-        let accounts = names.map(|name| self.account(name)).collect();
+        let accounts = self.accounts().names().map(|name| self.account(name)).collect();
         ctx.lookup(&Find { config, accounts }).map(drop)
     }
 

@@ -447,9 +447,8 @@ impl Ca {
             let text = format!("the issuer may not be used for {usage}");
             return Err(Refusal::Invalid(text));
         }
-        let key = SigningKey::load(ctx, &issuer.key)?;
-        let key =
-            key.ok_or_else(|| Refusal::Invalid("the issuer has no private key here".to_owned()))?;
+        let key = SigningKey::load(ctx, &issuer.key)?
+            .ok_or_else(|| Refusal::Invalid("the issuer has no private key here".to_owned()))?;
         Ok(Self {
             certificate: issuer.parsed()?,
             chain: authority.chain(ctx, &issuer)?,

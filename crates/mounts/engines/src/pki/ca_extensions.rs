@@ -56,8 +56,12 @@ fn path_length(fields: &Fields, above: Option<u8>) -> Result<Option<u8>, Refusal
             "must be -1 or 0 to 255, and less than that of the issuer",
         )
     };
-    let given = fields.integer("max_path_length").filter(|length| *length != -1);
-    let given = given.map(u8::try_from).transpose().map_err(|_| wrong())?;
+    let given = fields
+        .integer("max_path_length")
+        .filter(|length| *length != -1)
+        .map(u8::try_from)
+        .transpose()
+        .map_err(|_| wrong())?;
     let last = || {
         let what = "the signing certificate has a max path length of zero, and cannot issue further CA certificates";
         Refusal::field("max_path_length", what)

@@ -273,8 +273,8 @@ pub(super) fn shown(
         let parsed = x509_cert::Certificate::from_der(der);
         parsed.is_ok_and(|it| it.tbs_certificate().subject() == it.tbs_certificate().issuer())
     };
-    let chain = ca.chain.iter().map(|issuer| issuer.certificate.as_slice());
-    let mut chain: Vec<&[u8]> = chain.collect();
+    let mut chain: Vec<&[u8]> =
+        ca.chain.iter().map(|issuer| issuer.certificate.as_slice()).collect();
     let mut certificate = text(&issued.der);
     let private = key.map(|key| output.private(key)).transpose()?;
     if output.format == Format::Bundle {

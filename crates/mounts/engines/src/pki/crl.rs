@@ -269,8 +269,7 @@ pub(super) fn continue_after(
     last: u64,
 ) -> Result<Option<String>, Refusal> {
     let name = Kind::Delta.name(ctx, signer);
-    let old = ctx.txn.load::<Head>(&name)?;
-    let mut head = old.map(Arc::unwrap_or_clone).unwrap_or_default();
+    let mut head = ctx.txn.load::<Head>(&name)?.map(Arc::unwrap_or_clone).unwrap_or_default();
     head.number = head.number.max(last);
     ctx.txn.store(&name, &head)?;
     let authority = catalog::load(ctx)?;
@@ -502,8 +501,8 @@ pub(super) fn sign(
     issuer: &Issuer,
     content: Content,
 ) -> Result<Vec<u8>, Refusal> {
-    let key = SigningKey::load(ctx, &issuer.key)?;
-    let key = key.ok_or(Refusal::Internal("the key of an issuer is missing"))?;
+    let key = SigningKey::load(ctx, &issuer.key)?
+        .ok_or(Refusal::Internal("the key of an issuer is missing"))?;
     let signer = Signer::named(&key, &issuer.settings.revocation_signature_algorithm)?;
     let number = |number: u64| encoded(Uint::new(&number.to_be_bytes()));
     let mut extensions = vec![

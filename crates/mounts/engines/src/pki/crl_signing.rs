@@ -86,8 +86,8 @@ fn resign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn sign_given(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let ca = Ca::load(ctx, call.param("issuer_ref"), SIGN_CRL)?;
-    let given = items(call.fields.json(REVOKED.name));
-    let given = given.ok_or_else(|| Refusal::field(REVOKED.name, "must be a list"))?;
+    let given = items(call.fields.json(REVOKED.name))
+        .ok_or_else(|| Refusal::field(REVOKED.name, "must be a list"))?;
     let mut entries = Entries::new();
     for (index, item) in given.iter().enumerate() {
         let wrong = |what: &str| Refusal::field(REVOKED.name, &format!("entry {index}: {what}"));

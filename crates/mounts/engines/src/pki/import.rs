@@ -328,8 +328,9 @@ fn put_crl(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> 
         return Err(Refusal::field("last_number", "must be below 2^63"));
     }
     let authority = catalog::load(ctx)?;
-    let issuer = authority.issuer(ctx, id)?;
-    let issuer = issuer.ok_or_else(|| Refusal::field("key", "is not the ID of an issuer"))?;
+    let issuer = authority
+        .issuer(ctx, id)?
+        .ok_or_else(|| Refusal::field("key", "is not the ID of an issuer"))?;
     match crl::continue_after(ctx, issuer.signer()?, given.last_number)? {
         Some(warning) => Err(Refusal::Invalid(warning)),
         None => Ok(ctx.txn.put(&mark, Zeroizing::new(vec![1]))?),

@@ -173,8 +173,8 @@ fn issue(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let kind = if role.key_type == "any" {
         let bits = call.fields.integer("key_bits").unwrap_or_default();
         let needed = "must be rsa, ec or ed25519, because the role's key_type is any";
-        let kind = call.fields.text("key_type");
-        let kind = kind.ok_or_else(|| Refusal::field("key_type", needed))?;
+        let kind =
+            call.fields.text("key_type").ok_or_else(|| Refusal::field("key_type", needed))?;
         key_type(kind, u64::try_from(bits).unwrap_or(1))?
     } else {
         key_type(&role.key_type, role.key_bits)?

@@ -241,8 +241,7 @@ fn changed_settings(
 
 fn change(ctx: &mut Context<'_>, call: &Call, keep: bool) -> Result<Reply, Refusal> {
     let mut authority = (*catalog::load(ctx)?).clone();
-    let issuer = authority.issuer(ctx, call.param("issuer_ref"))?;
-    let mut issuer = issuer.ok_or(Refusal::NotFound)?;
+    let mut issuer = authority.issuer(ctx, call.param("issuer_ref"))?.ok_or(Refusal::NotFound)?;
     let could_sign_crls = issuer.may(SIGN_CRL);
     let base = if keep {
         IssuerSettings {
@@ -295,8 +294,7 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn revoke_issuer(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut authority = (*catalog::load(ctx)?).clone();
-    let issuer = authority.issuer(ctx, call.param("issuer_ref"))?;
-    let mut issuer = issuer.ok_or(Refusal::NotFound)?;
+    let mut issuer = authority.issuer(ctx, call.param("issuer_ref"))?.ok_or(Refusal::NotFound)?;
     let certificate = issuer.parsed()?;
     if issuer.revoked_ms == 0 {
         issuer.revoked_ms = revocation_ms(ctx);

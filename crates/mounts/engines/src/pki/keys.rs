@@ -178,8 +178,9 @@ impl Output {
         let (label, der) = if self.pkcs8 || label == "PRIVATE KEY" {
             ("PRIVATE KEY", Zeroizing::new(key.pkcs8_der().to_vec()))
         } else {
-            let der = key.traditional_der();
-            let der = der.map_err(|_| Refusal::Internal("the key has no traditional form"))?;
+            let der = key
+                .traditional_der()
+                .map_err(|_| Refusal::Internal("the key has no traditional form"))?;
             (label, der)
         };
         Ok(if self.format == Format::Der {
@@ -240,8 +241,9 @@ fn list_keys(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let ids = page(call, authority.key_ids(ctx)?);
     let mut details = Object::new();
     for id in &ids {
-        let key = ctx.unverified(|ctx| authority.key_by_id(ctx, id))?;
-        let key = key.ok_or(Refusal::Internal("a listed key is missing"))?;
+        let key = ctx
+            .unverified(|ctx| authority.key_by_id(ctx, id))?
+            .ok_or(Refusal::Internal("a listed key is missing"))?;
         let is_default = key.id == authority.default_key;
         let detail = json!({ "key_name": key.name, "is_default": is_default });
         details.insert(key.id.clone(), detail);
@@ -260,8 +262,7 @@ fn shown_key(key: &KeyInfo) -> Result<Reply, Refusal> {
 }
 
 fn read_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let key = catalog::load(ctx)?.key(ctx, call.param("key_ref"))?;
-    let key = key.ok_or(Refusal::NotFound)?;
+    let key = catalog::load(ctx)?.key(ctx, call.param("key_ref"))?.ok_or(Refusal::NotFound)?;
     let mut reply = shown_key(&key)?;
     if let (Some(SigningKey::Managed(key)), Some(data)) =
         (SigningKey::load(ctx, &key.id)?, &mut reply.data)
@@ -273,8 +274,7 @@ fn read_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn write_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut authority = (*catalog::load(ctx)?).clone();
-    let key = authority.key(ctx, call.param("key_ref"))?;
-    let mut key = key.ok_or(Refusal::NotFound)?;
+    let mut key = authority.key(ctx, call.param("key_ref"))?.ok_or(Refusal::NotFound)?;
     let name = call.fields.text("key_name").unwrap_or_default();
     authority.check_key_name(ctx, name, &key.id)?;
     name.clone_into(&mut key.name);

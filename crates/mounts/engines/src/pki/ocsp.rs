@@ -70,16 +70,18 @@ fn respond(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let Some(request) = request.map(|request| request.tbs) else {
         return Ok(failed(Failure::Malformed));
     };
-    let first = request.requests.first();
-    let Some(first) = first.filter(|_| request.requests.len() <= CERTIFICATES_MAX) else {
+    let Some(first) =
+        request.requests.first().filter(|_| request.requests.len() <= CERTIFICATES_MAX)
+    else {
         return Ok(failed(Failure::Malformed));
     };
     let Some(issuer) = &find(ctx, &first.certificate)? else {
         return Ok(failed(Failure::Unauthorized));
     };
     let now_s = request_ms(ctx)? / 1000;
-    let next_s = Some(seconds(&config.crl.ocsp_expiry)).filter(|expiry| *expiry > 0);
-    let next_s = next_s.map(|expiry| now_s + expiry);
+    let next_s = Some(seconds(&config.crl.ocsp_expiry))
+        .filter(|expiry| *expiry > 0)
+        .map(|expiry| now_s + expiry);
     let mut responses = Vec::new();
     for wanted in &request.requests {
         let id = wanted.certificate.clone();

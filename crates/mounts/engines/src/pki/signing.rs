@@ -61,8 +61,10 @@ impl SigningKey {
     /// The managed key that a request names.
     pub(super) fn named(ctx: &mut Context<'_>, fields: &Fields) -> Result<Self, Refusal> {
         let field = MANAGED_KEY_NAME.name;
-        let name = fields.text(field).filter(|name| !name.is_empty());
-        let name = name.ok_or_else(|| Refusal::field(field, "is required"))?;
+        let name = fields
+            .text(field)
+            .filter(|name| !name.is_empty())
+            .ok_or_else(|| Refusal::field(field, "is required"))?;
         let key = managed::find(ctx, name)?;
         Ok(Self::Managed(Arc::new(StoredManaged {
             name: name.to_owned(),
@@ -185,8 +187,7 @@ impl Lookup for Signing {
 
     fn run(&self) -> BoxFuture<'_, Result<Vec<u8>, LookupError>> {
         Box::pin(async {
-            let signature = self.key.key.sign(self.scheme, &self.message);
-            signature.map_err(LookupError::failed)
+            self.key.key.sign(self.scheme, &self.message).map_err(LookupError::failed)
         })
     }
 }

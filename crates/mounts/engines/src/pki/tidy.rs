@@ -440,8 +440,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     config.update(&call.fields)?;
     let reply = config.shown()?;
     let is_set = |start: &str| {
-        let mut fields = reply.data.iter().flatten();
-        fields.any(|(name, value)| name.starts_with(start) && *value == true)
+        reply.data.iter().flatten().any(|(name, value)| name.starts_with(start) && *value == true)
     };
     if config.settings.enabled && !is_set("tidy_") {
         let what = "Auto-tidy enabled but no tidy operations were requested; set one, such as tidy_cert_store";

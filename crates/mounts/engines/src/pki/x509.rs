@@ -250,8 +250,7 @@ impl Signed {
     }
 
     fn verifies(&self, key: &SubjectPublicKeyInfo, scheme: Option<Scheme>) -> bool {
-        let key = key.to_der().ok();
-        let key = key.and_then(|der| PublicKey::from_spki_der(&der).ok());
+        let key = key.to_der().ok().and_then(|der| PublicKey::from_spki_der(&der).ok());
         let (Some(key), Some(scheme)) = (key, scheme) else {
             return false;
         };
@@ -381,8 +380,9 @@ pub(super) fn serial_from(text: &str) -> Option<String> {
 
 /// The serial number with this text.
 pub(super) fn serial_number(text: &str) -> Result<SerialNumber, Refusal> {
-    let bytes = data_encoding::HEXLOWER.decode(text.replace(':', "").as_bytes());
-    let bytes = bytes.map_err(|_| Refusal::Internal("a serial number is not valid"))?;
+    let bytes = data_encoding::HEXLOWER
+        .decode(text.replace(':', "").as_bytes())
+        .map_err(|_| Refusal::Internal("a serial number is not valid"))?;
     // Decoded, because numbers of other issuers may be longer than those that can be created.
     let number = encoded(Uint::new(&bytes))?;
     encoded(SerialNumber::from_der(&der(&number)?))
@@ -424,8 +424,7 @@ pub(super) fn authority_key_id(id: Vec<u8>) -> Result<Extension, Refusal> {
 
 /// The public key of a private one.
 pub(super) fn public_key(key: &PrivateKey) -> Result<SubjectPublicKeyInfo, Refusal> {
-    let public = key.public_key();
-    let public = public.map_err(|_| Refusal::Internal("the key has no public key"))?;
+    let public = key.public_key().map_err(|_| Refusal::Internal("the key has no public key"))?;
     encoded(SubjectPublicKeyInfo::from_der(public.spki_der()))
 }
 

@@ -123,8 +123,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let mut reply = Reply::none();
     reply.warnings.extend(incomplete::check_template(ctx, connection.template())?);
     let server = connection.server();
-    let is_encrypted = server.is_encrypted();
-    let is_encrypted = is_encrypted.map_err(|why| Refusal::Invalid(why.to_string()))?;
+    let is_encrypted = server.is_encrypted().map_err(|why| Refusal::Invalid(why.to_string()))?;
     if call.fields.boolean("verify_connection").unwrap_or(true) {
         ctx.lookup(&Check(server))?;
     }

@@ -36,8 +36,8 @@ pub(super) fn behind<R: Rotating>(
     let is_behind = |(name, read): &(String, LastRead)| {
         read.at_ms < rotation.changed_ms && !rotation.safeguards.is_canary_name(name)
     };
-    let behind = read.into_iter().filter(is_behind);
-    let mut behind: Vec<String> = behind.map(|(name, _)| name).collect();
+    let mut behind: Vec<String> =
+        read.into_iter().filter(is_behind).map(|(name, _)| name).collect();
     behind.sort_unstable();
     Ok(behind)
 }

@@ -140,8 +140,9 @@ impl Schedule {
             return next_ms.max(now_ms);
         }
         let cron = Cron::parse(self.text()).ok();
-        let now = i64::try_from(calendar.date(now_ms).unix_ms()).ok();
-        let now = now.and_then(DateTime::<Utc>::from_timestamp_millis);
+        let now = i64::try_from(calendar.date(now_ms).unix_ms())
+            .ok()
+            .and_then(DateTime::<Utc>::from_timestamp_millis);
         let next = cron.zip(now).and_then(|(cron, now)| {
             let next = cron.next(now)?;
             Some(

@@ -166,8 +166,7 @@ pub(crate) struct Accounts<'a> {
 
 impl<'a> Accounts<'a> {
     pub(crate) fn names(self) -> impl Iterator<Item = &'a str> {
-        let names = [self.username, self.alternate].into_iter();
-        names.filter(|name| !name.is_empty())
+        [self.username, self.alternate].into_iter().filter(|name| !name.is_empty())
     }
 
     /// The credential that gives a password to the account whose turn it is.

@@ -100,8 +100,7 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn read_text(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let authority = CA.load(ctx)?;
-    let authority = authority.ok_or(Refusal::NotFound)?;
+    let authority = CA.load(ctx)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::text("text/plain", authority.public_key.as_str()))
 }
 

@@ -81,8 +81,7 @@ fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn issue(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = role::require(ctx, call, "ca")?;
     let fields = &call.fields;
-    let kind = fields.text("key_type").filter(|kind| !kind.is_empty());
-    let kind = kind.unwrap_or("rsa");
+    let kind = fields.text("key_type").filter(|kind| !kind.is_empty()).unwrap_or("rsa");
     let key = generate(ctx, authority::generated_type(fields, KeyType::Rsa2048)?)?;
     let broken = |_| Refusal::Internal("the key has no SSH form");
     let mut reply = certify(ctx, call, &role, &public_key(&key).map_err(broken)?)?;
@@ -210,8 +209,9 @@ fn key_id(ctx: &Context<'_>, call: &Call, role: &Role, key: &KeyData) -> Result<
             "" => "vault-{{token_display_name}}-{{public_key_hash}}",
             own => own,
         };
-        let bytes = PublicKey::from(key.clone()).to_bytes();
-        let bytes = bytes.map_err(|_| Refusal::Internal("the public key has no SSH form"))?;
+        let bytes = PublicKey::from(key.clone())
+            .to_bytes()
+            .map_err(|_| Refusal::Internal("the public key has no SSH form"))?;
         let hash = HEXLOWER.encode(&Sha256::digest(bytes));
         let values = [
             ("{{public_key_hash}}", hash.as_str()),

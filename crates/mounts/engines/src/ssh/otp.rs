@@ -115,8 +115,13 @@ fn hash(password: &str) -> String {
 }
 
 fn address(call: &Call) -> Result<IpAddr, Refusal> {
-    let given = call.fields.text("ip").unwrap_or_default().trim().parse();
-    let given: IpAddr = given.map_err(|_| Refusal::field("ip", "must be an IP address"))?;
+    let given: IpAddr = call
+        .fields
+        .text("ip")
+        .unwrap_or_default()
+        .trim()
+        .parse()
+        .map_err(|_| Refusal::field("ip", "must be an IP address"))?;
     Ok(given.to_canonical())
 }
 
@@ -184,9 +189,9 @@ fn verify(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = ctx.txn.load::<Unused>(&name)?;
     let found = found.filter(|found| ctx.now_ms() < found.expires_ms);
     // After a restore it is not known whether it was used.
-    let found =
-        found.filter(|found| !ctx.txn.may_have_lost_uses(found.after_restore, found.created_ms));
-    let found = found.ok_or_else(|| Refusal::Invalid("OTP not found".to_owned()))?;
+    let found = found
+        .filter(|found| !ctx.txn.may_have_lost_uses(found.after_restore, found.created_ms))
+        .ok_or_else(|| Refusal::Invalid("OTP not found".to_owned()))?;
     ctx.txn.delete(&name)?;
     Ok(Reply::json(json!({
         "username": found.user,

@@ -31,9 +31,13 @@ fn filled(entries: &[String], is_template: bool, identity: Option<&Identity>) ->
 
 /// The user of requests that name none.
 pub(super) fn default_users(role: &Role, identity: Option<&Identity>) -> Vec<String> {
-    let entries = role.default_user.split(',').map(str::trim);
-    let entries = entries.filter(|entry| !entry.is_empty());
-    let entries: Vec<String> = entries.map(str::to_owned).collect();
+    let entries: Vec<String> = role
+        .default_user
+        .split(',')
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty())
+        .map(str::to_owned)
+        .collect();
     filled(&entries, role.default_user_template, identity)
 }
 

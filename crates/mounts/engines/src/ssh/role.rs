@@ -283,8 +283,12 @@ impl Named for Role {
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         input::check_length("name", call.param("name"), NAME_BYTES_MAX)?;
         let initial = Self { not_before_duration: 30, ..Self::default() };
-        let others = call.fields.iter().filter(|(name, _)| *name != "port");
-        let others = others.map(|(name, value)| (name, value.clone())).collect();
+        let others = call
+            .fields
+            .iter()
+            .filter(|(name, _)| *name != "port")
+            .map(|(name, value)| (name, value.clone()))
+            .collect();
         let mut role = updated(&initial, &Fields::new(others, Object::new()))?;
         let port = call.fields.integer("port").filter(|port| *port != 0);
         role.port = port.unwrap_or(22).cast_unsigned();

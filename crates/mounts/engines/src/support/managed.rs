@@ -48,8 +48,10 @@ impl ManagedKeyHandle {
         scheme: Scheme,
         message: &[u8],
     ) -> Result<(String, ModuleTask), Refusal> {
-        let task = self.public.sign_task(scheme, message);
-        let task = task.map_err(|why| Refusal::Invalid(why.to_string()))?;
+        let task = self
+            .public
+            .sign_task(scheme, message)
+            .map_err(|why| Refusal::Invalid(why.to_string()))?;
         Ok((self.name.clone(), task))
     }
 

@@ -35,8 +35,7 @@ impl Lookup for GenerateRsa {
         Box::pin(async {
             let mut filled = true;
             let mut fill = |buffer: &mut [u8]| filled &= getrandom::fill(buffer).is_ok();
-            let key = PrivateKey::generate(self.0, &mut fill);
-            let key = key.ok().filter(|_| filled);
+            let key = PrivateKey::generate(self.0, &mut fill).ok().filter(|_| filled);
             key.ok_or_else(|| LookupError::Failed("the key could not be generated".to_owned()))
         })
     }
@@ -59,6 +58,5 @@ pub(crate) fn generate(ctx: &mut Context<'_>, kind: KeyType) -> Result<PrivateKe
     }
     let key = ctx
         .once(kind.name(), |txn| PrivateKey::generate(kind, &mut |buffer| txn.fill_random(buffer)));
-    let key = (*key).clone();
-    key.map_err(|_| Refusal::Internal("the key could not be generated"))
+    (*key).clone().map_err(|_| Refusal::Internal("the key could not be generated"))
 }

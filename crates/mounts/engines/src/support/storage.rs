@@ -40,8 +40,7 @@ impl<T: Stored> Collection<T> {
         name: &str,
         error: &str,
     ) -> Result<Arc<T>, Refusal> {
-        let found = self.load(ctx, name)?;
-        found.ok_or_else(|| Refusal::Invalid(error.to_owned()))
+        self.load(ctx, name)?.ok_or_else(|| Refusal::Invalid(error.to_owned()))
     }
 
     /// A copy of a record to change, or the default if there is none.
@@ -144,8 +143,7 @@ impl<T: Stored> Singleton<T> {
 
     /// Loads the record. If it is missing, fails with 400 and `error`.
     pub(crate) fn require(&self, ctx: &mut Context<'_>, error: &str) -> Result<Arc<T>, Refusal> {
-        let found = self.load(ctx)?;
-        found.ok_or_else(|| Refusal::Invalid(error.to_owned()))
+        self.load(ctx)?.ok_or_else(|| Refusal::Invalid(error.to_owned()))
     }
 
     /// A copy of the record to change, or the default if there is none.

@@ -357,8 +357,10 @@ fn utf16le(text: &str) -> Result<String, &'static str> {
 
 /// Replaces the end of a long text by 8 characters of its hash.
 fn truncate_sha256(length: usize, text: &str) -> Result<String, &'static str> {
-    let kept = length.checked_sub(8).filter(|kept| *kept > 0);
-    let kept = kept.ok_or("the length for truncate_sha256 must be more than 8")?;
+    let kept = length
+        .checked_sub(8)
+        .filter(|kept| *kept > 0)
+        .ok_or("the length for truncate_sha256 must be more than 8")?;
     if text.chars().count() <= length {
         return Ok(text.to_owned());
     }
@@ -387,8 +389,7 @@ mod tests {
             role_name: "my_custom_database_role",
             now_ms: 1_234_567_890_123,
             fill: &|bytes| {
-                let letters = (0..).zip(bytes);
-                letters.for_each(|(letter, byte)| *byte = letter);
+                (0..).zip(bytes).for_each(|(letter, byte)| *byte = letter);
             },
         };
         render(template, &facts)

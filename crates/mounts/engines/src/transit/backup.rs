@@ -144,8 +144,9 @@ fn entries(ctx: &mut Context<'_>, name: &str, key: &Key) -> Result<(Object, Vec<
 
 /// Go's JSON for a large number.
 fn number(bytes: &[u8]) -> Result<Json, Refusal> {
-    let number = decimal::format(bytes).parse::<Number>();
-    let number = number.map_err(|_| Refusal::Internal("invalid decimal number"))?;
+    let number = decimal::format(bytes)
+        .parse::<Number>()
+        .map_err(|_| Refusal::Internal("invalid decimal number"))?;
     Ok(Json::Number(number))
 }
 
@@ -202,9 +203,12 @@ fn entry(version: Option<&Version>) -> Result<Json, Refusal> {
         }
     } else if let Some(private) = material.private() {
         let der = private.traditional_der().map_err(key::failed)?;
-        let numbers = read_integers(&der).filter(|numbers| numbers.len() == 9);
-        let numbers = numbers.ok_or_else(wrong)?;
-        let numbers: Vec<Json> = numbers.into_iter().map(number).collect::<Result<_, _>>()?;
+        let numbers: Vec<Json> = read_integers(&der)
+            .filter(|numbers| numbers.len() == 9)
+            .ok_or_else(wrong)?
+            .into_iter()
+            .map(number)
+            .collect::<Result<_, _>>()?;
         entry["rsa_key"] = json!({
             "N": numbers[1],
             "E": numbers[2],
@@ -214,8 +218,7 @@ fn entry(version: Option<&Version>) -> Result<Json, Refusal> {
         });
     } else {
         let der = public.rsa_pkcs1().map_err(key::failed)?;
-        let numbers = read_integers(&der).filter(|numbers| numbers.len() == 2);
-        let numbers = numbers.ok_or_else(wrong)?;
+        let numbers = read_integers(&der).filter(|numbers| numbers.len() == 2).ok_or_else(wrong)?;
         entry["rsa_public_key"] = json!({ "N": number(numbers[0])?, "E": number(numbers[1])? });
     }
     Ok(entry)
@@ -248,8 +251,7 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
             let position = usize::try_from(number - key.min_available).ok()?;
             archive.get(position)
         });
-        let stored = policy["keys"].get(number.to_string()).or(archived);
-        let stored = stored.ok_or_else(invalid)?;
+        let stored = policy["keys"].get(number.to_string()).or(archived).ok_or_else(invalid)?;
         if number < key.latest && *stored == gap {
             last_gap = Some(number);
             continue;
@@ -367,8 +369,11 @@ pub(super) fn read_version(algorithm: Algorithm, entry: &Json) -> Result<Version
     } else {
         Secret(bytes("hmac_key").ok_or_else(invalid)?.to_vec())
     };
-    let chain = entry["certificate_chain"].as_array().into_iter().flatten();
-    let chain = chain.map(|der| BASE64.decode(der.as_str()?.as_bytes()).ok());
+    let chain = entry["certificate_chain"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|der| BASE64.decode(der.as_str()?.as_bytes()).ok());
     let created_s = entry["creation_time"].as_u64().unwrap_or(0);
     Ok(Version {
         certificate_chain: chain.collect::<Option<_>>().ok_or_else(invalid)?,
@@ -419,6 +424,5 @@ fn read_pair(key_type: KeyType, entry: &Json, key: Option<Zeroizing<Vec<u8>>>) -
     } else {
         PublicKey::from_spki_pem(entry["public_key"].as_str()?).ok()
     };
-    let public = public.filter(|public| public.key_type() == key_type);
-    public.map(Material::Public)
+    public.filter(|public| public.key_type() == key_type).map(Material::Public)
 }

@@ -75,8 +75,7 @@ impl<'a> Item<'a> {
 
     /// A required text field that must not be empty.
     pub(super) fn required(&self, name: &str) -> Result<&'a str, Refusal> {
-        let text = self.text(name)?;
-        text.ok_or_else(|| missing(name))
+        self.text(name)?.ok_or_else(|| missing(name))
     }
 
     /// A field in base 64; empty if it is missing.
@@ -119,8 +118,7 @@ pub(crate) fn base64(text: &str) -> Option<Zeroizing<Vec<u8>>> {
     if text.trim_end_matches(['=', '\r', '\n']).contains('=') {
         return None;
     }
-    let decoded = BASE64_MIME_PERMISSIVE.decode(text.as_bytes());
-    decoded.ok().map(Zeroizing::new)
+    BASE64_MIME_PERMISSIVE.decode(text.as_bytes()).ok().map(Zeroizing::new)
 }
 
 /// The inputs of a request.
@@ -185,8 +183,7 @@ impl<'a> Batch<'a> {
     /// The response with a result for each item, in the order of the request.
     pub(super) fn reply(&self, results: Results<Object>) -> Result<Reply, Refusal> {
         if !self.is_list {
-            let only = results.into_iter().next();
-            let only = only.ok_or(Refusal::Internal("no result"))?;
+            let only = results.into_iter().next().ok_or(Refusal::Internal("no result"))?;
             return only.map(Reply::data).map_err(Refusal::Invalid);
         }
         let mut list = Vec::with_capacity(results.len());
@@ -229,8 +226,7 @@ impl<'a> Batch<'a> {
         let partly = failed < results.len();
         let mut reply = self.warn_of_ignored(call, self.reply(results)?);
         if failed > 0 {
-            let requested = call.fields.integer("partial_failure_response_code");
-            let requested = requested.filter(|_| partly);
+            let requested = call.fields.integer("partial_failure_response_code").filter(|_| partly);
             let status = requested.and_then(|code| u16::try_from(code).ok());
             // Other codes are not final, or do not allow a body.
             let status =

@@ -22,8 +22,7 @@ const PEM_BYTES_MAX: usize = 256 * 1024;
 
 /// The certificate chain of a version in PEM; empty if it has none.
 pub(super) fn chain(version: &Version) -> String {
-    let chain = version.certificate_chain.iter();
-    chain.map(|der| pem("CERTIFICATE", der).to_string()).collect()
+    version.certificate_chain.iter().map(|der| pem("CERTIFICATE", der).to_string()).collect()
 }
 
 /// The version that a request names.
@@ -134,8 +133,11 @@ fn check_certificate(der: &[u8], is_first: bool, key: &PublicKey) -> Result<(), 
     let content = certificate.tbs_certificate();
     let constraints = content.get_extension::<BasicConstraints>().ok().flatten();
     let is_ca = constraints.is_some_and(|(_, constraints)| constraints.ca);
-    let own = content.subject_public_key_info().to_der().ok();
-    let own = own.and_then(|der| PublicKey::from_spki_der(&der).ok());
+    let own = content
+        .subject_public_key_info()
+        .to_der()
+        .ok()
+        .and_then(|der| PublicKey::from_spki_der(&der).ok());
     match (is_first, is_ca) {
         (true, true) => Err("certificate in the first position is not a leaf certificate"),
         (false, false) => Err("contains more than one leaf certificate"),

@@ -62,8 +62,7 @@ impl Cipher {
         let (nonce, text) = ciphertext.split_at_checked(self.nonce_bytes())?;
         let (key, iv) = self.prepare(key, nonce)?;
         let mut text = Zeroizing::new(text.to_vec());
-        let decrypted = key.open_in_place(iv, Aad::from(associated_data), &mut text);
-        let length = decrypted.ok()?.len();
+        let length = key.open_in_place(iv, Aad::from(associated_data), &mut text).ok()?.len();
         text.truncate(length);
         Some(text)
     }
@@ -113,8 +112,7 @@ mod tests {
         let text = hex(
             "d9313225f88406e5a55909c5aff5269a86a7a9531534f7da2e4c303d8a318a721c3c0c95956809532fcf0e2449a6b525b16aedf5aa0de657ba637b39",
         );
-        let ciphertext = Cipher::Aes256Gcm.encrypt(&key, &nonce, &associated, &text);
-        let ciphertext = ciphertext.unwrap();
+        let ciphertext = Cipher::Aes256Gcm.encrypt(&key, &nonce, &associated, &text).unwrap();
         assert_eq!(ciphertext[..12], nonce);
         assert_eq!(ciphertext[ciphertext.len() - 16..], hex("76fc6ece0f4e1768cddf8853bb2d551b"));
         let decrypted = Cipher::Aes256Gcm.decrypt(&key, &associated, &ciphertext).unwrap();
@@ -129,8 +127,8 @@ mod tests {
         let key: Vec<u8> = (0x80..0xa0).collect();
         let nonce: Vec<u8> = (0x40..0x58).collect();
         let associated = hex("50515253c0c1c2c3c4c5c6c7");
-        let ciphertext = Cipher::XChaCha20Poly1305.encrypt(&key, &nonce, &associated, TEXT);
-        let ciphertext = ciphertext.unwrap();
+        let ciphertext =
+            Cipher::XChaCha20Poly1305.encrypt(&key, &nonce, &associated, TEXT).unwrap();
         assert_eq!(ciphertext[24..32], hex("bd6d179d3e83d43b"));
         assert_eq!(ciphertext[ciphertext.len() - 16..], hex("c0875924c1c7987947deafd8780acf49"));
         let decrypted = Cipher::XChaCha20Poly1305.decrypt(&key, &associated, &ciphertext);

@@ -141,9 +141,9 @@ impl Task for Encrypt {
             }
             With::Rsa(material, padding) => {
                 let public = material.public().ok_or("the key version is not an RSA key")?;
-                let hash = material.oaep();
-                let hash =
-                    hash.ok_or("the hardware security module does not decrypt with this key")?;
+                let hash = material
+                    .oaep()
+                    .ok_or("the hardware security module does not decrypt with this key")?;
                 let encrypted = match padding {
                     Padding::Oaep => public.encrypt_oaep(hash, &self.text),
                     Padding::Pkcs1v15 => public.encrypt_pkcs1v15(&self.text),
@@ -185,8 +185,7 @@ impl Task for Decrypt {
                 decrypted.ok_or_else(|| CANNOT_DECRYPT.to_owned())
             }
             With::Rsa(material, padding) => {
-                let private = material.private();
-                let private = private.ok_or("the key version has no private key")?;
+                let private = material.private().ok_or("the key version has no private key")?;
                 let decrypted = match padding {
                     Padding::Oaep => private.decrypt_oaep(Hash::Sha256, &self.ciphertext),
                     Padding::Pkcs1v15 => private.decrypt_pkcs1v15(&self.ciphertext),
@@ -394,17 +393,17 @@ pub(super) fn rewrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let targets = batch
         .each(|item| Ok((item.key_version()?, Padding::read(item, "encrypt_padding_scheme")?)))?;
     let decrypted = decrypt_all(ctx, name, &key, &inputs)?;
-    let again = inputs.into_iter().zip(targets).zip(decrypted.iter());
-    let again = again.map(|((input, target), text)| {
-        let (input, (version, padding)) = (input?, target?);
-        Ok(Plain {
-            text: text.as_ref().map_err(Clone::clone)?.clone(),
-            context: input.context,
-            associated: input.associated,
-            version,
-            padding,
-        })
-    });
+    let again =
+        inputs.into_iter().zip(targets).zip(decrypted.iter()).map(|((input, target), text)| {
+            let (input, (version, padding)) = (input?, target?);
+            Ok(Plain {
+                text: text.as_ref().map_err(Clone::clone)?.clone(),
+                context: input.context,
+                associated: input.associated,
+                version,
+                padding,
+            })
+        });
     let encrypted = encrypt_all(ctx, name, &key, again.collect())?;
     Ok(batch.warn_of_ignored(call, batch.reply(objects(&encrypted))?))
 }

@@ -68,9 +68,10 @@ fn imported(
     let Some(text) = call.fields.text("ciphertext").filter(|text| !text.is_empty()) else {
         let text = call.fields.text("public_key").unwrap_or_default();
         let block = pem_block(text, &[PemKind::PublicKey]).map_err(pem_error("public_key"))?;
-        let public = PublicKey::from_spki_der(&block.der).ok();
-        let public = public.filter(|key| Algorithm::Asymmetric(key.key_type()) == algorithm);
-        let public = public.ok_or_else(|| wrong("public_key"))?;
+        let public = PublicKey::from_spki_der(&block.der)
+            .ok()
+            .filter(|key| Algorithm::Asymmetric(key.key_type()) == algorithm)
+            .ok_or_else(|| wrong("public_key"))?;
         return Ok((Material::Public(public), 0));
     };
     let wrapped = base64(text).ok_or_else(|| Refusal::field("ciphertext", "must be base 64"))?;
@@ -81,8 +82,9 @@ fn imported(
         Algorithm::Hmac => (32..=512).contains(&length).then_some(()),
         Algorithm::Asymmetric(key_type) => {
             let private = PrivateKey::from_exported_der(&secret).ok();
-            let private = private.filter(|private| private.key_type() == key_type);
-            let private = private.ok_or_else(|| wrong("ciphertext"))?;
+            let private = private
+                .filter(|private| private.key_type() == key_type)
+                .ok_or_else(|| wrong("ciphertext"))?;
             return Ok((Material::pair(private)?, length));
         }
         Algorithm::MlDsa(_) | Algorithm::Managed(_) => None,
@@ -147,8 +149,9 @@ pub(super) fn import_version(ctx: &mut Context<'_>, call: &Call) -> Result<Reply
     let (material, length) = imported(ctx, call, key.algorithm)?;
     let requested = call.fields.integer("version").filter(|version| *version != 0);
     let number = requested.map_or(Some(key.latest), |version| u32::try_from(version).ok());
-    let number = number.filter(|number| (key.oldest..=key.latest).contains(number));
-    let number = number.ok_or_else(|| Refusal::field("version", "does not exist"))?;
+    let number = number
+        .filter(|number| (key.oldest..=key.latest).contains(number))
+        .ok_or_else(|| Refusal::field("version", "does not exist"))?;
     // The private key of a version that has only the public one.
     let version = key::version(ctx, name, number)?;
     if matches!(&*version.material, Material::Public(_))
@@ -181,8 +184,11 @@ pub(super) fn export_wrapped(ctx: &mut Context<'_>, call: &Call) -> Result<Reply
     let destination = call.param("destination");
     let target = key::usable(ctx, destination)?;
     let target = key::version(ctx, destination, target.latest)?;
-    let public = target.material.public().filter(|public| public.key_type().rsa_bits().is_some());
-    let public = public.ok_or_else(|| Refusal::field("destination", "must be an RSA key"))?;
+    let public = target
+        .material
+        .public()
+        .filter(|public| public.key_type().rsa_bits().is_some())
+        .ok_or_else(|| Refusal::field("destination", "must be an RSA key"))?;
     let name = call.param("source");
     let source = key::usable(ctx, name)?;
     if !source.exportable {

@@ -164,8 +164,8 @@ pub(super) fn create_to_encrypt(
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let key = KEYS.load(ctx, name)?.ok_or(Refusal::NotFound)?;
-    let context = base64(call.fields.text("context").unwrap_or_default());
-    let context = context.ok_or_else(|| Refusal::field("context", "must be base 64"))?;
+    let context = base64(call.fields.text("context").unwrap_or_default())
+        .ok_or_else(|| Refusal::field("context", "must be base 64"))?;
     describe(ctx, name, &key, &context)
 }
 
@@ -369,8 +369,8 @@ pub(super) fn trim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     let name = call.param("name");
     let mut key = existing(ctx, name)?;
     let field = "min_available_version";
-    let version = version_field(&call.fields, field, key.latest)?;
-    let version = version.ok_or_else(|| Refusal::field(field, "is required"))?;
+    let version = version_field(&call.fields, field, key.latest)?
+        .ok_or_else(|| Refusal::field(field, "is required"))?;
     if version == 0 || version < key.min_available {
         let what = "must be at least 1 and not lower than before";
         return Err(Refusal::field(field, what));

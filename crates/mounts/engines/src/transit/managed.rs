@@ -47,8 +47,10 @@ pub(super) fn requested(
 /// The version that a request names.
 pub(super) fn version(ctx: &mut Context<'_>, fields: &Fields) -> Result<Material, Refusal> {
     let field = MANAGED_KEY_NAME.name;
-    let name = fields.text(field).filter(|name| !name.is_empty());
-    let name = name.ok_or_else(|| Refusal::field(field, "is required"))?;
+    let name = fields
+        .text(field)
+        .filter(|name| !name.is_empty())
+        .ok_or_else(|| Refusal::field(field, "is required"))?;
     let found = managed::find(ctx, name)?;
     Ok(Material::Managed { name: name.to_owned(), public: found.public, oaep: found.oaep })
 }

@@ -129,8 +129,7 @@ fn version_name<'a>(ctx: &Context<'_>, key: &'a str) -> Result<(&'a str, u32, Mo
     let wrong = || Refusal::field("key", "must be NAME/VERSION");
     let (name, number) = key.rsplit_once('/').ok_or_else(wrong)?;
     check_name(name)?;
-    let number = number.parse::<u32>().ok().filter(|number| *number > 0);
-    let number = number.ok_or_else(wrong)?;
+    let number = number.parse::<u32>().ok().filter(|number| *number > 0).ok_or_else(wrong)?;
     Ok((name, number, place(ctx, name, number)))
 }
 
@@ -147,8 +146,8 @@ fn version_state(ctx: &mut Context<'_>, place: &MountName) -> Result<Option<Json
 
 fn read_version(ctx: &Context<'_>, data: &Json) -> Result<Version, Refusal> {
     let given: DescribedVersion = described(data)?;
-    let algorithm = Algorithm::parse(&given.r#type, "");
-    let algorithm = algorithm.ok_or_else(|| Refusal::field("type", "is not a type of key"))?;
+    let algorithm = Algorithm::parse(&given.r#type, "")
+        .ok_or_else(|| Refusal::field("type", "is not a type of key"))?;
     let wrong = || {
         let what = format!("is not a valid key of type {}", algorithm.name());
         Refusal::field("entry", &what)

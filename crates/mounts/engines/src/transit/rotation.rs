@@ -146,8 +146,10 @@ fn rotate_due(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     let now_ms = ctx.now_ms();
     // Sorted by time.
     for (count, entry) in ctx.txn.list(&directory, ScanGuard::Repeated)?.into_iter().enumerate() {
-        let parts = entry.segment.split_once('-');
-        let parts = parts.and_then(|(at, name)| Some((u64::from_str_radix(at, 16).ok()?, name)));
+        let parts = entry
+            .segment
+            .split_once('-')
+            .and_then(|(at, name)| Some((u64::from_str_radix(at, 16).ok()?, name)));
         let (at_ms, name) = parts.ok_or(Refusal::Internal("invalid entry for a rotation"))?;
         if at_ms > now_ms {
             return Ok(Some(Duration::from_millis(at_ms - now_ms).min(EVERY)));

@@ -116,8 +116,8 @@ impl Mounted {
             Arc::clone(&environment) as Arc<dyn Environment>,
         );
         let options = InitOptions { cluster_name: "test".to_owned(), shares: 1, threshold: 1 };
-        let made = block_on(barrier.initialize(&options, DEADLINE, |_| Ok(())));
-        let made = made.unwrap_or_else(|why| panic!("initialize: {why}"));
+        let made = block_on(barrier.initialize(&options, DEADLINE, |_| Ok(())))
+            .unwrap_or_else(|why| panic!("initialize: {why}"));
         for share in &made.shares {
             block_on(barrier.submit_share(&share.to_hex(), None))
                 .expect("the share unseals the node");

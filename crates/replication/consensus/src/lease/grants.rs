@@ -182,8 +182,8 @@ pub(super) fn promised_by_quorum(
     promises: &BTreeMap<u64, Duration>,
 ) -> Option<Duration> {
     let of_majority = |voters: &BTreeSet<u64>| {
-        let times = voters.iter().filter_map(|id| promises.get(id).copied());
-        let mut times: Vec<Duration> = times.collect();
+        let mut times: Vec<Duration> =
+            voters.iter().filter_map(|id| promises.get(id).copied()).collect();
         times.sort_unstable();
         times.into_iter().nth_back(voters.len() / 2)
     };
@@ -228,8 +228,7 @@ mod tests {
         let mut grants = grants();
         let mut floor = |last, now| {
             grants.acknowledge(LEADER, 3, last, ms(now));
-            let grant = grants.grant(HOLDER, last, ms(now), ms(now + 500));
-            grant.unwrap().floor
+            grants.grant(HOLDER, last, ms(now), ms(now + 500)).unwrap().floor
         };
         assert_eq!([floor(10, 0), floor(20, 499), floor(30, 999)], [10, 10, 30]);
         grants.raise_floor(3, 31);

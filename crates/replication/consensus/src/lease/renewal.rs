@@ -128,8 +128,7 @@ pub(crate) async fn committed(inner: &Inner) -> Option<u64> {
     let leader = inner.link.leases.own_leadership()?;
     let raft = inner.raft().ok()?;
     let committed = raft.with_raft_state(move |state| {
-        let committed = state.local_committed();
-        committed.filter(|id| id.leader_id == leader).map(|id| id.index)
+        state.local_committed().filter(|id| id.leader_id == leader).map(|id| id.index)
     });
     committed.await.ok().flatten()
 }

@@ -12,8 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 fn others(cluster: &Cluster, but: &[u64]) -> Vec<u64> {
-    let ids = cluster.ids().into_iter();
-    ids.filter(|id| !but.contains(id)).collect()
+    cluster.ids().into_iter().filter(|id| !but.contains(id)).collect()
 }
 
 #[tokio::test(start_paused = true)]

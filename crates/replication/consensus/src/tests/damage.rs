@@ -9,8 +9,7 @@ use std::fs;
 /// Node 1 leads and has the row `cold`. Node 3 is stopped.
 async fn with_absent_follower(cluster: Cluster) -> Cluster {
     let snapshots = Snapshots { every: 40, keep_behind: 5 };
-    let cluster = cluster.with_options(move |options| options.snapshots = snapshots);
-    let mut cluster = cluster.up().await;
+    let mut cluster = cluster.with_options(move |options| options.snapshots = snapshots).up().await;
     cluster.lead(1).await;
     cluster.stop(3).await;
     cluster.put(1, "cold", 7).await;
@@ -86,8 +85,7 @@ async fn damaged_log_entry_stops_only_the_leader_that_has_it() {
     cluster.lead(1).await;
     assert!(cluster.disk(1).flip_log_entry(index));
     cluster.start(3).await;
-    let stopped = tokio::time::timeout(SOON, cluster.node(1).fatal());
-    stopped.await.unwrap();
+    tokio::time::timeout(SOON, cluster.node(1).fatal()).await.unwrap();
     restart(&mut cluster, 1).await;
     assert!(is_quarantined(&cluster, 1));
     cluster.put(3, "after", 1).await;

@@ -86,8 +86,8 @@ async fn leader_with_exhausted_disk_hands_over() {
 async fn log_with_large_entries_is_purged() {
     /// More than RocksDB keeps in memory, and far fewer than the entries after which Raft makes a snapshot.
     const ENTRIES: usize = 24;
-    let cluster = Cluster::rocksdb(1).with_options(|options| options.log_bytes_max = 4 << 20);
-    let cluster = cluster.up().await;
+    let cluster =
+        Cluster::rocksdb(1).with_options(|options| options.log_bytes_max = 4 << 20).up().await;
     let mut replaces = 0;
     for _ in 0..ENTRIES {
         let mut command = put("large", 0, replaces);

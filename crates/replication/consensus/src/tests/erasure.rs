@@ -72,9 +72,10 @@ async fn commit(cluster: &Cluster, via: u64, write: Write) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleted_and_replaced_keys_are_erased_from_all_files() {
-    let cluster = Cluster::rocksdb(3)
-        .with_options(|options| options.erase_every = Duration::from_millis(700));
-    let mut cluster = cluster.up().await;
+    let mut cluster = Cluster::rocksdb(3)
+        .with_options(|options| options.erase_every = Duration::from_millis(700))
+        .up()
+        .await;
     let class = (Class::Namespace as u16).to_be_bytes();
     let namespace = [&[Space::Record as u8][..], &NamespaceId::ROOT.0, &class, b"team"].concat();
     let keyring = key("keyring");

@@ -144,8 +144,7 @@ async fn follower_returns_during_a_pause(during_transfer: bool) {
         || metrics(&raft).last_log_index > metrics(&raft).last_applied.map(|id| id.index);
     eventually("the leader has the entry", async || has_entry()).await;
     if during_transfer {
-        let began = raft.trigger().transfer_leader(follower).await;
-        began.expect("it runs");
+        raft.trigger().transfer_leader(follower).await.expect("it runs");
     }
     let is_paused = async || !inner.link.gate.is_open(Instant::now());
     eventually("the leader pauses", is_paused).await;

@@ -113,8 +113,7 @@ async fn old_version_stops_before_it_applies_a_newer_format() {
     let value = 2u32.to_be_bytes().to_vec();
     let inner = Arc::clone(&cluster.node(1).inner);
     records::put_row(&inner, SystemKey::Format, 0, value).await;
-    let why = tokio::time::timeout(SOON, cluster.node(1).fatal()).await;
-    let why = why.expect("the node stops");
+    let why = tokio::time::timeout(SOON, cluster.node(1).fatal()).await.expect("the node stops");
     assert!(why.contains("format 2"), "{why}");
     assert_eq!(format_at(&cluster, 1), Some(1));
     cluster.down().await;

@@ -20,12 +20,14 @@ const TIMING: Timing = Timing {
 
 /// A cluster with this many voters and one non-voter after them, in which `a` is 1 and all nodes hold a lease.
 async fn leased(voters: u64) -> Cluster {
-    let cluster = Cluster::memory(voters + 1).with_options(move |options| {
-        options.timing = TIMING;
-        options.learners.insert(NodeId(voters + 1));
-        options.read_leases = Some(ReadLeases::default());
-    });
-    let cluster = cluster.up().await;
+    let cluster = Cluster::memory(voters + 1)
+        .with_options(move |options| {
+            options.timing = TIMING;
+            options.learners.insert(NodeId(voters + 1));
+            options.read_leases = Some(ReadLeases::default());
+        })
+        .up()
+        .await;
     cluster.put(1, "a", 1).await;
     for id in cluster.ids() {
         reads_locally(&cluster, id, 1).await;
@@ -40,8 +42,7 @@ fn local_read(cluster: &Cluster, at: u64, name: &str) -> Option<u64> {
     reads.add_key(&key(name));
     let row = view.get(&key(name)).unwrap();
     let value = row.map_or(0, |row| u64::from_be_bytes(row.value.try_into().unwrap()));
-    let is_confirmed = node.confirm_read(view.position().index, &reads);
-    is_confirmed.then_some(value)
+    node.confirm_read(view.position().index, &reads).then_some(value)
 }
 
 async fn reads_locally(cluster: &Cluster, at: u64, value: u64) {
@@ -51,13 +52,15 @@ async fn reads_locally(cluster: &Cluster, at: u64, value: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn leases_go_to_the_leader_and_the_chosen_members() {
-    let cluster = Cluster::memory(4).with_options(|options| {
-        options.timing = TIMING;
-        options.learners.insert(NodeId(4));
-        options.read_leases =
-            Some(ReadLeases { nodes: BTreeSet::from([NodeId(4)]), ..ReadLeases::default() });
-    });
-    let cluster = cluster.up().await;
+    let cluster = Cluster::memory(4)
+        .with_options(|options| {
+            options.timing = TIMING;
+            options.learners.insert(NodeId(4));
+            options.read_leases =
+                Some(ReadLeases { nodes: BTreeSet::from([NodeId(4)]), ..ReadLeases::default() });
+        })
+        .up()
+        .await;
     let leader = cluster.leader().await;
     let other = 1 + leader % 3;
     eventually("the holders are known", async || {
@@ -203,14 +206,16 @@ async fn no_lease_outlives_the_removal_of_its_holder_or_the_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn leases_wait_for_a_format_that_all_members_support() {
-    let cluster = Cluster::memory(3).with_options(|options| {
-        options.timing = TIMING;
-        options.read_leases = Some(ReadLeases::default());
-        if options.node == NodeId(3) {
-            options.formats.newest = FormatGate::READ_LEASES.format() - 1;
-        }
-    });
-    let cluster = cluster.up().await;
+    let cluster = Cluster::memory(3)
+        .with_options(|options| {
+            options.timing = TIMING;
+            options.read_leases = Some(ReadLeases::default());
+            if options.node == NodeId(3) {
+                options.formats.newest = FormatGate::READ_LEASES.format() - 1;
+            }
+        })
+        .up()
+        .await;
     cluster.put(1, "a", 1).await;
     let leader = cluster.node(cluster.leader().await);
     lease::store(&leader.inner).await;
@@ -222,8 +227,7 @@ async fn leases_wait_for_a_format_that_all_members_support() {
 
 #[tokio::test(start_paused = true)]
 async fn leases_follow_the_setting_of_running_nodes_without_a_stale_read() {
-    let cluster = Cluster::memory(3).with_options(|options| options.timing = TIMING);
-    let cluster = cluster.up().await;
+    let cluster = Cluster::memory(3).with_options(|options| options.timing = TIMING).up().await;
     let leader = cluster.leader().await;
     let holder = 1 + leader % 3;
     cluster.put(leader, "a", 1).await;

@@ -15,8 +15,7 @@ async fn plan(cluster: &Cluster, among: &[u64]) -> (u64, String) {
             let plan = cluster.node(*id).plan_recovery().ok()?;
             // One that has just crashed still counts for a while.
             let staying = plan.members.iter().filter(|member| member.stays);
-            let same = staying.map(|member| member.id.0).eq(among.iter().copied());
-            same.then_some((*id, plan.id))
+            staying.map(|member| member.id.0).eq(among.iter().copied()).then_some((*id, plan.id))
         });
         found = plans.min();
         found.is_some()
@@ -102,10 +101,12 @@ async fn restart_completes_an_interrupted_recovery() {
 /// The only node that is left has no vote.
 #[tokio::test(start_paused = true)]
 async fn member_without_vote_can_recover_the_cluster() {
-    let cluster = Cluster::memory(4).with_options(|options| {
-        options.learners.insert(holdfast_types::NodeId(4));
-    });
-    let mut cluster = cluster.up().await;
+    let mut cluster = Cluster::memory(4)
+        .with_options(|options| {
+            options.learners.insert(holdfast_types::NodeId(4));
+        })
+        .up()
+        .await;
     cluster.put(4, "a", 1).await;
     for id in [1, 2, 3] {
         cluster.crash(id).await;

@@ -8,13 +8,15 @@ use std::time::Duration;
 
 #[tokio::test(start_paused = true)]
 async fn leadership_returns_to_the_home_region() {
-    let cluster = Cluster::memory(3).with_options(|options| {
-        options.home_region = Some(HomeRegion {
-            return_after: Duration::from_millis(500),
-            ..HomeRegion::new("region-2")
-        });
-    });
-    let cluster = cluster.up().await;
+    let cluster = Cluster::memory(3)
+        .with_options(|options| {
+            options.home_region = Some(HomeRegion {
+                return_after: Duration::from_millis(500),
+                ..HomeRegion::new("region-2")
+            });
+        })
+        .up()
+        .await;
     let home = async || cluster.leader().await == 2;
     eventually("a leader in the home region", home).await;
     cluster.memory_net().isolate(NodeId(2));
@@ -29,10 +31,12 @@ async fn leadership_returns_to_the_home_region() {
 /// The member without a vote has the lowest id, so another one must create the cluster.
 #[tokio::test(start_paused = true)]
 async fn member_without_vote_serves_reads_and_writes() {
-    let cluster = Cluster::memory(4).with_options(|options| {
-        options.learners.insert(NodeId(1));
-    });
-    let mut cluster = cluster.up().await;
+    let mut cluster = Cluster::memory(4)
+        .with_options(|options| {
+            options.learners.insert(NodeId(1));
+        })
+        .up()
+        .await;
     cluster.put(1, "a", 1).await;
     assert_eq!(cluster.get(1, "a").await, Ok(Some(1)));
     let status = cluster.node(1).status();

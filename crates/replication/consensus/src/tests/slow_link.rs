@@ -23,8 +23,7 @@ async fn follower_behind_a_slow_link_catches_up() {
     cluster.memory_net().isolate(NodeId(behind));
     for i in 0..200 {
         let missed = large(&format!("k{i}"), 1_000, i);
-        let done = cluster.node(leader).propose(missed, SOON).await;
-        done.expect("the others are a quorum");
+        cluster.node(leader).propose(missed, SOON).await.expect("the others are a quorum");
     }
     cluster.memory_net().heal();
     let (sent, largest) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
@@ -51,8 +50,7 @@ async fn follower_behind_a_slow_link_catches_up() {
     assert!(most < APPEND_MAX, "request of {most} bytes");
 
     let large = large("large", 100_000, 200);
-    let done = cluster.node(leader).propose(large, SOON).await;
-    done.expect("the others are a quorum");
+    cluster.node(leader).propose(large, SOON).await.expect("the others are a quorum");
     eventually("the large entry is replicated", async || has("large").await).await;
     assert!(largest.load(Ordering::Relaxed) > 100_000);
     cluster.down().await;

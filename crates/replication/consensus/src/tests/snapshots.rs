@@ -147,8 +147,7 @@ async fn snapshot_from_unknown_peer_is_refused() {
     };
     unknown_peers::on_unknown_peer(inner, STRANGER, address);
     eventually("node 3 accepts connections from the stranger", async || {
-        let state = inner.link.transport.peer_state(NodeId(STRANGER));
-        state.is_some()
+        inner.link.transport.peer_state(NodeId(STRANGER)).is_some()
     })
     .await;
     let snapshot = inner.state.build_snapshot().unwrap();

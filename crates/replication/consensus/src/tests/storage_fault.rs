@@ -16,8 +16,9 @@ async fn fault_in_a_background_write_stops_the_node() {
     let log = &cluster.node(1).inner.log;
     let committed = log.committed();
     log.save_committed(committed).expect("the write is queued");
-    let why = tokio::time::timeout(SOON, cluster.node(1).fatal()).await;
-    let why = why.expect("the node reports the fault");
+    let why = tokio::time::timeout(SOON, cluster.node(1).fatal())
+        .await
+        .expect("the node reports the fault");
     // The fault is reported by this write, not by a later one.
     assert!(why.starts_with("storage failed: writing the log"), "{why}");
     cluster.down().await;

@@ -64,8 +64,7 @@ impl RaftLogStorage<TypeConfig> for Log {
         let bounds = self.store.bounds();
         let begins = bounds.last.is_none() && bounds.purged.is_none();
         let first = entries.first().map_or(0, |entry| entry.index());
-        let fill = blanks(0, if begins { first } else { 0 });
-        let all: Vec<Entry> = fill.chain(entries).collect();
+        let all: Vec<Entry> = blanks(0, if begins { first } else { 0 }).chain(entries).collect();
         self.adapter.append(all, callback).await
     }
 
@@ -127,8 +126,8 @@ struct Builder;
 impl StoreBuilder<TypeConfig, Log, State, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, Log, State), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let stores = holdfast_store::open(dir.path(), &holdfast_store::Options::default());
-        let stores = stores.expect("an empty directory opens");
+        let stores = holdfast_store::open(dir.path(), &holdfast_store::Options::default())
+            .expect("an empty directory opens");
         let applied = Arc::new(AppliedIndex::new(0));
         let log = Filled { adapter: LogAdapter::new(Arc::clone(&stores.log)), store: stores.log };
         let state = Filled {

@@ -212,13 +212,11 @@ fn messages_match_golden_bytes() {
         to: 2,
         store_id: Bytes::from_static(&[6; 16]),
     });
-    let requests = requests().into_iter().chain(lease_requests());
-    let requests = requests.map(|(name, body)| {
+    let requests = requests().into_iter().chain(lease_requests()).map(|(name, body)| {
         let (header, body) = (header.clone(), Some(body));
         (name, pb::Request { header, body }.encode_to_vec())
     });
-    let responses = responses().into_iter().chain(lease_responses());
-    let responses = responses.map(|(name, body)| {
+    let responses = responses().into_iter().chain(lease_responses()).map(|(name, body)| {
         let (header, body) = (header.clone(), Some(body));
         (name, pb::Response { header, body }.encode_to_vec())
     });

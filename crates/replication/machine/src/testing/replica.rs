@@ -314,8 +314,7 @@ impl MemoryReplica {
     fn handler_of(&self, peer: NodeId) -> Option<Arc<dyn PeerHandler>> {
         let cluster = self.cluster();
         let is_cut = |id| cluster.disconnected.contains(&id);
-        let handler = cluster.handlers.get(&peer)?.upgrade();
-        handler.filter(|_| !is_cut(self.id) && !is_cut(peer))
+        cluster.handlers.get(&peer)?.upgrade().filter(|_| !is_cut(self.id) && !is_cut(peer))
     }
 }
 

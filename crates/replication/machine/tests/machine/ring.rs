@@ -29,8 +29,7 @@ impl Node {
         let mut batch = Batch::new();
         let apply = |txn: &Transaction| {
             let (index, command) = (self.index() + 1, Command::Transaction(txn.clone()));
-            let applied = self.machine.apply(&self.table, &mut batch, index, &command);
-            applied.unwrap()
+            self.machine.apply(&self.table, &mut batch, index, &command).unwrap()
         };
         let outcomes = all.iter().map(apply).collect();
         self.machine.save(&mut batch);
@@ -165,8 +164,8 @@ fn view_does_not_show_later_outcomes() {
 
 #[test]
 fn rows_do_not_depend_on_batches_or_restarts() {
-    let log = (0..70).map(numbered).chain([raising(70)]);
-    let log: Vec<_> = log.chain((60..300).map(numbered)).collect();
+    let log: Vec<_> =
+        (0..70).map(numbered).chain([raising(70)]).chain((60..300).map(numbered)).collect();
     let tables = [1, 7, 64, log.len()].map(|size| {
         log.chunks(size).fold(MemoryTable::default(), |table, part| {
             let mut node = Node::load(table);

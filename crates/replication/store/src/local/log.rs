@@ -113,8 +113,7 @@ impl LogTable for RocksLog {
     }
 
     fn sync(&self) -> Result<(), StorageFault> {
-        let synced = self.db.flush_wal(true);
-        synced.map_err(|error| failed("syncing the log", &error))
+        self.db.flush_wal(true).map_err(|error| failed("syncing the log", &error))
     }
 
     fn disk_bytes(&self, from: &[u8], to: &[u8]) -> u64 {

@@ -115,8 +115,10 @@ impl StateTable for RocksState {
             return Ok(false);
         }
         self.flush()?;
-        let files = self.db.live_files();
-        let files = files.map_err(|error| failed("listing the files of the state", &error))?;
+        let files = self
+            .db
+            .live_files()
+            .map_err(|error| failed("listing the files of the state", &error))?;
         let mut flushed = files.iter().filter(|file| file.level == 0);
         let deletes = flushed.any(|file| is_many(file.num_deletions, file.num_entries));
         self.compact_eagerly(deletes && space.room() >= DiskRoom::Low)?;
@@ -143,8 +145,7 @@ impl StateTable for RocksState {
     }
 
     fn disk_bytes(&self) -> u64 {
-        let size = self.db.property_int_value("rocksdb.live-sst-files-size");
-        size.ok().flatten().unwrap_or(0)
+        self.db.property_int_value("rocksdb.live-sst-files-size").ok().flatten().unwrap_or(0)
     }
 }
 

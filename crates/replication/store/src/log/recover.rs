@@ -168,8 +168,9 @@ fn load(table: &dyn LogTable) -> Result<Loaded, StorageFault> {
 
 /// Checks that the first and last entry are where the marks say. Entries between them are checked when read.
 fn check_ends(table: &dyn LogTable, first: u64, end: u64) -> Result<(), StorageFault> {
-    let found = table.ends(&keys::entry_key(first), &keys::ENTRIES_END)?;
-    let found = found.map(|ends| ends.map(|key| keys::entry_index(&key)));
+    let found = table
+        .ends(&keys::entry_key(first), &keys::ENTRIES_END)?
+        .map(|ends| ends.map(|key| keys::entry_index(&key)));
     let expected = (end > first).then(|| [Some(first), Some(end - 1)]);
     if end < first || found != expected {
         return Err(StorageFault(format!(

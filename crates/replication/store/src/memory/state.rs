@@ -97,8 +97,7 @@ impl StateRows {
 
     /// The rows as of a batch.
     pub(super) fn rows_at(&self, batch: u64) -> impl Iterator<Item = (&Vec<u8>, &Bytes)> {
-        let rows = self.rows.iter();
-        rows.filter_map(move |(key, versions)| Some((key, at(versions, batch)?)))
+        self.rows.iter().filter_map(move |(key, versions)| Some((key, at(versions, batch)?)))
     }
 
     pub(super) const fn newest(&self) -> u64 {

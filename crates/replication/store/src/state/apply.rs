@@ -186,8 +186,7 @@ fn load_applied(table: &impl Table, machine: &Machine) -> Result<Applied, Storag
 
 /// The index of the last applied entry, without loading the machine.
 pub(super) fn applied_index(table: &dyn StateTable) -> Result<Option<u64>, StorageFault> {
-    let value = table.get(APPLIED)?;
-    value.map(|it| Ok(split_applied(&it)?.0)).transpose()
+    table.get(APPLIED)?.map(|it| Ok(split_applied(&it)?.0)).transpose()
 }
 
 fn split_applied(value: &[u8]) -> Result<(u64, &[u8]), StorageFault> {

@@ -144,8 +144,7 @@ impl StateStore {
         if generation.mode == StateMode::Salvage {
             return Ok(false);
         }
-        let reclaimed = generation.table.reclaim(space);
-        reclaimed.map_err(|fault| self.faults.raise(fault))
+        generation.table.reclaim(space).map_err(|fault| self.faults.raise(fault))
     }
 
     /// Builds a snapshot at the applied position and makes it the current one. Blocks on the disk; `apply` waits

@@ -177,8 +177,7 @@ impl ClusterAuthority {
     /// Signs a text. [`super::is_signed_by_authority`] verifies it. The text must begin with its purpose in words: then it can
     /// never be taken for a certificate, which begins with a byte that is no letter.
     pub fn sign(&self, text: &str) -> Result<Vec<u8>, AuthorityError> {
-        let signature = self.issuer.key().sign(text.as_bytes());
-        signature.map_err(AuthorityError::Issue)
+        self.issuer.key().sign(text.as_bytes()).map_err(AuthorityError::Issue)
     }
 
     /// Issues a node's certificate, for both ends of a peer connection. `extra_names` are further DNS names or
@@ -246,8 +245,10 @@ impl ClusterAuthority {
         // The default is derived from the subject's key, so it would repeat at a second restore.
         let serial = self.now.unix_timestamp_nanos();
         params.serial_number = Some(serial.to_be_bytes().to_vec().into());
-        let signed = params.signed_by(successor.issuer.key(), &self.issuer);
-        let signed = signed.map_err(AuthorityError::Issue)?.pem();
+        let signed = params
+            .signed_by(successor.issuer.key(), &self.issuer)
+            .map_err(AuthorityError::Issue)?
+            .pem();
         let subject = |pem: &str| inspect(pem, |found| found.subject().as_raw().to_vec());
         if allows_successors != Some(true) || subject(&signed) != subject(&successor.cert_pem) {
             return Err(AuthorityError::CrossSign);
@@ -377,20 +378,17 @@ mod tests {
     }
 
     fn chain(pem: &str) -> Vec<CertificateDer<'static>> {
-        let all = CertificateDer::pem_slice_iter(pem.as_bytes());
-        all.map(Result::unwrap).collect()
+        CertificateDer::pem_slice_iter(pem.as_bytes()).map(Result::unwrap).collect()
     }
 
     fn verifies(authority: &ClusterAuthority, chain_pem: &str, name: &str) -> bool {
         let mut roots = RootCertStore::empty();
         roots.add(chain(authority.cert_pem()).remove(0)).unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
-        let verifier = verifier.build().unwrap();
+        let verifier =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
         let (chain, name) = (chain(chain_pem), ServerName::try_from(name).unwrap());
-        let verified =
-            verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now());
-        verified.is_ok()
+        verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now()).is_ok()
     }
 
     #[test]

@@ -65,8 +65,7 @@ impl Invitation {
         }
         let certificate = CertificateDer::from_pem_slice(shown.as_bytes()).ok()?;
         let text = STANDARD.encode(&certificate);
-        let lines = text.as_bytes().chunks(64).map(String::from_utf8_lossy);
-        let lines: Vec<_> = lines.collect();
+        let lines: Vec<_> = text.as_bytes().chunks(64).map(String::from_utf8_lossy).collect();
         let (begin, end) = ("-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----");
         Some(format!("{begin}\n{}\n{end}\n", lines.join("\n")))
     }

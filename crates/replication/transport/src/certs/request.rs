@@ -38,8 +38,7 @@ impl NodeKey {
         // The authority chooses all names.
         params.distinguished_name = DistinguishedName::new();
         let request = params.serialize_request(&self.0);
-        let pem = request.and_then(|request| request.pem());
-        pem.map_err(AuthorityError::Issue)
+        request.and_then(|request| request.pem()).map_err(AuthorityError::Issue)
     }
 }
 

@@ -94,8 +94,7 @@ impl Sink {
         };
         let step = async {
             self.connection.hub.transmit(&packet).await;
-            let sent = self.queue.send(item).await;
-            sent.map_err(|_| StreamError::Abandoned)
+            self.queue.send(item).await.map_err(|_| StreamError::Abandoned)
         };
         let step = async {
             let timed = tokio::time::timeout(self.connection.stall, step).await;

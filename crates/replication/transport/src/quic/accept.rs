@@ -184,8 +184,7 @@ impl Inbound {
             Err(_) => match link.current() {
                 Some(known) if known.boot != self.boot => {
                     let wait = core.settings.idle_timeout;
-                    let closed = tokio::time::timeout(wait, known.connection.closed());
-                    closed.await.is_ok()
+                    tokio::time::timeout(wait, known.connection.closed()).await.is_ok()
                 }
                 _ => true,
             },

@@ -27,8 +27,8 @@ pub(super) async fn exchange(
     body: Bytes,
     deadline: Duration,
 ) -> Result<Bytes, CallError> {
-    let opened = connection.open_bi().await;
-    let (mut send, mut recv) = opened.map_err(|_| CallError::Unreachable(to))?;
+    let (mut send, mut recv) =
+        connection.open_bi().await.map_err(|_| CallError::Unreachable(to))?;
     // Fails only on a closed stream, and then the write fails too.
     drop(send.set_priority(priority(channel)));
     let header = wire::message_header(channel, deadline, body.len());

@@ -75,8 +75,8 @@ impl QuicTransport {
         address: SocketAddr,
         settings: Settings,
     ) -> Result<Arc<Self>, BindError> {
-        let udp = std::net::UdpSocket::bind(address);
-        let udp = udp.map_err(|source| BindError::Socket { address, source })?;
+        let udp = std::net::UdpSocket::bind(address)
+            .map_err(|source| BindError::Socket { address, source })?;
         Self::over(identity, udp, settings)
     }
 
@@ -125,8 +125,8 @@ impl QuicTransport {
     /// then all are replaced.
     pub fn renew(&self, identity: &Identity) -> Result<(), BindError> {
         let core = &self.core;
-        let server = tls::server_config(identity, &core.settings);
-        let server = server.map_err(BindError::Configuration)?;
+        let server =
+            tls::server_config(identity, &core.settings).map_err(BindError::Configuration)?;
         let client = tls::client_config(identity, &core.settings);
         *core.client.lock() = client.map_err(BindError::Configuration)?;
         if let Some(endpoint) = core.endpoint() {

@@ -12,8 +12,7 @@ use std::sync::Arc;
 /// # Errors
 /// [`Refusal::Denied`] in other namespaces; otherwise as [`acl_of`].
 pub fn acl_of_caller(txn: &mut Txn, caller: &Caller, namespace_path: &str) -> Result<Acl, Refusal> {
-    let prefix = namespace_path.strip_prefix(caller.home.path.as_str());
-    let prefix = prefix.ok_or(Refusal::Denied)?;
+    let prefix = namespace_path.strip_prefix(caller.home.path.as_str()).ok_or(Refusal::Denied)?;
     let identity = caller.identity.as_deref();
     let acl = acl_of(txn, caller.home.id, &caller.policies, identity)?;
     Ok(acl.below(prefix))
@@ -47,8 +46,7 @@ pub fn acl_with(
     let is_given = |name: &str| given.as_ref().is_some_and(|(given, _)| given.as_str() == name);
     for (name, stored) in load_all(txn, namespace, names)? {
         if !is_given(&name) {
-            let policy = stored.policy();
-            let policy = policy.ok_or(Refusal::DeniedWith(
+            let policy = stored.policy().ok_or(Refusal::DeniedWith(
                 "a policy of this token is invalid; an administrator must write it again",
             ))?;
             policies.push((name, Arc::clone(policy)));

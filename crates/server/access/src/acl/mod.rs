@@ -275,8 +275,7 @@ impl Acl {
         let grants = |rule: &Rule| !rule.capabilities.denies() && rule.capabilities.has(requested);
         let decides =
             |rule: &Rule| deciding.rules.iter().any(|(_, other)| std::ptr::eq(*other, rule));
-        let rules = self.rules();
-        rules.filter(|(_, rule)| matches(rule) && grants(rule) && !decides(rule)).collect()
+        self.rules().filter(|(_, rule)| matches(rule) && grants(rule) && !decides(rule)).collect()
     }
 
     /// Removes the keys that the caller must not see from the response to a listing.
@@ -385,8 +384,7 @@ impl Acl {
         }
         let inputs = Inputs { route: &ROUTE, fields: &Fields::default(), wrap_ttl: None };
         let deciding = self.deciding(path, false);
-        let types = deciding.constraints().map(|found| found.event_types);
-        let types = types.unwrap_or_default();
+        let types = deciding.constraints().map(|found| found.event_types).unwrap_or_default();
         deciding.check(Capability::Subscribe, &inputs).is_ok()
             && !deciding.needs_approval(Capability::Subscribe)
             && (types.is_empty() || types.iter().any(|known| matches(known, event_type)))

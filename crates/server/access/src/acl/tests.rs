@@ -129,8 +129,8 @@ fn names_in_rules_ignore_case() {
         ("auth/App/role/Ci*", "read"),
         ("auth/App/role/Ops", "deny"),
         ("auth/App/role/ops", "update"),
-    ]);
-    let acl = acl.with_names(&[3]);
+    ])
+    .with_names(&[3]);
     for (at, expected) in [
         ("auth/App/role/other", vec!["read", "update"]),
         ("auth/App/role/ci", vec!["read"]),
@@ -139,8 +139,7 @@ fn names_in_rules_ignore_case() {
     ] {
         assert_eq!(acl.capabilities(&path(at)), expected, "{at}");
     }
-    let below = one(&[("team/auth/App/role/Ci", "read")]).below("team/");
-    let below = below.with_names(&[3]);
+    let below = one(&[("team/auth/App/role/Ci", "read")]).below("team/").with_names(&[3]);
     assert!(allowed(&below, "auth/App/role/ci", Capability::Read));
 }
 
@@ -230,8 +229,7 @@ mod oracle {
 
     fn first_wildcard(pattern: &str) -> usize {
         let with_slashes = format!("/{pattern}/");
-        let plus = with_slashes.find("/+/").unwrap_or(usize::MAX);
-        plus.min(pattern.find('*').unwrap_or(usize::MAX))
+        with_slashes.find("/+/").unwrap_or(usize::MAX).min(pattern.find('*').unwrap_or(usize::MAX))
     }
 
     fn specificity(one: &str, other: &str) -> Ordering {

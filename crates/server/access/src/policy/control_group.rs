@@ -95,8 +95,7 @@ impl Control {
 
     /// Whether all controlled capabilities are among those that the rule grants.
     pub(super) fn fits(&self, granted: CapabilitySet) -> bool {
-        let mut sets = self.factors.iter().map(|(set, _)| *set);
-        sets.all(|set| set.union(granted) == granted)
+        self.factors.iter().map(|(set, _)| *set).all(|set| set.union(granted) == granted)
     }
 }
 

@@ -248,10 +248,9 @@ fn print(items: &[Item], depth: usize) -> String {
             if !is_short_attribute(item) {
                 aligned = 0;
             } else if !follows {
-                let group = items.get(at..).unwrap_or_default().iter().enumerate();
-                let group = group.take_while(|(i, item)| {
-                    is_short_attribute(item) && (*i == 0 || !item.blank_before)
-                });
+                let group = items.get(at..).unwrap_or_default().iter().enumerate().take_while(
+                    |(i, item)| is_short_attribute(item) && (*i == 0 || !item.blank_before),
+                );
                 aligned = group.filter_map(|(_, item)| width(item)).max().unwrap_or(0);
             }
             out.push_str(&format!("{key:aligned$} = "));

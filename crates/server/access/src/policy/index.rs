@@ -33,8 +33,11 @@ impl RuleIndex {
     pub(super) fn candidates(&self, path: &str) -> Vec<usize> {
         let path = fold(path);
         let lengths = self.lengths.range(..=path.len());
-        let found = lengths.filter_map(|length| self.by_start.get(path.get(..*length)?));
-        let mut found: Vec<usize> = found.flatten().copied().collect();
+        let mut found: Vec<usize> = lengths
+            .filter_map(|length| self.by_start.get(path.get(..*length)?))
+            .flatten()
+            .copied()
+            .collect();
         found.sort_unstable();
         found
     }

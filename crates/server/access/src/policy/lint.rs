@@ -159,8 +159,7 @@ fn compare(rule: &Rule, all: &Policy, findings: &mut Vec<Finding>) {
         return;
     }
     let names = |missing: &[Capability]| {
-        let names = missing.iter().map(|capability| capability.as_str());
-        names.collect::<Vec<_>>().join(", ")
+        missing.iter().map(|capability| capability.as_str()).collect::<Vec<_>>().join(", ")
     };
     for other in all.rules().iter().filter(|other| other.line != rule.line) {
         if other.pattern == rule.pattern {

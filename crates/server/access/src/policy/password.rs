@@ -127,8 +127,7 @@ impl PasswordPolicy {
         let mut length = 0;
         while length < self.length {
             txn.fill_random(&mut *random);
-            let bytes = random.iter().map(|byte| usize::from(*byte));
-            let chosen = bytes.filter(|byte| *byte < usable);
+            let chosen = random.iter().map(|byte| usize::from(*byte)).filter(|byte| *byte < usable);
             for byte in chosen.take(self.length - length) {
                 password.push(self.charset[byte % self.charset.len()]);
                 length += 1;

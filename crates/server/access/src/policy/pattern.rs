@@ -105,13 +105,9 @@ impl Pattern {
         if self.rank.unresolved || self.body.bytes().all(is_lower) {
             return None;
         }
-        let segments = self.body.split('/').enumerate();
-        let segments =
-            segments.map(
-                |(at, part)| {
-                    if names.contains(&at) { part.to_lowercase() } else { part.to_owned() }
-                },
-            );
+        let segments = self.body.split('/').enumerate().map(|(at, part)| {
+            if names.contains(&at) { part.to_lowercase() } else { part.to_owned() }
+        });
         let body = segments.collect::<Vec<_>>().join("/");
         let body = CanonPath::normalise(&body).into_owned();
         let end = if self.glob { "*" } else { "" };
@@ -137,8 +133,7 @@ impl Pattern {
 
     /// The text with which every matching path begins.
     pub(crate) fn start(&self) -> &str {
-        let start = self.body.get(..self.rank.first_wildcard);
-        start.unwrap_or(&self.body)
+        self.body.get(..self.rank.first_wildcard).unwrap_or(&self.body)
     }
 
     /// Whether the pattern ends in `*`.

@@ -162,8 +162,8 @@ fn list_detailed(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal
     let names = page(ctx, &call.fields)?;
     let mut details = Object::new();
     for name in &names {
-        let parsed = PolicyName::parse(name);
-        let parsed = parsed.map_err(|_| Refusal::Internal("stored policy has an invalid name"))?;
+        let parsed = PolicyName::parse(name)
+            .map_err(|_| Refusal::Internal("stored policy has an invalid name"))?;
         let stored = policy::load(ctx.txn, ctx.namespace, &parsed)?;
         details.insert(name.clone(), shown(ctx.txn.calendar(), &parsed, stored.as_deref()));
     }
@@ -220,8 +220,7 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn patch(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let stored = policy::load(ctx.txn, ctx.namespace, &name(call)?)?;
-    let stored = stored.ok_or(Refusal::NotFound)?;
+    let stored = policy::load(ctx.txn, ctx.namespace, &name(call)?)?.ok_or(Refusal::NotFound)?;
     let old = PolicyVersion {
         text: stored.text.clone(),
         ends_ms: stored.ends_ms,
@@ -313,8 +312,7 @@ pub fn versioned_mounts(
 /// The groups that must approve by a policy, but do not exist.
 fn missing_groups(ctx: &mut SysContext<'_>, policy: &Policy) -> Result<Vec<String>, Refusal> {
     let all = policy.outline();
-    let rules = all.rules().iter();
-    let constraints = rules.filter_map(|rule| rule.constraints.as_deref());
+    let constraints = all.rules().iter().filter_map(|rule| rule.constraints.as_deref());
     let factors = constraints.flat_map(|found| found.control.of(&Capability::ALL).factors);
     let names: BTreeSet<String> = factors.flat_map(|factor| factor.group_names).collect();
     // `holdfast-identity` stores these records. It depends on this crate.

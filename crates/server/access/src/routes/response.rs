@@ -47,8 +47,8 @@ pub fn add_identity_policies(data: &mut Object, identity: &Identity) {
 pub(super) fn lookup(calendar: &Calendar, id: &str, record: &TokenRecord, now_ms: u64) -> Object {
     let time = |ms| Json::from(rfc3339(calendar.date(ms)));
     let seconds = |ms| Json::from(calendar.date(ms).unix_s());
-    let meta = record.meta.iter().map(|(key, value)| (key.clone(), Json::from(value.as_str())));
-    let meta: Map<String, Json> = meta.collect();
+    let meta: Map<String, Json> =
+        record.meta.iter().map(|(key, value)| (key.clone(), Json::from(value.as_str()))).collect();
     let mut data = Object::new();
     let mut put = |key: &str, value: Json| data.insert(key.to_owned(), value);
     put("accessor", record.accessor.as_str().into());

@@ -176,8 +176,7 @@ fn held_policies(ctx: &SysContext<'_>, parent: &Valid) -> Vec<String> {
     if parent.record.namespace == ctx.namespace {
         return parent.record.policies.clone();
     }
-    let root = parent.record.policies.iter().filter(|name| *name == "root");
-    root.cloned().collect()
+    parent.record.policies.iter().filter(|name| *name == "root").cloned().collect()
 }
 
 fn make(

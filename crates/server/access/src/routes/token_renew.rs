@@ -17,8 +17,8 @@ pub(super) fn by_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, R
     if caller(ctx)?.token.expose(ctx.txn) == token {
         return calling_token(ctx, call);
     }
-    let valid = find_token(ctx, token)?;
-    let valid = valid.ok_or_else(|| Refusal::Invalid("token not found".to_owned()))?;
+    let valid =
+        find_token(ctx, token)?.ok_or_else(|| Refusal::Invalid("token not found".to_owned()))?;
     Ok(response::with_identity(run(ctx, call, &valid, token)?, &valid.record))
 }
 
@@ -73,8 +73,9 @@ fn run(
 fn issuer_bounds(ctx: &mut SysContext<'_>, issuer: &Issuer) -> Result<(Bounds, u64), Refusal> {
     let (mount, _) = mounts::by_id(ctx.txn, ctx.namespace, issuer.mount)?.ok_or(Refusal::Denied)?;
     let kind = mount.kind(ctx.kinds);
-    let renew = kind.and_then(|kind| kind.renew_login);
-    let renew = renew.ok_or(Refusal::Internal("auth method does not support renewal"))?;
+    let renew = kind
+        .and_then(|kind| kind.renew_login)
+        .ok_or(Refusal::Internal("auth method does not support renewal"))?;
     let settings = renew(&mut ctx.confined_to(&mount), issuer)?;
     Ok((Bounds::of_login(&mount, settings.max_ttl_s), settings.period_s))
 }

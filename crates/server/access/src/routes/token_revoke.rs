@@ -32,8 +32,8 @@ pub(super) fn by_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, R
 }
 
 pub(super) fn without_children(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let key = given_key(ctx, call)?;
-    let key = key.ok_or_else(|| Refusal::Invalid("token to revoke not found".to_owned()))?;
+    let key = given_key(ctx, call)?
+        .ok_or_else(|| Refusal::Invalid("token to revoke not found".to_owned()))?;
     revoke_orphan(ctx.txn, &key)?;
     Ok(Reply::none())
 }

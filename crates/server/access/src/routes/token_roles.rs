@@ -223,8 +223,7 @@ pub(super) fn load(ctx: &mut SysContext<'_>, name: &str) -> Result<Option<Arc<Ro
 /// The settings that a token's role has now, for a renewal.
 pub(super) fn settings_of(txn: &mut Txn, token: &TokenRecord) -> Result<TokenSettings, Refusal> {
     let root = mounts::prefix(token.namespace, mounts::TOKEN);
-    let role = txn.load::<Role>(&root.with("role").with(token.role.as_str()))?;
-    let role = role.ok_or_else(|| {
+    let role = txn.load::<Role>(&root.with("role").with(token.role.as_str()))?.ok_or_else(|| {
         Refusal::Invalid(format!(
             "original token role {:?} could not be found, not renewing; create the role again to renew its tokens",
             token.role
@@ -279,8 +278,8 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 /// Without duplicates and empty names.
 fn sorted(names: &[String]) -> Vec<&str> {
-    let names = names.iter().map(String::as_str);
-    let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
+    let mut names: Vec<&str> =
+        names.iter().map(String::as_str).filter(|name| !name.is_empty()).collect();
     names.sort_unstable();
     names.dedup();
     names
@@ -343,8 +342,11 @@ fn update_settings(role: &mut Role, fields: &Fields, may_append: bool) -> Result
         };
     }
     // The roles of auth methods have other token types.
-    let others = fields.iter().filter(|(name, _)| *name != "token_type");
-    let others = others.map(|(name, value)| (name, value.clone())).collect();
+    let others = fields
+        .iter()
+        .filter(|(name, _)| *name != "token_type")
+        .map(|(name, value)| (name, value.clone()))
+        .collect();
     role.settings.update(&Fields::new(others, Object::new()))?;
     if !may_append {
         return Ok(());
@@ -369,8 +371,7 @@ fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 pub(super) fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("role");
-    let role = load(ctx, name)?;
-    let role =
-        role.ok_or_else(|| Refusal::Invalid("unknown role: unknown token role".to_owned()))?;
+    let role = load(ctx, name)?
+        .ok_or_else(|| Refusal::Invalid("unknown role: unknown token role".to_owned()))?;
     token_create::with_role(ctx, &call.fields, name, &role)
 }

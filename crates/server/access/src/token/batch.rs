@@ -26,9 +26,9 @@ pub(super) fn create(txn: &mut Txn, record: TokenRecord) -> Result<Created, Refu
     if !valid {
         return Err(Refusal::Denied);
     }
-    let plain =
-        postcard::serialize_with_flavor(&record, vec![TokenRecord::VERSION]).map(Zeroizing::new);
-    let plain = plain.map_err(|_| Refusal::Internal("token cannot be encoded"))?;
+    let plain = postcard::serialize_with_flavor(&record, vec![TokenRecord::VERSION])
+        .map(Zeroizing::new)
+        .map_err(|_| Refusal::Internal("token cannot be encoded"))?;
     let ciphertext = txn.encrypt_for_client(&plain)?;
     let token = Zeroizing::new(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(ciphertext)));
     if token.len() > TOKEN_BYTES_MAX {
@@ -41,8 +41,7 @@ pub(super) fn create(txn: &mut Txn, record: TokenRecord) -> Result<Created, Refu
 
 /// The record in a batch token, if the token and all its ancestors are valid.
 pub(crate) fn open(txn: &mut Txn, token: &str) -> Result<Option<TokenRecord>, TxnError> {
-    let ciphertext = token.strip_prefix(PREFIX);
-    let ciphertext = ciphertext.and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
+    let ciphertext = token.strip_prefix(PREFIX).and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
     let plain = ciphertext.and_then(|ciphertext| txn.decrypt_from_client(&ciphertext));
     let record = plain.and_then(|plain| {
         let (version, rest) = plain.split_first()?;

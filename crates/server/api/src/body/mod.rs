@@ -218,10 +218,8 @@ impl BodyBudget {
         let units_held = held.as_ref().map_or(0, |held| held.all.num_permits());
         let more = length.div_ceil(UNIT_BYTES).saturating_sub(units_held);
         let more = u32::try_from(more).map_err(|_| no_memory())?;
-        let take = |from: Arc<Semaphore>| {
-            let taken = from.try_acquire_many_owned(more);
-            taken.map_err(|_| no_memory())
-        };
+        let take =
+            |from: Arc<Semaphore>| from.try_acquire_many_owned(more).map_err(|_| no_memory());
         let mut units =
             Units { share: take(self.share_of(source))?, all: take(Arc::clone(&self.large))? };
         if let Some(held) = held {
@@ -370,8 +368,7 @@ pub(crate) fn json_object(text: &[u8]) -> Result<Map<String, Json>, Refusal> {
 /// Whether every part has a name and a value. Anything else was probably meant as JSON. As a form it would become a name,
 /// and names are not secret.
 fn is_form(text: &[u8]) -> bool {
-    let parts = text.split(|byte| *byte == b'&');
-    let mut parts = parts.filter(|part| !part.is_empty());
+    let mut parts = text.split(|byte| *byte == b'&').filter(|part| !part.is_empty());
     !text.starts_with(b"\xef\xbb\xbf") && parts.all(|part| part.contains(&b'='))
 }
 

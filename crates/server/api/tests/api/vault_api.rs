@@ -179,8 +179,9 @@ async fn only_allowed_origins_are_served_once_cors_is_enabled() {
     let served = node().await;
     let (client, token) = (client(), unsealed(&served).await);
     let ask = |method: &str, path: &str, page: &str| {
-        let request = client.request(verb(method), served.url(path));
-        let request = request.header("access-control-request-method", "PUT");
+        let request = client
+            .request(verb(method), served.url(path))
+            .header("access-control-request-method", "PUT");
         request.header("x-vault-token", &token).header("origin", page)
     };
     let (good, bad) = ("https://a.example", "https://b.example");
@@ -212,8 +213,7 @@ async fn custom_ui_headers_are_sent_and_cannot_weaken_the_pages() {
     let (client, token) = (client(), unsealed(&served).await);
     let ask = |method: &str, name: &str| {
         let url = served.url(&format!("/v1/sys/config/ui/headers/{name}"));
-        let request = client.request(verb(method), url);
-        request.header("x-vault-token", &token)
+        client.request(verb(method), url).header("x-vault-token", &token)
     };
     for (name, values, expected, warns) in [
         ("x-TEAM", json!(["a, b", "c"]), 200, false),
@@ -243,8 +243,7 @@ async fn custom_ui_headers_are_sent_and_cannot_weaken_the_pages() {
     let page = async || send(client.get(served.url("/ui/"))).await.1;
     let headers = page().await;
     let all = |name: &str| -> Vec<&str> {
-        let values = headers.get_all(name).iter();
-        values.map(|value| value.to_str().unwrap()).collect()
+        headers.get_all(name).iter().map(|value| value.to_str().unwrap()).collect()
     };
     assert_eq!(all("x-team"), ["a, b", "c"]);
     assert_eq!(all("x-frame-options"), ["DENY"]);
@@ -259,8 +258,8 @@ async fn custom_ui_headers_are_sent_and_cannot_weaken_the_pages() {
 #[tokio::test]
 async fn patch_of_an_absent_secret_gives_404_without_a_body() {
     let served = node().await;
-    let request = client().patch(served.url("/v1/secret/data/absent"));
-    let request = request
+    let request = client()
+        .patch(served.url("/v1/secret/data/absent"))
         .header("x-vault-token", unsealed(&served).await)
         .header("content-type", "application/merge-patch+json");
     let (status, _, body) = send(request.body(r#"{"data":{"a":1}}"#)).await;
@@ -273,8 +272,7 @@ async fn wrapping_jwt_names_the_server_and_works_once() {
     let served = node().await;
     let (client, root) = (client(), unsealed(&served).await);
     let post = |route: &str, token: &str| {
-        let request = client.post(served.url(&format!("/v1/sys/wrapping/{route}")));
-        request.header("x-vault-token", token)
+        client.post(served.url(&format!("/v1/sys/wrapping/{route}"))).header("x-vault-token", token)
     };
     let wrap =
         post("wrap", &root).header("x-vault-wrap-ttl", "60").header("x-vault-wrap-format", "jwt");

@@ -118,8 +118,7 @@ impl Devices {
         has_records: bool,
         query: Query,
     ) -> Result<Found, SearchError> {
-        let permit = self.searches().try_acquire_owned();
-        let permit = permit.map_err(|_| SearchError::Busy)?;
+        let permit = self.searches().try_acquire_owned().map_err(|_| SearchError::Busy)?;
         let paths = self.directory().zip(self.file(device));
         let (directory, path) =
             paths.ok_or_else(|| SearchError::Io("no file device".to_owned()))?;

@@ -101,8 +101,8 @@ impl History {
         let (mut values, mut bytes) = (Vec::new(), 0);
         for number in record.with_value() {
             let name = value_name(ctx, place, number)?;
-            let value = ctx.txn.get(&name)?;
-            let value = value.ok_or(Refusal::Internal("version of a secret has no value"))?;
+            let value =
+                ctx.txn.get(&name)?.ok_or(Refusal::Internal("version of a secret has no value"))?;
             bytes += value.len() + path_bytes + OVERHEAD_BYTES;
             if bytes > HISTORY_BYTES_MAX {
                 return Err(too_large());

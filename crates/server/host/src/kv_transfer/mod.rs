@@ -63,8 +63,8 @@ impl Place {
         field: &str,
         given: &str,
     ) -> Result<Self, Refusal> {
-        let whole = CanonPath::parse(given.strip_prefix('/').unwrap_or(given));
-        let whole = whole.map_err(|why| Refusal::field(field, &why.to_string()))?;
+        let whole = CanonPath::parse(given.strip_prefix('/').unwrap_or(given))
+            .map_err(|why| Refusal::field(field, &why.to_string()))?;
         let found = mounts::find(ctx.txn, ctx.namespace, &whole)?;
         rights.check_visible(&match &found {
             Some((mount, _)) => mount.path.clone(),

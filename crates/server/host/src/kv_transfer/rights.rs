@@ -54,8 +54,7 @@ impl Rights {
 
     /// Only callers with rights below a path learn what is mounted there.
     pub(super) fn check_visible(&self, directory: &str) -> Result<(), Refusal> {
-        let is_visible = self.0.grants_below(directory);
-        is_visible.then_some(()).ok_or(Refusal::DeniedWith(VISIBLE))
+        self.0.grants_below(directory).then_some(()).ok_or(Refusal::DeniedWith(VISIBLE))
     }
 
     pub(super) fn check_read(&self, place: &Place) -> Result<(), Refusal> {

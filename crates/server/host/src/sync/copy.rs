@@ -207,8 +207,7 @@ fn taken(ctx: &mut SysContext<'_>, own: &Association) -> Result<BTreeSet<String>
     }
     let mut others = association::of_destination(ctx, &own.id())?;
     others.retain(|other| other.secret() != own.secret());
-    let copies = others.into_iter().flat_map(|other| other.copies);
-    let begun = copies.filter(Copy::may_exist);
+    let begun = others.into_iter().flat_map(|other| other.copies).filter(Copy::may_exist);
     Ok(begun.map(|copy| copy.name).collect())
 }
 
@@ -290,8 +289,7 @@ fn plan(
     let values = if association.version == 0 {
         Vec::new()
     } else if association.by_key {
-        let values = data.iter().map(|(key, value)| (key.clone(), text(value)));
-        values.collect()
+        data.iter().map(|(key, value)| (key.clone(), text(value))).collect()
     } else {
         vec![(String::new(), whole(&association.kind, data))]
     };
@@ -342,8 +340,7 @@ fn whole(kind: &str, data: &Object) -> Zeroizing<String> {
     if kind != "k8s" {
         return Zeroizing::new(Json::Object(data.clone()).to_string());
     }
-    let texts = data.iter().map(|(key, value)| (key, text(value)));
-    let texts: BTreeMap<_, _> = texts.collect();
+    let texts: BTreeMap<_, _> = data.iter().map(|(key, value)| (key, text(value))).collect();
     let texts: BTreeMap<_, &str> = texts.iter().map(|(key, text)| (key, text.as_str())).collect();
     Zeroizing::new(serde_json::json!(texts).to_string())
 }
@@ -366,8 +363,10 @@ pub(super) fn delete_all(
     let found = ask(ctx, &store, read(&copies))?;
     let mut deleted = Vec::new();
     for (copy, found) in copies.iter().zip(&*found) {
-        let mark = found.as_ref().map(|content| mark(&copy.name, content));
-        let mark = mark.map_err(|why| Refusal::Upstream(why.clone()))?;
+        let mark = found
+            .as_ref()
+            .map(|content| mark(&copy.name, content))
+            .map_err(|why| Refusal::Upstream(why.clone()))?;
         if mark.is_empty() {
             continue;
         }

@@ -212,9 +212,12 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut kinds = Object::new();
     let mut total = 0;
     for kind in ctx.txn.list(&all(ctx.namespace), ScanGuard::PointInTime)? {
-        let names =
-            ctx.txn.list(&all(ctx.namespace).with(&*kind.segment), ScanGuard::PointInTime)?;
-        let names: Vec<String> = names.into_iter().map(|name| name.segment).collect();
+        let names: Vec<String> = ctx
+            .txn
+            .list(&all(ctx.namespace).with(&*kind.segment), ScanGuard::PointInTime)?
+            .into_iter()
+            .map(|name| name.segment)
+            .collect();
         total += names.len();
         kinds.insert(format!("{}/", kind.segment), names.into());
     }
@@ -224,9 +227,12 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn list_kind(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let names =
-        ctx.txn.list(&all(ctx.namespace).with(call.param("type")), ScanGuard::PointInTime)?;
-    let names: Vec<String> = names.into_iter().map(|name| name.segment).collect();
+    let names: Vec<String> = ctx
+        .txn
+        .list(&all(ctx.namespace).with(call.param("type")), ScanGuard::PointInTime)?
+        .into_iter()
+        .map(|name| name.segment)
+        .collect();
     let total = names.len();
     Ok(Reply::keys(names)?.with("total_destinations", total))
 }

@@ -36,8 +36,11 @@ impl Names {
         let name = match self.case {
             Case::Any => name,
             Case::Dns => {
-                let labels = name.split('.').map(|label| label.trim_matches('-'));
-                let labels: Vec<&str> = labels.filter(|label| !label.is_empty()).collect();
+                let labels: Vec<&str> = name
+                    .split('.')
+                    .map(|label| label.trim_matches('-'))
+                    .filter(|label| !label.is_empty())
+                    .collect();
                 labels.join(".").to_ascii_lowercase()
             }
             Case::Lower => name.to_ascii_lowercase(),
@@ -128,8 +131,8 @@ pub(super) fn of_copy(
     destination: &Destination,
     key: &str,
 ) -> Result<String, Refusal> {
-    let mount = mounts::by_id(ctx.txn, ctx.namespace, association.mount)?;
-    let (mount, _) = mount.ok_or(Refusal::NotFound)?;
+    let (mount, _) =
+        mounts::by_id(ctx.txn, ctx.namespace, association.mount)?.ok_or(Refusal::NotFound)?;
     let namespace = namespaces::by_id(ctx.txn, ctx.namespace)?.ok_or(Refusal::NotFound)?;
     let source = Source {
         destination: (&association.kind, &association.destination),

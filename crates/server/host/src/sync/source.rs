@@ -48,8 +48,8 @@ pub(super) fn find(
     field: &str,
 ) -> Result<(Arc<MountEntry>, String), Refusal> {
     let whole = format!("{mount}/{}", path.trim_matches('/'));
-    let whole = CanonPath::parse(whole.trim_matches('/'));
-    let whole = whole.map_err(|why| Refusal::field(field, &why.to_string()))?;
+    let whole = CanonPath::parse(whole.trim_matches('/'))
+        .map_err(|why| Refusal::field(field, &why.to_string()))?;
     let found = mounts::find(ctx.txn, ctx.namespace, &whole)?;
     let is_meant = |mount_path: &str| {
         mount.is_empty() || mount_path.trim_matches('/') == mount.trim_matches('/')
@@ -79,8 +79,8 @@ pub(super) fn read_of(
     mount: &Arc<MountEntry>,
     path: &str,
 ) -> Result<SecretRead, Refusal> {
-    let place = CanonPath::parse(&format!("data/{path}"));
-    let place = place.map_err(|why| Refusal::Invalid(why.to_string()))?;
+    let place = CanonPath::parse(&format!("data/{path}"))
+        .map_err(|why| Refusal::Invalid(why.to_string()))?;
     Ok(SecretRead {
         place: Some((Arc::clone(mount), place)),
         ..kv_v2::read_of(&ctx.confined_to(mount), path)
@@ -97,8 +97,7 @@ pub(super) fn check_readable(
     let acl = acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
     let path = format!("{mount_path}data/{path}");
     let path = CanonPath::parse(path.trim_end_matches('/')).map_err(|_| Refusal::Denied)?;
-    let is_allowed = acl.allows(&path, Capability::Read);
-    is_allowed.then_some(()).ok_or(Refusal::Denied)
+    acl.allows(&path, Capability::Read).then_some(()).ok_or(Refusal::Denied)
 }
 
 /// Whether a path of the context's mount has an association that is not being removed.

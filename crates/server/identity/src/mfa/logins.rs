@@ -78,8 +78,7 @@ pub fn resume(ctx: &mut SysContext<'_>, call: &Call) -> Result<Resumed, Refusal>
     let id = id.parse::<MountId>().map_err(|_| unknown())?.to_string();
     let name = name(ctx.namespace, &id);
     let pending = ctx.txn.load::<PendingLogin>(&name)?;
-    let pending = pending.filter(|pending| pending.due_ms > ctx.now_ms());
-    let pending = pending.ok_or_else(unknown)?;
+    let pending = pending.filter(|pending| pending.due_ms > ctx.now_ms()).ok_or_else(unknown)?;
     // After a restore it is not known whether it was completed.
     if ctx.txn.may_have_lost_uses(pending.after_restore, pending.due_ms - PATIENCE_MS) {
         return Err(unknown());

@@ -154,8 +154,7 @@ impl Codes {
 
     fn of(&self, method: &MfaMethod) -> Option<&str> {
         let is_it = |name: &String| *name == method.id || !name.is_empty() && *name == method.name;
-        let mut given = self.given.iter();
-        given.find(|(name, _)| is_it(name)).map(|(_, code)| code.as_str())
+        self.given.iter().find(|(name, _)| is_it(name)).map(|(_, code)| code.as_str())
     }
 }
 
@@ -178,15 +177,14 @@ pub fn check(
     codes: &Codes,
 ) -> Result<Option<MfaRequirement>, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
-    let enforced = settings.enforcements.iter();
-    let enforced: Vec<_> = enforced.filter(|one| one.applies(ctx.mount, identity)).collect();
+    let enforced: Vec<_> =
+        settings.enforcements.iter().filter(|one| one.applies(ctx.mount, identity)).collect();
     if enforced.is_empty() {
         return Ok(None);
     }
     let entity = identity.ok_or(Refusal::Denied)?;
     let factors = |one: &&Enforcement| {
-        let methods = one.methods.iter().filter_map(|id| settings.method(id));
-        methods.collect::<Vec<_>>()
+        one.methods.iter().filter_map(|id| settings.method(id)).collect::<Vec<_>>()
     };
     if let Some(one) = enforced.iter().find(|one| factors(one).is_empty()) {
         // Only a migration creates such an enforcement.
@@ -233,8 +231,11 @@ pub fn check_request(ctx: &mut SysContext<'_>, methods: &[String]) -> Result<(),
     let entity = caller.identity.as_ref().ok_or(Refusal::Denied)?;
     // Policies and entity belong to the token's namespace.
     let settings = Settings::load(ctx.txn, caller.home.id)?;
-    let known = methods.iter().map(|name| settings.method(name));
-    let known: Vec<_> = known.collect::<Option<_>>().ok_or(Refusal::Denied)?;
+    let known: Vec<_> = methods
+        .iter()
+        .map(|name| settings.method(name))
+        .collect::<Option<_>>()
+        .ok_or(Refusal::Denied)?;
     let codes = Codes::from_headers(ctx.client);
     if let Some(missing) = known.iter().find(|method| codes.of(method).is_none()) {
         return Err(Refusal::Invalid(format!(

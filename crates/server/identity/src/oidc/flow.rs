@@ -554,8 +554,7 @@ fn keys(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn describe(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let provider = provider(ctx, call)?;
     let issuer = provider.issuer_url(ctx, call.param("name"))?;
-    let scopes = provider.scopes.iter().map(String::as_str);
-    let scopes: Vec<&str> = scopes.chain(["openid"]).collect();
+    let scopes: Vec<&str> = provider.scopes.iter().map(String::as_str).chain(["openid"]).collect();
     // Browsers have no token for the API. This page of the web UI has the same path as in Vault.
     let page = issuer.replacen("/v1/", "/ui/vault/", 1);
     Ok(Reply::bare(json!({

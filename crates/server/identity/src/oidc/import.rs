@@ -133,8 +133,7 @@ fn put_key(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refu
     let mut retired = Vec::new();
     for (jwk, until_ms) in &given.retired {
         let (id, algorithm) = label("retired", jwk)?;
-        let public = PublicKey::from_jwk(algorithm, jwk);
-        let public = public
+        let public = PublicKey::from_jwk(algorithm, jwk)
             .ok_or_else(|| Refusal::field("retired", "has no public key for its algorithm"))?;
         retired.push((
             Key { id, algorithm, public },

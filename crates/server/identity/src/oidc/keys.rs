@@ -130,8 +130,7 @@ impl Setting for NamedKey {
 impl NamedKey {
     /// Whether it may sign tokens for a client id.
     pub(crate) fn allows(&self, client_id: &str) -> bool {
-        let mut allowed = self.allowed_client_ids.iter();
-        allowed.any(|id| id == "*" || id == client_id)
+        self.allowed_client_ids.iter().any(|id| id == "*" || id == client_id)
     }
 
     /// The left half of a text's hash, for the claims `at_hash` and `c_hash`.
@@ -143,10 +142,8 @@ impl NamedKey {
 
     /// All keys that verify tokens now.
     fn verifying(&self, now_ms: u64) -> impl Iterator<Item = &Key> {
-        let retired = self.retired.iter();
-        let retired = retired.filter(move |(_, until_ms)| *until_ms > now_ms);
-        let own = [&self.current, &self.next].into_iter();
-        own.chain(retired.map(|(key, _)| key))
+        let retired = self.retired.iter().filter(move |(_, until_ms)| *until_ms > now_ms);
+        [&self.current, &self.next].into_iter().chain(retired.map(|(key, _)| key))
     }
 }
 
@@ -330,8 +327,8 @@ pub(crate) fn sign_token(
     kind: &str,
     claims: &Object,
 ) -> Result<String, Refusal> {
-    let known = load_or_default(ctx, name)?;
-    let known = known.ok_or_else(|| Refusal::Invalid("the key does not exist".to_owned()))?;
+    let known = load_or_default(ctx, name)?
+        .ok_or_else(|| Refusal::Invalid("the key does not exist".to_owned()))?;
     let mut key = (*known).clone();
     let period_ms = key.rotation_period_s.saturating_mul(1000);
     let now_ms = ctx.now_ms();
@@ -347,8 +344,9 @@ pub(crate) fn sign_token(
     let claims = Json::from(claims.clone());
     let part = |json: Json| URL_SAFE_NO_PAD.encode(json.to_string());
     let message = format!("{}.{}", part(header), part(claims));
-    let signature = private.and_then(|private| sign(*algorithm, &private, message.as_bytes()));
-    let signature = signature.ok_or(Refusal::Internal("signing key is missing or invalid"))?;
+    let signature = private
+        .and_then(|private| sign(*algorithm, &private, message.as_bytes()))
+        .ok_or(Refusal::Internal("signing key is missing or invalid"))?;
     Ok(format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))
 }
 
@@ -364,8 +362,9 @@ pub(crate) fn verify_token(
     };
     let bytes = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
     let object = |part: &str| serde_json::from_slice::<Object>(&bytes(part)?).ok();
-    let parts = message.split_once('.');
-    let parts = parts.and_then(|(header, claims)| Some((object(header)?, object(claims)?)));
+    let parts = message
+        .split_once('.')
+        .and_then(|(header, claims)| Some((object(header)?, object(claims)?)));
     let (Some((header, claims)), Some(signature)) = (parts, bytes(signature)) else {
         return Ok(None);
     };

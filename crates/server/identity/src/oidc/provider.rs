@@ -374,8 +374,7 @@ impl Provider {
     }
 
     pub(crate) fn allows(&self, client_id: &str) -> bool {
-        let mut allowed = self.allowed_client_ids.iter();
-        allowed.any(|id| id == "*" || id == client_id)
+        self.allowed_client_ids.iter().any(|id| id == "*" || id == client_id)
     }
 }
 

@@ -43,13 +43,11 @@ impl Algorithm {
     ];
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let found = Self::ALL.iter().find(|(_, name)| *name == text);
-        found.map(|(algorithm, _)| *algorithm)
+        Self::ALL.iter().find(|(_, name)| *name == text).map(|(algorithm, _)| *algorithm)
     }
 
     pub(crate) fn name(self) -> &'static str {
-        let found = Self::ALL.iter().find(|(algorithm, _)| *algorithm == self);
-        found.map_or("", |(_, name)| name)
+        Self::ALL.iter().find(|(algorithm, _)| *algorithm == self).map_or("", |(_, name)| name)
     }
 
     pub(crate) const fn hash(self) -> &'static digest::Algorithm {

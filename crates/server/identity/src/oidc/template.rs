@@ -23,8 +23,10 @@ pub(crate) fn check(given: &str) -> Result<String, Refusal> {
     if given.len() > TEMPLATE_BYTES_MAX {
         return Err(invalid(&format!("is longer than {TEMPLATE_BYTES_MAX} bytes")));
     }
-    let decoded = STANDARD.decode(given.trim().replace(['\r', '\n'], "")).ok();
-    let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
+    let decoded = STANDARD
+        .decode(given.trim().replace(['\r', '\n'], ""))
+        .ok()
+        .and_then(|bytes| String::from_utf8(bytes).ok());
     let template = decoded.unwrap_or_else(|| given.to_owned());
     if template.trim().is_empty() {
         return Ok(String::new());
@@ -93,8 +95,7 @@ fn value(parameter: &str, identity: &Identity, now_s: u64) -> Option<Json> {
     let parameter = parameter.strip_prefix("identity.entity.")?;
     if let Some(rest) = parameter.strip_prefix("aliases.") {
         let (accessor, field) = rest.split_once('.')?;
-        let mut aliases = identity.aliases.iter();
-        let alias = aliases.find(|alias| alias.mount_accessor == accessor);
+        let alias = identity.aliases.iter().find(|alias| alias.mount_accessor == accessor);
         return of_alias(alias, field);
     }
     Some(match parameter {

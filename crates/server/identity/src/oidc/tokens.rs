@@ -245,8 +245,7 @@ pub(crate) fn check_published(ctx: &mut SysContext<'_>) -> Result<(), Refusal> {
 /// The URL below which clients reach the identity routes.
 pub(crate) fn base_url(ctx: &mut SysContext<'_>) -> Result<String, Refusal> {
     let known = known_address(ctx)?;
-    let origin = Some(known).filter(|known| !known.is_empty());
-    let origin = origin.unwrap_or_else(|| address(ctx));
+    let origin = Some(known).filter(|known| !known.is_empty()).unwrap_or_else(|| address(ctx));
     Ok(url_below(ctx, &origin))
 }
 
@@ -304,13 +303,12 @@ pub(crate) fn caller<'a>(ctx: &SysContext<'a>) -> Option<&'a Identity> {
 fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let invalid = |text: &str| Refusal::Invalid(text.to_owned());
     let name = call.param("name");
-    let role = settings::load::<Role>(ctx, name)?;
-    let role = role.ok_or_else(|| invalid(&format!("role {} not found", quoted(name))))?;
-    let identity = caller(ctx);
+    let role = settings::load::<Role>(ctx, name)?
+        .ok_or_else(|| invalid(&format!("role {} not found", quoted(name))))?;
     let identity =
-        identity.ok_or_else(|| invalid("the token belongs to no entity of this namespace: no entity associated with the request's token"))?;
-    let key = load_or_default(ctx, &role.key)?;
-    let key = key.ok_or_else(|| invalid("the role's key does not exist"))?;
+        caller(ctx).ok_or_else(|| invalid("the token belongs to no entity of this namespace: no entity associated with the request's token"))?;
+    let key =
+        load_or_default(ctx, &role.key)?.ok_or_else(|| invalid("the role's key does not exist"))?;
     if !key.allows(&role.client_id) {
         return Err(invalid("the key does not allow the role's client_id"));
     }

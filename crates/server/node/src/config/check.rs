@@ -207,8 +207,7 @@ mod tests {
     fn proxy_with_credentials_is_refused_without_quoting_them() {
         let with = |url: &str| Config::parse(&format!("{GOOD}\n[outbound]\nproxy = \"{url}\""));
         with("http://proxy.test:3128").unwrap().check().unwrap();
-        let refused = with("http://me:canary@proxy.test").unwrap().check();
-        let error = refused.unwrap_err().to_string();
+        let error = with("http://me:canary@proxy.test").unwrap().check().unwrap_err().to_string();
         assert!(error.contains("proxy_credentials_file"), "{error}");
         assert!(!error.contains("canary"), "{error}");
     }

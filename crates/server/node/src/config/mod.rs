@@ -446,8 +446,10 @@ impl Config {
             message: vault::advice(&text).unwrap_or(message),
         })?;
         // The parent of a plain file name is empty and stands for the current directory.
-        let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let folder = folder.unwrap_or_else(|| Path::new("."));
+        let folder = path
+            .parent()
+            .filter(|parent| !parent.as_os_str().is_empty())
+            .unwrap_or_else(|| Path::new("."));
         config.resolve(folder);
         if let Some(file) = &config.cluster.members_file {
             let text = holdfast_text::read(file)
@@ -529,8 +531,7 @@ impl Config {
     /// Directory for the files of audit devices.
     #[must_use]
     pub fn audit_directory(&self) -> PathBuf {
-        let own = self.audit.directory.clone();
-        own.unwrap_or_else(|| self.node.data_dir.join("audit"))
+        self.audit.directory.clone().unwrap_or_else(|| self.node.data_dir.join("audit"))
     }
 
     /// Directory for snapshots of the whole state.

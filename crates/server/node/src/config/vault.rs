@@ -61,8 +61,7 @@ pub(super) fn advice(text: &str) -> Option<String> {
         found.push(member.key.clone());
         if matches!(&*member.key, "listener" | "storage") {
             // The first level is the block's label, such as `tcp`.
-            let settings = inside(&member.value).into_iter();
-            let settings = settings.flat_map(|label| inside(&label.value));
+            let settings = inside(&member.value).into_iter().flat_map(|label| inside(&label.value));
             found.extend(settings.map(|setting| format!("{}.{}", member.key, setting.key)));
         }
     }

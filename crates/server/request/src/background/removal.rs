@@ -129,8 +129,8 @@ fn in_turn(
 pub(crate) fn mounts_step(txn: &mut Txn, turn: &mut Turn) -> Result<bool, TxnError> {
     in_turn(txn, &waiting(), turn, |txn, segments| {
         let corrupt = || TxnError::Corrupt("removal");
-        let mount = segments.first().ok_or_else(corrupt)?;
-        let mount: MountId = mount.parse().map_err(|_| corrupt())?;
+        let mount: MountId =
+            segments.first().ok_or_else(corrupt)?.parse().map_err(|_| corrupt())?;
         let namespace = match segments.get(1) {
             None => NamespaceId::ROOT,
             Some(text) => text.parse().map_err(|_| corrupt())?,

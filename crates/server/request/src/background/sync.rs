@@ -100,8 +100,7 @@ async fn due_copies(barrier: &Barrier) -> Result<BTreeMap<Destination, Vec<Due>>
         if outbound::is_held(&mut begin()?, namespace, Purpose::Other)? {
             continue;
         }
-        let due = sync::due(&mut begin()?, namespace);
-        let due = due.unwrap_or_else(|error| {
+        let due = sync::due(&mut begin()?, namespace).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot scan a namespace for secrets to sync, will retry");
             Vec::new()
         });

@@ -34,9 +34,10 @@ impl Base {
         client: &Client,
     ) -> Result<(), Refusal> {
         attempts.release_keys();
-        let waiting = attempts.lookups.take_waiting();
-        let mut waiting =
-            waiting.ok_or(Refusal::Internal("evaluation waits, but there is no lookup"))?;
+        let mut waiting = attempts
+            .lookups
+            .take_waiting()
+            .ok_or(Refusal::Internal("evaluation waits, but there is no lookup"))?;
         let mount = mount.ok_or(Refusal::Internal("lookup without a mount"))?;
         if attempts.lookups.count() >= LOOKUPS_MAX {
             return Err(Refusal::Internal("too many lookups"));

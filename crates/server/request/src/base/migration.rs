@@ -111,8 +111,7 @@ pub(crate) fn must_wait(
     if !is_held(txn, mount)? {
         return Ok(false);
     }
-    let found = mounts::by_id(txn, namespace, mount)?;
-    let kind = found.and_then(|(entry, _)| entry.kind(kinds));
+    let kind = mounts::by_id(txn, namespace, mount)?.and_then(|(entry, _)| entry.kind(kinds));
     // A token that has expired here may have been renewed in the source, and no import takes a certificate off the CRL.
     let revokes_certificate = job.is_none() && kind.is_some_and(|kind| kind.name == "pki");
     Ok(job == Some(ROTATE) || revokes_certificate || kind.is_some_and(has_accounts))

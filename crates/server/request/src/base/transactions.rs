@@ -124,14 +124,12 @@ impl Base {
 
     /// Begins a transaction under this node's read lease; `None` if it has none.
     pub(crate) fn begin_leased(&self) -> Result<Option<Txn>, Refusal> {
-        let begun = self.barrier.begin_leased();
-        begun.map_err(|why| self.not_begun(why, Freshness::Linearizable))
+        self.barrier.begin_leased().map_err(|why| self.not_begun(why, Freshness::Linearizable))
     }
 
     /// Begins a transaction on the local state, however old it is.
     pub(crate) fn begin_local(&self) -> Result<Txn, Refusal> {
-        let begun = self.barrier.begin_local();
-        begun.map_err(|why| self.not_begun(why, Freshness::Stale))
+        self.barrier.begin_local().map_err(|why| self.not_begun(why, Freshness::Stale))
     }
 
     pub(crate) fn not_begun(&self, why: BeginError, freshness: Freshness) -> Refusal {

@@ -93,8 +93,8 @@ impl Summary {
 
     /// The observations of the window.
     pub(crate) fn aggregate(&self) -> Aggregate {
-        let steps = self.steps.iter().filter(|(at, _)| at.elapsed() < WINDOW);
-        let steps = steps.map(|(_, step)| *step);
+        let steps =
+            self.steps.iter().filter(|(at, _)| at.elapsed() < WINDOW).map(|(_, step)| *step);
         steps.reduce(Aggregate::merged).unwrap_or_default()
     }
 

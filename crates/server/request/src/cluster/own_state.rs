@@ -99,8 +99,7 @@ impl OwnState {
         let accepted = client.headers.get("accept").map(|value| value.as_bytes());
         let formats = [&b"text/plain"[..], b"openmetrics-text"];
         let names = |accepted: &[u8], format: &[u8]| {
-            let mut parts = accepted.windows(format.len());
-            parts.any(|part| part == format)
+            accepted.windows(format.len()).any(|part| part == format)
         };
         if !accepted.is_some_and(|accepted| formats.iter().any(|format| names(accepted, format))) {
             return;

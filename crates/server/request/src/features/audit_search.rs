@@ -180,8 +180,9 @@ fn removed_nodes(
 
 async fn ask_for_audit(barrier: &Barrier, node: NodeId, question: &[u8]) -> Result<Found, String> {
     let asked = barrier.ask_pipeline(node, question, ANSWER_TIME);
-    let answer = tokio::time::timeout(ANSWER_TIME, asked).await;
-    let answer = answer.map_err(|_| "no answer in time".to_owned())??;
+    let answer = tokio::time::timeout(ANSWER_TIME, asked)
+        .await
+        .map_err(|_| "no answer in time".to_owned())??;
     let answer: Result<Found, String> =
         serde_json::from_slice(&answer).map_err(|_| "unexpected answer".to_owned())?;
     answer
@@ -199,8 +200,10 @@ async fn search_own(
         let settings = Settings::load(&mut txn).map_err(|why| why.to_string())?;
         let files = settings.devices.iter().filter(|one| one.writes_file());
         // An optional device may have left out records.
-        let device = files.max_by_key(|one| one.required).cloned();
-        let device = device.ok_or("no audit device writes to a file")?;
+        let device = files
+            .max_by_key(|one| one.required)
+            .cloned()
+            .ok_or("no audit device writes to a file")?;
         if !query.accessor.is_empty() && !query.accessor.starts_with(HASHED) {
             query.retired_accessors = txn
                 .with_retired_audit_keys(|key| {
@@ -216,8 +219,7 @@ async fn search_own(
         let has_records = known.any(|known| known.device == device.accessor && known.node == own.0);
         (device, has_records)
     };
-    let found = devices.search(&device, has_records, query).await;
-    found.map_err(|why| why.to_string())
+    devices.search(&device, has_records, query).await.map_err(|why| why.to_string())
 }
 
 /// Answers the search of another node.

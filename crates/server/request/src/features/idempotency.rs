@@ -168,8 +168,7 @@ fn parse_deadline(request: &Request, has_marks: bool) -> Result<Option<u64>, Ref
     };
     let deadline_ms = value.to_str().ok().and_then(|text| text.parse().ok());
     let what = "must be `cluster_time_ms` of sys/leader plus a number of milliseconds";
-    let deadline_ms = deadline_ms.filter(|_| has_marks);
-    deadline_ms.map(Some).ok_or_else(|| invalid_deadline(what))
+    deadline_ms.filter(|_| has_marks).map(Some).ok_or_else(|| invalid_deadline(what))
 }
 
 /// No commit enforces the deadline of an action. Clients that state their attempt send one with every write, because
@@ -302,8 +301,11 @@ impl Idempotent {
             Some(ResponseShape::Content) | None => {}
         }
         let events = self.events.ok_or(APPLIED)?;
-        let changes = barrier.changes_at(index, &keyring::Progress::name());
-        let (txn, mut changes) = changes.ok().flatten().ok_or_else(unreadable)?;
+        let (txn, mut changes) = barrier
+            .changes_at(index, &keyring::Progress::name())
+            .ok()
+            .flatten()
+            .ok_or_else(unreadable)?;
         // The request may also have changed records of built-in mounts, which the engine must not see.
         changes.records.retain(|record| {
             let id = record.segments.first();

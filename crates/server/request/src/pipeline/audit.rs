@@ -359,8 +359,11 @@ impl Core {
             let known = |copy: &Copy| copy.record.mentions(value, &copy.hasher);
             !value.is_empty() && !trail.copies.iter().any(known)
         };
-        let token = reply.auth.as_ref().map(|auth| auth.client_token.as_str());
-        let token = token.or(reply.wrap.as_ref().map(|wrap| wrap.token.as_str()));
+        let token = reply
+            .auth
+            .as_ref()
+            .map(|auth| auth.client_token.as_str())
+            .or(reply.wrap.as_ref().map(|wrap| wrap.token.as_str()));
         let lease = reply.lease.as_ref().map(|lease| lease.lease_id.as_str());
         let (token, lease) = (token.filter(|new| is_new(new)), lease.filter(|new| is_new(new)));
         if let Err(error) = steps::after_withholding(&self.base, namespace, token, lease).await {

@@ -384,8 +384,8 @@ impl Evaluation<'_, '_> {
             // A wrapping token is used in any namespace. The handlers of these routes check the caller's rights themselves.
             Err(Refusal::Denied) if !route.guard.needs_policy() => Ok(none()),
             Ok(acl) if route.follows_token && caller.home.id != self.seen.namespace.id => {
-                let path = CanonPath::parse(&format!("{}{}", mount.path, route.pattern));
-                let path = path.map_err(|_| Refusal::Internal("path of a route"))?;
+                let path = CanonPath::parse(&format!("{}{}", mount.path, route.pattern))
+                    .map_err(|_| Refusal::Internal("path of a route"))?;
                 let needed = capabilities(self.seen.request.operation)[0];
                 own_token::rights(self.txn, caller, acl, &path, needed)
             }
@@ -403,8 +403,8 @@ impl Evaluation<'_, '_> {
         if mount.id == mounts::SYSTEM {
             steps::follow_move(self.txn, self.seen.namespace.id, matched, &mut call)?;
         }
-        let acl = self.rights(caller, mount, matched.route)?;
-        let acl = acl.with_names(&matched.names(&mount.path));
+        let acl =
+            self.rights(caller, mount, matched.route)?.with_names(&matched.names(&mount.path));
         let (base, seen) = (&self.core.base, &mut *self.seen);
         let mut ctx = SysContext {
             txn: self.txn,

@@ -32,8 +32,7 @@ pub(crate) fn of_shares(
 /// Parses the recipients of shares.
 pub(crate) fn parse_all(name: &str, texts: &[String]) -> Result<Vec<Recipient>, Refusal> {
     let parse = |(at, text): (usize, &String)| {
-        let parsed = Recipient::parse(text);
-        parsed.map_err(|why| Refusal::field(name, &format!("key {} {why}", at + 1)))
+        Recipient::parse(text).map_err(|why| Refusal::field(name, &format!("key {} {why}", at + 1)))
     };
     texts.iter().enumerate().map(parse).collect()
 }
@@ -48,8 +47,7 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<Option<Recipient>, Refusal
     if text.is_empty() {
         return Ok(None);
     }
-    let parsed = Recipient::parse(text);
-    parsed.map(Some).map_err(|why| Refusal::field(name, &why.to_string()))
+    Recipient::parse(text).map(Some).map_err(|why| Refusal::field(name, &why.to_string()))
 }
 
 /// A token, encrypted and in base64.

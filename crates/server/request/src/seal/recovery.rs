@@ -13,10 +13,9 @@ use holdfast_types::{NodeId, rfc3339};
 use serde_json::{Value as Json, json};
 
 pub(crate) fn recovery_plan(base: &Base) -> Result<Reply, Refusal> {
-    let plan = base.barrier.replica().plan_recovery();
-    let plan = plan.map_err(Refusal::Invalid)?;
-    let approved = base.barrier.recovery_approvals(&plan.id);
-    let approved = approved.map_err(|why| not_approved(base, &why))?;
+    let plan = base.barrier.replica().plan_recovery().map_err(Refusal::Invalid)?;
+    let approved =
+        base.barrier.recovery_approvals(&plan.id).map_err(|why| not_approved(base, &why))?;
     let members: Vec<Json> = plan.members.iter().map(shown_member).collect();
     let shown = json!({
         "plan": plan.id,
@@ -38,10 +37,8 @@ pub(crate) async fn recover(
     fields: &Fields,
     request: &Request,
 ) -> Result<Reply, Refusal> {
-    let required = |name: &'static str| {
-        let given = fields.text(name);
-        given.ok_or_else(|| Refusal::field(name, "is required"))
-    };
+    let required =
+        |name: &'static str| fields.text(name).ok_or_else(|| Refusal::field(name, "is required"));
     let (approved_plan, share) = (required("plan")?, required("key")?);
     if let Some(node) = fields.integer("node_id") {
         // Without a valid share there is no traffic between nodes.
@@ -57,13 +54,12 @@ pub(crate) async fn recover(
         let what = "is outdated: the nodes that answer, or their logs, have changed";
         return Err(Refusal::field("plan", what));
     }
-    let approved = base.barrier.approve_recovery(&plan.id, share);
-    let approved = approved.map_err(|why| not_approved(base, &why))?;
+    let approved =
+        base.barrier.approve_recovery(&plan.id, share).map_err(|why| not_approved(base, &why))?;
     if approved.is_enough() {
         let (_, participants) =
             initialized(base)?.nearest(&base.barrier.recovery_participants(&plan.id));
-        let recovered = replica.recover(plan.id.clone()).await;
-        recovered.map_err(Refusal::Unavailable)?;
+        replica.recover(plan.id.clone()).await.map_err(Refusal::Unavailable)?;
         record_recovery(&base.barrier, &plan, approved.required, participants).await;
     }
     Ok(Reply::bare(progress(approved)))

@@ -76,8 +76,7 @@ impl Cors {
     /// Whether pages of an origin may call the API.
     #[must_use]
     pub fn allows(&self, origin: &[u8]) -> bool {
-        let mut origins = self.origins.iter();
-        origins.any(|known| known == "*" || known.as_bytes() == origin)
+        self.origins.iter().any(|known| known == "*" || known.as_bytes() == origin)
     }
 
     /// The request headers that they may set.
@@ -110,8 +109,8 @@ fn list(call: &Call, field: &str, is_valid: fn(char) -> bool) -> Result<Vec<Stri
         let text = format!("is longer than {LIST_BYTES_MAX} bytes");
         return Err(Refusal::field(field, &text));
     }
-    let given = given.iter().map(|text| text.trim().to_owned());
-    let given: Vec<String> = given.filter(|text| !text.is_empty()).collect();
+    let given: Vec<String> =
+        given.iter().map(|text| text.trim().to_owned()).filter(|text| !text.is_empty()).collect();
     if !given.iter().all(|text| text.chars().all(is_valid)) {
         return Err(Refusal::field(field, "contains an invalid character"));
     }

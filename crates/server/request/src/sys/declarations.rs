@@ -86,8 +86,7 @@ fn types(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn routes(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (entry, path, acl) = visible::find(ctx, call)?;
-    let kind = entry.kind(ctx.kinds);
-    let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;
+    let kind = entry.kind(ctx.kinds).ok_or(Refusal::Internal("unknown mount kind"))?;
     let all = kind.routes.iter().copied().flatten();
     let routes: Vec<Json> =
         all.filter(|route| !is_endless(route)).map(|route| described(route, &path, &acl)).collect();

@@ -112,8 +112,8 @@ pub(crate) async fn act(
         DiagnoseAction::Configuration => Ok(Reply::data(process?.configuration())),
         DiagnoseAction::Levels => Ok(Reply::data(levels(process?, logger))),
         DiagnoseAction::SetLevel => {
-            let level = level(fields, "level")?;
-            let level = level.ok_or_else(|| Refusal::field("level", "level is required"))?;
+            let level = level(fields, "level")?
+                .ok_or_else(|| Refusal::field("level", "level is required"))?;
             set_level(process?, logger, Some(level))
         }
         DiagnoseAction::ResetLevel => set_level(process?, logger, None),

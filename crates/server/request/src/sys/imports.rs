@@ -108,8 +108,7 @@ fn is_empty(ctx: &mut SysContext<'_>, entry: &MountEntry) -> Result<bool, Refusa
 
 /// A mount with the identity of another one, and default settings.
 fn untuned(ctx: &SysContext<'_>, entry: &MountEntry) -> Result<MountEntry, Refusal> {
-    let kind = entry.kind(ctx.kinds);
-    let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;
+    let kind = entry.kind(ctx.kinds).ok_or(Refusal::Internal("unknown mount kind"))?;
     Ok(MountEntry {
         id: entry.id,
         accessor: entry.accessor.clone(),
@@ -264,8 +263,8 @@ fn policy_name(key: &str) -> Result<PolicyName, Refusal> {
 fn policy_state(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Json>, Refusal> {
     let name = policy_name(key)?;
     let stored = policies::load(ctx.txn, ctx.namespace, &name)?;
-    let written = stored.filter(|stored| !name.is_built_in() || stored.version > 1);
-    let written = written
+    let written = stored
+        .filter(|stored| !name.is_built_in() || stored.version > 1)
         .filter(|stored| !name.is_default() || stored.text != holdfast_access::DEFAULT_POLICY);
     Ok(written.map(|stored| json!([stored.text, stored.ends_ms, stored.cas_required])))
 }

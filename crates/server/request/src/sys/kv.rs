@@ -148,8 +148,8 @@ fn restore(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn check_route(ctx: &mut SysContext<'_>, call: &Call) -> Result<(), Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let acl = acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
-    let path = CanonPath::parse(&format!("{}{}", ctx.mount.path, call.path.as_str()));
-    let path = path.map_err(|_| Refusal::Denied)?;
+    let path = CanonPath::parse(&format!("{}{}", ctx.mount.path, call.path.as_str()))
+        .map_err(|_| Refusal::Denied)?;
     let rules = acl.rules_on(&path);
     if rules.iter().any(|(_, rule)| rule.capabilities.denies()) {
         return Err(Refusal::DeniedWith("a policy denies this path of sys/kv"));

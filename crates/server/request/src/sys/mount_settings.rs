@@ -172,8 +172,7 @@ fn nested(
     warnings: &mut Vec<String>,
 ) -> Result<Fields, Refusal> {
     let name = members.pattern;
-    let object = fields.json(name).and_then(Json::as_object);
-    let mut object = object.cloned().unwrap_or_default();
+    let mut object = fields.json(name).and_then(Json::as_object).cloned().unwrap_or_default();
     // Vault's Go client sends the members that are not set, too.
     object.retain(|_, raw| !raw.is_null() && raw.as_str() != Some(""));
     let (decoded, unknown) = decode(members, &[], &[], object)
@@ -185,8 +184,9 @@ fn nested(
 /// The settings in a call. Those at the top level take precedence over those in `config`.
 fn given(fields: &Fields, warnings: &mut Vec<String>) -> Result<Fields, Refusal> {
     let config = nested(fields, &CONFIG, warnings)?;
-    let values = fields.iter().chain(config.iter());
-    let values = values
+    let values = fields
+        .iter()
+        .chain(config.iter())
         // Vault's Go client sends `force_no_cache=false` with every change of another setting.
         .filter(|(name, value)| *name != NO_CACHE.name || value.to_json() == true)
         .map(|(name, value)| (name, value.clone()));

@@ -211,8 +211,7 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn options(entry: &MountEntry) -> Json {
-    let pairs = entry.options.iter();
-    pairs.map(|(key, value)| (key.clone(), Json::from(value.as_str()))).collect()
+    entry.options.iter().map(|(key, value)| (key.clone(), Json::from(value.as_str()))).collect()
 }
 
 fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -239,8 +238,7 @@ fn written_type(call: &Call) -> Result<&str, Refusal> {
     let config = call.fields.json("config");
     let in_config = config.and_then(|config| config.get("plugin_name")?.as_str());
     let names = [call.fields.text("type"), call.fields.text("plugin_name"), in_config];
-    let mut names = names.into_iter().flatten();
-    let name = names.find(|name| !matches!(*name, "" | "plugin"));
+    let name = names.into_iter().flatten().find(|name| !matches!(*name, "" | "plugin"));
     name.ok_or_else(|| {
         let text = "is required: backend type must be specified as a string";
         Refusal::field("type", text)
@@ -252,8 +250,11 @@ fn check_type(ctx: &mut SysContext<'_>, call: &Call, written: &str) -> Result<()
     if call.fields.text("type") == Some(written) {
         return Ok(());
     }
-    let others = call.fields.iter().filter(|(name, _)| *name != "type");
-    let others = others.map(|(name, value)| (name, value.clone()));
+    let others = call
+        .fields
+        .iter()
+        .filter(|(name, _)| *name != "type")
+        .map(|(name, value)| (name, value.clone()));
     let values = others.chain([("type", Value::Text(written.to_owned()))]);
     let inputs = Inputs {
         route: &Route::new("", "", &FIELDS, &[]),
@@ -262,8 +263,8 @@ fn check_type(ctx: &mut SysContext<'_>, call: &Call, written: &str) -> Result<()
     };
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let acl = acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
-    let path = CanonPath::parse(&format!("sys/{}", call.path));
-    let path = path.map_err(|why| Refusal::Invalid(why.to_string()))?;
+    let path = CanonPath::parse(&format!("sys/{}", call.path))
+        .map_err(|why| Refusal::Invalid(why.to_string()))?;
     let decision = acl.check(&path, Capability::Update, &inputs);
     decision.allowed.then_some(()).ok_or(Refusal::Denied)
 }
@@ -307,10 +308,8 @@ pub(super) fn new_entry(
         options.retain(|(key, _)| key != "version");
         options.insert(0, ("version".to_owned(), version.to_owned()));
     }
-    let version = options.iter().find(|(key, _)| key == "version");
-    let version = version.map(|(_, value)| value.as_str());
-    let kind = ctx.kinds.find(class, kind, version.unwrap_or_default());
-    let kind = kind.ok_or_else(|| {
+    let version = options.iter().find(|(key, _)| key == "version").map(|(_, value)| value.as_str());
+    let kind = ctx.kinds.find(class, kind, version.unwrap_or_default()).ok_or_else(|| {
         let text = match class {
             Class::Auth => "is not a known auth method",
             _ => "is not a known secrets engine, or has no such version",
@@ -363,8 +362,7 @@ pub(super) fn change_version(
     }
     version.clone_into(&mut entry.version);
     entry.upgraded_ms = ctx.stamp_ms().max(1);
-    let kind = entry.kind(ctx.kinds);
-    let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;
+    let kind = entry.kind(ctx.kinds).ok_or(Refusal::Internal("unknown mount kind"))?;
     jobs::add(ctx.txn, ctx.namespace, entry.id, kind)?;
     Ok(Some(format!(
         "Upgraded the mount from version 1 to version 2. Policies must now name {0}data/ and {0}metadata/.",

@@ -88,9 +88,11 @@ fn exists(ctx: &mut SysContext<'_>, call: &Call) -> Result<bool, Refusal> {
 }
 
 fn shown(namespace: &Namespace) -> Json {
-    let metadata = namespace.custom_metadata.iter();
-    let metadata: Map<String, Json> =
-        metadata.map(|(key, value)| (key.clone(), value.as_str().into())).collect();
+    let metadata: Map<String, Json> = namespace
+        .custom_metadata
+        .iter()
+        .map(|(key, value)| (key.clone(), value.as_str().into()))
+        .collect();
     json!({
         "id": short_id(namespace),
         "uuid": namespace.id.to_string(),

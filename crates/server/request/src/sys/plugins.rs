@@ -99,10 +99,8 @@ pub(crate) static ROUTES: &[Route] = &[
 
 /// The names of the built-in plugins of a type, sorted.
 fn names(ctx: &SysContext<'_>, of: &str) -> BTreeSet<&'static str> {
-    let kinds = |class| {
-        let kinds = ctx.kinds.iter().filter(move |kind| kind.class == class);
-        kinds.map(|kind| kind.name)
-    };
+    let kinds =
+        |class| ctx.kinds.iter().filter(move |kind| kind.class == class).map(|kind| kind.name);
     match of {
         "auth" => kinds(Class::Auth).collect(),
         DATABASE => holdfast_engines::database_plugins().collect(),

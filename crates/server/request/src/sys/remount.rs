@@ -34,15 +34,14 @@ pub(crate) static ROUTES: &[Route] = &[
 
 pub(super) fn path(call: &Call, name: &str) -> Result<String, Refusal> {
     let given = call.fields.text(name).unwrap_or_default();
-    let path = CanonPath::parse(given.trim_matches('/'));
-    let path = path.map_err(|why| Refusal::field(name, &why.to_string()))?;
+    let path = CanonPath::parse(given.trim_matches('/'))
+        .map_err(|why| Refusal::field(name, &why.to_string()))?;
     Ok(path.as_str().to_owned())
 }
 
 fn remount(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (from, to) = (path(call, "from")?, path(call, "to")?);
-    let entry = mounts::at(ctx.txn, ctx.namespace, &from)?;
-    let entry = entry.ok_or_else(|| {
+    let entry = mounts::at(ctx.txn, ctx.namespace, &from)?.ok_or_else(|| {
         let text = format!("is not the path of a mount: no matching mount at \"{from}/\"");
         Refusal::field("from", &text)
     })?;

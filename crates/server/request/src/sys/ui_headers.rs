@@ -112,8 +112,7 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let values = stored(ctx)?.0.remove(call.param("header"));
-    let values = values.ok_or(Refusal::NotFound)?;
+    let values = stored(ctx)?.0.remove(call.param("header")).ok_or(Refusal::NotFound)?;
     Ok(Reply::json(match call.fields.boolean("multivalue") {
         Some(true) => json!({ "values": values }),
         _ => json!({ "value": values.first() }),
@@ -140,8 +139,13 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut headers = stored(ctx)?;
     let header = call.param("header");
     check_name(header)?;
-    let values = call.fields.texts("values").unwrap_or_default().iter();
-    let values: Vec<String> = values.map(|value| value.trim().to_owned()).collect();
+    let values: Vec<String> = call
+        .fields
+        .texts("values")
+        .unwrap_or_default()
+        .iter()
+        .map(|value| value.trim().to_owned())
+        .collect();
     if values.is_empty() {
         let text = "is missing: header and values must be specified";
         return Err(Refusal::field("values", text));

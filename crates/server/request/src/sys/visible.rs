@@ -76,8 +76,7 @@ pub(super) fn find(
     let acl = acl(ctx)?;
     // The response does not reveal whether the mount exists.
     let own = namespaces::at(ctx.txn, ctx.namespace_path)?.ok_or(Refusal::Denied)?;
-    let found = namespaces::find_mount(ctx.txn, own, &path)?;
-    let (namespace, entry, _) = found.map_err(|_| HIDDEN)?;
+    let (namespace, entry, _) = namespaces::find_mount(ctx.txn, own, &path)?.map_err(|_| HIDDEN)?;
     let below = namespace.below(ctx.namespace_path).unwrap_or_default();
     let shown_path = format!("{below}{}", entry.path);
     if entry.listing_visibility != "unauth" && !acl.grants_below(&shown_path) {

@@ -132,11 +132,13 @@ impl Stream {
             return Err("this node has no contact to the cluster");
         }
         let caller = authenticate_token(&mut txn, &self.token, self.address).map(|it| it.0);
-        let acl = caller.and_then(|caller| acl_of_caller(&mut txn, &caller, ""));
-        let acl = acl.map_err(|refusal| match refusal {
-            Refusal::Denied => "the token has expired or was revoked",
-            _ => UNCHECKED,
-        })?;
+        let acl =
+            caller.and_then(|caller| acl_of_caller(&mut txn, &caller, "")).map_err(|refusal| {
+                match refusal {
+                    Refusal::Denied => "the token has expired or was revoked",
+                    _ => UNCHECKED,
+                }
+            })?;
         // MFA codes and approvals were checked when the stream began.
         let path = CanonPath::parse("sys/monitor").map_err(|_| UNCHECKED)?;
         let granted = acl.capabilities(&path);

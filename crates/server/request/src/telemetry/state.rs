@@ -189,10 +189,8 @@ fn peers(sheet: &mut Sheet, status: &ReplicaStatus) {
         let others = status.members.iter().filter(move |one| one.id != status.node);
         others.map(|one| (label("peer", one.id.0), one))
     };
-    let heard = |member: &MemberStatus| {
-        let contact_ms = member.last_contact_ms;
-        contact_ms.is_some_and(|ms| ms < UNREACHABLE_MS)
-    };
+    let heard =
+        |member: &MemberStatus| member.last_contact_ms.is_some_and(|ms| ms < UNREACHABLE_MS);
     // What an unreachable node said last may have changed.
     let reachable = || peers().filter(move |(_, one)| heard(one));
     sheet.numbers(
@@ -219,8 +217,7 @@ fn peers(sheet: &mut Sheet, status: &ReplicaStatus) {
         None,
         reachable().map(|(labels, one)| (labels, u64::from(one.disk_stalled))),
     );
-    let newest = status.members.iter().filter_map(|one| one.last_index);
-    let newest = newest.max().unwrap_or(0);
+    let newest = status.members.iter().filter_map(|one| one.last_index).max().unwrap_or(0);
     sheet.numbers(
         "peer_lag_entries",
         "Replication lag of the peer in log entries, as of its last response",
@@ -348,11 +345,14 @@ impl Stored {
 }
 
 fn stored(sheet: &mut Sheet, barrier: &Barrier) {
-    let read = barrier.begin_local().ok().map(|mut txn| {
-        let read = Stored::read(&mut txn);
-        read.inspect_err(|error| tracing::error!(%error, "cannot read the state for metrics"))
-    });
-    let read = read.and_then(Result::ok);
+    let read = barrier
+        .begin_local()
+        .ok()
+        .map(|mut txn| {
+            let read = Stored::read(&mut txn);
+            read.inspect_err(|error| tracing::error!(%error, "cannot read the state for metrics"))
+        })
+        .and_then(Result::ok);
     let snapshots = read.as_ref().and_then(|read| read.snapshots);
     sheet.seconds(
         "scheduled_snapshot_age",
@@ -394,8 +394,7 @@ fn stored(sheet: &mut Sheet, barrier: &Barrier) {
 fn audit(sheet: &mut Sheet, devices: &Devices) {
     let devices = devices.states();
     let device = |of: fn(&holdfast_audit::DeviceState) -> u64| {
-        let each = devices.iter();
-        each.map(move |one| (label("device", &one.accessor), of(one)))
+        devices.iter().map(move |one| (label("device", &one.accessor), of(one)))
     };
     sheet.counters(
         "audit_records",

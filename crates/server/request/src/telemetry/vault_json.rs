@@ -9,8 +9,12 @@ use serde_json::{Value as Json, json};
 
 /// Scrapers that send no `Accept`, or several types, have always got text.
 pub(super) fn is_wanted(request: &Request) -> bool {
-    let accept = request.client.headers.get("accept");
-    let accept = accept.and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let accept = request
+        .client
+        .headers
+        .get("accept")
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default();
     let kind = accept.split(';').next().unwrap_or_default().trim();
     kind.eq_ignore_ascii_case("application/json")
         && !accept.contains(',')

@@ -48,8 +48,7 @@ static SOURCES: [Source; 9] = [
 ];
 
 fn source(engine: &Engine, is_static: bool) -> Option<&'static Source> {
-    let mut sources = SOURCES.iter();
-    sources.find(|source| source.kind == engine.kind && source.is_static == is_static)
+    SOURCES.iter().find(|source| source.kind == engine.kind && source.is_static == is_static)
 }
 
 impl Source {

@@ -238,8 +238,7 @@ async fn change(browser: &Browser<'_>, client: Client<'_>, id: &str) -> Result<R
         }
         _ => return Err(Failure::no_page()),
     };
-    let path = route(client, verb, id).await;
-    let path = path.unwrap_or_else(|| format!("sys/leases/{verb}"));
+    let path = route(client, verb, id).await.unwrap_or_else(|| format!("sys/leases/{verb}"));
     let answer = client.write(&path, body).await?;
     finish(browser, &answer, &next, code)
 }

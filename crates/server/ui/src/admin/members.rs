@@ -57,8 +57,8 @@ pub(super) async fn answer(
     };
     let status = status?;
     let members = elements(&status["data"]["nodes"]);
-    let member = members.iter().find(|member| member["node_id"] == id);
-    let member = member.ok_or_else(Failure::no_page)?;
+    let member =
+        members.iter().find(|member| member["node_id"] == id).ok_or_else(Failure::no_page)?;
     show(browser, client, member, &rights, failure.as_ref())
 }
 

@@ -206,8 +206,7 @@ async fn new(browser: &Browser<'_>, client: Client<'_>, class: &Class) -> Result
     let new = format!("{}?new", class.page);
     let kind = browser.query.get("type");
     let Some(summary) = kinds[class.key][kind].as_str() else {
-        let rows = kinds[class.key].as_object().into_iter().flatten();
-        let rows = rows.map(|(kind, summary)| {
+        let rows = kinds[class.key].as_object().into_iter().flatten().map(|(kind, summary)| {
             Row::new(kind, &url(&new, &[("type", kind.as_str())])).note(&plain(summary))
         });
         let page = Page::new("Choose a type").under(class.title, class.page);

@@ -76,9 +76,10 @@ async fn act(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure
         "rotate" => {
             let all = client.read(ROUTE).await?;
             let path = browser.form.get("rotated");
-            let found = elements(&all["rotations"]).iter().find(|one| one["path"] == path);
-            let found =
-                found.ok_or_else(|| Failure::invalid("This secret is no longer rotated."))?;
+            let found = elements(&all["rotations"])
+                .iter()
+                .find(|one| one["path"] == path)
+                .ok_or_else(|| Failure::invalid("This secret is no longer rotated."))?;
             client.write(&plain(&found["rotate_path"]), json!({})).await?;
             done(&browser.here(), "rotated")
         }

@@ -53,14 +53,17 @@ impl<'a> Destination<'a> {
 
     async fn secret(&self, client: Client<'_>, path: &str) -> Result<Json, Failure> {
         let secrets = self.secrets(client).await?;
-        let found = secrets.into_iter().find(|secret| secret["path"] == path);
-        found.ok_or_else(Failure::no_page)
+        secrets.into_iter().find(|secret| secret["path"] == path).ok_or_else(Failure::no_page)
     }
 }
 
 fn associated(data: &Json) -> Vec<Json> {
-    let secrets = data["associated_secrets"].as_object().into_iter().flatten();
-    let mut secrets: Vec<Json> = secrets.map(|(_, secret)| secret.clone()).collect();
+    let mut secrets: Vec<Json> = data["associated_secrets"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(_, secret)| secret.clone())
+        .collect();
     secrets.sort_by_key(|secret| state(secret).0 != "bad");
     secrets
 }
@@ -81,8 +84,7 @@ fn state(secret: &Json) -> (&'static str, &'static str) {
 /// The error of a secret, or else the first of its copies.
 fn error(secret: &Json) -> String {
     let all = std::iter::once(secret).chain(elements(&secret["copies"]));
-    let mut errors = all.map(|one| plain(&one["error"]));
-    errors.find(|text| !text.is_empty()).unwrap_or_default()
+    all.map(|one| plain(&one["error"])).find(|text| !text.is_empty()).unwrap_or_default()
 }
 
 /// The API shows the beginning of 1970 until the first comparison.
@@ -201,9 +203,12 @@ async fn list(
     }
     let paths = KINDS.map(|(kind, _)| format!("{ROUTE}/{kind}/NAME"));
     let rights = Rights::ask(client, &paths).await;
-    let kinds = KINDS.into_iter().zip(&paths);
-    let kinds = kinds.filter(|(_, path)| rights.may(path, "create"));
-    let kinds: Vec<(&str, &str)> = kinds.map(|(kind, _)| kind).collect();
+    let kinds: Vec<(&str, &str)> = KINDS
+        .into_iter()
+        .zip(&paths)
+        .filter(|(_, path)| rights.may(path, "create"))
+        .map(|(kind, _)| kind)
+        .collect();
     let new = Editor::new(browser, "new", "Continue")
         .title("New destination")
         .input(Input::choice("type", "Type", &kinds))

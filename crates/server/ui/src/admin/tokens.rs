@@ -53,10 +53,13 @@ async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failur
     if rights.may_write(BY_ACCESSOR) {
         found = details(client, BY_ACCESSOR, Some("accessor"), &listing.names).await?;
     }
-    let own = optional(browser.at_home()?.read("auth/token/lookup-self").await)?;
-    let own = own.unwrap_or_default();
-    let rows = listing.names.iter().zip(&found);
-    let rows = rows.map(|(accessor, token)| row(accessor, token, text(&own["accessor"])));
+    let own =
+        optional(browser.at_home()?.read("auth/token/lookup-self").await)?.unwrap_or_default();
+    let rows = listing
+        .names
+        .iter()
+        .zip(&found)
+        .map(|(accessor, token)| row(accessor, token, text(&own["accessor"])));
     let finder = Editor::new(browser, "find", "Look up")
         .title("Look up a token")
         .input(Input::text("token", "Token or accessor").secret().required())

@@ -82,8 +82,7 @@ fn delete_fields(route: &Route) -> Fields<'_> {
 
 fn write_fields(route: &Route) -> Fields<'_> {
     let is_paging = |field: &&Field| matches!(field.name.as_str(), "after" | "limit");
-    let all = route.inputs();
-    let all = all.filter(|field| route.list.is_none() || !is_paging(field));
+    let all = route.inputs().filter(|field| route.list.is_none() || !is_paging(field));
     Fields { payload: route.payload, ..Fields::new(all, &NOTHING) }
 }
 

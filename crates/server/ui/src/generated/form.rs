@@ -52,8 +52,7 @@ impl<'a> Fields<'a> {
         let groups = members.filter(|(name, _)| is_group(name.as_str()));
         let nested = groups.filter_map(|(_, group)| group.get(&field.name));
         let names = std::iter::once(&field.name).chain(&field.older);
-        let mut found = names.filter_map(|name| current.get(name)).chain(nested);
-        found.next().unwrap_or(&NONE)
+        names.filter_map(|name| current.get(name)).chain(nested).next().unwrap_or(&NONE)
     }
 
     /// Whether an edit would remove a secret that the user does not enter again.
@@ -350,8 +349,7 @@ mod tests {
         let body = json!({ "host": "@/etc/passwd", "ttl": "$(id)", "jwt": "canary" });
         let fields = Fields::new(&declared, &none);
         let command = fields.command("", "write", "-m/a b", body.as_object().unwrap());
-        let line = command.render().unwrap();
-        let line = line.replace("&#39;", "'").replace("&#34;", "\"");
+        let line = command.render().unwrap().replace("&#39;", "'").replace("&#34;", "\"");
         let expected = r#"printf %s '{"host":"@/etc/passwd"}' | holdfast write '/-m/a b' ttl='$(id)' jwt=@jwt.txt -<"#;
         assert!(line.contains(expected), "{line}");
     }

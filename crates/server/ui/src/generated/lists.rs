@@ -103,8 +103,7 @@ pub(super) async fn related(at: &At<'_>, own: &Route) -> Option<List> {
     }
     let rights = Rights::ask(at.client, &paths).await;
     found.retain(|(route, _, template)| is_allowed(at, &rights, route, template));
-    let rows = found.iter();
-    let rows = rows.map(|(route, label, template)| row(at, route, label, template));
+    let rows = found.iter().map(|(route, label, template)| row(at, route, label, template));
     (!found.is_empty()).then(|| List::new("Related", "").rows(rows))
 }
 
@@ -122,9 +121,12 @@ fn sibling<'a>(own: &Route, route: &'a Route) -> Option<&'a str> {
 /// Asks for the parameters of a route, and goes to the page of the path.
 pub(super) fn parameters(at: &At<'_>) -> Result<Reply, Failure> {
     let template = at.browser.query.get("route");
-    let route = at.mount.target(template).map(|target| target.first);
-    let route = route.or_else(|| at.mount.lister(template));
-    let route = route.ok_or_else(Failure::no_page)?;
+    let route = at
+        .mount
+        .target(template)
+        .map(|target| target.first)
+        .or_else(|| at.mount.lister(template))
+        .ok_or_else(Failure::no_page)?;
     let failure = match (at.browser.action() == "open").then(|| filled(at, template)) {
         Some(Ok(rest)) => return Ok(redirect(&at.url(&rest))),
         Some(Err(failure)) => Some(failure),

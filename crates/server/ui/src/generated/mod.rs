@@ -100,8 +100,7 @@ impl At<'_> {
     fn above(&self) -> String {
         let rest = self.rest.trim_end_matches('/');
         let mut folders = rest.rmatch_indices('/').map(|(end, _)| &rest[..=end]);
-        let list = folders.find(|folder| self.mount.lister(folder).is_some());
-        list.unwrap_or_default().to_owned()
+        folders.find(|folder| self.mount.lister(folder).is_some()).unwrap_or_default().to_owned()
     }
 
     /// A page with links to the pages above it.

@@ -44,8 +44,7 @@ async fn load(at: &At<'_>, route: &Route, rest: &str) -> Result<Stored, Failure>
 }
 
 fn fields<'a>(route: &'a Route, current: &'a Json) -> Fields<'a> {
-    let all = route.inputs();
-    let all = all.filter(|field| {
+    let all = route.inputs().filter(|field| {
         field.place == Place::Input && ![CAS, MULTIVALUE].contains(&field.name.as_str())
     });
     Fields { payload: route.payload, echoes: !route.merges, ..Fields::new(all, current) }

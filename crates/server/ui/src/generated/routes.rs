@@ -121,8 +121,7 @@ impl Mount {
     /// The route that lists a path, which is relative to the mount.
     pub(super) fn lister(&self, rest: &str) -> Option<&Route> {
         let rest = rest.trim_end_matches('/');
-        let mut routes = self.routes.iter();
-        routes.find(|route| route.list.is_some() && route.fits(rest))
+        self.routes.iter().find(|route| route.list.is_some() && route.fits(rest))
     }
 
     /// `None` if a path can only be listed, or is unknown.
@@ -147,15 +146,14 @@ impl Mount {
             write: serving(|route| route.write),
             delete: serving(|route| route.delete),
         };
-        let any = target.read.or(target.write).or(target.delete);
-        any.map(|_| target)
+        target.read.or(target.write).or(target.delete).map(|_| target)
     }
 
     /// The folder in which the names of a list have their pages: `keys` lists `keys/NAME` or `key/NAME`.
     pub(super) fn members(&self, list: &str) -> Option<String> {
         let list = list.trim_end_matches('/');
-        let folders = [list, list.trim_end_matches('s')].map(|folder| format!("{folder}/"));
-        let mut folders = folders.into_iter();
+        let mut folders =
+            [list, list.trim_end_matches('s')].map(|folder| format!("{folder}/")).into_iter();
         folders.find(|folder| self.target(&format!("{folder}NAME")).is_some())
     }
 }
@@ -211,8 +209,7 @@ impl Route {
 
     /// The fields that are not in the path.
     pub(super) fn inputs(&self) -> impl Iterator<Item = &Field> {
-        let fields = self.fields.iter();
-        fields.filter(|field| field.place != Place::Path)
+        self.fields.iter().filter(|field| field.place != Place::Path)
     }
 
     pub(super) fn allows(&self, rights: &Rights, path: &str, capabilities: &[&str]) -> bool {

@@ -254,8 +254,7 @@ impl<'a> Editor<'a> {
             self.errors.push(failure.text());
         }
         for error in &failure.errors {
-            let about = error.strip_prefix("field \"");
-            let about = about.and_then(|rest| rest.split_once("\": "));
+            let about = error.strip_prefix("field \"").and_then(|rest| rest.split_once("\": "));
             let mut inputs = self.inputs.iter_mut().chain(&mut self.folded);
             let found = about.and_then(|(name, text)| {
                 let input = inputs.find(|input| name.split('.').any(|part| part == input.name))?;
@@ -313,6 +312,5 @@ pub(crate) fn confirmed(browser: &Browser<'_>, name: &str) -> Result<(), Failure
 
 /// The lines of a field that are not empty, without spaces around them.
 pub(crate) fn lines(text: &str) -> Vec<&str> {
-    let lines = text.lines().map(str::trim);
-    lines.filter(|line| !line.is_empty()).collect()
+    text.lines().map(str::trim).filter(|line| !line.is_empty()).collect()
 }

@@ -123,8 +123,7 @@ pub(crate) async fn on_route(client: Client<'_>, path: &str) -> String {
 
 /// Names that are separated by commas or spaces.
 pub(crate) fn policy_names(text: &str) -> Vec<&str> {
-    let names = text.split([',', ' ']);
-    names.filter(|name| !name.is_empty()).collect()
+    text.split([',', ' ']).filter(|name| !name.is_empty()).collect()
 }
 
 /// `body` has the fields of `sys/policies/test` that say whose rights to test.
@@ -157,8 +156,7 @@ pub(crate) async fn verdict(
 
 /// The texts in a list. Null has none.
 pub(crate) fn texts(list: &Json) -> Vec<String> {
-    let list = list.as_array().into_iter().flatten();
-    list.filter_map(Json::as_str).map(str::to_owned).collect()
+    list.as_array().into_iter().flatten().filter_map(Json::as_str).map(str::to_owned).collect()
 }
 
 fn rules(list: &Json) -> Vec<Rule> {
@@ -179,13 +177,16 @@ async fn holders(client: Client<'_>, path: &str) -> Option<Holders> {
         name: one_line(name.as_str().unwrap_or_default()),
         policies: texts(&holder["policies"]).join(", "),
     };
-    let identities = data["identities"].as_array().into_iter().flatten();
-    let identities = identities
-        .map(|one| holder(one["type"].as_str().unwrap_or_default().to_owned(), &one["name"], one));
-    let tokens = data["tokens"].as_array().into_iter().flatten();
-    let tokens = tokens.map(|one| holder("token".to_owned(), &one["display_name"], one));
-    let logins = data["logins"].as_array().into_iter().flatten();
-    let logins = logins.map(|one| {
+    let identities =
+        data["identities"].as_array().into_iter().flatten().map(|one| {
+            holder(one["type"].as_str().unwrap_or_default().to_owned(), &one["name"], one)
+        });
+    let tokens = data["tokens"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|one| holder("token".to_owned(), &one["display_name"], one));
+    let logins = data["logins"].as_array().into_iter().flatten().map(|one| {
         let text = |name: &str| one_line(one[name].as_str().unwrap_or_default());
         let kind = format!("{} at {}", text("type"), text("path"));
         holder(kind, &one["name"], one)

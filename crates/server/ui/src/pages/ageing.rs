@@ -10,10 +10,13 @@ const EXAMINED_MAX: usize = 1_000;
 
 /// The secrets that must be changed first.
 pub(super) async fn all(client: Client<'_>, mounts: &Json) -> Found {
-    let mounts = mounts.as_object().into_iter().flatten();
-    let mounts =
-        mounts.filter(|(_, about)| about["type"] == "kv" && about["options"]["version"] == "2");
-    let mounts: Vec<&String> = mounts.map(|(mount, _)| mount).collect();
+    let mounts: Vec<&String> = mounts
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, about)| about["type"] == "kv" && about["options"]["version"] == "2")
+        .map(|(mount, _)| mount)
+        .collect();
     let mut found = Found::default();
     for mount in mounts {
         let path = format!("{mount}detailed-metadata/");

@@ -70,9 +70,11 @@ pub(super) async fn is_allowed(client: Client<'_>) -> bool {
 pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let client = browser.client()?;
     let query = &browser.query;
-    let given = FILTERS.map(|name| (name, query.trimmed(name)));
-    let given = given.into_iter().filter(|(_, value)| !value.is_empty());
-    let given: Vec<(&str, &str)> = given.collect();
+    let given: Vec<(&str, &str)> = FILTERS
+        .map(|name| (name, query.trimmed(name)))
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .collect();
     let mut page = Audit {
         path: query.trimmed("path"),
         operation: query.trimmed("operation"),
@@ -122,9 +124,10 @@ fn address<'a>(filters: impl Iterator<Item = (&'a str, &'a str)>) -> String {
 fn record(record: &Json) -> Record {
     let text = |name: &str| record[name].as_str().unwrap_or_default().to_owned();
     let time = text("time");
-    let by =
-        ["entity_id", "accessor"].map(|name| (name, record[name].as_str().unwrap_or_default()));
-    let by = by.into_iter().find(|(_, value)| !value.is_empty());
+    let by = ["entity_id", "accessor"]
+        .map(|name| (name, record[name].as_str().unwrap_or_default()))
+        .into_iter()
+        .find(|(_, value)| !value.is_empty());
     Record {
         when: When::parse(&time),
         time: time.get(..19).unwrap_or_default().replace('T', " "),

@@ -95,8 +95,8 @@ pub(crate) async fn answer(
         };
         return browser.page("Log in", Tab::Alone, &page);
     }
-    let given = PARAMETERS.map(|name| (name.to_owned(), Json::from(query.get(name))));
-    let given: Map<String, Json> = given.into_iter().collect();
+    let given: Map<String, Json> =
+        PARAMETERS.map(|name| (name.to_owned(), Json::from(query.get(name)))).into_iter().collect();
     let answer = match api.write(&format!("{path}/authorize"), given.into()).await {
         Err(failure) if failure.data["error"].is_string() => failure.data,
         answer => answer?,
@@ -126,8 +126,8 @@ fn sign_in(browser: &Browser<'_>, provider: Provider<'_>) -> String {
 
 /// Sends the browser back to the application, with the API's answer.
 fn lead_back(browser: &Browser<'_>, client: &str, answer: &Json) -> Result<Reply, Failure> {
-    let url = Url::parse(browser.query.get("redirect_uri"));
-    let mut url = url.map_err(|_| Failure::invalid("redirect_uri is not a URL."))?;
+    let mut url = Url::parse(browser.query.get("redirect_uri"))
+        .map_err(|_| Failure::invalid("redirect_uri is not a URL."))?;
     let names = ["code", "error", "error_description"].into_iter();
     let given = names.filter_map(|name| Some((name, answer[name].as_str()?)));
     let state = Some(("state", browser.query.get("state")));

@@ -13,9 +13,13 @@ use x509_parser::pem::parse_x509_pem;
 
 /// The certificates of all engines that the user sees.
 pub(super) async fn all(client: Client<'_>, mounts: &Json) -> Found {
-    let mounts = mounts.as_object().into_iter().flatten();
-    let mounts = mounts.filter(|(_, about)| about["type"] == "pki");
-    let mounts: Vec<&String> = mounts.map(|(mount, _)| mount).collect();
+    let mounts: Vec<&String> = mounts
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, about)| about["type"] == "pki")
+        .map(|(mount, _)| mount)
+        .collect();
     let mut found = Found::default();
     for mount in mounts {
         let (path, what) = (format!("{mount}certs"), format!("the certificates of {mount}"));
@@ -70,8 +74,7 @@ pub(crate) fn subject(pem: &str) -> Option<(String, When)> {
     let expires = When::from_unix(certificate.validity().not_after.timestamp())?;
     let name = certificate.subject().iter_common_name().next();
     let name = name.and_then(|name| name.as_str().ok()).map(str::to_owned);
-    let name = name.filter(|name| !name.is_empty());
-    let name = name.or_else(|| alternative_name(&certificate));
+    let name = name.filter(|name| !name.is_empty()).or_else(|| alternative_name(&certificate));
     Some((name.unwrap_or_else(|| certificate.subject().to_string()), expires))
 }
 

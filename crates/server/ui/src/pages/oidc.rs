@@ -54,9 +54,10 @@ pub(super) async fn start(
 
 /// Completes a login. `rest` is the path after `vault/`.
 pub(crate) async fn callback(browser: &Browser<'_>, rest: &str) -> Result<Reply, Failure> {
-    let mount = rest.strip_prefix("auth/").and_then(|rest| rest.strip_suffix("/oidc/callback"));
-    let mount =
-        mount.ok_or(Failure { status: 404, ..Failure::invalid("There is no such page.") })?;
+    let mount = rest
+        .strip_prefix("auth/")
+        .and_then(|rest| rest.strip_suffix("/oidc/callback"))
+        .ok_or(Failure { status: 404, ..Failure::invalid("There is no such page.") })?;
     let query = &browser.query;
     let body = json!({
         "state": query.get("state"),

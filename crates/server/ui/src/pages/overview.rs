@@ -55,15 +55,19 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     }
     let own = own.unwrap_or_default();
     let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
-    let stores = mounts["secret"].as_object().into_iter().flatten();
-    let stores = stores.filter(|(_, mount)| mount["type"] == "kv").map(|(path, mount)| Store {
-        path: path.trim_end_matches('/').to_owned(),
-        url: format!("/ui/secrets/{}", encoded(path)),
-        description: text(&mount["description"]),
-    });
+    let stores = mounts["secret"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, mount)| mount["type"] == "kv")
+        .map(|(path, mount)| Store {
+            path: path.trim_end_matches('/').to_owned(),
+            url: format!("/ui/secrets/{}", encoded(path)),
+            description: text(&mount["description"]),
+        });
     let policies = [&own["policies"], &own["identity_policies"]];
-    let policies = policies.into_iter().filter_map(Json::as_array).flatten();
-    let policies: Vec<String> = policies.map(text).collect();
+    let policies: Vec<String> =
+        policies.into_iter().filter_map(Json::as_array).flatten().map(text).collect();
     let page = Overview {
         name: browser.session.as_ref().map_or("", |session| &session.name),
         stores: stores.collect(),

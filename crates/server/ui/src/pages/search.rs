@@ -33,8 +33,11 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let mut page = Search { query, found: Vec::new(), more: false, partly: Vec::new() };
     if !query.is_empty() {
         let mounts = client.read("sys/internal/ui/mounts").await?;
-        let mounts = mounts["secret"].as_object().into_iter().flatten();
-        let mounts = mounts.filter(|(_, mount)| mount["type"] == "kv");
+        let mounts = mounts["secret"]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter(|(_, mount)| mount["type"] == "kv");
         let searches =
             mounts.map(|(path, mount)| names(client, path, mount["options"]["version"] == "2"));
         let wanted = query.to_lowercase();

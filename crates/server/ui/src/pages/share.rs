@@ -20,8 +20,7 @@ pub(crate) static LIFETIMES: [(&str, &str); 4] =
 /// The lifetime that a form asks for.
 pub(crate) fn lifetime(form: &Form) -> &'static str {
     let asked = form.get("lifetime");
-    let known = LIFETIMES.iter().find(|(seconds, _)| *seconds == asked);
-    known.unwrap_or(&LIFETIMES[0]).0
+    LIFETIMES.iter().find(|(seconds, _)| *seconds == asked).unwrap_or(&LIFETIMES[0]).0
 }
 
 #[derive(Template)]
@@ -57,8 +56,9 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
 /// Shows the link to a wrapped response.
 pub(crate) fn link(browser: &Browser<'_>, answer: &Json, back: &str) -> Result<Reply, Failure> {
     let wrap = &answer["wrap_info"];
-    let token = wrap["token"].as_str();
-    let token = token.ok_or_else(|| Failure::invalid("The content could not be shared."))?;
+    let token = wrap["token"]
+        .as_str()
+        .ok_or_else(|| Failure::invalid("The content could not be shared."))?;
     let page = Shared {
         link: format!("{}/ui/open#{token}", browser.origin()),
         lifetime: span(wrap["ttl"].as_u64().unwrap_or_default()),
@@ -121,9 +121,12 @@ fn content(answer: &Json) -> Vec<(String, String)> {
         Json::String(text) => text.clone(),
         other => serde_json::to_string_pretty(other).unwrap_or_default(),
     };
-    let values = values.as_object().into_iter().flatten();
-    let mut values: Vec<(String, String)> =
-        values.map(|(name, value)| (name.clone(), shown(value))).collect();
+    let mut values: Vec<(String, String)> = values
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(name, value)| (name.clone(), shown(value)))
+        .collect();
     if let Some(token) = answer["auth"]["client_token"].as_str() {
         values.push(("token".to_owned(), token.to_owned()));
     }

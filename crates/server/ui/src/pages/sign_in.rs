@@ -110,8 +110,11 @@ async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
     let way = WAYS.iter().find(|way| way.kind == wanted).unwrap_or(&WAYS[0]);
     let ask = Ask::new("GET", "sys/internal/ui/mounts").stale();
     let visible = browser.stranger(namespace).send(ask).await.unwrap_or_default();
-    let visible = visible["data"]["auth"].as_object().into_iter().flatten();
-    let visible = visible.filter(|(_, mount)| mount["type"] == way.kind);
+    let visible = visible["data"]["auth"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, mount)| mount["type"] == way.kind);
     let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
     let page = SignIn {
         ways: &WAYS,
@@ -183,8 +186,7 @@ async fn by_github(browser: &Browser<'_>, namespace: &str) -> Result<Reply, Fail
     let path = format!("auth/{}/login", mount(browser));
     let client = browser.stranger(namespace);
     let answer = client.write(&path, json!({ "token": token })).await?;
-    let name = answer["auth"]["metadata"]["username"].as_str();
-    let name = name.unwrap_or("GitHub user").to_owned();
+    let name = answer["auth"]["metadata"]["username"].as_str().unwrap_or("GitHub user").to_owned();
     logged_in(browser, answer, namespace, &name, browser.form.get("next")).await
 }
 
@@ -265,8 +267,8 @@ fn factor(factor: &Json) -> Option<Factor> {
 
 async fn second_factor(browser: &Browser<'_>, namespace: &str) -> Result<Reply, Failure> {
     let form = &browser.form;
-    let codes = form.below("code.").map(|(id, code)| (id.to_owned(), json!([code.trim()])));
-    let codes: Map<String, Json> = codes.collect();
+    let codes: Map<String, Json> =
+        form.below("code.").map(|(id, code)| (id.to_owned(), json!([code.trim()]))).collect();
     let body = json!({ "mfa_request_id": form.get("mfa_request_id"), "mfa_payload": codes });
     match browser.stranger(namespace).write("sys/mfa/validate", body).await {
         Ok(answer) => {

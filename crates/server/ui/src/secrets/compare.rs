@@ -64,8 +64,12 @@ pub(super) async fn answer(
     );
     let (from, to) = (from?, to?);
     let metadata = metadata.unwrap_or_default();
-    let versions = metadata["versions"].as_object().into_iter().flatten();
-    let mut versions: Vec<u64> = versions.filter_map(|(number, _)| number.parse().ok()).collect();
+    let mut versions: Vec<u64> = metadata["versions"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter_map(|(number, _)| number.parse().ok())
+        .collect();
     versions.sort_unstable_by_key(|number| std::cmp::Reverse(*number));
     let mut crumbs = place.crumbs();
     crumbs.push(Crumb { label: place.name().to_owned(), url: place.url() });

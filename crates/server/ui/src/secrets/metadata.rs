@@ -58,8 +58,7 @@ pub(super) async fn answer(
 }
 
 fn custom(stored: &Json) -> Map<String, Json> {
-    let pairs = stored["custom_metadata"].as_object();
-    pairs.cloned().unwrap_or_default()
+    stored["custom_metadata"].as_object().cloned().unwrap_or_default()
 }
 
 /// The form's field for a key of custom metadata, which can contain any character.

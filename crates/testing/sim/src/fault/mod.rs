@@ -494,14 +494,12 @@ impl Faults {
     /// Nodes that lost acknowledged data.
     pub(crate) fn nodes_without_data(&self) -> Vec<u64> {
         let loses_data = |record: &&FaultRecord| DATA_LOSS.contains(&record.kind.as_str());
-        let nodes = self.records.iter().filter(loses_data);
-        let nodes = nodes.flat_map(|record| record.nodes.clone());
+        let nodes = self.records.iter().filter(loses_data).flat_map(|record| record.nodes.clone());
         nodes.chain(self.rolled_back.iter().copied()).collect()
     }
 
     fn wrong_clocks(&self) -> usize {
-        let clocks = self.active.iter();
-        clocks.filter(|active| matches!(active.kind, Kind::Clock(..))).count()
+        self.active.iter().filter(|active| matches!(active.kind, Kind::Clock(..))).count()
     }
 
     /// The time limits for detecting a loss assume a network without distances.

@@ -11,8 +11,7 @@ const VERIFY_ROUNDS: usize = 3;
 impl Operator {
     fn any_set(&self) -> Result<ShareSet, String> {
         let keys = self.cluster.keys.lock();
-        let set = self.rng.pick(keys.held());
-        set.ok_or_else(|| "nobody has shares".to_owned())
+        self.rng.pick(keys.held()).ok_or_else(|| "nobody has shares".to_owned())
     }
 
     /// Starts a ceremony with the first share of a set. If that fails, an earlier one may still be open, so it is
@@ -52,8 +51,11 @@ impl Operator {
         });
         self.start("sys/rekey/init", &set, new).await?;
         let made = self.complete("sys/rekey/update", &set).await?;
-        let shares = made["keys"].as_array().into_iter().flatten();
-        let shares = shares.filter_map(|share| share.as_str().map(str::to_owned));
+        let shares = made["keys"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|share| share.as_str().map(str::to_owned));
         let new = ShareSet {
             shares: shares.collect(),
             threshold: usize::try_from(threshold).unwrap_or(usize::MAX),

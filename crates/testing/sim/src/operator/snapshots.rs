@@ -136,8 +136,7 @@ impl Operator {
             let attempt = self.try_restore(saved, restorer);
             let result = if restorer == Restorer::Anyone && self.rng.percent(50) {
                 // The node continues.
-                let waited = tokio::time::timeout(IMPATIENCE, attempt);
-                waited.await.ok().flatten()
+                tokio::time::timeout(IMPATIENCE, attempt).await.ok().flatten()
             } else {
                 attempt.await
             };
@@ -170,8 +169,7 @@ impl Operator {
         restorer: Restorer,
     ) -> Option<Result<Restored, RestoreError>> {
         let old_state = saved.old_state.lock().clone();
-        let old_state = old_state.filter(|_| self.rng.percent(30));
-        let file = old_state.unwrap_or_else(|| saved.file.clone());
+        let file = old_state.filter(|_| self.rng.percent(30)).unwrap_or_else(|| saved.file.clone());
         let (_, handle) = self.any_node()?;
         let core = Arc::clone(&handle.core);
         let copy = Arc::clone(&saved.old_state);

@@ -79,9 +79,10 @@ impl Open {
         let content = match &sink.encryption {
             None => content(issued, sink.wrap_ttl).await?,
             Some(encryption) => {
-                let recipient =
-                    self.recipient.get_or_try_init(|| async { Recipient::read(encryption) });
-                let recipient = recipient.await?;
+                let recipient = self
+                    .recipient
+                    .get_or_try_init(|| async { Recipient::read(encryption) })
+                    .await?;
                 let plain = content(issued, sink.wrap_ttl).await?;
                 Zeroizing::new(recipient.encrypt(plain.as_bytes(), encryption.aad.as_bytes())?)
             }
@@ -108,8 +109,10 @@ async fn content(issued: &Issued, wrap_ttl: Option<Duration>) -> Result<Zeroizin
         return Ok(Zeroizing::new(token.to_owned()));
     };
     let client = client.with_wrap_ttl(format!("{}s", ttl.as_secs().max(1)));
-    let response = client.call(Request::post("sys/wrapping/wrap", json!({ "token": token })));
-    let response = response.await.map_err(Error::call("wrap the token"))?;
+    let response = client
+        .call(Request::post("sys/wrapping/wrap", json!({ "token": token })))
+        .await
+        .map_err(Error::call("wrap the token"))?;
     let body = response.body.unwrap_or_default();
     let info = Some(&body["wrap_info"]).filter(|info| info.is_object());
     let missing = || Error::invalid("cannot wrap the token: the response has no wrapping token");

@@ -214,9 +214,9 @@ impl Api {
             return refusal(StatusCode::UNAUTHORIZED, text);
         }
         // TRACE would return the credential.
-        let target = self.target(&parts.uri);
-        let Some(target) =
-            target.filter(|_| ![Method::CONNECT, Method::TRACE].contains(&parts.method))
+        let Some(target) = self
+            .target(&parts.uri)
+            .filter(|_| ![Method::CONNECT, Method::TRACE].contains(&parts.method))
         else {
             let text = format!("this proxy serves only {}", self.base);
             return refusal(StatusCode::FORBIDDEN, &text);
@@ -256,10 +256,12 @@ impl Api {
         let Some(password) = &self.password else {
             return true;
         };
-        let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let given = given.and_then(|value| value.strip_prefix("Basic "));
-        let given = given.and_then(|value| BASE64_STANDARD.decode(value).ok());
-        let given = given.unwrap_or_default();
+        let given = headers
+            .get(AUTHORIZATION)
+            .and_then(|value| value.to_str().ok())
+            .and_then(|value| value.strip_prefix("Basic "))
+            .and_then(|value| BASE64_STANDARD.decode(value).ok())
+            .unwrap_or_default();
         let given = given.split(|byte| *byte == b':').nth(1);
         is_equal(given.unwrap_or_default(), password.as_bytes())
     }
@@ -292,8 +294,10 @@ impl Api {
                 headers.append(name, value.clone());
             }
         }
-        let location = headers.get(LOCATION).and_then(|value| value.to_str().ok());
-        let location = location.and_then(|text| address.join(text).ok());
+        let location = headers
+            .get(LOCATION)
+            .and_then(|value| value.to_str().ok())
+            .and_then(|text| address.join(text).ok());
         if let Some(location) = location.and_then(|to| self.location(&to)) {
             headers.insert(LOCATION, location);
         }
@@ -316,8 +320,8 @@ impl Api {
 
 /// Whether servers that decode `%2F`, or ignore what follows `;`, would read `..` in a path.
 fn has_hidden_parent(path: &str) -> bool {
-    let path = path.to_ascii_lowercase().replace("%2e", ".");
-    let path = path.replace("%2f", "/").replace("%5c", "/");
+    let path =
+        path.to_ascii_lowercase().replace("%2e", ".").replace("%2f", "/").replace("%5c", "/");
     path.split('/').any(|part| part == ".." || part.starts_with("..;"))
 }
 

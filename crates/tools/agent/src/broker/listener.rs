@@ -91,17 +91,16 @@ impl Listener {
         let place = place
             .map(|address| SocketAddr::new(address.ip(), socket.port().unwrap_or(address.port())));
         let password = self.password.as_ref().map(|password| password.as_str());
-        let variables = variables(self.kind, &place, password).into_iter();
-        let variables = variables.map(|(name, value)| (name.to_owned(), Zeroizing::new(value)));
+        let variables = variables(self.kind, &place, password)
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), Zeroizing::new(value)));
         Ok((socket, variables.collect(), self.directory))
     }
 }
 
 fn tcp(text: &str) -> Result<Address, Error> {
-    let text = text.replace("localhost:", "127.0.0.1:");
-    let address: Option<SocketAddr> = text.parse().ok();
-    let address = address.filter(|address| address.ip().is_loopback());
-    let address = address.ok_or_else(|| {
+    let address: Option<SocketAddr> = text.replace("localhost:", "127.0.0.1:").parse().ok();
+    let address = address.filter(|address| address.ip().is_loopback()).ok_or_else(|| {
         Error::invalid(
             "--listen is a port of this machine, such as 127.0.0.1:5433, or the path of a socket: others on the network \
              could use the credential",
@@ -150,8 +149,10 @@ fn variables(
             vec![("MYSQL_HOST", "localhost".to_owned()), ("MYSQL_UNIX_PORT", shown(path))]
         }
         (Kind::Http, Ok(address)) => {
-            let user = password.as_ref().map(|password| format!("holdfast:{password}@"));
-            let user = user.unwrap_or_default();
+            let user = password
+                .as_ref()
+                .map(|password| format!("holdfast:{password}@"))
+                .unwrap_or_default();
             vec![("HOLDFAST_PROXY_URL", format!("http://{user}{address}"))]
         }
         (Kind::Http, Err(_)) => Vec::new(),
@@ -171,8 +172,11 @@ fn variables(
 /// Adds the address to the arguments of a MySQL client. Otherwise an option file could lead it to another server.
 pub(super) fn with_address(command: &[OsString], variables: &Variables) -> Vec<OsString> {
     let mut command = command.to_vec();
-    let program = command.first().and_then(|path| Path::new(path).file_name());
-    let program = program.and_then(OsStr::to_str).unwrap_or_default();
+    let program = command
+        .first()
+        .and_then(|path| Path::new(path).file_name())
+        .and_then(OsStr::to_str)
+        .unwrap_or_default();
     if !MYSQL_CLIENTS.contains(&program) {
         return command;
     }

@@ -42,8 +42,8 @@ impl Upstream {
         })?;
         let tls = match &place {
             Place::Tcp(host, _) if needs_tls(options, is_local(host)) => {
-                let name = ServerName::try_from(host.clone());
-                let name = name.map_err(|_| Error::invalid("--to has no valid host name"))?;
+                let name = ServerName::try_from(host.clone())
+                    .map_err(|_| Error::invalid("--to has no valid host name"))?;
                 Some((connector(options.to_ca.as_deref())?, name))
             }
             _ => None,

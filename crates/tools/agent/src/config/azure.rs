@@ -19,8 +19,9 @@ pub(super) fn read(config: &mut Block) -> Result<Method, ConfigError> {
     if wanted.only_managed {
         config.without_effect(&["scope"], "it needs authenticate_from_environment");
     } else if let Some(scope) = config.name("scope")? {
-        let resource = scope.strip_suffix("/.default");
-        let resource = resource.ok_or_else(|| config.invalid("scope must end with /.default"))?;
+        let resource = scope
+            .strip_suffix("/.default")
+            .ok_or_else(|| config.invalid("scope must end with /.default"))?;
         resource.clone_into(&mut wanted.resource);
     }
     Ok(Method::Azure(role, wanted))

@@ -21,8 +21,8 @@ pub(super) fn read(paths: &[PathBuf], report: &mut Report) -> Result<Vec<Member>
             return Err(Error::invalid(format!("{shown} is larger than 4 MiB")));
         }
         let text = holdfast_text::read(&path).map_err(failed)?;
-        let members = holdfast_hcl::read_config(&text);
-        let mut members = members.map_err(|error| Error::invalid(format!("{shown}: {error}")))?;
+        let mut members = holdfast_hcl::read_config(&text)
+            .map_err(|error| Error::invalid(format!("{shown}: {error}")))?;
         members.iter_mut().for_each(|member| shift(member, lines));
         report.files.push((shown.to_string(), lines));
         lines += text.lines().count() + 1;

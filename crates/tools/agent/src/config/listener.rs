@@ -90,8 +90,11 @@ fn tcp(block: &mut Block) -> Result<Address, ConfigError> {
     let address = block.text("address")?.unwrap_or_else(|| "127.0.0.1:8200".to_owned());
     // Go reads a port without a host as all addresses.
     let host = if address.starts_with(':') { "0.0.0.0" } else { "" };
-    let address = format!("{host}{address}").to_socket_addrs().ok().and_then(|mut all| all.next());
-    let address = address.ok_or_else(|| block.invalid("address is not HOST:PORT"))?;
+    let address = format!("{host}{address}")
+        .to_socket_addrs()
+        .ok()
+        .and_then(|mut all| all.next())
+        .ok_or_else(|| block.invalid("address is not HOST:PORT"))?;
     let tls = tls(block, true)?;
     if tls.is_none() && !address.ip().is_loopback() {
         block.warn("without TLS, others on the network can read secrets and tokens");
@@ -174,8 +177,8 @@ fn unix(block: &mut Block, path: String) -> Result<Address, ConfigError> {
     let owner = Owner::parse(
         &block.text("socket_user")?.unwrap_or_default(),
         &block.text("socket_group")?.unwrap_or_default(),
-    );
-    let owner = owner.map_err(|error| block.invalid(&error))?;
+    )
+    .map_err(|error| block.invalid(&error))?;
     // Vault demands it for sockets too.
     block.flag("tls_disable")?;
     Ok(Address::Unix {

@@ -94,8 +94,8 @@ impl Config {
 
     /// Parses a text.
     pub fn parse(text: &str) -> Result<Self, ConfigError> {
-        let members = holdfast_hcl::read_config(text);
-        let members = members.map_err(|error| ConfigError(error.to_string()))?;
+        let members =
+            holdfast_hcl::read_config(text).map_err(|error| ConfigError(error.to_string()))?;
         Self::of(members, Report::default())
     }
 
@@ -264,8 +264,11 @@ fn token_use(
 
 fn log(root: &mut Block) -> Result<LogSettings, ConfigError> {
     let level = root.name("log_level")?;
-    let level = level.as_deref().map(log_level).transpose();
-    let level = level.map_err(|why| root.invalid(&format!("log_level {why}")))?;
+    let level = level
+        .as_deref()
+        .map(log_level)
+        .transpose()
+        .map_err(|why| root.invalid(&format!("log_level {why}")))?;
     let format = root.text("log_format")?.unwrap_or_default();
     Ok(LogSettings {
         level,

@@ -124,8 +124,7 @@ fn wait(template: &mut Block) -> Result<Wait, ConfigError> {
 /// The settings that all templates have.
 fn text(block: &mut Block, name: &str) -> Result<TemplateText, ConfigError> {
     let file = block.file("source")?;
-    let contents = block.text("contents")?;
-    let contents = contents.filter(|text| !text.is_empty() || file.is_none());
+    let contents = block.text("contents")?.filter(|text| !text.is_empty() || file.is_none());
     if file.is_some() == contents.is_some() {
         return Err(block.invalid("either source or contents is needed"));
     }
@@ -154,10 +153,10 @@ pub(super) fn variables(root: &mut Block) -> Result<Vec<EnvTemplate>, ConfigErro
     let mut templates: Vec<EnvTemplate> = Vec::new();
     for labelled in root.labelled("env_template")? {
         let mut block = labelled.block;
-        let variable = labelled.label.filter(|name| !name.is_empty() && !name.contains('='));
-        let variable = variable.ok_or_else(|| {
-            block.invalid("needs the name of a variable: env_template \"NAME\" {…}")
-        })?;
+        let variable =
+            labelled.label.filter(|name| !name.is_empty() && !name.contains('=')).ok_or_else(
+                || block.invalid("needs the name of a variable: env_template \"NAME\" {…}"),
+            )?;
         if templates.iter().any(|other| other.variable == variable) {
             return Err(block.invalid("sets a variable twice"));
         }
@@ -172,8 +171,7 @@ pub(super) fn exec(root: &mut Block) -> Result<Option<Exec>, ConfigError> {
     let Some(mut block) = root.block("exec")? else {
         return Ok(None);
     };
-    let command = block.command("command")?;
-    let command = command.ok_or_else(|| block.invalid("command is missing"))?;
+    let command = block.command("command")?.ok_or_else(|| block.invalid("command is missing"))?;
     let restarts = match block.text("restart_on_secret_changes")?.as_deref() {
         None | Some("always") => true,
         Some("never") => false,

@@ -92,8 +92,7 @@ fn sinks_and_waits_are_read() {
         }
         template { contents = "a" destination = "a" wait { min = "2s" } function_denylist = ["env", "sprig_*"] }
         template { contents = "a" destination = "b" wait = "1s:3s" }"#,
-    );
-    let config = config.unwrap();
+    ).unwrap();
     let waits = config.templates.iter().map(|one| (one.wait.min.as_secs(), one.wait.max.as_secs()));
     assert_eq!(waits.collect::<Vec<_>>(), [(2, 8), (1, 3)]);
     assert_eq!(config.templates[0].source.source.denied, ["env", "sprig_*"]);

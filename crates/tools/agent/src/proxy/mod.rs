@@ -147,9 +147,9 @@ async fn requests(stream: Stream, shared: Arc<Shared>, rules: Arc<Rules>) {
             let time = rules.http.response_time.unwrap_or(Duration::MAX);
             let late = "max_request_duration or http_write_timeout has passed; the request may have taken effect";
             let mut is_read = request.body().is_end_stream();
-            let response = timeout(time, shared.answer(request, &rules, &mut is_read)).await;
-            let mut response =
-                response.unwrap_or_else(|_| refusal(StatusCode::GATEWAY_TIMEOUT, late));
+            let mut response = timeout(time, shared.answer(request, &rules, &mut is_read))
+                .await
+                .unwrap_or_else(|_| refusal(StatusCode::GATEWAY_TIMEOUT, late));
             if !is_read {
                 announce_close(&mut response);
             }

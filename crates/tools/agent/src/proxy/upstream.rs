@@ -74,9 +74,11 @@ impl Upstream {
     }
 
     pub(super) async fn send(&self, forward: &Forward) -> Result<reqwest::Response, Unreachable> {
-        let request = http::Request::builder().method(&forward.method).uri(&forward.target);
-        let mut request =
-            request.body(forward.body.clone()).map_err(|_| Unreachable { was_sent: false })?;
+        let mut request = http::Request::builder()
+            .method(&forward.method)
+            .uri(&forward.target)
+            .body(forward.body.clone())
+            .map_err(|_| Unreachable { was_sent: false })?;
         request.headers_mut().clone_from(&forward.headers);
         let response = timeout(ANSWER_TIME, self.0.forward(request)).await;
         response.or(Err(LOST))?.map_err(|error| {

@@ -262,8 +262,7 @@ impl Sources {
     }
 
     async fn fetch(&self, client: &Client, query: &Query) -> Result<Entry, FetchError> {
-        let fetched = self.request(client, query).await;
-        let (body, renewal) = fetched.map_err(|error| error.at(query))?;
+        let (body, renewal) = self.request(client, query).await.map_err(|error| error.at(query))?;
         let mut entry = self.entry(query, body, renewal);
         // No event reports the rotation of a static role.
         if self.interval.is_some()
@@ -420,8 +419,10 @@ impl Failed {
 fn life_of(body: &Json) -> Option<Duration> {
     let data = &body["data"];
     let is_rotated = data["rotation_period"].is_u64() || data["rotation_schedule"].is_string();
-    let rotation = data["ttl"].as_u64().filter(|_| is_rotated);
-    let rotation = rotation.map(|time| Duration::from_secs(time).saturating_add(AGE_MIN));
+    let rotation = data["ttl"]
+        .as_u64()
+        .filter(|_| is_rotated)
+        .map(|time| Duration::from_secs(time).saturating_add(AGE_MIN));
     let advised = body["lease_duration"].as_u64().filter(|time| *time > 0);
     rotation.or(advised.map(Duration::from_secs))
 }
@@ -432,8 +433,7 @@ fn issued_life(body: &Json) -> Option<Duration> {
     if data["secret_id"].is_string() {
         return data["secret_id_ttl"].as_u64().map(Duration::from_secs);
     }
-    let end = data["expiration"].as_u64();
-    let end = end.filter(|_| data["certificate"].is_string())?;
+    let end = data["expiration"].as_u64().filter(|_| data["certificate"].is_string())?;
     let now = SystemTime::UNIX_EPOCH.elapsed().ok()?;
     Some(Duration::from_secs(end).saturating_sub(now))
 }
@@ -451,8 +451,7 @@ fn content(body: &Json) -> Json {
 /// The fields of a secret: its current version, if it has versions.
 pub(crate) fn fields(body: &Json) -> Option<&Map<String, Json>> {
     let data = &body["data"];
-    let version = data["data"].as_object().filter(|_| data["metadata"].is_object());
-    version.or_else(|| data.as_object())
+    data["data"].as_object().filter(|_| data["metadata"].is_object()).or_else(|| data.as_object())
 }
 
 #[cfg(test)]

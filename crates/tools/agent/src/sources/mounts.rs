@@ -105,8 +105,7 @@ pub(super) fn is_below(path: &str, other: &str) -> bool {
 /// The longest path that all of these are at or below; empty if they have nothing in common.
 pub(super) fn common_path(paths: impl Iterator<Item = String>) -> Option<String> {
     paths.reduce(|one, other| {
-        let both = one.split('/').zip(other.split('/'));
-        let common = both.take_while(|(one, other)| one == other);
+        let common = one.split('/').zip(other.split('/')).take_while(|(one, other)| one == other);
         common.map(|(part, _)| part).collect::<Vec<_>>().join("/")
     })
 }

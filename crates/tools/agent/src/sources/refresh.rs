@@ -92,8 +92,12 @@ impl Sources {
     async fn on_ended(&self) {
         let mut entries = self.entries.lock().await;
         for (query, entry) in entries.iter_mut() {
-            let end = entry.renewal.as_ref().map(|renewal| renewal.end_signal());
-            let Some(end) = end.and_then(futures::FutureExt::now_or_never) else {
+            let Some(end) = entry
+                .renewal
+                .as_ref()
+                .map(|renewal| renewal.end_signal())
+                .and_then(futures::FutureExt::now_or_never)
+            else {
                 continue;
             };
             let path = query.path();

@@ -41,8 +41,7 @@ pub(super) struct SignRequest {
 /// The versions of a key that can sign: at least one, the latest first.
 pub(super) async fn versions(client: &Client, path: &str) -> Result<Vec<Identity>, Error> {
     sign_path(path)?;
-    let read = client.read(path).await;
-    let found = read.map_err(Error::call(format!("read {path}")))?;
+    let found = client.read(path).await.map_err(Error::call(format!("read {path}")))?;
     let data = found.and_then(|found| found.data).ok_or_else(|| {
         let hint = format!("create it with `holdfast write {path} type=ed25519`");
         Error::invalid(format!("there is no key at {path}: {hint}"))
@@ -73,8 +72,10 @@ pub(super) async fn versions(client: &Client, path: &str) -> Result<Vec<Identity
 
 /// The path that signs with a key.
 fn sign_path(path: &str) -> Result<String, Error> {
-    let parts = path.trim_matches('/').rsplit_once("/keys/");
-    let parts = parts.filter(|(mount, name)| !mount.is_empty() && !name.contains('/'));
+    let parts = path
+        .trim_matches('/')
+        .rsplit_once("/keys/")
+        .filter(|(mount, name)| !mount.is_empty() && !name.contains('/'));
     let (mount, name) = parts.ok_or_else(|| {
         let text = "is not the path of a transit key, such as transit/keys/anna";
         Error::invalid(format!("{path} {text}"))
@@ -90,14 +91,10 @@ fn parse(public: &str) -> Option<KeyData> {
     let der = SubjectPublicKeyInfoDer::from_pem_slice(public.as_bytes()).ok()?;
     let (_, info) = SubjectPublicKeyInfo::from_der(&der).ok()?;
     match info.parsed().ok()? {
-        Parsed::EC(point) => {
-            let point = EcdsaPublicKey::from_sec1_bytes(point.data());
-            point.ok().map(KeyData::Ecdsa)
-        }
+        Parsed::EC(point) => EcdsaPublicKey::from_sec1_bytes(point.data()).ok().map(KeyData::Ecdsa),
         Parsed::RSA(key) => {
             let number = |bytes: &[u8]| Mpint::from_bytes(bytes).ok();
-            let key = RsaPublicKey::new(number(key.exponent)?, number(key.modulus)?);
-            key.ok().map(KeyData::Rsa)
+            RsaPublicKey::new(number(key.exponent)?, number(key.modulus)?).ok().map(KeyData::Rsa)
         }
         _ => None,
     }
@@ -117,12 +114,13 @@ impl Identity {
 
     /// The same key with a new certificate.
     pub(super) async fn certified(&self, client: &Client, role: &str) -> Result<Self, Error> {
-        let made = client.write(role, json!({ "public_key": self.public_line()? }));
-        let made = made.await.map_err(Error::call(format!("write {role}")))?;
+        let made = client
+            .write(role, json!({ "public_key": self.public_line()? }))
+            .await
+            .map_err(Error::call(format!("write {role}")))?;
         let data = made.and_then(|made| made.data).unwrap_or_default();
         let text = data.get("signed_key").and_then(Json::as_str);
-        let certificate = text.and_then(|text| Certificate::from_openssh(text.trim()).ok());
-        let certificate = certificate.ok_or_else(|| {
+        let certificate = text.and_then(|text| Certificate::from_openssh(text.trim()).ok()).ok_or_else(|| {
             let text =
                 "gave no certificate: it must be the path of an SSH engine, such as ssh/sign/dev";
             Error::invalid(format!("{role} {text}"))
@@ -150,13 +148,15 @@ impl Identity {
             // Two numbers of fixed length for ECDSA.
             "marshaling_algorithm": "jws",
         });
-        let signed = client.write(&sign_path(&self.path)?, body).await;
-        let signed = signed.map_err(Error::call(format!("sign with {}", self.path)))?;
+        let signed = client
+            .write(&sign_path(&self.path)?, body)
+            .await
+            .map_err(Error::call(format!("sign with {}", self.path)))?;
         let data = signed.and_then(|signed| signed.data).unwrap_or_default();
         let text = data.get("signature").and_then(Json::as_str);
         let text = text.and_then(|text| text.rsplit(':').next());
-        let raw = text.and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
-        let mut raw = raw.ok_or_else(|| broken(()))?;
+        let mut raw =
+            text.and_then(|text| URL_SAFE_NO_PAD.decode(text).ok()).ok_or_else(|| broken(()))?;
         if let KeyData::Ecdsa(_) = self.key {
             raw = numbers(&raw).map_err(broken)?;
         }

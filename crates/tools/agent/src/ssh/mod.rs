@@ -90,8 +90,8 @@ impl SshAgent {
             }
         };
         let own = directory.as_ref().map(|dir| dir.path().join("agent.sock"));
-        let path = std::path::absolute(socket.or(own).unwrap_or_default());
-        let path = path.map_err(Error::io("use the path of the socket"))?;
+        let path = std::path::absolute(socket.or(own).unwrap_or_default())
+            .map_err(Error::io("use the path of the socket"))?;
         let address = Address::Unix { path: path.clone(), mode: 0o600, owner: Owner::default() };
         Ok(Self {
             client,
@@ -138,8 +138,7 @@ impl SshAgent {
         let variables = Variables::from([(SOCKET.to_owned(), path)]);
         let (_, changes) = watch::channel(0);
         let collect = async || Ok(Variables::new());
-        let code = supervisor.run(variables, changes, &mut signals, collect);
-        let code = code.await;
+        let code = supervisor.run(variables, changes, &mut signals, collect).await;
         tasks.shutdown().await;
         code
     }
@@ -169,8 +168,7 @@ async fn answer_all(mut stream: Stream, keys: &SshKeys, login: &Login) {
         if stream.read_exact(&mut message).await.is_err() {
             return;
         }
-        let answer = answer(&message, keys, login, &mut listed).await;
-        let answer = answer.unwrap_or_else(|error| {
+        let answer = answer(&message, keys, login, &mut listed).await.unwrap_or_else(|error| {
             tracing::warn!(error = chain(&error), "ssh agent request refused");
             vec![FAILURE]
         });
@@ -204,9 +202,10 @@ async fn answer(
             if !listed.iter().any(|identity| identity.is(&request.key)) {
                 *listed = keys.identities(&client).await?;
             }
-            let found = listed.iter().find(|identity| identity.is(&request.key));
-            let found =
-                found.ok_or_else(|| Error::invalid("an SSH client asked for another key"))?;
+            let found = listed
+                .iter()
+                .find(|identity| identity.is(&request.key))
+                .ok_or_else(|| Error::invalid("an SSH client asked for another key"))?;
             let signature = found.sign(&client, &request).await?;
             let mut answer = vec![SIGNATURE];
             signature.encode_prefixed(&mut answer).map_err(broken)?;

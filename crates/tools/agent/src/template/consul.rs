@@ -70,8 +70,8 @@ pub(super) const ALL: &[Pure] = &[
 ];
 
 fn hmac(call: &Call<'_>) -> Outcome {
-    let mac = Hmac::<Sha256>::new_from_slice(call.bytes(1));
-    let mac = mac.map_err(|_| "the key cannot be used")?;
+    let mac =
+        Hmac::<Sha256>::new_from_slice(call.bytes(1)).map_err(|_| "the key cannot be used")?;
     done(hex::encode(mac.chain_update(call.bytes(0)).finalize().into_bytes()))
 }
 
@@ -112,8 +112,7 @@ fn parts<'a>(call: &'a Call<'_>, at: usize) -> Result<Vec<&'a str>, &'static str
 
 fn split_to_map(call: &Call<'_>) -> Outcome {
     let separator = call.text(1)?;
-    let pairs = parts(call, 2)?.into_iter();
-    let pairs = pairs.filter_map(|part| part.split_once(separator));
+    let pairs = parts(call, 2)?.into_iter().filter_map(|part| part.split_once(separator));
     let members = pairs.map(|(key, value)| (key.as_bytes().into(), value.into()));
     done(Map::new(MapKind::Texts, members))
 }
@@ -143,8 +142,7 @@ fn contains(all: &Value, wanted: &Value) -> Result<bool, &'static str> {
 }
 
 fn found(call: &Call<'_>) -> Result<Vec<bool>, &'static str> {
-    let wanted = call.list(0)?.iter();
-    wanted.map(|one| contains(&call.value(1), one)).collect()
+    call.list(0)?.iter().map(|one| contains(&call.value(1), one)).collect()
 }
 
 fn numbers(call: &Call<'_>) -> Outcome {

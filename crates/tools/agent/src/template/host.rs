@@ -149,8 +149,7 @@ fn write_file(host: &Host, call: &Call<'_>) -> Outcome {
     };
     let path = PathBuf::from(call.text(0)?);
     let mode = u32::from_str_radix(call.text(3)?, 8).ok();
-    let mode = mode.filter(|mode| *mode <= 0o7777);
-    let mode = mode.ok_or("the mode is not an octal number")?;
+    let mode = mode.filter(|mode| *mode <= 0o7777).ok_or("the mode is not an octal number")?;
     let owner = Owner::parse(call.text(1)?, call.text(2)?)?;
     let mut files = host.files.borrow_mut();
     let mut content = match files.remove(&path) {
@@ -175,8 +174,12 @@ fn plugin(host: &Host, call: &Call<'_>) -> Outcome {
     if name.is_empty() {
         return done("");
     }
-    let arguments = call.rest(1).iter().filter_map(Value::bytes);
-    let arguments = arguments.map(<[u8]>::trim_ascii).filter(|one| !one.is_empty());
+    let arguments = call
+        .rest(1)
+        .iter()
+        .filter_map(Value::bytes)
+        .map(<[u8]>::trim_ascii)
+        .filter(|one| !one.is_empty());
     let mut command = tokio::process::Command::new(name);
     command.args(arguments.map(os_string));
     command.stdin(Stdio::null()).kill_on_drop(true);

@@ -64,8 +64,12 @@ impl Bundle {
             let (label, rest) = block.split_once("-----")?;
             let encoded: String = rest.split_once("-----END ")?.0.split_whitespace().collect();
             let der = Zeroizing::new(STANDARD.decode(&encoded).ok()?);
-            let lines = encoded.as_bytes().chunks(64).map(String::from_utf8_lossy);
-            let lines = lines.collect::<Vec<_>>().join("\n");
+            let lines = encoded
+                .as_bytes()
+                .chunks(64)
+                .map(String::from_utf8_lossy)
+                .collect::<Vec<_>>()
+                .join("\n");
             let pem = format!("-----BEGIN {label}-----\n{lines}\n-----END {label}-----\n");
             if label.ends_with("PRIVATE KEY") {
                 self.key = Zeroizing::new(pem);
@@ -78,12 +82,13 @@ impl Bundle {
                 }
                 continue;
             }
-            let names = parsed.subject().iter_common_name();
-            let names = names.filter_map(|name| name.as_str().ok());
+            let names = parsed.subject().iter_common_name().filter_map(|name| name.as_str().ok());
             self.names = names.map(str::to_owned).collect();
             let mut extensions = parsed.extensions().iter();
-            let key_id = extensions.find(|one| one.oid == OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER);
-            let key_id = key_id.map(|one| one.value).unwrap_or_default();
+            let key_id = extensions
+                .find(|one| one.oid == OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER)
+                .map(|one| one.value)
+                .unwrap_or_default();
             self.issuer = [parsed.issuer().as_raw(), key_id].concat();
             let validity = parsed.validity();
             self.validity = Some((validity.not_before.timestamp(), validity.not_after.timestamp()));

@@ -34,8 +34,10 @@ impl Host {
         if let Some(known) = self.secrets.borrow().get(&query) {
             return Ok(known.clone());
         }
-        let body = self.runtime.block_on(self.sources.get(&query));
-        let body = body.map_err(|error| self.failure(crate::error::chain(&error)))?;
+        let body = self
+            .runtime
+            .block_on(self.sources.get(&query))
+            .map_err(|error| self.failure(crate::error::chain(&error)))?;
         let value = convert(&body)?;
         self.secrets.borrow_mut().insert(query, value.clone());
         Ok(value)
@@ -86,8 +88,12 @@ fn secrets(host: &Host, call: &Call<'_>) -> Outcome {
         return Ok(texts(&Json::Null));
     }
     host.get(Query::List(path(call.text(0)?)?), |body| {
-        let keys = body["data"]["keys"].as_array().into_iter().flatten();
-        let mut keys: Vec<&str> = keys.filter_map(Json::as_str).collect();
+        let mut keys: Vec<&str> = body["data"]["keys"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Json::as_str)
+            .collect();
         keys.sort_unstable();
         Ok(Value::list(ListKind::Texts, keys).nil_if_empty())
     })
@@ -105,8 +111,7 @@ fn certificate(host: &Host, call: &Call<'_>) -> Outcome {
         fields,
         file: source.destination.clone().filter(|_| !source.shares_certificate),
     };
-    let written = source.destination.as_deref().and_then(Bundle::of_file);
-    let written = written.filter(|bundle| {
+    let written = source.destination.as_deref().and_then(Bundle::of_file).filter(|bundle| {
         (!bundle.key.is_empty() || !source.needs(".Key"))
             && (!bundle.chain.is_empty() || !source.needs(".CA"))
             && bundle.is_for(name.as_deref())
@@ -114,8 +119,7 @@ fn certificate(host: &Host, call: &Call<'_>) -> Outcome {
     });
     if let Some(written) = written {
         let offer = host.sources.offer(&query, written.to_response());
-        let offered = host.runtime.block_on(offer);
-        offered.map_err(|error| host.failure(crate::error::chain(&error)))?;
+        host.runtime.block_on(offer).map_err(|error| host.failure(crate::error::chain(&error)))?;
     }
     host.get(query, |body| {
         let bundle = Bundle::of_response(body)
@@ -170,8 +174,11 @@ fn auth(auth: &Json) -> Value {
     if auth.is_null() {
         return Value::NilPointer(AUTH);
     }
-    let metadata = auth["metadata"].as_object().into_iter().flatten();
-    let metadata = metadata.map(|(key, value)| (key.as_bytes().into(), text(value)));
+    let metadata = auth["metadata"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(key, value)| (key.as_bytes().into(), text(value)));
     let fields = [
         ("ClientToken", text(&auth["client_token"])),
         ("Accessor", text(&auth["accessor"])),

@@ -51,8 +51,7 @@ pub(super) fn split<'a>(text: &'a str, separator: &str, count: usize) -> Vec<&'a
     }
     let starts: Vec<usize> = text.char_indices().map(|(at, _)| at).take(count).collect();
     let ends = starts.iter().skip(1).copied().chain([text.len()]);
-    let parts = starts.iter().zip(ends);
-    parts.map(|(start, end)| &text[*start..end]).collect()
+    starts.iter().zip(ends).map(|(start, end)| &text[*start..end]).collect()
 }
 
 /// The first argument without line breaks, which Go's decoders skip.
@@ -70,8 +69,7 @@ pub(super) fn from_base64(call: &Call<'_>, alphabet: &Alphabet) -> Outcome {
 
 /// An integer in any base, as `strconv.ParseInt` with base 0 reads it.
 pub(super) fn integer(text: &str) -> Option<i128> {
-    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-    let lower = unsigned.to_ascii_lowercase();
+    let lower = text.strip_prefix(['+', '-']).unwrap_or(text).to_ascii_lowercase();
     let (radix, digits) = match lower.split_at_checked(2) {
         Some(("0x", digits)) => (16, digits),
         Some(("0o", digits)) => (8, digits),

@@ -267,8 +267,11 @@ fn leader_completeness(
 pub fn monotonic(history: &History) -> Verdict {
     let mut verdict = VerdictBuilder::new("monotonic");
     let mut before: BTreeMap<(u64, u64), Last> = BTreeMap::new();
-    let known = history.samples.iter().map(|sample| sample.committed);
-    let known = known.chain(history.logs.iter().map(|log| log.committed));
+    let known = history
+        .samples
+        .iter()
+        .map(|sample| sample.committed)
+        .chain(history.logs.iter().map(|log| log.committed));
     let committed = known.max().unwrap_or(0);
     for sample in &history.samples {
         if sample.state == NodeState::Down {

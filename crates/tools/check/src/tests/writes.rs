@@ -19,8 +19,7 @@ fn durability_finds_writes_missing_from_logs() {
     expect(&short, "the committed log ends at 40");
     let empty = judged(|history| {
         let logs = history.logs.iter_mut();
-        let records = logs.flat_map(|log| &mut log.records);
-        records.for_each(|record| record.payload = Payload::Tick);
+        logs.flat_map(|log| &mut log.records).for_each(|record| record.payload = Payload::Tick);
     });
     expect(&empty, "is not a transaction");
     let replaced = judged(|history| history.logs[1].records[5].hash = "other".to_owned());
@@ -51,8 +50,7 @@ fn durability_accepts_majority_and_purged_entries() {
     history.logs[1].records.truncate(3);
     expect(&durability(&history), "the committed log ends at 33");
     let mut whole = correct(Shape::default(), 1);
-    let puts = whole.operations.iter();
-    let mut puts = puts.filter(|op| matches!(op.action, Action::Put { .. }));
+    let mut puts = whole.operations.iter().filter(|op| matches!(op.action, Action::Put { .. }));
     let hole = puts.find_map(|op| op.index().filter(|index| *index < 20));
     for log in &mut whole.logs {
         log.records.retain(|record| Some(record.index) != hole);

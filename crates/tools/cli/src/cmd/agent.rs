@@ -61,8 +61,8 @@ impl Agent {
             if out.is_json() {
                 out.json(&json!({ "warnings": config.warnings }))?;
             } else {
-                let warnings = config.warnings.iter();
-                let warnings: String = warnings.map(|text| format!("warning: {text}\n")).collect();
+                let warnings: String =
+                    config.warnings.iter().map(|text| format!("warning: {text}\n")).collect();
                 out.line(&format!("{warnings}The configuration is valid."))?;
             }
             return Ok(ExitCode::SUCCESS);
@@ -83,8 +83,11 @@ impl Agent {
 
     /// Flags override environment variables, which override the configuration.
     fn log(self, configured: &LogSettings, dialect: Dialect) -> Result<LogSettings, Failure> {
-        let level = dialect.variable("LOG_LEVEL").map(|name| log_level(&name)).transpose();
-        let level = level.map_err(|why| Failure::local(format!("VAULT_LOG_LEVEL {why}")))?;
+        let level = dialect
+            .variable("LOG_LEVEL")
+            .map(|name| log_level(&name))
+            .transpose()
+            .map_err(|why| Failure::local(format!("VAULT_LOG_LEVEL {why}")))?;
         let format = self.log_format.or_else(|| dialect.variable("LOG_FORMAT"));
         let file = self.log_file.or_else(|| dialect.variable("LOG_FILE").map(PathBuf::from));
         Ok(LogSettings {
@@ -103,13 +106,11 @@ fn connection(global: Global) -> Result<Connection, Failure> {
     let dialect = global.dialect;
     let mut global = global.with_environment(&|name| std::env::var(name).ok());
     global.addr.retain(|address| !address.is_empty());
-    let headers = crate::input::text_pairs(&global.request_header, "--request-header")?;
-    let headers = headers.into_iter();
-    let headers = headers.filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())));
-    let timeout = dialect.variable("CLIENT_TIMEOUT").map(|text| log_duration(&text));
-    let timeout = timeout.transpose();
-    let retries = dialect.variable("MAX_RETRIES").map(|text| text.parse::<u32>());
-    let retries = retries.transpose();
+    let headers = crate::input::text_pairs(&global.request_header, "--request-header")?
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())));
+    let timeout = dialect.variable("CLIENT_TIMEOUT").map(|text| log_duration(&text)).transpose();
+    let retries = dialect.variable("MAX_RETRIES").map(|text| text.parse::<u32>()).transpose();
     Ok(Connection {
         timeout: timeout.map_err(|why| Failure::local(format!("VAULT_CLIENT_TIMEOUT {why}")))?,
         retries: retries.map_err(|_| Failure::local("VAULT_MAX_RETRIES must be a number"))?,

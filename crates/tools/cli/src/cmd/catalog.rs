@@ -75,8 +75,10 @@ async fn list(session: &Session, kind: Option<&str>, detailed: bool) -> Result<(
     let response = session.call(Request::get(CATALOG)).await?;
     let is_listed = |own: &str| kind.is_none_or(|kind| kind == own);
     let data = data_of(&response);
-    let plugins = elements(&data["detailed"]).iter();
-    let plugins: Vec<_> = plugins.filter(|plugin| is_listed(&cell(&plugin["type"]))).collect();
+    let plugins: Vec<_> = elements(&data["detailed"])
+        .iter()
+        .filter(|plugin| is_listed(&cell(&plugin["type"])))
+        .collect();
     if session.out.is_json() {
         let mut catalog = json!({ "details": plugins });
         for kind in TYPES.into_iter().filter(|kind| is_listed(kind)) {

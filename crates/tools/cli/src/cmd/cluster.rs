@@ -101,8 +101,7 @@ pub(crate) async fn invite(
     let members = status["nodes"].as_array().cloned().unwrap_or_default();
     // The leader is unsealed if any node is.
     let leader = members.iter().find(|member| member["active_node"] == true);
-    let address = leader.and_then(|leader| leader["api_address"].as_str());
-    let address = address.ok_or_else(|| {
+    let address = leader.and_then(|leader| leader["api_address"].as_str()).ok_or_else(|| {
         Failure::local(
             majority::explain(&status)
                 .unwrap_or_else(|| "the cluster has no leader: try again".to_owned()),
@@ -153,9 +152,9 @@ impl Certs {
         }
         let authority = self.authority()?;
         for node in &nodes {
-            let issued = authority.issue_node(NodeId(node.id), &node.hosts);
-            let issued =
-                issued.map_err(|error| Failure::caused_by(&format!("node {}", node.id), &error))?;
+            let issued = authority
+                .issue_node(NodeId(node.id), &node.hosts)
+                .map_err(|error| Failure::caused_by(&format!("node {}", node.id), &error))?;
             let (cert, key) = (cert_file(directory, node.id), key_file(directory, node.id));
             write_pair(&cert, &issued.cert_pem, &key, &issued.key_pem)?;
         }
@@ -210,8 +209,12 @@ impl Certs {
 /// Parses `N` or `N=HOST,HOST`.
 fn parse(text: &str) -> Result<NodeRequest, Failure> {
     let (id, hosts) = text.split_once('=').unwrap_or((text, ""));
-    let id = id.trim().parse().ok().filter(|id| *id > 0);
-    let id = id.ok_or_else(|| Failure::local("--node takes N or N=HOST,HOST, with N from 1"))?;
+    let id = id
+        .trim()
+        .parse()
+        .ok()
+        .filter(|id| *id > 0)
+        .ok_or_else(|| Failure::local("--node takes N or N=HOST,HOST, with N from 1"))?;
     let hosts = hosts.split(',').map(str::trim).filter(|host| !host.is_empty());
     Ok(NodeRequest { id, hosts: hosts.map(str::to_owned).collect() })
 }

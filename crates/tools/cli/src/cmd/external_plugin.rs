@@ -98,8 +98,7 @@ async fn deregister(session: &Session, named: Named) -> Result<(), Failure> {
     let version = named.version.as_deref().unwrap_or_default();
     let path = format!("{CATALOG}/{name}");
     // The server reports success also if nothing is removed.
-    let found = session.find(Request::get(&path).query("version", version));
-    let Some(found) = found.await? else {
+    let Some(found) = session.find(Request::get(&path).query("version", version)).await? else {
         let text = format!(
             "Plugin {name:?} (type: {kind:?}, version {version:?}) does not exist in the catalog"
         );

@@ -89,8 +89,7 @@ impl Inventory {
             let mounts = answer.data().and_then(|data| data["secret"].as_object());
             let is_versioned =
                 |mount: &Json| mount["type"] == "kv" && mount["options"]["version"] == "2";
-            let mounts = mounts.into_iter().flatten();
-            let mounts = mounts.filter(|(_, mount)| is_versioned(mount));
+            let mounts = mounts.into_iter().flatten().filter(|(_, mount)| is_versioned(mount));
             found.extend(mounts.map(|(path, _)| Location::versioned(&format!("{prefix}{path}"))));
         }
         Ok(found)

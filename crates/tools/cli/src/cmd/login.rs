@@ -112,8 +112,9 @@ impl Login {
             self.path = Some(self.args.remove(at).split_off("mount=".len()));
         }
         // Vault's CLI stores a token even if the response is to be wrapped.
-        let unwrapped = (session.is_vault() && !self.no_store).then(|| session.without_wrapping());
-        let unwrapped = unwrapped.transpose()?;
+        let unwrapped = (session.is_vault() && !self.no_store)
+            .then(|| session.without_wrapping())
+            .transpose()?;
         let session = unwrapped.as_ref().unwrap_or(session);
         if self.method == Method::Token {
             return self.check_token(session).await;
@@ -126,8 +127,8 @@ impl Login {
             return print_response(session, &response, field.or(self.field.as_deref()));
         }
         let response = second_factor(&client, response).await?;
-        let auth = response.body.as_ref().and_then(|body| body.get("auth"));
-        let auth = auth.cloned().unwrap_or_default();
+        let auth =
+            response.body.as_ref().and_then(|body| body.get("auth")).cloned().unwrap_or_default();
         let token = Token::new(auth["client_token"].as_str().unwrap_or_default());
         if token.is_empty() {
             return Err(Failure::local("the server's response has no token"));
@@ -151,11 +152,13 @@ impl Login {
         }
         let token = Token::new(input::secret(given, "Token (hidden): ")?.as_str());
         let client = session.client.with_token(token.clone());
-        let found = client.call(Request::get("auth/token/lookup-self")).await;
-        let found = found.map_err(|error| match error.status() {
-            Some(403) if !session.is_vault() => Failure::new(EXIT_REFUSED, NOT_ACCEPTED),
-            _ => error.into(),
-        })?;
+        let found =
+            client.call(Request::get("auth/token/lookup-self")).await.map_err(
+                |error| match error.status() {
+                    Some(403) if !session.is_vault() => Failure::new(EXIT_REFUSED, NOT_ACCEPTED),
+                    _ => error.into(),
+                },
+            )?;
         let mut fields = Map::new();
         let data = found.data().cloned().unwrap_or_default();
         add_labelled(&mut fields, &data.into(), &TOKEN_FIELDS);
@@ -319,15 +322,14 @@ async fn second_factor(client: &Client, response: Response) -> Result<Response, 
     let mut payload = Map::new();
     let constraints = required["mfa_constraints"].as_object();
     for constraint in constraints.into_iter().flat_map(Map::values) {
-        let methods = constraint["any"].as_array().map(Vec::as_slice);
-        let methods = methods.unwrap_or_default();
+        let methods = constraint["any"].as_array().map(Vec::as_slice).unwrap_or_default();
         let id = |method: &Json| method["id"].as_str().unwrap_or_default().to_owned();
         if methods.iter().any(|method| payload.contains_key(&id(method))) {
             continue;
         }
-        let method = methods.first();
-        let method =
-            method.ok_or_else(|| Failure::local("the login requires an unknown MFA method"))?;
+        let method = methods
+            .first()
+            .ok_or_else(|| Failure::local("the login requires an unknown MFA method"))?;
         let mut codes = Vec::new();
         if method["uses_passcode"] == true {
             let kind = method["type"].as_str().unwrap_or_default();
@@ -346,8 +348,7 @@ async fn second_factor(client: &Client, response: Response) -> Result<Response, 
 }
 
 fn store(token: &Token, dialect: Dialect) -> Result<PathBuf, Failure> {
-    let home = std::env::var_os(HOME).filter(|home| !home.is_empty());
-    let home = home.ok_or_else(|| {
+    let home = std::env::var_os(HOME).filter(|home| !home.is_empty()).ok_or_else(|| {
         Failure::local(format!("{HOME} is not set, so the token cannot be stored; use --no-store"))
     })?;
     token_file::write(&PathBuf::from(home), token, dialect)

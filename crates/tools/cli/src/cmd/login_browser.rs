@@ -83,8 +83,8 @@ pub(super) async fn log_in(
     })?;
     show(page, None, opens);
     let state = state_of(page);
-    let received = timeout(PATIENCE, receive(&listener, &state)).await;
-    let (fields, mut stream) = received.map_err(late)??;
+    let (fields, mut stream) =
+        timeout(PATIENCE, receive(&listener, &state)).await.map_err(late)??;
     let mut request = Request::get(&format!("auth/{mount}/oidc/callback"));
     for (name, value) in fields {
         request = request.query(&name, value);
@@ -112,8 +112,7 @@ fn nonce() -> Result<String, Failure> {
 /// The state in the address of the login page. The provider sends it back.
 fn state_of(page: &str) -> String {
     let url = Url::parse(page).ok();
-    let mut pairs = url.iter().flat_map(Url::query_pairs);
-    let state = pairs.find(|(name, _)| name == "state");
+    let state = url.iter().flat_map(Url::query_pairs).find(|(name, _)| name == "state");
     state.map_or_else(String::new, |(_, state)| state.into_owned())
 }
 
@@ -208,8 +207,7 @@ fn parse_request(text: &str) -> Option<Option<Fields>> {
     }
     let length = lines.find_map(|line| {
         let (name, value) = line.split_once(':')?;
-        let is_length = name.eq_ignore_ascii_case("content-length");
-        is_length.then(|| value.trim().parse::<usize>().ok())?
+        name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>().ok())?
     });
     if body.len() < length.unwrap_or(0) {
         return None;
@@ -263,8 +261,7 @@ mod tests {
             send("right").await
         };
         let command = async {
-            let received = receive(&listener, "right").await;
-            let (fields, mut stream) = received.ok().unwrap();
+            let (fields, mut stream) = receive(&listener, "right").await.ok().unwrap();
             respond(&mut stream, "200 OK", "done").await;
             fields
         };

@@ -71,13 +71,11 @@ async fn enroll(session: &Session, method: &str, user: Option<&str>) -> Result<(
         }
         None => "generate",
     };
-    let response = session.call(Request::post(&format!("{TOTP}/{route}"), body));
-    let response = response.await?;
+    let response = session.call(Request::post(&format!("{TOTP}/{route}"), body)).await?;
     if response.is_wrapped() {
         return print_response(session, &response, None);
     }
-    let url = response.data().and_then(|data| data.get("url")?.as_str());
-    let url = url.ok_or_else(|| {
+    let url = response.data().and_then(|data| data.get("url")?.as_str()).ok_or_else(|| {
         Failure::local(format!(
             "already enrolled. To replace the TOTP secret, an administrator first runs `holdfast mfa remove {} {}{}`",
             quoted(method),

@@ -127,8 +127,8 @@ impl Proxy {
             }
             ProxyCommand::Http(http) => {
                 let HttpCredential { bearer, header, basic } = http.credential;
-                let credential = bearer.map(Credential::Bearer);
-                let credential = credential
+                let credential = bearer
+                    .map(Credential::Bearer)
                     .or_else(|| header.map(Credential::Header))
                     .unwrap_or_else(|| Credential::Basic(basic.unwrap_or_default()));
                 (Protocol::Http(credential), http.to, http.connection)

@@ -33,8 +33,7 @@ const LEADER: [(&str, &str); 4] = [
 ];
 
 pub(crate) async fn run(session: &Session) -> Result<ExitCode, Failure> {
-    let seal = session.get("sys/seal-status").await;
-    let seal = seal.map_err(vault::exits_with(EXIT_LOCAL))?;
+    let seal = session.get("sys/seal-status").await.map_err(vault::exits_with(EXIT_LOCAL))?;
     let sealed = seal.get("sealed").and_then(Json::as_bool).unwrap_or(true);
     if session.is_vault() {
         vault::seal::status(session, &seal).await?;

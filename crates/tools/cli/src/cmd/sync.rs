@@ -90,8 +90,7 @@ impl Pair {
 /// The secrets in a response of the server.
 fn associated(response: &Response) -> Map<String, Json> {
     let data = response.data();
-    let found = data.and_then(|data| data["associated_secrets"].as_object());
-    found.cloned().unwrap_or_default()
+    data.and_then(|data| data["associated_secrets"].as_object()).cloned().unwrap_or_default()
 }
 
 impl Sync {
@@ -149,8 +148,7 @@ async fn show(session: &Session) -> Result<(), Failure> {
     }
     let flag = session.namespace_flag();
     let attention = all.iter().any(|(destination, list)| {
-        let mut secrets = elements(list).iter();
-        secrets.any(|secret| advice(destination, secret, &flag).is_some())
+        elements(list).iter().any(|secret| advice(destination, secret, &flag).is_some())
     });
     if session.out.is_json() {
         session.out.json(&Json::Object(all))?;

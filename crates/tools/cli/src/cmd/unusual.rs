@@ -61,8 +61,8 @@ async fn list(session: &Session) -> Result<(), Failure> {
     if session.out.is_json() {
         return session.out.body(response.body.as_ref());
     }
-    let findings = response.data().and_then(|data| data["findings"].as_array());
-    let findings = findings.map_or(&[][..], Vec::as_slice);
+    let findings =
+        response.data().and_then(|data| data["findings"].as_array()).map_or(&[][..], Vec::as_slice);
     if findings.is_empty() {
         let is_partial = crate::response::data_of(&response)["complete"] == false;
         return session.out.line(if is_partial {
@@ -98,8 +98,7 @@ fn show(finding: &Json, flag: &str) -> String {
     let secret = quoted(&plain_text(&finding["secrets"][0]));
     lines.push(format!("  Rotate the secret:  holdfast incident revoke --path {secret}{flag}"));
     // Whoever chooses a name could otherwise add commands.
-    let lines = lines.iter().map(|line| one_line(line));
-    lines.collect::<Vec<String>>().join("\n")
+    lines.iter().map(|line| one_line(line)).collect::<Vec<String>>().join("\n")
 }
 
 /// The secrets of a finding, if its text does not name all.

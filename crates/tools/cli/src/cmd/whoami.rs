@@ -33,9 +33,13 @@ impl Whoami {
         own.remove("id");
         // A token without the default policy may not ask for its rights.
         let rights = Request::get("sys/internal/ui/resultant-acl");
-        let rights = session.client.call(rights).await.ok();
-        let rights = rights.and_then(|response| response.data().cloned());
-        let rights = rights.map_or(Json::Null, Json::Object);
+        let rights = session
+            .client
+            .call(rights)
+            .await
+            .ok()
+            .and_then(|response| response.data().cloned())
+            .map_or(Json::Null, Json::Object);
         let out = session.out;
         if out.is_json() {
             return out.json(&json!({ "token": own, "access": rights }));

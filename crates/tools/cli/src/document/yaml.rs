@@ -45,8 +45,7 @@ impl<'a> Reader<'a> {
     }
 
     fn event(&mut self) -> Result<Event<'a>, String> {
-        let next = self.parser.next_event();
-        let next = next.ok_or_else(|| self.wrong("the YAML ends too early"))?;
+        let next = self.parser.next_event().ok_or_else(|| self.wrong("the YAML ends too early"))?;
         let (event, span) = next.map_err(|error| syntax_error(&error))?;
         self.line = span.start.line();
         Ok(event)
@@ -74,8 +73,10 @@ impl<'a> Reader<'a> {
             Event::SequenceStart { .. } => self.list(depth)?,
             Event::MappingStart { .. } => self.object(depth)?,
             Event::Alias { anchor_id, .. } => {
-                let value = self.anchors.get(&anchor_id);
-                let value = value.ok_or_else(|| self.wrong("the alias is inside its anchor"))?;
+                let value = self
+                    .anchors
+                    .get(&anchor_id)
+                    .ok_or_else(|| self.wrong("the alias is inside its anchor"))?;
                 self.copied = self.copied_with(value, depth)?;
                 value.clone()
             }

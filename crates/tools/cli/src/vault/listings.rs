@@ -35,8 +35,8 @@ pub(crate) fn keys(
 pub(crate) fn key_table(out: Output, data: &Json, detailed: bool) -> Result<(), Failure> {
     let keys: BTreeSet<String> = elements(&data["keys"]).iter().map(cell).collect();
     let info = |key: &String| data["key_info"][key].as_object().filter(|_| detailed);
-    let fields = keys.iter().filter_map(info).flatten();
-    let fields: BTreeSet<&str> = fields.map(|(name, _)| name.as_str()).collect();
+    let fields: BTreeSet<&str> =
+        keys.iter().filter_map(info).flatten().map(|(name, _)| name.as_str()).collect();
     let row = |key: &String| {
         let value = |name: &&str| Some(text::field(name, info(key)?.get(*name)?));
         let values = fields.iter().map(|name| value(name).unwrap_or_default());
@@ -83,8 +83,11 @@ fn column(entry: &Json, heading: &str) -> String {
         "Options" if entry["options"].is_null() => "map[]".to_owned(),
         // Only mounts have a `config`.
         "Options" if entry["config"].is_null() => {
-            let options = entry["options"].as_object().into_iter().flat_map(in_order);
-            let options = options.map(|(name, value)| format!("{name}={}", cell(value)));
+            let options = entry["options"]
+                .as_object()
+                .into_iter()
+                .flat_map(in_order)
+                .map(|(name, value)| format!("{name}={}", cell(value)));
             options.collect::<Vec<_>>().join(" ")
         }
         _ => cell(&entry[name]),

@@ -132,8 +132,9 @@ pub(crate) fn key_status(out: Output, data: &Json) -> Result<(), Failure> {
     }
     let format =
         format_description!("[day] [month repr:short] [year repr:last_two] [hour]:[minute] UTC");
-    let installed = OffsetDateTime::parse(&cell(&key["install_time"]), &Rfc3339).ok();
-    let installed = installed.and_then(|time| time.checked_to_utc()?.format(format).ok());
+    let installed = OffsetDateTime::parse(&cell(&key["install_time"]), &Rfc3339)
+        .ok()
+        .and_then(|time| time.checked_to_utc()?.format(format).ok());
     out.line(&columns(&[
         row("Key Term", cell(&key["term"])),
         row("Install Time", installed.unwrap_or_default()),

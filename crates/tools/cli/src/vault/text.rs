@@ -108,8 +108,7 @@ pub(crate) fn columns(rows: &[Vec<String>]) -> String {
         "" => "n/a".to_owned(),
         cell => cell.to_owned(),
     };
-    let rows = rows.iter().map(|row| row.iter().map(shown).collect());
-    let rows: Vec<Vec<String>> = rows.collect();
+    let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(shown).collect()).collect();
     let width = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column));
         cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
@@ -136,9 +135,13 @@ pub(crate) fn banner(title: &str, width: usize) -> String {
 
 /// An error of the server, in which scripts look for the status and the messages.
 pub(crate) fn refusal(refusal: &ServerRefusal) -> String {
-    let errors =
-        refusal.errors.iter().chain(&refusal.warnings).map(|error| error.replace('\n', "\n  "));
-    let errors: String = errors.map(|error| format!("\n* {error}")).collect();
+    let errors: String = refusal
+        .errors
+        .iter()
+        .chain(&refusal.warnings)
+        .map(|error| error.replace('\n', "\n  "))
+        .map(|error| format!("\n* {error}"))
+        .collect();
     format!("Error making API request.\n\nCode: {}. Errors:\n{errors}", refusal.status)
 }
 

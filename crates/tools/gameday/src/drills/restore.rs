@@ -212,8 +212,8 @@ async fn unseal(
         if shown.replace(status.progress) != Some(status.progress) {
             timeline.event(format!("{} of {} key shares", status.progress, status.t));
         }
-        let line = input.lines.try_recv().ok().transpose();
-        let line = line.context("standard input")?.unwrap_or_default();
+        let line =
+            input.lines.try_recv().ok().transpose().context("standard input")?.unwrap_or_default();
         let share = line.trim_start_matches('\u{feff}').trim();
         if share.is_empty() {
             throwaway.pause().await?;

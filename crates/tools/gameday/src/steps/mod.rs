@@ -22,8 +22,9 @@ struct Observation {
 impl Observation {
     async fn of(client: &Client) -> anyhow::Result<Self> {
         let members = Members::find(client).await?;
-        let term = ask(client, "sys/leader").await?["raft_term"].as_u64();
-        let term = term.context("sys/leader has no term")?;
+        let term = ask(client, "sys/leader").await?["raft_term"]
+            .as_u64()
+            .context("sys/leader has no term")?;
         Ok(Self { members, term })
     }
 }
@@ -154,9 +155,11 @@ impl<'a> StepWatch<'a> {
     }
 
     async fn test(&self, leader: Option<ExpectedLeader>, scripts: &[&str]) -> Result<(), Unmet> {
-        let now = tokio::time::timeout(REQUEST_TIME, Observation::of(self.client)).await;
-        let now = now.context("the cluster does not answer").flatten();
-        let now = now.map_err(|why| Unmet::unknown(format!("{why:#}")))?;
+        let now = tokio::time::timeout(REQUEST_TIME, Observation::of(self.client))
+            .await
+            .context("the cluster does not answer")
+            .flatten()
+            .map_err(|why| Unmet::unknown(format!("{why:#}")))?;
         if let Some(expected) = leader {
             self.test_leader(expected, &now)?;
         }

@@ -30,8 +30,7 @@ impl Stage {
     /// Watches the steps of a plan from this one on.
     async fn watch(&self, plan: &str, number: usize) -> StepWatch<'_> {
         let steps = &self.plan(plan).steps[number - 1..];
-        let watch = StepWatch::new(steps, &self.client, &self.scripts, vec![1, 2, 3]);
-        watch.await.unwrap()
+        StepWatch::new(steps, &self.client, &self.scripts, vec![1, 2, 3]).await.unwrap()
     }
 }
 

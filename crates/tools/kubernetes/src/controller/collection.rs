@@ -83,11 +83,13 @@ async fn list(api: &ApiServer, path: &str) -> Result<(Vec<Resource>, String), Ap
     let mut next = String::new();
     loop {
         let query: String = url::form_urlencoded::byte_serialize(next.as_bytes()).collect();
-        let page = api.get(&format!("{path}?limit={PAGE}&continue={query}")).await?;
-        let page = page.ok_or_else(|| ApiError::Refused {
-            status: 404,
-            message: "the CustomResourceDefinition of HoldfastSecret is missing".to_owned(),
-        })?;
+        let page =
+            api.get(&format!("{path}?limit={PAGE}&continue={query}")).await?.ok_or_else(|| {
+                ApiError::Refused {
+                    status: 404,
+                    message: "the CustomResourceDefinition of HoldfastSecret is missing".to_owned(),
+                }
+            })?;
         let items = page["items"].as_array();
         all.extend(items.into_iter().flatten().filter_map(Resource::read));
         let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();

@@ -144,8 +144,7 @@ impl Schedule {
                 running.spawn(async move { (resource.key(), syncer.run(&resource).await) });
             }
             let waiting = self.entries.values().filter(|entry| !entry.is_running);
-            let next = waiting.map(|entry| entry.due).min();
-            let next = next.filter(|_| running.len() < WORKERS);
+            let next = waiting.map(|entry| entry.due).min().filter(|_| running.len() < WORKERS);
             tokio::select! {
                 event = events.recv() => match event {
                     Some(event) => self.on_event(event),

@@ -112,8 +112,7 @@ impl Resource {
 
     /// The name that the last successful sync used.
     pub(super) fn former_target(&self) -> &str {
-        let former = self.status["target"].as_str();
-        former.filter(|name| is_name(name)).unwrap_or_default()
+        self.status["target"].as_str().filter(|name| is_name(name)).unwrap_or_default()
     }
 
     pub(super) fn refresh(&self) -> Duration {

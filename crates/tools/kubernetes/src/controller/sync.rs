@@ -85,8 +85,7 @@ impl Syncer {
     }
 
     async fn sync(&self, resource: &Resource) -> Result<&'static str, Problem> {
-        let spec = resource.spec.as_ref();
-        let spec = spec.map_err(|why| Problem("Invalid", why.clone()))?;
+        let spec = resource.spec.as_ref().map_err(|why| Problem("Invalid", why.clone()))?;
         let data = self.read(&resource.namespace, spec).await?;
         let collection = format!("/api/v1/namespaces/{}/secrets", resource.namespace);
         let path = format!("{collection}/{}", resource.target());
@@ -235,15 +234,16 @@ impl Syncer {
         synced: &Result<&'static str, Problem>,
     ) -> Result<(), ApiError> {
         let now = OffsetDateTime::now_utc().replace_nanosecond(0);
-        let now = now.ok().and_then(|now| now.format(&Rfc3339).ok());
-        let now = now.unwrap_or_default();
+        let now = now.ok().and_then(|now| now.format(&Rfc3339).ok()).unwrap_or_default();
         let (status, reason, message) = match synced {
             Ok(_) => ("True", "Synced", ""),
             Err(Problem(reason, message)) => ("False", *reason, message.as_str()),
         };
         let former = &resource.status["conditions"][0];
-        let since = former["lastTransitionTime"].as_str();
-        let since = since.filter(|_| former["status"] == status).unwrap_or(&now);
+        let since = former["lastTransitionTime"]
+            .as_str()
+            .filter(|_| former["status"] == status)
+            .unwrap_or(&now);
         let condition = json!({
             "type": "Synced", "status": status, "reason": reason, "message": message,
             "lastTransitionTime": since, "observedGeneration": resource.generation,
@@ -337,8 +337,7 @@ async fn fields(client: &Client, path: &str) -> Result<Option<Fields>, CallError
 }
 
 fn is_owned(secret: &Json, resource: &Resource) -> bool {
-    let owners = secret["metadata"]["ownerReferences"].as_array();
-    let mut owners = owners.into_iter().flatten();
+    let mut owners = secret["metadata"]["ownerReferences"].as_array().into_iter().flatten();
     owners.any(|owner| owner["uid"] == *resource.uid)
 }
 

@@ -119,8 +119,7 @@ impl Attributes {
         let token = if tokens.is_empty() {
             None
         } else {
-            let tokens = serde_json::from_str::<BTreeMap<String, Token>>(&tokens);
-            let mut tokens = tokens
+            let mut tokens = serde_json::from_str::<BTreeMap<String, Token>>(&tokens)
                 .map_err(|_| invalid("csi.storage.k8s.io/serviceAccount.tokens", "not valid"))?;
             // The driver lists the token for the API server under the empty audience.
             let token = match audience.as_str() {
@@ -226,8 +225,8 @@ fn object(text: ObjectText, mode: i32) -> Result<Object, Invalid> {
     if path.is_empty() {
         return Err(invalid("secretPath", "is missing"));
     }
-    let query = url::form_urlencoded::parse(query.as_bytes()).into_owned();
-    let mut query: Vec<(String, String)> = query.collect();
+    let mut query: Vec<(String, String)> =
+        url::form_urlencoded::parse(query.as_bytes()).into_owned().collect();
     let mut arguments = text.secret_args.unwrap_or_default();
     let writes = match &*text.method.to_ascii_uppercase() {
         "" | "GET" => false,
@@ -309,8 +308,7 @@ mod tests {
             "roleName": "app", "vaultAddress": "https://vault:8200", "audience": "vault", "objects": objects,
             "vaultKubernetesMountPath": "k8s", "csi.storage.k8s.io/pod.name": "app-1",
             "csi.storage.k8s.io/serviceAccount.tokens": tokens.to_string(),
-        }));
-        let parsed = parsed.ok().unwrap();
+        })).ok().unwrap();
         assert_eq!(parsed.connection.addresses, ["https://vault:8200"]);
         assert_eq!((&*parsed.auth_mount, &*parsed.pod.name), ("k8s", "app-1"));
         assert_eq!(parsed.token.unwrap().as_str(), "t");

@@ -108,15 +108,16 @@ impl Fetcher {
     }
 
     async fn log_in(&self, given: &Attributes, identity: Identity) -> Result<Login, String> {
-        let client = given.connection.client();
-        let client = client.map_err(|error| format!("vaultAddress: {}", chain(&error)))?;
+        let client = given
+            .connection
+            .client()
+            .map_err(|error| format!("vaultAddress: {}", chain(&error)))?;
         let token = match (&given.token, &self.api) {
             (Some(token), _) => token.clone(),
             (None, Some(api)) => {
                 let pod = TokenPod { name: &given.pod.name, uid: &given.pod.uid };
                 let (namespace, account) = (&given.pod.namespace, &given.pod.account);
-                let made = api.token(namespace, account, &given.audience, Some(pod));
-                let made = made.await;
+                let made = api.token(namespace, account, &given.audience, Some(pod)).await;
                 made.map_err(|error| match error.status() {
                     Some(403) => no_token(&given.audience),
                     _ => format!("no token for {namespace}/{account}: {}", error.text()),
@@ -151,8 +152,8 @@ impl Fetcher {
                     .map_err(|error| (error.status(), failed(chain(&error))))?;
                 read.insert(source.clone(), response);
             }
-            let content = content(&read[&source], object);
-            let content = content.map_err(|problem| (None, failed(problem.to_owned())))?;
+            let content = content(&read[&source], object)
+                .map_err(|problem| (None, failed(problem.to_owned())))?;
             files.push(Found {
                 name: object.name.clone(),
                 mode: object.mode,

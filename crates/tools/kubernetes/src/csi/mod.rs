@@ -108,8 +108,9 @@ impl CsiDriverProvider for Provider {
         let attributes = Attributes::parse(&request, &self.connection)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (pod, namespace) = (&attributes.pod.name, &attributes.pod.namespace);
-        let found = timeout(MOUNT_TIME, self.fetcher.fetch(&attributes)).await;
-        let found = found.unwrap_or_else(|_| Err("Holdfast did not answer in time".to_owned()));
+        let found = timeout(MOUNT_TIME, self.fetcher.fetch(&attributes))
+            .await
+            .unwrap_or_else(|_| Err("Holdfast did not answer in time".to_owned()));
         match found {
             Ok(files) => {
                 tracing::info!(%namespace, %pod, files = files.len(), "secrets delivered");

@@ -76,10 +76,9 @@ impl Agent {
             let why = why.trim_start_matches("line 1: ");
             format!("the agent would not start with these annotations: {why}")
         };
-        let config = Config::parse(&checked.to_string());
-        let mut config = config.map_err(|error| refused(error.to_string()))?;
-        let loaded = config.load_templates();
-        loaded.map_err(|error| refused(error.to_string()))
+        let mut config =
+            Config::parse(&checked.to_string()).map_err(|error| refused(error.to_string()))?;
+        config.load_templates().map_err(|error| refused(error.to_string()))
     }
 }
 
@@ -88,10 +87,8 @@ fn variables(
     defaults: &Defaults,
 ) -> Result<Vec<(&'static str, String)>, String> {
     let own = &defaults.connection;
-    let address = all.take("service");
-    let address = address.unwrap_or_else(|| own.addresses.join(","));
-    let namespace = all.take("namespace");
-    let namespace = namespace.unwrap_or_else(|| own.namespace.clone());
+    let address = all.take("service").unwrap_or_else(|| own.addresses.join(","));
+    let namespace = all.take("namespace").unwrap_or_else(|| own.namespace.clone());
     let skip_verify = all.flag("tls-skip-verify", own.skip_verify)?;
     let retries = all.number::<u32>("client-max-retries", "a number")?;
     let levels = "trace, debug, info, warn or error";
@@ -160,8 +157,7 @@ fn generated(all: &mut Annotations, method: &Json, files: &Files) -> Result<Conf
     let interval = all.duration("template-static-secret-render-interval")?;
     let fraction = "above 0 and at most 1";
     let threshold = all.checked("template-lease-renewal-threshold", fraction, |text| {
-        let is_valid = text.parse::<f64>().is_ok_and(|part| part > 0.0 && part <= 1.0);
-        is_valid.then(|| text.to_owned())
+        text.parse::<f64>().is_ok_and(|part| part > 0.0 && part <= 1.0).then(|| text.to_owned())
     })?;
     let mut init = json!({
         "auto_auth": { "method": method, "sink": files.sinks },
@@ -191,8 +187,9 @@ fn generated(all: &mut Annotations, method: &Json, files: &Files) -> Result<Conf
 
 /// The proxy, which only the pod's own containers can reach.
 fn add_listener(all: &mut Annotations, sidecar: &mut Json) -> Result<(), String> {
-    let port = all.number::<NonZeroU16>("agent-cache-listener-port", "a port")?;
-    let port = port.map_or(LISTENER_PORT, NonZeroU16::get);
+    let port = all
+        .number::<NonZeroU16>("agent-cache-listener-port", "a port")?
+        .map_or(LISTENER_PORT, NonZeroU16::get);
     let uses = ["true", "false", "force"];
     let token_use = all.word("agent-cache-use-auto-auth-token", &uses)?;
     let caches = all.flag("agent-cache-enable", false)?;

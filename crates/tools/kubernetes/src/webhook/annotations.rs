@@ -99,8 +99,7 @@ impl Annotations {
 
     pub(super) fn duration(&mut self, name: &str) -> Result<Option<String>, String> {
         self.checked(name, "a duration such as 30s or 5m", |text| {
-            let is_valid = holdfast_agent::log_duration(text).is_ok();
-            is_valid.then(|| text.to_owned())
+            holdfast_agent::log_duration(text).is_ok().then(|| text.to_owned())
         })
     }
 
@@ -112,8 +111,7 @@ impl Annotations {
     ) -> Result<Option<&'static str>, String> {
         let expected = format!("one of {}", words.join(", "));
         self.checked(name, &expected, |text| {
-            let mut words = words.iter().copied();
-            words.find(|word| word.eq_ignore_ascii_case(text))
+            words.iter().copied().find(|word| word.eq_ignore_ascii_case(text))
         })
     }
 
@@ -132,8 +130,7 @@ impl Annotations {
             if value.trim().is_empty() || INERT.contains(&name.as_str()) {
                 continue;
             }
-            let mut known = UNSUPPORTED.into_iter();
-            let known = known.find(|(start, _)| name.starts_with(*start));
+            let known = UNSUPPORTED.into_iter().find(|(start, _)| name.starts_with(*start));
             unused.push(invalid(&name, known.map_or(UNKNOWN, |(_, why)| why)));
         }
         unused

@@ -70,13 +70,15 @@ struct Pair {
 impl Pair {
     fn tls(&self, from: &str) -> Result<Arc<ServerConfig>, CertificateError> {
         let invalid = || CertificateError::Invalid(from.to_owned());
-        let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes());
-        let chain = chain.collect::<Result<Vec<_>, _>>().map_err(|_| invalid())?;
+        let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes())
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(|_| invalid())?;
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|_| invalid())?;
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let builder =
-            ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let builder = builder.map_err(|_| invalid())?.with_no_client_auth();
+        let builder = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(|_| invalid())?
+            .with_no_client_auth();
         let config = builder.with_single_cert(chain, key);
         Ok(Arc::new(config.map_err(|_| invalid())?))
     }

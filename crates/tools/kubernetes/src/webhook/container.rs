@@ -83,9 +83,10 @@ impl Volumes {
         let why = "must name a projected volume of the pod with a serviceAccountToken";
         let file = file.ok_or_else(|| invalid(VOLUME, why))?;
         let mut mounts = containers(spec).flat_map(|container| items(&container["volumeMounts"]));
-        let path = mounts.find(is_named);
-        let path = path.and_then(|mount| mount["mountPath"].as_str());
-        let path = path.unwrap_or(OWN_TOKEN);
+        let path = mounts
+            .find(is_named)
+            .and_then(|mount| mount["mountPath"].as_str())
+            .unwrap_or(OWN_TOKEN);
         self.mount(json!({ "name": name, "mountPath": path, "readOnly": true }));
         Ok(format!("{}/{file}", path.trim_end_matches('/')))
     }
@@ -104,9 +105,9 @@ impl Volumes {
         let Some(name) = all.take(COPY) else {
             return Ok(());
         };
-        let container = containers(spec).find(|container| container["name"] == name.as_str());
-        let container =
-            container.ok_or_else(|| invalid(COPY, "must name a container of the pod"))?;
+        let container = containers(spec)
+            .find(|container| container["name"] == name.as_str())
+            .ok_or_else(|| invalid(COPY, "must name a container of the pod"))?;
         for mount in items(&container["volumeMounts"]) {
             let path = mount["mountPath"].as_str().unwrap_or_default();
             let is_token = path.to_ascii_lowercase().contains("serviceaccount");
@@ -171,8 +172,9 @@ fn security_context(all: &mut Annotations, spec: &Json) -> Result<Json, String> 
     let user = all.number::<NonZeroU32>("agent-run-as-user", "a user ID other than 0")?;
     let mut user = u64::from(user.map_or(USER, NonZeroU32::get));
     if all.flag(SAME_USER, false)? {
-        let own = spec["containers"][0]["securityContext"]["runAsUser"].as_u64();
-        let own = own.or_else(|| spec["securityContext"]["runAsUser"].as_u64());
+        let own = spec["containers"][0]["securityContext"]["runAsUser"]
+            .as_u64()
+            .or_else(|| spec["securityContext"]["runAsUser"].as_u64());
         let why = "the first container needs a runAsUser other than 0";
         let own = own.filter(|id| *id > 0);
         user = own.ok_or_else(|| invalid(SAME_USER, why))?;

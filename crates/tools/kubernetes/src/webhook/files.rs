@@ -103,8 +103,7 @@ fn directory(all: &mut Annotations, annotation: &str) -> Result<Option<String>, 
 fn mode(all: &mut Annotations, name: &str) -> Result<String, String> {
     let annotation = format!("agent-inject-perms-{name}");
     let mode = all.checked(&annotation, "a file mode such as 0640", |text| {
-        let is_mode = u32::from_str_radix(text, 8).is_ok_and(|mode| mode <= 0o7777);
-        is_mode.then(|| text.to_owned())
+        u32::from_str_radix(text, 8).is_ok_and(|mode| mode <= 0o7777).then(|| text.to_owned())
     })?;
     Ok(mode.unwrap_or_else(|| MODE.to_owned()))
 }

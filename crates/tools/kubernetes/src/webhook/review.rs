@@ -68,6 +68,5 @@ pub(super) fn answer(body: &[u8], defaults: &Defaults) -> Option<Json> {
 /// The pod's name, or the beginning of it if the API server has not chosen it yet.
 fn shown(pod: &Json) -> &str {
     let metadata = &pod["metadata"];
-    let name = metadata["name"].as_str();
-    name.or(metadata["generateName"].as_str()).unwrap_or_default()
+    metadata["name"].as_str().or(metadata["generateName"].as_str()).unwrap_or_default()
 }

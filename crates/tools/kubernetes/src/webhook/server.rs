@@ -42,8 +42,9 @@ pub(super) async fn serve(
     defaults: Arc<Defaults>,
     stop: impl Future<Output = ()>,
 ) -> Result<(), WebhookError> {
-    let listener = TcpListener::bind(address).await;
-    let listener = listener.map_err(|source| WebhookError::Listen { address, source })?;
+    let listener = TcpListener::bind(address)
+        .await
+        .map_err(|source| WebhookError::Listen { address, source })?;
     tracing::info!(%address, "admission webhook listening");
     let router = Router::new()
         .route("/healthz", get(|| async { "ok" }))

@@ -67,8 +67,8 @@ fn password_hash(record: &mut Record, user: &str) -> Result<String, Error> {
     let password = Zeroizing::new(record.text("Password")?);
     let hash = record.text("PasswordHash")?;
     if !hash.is_empty() {
-        let hash = BASE64.decode(hash.as_bytes()).ok();
-        let hash = hash.and_then(|bytes| String::from_utf8(bytes).ok());
+        let hash =
+            BASE64.decode(hash.as_bytes()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         return hash.ok_or_else(|| refused("its password hash is malformed"));
     }
     if password.is_empty() || password.len() > PLAINTEXT_BYTES_MAX {
@@ -78,8 +78,8 @@ fn password_hash(record: &mut Record, user: &str) -> Result<String, Error> {
     }
     let mut salt = [0; 16];
     salt.copy_from_slice(&Sha256::digest(user.as_bytes())[..16]);
-    let hash = bcrypt::hash_with_salt(password.as_bytes(), BCRYPT_COST, salt);
-    let hash = hash.map_err(|_| refused("its password cannot be hashed"))?;
+    let hash = bcrypt::hash_with_salt(password.as_bytes(), BCRYPT_COST, salt)
+        .map_err(|_| refused("its password cannot be hashed"))?;
     Ok(hash.to_string())
 }
 

@@ -87,8 +87,7 @@ fn static_role(
     mut record: Record,
     out: &mut Out<'_>,
 ) -> Result<(), Error> {
-    let key = mount.view.record(&format!("static-creds/{name}"))?;
-    let mut key = key.unwrap_or_default();
+    let mut key = mount.view.record(&format!("static-creds/{name}"))?.unwrap_or_default();
     record.ignore(&["name", "id"]);
     let period_s = record.seconds("rotation_period")?;
     let due_ms = key.time_ms("expiration")?;

@@ -97,8 +97,11 @@ pub(super) fn lease(mut internal: Record) -> Result<Json, Error> {
         _ => return Err(Error::Record("its secret_type is unknown".to_owned())),
     };
     let ids: Vec<String> = internal.get("role_assignment_ids")?;
-    let roles = ids.iter().filter(|id| !id.is_empty()).map(|id| assignment(id));
-    let roles = roles.collect::<Result<Vec<_>, _>>()?;
+    let roles = ids
+        .iter()
+        .filter(|id| !id.is_empty())
+        .map(|id| assignment(id))
+        .collect::<Result<Vec<_>, _>>()?;
     Ok(json!({
         "name": "",
         "application": required(&mut internal, "app_object_id")?,

@@ -72,8 +72,9 @@ fn with_secrets(mut data: Json, mut record: Record) -> Result<Json, Error> {
     let mut tokens = record.nested("TokenGen")?;
     tokens.copy(&mut data["settings"], &["Scopes:token_scopes"])?;
     let file = BASE64.decode(tokens.text("B64KeyJSON")?.as_bytes()).ok();
-    let file = file.and_then(|file| String::from_utf8(file).ok());
-    let file = file.ok_or_else(|| Error::Record("its key is malformed".to_owned()))?;
+    let file = file
+        .and_then(|file| String::from_utf8(file).ok())
+        .ok_or_else(|| Error::Record("its key is malformed".to_owned()))?;
     if !file.is_empty() {
         data["token_key"] = file.into();
     }

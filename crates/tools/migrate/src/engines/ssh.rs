@@ -91,8 +91,8 @@ pub(crate) fn lease_data(mount: &Mount<'_>, lease: &Json) -> Result<Option<Json>
 /// Holdfast's hash and Vault's record of the password in a lease; `None` if it was used.
 fn unused(mount: &Mount<'_>, secret: &Json) -> Result<Option<(String, Record)>, Error> {
     let why = "it is not the lease of a one-time password; Holdfast has no dynamic SSH keys";
-    let password = secret["internal_data"]["otp"].as_str();
-    let password = password.ok_or_else(|| Error::Record(why.to_owned()))?;
+    let password =
+        secret["internal_data"]["otp"].as_str().ok_or_else(|| Error::Record(why.to_owned()))?;
     let salt = mount.view.bytes("salt")?.unwrap_or_default();
     let salted = Sha256::new().chain_update(salt.as_slice()).chain_update(password);
     let record = mount.view.record(&format!("otp/{}", HEXLOWER.encode(&salted.finalize())))?;

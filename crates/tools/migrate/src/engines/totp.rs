@@ -9,8 +9,7 @@ pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
     for name in mount.view.names("key/") {
         let path = format!("keys/{name}");
         out.attempt(&path, |out| {
-            let key = mount.view.record(&format!("key/{name}"))?;
-            let mut key = key.unwrap_or_default();
+            let mut key = mount.view.record(&format!("key/{name}"))?.unwrap_or_default();
             let algorithm = ["SHA1", "SHA256", "SHA512"].get(key.get::<usize>("algorithm")?);
             let unknown = || Error::Record("Holdfast lacks its algorithm".to_owned());
             let mut body = json!({ "algorithm": algorithm.ok_or_else(unknown)? });

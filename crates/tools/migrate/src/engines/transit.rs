@@ -135,8 +135,7 @@ fn versions(
     stored: &mut Record,
 ) -> Result<Vec<(u64, Json)>, Error> {
     let mut current = stored.nested("keys")?;
-    let archive = view.record(&format!("archive/{name}"))?;
-    let mut archive = archive.unwrap_or_default().take("keys");
+    let mut archive = view.record(&format!("archive/{name}"))?.unwrap_or_default().take("keys");
     let available = policy["min_available_version"].as_u64().unwrap_or(0);
     let latest = policy["latest_version"].as_u64().unwrap_or(0);
     let version = |number: u64| {

@@ -71,8 +71,11 @@ impl Blob {
             key_id: self.key.as_ref().map_or("", |key| key.id.as_str()),
         };
         let failed = |why: &str| Error::Seal(format!("the {} seal: {why}", client.seal.kind()));
-        let plain = client.seal.decrypt_foreign(&client.given, &encrypted).await;
-        let plain = plain.map_err(|why| failed(&why.to_string()))?;
+        let plain = client
+            .seal
+            .decrypt_foreign(&client.given, &encrypted)
+            .await
+            .map_err(|why| failed(&why.to_string()))?;
         if envelope.is_none() {
             return Ok(plain);
         }
@@ -116,8 +119,8 @@ impl Archive {
     fn read_from(file: impl Read) -> Result<Self, Error> {
         let unpacked = archive::unpack(file)?;
         let config = parsed(&unpacked.state.value(SEAL_CONFIG)?.unwrap_or_default());
-        let threshold = config["secret_threshold"].as_u64();
-        let threshold = threshold.and_then(|count| u8::try_from(count).ok());
+        let threshold =
+            config["secret_threshold"].as_u64().and_then(|count| u8::try_from(count).ok());
         let is_name =
             |name: &str| name.len() <= 64 && name.bytes().all(|byte| byte.is_ascii_graphic());
         let seal = match (config["type"].as_str().unwrap_or_default(), threshold) {
@@ -177,8 +180,8 @@ impl Archive {
             return Err(Error::Seal(text.to_owned()));
         };
         let client = Client::load(vault_config, kind)?;
-        let stored = self.unpacked.state.value(ROOT_KEY)?;
-        let stored = stored.ok_or_else(|| damaged("it has no root key"))?;
+        let stored =
+            self.unpacked.state.value(ROOT_KEY)?.ok_or_else(|| damaged("it has no root key"))?;
         let root_keys = Blob::parse(&stored)?.decrypt_with(&client).await?;
         let sums = Blob::parse(&self.unpacked.sealed_sums)?.decrypt_with(&client).await?;
         self.open(&root_keys, &sums)
@@ -221,9 +224,8 @@ fn combine(texts: &[Zeroizing<String>], threshold: usize) -> Result<Secret, Erro
             "too few shares: the snapshot needs {threshold}, and got {count}"
         )));
     }
-    let key = holdfast_crypto::combine(&shares);
-    let key =
-        key.map_err(|why| Error::Seal(format!("the shares do not open the snapshot: {why}")))?;
+    let key = holdfast_crypto::combine(&shares)
+        .map_err(|why| Error::Seal(format!("the shares do not open the snapshot: {why}")))?;
     Ok(Zeroizing::new(key.expose().to_vec()))
 }
 
@@ -243,9 +245,9 @@ pub struct Snapshot {
 impl Snapshot {
     fn new(state: State, keyring: Keyring) -> Result<Self, Error> {
         let digest_key = Zeroizing::new(hmac(&keyring.terms[0].key, b"holdfast migrate digests"));
-        let info = View::new(&Barrier::new(&state, &keyring), "").bytes("core/cluster/local/info");
-        let info =
-            info.map_err(|why| Error::Snapshot(format!("cannot read the cluster's ID: {why}")))?;
+        let info = View::new(&Barrier::new(&state, &keyring), "")
+            .bytes("core/cluster/local/info")
+            .map_err(|why| Error::Snapshot(format!("cannot read the cluster's ID: {why}")))?;
         let cluster_id = match parsed(&info.unwrap_or_default())["id"].as_str() {
             Some(id) if !id.is_empty() => id.to_owned(),
             _ => HEXLOWER.encode(&hmac(&keyring.terms[0].key, b"holdfast migrate cluster")[..16]),

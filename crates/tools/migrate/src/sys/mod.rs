@@ -136,9 +136,9 @@ fn tuning(
             "trim_request_trailing_slashes",
         ],
     )?;
-    let token_type = TOKEN_TYPES.get(config.get::<usize>("token_type")?);
-    let token_type =
-        token_type.ok_or_else(|| Error::Record("its token type is unknown".to_owned()))?;
+    let token_type = TOKEN_TYPES
+        .get(config.get::<usize>("token_type")?)
+        .ok_or_else(|| Error::Record("its token type is unknown".to_owned()))?;
     if is_auth {
         let mut body = json!({});
         lockout.copy(

@@ -37,14 +37,12 @@ impl Batch {
         let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &term.key).ok()?);
         let mut buffer = Zeroizing::new(ciphertext.to_vec());
         let nonce = Nonce::assume_unique_for_key(*nonce);
-        let plain = key.open_in_place(nonce, Aad::empty(), buffer.as_mut_slice());
-        let plain: &[u8] = plain.ok()?;
+        let plain: &[u8] = key.open_in_place(nonce, Aad::empty(), buffer.as_mut_slice()).ok()?;
         Self::decode(plain).ok()
     }
 
     pub(crate) const fn end_ms(&self) -> u64 {
-        let created_ms = self.created_s.saturating_mul(1000);
-        created_ms.saturating_add(self.ttl_ns / 1_000_000)
+        self.created_s.saturating_mul(1000).saturating_add(self.ttl_ns / 1_000_000)
     }
 }
 

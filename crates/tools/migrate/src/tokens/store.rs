@@ -190,15 +190,13 @@ fn parse(
     let policies: Vec<String> = entry.get("policies")?;
     let ttl_s = entry.seconds("ttl")?;
     // Without a lease, this time is 0.
-    let expires_ms = Some(lease.time_ms("expire_time")?);
-    let expires_ms = expires_ms.filter(|_| ttl_s > 0 || !is_root(&policies));
-    let created_s = entry.get::<u64>("creation_time")?;
-    let created_s = created_s.max(entry.get("CreationTime")?);
+    let expires_ms = (ttl_s > 0 || !is_root(&policies)).then_some(lease.time_ms("expire_time")?);
+    let created_s = entry.get::<u64>("creation_time")?.max(entry.get("CreationTime")?);
     let created_ms = created_ms(created_s, lease.time_ms("issue_time")?);
     let uses = [entry.get::<i64>("num_uses")?, entry.get("NumUses")?];
     let uses = uses.into_iter().filter(|uses| *uses != 0).min();
-    let explicit_max_ttl_s = entry.seconds("explicit_max_ttl")?;
-    let explicit_max_ttl_s = explicit_max_ttl_s.max(entry.seconds("ExplicitMaxTTL")?);
+    let explicit_max_ttl_s =
+        entry.seconds("explicit_max_ttl")?.max(entry.seconds("ExplicitMaxTTL")?);
     // The lease also has what a role has set.
     let or = |own: u64, other: u64| if own > 0 { own } else { other };
     let data = json!({

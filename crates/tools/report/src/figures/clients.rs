@@ -145,8 +145,7 @@ pub(super) fn intervals(operations: &[Operation], span_ns: u64) -> Vec<Interval>
     let count = (operations.len() as u64 / OPERATIONS_MIN).clamp(INTERVALS_MIN, INTERVALS_MAX);
     let least = span_ns.div_ceil(count);
     let round = |power| [10, 15, 20, 25, 30, 40, 50, 60, 80].map(|n| n * 10_u64.pow(power));
-    let width_ns = (0..18).flat_map(round).find(|round| *round >= least);
-    let width_ns = width_ns.unwrap_or(least);
+    let width_ns = (0..18).flat_map(round).find(|round| *round >= least).unwrap_or(least);
     let last = (span_ns - 1) / width_ns;
     let mut parts: BTreeMap<u64, Vec<&Operation>> = (0..=last).map(|n| (n, Vec::new())).collect();
     for one in operations {
@@ -291,8 +290,9 @@ pub fn region_times(nodes: &[NodeInfo], history: &History) -> Vec<RegionTimes> {
 fn leads_again(fault: &Fault, nodes: &[u64], samples: &[NodeSample]) -> Option<u64> {
     let healed_ns = fault.until_ns?;
     let leaders = || samples.iter().filter(|one| one.state == NodeState::Leader);
-    let before = leaders().filter(|one| one.at_ns <= fault.from_ns);
-    let before = before.max_by_key(|one| (one.term, one.at_ns))?;
+    let before = leaders()
+        .filter(|one| one.at_ns <= fault.from_ns)
+        .max_by_key(|one| (one.term, one.at_ns))?;
     let mut back = leaders()
         .filter(|one| one.at_ns > healed_ns && one.term > before.term && nodes.contains(&one.node));
     let back_ns = back.next()?.at_ns;
@@ -326,17 +326,18 @@ pub struct Read {
 /// All successful reads, in order of invocation.
 pub(super) fn reads(operations: &[Operation]) -> Vec<Read> {
     let writes = operations.iter().filter(|one| is_write(one));
-    let acknowledged = writes.filter_map(|one| Some((one.returned_ns?, one.index()?)));
-    let acknowledged: BTreeSet<(u64, u64)> = acknowledged.collect();
+    let acknowledged: BTreeSet<(u64, u64)> =
+        writes.filter_map(|one| Some((one.returned_ns?, one.index()?))).collect();
     // The highest acknowledged index at each time.
-    let highest = acknowledged.into_iter().scan(0, |highest, (at_ns, index)| {
-        *highest = index.max(*highest);
-        Some((at_ns, *highest))
-    });
-    let highest: BTreeMap<u64, u64> = highest.collect();
+    let highest: BTreeMap<u64, u64> = acknowledged
+        .into_iter()
+        .scan(0, |highest, (at_ns, index)| {
+            *highest = index.max(*highest);
+            Some((at_ns, *highest))
+        })
+        .collect();
     let read = |one: &Operation| {
-        let before = highest.range(..one.invoked_ns).next_back();
-        let newest = before.map_or(0, |(_, index)| *index);
+        let newest = highest.range(..one.invoked_ns).next_back().map_or(0, |(_, index)| *index);
         Some(Read {
             at_ns: one.returned_ns?,
             consistency: level(one.consistency()?),
@@ -369,6 +370,5 @@ pub(super) fn staleness(reads: &[Read]) -> Vec<Staleness> {
             lag: Quantiles::of(same().map(|one| one.lag).filter(Option::is_some)),
         }
     };
-    let rows = CONSISTENCIES.into_iter().map(row);
-    rows.filter(|row| row.reads > 0).collect()
+    CONSISTENCIES.into_iter().map(row).filter(|row| row.reads > 0).collect()
 }

@@ -60,8 +60,7 @@ impl Recovery {
         let hits = history.faults.iter().filter(|fault| fault.hit_leader);
         let losses = times.iter().filter(|times| times.leader_lost);
         let counted: Vec<_> = losses.clone().filter(|times| times.quorum_left).collect();
-        let healed = history.faults.iter().zip(times);
-        let healed = healed.filter(|(fault, _)| can_catch_up(fault));
+        let healed = history.faults.iter().zip(times).filter(|(fault, _)| can_catch_up(fault));
         Self {
             leader_hits: hits.count() as u64,
             leader_losses: losses.count() as u64,
@@ -81,14 +80,13 @@ pub(crate) const fn can_catch_up(fault: &Fault) -> bool {
 
 /// The times of all faults, in order.
 pub(super) fn times(history: &History) -> Vec<FaultTimes> {
-    let writes = history.operations.iter().filter(|one| is_write(one));
-    let done = writes.filter(|one| one.is_ok());
+    let done = history.operations.iter().filter(|one| is_write(one)).filter(|one| one.is_ok());
     let mut acknowledged: Vec<_> = done.filter_map(|one| Some((one.returned_ns?, one))).collect();
     acknowledged.sort_by_key(|(returned_ns, write)| (*returned_ns, write.id));
-    let committed = history.logs.iter().flat_map(|log| {
-        let records = log.records.iter();
-        records.filter(|record| record.index <= log.committed)
-    });
+    let committed = history
+        .logs
+        .iter()
+        .flat_map(|log| log.records.iter().filter(|record| record.index <= log.committed));
     let nodes: BTreeSet<u64> = history.samples.iter().map(|one| one.node).collect();
     let view = View {
         nodes: nodes.len(),
@@ -98,8 +96,8 @@ pub(super) fn times(history: &History) -> Vec<FaultTimes> {
     };
     let times = |(place, fault): (usize, &Fault)| {
         // Effects of a later fault on a leader are not attributed to this one.
-        let later = history.faults.iter().filter(|other| other.hit_leader);
-        let later = later.map(|other| other.from_ns);
+        let later =
+            history.faults.iter().filter(|other| other.hit_leader).map(|other| other.from_ns);
         let next_ns = later.filter(|from_ns| *from_ns > fault.from_ns).min();
         FaultTimes {
             fault: place,
@@ -136,8 +134,7 @@ impl View<'_> {
         let from_ns = fault.from_ns;
         // Term and id of the last leader before the fault. If none is known, the loss cannot be measured.
         let leading = self.split(from_ns).0.iter().filter(|one| leads(one));
-        let leader = leading.map(|one| (one.term, one.node)).max();
-        let leader = leader.filter(|_| fault.hit_leader);
+        let leader = leading.map(|one| (one.term, one.node)).max().filter(|_| fault.hit_leader);
         let LeaderLoss { detected, elected, resumed } =
             leader.map(|leader| self.leader_loss(fault, leader, end_ns)).unwrap_or_default();
         let lost_term = leader.zip(detected).map(|((term, _), _)| term);
@@ -158,8 +155,9 @@ impl View<'_> {
         // When the last write that the old leader accepted was sent. The time of acknowledgement does not count, because a
         // later leader may acknowledge an earlier leader's write.
         let old_until = resumed.map_or(first_ack, |_| detected);
-        let old = after().take_while(|(at_ns, _)| Some(*at_ns) <= old_until);
-        let old = old.filter(|(_, write)| lost_term.is_some() && self.term_of(write) == lost_term);
+        let old = after()
+            .take_while(|(at_ns, _)| Some(*at_ns) <= old_until)
+            .filter(|(_, write)| lost_term.is_some() && self.term_of(write) == lost_term);
         let led_until_ns = old.fold(from_ns, |last, (_, write)| last.max(write.invoked_ns));
         let since = |at_ns: u64| at_ns.saturating_sub(led_until_ns);
         FaultTimes {

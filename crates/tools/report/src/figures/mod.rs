@@ -84,10 +84,8 @@ fn span_ns(run: &Run) -> u64 {
     let history = &run.history;
     let operations = history.operations.iter().map(end_ns);
     let samples = history.samples.iter().map(|sample| sample.at_ns);
-    let faults = history.faults.iter();
-    let faults = faults.map(|fault| fault.until_ns.unwrap_or(fault.from_ns));
-    let ends = operations.chain(samples).chain(faults);
-    ends.fold(run.duration_ns.max(history.ended_ns), u64::max)
+    let faults = history.faults.iter().map(|fault| fault.until_ns.unwrap_or(fault.from_ns));
+    operations.chain(samples).chain(faults).fold(run.duration_ns.max(history.ended_ns), u64::max)
 }
 
 /// When the response arrived, or when the request was sent if there was none.

@@ -49,8 +49,7 @@ impl TimeAxis {
     /// About a dozen times to mark, with labels.
     pub(super) fn ticks(&self) -> impl Iterator<Item = (u64, String)> + use<> {
         let least_ms = self.span_ns.div_ceil(11_000_000);
-        let step_ms = STEPS_MS.into_iter().find(|step| *step >= least_ms);
-        let step_ms = step_ms.unwrap_or(43_200_000);
+        let step_ms = STEPS_MS.into_iter().find(|step| *step >= least_ms).unwrap_or(43_200_000);
         let label = move |ms: u64| match (step_ms, ms / 1000) {
             (..200, _) => format!("{ms} ms"),
             (..1000, _) => format!("{:.1} s", ms as f64 / 1e3),
@@ -72,8 +71,7 @@ pub(super) struct Place {
 
 /// Arranges bars, sorted by their left ends. Uses the long labels if all of them fit, else the short ones, else none.
 pub(super) fn pack(bars: &[Bar<'_>]) -> Vec<Place> {
-    let places = (0..=2).find_map(|labels| arranged(bars, labels));
-    places.unwrap_or_default()
+    (0..=2).find_map(|labels| arranged(bars, labels)).unwrap_or_default()
 }
 
 /// Arranges bars with the long labels (0), the short ones (1) or none, if there are enough rows. Without labels, bars may

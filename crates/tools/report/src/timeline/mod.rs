@@ -144,8 +144,7 @@ impl Timeline {
 
     /// Whether anything was drawn with this class. The legend explains only that.
     fn has(&self, class: &str) -> bool {
-        let shapes = self.plot.iter();
-        shapes.flat_map(|shape| shape.class.split(' ')).any(|one| one == class)
+        self.plot.iter().flat_map(|shape| shape.class.split(' ')).any(|one| one == class)
     }
 
     /// Draws the bars of all faults.
@@ -193,8 +192,7 @@ impl Timeline {
             return;
         }
         let top = self.y + 4.0;
-        let starts = figures.outages.iter().skip(1);
-        let starts = starts.map(|next| self.axis.x(next.from_ns) - 2.0);
+        let starts = figures.outages.iter().skip(1).map(|next| self.axis.x(next.from_ns) - 2.0);
         let limits: Vec<f64> = starts.chain([WIDTH]).collect();
         let mut free = 0.0;
         for (outage, limit) in figures.outages.iter().zip(limits).take(BARS_MAX) {
@@ -360,8 +358,8 @@ fn merged(lane: &NodeTimeline, span_ns: u64) -> Vec<StatePeriod> {
         let worst = periods.max_by_key(|one| (look(one.state).2, one.sealed))?;
         Some(StatePeriod { from_ns, until_ns, ..*worst })
     };
-    let columns = (0..PERIODS_MAX as u64).filter_map(|n| column(n * column_ns));
-    let columns: Vec<StatePeriod> = columns.collect();
+    let columns: Vec<StatePeriod> =
+        (0..PERIODS_MAX as u64).filter_map(|n| column(n * column_ns)).collect();
     let equal = columns.chunk_by(StatePeriod::is_like);
     let joined = equal
         .filter_map(|part| Some(StatePeriod { until_ns: part.last()?.until_ns, ..*part.first()? }));

@@ -193,8 +193,7 @@ fn samples_are_merged_into_periods() {
             ended_ns: 110 * MS,
             ..History::default()
         });
-        let periods = figures.lanes[0].periods.iter();
-        periods.map(|one| (one.from_ns / MS, one.until_ns / MS)).collect()
+        figures.lanes[0].periods.iter().map(|one| (one.from_ns / MS, one.until_ns / MS)).collect()
     };
     let samples = [
         (1, 0, Leader, 1),
@@ -216,8 +215,8 @@ fn leader_of_an_older_term_is_ignored() {
     let leaders = [(1, 0, 1), (1, 10, 1), (2, 20, 3), (1, 25, 1), (2, 30, 3), (2, 40, 4)];
     let leaders = leaders.map(|(node, ms, term)| sample((node, ms, Leader, term)));
     let figures = figures(History { samples: leaders.to_vec(), ..History::default() });
-    let changes = figures.leader_changes.iter();
-    let changes: Vec<_> = changes.map(|one| (one.at_ns / MS, one.leader, one.term)).collect();
+    let changes: Vec<_> =
+        figures.leader_changes.iter().map(|one| (one.at_ns / MS, one.leader, one.term)).collect();
     assert_eq!(changes, [(20, 2, 3), (40, 2, 4)]);
 }
 

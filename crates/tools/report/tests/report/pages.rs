@@ -20,8 +20,13 @@ fn parsed(page: &str) -> Document<'_> {
 /// The text of a page, with a bar between elements.
 fn text(page: &str) -> String {
     let page = parsed(page);
-    let texts = page.descendants().filter(Node::is_text).filter_map(|node| node.text());
-    let texts: Vec<&str> = texts.map(str::trim).filter(|text| !text.is_empty()).collect();
+    let texts: Vec<&str> = page
+        .descendants()
+        .filter(Node::is_text)
+        .filter_map(|node| node.text())
+        .map(str::trim)
+        .filter(|text| !text.is_empty())
+        .collect();
     texts.join("|").replace('\u{a0}', " ")
 }
 

@@ -62,8 +62,11 @@ impl Schema {
                 continue;
             };
             let Some(added) = new.members.strip_prefix(&old.members[..]) else {
-                let mut changed = old.members.iter().enumerate();
-                let changed = changed.find(|(at, old)| new.members.get(*at) != Some(old));
+                let changed = old
+                    .members
+                    .iter()
+                    .enumerate()
+                    .find(|(at, old)| new.members.get(*at) != Some(old));
                 faults.push(format!("{name}: this changed: {}", changed.unwrap().1));
                 continue;
             };

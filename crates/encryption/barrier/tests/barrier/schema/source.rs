@@ -119,9 +119,9 @@ impl Source {
             let format = self.format_of(version.split(',').next().unwrap());
             for name in version.split('"').skip(1).step_by(2) {
                 let mut members = members.iter_mut();
-                let member = members.find(|member| member.starts_with(&format!("{name}: ")));
-                let member =
-                    member.unwrap_or_else(|| panic!("APPENDED names {name}, which is no member"));
+                let member = members
+                    .find(|member| member.starts_with(&format!("{name}: ")))
+                    .unwrap_or_else(|| panic!("APPENDED names {name}, which is no member"));
                 member.insert_str(0, &format!("[format {format}] "));
             }
         }
@@ -138,8 +138,7 @@ impl Source {
         let format = constants.find_map(|constant| match constant {
             ImplItem::Const(own) if own.ident == name => {
                 let value = text(&own.expr);
-                let number = value.strip_prefix("Self::since(")?.strip_suffix(')')?;
-                number.parse().ok()
+                value.strip_prefix("Self::since(")?.strip_suffix(')')?.parse().ok()
             }
             _ => None,
         });
@@ -185,9 +184,12 @@ impl Source {
         match item {
             Item::Struct(own) => format!("{}{}", serde(&own.attrs), fields(&own.fields)),
             Item::Enum(own) => {
-                let variants = own.variants.iter();
-                let variants = variants.map(|one| format!("{}{}", one.ident, fields(&one.fields)));
-                let variants = variants.collect::<Vec<_>>().join(" | ");
+                let variants = own
+                    .variants
+                    .iter()
+                    .map(|one| format!("{}{}", one.ident, fields(&one.fields)))
+                    .collect::<Vec<_>>()
+                    .join(" | ");
                 format!("{}({variants})", serde(&own.attrs))
             }
             Item::Type(own) => self.shape(module, &own.ty, &within),
@@ -198,8 +200,7 @@ impl Source {
 
     fn shape(&self, module: &[String], of: &Type, within: &[&str]) -> String {
         let all = |types: Vec<&Type>| {
-            let shapes = types.iter().map(|one| self.shape(module, one, within));
-            shapes.collect::<Vec<_>>().join(", ")
+            types.iter().map(|one| self.shape(module, one, within)).collect::<Vec<_>>().join(", ")
         };
         let path = match of {
             Type::Tuple(tuple) => return format!("({})", all(tuple.elems.iter().collect())),
@@ -211,18 +212,20 @@ impl Source {
             Type::Path(path) => &path.path,
             other => panic!("{module:?}: cannot describe {}", text(other)),
         };
-        let names = path.segments.iter().map(|one| one.ident.to_string());
-        let names: Vec<String> = names.collect();
+        let names: Vec<String> = path.segments.iter().map(|one| one.ident.to_string()).collect();
         let name = names.last().unwrap().as_str();
         let arguments = match &path.segments.last().unwrap().arguments {
             PathArguments::AngleBracketed(list) => list.args.iter().collect(),
             _ => Vec::new(),
         };
-        let arguments = arguments.into_iter().map(|argument| match argument {
-            GenericArgument::Type(one) => all(vec![one]),
-            other => text(other),
-        });
-        let arguments = arguments.collect::<Vec<_>>().join(", ");
+        let arguments = arguments
+            .into_iter()
+            .map(|argument| match argument {
+                GenericArgument::Type(one) => all(vec![one]),
+                other => text(other),
+            })
+            .collect::<Vec<_>>()
+            .join(", ");
         let head = match self.find(module, &names) {
             _ if WRAPPERS.contains(&name) => return arguments,
             Some(found) => self.definition(found, within),
@@ -267,8 +270,8 @@ fn imported(tree: &UseTree, name: &str) -> Option<Vec<String>> {
     match tree {
         UseTree::Path(path) => {
             let own = path.ident.to_string();
-            let rest = imported(&path.tree, name);
-            let rest = rest.or_else(|| imported(&path.tree, "self").filter(|_| own == name))?;
+            let rest = imported(&path.tree, name)
+                .or_else(|| imported(&path.tree, "self").filter(|_| own == name))?;
             Some([vec![own], rest].concat())
         }
         UseTree::Name(one) => (one.ident == name).then(|| vec![name.to_owned()]),

@@ -169,8 +169,7 @@ impl Program {
                 Err(other) => Err(other),
             }
         };
-        let probed = timeout(TIME_MAX, probe).await;
-        probed.unwrap_or(Err(Error::Timeout))
+        timeout(TIME_MAX, probe).await.unwrap_or(Err(Error::Timeout))
     }
 
     fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
@@ -178,8 +177,7 @@ impl Program {
     }
 
     fn secrets(&self) -> Vec<&str> {
-        let values = self.variables().map(|(_, value)| value);
-        values.filter(|value| redaction::is_long(value)).collect()
+        self.variables().map(|(_, value)| value).filter(|value| redaction::is_long(value)).collect()
     }
 }
 
@@ -189,8 +187,7 @@ impl Database {
     pub fn identity(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.program.name.hash(&mut hasher);
-        let settings = Json::from(self.settings.clone());
-        settings.to_string().hash(&mut hasher);
+        Json::from(self.settings.clone()).to_string().hash(&mut hasher);
         hasher.finish()
     }
 
@@ -278,8 +275,10 @@ impl Database {
         secrets.extend(self.secrets.iter().map(String::as_str));
         // Statements may contain a fixed password, and are quoted with their placeholders replaced.
         for statement in &task.statements {
-            let parts = statement.split(['{', '}', ';']).map(str::trim);
-            let parts = parts.filter(|part| !["username", "password", "expiration"].contains(part));
+            let parts = statement
+                .split(['{', '}', ';'])
+                .map(str::trim)
+                .filter(|part| !["username", "password", "expiration"].contains(part));
             secrets.extend(parts.filter(|part| redaction::is_long(part)));
         }
         redaction::apply(text, &secrets)

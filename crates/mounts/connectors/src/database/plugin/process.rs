@@ -162,8 +162,7 @@ impl Running {
         if let Err(error) = thread.spawn(parent) {
             return Err(format!("cannot start a thread: {error}"));
         }
-        let started = reported.await;
-        started.unwrap_or_else(|_| Err("its thread panicked".to_owned()))
+        reported.await.unwrap_or_else(|_| Err("its thread panicked".to_owned()))
     }
 
     fn spawn(

@@ -38,8 +38,7 @@ pub(super) fn apply(text: &str, secrets: &[&str]) -> String {
     if all.iter().any(is_quoted) {
         return WITHHELD.to_owned();
     }
-    let text = text.trim().replace('\0', "[redacted]");
-    let line = text.replace(char::is_control, " ");
+    let line = text.trim().replace('\0', "[redacted]").replace(char::is_control, " ");
     line.chars().take(TEXT_MAX).collect()
 }
 

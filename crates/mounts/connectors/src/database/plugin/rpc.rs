@@ -86,8 +86,7 @@ impl Channel {
         let path = PathAndQuery::from_static("/plugin.GRPCStdio/StreamStdio");
         let (request, codec) = (Request::new(Empty {}), ProstCodec::<Empty, Empty>::new());
         let mut client = self.client().await?;
-        let response = client.server_streaming(request, path, codec).await?;
-        let mut stream = response.into_inner();
+        let mut stream = client.server_streaming(request, path, codec).await?.into_inner();
         while stream.message().await?.is_some() {}
         Ok(())
     }

@@ -284,8 +284,11 @@ impl Modules {
 impl KeyModules for Modules {
     fn ask<'a>(&'a self, request: &'a ModuleRequest) -> ModuleAnswer<'a> {
         Box::pin(async {
-            let module = self.0.iter().find(|module| module.name == request.module);
-            let module = module.ok_or_else(ModuleError::not_configured)?;
+            let module = self
+                .0
+                .iter()
+                .find(|module| module.name == request.module)
+                .ok_or_else(ModuleError::not_configured)?;
             let _place = if request.open {
                 let place = module.worker.open.try_acquire();
                 Some(place.map_err(|_| ModuleError::Busy)?)

@@ -60,8 +60,7 @@ impl Group {
             return None;
         }
         let share = |(network, _): &(String, String)| {
-            let same = self.0.iter().filter(|(other, _)| other == network);
-            same.count()
+            self.0.iter().filter(|(other, _)| other == network).count()
         };
         let largest = self.0.iter().map(share).max();
         let oldest = self.0.iter().position(|it| Some(share(it)) == largest)?;

@@ -313,9 +313,12 @@ pub(super) fn finalize(
         return Err(Problem::new(403, "orderNotReady", text).into());
     }
     let bad = |text: String| Problem::new(400, "badCSR", text);
-    let csr = message.content()?.get("csr").and_then(Json::as_str);
-    let csr = csr.and_then(|text| BASE64URL_NOPAD.decode(text.as_bytes()).ok());
-    let csr = csr.ok_or_else(|| bad("the payload must contain a CSR in base 64".to_owned()))?;
+    let csr = message
+        .content()?
+        .get("csr")
+        .and_then(Json::as_str)
+        .and_then(|text| BASE64URL_NOPAD.decode(text.as_bytes()).ok())
+        .ok_or_else(|| bad("the payload must contain a CSR in base 64".to_owned()))?;
     let csr = Csr::from_der(&csr).map_err(|why| bad(why.to_string()))?;
     let role = directory.role.clone();
     check_key(&role, &csr.public_key).map_err(|why| bad(why.to_string()))?;

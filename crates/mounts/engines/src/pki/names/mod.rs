@@ -172,8 +172,7 @@ impl Names {
             }
             false => "a host name is not valid",
         };
-        let found = host(name, strict);
-        let found = found.ok_or_else(|| invalid(field, what, text))?;
+        let found = host(name, strict).ok_or_else(|| invalid(field, what, text))?;
         add(&mut self.dns, as_written(name, found));
         Ok(())
     }
@@ -226,8 +225,10 @@ impl Names {
                 }
                 GeneralName::OtherName(other) => {
                     let what = "other names must have the type UTF8String";
-                    let text = other.value.decode_as::<String>();
-                    let text = text.map_err(|_| Refusal::field("csr", what))?;
+                    let text = other
+                        .value
+                        .decode_as::<String>()
+                        .map_err(|_| Refusal::field("csr", what))?;
                     add(&mut self.others, (other.type_id.to_string(), text));
                 }
                 _ => self.has_unsupported = true,
@@ -459,8 +460,9 @@ pub(super) fn alternative_names(
     let Some(first) = found.next() else {
         return Ok(None);
     };
-    let names = SubjectAltName::from_der(first.extn_value.as_bytes()).ok();
-    let names = names.filter(|_| found.next().is_none());
+    let names = SubjectAltName::from_der(first.extn_value.as_bytes())
+        .ok()
+        .filter(|_| found.next().is_none());
     let what = "its alternative names are not valid";
     names.map(Some).ok_or_else(|| Refusal::field("csr", what))
 }

@@ -153,8 +153,7 @@ impl Step {
             FOREIGN => record(TxnHash([self.fill; 16]), self.fill),
             _ => record(txn, self.fill),
         };
-        let old = past.records.insert(key, new.clone());
-        old.filter(|_| self.error == REPLAYED).unwrap_or(new)
+        past.records.insert(key, new.clone()).filter(|_| self.error == REPLAYED).unwrap_or(new)
     }
 }
 

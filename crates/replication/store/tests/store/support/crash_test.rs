@@ -75,8 +75,8 @@ impl CrashTest {
             0..4 => {
                 let count = 1 + self.random.below(3);
                 let stamp = self.random.next().to_be_bytes().to_vec();
-                let new = (now.end()..now.end() + count).map(|i| (i, stamp.clone().into()));
-                let new: Vec<(u64, Bytes)> = new.collect();
+                let new: Vec<(u64, Bytes)> =
+                    (now.end()..now.end() + count).map(|i| (i, stamp.clone().into())).collect();
                 now.entries.extend(new.clone());
                 self.pending.push((self.history.len(), append_later(log, new)));
             }

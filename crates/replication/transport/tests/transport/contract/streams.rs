@@ -25,8 +25,7 @@ for_both!(
 const CHUNK: usize = 1024 * 1024;
 
 async fn next(source: &mut Box<dyn FrameSource>) -> Bytes {
-    let frame = source.recv(DEADLINE).await.unwrap();
-    frame.expect("another frame")
+    source.recv(DEADLINE).await.unwrap().expect("another frame")
 }
 
 async fn both_ends_exchange_frames<F: Fabric>() {

@@ -285,8 +285,7 @@ async fn message_is_refused_after_removal_during_the_check() {
     introduce(&one, NodeId(2), silent.local_addr().unwrap());
     let member = authority.issue_node(NodeId(2), &[]).unwrap();
     let to = one.local_address();
-    let peer = raw(to, &authority, Some(&member), "holdfast-peer/1").await;
-    let peer = peer.unwrap();
+    let peer = raw(to, &authority, Some(&member), "holdfast-peer/1").await.unwrap();
     let (mut send, mut recv) = peer.open_bi().await.unwrap();
     send.write_all(&[0; 9]).await.unwrap();
     send.finish().unwrap();
@@ -299,8 +298,7 @@ async fn message_is_refused_after_removal_during_the_check() {
     let arrived = tokio::time::timeout(DEADLINE, send.stopped()).await;
     assert!(matches!(arrived, Ok(Ok(None))), "{arrived:?}");
     one.set_peers(BTreeMap::new());
-    let closed = tokio::time::timeout(DEADLINE, peer.closed()).await;
-    let why = closed.unwrap().to_string();
+    let why = tokio::time::timeout(DEADLINE, peer.closed()).await.unwrap().to_string();
     assert!(why.contains("removed"), "{why}");
     one.close().await;
     assert_eq!(handler.handled.load(Ordering::SeqCst), 0);

@@ -78,8 +78,8 @@ impl StalledClient {
         });
         let runtime = Arc::new(TokioRuntime);
         let endpoint =
-            Endpoint::new_with_abstract_socket(EndpointConfig::default(), None, socket, runtime);
-        let endpoint = endpoint.unwrap();
+            Endpoint::new_with_abstract_socket(EndpointConfig::default(), None, socket, runtime)
+                .unwrap();
         let connecting = endpoint.connect_with(config.clone(), to, "node-1.prod");
         Self { answered, _connecting: connecting.unwrap(), _endpoint: endpoint }
     }

@@ -27,8 +27,7 @@ fn judge(
     let Json::Object(body) = body else { panic!("an object") };
     let pair = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     let query: Vec<(String, String)> = query.iter().map(pair).collect();
-    let decoded = decode(route, &[], &query, body);
-    let (fields, _) = decoded.unwrap_or_else(|why| panic!("{why}"));
+    let (fields, _) = decode(route, &[], &query, body).unwrap_or_else(|why| panic!("{why}"));
     check(&Inputs { route, fields: &fields, wrap_ttl: None })
 }
 

@@ -63,8 +63,8 @@ impl Policy {
     /// The rules for one caller and one moment that are not in [`Self::rules`]. `None` if there are none.
     pub(crate) fn resolve(&self, values: &Substitution<'_>, now_ms: u64) -> Option<Self> {
         let variable = self.variable.iter();
-        let resolved = variable.filter_map(|rule| rule.resolve(values, now_ms));
-        let resolved: Vec<Rule> = resolved.collect();
+        let resolved: Vec<Rule> =
+            variable.filter_map(|rule| rule.resolve(values, now_ms)).collect();
         (!resolved.is_empty()).then(|| Self::new(resolved, Vec::new()))
     }
 
@@ -331,8 +331,7 @@ impl Parsed {
         let invalid = |why| PolicyError::Pattern { line, why };
         let template = PatternTemplate::parse(&block.key).map_err(invalid)?;
         let outline = template.as_ref().and_then(PatternTemplate::outline);
-        let pattern = outline.map_or_else(|| Pattern::parse(&block.key), Ok);
-        let pattern = pattern.map_err(invalid)?;
+        let pattern = outline.map_or_else(|| Pattern::parse(&block.key), Ok).map_err(invalid)?;
         let Node::Object(members) = block.value else {
             return Err(PolicyError::Type { line, key: "path", expected: "a block" });
         };
@@ -502,8 +501,8 @@ impl At {
             if parameters.iter().any(|(known, _)| *known == name) {
                 return Err(self.wrong("an object that names each parameter once"));
             }
-            let values = values.into_iter().map(json).collect::<Option<Vec<_>>>();
-            let values = values.ok_or_else(wrong)?;
+            let values =
+                values.into_iter().map(json).collect::<Option<Vec<_>>>().ok_or_else(wrong)?;
             let values = if values.is_empty() { Values::Any } else { Values::OneOf(values) };
             parameters.push((name, values));
         }

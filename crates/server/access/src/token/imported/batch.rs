@@ -158,8 +158,7 @@ impl BatchKeys {
         let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).ok()?);
         let mut buffer = Zeroizing::new(ciphertext.to_vec());
         let nonce = Nonce::assume_unique_for_key(*nonce);
-        let plain = key.open_in_place(nonce, Aad::empty(), buffer.as_mut_slice());
-        let plain: &[u8] = plain.ok()?;
+        let plain: &[u8] = key.open_in_place(nonce, Aad::empty(), buffer.as_mut_slice()).ok()?;
         let entry = Entry::decode(plain).ok()?;
         // Any other field may be a restriction, like those of the access tokens of Vault's OIDC provider.
         (entry.kind == TYPE_BATCH && entry.encoded_len() == plain.len()).then_some(entry)
@@ -219,8 +218,7 @@ fn part_name(part: &str, key: &str) -> Name {
 
 /// The record in a batch token of Vault, if the token and all its ancestors are valid.
 pub(crate) fn open(txn: &mut Txn, token: &str) -> Result<Option<TokenRecord>, TxnError> {
-    let text = token.strip_prefix("hvb.");
-    let Some(text) = text.or_else(|| token.strip_prefix("b.")) else {
+    let Some(text) = token.strip_prefix("hvb.").or_else(|| token.strip_prefix("b.")) else {
         return Ok(None);
     };
     // Like all other tokens, these end when a snapshot is restored.
@@ -398,8 +396,7 @@ pub fn has_batch_keys(txn: &mut Txn) -> Result<bool, TxnError> {
 
 fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    let keys = ctx.txn.load::<BatchKeys>(&name(KEYS))?;
-    let keys = keys.ok_or(Refusal::NotFound)?;
+    let keys = ctx.txn.load::<BatchKeys>(&name(KEYS))?.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(json!({
         "issued_until": rfc3339(ctx.txn.date(keys.issued_until_ms)),
         "expire_time": rfc3339(ctx.txn.date(keys.end_ms())),

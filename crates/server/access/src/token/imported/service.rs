@@ -352,8 +352,8 @@ fn update(
 
 pub(super) fn remove(ctx: &mut SysContext<'_>, accessor: &str) -> Result<(), Refusal> {
     let txn = &mut *ctx.txn;
-    let key = by_accessor(txn, ctx.namespace, accessor)?;
-    let Some(key) = key.filter(|_| is_imported(accessor)) else {
+    let Some(key) = by_accessor(txn, ctx.namespace, accessor)?.filter(|_| is_imported(accessor))
+    else {
         return Ok(());
     };
     let is_live = load(txn, &key)?.is_some_and(|record| record.state == State::Live);

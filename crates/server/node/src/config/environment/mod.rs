@@ -33,8 +33,7 @@ pub fn key_of_variable(name: &str) -> Option<String> {
 /// The names of this process's environment variables that set configuration keys.
 #[must_use]
 pub fn variables_in_use() -> Vec<String> {
-    let settings = Environment::of_process().settings;
-    settings.into_iter().map(|setting| setting.name).collect()
+    Environment::of_process().settings.into_iter().map(|setting| setting.name).collect()
 }
 
 /// The value of `node.data_dir` in this process's environment. It can be relative.
@@ -113,8 +112,9 @@ impl Environment {
         text: &str,
         in_file: impl Fn(String) -> ConfigError,
     ) -> Result<Config, ConfigError> {
-        let table = text.parse::<Table>();
-        let mut table = table.map_err(|error| in_file(error.to_string().trim_end().to_owned()))?;
+        let mut table = text
+            .parse::<Table>()
+            .map_err(|error| in_file(error.to_string().trim_end().to_owned()))?;
         for setting in &self.settings {
             let value = setting.value().map_err(|why| setting.error(why))?;
             insert(&mut table, &setting.key.path, value);
@@ -137,8 +137,7 @@ impl Environment {
                 }
             }
             // Only an error in the text itself has a line.
-            let with_line = Config::parse(text).err();
-            let with_line = with_line.filter(|found| found.contains(message));
+            let with_line = Config::parse(text).err().filter(|found| found.contains(message));
             in_file(with_line.unwrap_or_else(|| format!("{key}: {message}")))
         })?;
         Ok(Config { ignored_variables, ..config })
@@ -196,8 +195,8 @@ impl Setting {
 
 fn word(text: &str, words: &[&'static str]) -> Option<&'static str> {
     let find = |text: &str| words.iter().copied().find(|word| word.eq_ignore_ascii_case(text));
-    let mut renamed = WORDS_OF_VAULT.into_iter();
-    let renamed = renamed.find(|(of_vault, _)| of_vault.eq_ignore_ascii_case(text));
+    let renamed =
+        WORDS_OF_VAULT.into_iter().find(|(of_vault, _)| of_vault.eq_ignore_ascii_case(text));
     find(text).or_else(|| find(renamed?.1))
 }
 
@@ -222,8 +221,8 @@ fn from_json(json: Json) -> Option<Value> {
             Value::Array(items.into_iter().map(from_json).collect::<Option<_>>()?)
         }
         Json::Object(members) => {
-            let members = members.into_iter();
-            let members = members.filter_map(|(key, value)| Some((key, from_json(value)?)));
+            let members =
+                members.into_iter().filter_map(|(key, value)| Some((key, from_json(value)?)));
             Value::Table(members.collect())
         }
     })

@@ -24,8 +24,7 @@ fn load(file: &str, variables: &[(&str, &str)]) -> Result<Config, String> {
     let owned = |(name, text): &(&str, &str)| ((*name).to_owned(), (*text).to_owned());
     let environment = Environment::new(variables.iter().map(owned));
     let in_file = |message| ConfigError::Syntax { path: PathBuf::from("file"), message };
-    let config = environment.parse(file, in_file);
-    let config = config.map_err(|error| error.to_string())?;
+    let config = environment.parse(file, in_file).map_err(|error| error.to_string())?;
     let checked = config.check().map_err(|error| environment.attribute(error));
     checked.map_err(|error| error.to_string())?;
     match config.ignored_variables.first() {
@@ -162,8 +161,7 @@ fn errors_name_the_variable_and_not_its_value() {
 #[test]
 fn name_in_place_of_a_node_id_is_only_a_warning() {
     let name = ("HOLDFAST_NODE_ID".to_owned(), "node2".to_owned());
-    let config = Environment::new([name].into_iter()).parse(FILE, |why| panic!("{why}"));
-    let config = config.unwrap();
+    let config = Environment::new([name].into_iter()).parse(FILE, |why| panic!("{why}")).unwrap();
     assert_eq!(config.node.id, 1);
     assert_eq!(config.ignored_variables.len(), 1);
 }

@@ -12,8 +12,10 @@ const PAGE: &str = "configuration.md";
 
 /// The value of an option in `#[serde(…)]`; empty for an option without one.
 fn serde(attrs: &[Attribute], option: &str) -> Option<String> {
-    let lists = attrs.iter().filter(|attr| attr.path().is_ident("serde"));
-    let mut lists = lists.map(|attr| attr.meta.require_list().unwrap().tokens.to_string());
+    let mut lists = attrs
+        .iter()
+        .filter(|attr| attr.path().is_ident("serde"))
+        .map(|attr| attr.meta.require_list().unwrap().tokens.to_string());
     lists.find_map(|list| {
         list.split(',').find_map(|entry| {
             let (name, value) = entry.split_once('=').unwrap_or((entry, ""));
@@ -29,8 +31,7 @@ fn word(variant: &syn::Variant) -> String {
 
 /// The name of the type within `Option`, `Vec` or the parentheses of a variant.
 fn inner(kind: &str) -> &str {
-    let mut words = kind.split(|c: char| !c.is_alphanumeric());
-    words.rfind(|word| !word.is_empty()).unwrap_or_default()
+    kind.split(|c: char| !c.is_alphanumeric()).rfind(|word| !word.is_empty()).unwrap_or_default()
 }
 
 /// The environment variable of a key, as a code span; empty for a section.
@@ -84,11 +85,13 @@ impl Schema {
     }
 
     fn type_name(&self, kind: &str) -> String {
-        let choices = self.variants(inner(kind)).map(|variant| match &variant.fields {
-            syn::Fields::Unit => format!("`\"{}\"`", word(variant)),
-            fields => self.type_name(&text(fields)),
-        });
-        let mut choices: Vec<String> = choices.collect();
+        let mut choices: Vec<String> = self
+            .variants(inner(kind))
+            .map(|variant| match &variant.fields {
+                syn::Fields::Unit => format!("`\"{}\"`", word(variant)),
+                fields => self.type_name(&text(fields)),
+            })
+            .collect();
         choices.dedup();
         let name = match inner(kind) {
             "String" => "string",
@@ -168,8 +171,10 @@ impl Schema {
         };
         let tagged = self.variants(inner(kind)).filter_map(|variant| {
             let word = word(variant);
-            let at = entries.iter().position(|entry| entry["type"] == word);
-            let at = at.unwrap_or_else(|| panic!("add {path} {word} to the full example"));
+            let at = entries
+                .iter()
+                .position(|entry| entry["type"] == word)
+                .unwrap_or_else(|| panic!("add {path} {word} to the full example"));
             let heading = format!("`[[{path}]]` with `type = \"{word}\"`");
             section(&text(&variant.fields), heading, &format!("{pointer}/{at}"))
         });

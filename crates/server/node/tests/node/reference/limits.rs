@@ -141,8 +141,8 @@ fn limits_reference_is_current() {
     let paths: Vec<_> = all.iter().map(|one| (path(one), one)).collect();
     page::fill("limits.md", |marker| {
         let end = format!("::{marker}");
-        let meant = paths.iter().filter(|(path, _)| path.ends_with(&end));
-        let (names, meant): (Vec<_>, Vec<_>) = meant.cloned().unzip();
+        let (names, meant): (Vec<_>, Vec<_>) =
+            paths.iter().filter(|(path, _)| path.ends_with(&end)).cloned().unzip();
         let [constant] = meant[..] else {
             panic!("limits.md: {marker} must name one constant, but matches {names:?}");
         };

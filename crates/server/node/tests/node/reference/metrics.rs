@@ -26,8 +26,10 @@ async fn metrics_reference_is_current() {
         let listed = labels.remove(&*name).unwrap_or_default();
         for sample in lines.filter(|line| !line.starts_with('#')) {
             let pairs = sample.split(['{', ',']);
-            let found = pairs.filter_map(|pair| Some(pair.split_once('=')?.0));
-            let found: BTreeSet<&str> = found.filter(|label| *label != "le").collect();
+            let found: BTreeSet<&str> = pairs
+                .filter_map(|pair| Some(pair.split_once('=')?.0))
+                .filter(|label| *label != "le")
+                .collect();
             assert_eq!(listed, found, "the labels of {name} in metrics.md");
         }
         let (listed, help) = (code_list(listed), cell(help));

@@ -64,8 +64,7 @@ pub(crate) fn code_spans(text: &str) -> impl Iterator<Item = &str> {
 
 /// Names as code spans, separated by commas.
 pub(crate) fn code_list(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    let spans = names.into_iter().map(|name| format!("`{}`", name.as_ref()));
-    spans.collect::<Vec<_>>().join(", ")
+    names.into_iter().map(|name| format!("`{}`", name.as_ref())).collect::<Vec<_>>().join(", ")
 }
 
 /// The section with this second-level heading.

@@ -24,8 +24,8 @@ fn folder(name: &str) -> PathBuf {
 /// Adds a crate, and the crates of this repository that it links.
 pub(crate) fn linked(name: &str, found: &mut BTreeSet<String>) {
     if name.starts_with("holdfast") && found.insert(name.to_owned()) {
-        let manifest = std::fs::read_to_string(folder(name).join("Cargo.toml")).unwrap();
-        let manifest: toml::Table = manifest.parse().unwrap();
+        let manifest: toml::Table =
+            std::fs::read_to_string(folder(name).join("Cargo.toml")).unwrap().parse().unwrap();
         let table = manifest.get("dependencies").and_then(toml::Value::as_table);
         for (dependency, _) in table.into_iter().flatten() {
             linked(dependency, found);

@@ -115,11 +115,12 @@ pub(crate) async fn run_job(
             return Ok(jobs::remove(txn, namespace, mount)?);
         };
         let kind = entry.kind(&base.kinds);
-        let job = kind.and_then(|kind| kind.jobs.iter().find(|job| job.name == name));
-        let job = job.ok_or_else(|| {
-            let text = "the leader's version does not have this job; upgrade all nodes";
-            Refusal::Invalid(text.to_owned())
-        })?;
+        let job = kind.and_then(|kind| kind.jobs.iter().find(|job| job.name == name)).ok_or_else(
+            || {
+                let text = "the leader's version does not have this job; upgrade all nodes";
+                Refusal::Invalid(text.to_owned())
+            },
+        )?;
         let ctx = &mut base.context(txn, lookups, namespace, &entry);
         let next = match job.run {
             JobFn::Confined(run) => run(&mut ctx.confined())?,

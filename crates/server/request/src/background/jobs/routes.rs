@@ -65,13 +65,15 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
             denies,
         };
         let all = there.unverified(|there| list(&mut there.confined_to(at.mount)))?;
-        let problems = all.into_iter().map(|status| RotationProblem {
-            namespace: at.namespace_path.to_owned(),
-            rotate_path: format!("{}{}", at.mount.path, status.rotate_path),
-            error: (status.state == "failing").then_some(status.error),
-            schedule_warning: status.schedule_warning,
-        });
-        let problems = problems.filter(|one| one.error.is_some() || one.schedule_warning.is_some());
+        let problems = all
+            .into_iter()
+            .map(|status| RotationProblem {
+                namespace: at.namespace_path.to_owned(),
+                rotate_path: format!("{}{}", at.mount.path, status.rotate_path),
+                error: (status.state == "failing").then_some(status.error),
+                schedule_warning: status.schedule_warning,
+            })
+            .filter(|one| one.error.is_some() || one.schedule_warning.is_some());
         found.rotations.extend(problems);
         Ok(())
     };

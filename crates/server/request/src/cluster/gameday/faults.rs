@@ -130,8 +130,10 @@ impl FaultRequest {
             _ => return Err(Refusal::field("kind", "must be isolate or block")),
         }
         let known = |id: &i64| Some(member(status, NodeId(u64::try_from(*id).ok()?))?.id.0);
-        let nodes = fields.integers("nodes").filter(|ids| !ids.is_empty());
-        let nodes = nodes.and_then(|ids| ids.iter().map(known).collect());
+        let nodes = fields
+            .integers("nodes")
+            .filter(|ids| !ids.is_empty())
+            .and_then(|ids| ids.iter().map(known).collect());
         let allowed = Duration::from_secs(1)..=FAULT_TIME_MAX;
         let duration = fields.duration("duration").filter(|time| allowed.contains(time));
         Ok(Self {
@@ -173,8 +175,9 @@ impl FaultRequest {
 }
 
 async fn check_address(address: &str, status: &ReplicaStatus) -> Result<(), Refusal> {
-    let blocked = HostPort::parse(address).filter(|_| address.len() <= ADDRESS_BYTES_MAX);
-    let blocked = blocked.ok_or_else(|| Refusal::field("address", "must be HOST:PORT"))?;
+    let blocked = HostPort::parse(address)
+        .filter(|_| address.len() <= ADDRESS_BYTES_MAX)
+        .ok_or_else(|| Refusal::field("address", "must be HOST:PORT"))?;
     for one in &status.members {
         for own in [&one.api_addr, &one.peer_addr] {
             if let Some(own) = HostPort::of(own)

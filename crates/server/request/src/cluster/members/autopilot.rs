@@ -140,8 +140,10 @@ pub(super) fn next(
         .members
         .iter()
         .filter(|member| (member.voter || plans.of(member.id.0).standby) && is_stable(member));
-    let replaced = in_place.filter_map(|member| plans.of(member.id.0).replaces);
-    let replaced = replaced.map(NodeId).find(|id| member(status, *id).is_some());
+    let replaced = in_place
+        .filter_map(|member| plans.of(member.id.0).replaces)
+        .map(NodeId)
+        .find(|id| member(status, *id).is_some());
     replaced.or_else(|| dead(status, seen, settings, now)).map(MemberChange::Remove)
 }
 
@@ -156,8 +158,8 @@ fn dead(
         return None;
     }
     let dead_after = Duration::from_millis(settings.dead_after_ms);
-    let voters = status.members.iter().filter(|member| member.voter);
-    let voters: Vec<NodeId> = voters.map(|member| member.id).collect();
+    let voters: Vec<NodeId> =
+        status.members.iter().filter(|member| member.voter).map(|member| member.id).collect();
     let healthy = voters.iter().filter(|id| seen.healthy_for(**id, now).is_some()).count();
     let rest = voters.len().saturating_sub(1);
     let min_quorum = settings.min_quorum.max(MIN_QUORUM);

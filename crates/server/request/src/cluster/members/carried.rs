@@ -148,8 +148,7 @@ pub(crate) async fn restore_members(
         invitations::continue_at(&mut txn, carried.next_id)?;
         plans::store(&mut txn, &carried.plans)?;
         let restored = authority::find(&mut txn)?.map(|known| (*known).clone());
-        let mut known = carried.authority.into_iter().chain(restored);
-        let trusted = known.find(is_trusted);
+        let trusted = carried.authority.into_iter().chain(restored).find(is_trusted);
         if let Some(own) = &trusted {
             restored_ca::cross_sign(&mut txn, own, own_state.discards_restored_ca())?;
         }

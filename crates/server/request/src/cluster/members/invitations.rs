@@ -124,9 +124,12 @@ pub(crate) fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
     if !(TTL_MIN..=TTL_MAX).contains(&ttl) {
         return Err(Refusal::field("ttl", "must be 1 minute to 7 days"));
     }
-    let replaces = call.fields.integer("replaces").map(u64::try_from);
-    let replaces =
-        replaces.transpose().map_err(|_| Refusal::field("replaces", "must be a node id"))?;
+    let replaces = call
+        .fields
+        .integer("replaces")
+        .map(u64::try_from)
+        .transpose()
+        .map_err(|_| Refusal::field("replaces", "must be a node id"))?;
     // A replacement takes the role of its predecessor, so that the quorum stays as it was planned.
     let standby = match (call.fields.boolean("standby"), replaces) {
         (None, Some(node)) => plans::load(ctx.txn)?.of(node).standby,
@@ -136,8 +139,8 @@ pub(crate) fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
     let tls_names = call.fields.texts("tls_names").unwrap_or_default();
     check_tls_names(tls_names, &authority.cluster)
         .map_err(|why| Refusal::field("tls_names", &why))?;
-    let fingerprint = Invitation::fingerprint(&authority.cert_pem);
-    let fingerprint = fingerprint.ok_or(Refusal::Internal("certificate authority"))?;
+    let fingerprint = Invitation::fingerprint(&authority.cert_pem)
+        .ok_or(Refusal::Internal("certificate authority"))?;
     let now_ms = ctx.now_ms();
     let mut all = load(ctx.txn)?;
     all.open.retain(|open| open.expires_ms > now_ms);
@@ -220,8 +223,7 @@ pub(super) fn guest(txn: &mut Txn, token: &Invitation) -> Result<Guest, Refusal>
 
 /// The further names that the creator of an invitation has granted. The new machine cannot ask for any.
 pub(super) fn tls_names(txn: &mut Txn, token: &Invitation) -> Result<Vec<String>, TxnError> {
-    let mut all = load(txn)?.tls_names.into_iter();
-    let found = all.find(|(id, _)| *id == token.id);
+    let found = load(txn)?.tls_names.into_iter().find(|(id, _)| *id == token.id);
     Ok(found.map(|(_, names)| names).unwrap_or_default())
 }
 

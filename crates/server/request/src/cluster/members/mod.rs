@@ -92,8 +92,11 @@ async fn change_member(
     plan: fn(Plan) -> Plan,
 ) -> Result<Reply, Refusal> {
     let given = fields.text("server_id").unwrap_or_default();
-    let id = given.strip_prefix("node-").unwrap_or(given).parse();
-    let id = id.map_err(|_| Refusal::field("server_id", "must be the id of a node"))?;
+    let id = given
+        .strip_prefix("node-")
+        .unwrap_or(given)
+        .parse()
+        .map_err(|_| Refusal::field("server_id", "must be the id of a node"))?;
     let status = base.barrier.replica().status();
     if !status.members.iter().any(|member| member.id.0 == id) {
         return Err(Refusal::field(
@@ -116,8 +119,7 @@ async fn change_member(
 
 /// `sys/cluster/join`. A new machine first gets its identity. When it runs with it, it names its node id and becomes a member.
 async fn join(base: &Base, own_state: &OwnState, fields: &Fields) -> Result<Reply, Refusal> {
-    let token = fields.text("token").and_then(Invitation::parse);
-    let token = token.ok_or(Refusal::Denied)?;
+    let token = fields.text("token").and_then(Invitation::parse).ok_or(Refusal::Denied)?;
     let txn = base.begin(Freshness::Stale, DEADLINE).await?;
     if !invitations::is_genuine(&txn, &token) {
         return Err(Refusal::Denied);
@@ -145,8 +147,7 @@ async fn identify(
     for _ in 0..TXN_ATTEMPTS_MAX {
         let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
         let status = base.barrier.replica().status();
-        let view = base.barrier.replica().view();
-        let view = view.map_err(|why| base.fault(&why))?;
+        let view = base.barrier.replica().view().map_err(|why| base.fault(&why))?;
         let highest = highest_id(&*view, &status).map_err(|why| base.fault(&why))?;
         let (plan, before) = invitations::redeem(&mut txn, token, &mut guest, highest)?;
         if status.members.len() >= NODES_MAX {
@@ -403,8 +404,8 @@ fn read_guest(request: &CertificateRequest, fields: &Fields) -> Result<Guest, Re
     if port(&peer_addr).is_none() {
         return Err(Refusal::field("peer_address", "must be HOST:PORT"));
     }
-    let host = api_host(&api_addr);
-    let host = host.ok_or_else(|| Refusal::field("api_address", "must be https://HOST:PORT"))?;
+    let host = api_host(&api_addr)
+        .ok_or_else(|| Refusal::field("api_address", "must be https://HOST:PORT"))?;
     // The leader confirms only the latter.
     if peer_addr.rsplit_once(':').map(|(host, _)| host) != Some(host) {
         let text = "must have the same host as peer_address";

@@ -88,8 +88,7 @@ pub(super) fn swap_chain(txn: &mut Txn, other: &mut Vec<String>) -> Result<(), T
 }
 
 fn sign(restored: &Authority, own: &Authority, now: Date) -> Result<String, Refusal> {
-    let signed = restored.open(now)?.cross_sign(&own.open(now)?);
-    signed.map_err(|why| Refusal::Invalid(why.to_string()))
+    restored.open(now)?.cross_sign(&own.open(now)?).map_err(|why| Refusal::Invalid(why.to_string()))
 }
 
 /// The certificates that follow a node's own, in PEM. Empty unless the CA has replaced another.

@@ -70,8 +70,7 @@ pub(crate) fn show_state(barrier: &Barrier, observed: &Observed) -> Result<Reply
         servers.insert(member.id.to_string(), shown);
     }
     let ids = |voter: bool| -> Vec<String> {
-        let members = status.members.iter();
-        let members = members.filter(|member| member.voter == voter);
+        let members = status.members.iter().filter(|member| member.voter == voter);
         members.map(|member| member.id.to_string()).collect()
     };
     let voters = ids(true);

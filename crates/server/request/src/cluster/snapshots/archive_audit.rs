@@ -219,8 +219,7 @@ impl<'a> AuditPass<'a> {
         // This comes first, because a leader may never get to the end of a long pass.
         (next.folder, next.chains) =
             (self.saver.destination.url(self.folder), walk.remembered(&self.anchor));
-        let stored = self.store(next).await;
-        stored.map_err(|why| why.to_string())?;
+        self.store(next).await.map_err(|why| why.to_string())?;
         // For the same reason, each pass begins somewhere else.
         let first = usize::try_from(self.now_ms % slices.len() as u64).unwrap_or_default();
         slices.rotate_left(first);

@@ -194,8 +194,8 @@ async fn send(bucket: &Bucket, path: &str, snapshot: SnapshotWriter) -> Result<S
     let sent = async {
         let mut source = Some((snapshot, Vec::new()));
         while let Some((snapshot, rest)) = source.take() {
-            let next = blocking(move || next_part(snapshot, rest)).await;
-            let (part, next) = next.map_err(text)??;
+            let (part, next) =
+                blocking(move || next_part(snapshot, rest)).await.map_err(text)??;
             source = next;
             upload.add(part).await.map_err(text)?;
         }
@@ -235,8 +235,8 @@ async fn read_back(bucket: &Bucket, path: &str) -> Result<Snapshot, String> {
     let checked = tokio::task::spawn_blocking(move || Snapshot::check(source));
     let mut from = 0;
     loop {
-        let part = bucket.read(path, None, from, PART_BYTES).await;
-        let part = part.map_err(|why| why.to_string())?;
+        let part =
+            bucket.read(path, None, from, PART_BYTES).await.map_err(|why| why.to_string())?;
         from += part.len() as u64;
         let is_last = part.is_empty();
         // The check ends early if the snapshot is damaged.
@@ -245,6 +245,5 @@ async fn read_back(bucket: &Bucket, path: &str) -> Result<Snapshot, String> {
         }
     }
     drop(sender);
-    let checked = checked.await.map_err(|_| "the task ended early".to_owned())?;
-    checked.map_err(|why| why.to_string())
+    checked.await.map_err(|_| "the task ended early".to_owned())?.map_err(|why| why.to_string())
 }

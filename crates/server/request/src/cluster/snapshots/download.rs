@@ -121,8 +121,8 @@ impl SavedFile {
         let Some(bucket) = &self.bucket else {
             return self.part(TAIL).await;
         };
-        let length = Box::pin(bucket.size(self.path_in(bucket)?)).await;
-        let length = length.map_err(|why| why.to_string())?;
+        let length =
+            Box::pin(bucket.size(self.path_in(bucket)?)).await.map_err(|why| why.to_string())?;
         self.part(length.saturating_sub(TAIL_BYTES)).await
     }
 

@@ -192,8 +192,7 @@ pub(crate) async fn begin(
         }
         Ok(start)
     };
-    let begun = timeout(time, beginning).await;
-    begun.unwrap_or(Err(FileError::BrokenOff))
+    timeout(time, beginning).await.unwrap_or(Err(FileError::BrokenOff))
 }
 
 fn beginning_of(start: &[u8]) -> Result<[u8; 32], SnapshotError> {

@@ -60,11 +60,13 @@ impl Snapshots {
         barrier: &Arc<Barrier>,
         client: &Client,
     ) -> Result<OpenSnapshot, Refusal> {
-        let parts = client.upload.as_ref().and_then(Upload::take);
-        let mut parts =
-            parts.ok_or_else(|| Refusal::Invalid("the body must be a snapshot".to_owned()))?;
-        let beginning = files::begin(&mut parts, BEGINNING_TIME, |_| true).await;
-        let beginning = beginning.map_err(not_received)?;
+        let mut parts = client
+            .upload
+            .as_ref()
+            .and_then(Upload::take)
+            .ok_or_else(|| Refusal::Invalid("the body must be a snapshot".to_owned()))?;
+        let beginning =
+            files::begin(&mut parts, BEGINNING_TIME, |_| true).await.map_err(not_received)?;
         let path = self.upload_path(barrier)?;
         let barrier = Arc::clone(barrier);
         let work = move || {

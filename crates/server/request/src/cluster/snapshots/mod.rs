@@ -95,8 +95,7 @@ impl Snapshots {
 
     fn turn_to_send(&self) -> Result<OwnedSemaphorePermit, Refusal> {
         let busy = || Refusal::Unavailable("this node already sends other snapshots".to_owned());
-        let turn = Arc::clone(&self.sending).try_acquire_owned();
-        turn.map_err(|_| busy())
+        Arc::clone(&self.sending).try_acquire_owned().map_err(|_| busy())
     }
 
     /// Sends a snapshot to the client.
@@ -171,8 +170,7 @@ impl Snapshots {
         {
             tracing::warn!(%error, "cannot resume outbound work after a restore");
         }
-        let is_paused = base.barrier.is_outbound_paused();
-        let is_paused = is_paused.map_err(|why| base.fault(&why))?;
+        let is_paused = base.barrier.is_outbound_paused().map_err(|why| base.fault(&why))?;
         let old_state = kept.exists().then(|| kept.display().to_string());
         let reply = Reply::json(json!({
             "index": restored.snapshot_index,
@@ -199,9 +197,11 @@ impl Snapshots {
     ) -> Result<(Snapshot, File), Refusal> {
         let busy = || Refusal::Unavailable("this node already receives other snapshots".to_owned());
         let uploads = &self.uploads;
-        let parts = client.upload.as_ref().and_then(Upload::take);
-        let mut parts =
-            parts.ok_or_else(|| Refusal::Invalid("the body must be a snapshot".to_owned()))?;
+        let mut parts = client
+            .upload
+            .as_ref()
+            .and_then(Upload::take)
+            .ok_or_else(|| Refusal::Invalid("the body must be a snapshot".to_owned()))?;
         let path = self.upload_path(barrier)?;
         let accepts = |beginning: &[u8; 32]| barrier.accepts_snapshot(beginning) == Ok(true);
         let (time, displaced) = if is_stranger {
@@ -214,8 +214,7 @@ impl Snapshots {
             () = displaced => return Err(busy()),
         };
         // After an interrupted restore, only clients who have that snapshot get here.
-        let place = is_stranger.then(|| uploads.take(client.ip()).ok_or_else(busy));
-        let place = place.transpose()?;
+        let place = is_stranger.then(|| uploads.take(client.ip()).ok_or_else(busy)).transpose()?;
         let barrier = Arc::clone(barrier);
         let received = blocking(move || files::receive(&barrier, &path, beginning, parts)).await?;
         drop(place);

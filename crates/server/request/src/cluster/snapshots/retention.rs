@@ -47,8 +47,7 @@ impl Series {
 
     /// Time and index in the name of a snapshot of this series. The first release wrote no index.
     pub(super) fn order<'a>(&self, name: &'a str) -> Option<(&'a str, u64)> {
-        let name = name.strip_prefix(&self.prefix)?.strip_suffix(EXTENSION)?;
-        let mut parts = name.splitn(3, '-');
+        let mut parts = name.strip_prefix(&self.prefix)?.strip_suffix(EXTENSION)?.splitn(3, '-');
         let time = parts.next()?;
         let index = parts.next().unwrap_or("0").parse().ok()?;
         let (after, after_index) = &self.owns_after;

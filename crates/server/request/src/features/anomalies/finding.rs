@@ -96,8 +96,7 @@ impl Finding {
     /// to list them, their directories count.
     fn expects(&self, secret: &Secret) -> bool {
         let directory = |one: &Secret| {
-            let parts = one.read_path.rsplit_once('/');
-            parts.map(|(directory, _)| directory.to_owned())
+            one.read_path.rsplit_once('/').map(|(directory, _)| directory.to_owned())
         };
         let is_beside = |one: &Secret| directory(one) == directory(secret);
         self.expected_ms > 0

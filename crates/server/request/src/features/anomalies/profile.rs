@@ -94,8 +94,7 @@ impl<T: Clone + PartialEq> Known<T> {
     fn usual(&self, day: u64) -> impl Iterator<Item = &T> {
         let latest = self.0.iter().map(|(_, last)| *last).max();
         let is_usual = move |last: u64| Some(last) == latest || last + FADE_DAYS > day;
-        let known = self.0.iter();
-        known.filter_map(move |(what, last)| is_usual(*last).then_some(what))
+        self.0.iter().filter_map(move |(what, last)| is_usual(*last).then_some(what))
     }
 
     fn has(&self, wanted: &T, day: u64) -> bool {
@@ -203,13 +202,9 @@ impl Profile {
     pub(super) fn instead_of(&self, reason: Reason, now: Moment) -> Vec<String> {
         let day = now.day;
         match reason {
-            Reason::Caller => {
-                let callers = self.callers.usual(day);
-                callers.map(|caller| caller.name.clone()).collect()
-            }
+            Reason::Caller => self.callers.usual(day).map(|caller| caller.name.clone()).collect(),
             Reason::Network => {
-                let networks = self.networks.usual(day);
-                networks.map(|network| network_text(*network)).collect()
+                self.networks.usual(day).map(|network| network_text(*network)).collect()
             }
             Reason::Hour => {
                 let mut hours: Vec<&u64> = self.hours.usual(day).collect();

@@ -157,8 +157,7 @@ impl Recent {
             self.bytes += bytes;
             *self.callers.entry(read.caller.clone()).or_default() += 1;
         }
-        let count = self.counts.entry(Arc::clone(&read));
-        let count = count.or_insert(Count { reads: 1, next: 1 });
+        let count = self.counts.entry(Arc::clone(&read)).or_insert(Count { reads: 1, next: 1 });
         count.next = (count.reads * 2).max(RATE_MIN);
         self.waiting.push_back(Seen {
             read,

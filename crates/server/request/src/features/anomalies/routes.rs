@@ -140,8 +140,8 @@ fn show(
     finding: &Finding,
     secrets: &[&Secret],
 ) -> Json {
-    let paths = secrets.iter();
-    let paths: Vec<String> = paths.map(|secret| format!("{below}{}", secret.path)).collect();
+    let paths: Vec<String> =
+        secrets.iter().map(|secret| format!("{below}{}", secret.path)).collect();
     json!({
         "id": id,
         "namespace": below,
@@ -199,8 +199,10 @@ fn read_config(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn write_config(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    let given = call.fields.duration("learning_time");
-    let given = given.ok_or_else(|| Refusal::field("learning_time", "is required"))?;
+    let given = call
+        .fields
+        .duration("learning_time")
+        .ok_or_else(|| Refusal::field("learning_time", "is required"))?;
     let learning_s = given.as_secs();
     if learning_s > LEARNING_S_MAX {
         return Err(Refusal::field("learning_time", "must be at most 90 days"));

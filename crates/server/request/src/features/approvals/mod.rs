@@ -174,8 +174,9 @@ pub(crate) fn reject(
     waiting: &Waiting,
 ) -> Result<(), Refusal> {
     if let Some(key) = tokens::key_of_accessor(txn, home, accessor)? {
-        let held = txn.load::<Held>(&wrapped_name(home, &key).with("request"))?;
-        let held = held.ok_or(Refusal::Internal("waiting request without its content"))?;
+        let held = txn
+            .load::<Held>(&wrapped_name(home, &key).with("request"))?
+            .ok_or(Refusal::Internal("waiting request without its content"))?;
         revoke_token(txn, &Content::of(&held)?.wrapping_token)?;
     }
     forget(txn, home, accessor, waiting)
@@ -351,13 +352,12 @@ impl Content {
     }
 
     fn of(held: &Held) -> Result<Self, Refusal> {
-        let content = serde_json::from_str(&held.content);
-        content.map_err(|_| Refusal::Internal("stored request"))
+        serde_json::from_str(&held.content).map_err(|_| Refusal::Internal("stored request"))
     }
 
     fn held(&self) -> Result<Held, Refusal> {
-        let content = serde_json::to_string(self);
-        let content = content.map_err(|_| Refusal::Internal("request cannot be stored"))?;
+        let content = serde_json::to_string(self)
+            .map_err(|_| Refusal::Internal("request cannot be stored"))?;
         Ok(Held { content })
     }
 }
@@ -383,8 +383,7 @@ fn shown(matched: &Matched, call: &Call) -> Result<String, Refusal> {
             Sensitivity::Sensitive => {
                 // Approvers must know where data goes. The path and query of an address often contain a token.
                 let is_address = name.ends_with("url");
-                let text = call.fields.text(name).filter(|_| is_address);
-                let origin = text.and_then(http::origin);
+                let origin = call.fields.text(name).filter(|_| is_address).and_then(http::origin);
                 Json::from(origin.unwrap_or_else(|| "(not shown)".to_owned()))
             }
         };
@@ -409,11 +408,9 @@ pub(crate) fn resume(
         let text = "the request of this wrapping token needed approval: unwrap it with the token that made the request; if you have logged in again since, ask again";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    let held = ctx.txn.load::<Held>(&content.with("request"))?;
-    let held = held.ok_or_else(invalid_token)?;
+    let held = ctx.txn.load::<Held>(&content.with("request"))?.ok_or_else(invalid_token)?;
     let content = Content::of(&held)?;
-    let path = CanonPath::parse(&content.path);
-    let path = path.map_err(|_| Refusal::Internal("stored request"))?;
+    let path = CanonPath::parse(&content.path).map_err(|_| Refusal::Internal("stored request"))?;
     let mut client =
         Client { wrap_ttl: ctx.client.wrap_ttl.or(content.wrap_ttl), ..ctx.client.clone() };
     // It belongs to the request that unwraps.
@@ -500,8 +497,12 @@ impl Waiting {
 /// Factors as a text, such as `1 approval by "leads" or "managers"`.
 pub(crate) fn list(factors: &[Factor]) -> String {
     let one = |factor: &Factor| {
-        let groups = factor.group_names.iter().chain(&factor.group_ids);
-        let groups: Vec<String> = groups.map(|group| format!("\"{group}\"")).collect();
+        let groups: Vec<String> = factor
+            .group_names
+            .iter()
+            .chain(&factor.group_ids)
+            .map(|group| format!("\"{group}\""))
+            .collect();
         let approvals = match factor.approvals {
             1 => "1 approval".to_owned(),
             count => format!("{count} approvals"),

@@ -173,8 +173,7 @@ fn text(accessor: &str, waiting: &Waiting) -> String {
         one_line(&super::list(&waiting.factors))
     );
     // In chats, these characters begin links and mentions.
-    let text = text.replace('&', "&amp;");
-    text.replace('<', "&lt;").replace('>', "&gt;")
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
 /// The requester's text as inline code, in which chats format nothing.

@@ -103,8 +103,7 @@ fn samples(pattern: &str) -> Vec<CanonPath> {
     if pattern.ends_with('*') {
         texts.push(format!("{pattern}/+/+/+/+/+/+/+/+"));
     }
-    let paths = texts.iter().filter_map(|text| CanonPath::parse(text).ok());
-    paths.collect()
+    texts.iter().filter_map(|text| CanonPath::parse(text).ok()).collect()
 }
 
 /// A pattern for paths that match both. `None` if there are none.
@@ -133,8 +132,7 @@ fn overlap(one: &str, other: &str) -> Option<String> {
 }
 
 fn split(pattern: &str) -> (&str, Option<&str>) {
-    let parts = pattern.split_once('/');
-    parts.map_or((pattern, None), |(first, rest)| (first, Some(rest)))
+    pattern.split_once('/').map_or((pattern, None), |(first, rest)| (first, Some(rest)))
 }
 
 #[cfg(test)]

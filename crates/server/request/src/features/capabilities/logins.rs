@@ -245,6 +245,5 @@ pub(super) fn call_route(
 }
 
 pub(super) fn texts<'a>(data: &'a Object, field: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    let list = data.get(field).and_then(Json::as_array);
-    list.into_iter().flatten().filter_map(Json::as_str)
+    data.get(field).and_then(Json::as_array).into_iter().flatten().filter_map(Json::as_str)
 }

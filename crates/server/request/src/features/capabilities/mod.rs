@@ -480,15 +480,13 @@ fn test_subject(ctx: &mut SysContext<'_>, fields: &Fields) -> Result<Subject, Re
     if !may_ask {
         return Err(Refusal::Denied);
     }
-    let covered = |subject: Subject| {
-        let is_covered = insight.covers(&subject);
-        is_covered.then_some(subject).ok_or(Refusal::Denied)
-    };
+    let covered =
+        |subject: Subject| insight.covers(&subject).then_some(subject).ok_or(Refusal::Denied);
     if !accessor.is_empty() {
         return covered(Subject::with_accessor(ctx, accessor)?);
     }
-    let home = namespaces::by_id(ctx.txn, ctx.namespace)?;
-    let home = home.ok_or(Refusal::Internal("unknown namespace"))?;
+    let home =
+        namespaces::by_id(ctx.txn, ctx.namespace)?.ok_or(Refusal::Internal("unknown namespace"))?;
     let mut subject = match Subject::entity(ctx, home, entity) {
         Err(Refusal::Denied) => return Err(Refusal::field("entity", "is unknown or disabled")),
         subject => subject?,
@@ -551,9 +549,12 @@ fn access(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         ControlFlow::Break(data) => data,
         ControlFlow::Continue(again) => return Ok(again),
     };
-    let applying = data["policies"].as_array().into_iter().flatten();
-    let applying: Vec<String> =
-        applying.filter_map(|policy| policy["policy"].as_str().map(str::to_owned)).collect();
+    let applying: Vec<String> = data["policies"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|policy| policy["policy"].as_str().map(str::to_owned))
+        .collect();
     let policies_read = policies::list(ctx.txn, ctx.namespace)?.len().min(POLICIES_MAX);
     let reads_left = READS_MAX.saturating_sub(policies_read);
     let mut logins = logins::holders(ctx, &applying, reads_left)?;
@@ -574,8 +575,8 @@ pub(crate) fn who(
     path: CanonPath,
 ) -> Result<ControlFlow<Object, Reply>, Refusal> {
     let any = [Operation::Read, Operation::Write, Operation::List];
-    let scope = namespaces::by_id(ctx.txn, ctx.namespace)?;
-    let scope = scope.ok_or(Refusal::Internal("unknown namespace"))?;
+    let scope =
+        namespaces::by_id(ctx.txn, ctx.namespace)?.ok_or(Refusal::Internal("unknown namespace"))?;
     let (path, matched) = routed(ctx, &scope, &Acl::root(), path, &any)?;
     let in_path = names(&path, matched.as_ref());
     let names = policies::list(ctx.txn, ctx.namespace)?;
@@ -589,8 +590,7 @@ pub(crate) fn who(
         }
     }
     let own = |record: &TokenRecord| -> Vec<String> {
-        let policies = record.policies.iter().filter(|own| applying.contains(own));
-        policies.cloned().collect()
+        record.policies.iter().filter(|own| applying.contains(own)).cloned().collect()
     };
     let wanted = |record: &TokenRecord| !own(record).is_empty();
     let mut all_tokens = true;
@@ -632,8 +632,7 @@ fn policy_on(
         return Ok(None);
     };
     let acl = Acl::new(vec![(name.into(), Arc::new(policy.outline()))]).with_names(names);
-    let rules = acl.rules_on(path);
-    let rules: Vec<Json> = rules.into_iter().map(shown_rule).collect();
+    let rules: Vec<Json> = acl.rules_on(path).into_iter().map(shown_rule).collect();
     Ok((!rules.is_empty())
         .then(|| json!({ "policy": name, "capabilities": acl.capabilities(path), "rules": rules })))
 }

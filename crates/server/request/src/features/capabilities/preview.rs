@@ -260,8 +260,8 @@ impl Preview {
         if !is_all || !next.is_empty() || entities.len() > HOLDERS_MAX {
             self.gap(TOO_MANY);
         }
-        let home = holdfast_contract::namespaces::by_id(ctx.txn, ctx.namespace)?;
-        let home = home.ok_or(Refusal::Internal("unknown namespace"))?;
+        let home = holdfast_contract::namespaces::by_id(ctx.txn, ctx.namespace)?
+            .ok_or(Refusal::Internal("unknown namespace"))?;
         for id in entities.iter().take(HOLDERS_MAX) {
             let mut subject = match Subject::entity(ctx, Arc::clone(&home), id) {
                 // The entity is disabled.

@@ -199,8 +199,11 @@ impl Feed {
         let Some(name) = records.first().map(|record| &record.name) else {
             return Ok(Vec::new());
         };
-        let id = name.segments().next().and_then(|id| id.parse().ok());
-        let id: MountId = id.ok_or(TxnError::Corrupt("key"))?;
+        let id: MountId = name
+            .segments()
+            .next()
+            .and_then(|id| id.parse().ok())
+            .ok_or(TxnError::Corrupt("key"))?;
         let Some((mount, false)) = mounts::by_id(txn, name.namespace(), id)? else {
             return Ok(Vec::new());
         };

@@ -101,8 +101,7 @@ fn subscribe(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn check_type(ctx: &SysContext<'_>, wanted: &str) -> Result<(), Refusal> {
     let sources = || ctx.kinds.iter().filter_map(|kind| kind.events);
     let mut types = sources().flat_map(|events| {
-        let operations = events.operations.iter();
-        operations.map(move |operation| format!("{}/{operation}", events.prefix))
+        events.operations.iter().map(move |operation| format!("{}/{operation}", events.prefix))
     });
     if types.any(|sent| pattern::matches(wanted, &sent)) {
         return Ok(());
@@ -118,8 +117,7 @@ fn check_type(ctx: &SysContext<'_>, wanted: &str) -> Result<(), Refusal> {
 /// The index after which events are sent. `None` if the given one is not from the cluster's present history.
 fn after(ctx: &SysContext<'_>, call: &Call) -> Result<Option<u64>, Refusal> {
     let now = ctx.txn.index();
-    let header = ctx.client.headers.get("x-vault-index");
-    let header = header.and_then(|value| value.to_str().ok());
+    let header = ctx.client.headers.get("x-vault-index").and_then(|value| value.to_str().ok());
     let Some(given) = call.fields.text("index").or(header) else {
         return Ok(Some(now));
     };

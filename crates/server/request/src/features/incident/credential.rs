@@ -160,8 +160,7 @@ fn of_token(ctx: &mut SysContext<'_>, key: String) -> Result<Selected, Refusal> 
     let mut complete = true;
     let tokens =
         tokens::with_descendants(ctx.txn, vec![key.clone()], TOKENS_MAX)?.reported(&mut complete);
-    let record = tokens.get(&key);
-    let record = record.ok_or(Refusal::Internal("valid token without a record"))?;
+    let record = tokens.get(&key).ok_or(Refusal::Internal("valid token without a record"))?;
     let mut credential = Credential {
         kind: "token",
         id: record.accessor.clone(),

@@ -61,9 +61,11 @@ pub(super) fn load(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Arc<Inci
 /// The id of the incident that was opened with a token's text.
 pub(super) fn of_token(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<String>, Refusal> {
     let all = all(ctx);
-    let found = ctx.txn.read_all_below::<Incident>(&all, ScanGuard::PointInTime)?;
-    let mut found = found.into_iter();
-    let found = found.find(|(_, incident)| incident.token_key == key);
+    let found = ctx
+        .txn
+        .read_all_below::<Incident>(&all, ScanGuard::PointInTime)?
+        .into_iter()
+        .find(|(_, incident)| incident.token_key == key);
     Ok(found.map(|(id, _)| id))
 }
 
@@ -136,14 +138,17 @@ pub(super) fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refu
         let mut left = PATHS_BYTES_MAX;
         let mut take = |field: &str, earlier: &[String], limit: usize| {
             let mut seen = BTreeSet::new();
-            let given = earlier.iter().chain(fields.texts(field).unwrap_or_default());
-            let given: Vec<&String> = given.filter(|path| seen.insert(*path)).collect();
+            let given: Vec<&String> = earlier
+                .iter()
+                .chain(fields.texts(field).unwrap_or_default())
+                .filter(|path| seen.insert(*path))
+                .collect();
             let fits = |path: &&String| {
                 left = left.saturating_sub(path.len());
                 left > 0
             };
-            let taken = given.iter().copied().take(limit).take_while(fits);
-            let taken: Vec<String> = taken.cloned().collect();
+            let taken: Vec<String> =
+                given.iter().copied().take(limit).take_while(fits).cloned().collect();
             incident.truncated |= taken.len() < given.len();
             taken
         };
@@ -225,8 +230,8 @@ pub(super) fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
 
 /// A lease that still exists.
 fn lease(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<LeakedLease>, Refusal> {
-    let own = namespaces::by_id(ctx.txn, ctx.namespace)?;
-    let own = own.ok_or(Refusal::Internal("unknown namespace"))?;
+    let own =
+        namespaces::by_id(ctx.txn, ctx.namespace)?.ok_or(Refusal::Internal("unknown namespace"))?;
     let Ok(path) = CanonPath::parse(id) else {
         return Ok(None);
     };

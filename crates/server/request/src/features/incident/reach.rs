@@ -188,8 +188,7 @@ fn of_path(ctx: &mut SysContext<'_>, path: &str) -> Result<Reply, Refusal> {
     let mut all_leases = true;
     let found = leases::first_below(ctx.txn, namespace, mount, &rest, LEASES_MAX)?
         .reported(&mut all_leases);
-    let below = engine.namespace.below(ctx.namespace_path);
-    let below = below.unwrap_or_default();
+    let below = engine.namespace.below(ctx.namespace_path).unwrap_or_default();
     let lease = |id: &leases::LeaseId| {
         let id = format!("{}{}", engine.mount.path, id.path);
         show_lease(below, &id)
@@ -221,8 +220,8 @@ pub(super) fn find_engine(
     ctx: &mut SysContext<'_>,
     path: &CanonPath,
 ) -> Result<Option<(Engine, String)>, Refusal> {
-    let own = namespaces::by_id(ctx.txn, ctx.namespace)?;
-    let own = own.ok_or(Refusal::Internal("unknown namespace"))?;
+    let own =
+        namespaces::by_id(ctx.txn, ctx.namespace)?.ok_or(Refusal::Internal("unknown namespace"))?;
     let Ok((namespace, mount, rest)) = namespaces::find_mount(ctx.txn, own, path)? else {
         return Ok(None);
     };
@@ -285,8 +284,8 @@ fn add_stored(
         }
         found => found?,
     };
-    let rotated = rotations(ctx, engine)?.into_iter();
-    let rotated: BTreeSet<String> = rotated.map(|status| status.read_path).collect();
+    let rotated: BTreeSet<String> =
+        rotations(ctx, engine)?.into_iter().map(|status| status.read_path).collect();
     for StoredSecret { read_path, read_ms } in found {
         let path = format!("{}{read_path}", engine.path);
         if rotated.contains(&read_path) || !credential.may_read(&path) {

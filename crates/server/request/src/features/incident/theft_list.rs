@@ -44,10 +44,12 @@ struct Listing {
 
 pub(super) fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let only: Option<StolenKind> = parsed(call, "kind")?;
-    let theft = Theft::load(ctx)?.filter(|theft| !theft.cut_offs_ms.is_empty());
-    let theft = theft.ok_or_else(|| {
-        Refusal::Invalid("no theft is being tracked; run `holdfast incident theft open`".to_owned())
-    })?;
+    let theft =
+        Theft::load(ctx)?.filter(|theft| !theft.cut_offs_ms.is_empty()).ok_or_else(|| {
+            Refusal::Invalid(
+                "no theft is being tracked; run `holdfast incident theft open`".to_owned(),
+            )
+        })?;
     let earlier = ctx.progress::<Listing>();
     let mut listing = match earlier
         .filter(|it| (it.theft.salt, &it.theft.cut_offs_ms) == (theft.salt, &theft.cut_offs_ms))
@@ -153,9 +155,11 @@ impl Listing {
         let HeldSecret { kind, path, note, remedy, .. } = secret;
         let mut item = StolenItem { path, note, remedy };
         if let Some((purge, path)) = deleted {
-            let mount = self.deleted.entry(purge.fields.to_string());
-            let mount =
-                mount.or_insert(StolenItem { path, note: String::new(), remedy: Some(purge) });
+            let mount = self.deleted.entry(purge.fields.to_string()).or_insert(StolenItem {
+                path,
+                note: String::new(),
+                remedy: Some(purge),
+            });
             // A purge would end neither, and would destroy the means to replace them.
             if !kind.outlives_deletion() && kind != StolenKind::CaKeys {
                 return;

@@ -91,8 +91,10 @@ fn put(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Refusal> 
         0 => mount.max_ttl_s(),
         own => own.min(mount.max_ttl_s()),
     };
-    let last_ms = given.issued_ms.saturating_add(max_s.saturating_mul(1000));
-    let last_ms = last_ms.min(given.last_ms.unwrap_or(u64::MAX));
+    let last_ms = given
+        .issued_ms
+        .saturating_add(max_s.saturating_mul(1000))
+        .min(given.last_ms.unwrap_or(u64::MAX));
     lease.last_ms = last_ms.max(lease.expires_ms);
     let now_ms = ctx.now_ms();
     if lease.token_key.is_empty() {

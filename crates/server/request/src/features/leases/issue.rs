@@ -28,8 +28,11 @@ pub(crate) fn lease(
         let text = "token has no uses left after this request, so a leased secret would be revoked at once";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    let handlers = ctx.mount.kind(ctx.kinds).and_then(|kind| kind.leases);
-    let handlers = handlers.ok_or(Refusal::Internal("mount kind without leases"))?;
+    let handlers = ctx
+        .mount
+        .kind(ctx.kinds)
+        .and_then(|kind| kind.leases)
+        .ok_or(Refusal::Internal("mount kind without leases"))?;
     let mut random = [0; 16];
     ctx.txn.fill_random(&mut random);
     let path = format!("{}/{:032x}", call.path.as_str(), u128::from_be_bytes(random));

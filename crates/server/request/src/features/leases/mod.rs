@@ -422,8 +422,10 @@ fn issuer(
     let Some((mount, _)) = mounts::by_id(txn, namespace, mount)? else {
         return Ok(None);
     };
-    let handlers = mount.kind(&base.kinds).and_then(|kind| kind.leases);
-    let handlers = handlers.ok_or(Refusal::Internal("mount kind without leases"))?;
+    let handlers = mount
+        .kind(&base.kinds)
+        .and_then(|kind| kind.leases)
+        .ok_or(Refusal::Internal("mount kind without leases"))?;
     Ok(Some((mount, handlers)))
 }
 

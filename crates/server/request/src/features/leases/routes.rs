@@ -245,8 +245,7 @@ fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if tokens::is_of_tokens(id) && tokens::find(ctx, id)?.is_some() {
         return Err(invalid("tokens cannot be renewed through this endpoint"));
     }
-    let found = find_lease(ctx, id)?;
-    let (mount, lease) = found.ok_or_else(|| invalid("lease not found"))?;
+    let (mount, lease) = find_lease(ctx, id)?.ok_or_else(|| invalid("lease not found"))?;
     let now_ms = ctx.stamp_ms();
     if lease.state != LeaseState::Active || lease.expires_ms <= now_ms {
         return Err(invalid("lease expired"));
@@ -264,8 +263,10 @@ fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(invalid("past the max TTL, cannot renew"));
     }
     let left_s = end_ms.saturating_sub(begun_ms).div_ceil(1000);
-    let handlers = mount.kind(ctx.kinds).and_then(|kind| kind.leases);
-    let handlers = handlers.ok_or(Refusal::Internal("mount kind without leases"))?;
+    let handlers = mount
+        .kind(ctx.kinds)
+        .and_then(|kind| kind.leases)
+        .ok_or(Refusal::Internal("mount kind without leases"))?;
     // If the commit fails afterwards, the secret is still removed when the lease expires.
     ctx.lookups.changes = true;
     (handlers.renew)(&mut ctx.confined_to(&mount), &lease, left_s)?;

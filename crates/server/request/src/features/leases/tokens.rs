@@ -42,8 +42,7 @@ pub(super) fn list(
         let wanted = |lease: &TokenLease| lease.id.starts_with(prefix);
         let (found, is_last) = leases.next_page(ctx.txn, &mut search.cursor, wanted)?;
         let names = found.iter().filter_map(|lease| {
-            let rest = lease.id.strip_prefix(prefix)?;
-            rest.split_inclusive('/').next().map(str::to_owned)
+            lease.id.strip_prefix(prefix)?.split_inclusive('/').next().map(str::to_owned)
         });
         search.names.extend(names);
         if search.names.len() > LIST_KEYS_MAX {

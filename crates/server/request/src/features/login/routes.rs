@@ -33,8 +33,8 @@ fn validate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let Some((mount, false)) = mounts::by_id(ctx.txn, ctx.namespace, pending.mount)? else {
         return Err(Refusal::Denied);
     };
-    let path = CanonPath::parse(&pending.path);
-    let path = path.map_err(|_| Refusal::Internal("path of a pending login"))?;
+    let path = CanonPath::parse(&pending.path)
+        .map_err(|_| Refusal::Internal("path of a pending login"))?;
     let mut reply = Reply::none();
     let mut ctx = ctx.on_mount(&mount);
     let kind = mount.kind(ctx.kinds);

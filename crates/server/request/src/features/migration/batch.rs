@@ -41,8 +41,10 @@ pub(super) fn import(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
         return Err(Refusal::field("items", &text));
     }
     let progress = ctx.lookups.progress.as_deref();
-    let progress = progress.and_then(|progress| progress.downcast_ref::<Progress>());
-    let mut progress = progress.cloned().unwrap_or_default();
+    let mut progress = progress
+        .and_then(|progress| progress.downcast_ref::<Progress>())
+        .cloned()
+        .unwrap_or_default();
     if run.is_dry {
         progress.verdicts = dry_run(ctx, &run, &lines)?;
         ctx.txn.discard_writes();
@@ -56,8 +58,8 @@ pub(super) fn import(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
             return Ok(Reply { progress: Some(Arc::new(progress)), ..Reply::again() });
         }
     }
-    let verdicts = progress.verdicts.iter();
-    let verdicts: Vec<String> = verdicts.map(|one| json!(one).to_string()).collect();
+    let verdicts: Vec<String> =
+        progress.verdicts.iter().map(|one| json!(one).to_string()).collect();
     Ok(Reply::json(json!({ "verdicts": verdicts.join("\n") })))
 }
 

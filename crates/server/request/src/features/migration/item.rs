@@ -86,8 +86,9 @@ pub(super) fn apply(
     }
     let mut is_new_mount = false;
     if !mount.is_builtin() {
-        let migrated = ctx.txn.load::<Migrated>(&migration::mount_name(mount.id))?;
-        let Some(migrated) = migrated
+        let Some(migrated) = ctx
+            .txn
+            .load::<Migrated>(&migration::mount_name(mount.id))?
             .filter(|known| known.digest == item.mount_digest && known.version == mount.version)
         else {
             return Ok(Verdict::Blocked);
@@ -153,8 +154,9 @@ fn deletes_own_data(ctx: &mut SysContext<'_>, item: &Item) -> Result<bool, Refus
         let stays = old.is_auth() || item.data["accessor"].as_str() == Some(old.accessor.as_str());
         return Ok(!stays && ctx.txn.contains(&migration::own_data_name(old.id))?);
     }
-    let name = item.key.strip_prefix("namespaces/");
-    let Some(name) = name.filter(|_| item.remove && item.import.is_empty()) else {
+    let Some(name) =
+        item.key.strip_prefix("namespaces/").filter(|_| item.remove && item.import.is_empty())
+    else {
         return Ok(false);
     };
     let path = format!("{}{name}", ctx.namespace_path);

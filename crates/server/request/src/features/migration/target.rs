@@ -31,15 +31,13 @@ pub(super) enum Target<'a> {
 
 impl<'a> Target<'a> {
     pub(super) fn of(ctx: &SysContext<'_>, name: &str, key: &'a str) -> Result<Self, Refusal> {
-        let kind = ctx.mount.kind(ctx.kinds);
-        let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;
+        let kind = ctx.mount.kind(ctx.kinds).ok_or(Refusal::Internal("unknown mount kind"))?;
         let mut privileged = kind.sys_imports.iter().copied().flatten();
         if let Some(import) = privileged.find(|import| import.name == name) {
             return Ok(Self::SysImport(import, key));
         }
         if !name.is_empty() {
-            let mut imports = kind.imports.iter().copied().flatten();
-            let found = imports.find(|import| import.name == name);
+            let found = kind.imports.iter().copied().flatten().find(|import| import.name == name);
             return found
                 .map(|import| Self::Import(import, key))
                 .ok_or_else(|| {
@@ -166,8 +164,7 @@ fn written(kind: &Kind, path: &CanonPath) -> Result<Matched, Refusal> {
 }
 
 fn body(data: &Json) -> Result<Object, Refusal> {
-    let body = data.as_object().cloned();
-    body.ok_or_else(|| invalid("its data is not a JSON object"))
+    data.as_object().cloned().ok_or_else(|| invalid("its data is not a JSON object"))
 }
 
 /// Unlike a request, fails for an unknown field: it may be a restriction.

@@ -241,8 +241,7 @@ fn covers(pattern: &str, path: &str) -> bool {
     let after = |start: &str| {
         let mut rest = path.chars();
         let mut start = start.chars().flat_map(char::to_lowercase);
-        let begins = start.all(|wanted| rest.next() == Some(wanted));
-        begins.then_some(rest.as_str())
+        start.all(|wanted| rest.next() == Some(wanted)).then_some(rest.as_str())
     };
     match (pattern.strip_suffix('*'), pattern.strip_suffix('/')) {
         (Some(start), _) => after(start).is_some(),
@@ -325,8 +324,11 @@ fn full_path(request: &Request) -> Cow<'_, str> {
     match request.given_namespace() {
         "" => request.path.as_str().into(),
         namespace => {
-            let segments = namespace.split('/').filter(|segment| !segment.is_empty());
-            let segments: Vec<&str> = segments.chain([request.path.as_str()]).collect();
+            let segments: Vec<&str> = namespace
+                .split('/')
+                .filter(|segment| !segment.is_empty())
+                .chain([request.path.as_str()])
+                .collect();
             segments.join("/").into()
         }
     }
@@ -480,8 +482,11 @@ fn changed_rates(before: &ByNamespace, now: &ByNamespace) -> BTreeSet<(Namespace
     let mut changed = BTreeSet::new();
     for (path, (id, old)) in before {
         let new = now.get(path).map(|(_, new)| new);
-        let names = old.rates.iter().map(|quota| &quota.name);
-        let names = names.filter(|name| old.rate(name) != new.and_then(|new| new.rate(name)));
+        let names = old
+            .rates
+            .iter()
+            .map(|quota| &quota.name)
+            .filter(|name| old.rate(name) != new.and_then(|new| new.rate(name)));
         changed.extend(names.map(|name| (*id, Arc::clone(name))));
     }
     changed

@@ -302,8 +302,7 @@ fn list_rates(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn read_rate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let quotas = load(ctx)?;
     let mut rates = quotas.rates.iter();
-    let quota = rates.find(|quota| *quota.name == *call.param("name"));
-    let quota = quota.ok_or(Refusal::NotFound)?;
+    let quota = rates.find(|quota| *quota.name == *call.param("name")).ok_or(Refusal::NotFound)?;
     let grouping = quotas.grouping(&quota.name);
     Ok(Reply::json(json!({
         "name": *quota.name,
@@ -322,8 +321,11 @@ fn read_rate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn write_rate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut quotas = load(ctx)?;
     let name = name(call)?;
-    let known = quotas.rates.iter().position(|quota| *quota.name == *name);
-    let known = known.map(|at| quotas.rates.remove(at));
+    let known = quotas
+        .rates
+        .iter()
+        .position(|quota| *quota.name == *name)
+        .map(|at| quotas.rates.remove(at));
     // As in Vault, a write replaces the quota. Without `path` that would apply it to the whole
     // namespace, so such a write changes only the fields that it has.
     let replaces = call.fields.has("path");
@@ -427,13 +429,11 @@ fn list_leases(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn read_leases(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let quotas = load(ctx)?;
     let mut leases = quotas.leases.iter();
-    let quota = leases.find(|quota| quota.name == call.param("name"));
-    let quota = quota.ok_or(Refusal::NotFound)?;
-    let limit = limits::get(ctx.txn, ctx.namespace, quota.namespace, &quota.scope)?;
-    let limit = limit.ok_or(Refusal::NotFound)?;
+    let quota = leases.find(|quota| quota.name == call.param("name")).ok_or(Refusal::NotFound)?;
+    let limit = limits::get(ctx.txn, ctx.namespace, quota.namespace, &quota.scope)?
+        .ok_or(Refusal::NotFound)?;
     let namespace = namespaces::by_id(ctx.txn, quota.namespace)?.ok_or(Refusal::NotFound)?;
-    let below = namespace.below(ctx.namespace_path).unwrap_or_default();
-    let mut path = below.to_owned();
+    let mut path = namespace.below(ctx.namespace_path).unwrap_or_default().to_owned();
     if let Some(id) = quota.scope.mount()
         && let Some((mount, _)) = mounts::by_id(ctx.txn, quota.namespace, id)?
     {
@@ -510,8 +510,11 @@ fn count(txn: &mut Txn, (namespace, scope): (NamespaceId, &Scope)) -> Result<u64
 fn write_leases(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut quotas = load(ctx)?;
     let name = name(call)?;
-    let known = quotas.leases.iter().position(|quota| quota.name == name);
-    let known = known.map(|at| quotas.leases.remove(at));
+    let known = quotas
+        .leases
+        .iter()
+        .position(|quota| quota.name == name)
+        .map(|at| quotas.leases.remove(at));
     let moves = ["path", "role", "inheritable"];
     let moves = moves.iter().any(|field| call.fields.has(field));
     let (namespace, scope) = match &known {
@@ -523,8 +526,9 @@ fn write_leases(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
         return Err(Refusal::field("path", "has a lease count quota already"));
     }
     let max = call.fields.integer("max_leases").and_then(|max| u64::try_from(max).ok());
-    let max = max.filter(|max| *max > 0);
-    let max = max.ok_or_else(|| Refusal::field("max_leases", "must be a positive number"))?;
+    let max = max
+        .filter(|max| *max > 0)
+        .ok_or_else(|| Refusal::field("max_leases", "must be a positive number"))?;
     if let Some(known) = known.filter(|known| !same(known)) {
         limits::remove(ctx.txn, ctx.namespace, known.namespace, &known.scope)?;
     }

@@ -25,8 +25,9 @@ pub(super) fn requested(
     if header("x-vault-wrap-format").map(str::trim) != Some("jwt") {
         return Ok(None);
     }
-    let address = header("x-forwarded-proto").zip(header("host"));
-    let address = address.map(|(scheme, host)| format!("{scheme}://{host}"));
+    let address = header("x-forwarded-proto")
+        .zip(header("host"))
+        .map(|(scheme, host)| format!("{scheme}://{host}"));
     let mut id = [0; 32];
     txn.fill_random(&mut id);
     let now_s = txn.checked_date(txn.stamp_ms())?.unix_s();

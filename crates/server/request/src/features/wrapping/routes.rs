@@ -80,8 +80,7 @@ struct Found {
 
 fn find(ctx: &mut SysContext<'_>, call: &Call) -> Result<Found, Refusal> {
     let invalid = || Refusal::Invalid("wrapping token is not valid or does not exist".to_owned());
-    let given = call.fields.text("token").map(str::trim);
-    let given = given.filter(|token| !token.is_empty());
+    let given = call.fields.text("token").map(str::trim).filter(|token| !token.is_empty());
     let own = ctx.caller.map(|caller| caller.token.expose(ctx.txn));
     let token = given.or(own).ok_or_else(invalid)?.to_owned();
     let (record, name) = find_wrapping_token(ctx.txn, &token)?.ok_or_else(invalid)?;

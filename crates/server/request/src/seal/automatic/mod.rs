@@ -84,8 +84,7 @@ pub(crate) fn share_names(
 }
 
 pub(crate) async fn automatic_seals(base: &Base) -> Result<Reply, Refusal> {
-    let reports = base.barrier.seal_reports().await;
-    let reports = reports.map_err(|why| base.fault(&why))?;
+    let reports = base.barrier.seal_reports().await.map_err(|why| base.fault(&why))?;
     let node_id = base.barrier.replica().status().node.0;
     let calendar = base.clock_status()?.calendar;
     let seals = reports.iter().map(|report| shown_report(&calendar, report)).collect();

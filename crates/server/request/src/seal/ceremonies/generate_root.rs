@@ -123,8 +123,10 @@ pub(super) async fn update_root(
 /// The nonce ensures that the share then goes to the ceremony that was checked.
 async fn check_otp(base: &Base, nonce: &str, given: &str) -> Result<(), Refusal> {
     let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
-    let open = Ceremony::open(&mut txn, KIND)?.into_iter().find(|open| open.nonce() == nonce);
-    let open = open.ok_or_else(|| Refusal::field("nonce", "is not that of a pending attempt"))?;
+    let open = Ceremony::open(&mut txn, KIND)?
+        .into_iter()
+        .find(|open| open.nonce() == nonce)
+        .ok_or_else(|| Refusal::field("nonce", "is not that of a pending attempt"))?;
     match &open.task {
         Task::GenerateRoot { otp, .. } if otp.as_bytes().ct_eq(given.as_bytes()).into() => Ok(()),
         _ => Err(Refusal::field(

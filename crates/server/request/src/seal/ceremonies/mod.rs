@@ -74,8 +74,7 @@ fn has_first_share(base: &Base, fields: &Fields) -> Result<bool, Refusal> {
     if share.is_empty() {
         return Ok(false);
     }
-    let checked = base.barrier.check_share(share);
-    checked.map(|()| true).map_err(|why| refused_share(base, why))
+    base.barrier.check_share(share).map(|()| true).map_err(|why| refused_share(base, why))
 }
 
 /// Adds the share in `key` to the ceremony with this nonce, or to any if it is empty.
@@ -86,8 +85,7 @@ async fn contribute(
     fields: &Fields,
     from: Option<IpAddr>,
 ) -> Result<Contribution, Refusal> {
-    let share = fields.text("key");
-    let share = share.ok_or_else(|| Refusal::field("key", "is required"))?;
+    let share = fields.text("key").ok_or_else(|| Refusal::field("key", "is required"))?;
     let contributed = base.barrier.contribute(kind, nonce, share, from).await;
     contributed.map_err(|why| not_contributed(base, why))
 }

@@ -85,10 +85,9 @@ pub(crate) async fn pending(host: &dyn CeremonyHost) -> Result<Json, Refusal> {
         progress = host.peer_progress().get(base).await;
     }
     progress.push(own_progress(base)?);
-    let plans = progress.iter().map(|one| &one["recovery"]);
-    let plans = plans.filter(|plan| !has_leader && plan.is_object());
-    let status = base.barrier.seal_status();
-    let status = status.map_err(|why| base.fault(&why))?;
+    let plans =
+        progress.iter().map(|one| &one["recovery"]).filter(|plan| !has_leader && plan.is_object());
+    let status = base.barrier.seal_status().map_err(|why| base.fault(&why))?;
     let mut pending = Vec::new();
     let sealed = sealed_nodes(&base.barrier, status.sealed);
     if status.initialized && !sealed.is_empty() {

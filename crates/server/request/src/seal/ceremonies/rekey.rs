@@ -42,8 +42,7 @@ fn shown_rekey(
         "pgp_fingerprints": null, "backup": false, "verification_required": false,
     });
     if let Some((open, new)) = open.and_then(|open| Some((open, new_shares(open)?))) {
-        let progress = barrier.ceremony_progress(open);
-        let (progress, required) = progress.unwrap_or((0, required));
+        let (progress, required) = barrier.ceremony_progress(open).unwrap_or((0, required));
         shown["nonce"] = Json::from(open.nonce());
         shown["started"] = Json::from(true);
         shown["t"] = Json::from(new.threshold);
@@ -168,8 +167,7 @@ async fn replace_shares(
 }
 
 pub(super) fn verify_status(base: &Base) -> Result<Reply, Refusal> {
-    let verification = Verification::find(&mut base.begin_local()?)?;
-    let verification = verification.ok_or_else(no_verification)?;
+    let verification = Verification::find(&mut base.begin_local()?)?.ok_or_else(no_verification)?;
     Ok(Reply::bare(shown_verification(&verification)))
 }
 

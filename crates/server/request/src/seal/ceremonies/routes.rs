@@ -278,9 +278,10 @@ fn decode_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
     ctx.require_root_namespace()?;
     let text = |name| call.fields.text(name).unwrap_or_default();
     let (encoded, otp) = (text("encoded_token"), text("otp"));
-    let decoded =
-        BASE64_STANDARD_NO_PAD.decode(encoded).or_else(|_| BASE64_STANDARD.decode(encoded));
-    let decoded = decoded.map_err(|_| Refusal::field("encoded_token", "must be base64"))?;
+    let decoded = BASE64_STANDARD_NO_PAD
+        .decode(encoded)
+        .or_else(|_| BASE64_STANDARD.decode(encoded))
+        .map_err(|_| Refusal::field("encoded_token", "must be base64"))?;
     if decoded.len() != otp.len() {
         return Err(Refusal::field("otp", "has another length than the token"));
     }

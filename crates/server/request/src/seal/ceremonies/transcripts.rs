@@ -111,8 +111,7 @@ pub(crate) fn with_progress(mut shown: Json, config: &SealConfig, all: &[Partici
 
 fn line(transcript: &Transcript) -> Result<String, Refusal> {
     let parse = |text: &str| {
-        let parsed = serde_json::from_str::<Json>(text);
-        parsed.map_err(|_| Refusal::Internal("transcript"))
+        serde_json::from_str::<Json>(text).map_err(|_| Refusal::Internal("transcript"))
     };
     let fingerprints = |sets: &[[u8; 16]]| sets.iter().map(hex::encode).collect::<Vec<_>>();
     let mut result = parse(&transcript.result)?;
@@ -147,7 +146,7 @@ pub(crate) fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal>
         &lines,
         ctx.txn.date(ctx.stamp_ms()).unix_ms(),
         |text| authority.map(|authority| authority.sign(text)).transpose(),
-    );
-    let signed = signed.map_err(|_| Refusal::Internal("certificate authority"))?;
+    )
+    .map_err(|_| Refusal::Internal("certificate authority"))?;
     Ok(Reply::json(json!({ "file": signed.file(&lines) })))
 }

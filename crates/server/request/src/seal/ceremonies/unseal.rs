@@ -16,8 +16,12 @@ pub(crate) async fn unseal(
 ) -> Result<Reply, Refusal> {
     if base.barrier.replica().is_removed() {
         // Its shares would never count.
-        let why = base.barrier.replica().status().trouble();
-        let why = why.unwrap_or_else(|| "this node was removed from the cluster".to_owned());
+        let why = base
+            .barrier
+            .replica()
+            .status()
+            .trouble()
+            .unwrap_or_else(|| "this node was removed from the cluster".to_owned());
         return Err(Refusal::Invalid(why));
     }
     let share = fields.text("key");
@@ -32,10 +36,10 @@ pub(crate) async fn unseal(
             .iter()
             .map(|id| u64::try_from(*id).ok().map(NodeId))
             .collect::<Option<_>>()
-            .filter(|_| nodes.len() <= NODES_MAX);
-        let ids = ids.ok_or_else(|| {
-            Refusal::field("nodes", &format!("must be at most {NODES_MAX} node IDs"))
-        })?;
+            .filter(|_| nodes.len() <= NODES_MAX)
+            .ok_or_else(|| {
+                Refusal::field("nodes", &format!("must be at most {NODES_MAX} node IDs"))
+            })?;
         base.barrier.submit_share_for(share, from, ids).await
     };
     let status = status.map_err(|why| refused_share(base, why))?;

@@ -208,8 +208,7 @@ pub(crate) async fn prove(
 ) -> Result<Reply, Refusal> {
     let text = |name| fields.text(name).unwrap_or_default();
     let by = if let Some(share) = fields.text("key") {
-        let presented = base.barrier.participant_of(share);
-        presented.map_err(|why| refused_share(base, why))?
+        base.barrier.participant_of(share).map_err(|why| refused_share(base, why))?
     } else {
         let challenge = text("challenge");
         if let Some(reply) = relay::to_issuer(base, challenge, request).await? {

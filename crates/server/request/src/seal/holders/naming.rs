@@ -110,8 +110,7 @@ impl NewHolders {
     /// To whom the shares in the response are encrypted: `unnamed`, or a key of each holder that other tools can use.
     pub(crate) fn recipients<'a>(&'a self, unnamed: &'a [Recipient]) -> Vec<&'a Recipient> {
         let first = self.0.iter().filter_map(|(holder, _)| {
-            let found = holder.keys.iter().find(|(kind, _)| *kind != "passkey");
-            found.map(|(_, key)| key)
+            holder.keys.iter().find(|(kind, _)| *kind != "passkey").map(|(_, key)| key)
         });
         first.chain(unnamed).collect()
     }
@@ -125,27 +124,31 @@ impl NewHolders {
     /// Lets the cluster keep each share, encrypted to all keys of its holder.
     pub(crate) fn enroll(&self, txn: &mut Txn, shares: &[Share]) -> Result<(), TxnError> {
         txn.key_admin().enroll_shares(shares, |txn, context| {
-            let holders = self.0.iter().zip(shares).map(|((holder, line), share)| {
-                let keys = holder.keys.iter().map(|(kind, key)| {
-                    let encrypted = match key.x25519() {
-                        Some(key) => txn.encrypt_to_holder(context, &key, &share.to_bytes())?,
-                        None => key.encrypt(share.to_hex().as_bytes()).ok()?,
+            let holders: Option<_> = self
+                .0
+                .iter()
+                .zip(shares)
+                .map(|((holder, line), share)| {
+                    let keys = holder.keys.iter().map(|(kind, key)| {
+                        let encrypted = match key.x25519() {
+                            Some(key) => txn.encrypt_to_holder(context, &key, &share.to_bytes())?,
+                            None => key.encrypt(share.to_hex().as_bytes()).ok()?,
+                        };
+                        Some(HeldKey {
+                            kind: (*kind).to_owned(),
+                            recipient: key.fingerprint(),
+                            encrypted,
+                        })
+                    });
+                    let holder = KeyHolder {
+                        name: holder.name.clone(),
+                        fingerprint: holder.fingerprint(),
+                        share: share.index(),
+                        keys: keys.collect::<Option<_>>()?,
                     };
-                    Some(HeldKey {
-                        kind: (*kind).to_owned(),
-                        recipient: key.fingerprint(),
-                        encrypted,
-                    })
-                });
-                let holder = KeyHolder {
-                    name: holder.name.clone(),
-                    fingerprint: holder.fingerprint(),
-                    share: share.index(),
-                    keys: keys.collect::<Option<_>>()?,
-                };
-                Some((holder, line.clone()))
-            });
-            let holders: Option<_> = holders.collect();
+                    Some((holder, line.clone()))
+                })
+                .collect();
             holders.ok_or(TxnError::Invariant("a key that was checked cannot encrypt"))
         })
     }

@@ -56,8 +56,7 @@ async fn ask(
     wait: Duration,
 ) -> Result<Json, Refusal> {
     let question = Zeroizing::new(serde_json::to_vec(question).expect("it is JSON"));
-    let answer = base.barrier.relay(node, &question, wait).await;
-    let answer = answer.and_then(|bytes| {
+    let answer = base.barrier.relay(node, &question, wait).await.and_then(|bytes| {
         serde_json::from_slice(&bytes).map_err(|_| "its answer is malformed".to_owned())
     });
     let lost = |why| {
@@ -86,9 +85,9 @@ pub(crate) async fn to_node(
     if node == Some(status.node) {
         return Ok(None);
     }
-    let node = node.filter(|node| status.members.iter().any(|member| member.id == *node));
-    let node =
-        node.ok_or_else(|| Refusal::field(field, "is not that of a node of this cluster"))?;
+    let node = node
+        .filter(|node| status.members.iter().any(|member| member.id == *node))
+        .ok_or_else(|| Refusal::field(field, "is not that of a node of this cluster"))?;
     let path = request.path.as_str().trim_end_matches('/').to_owned();
     let question = RelayedQuestion::Post(path, request.body.clone(), request.client.address);
     Ok(Some(Reply::bare(ask(base, node, &question, RELAY_TIME_MAX).await?)))

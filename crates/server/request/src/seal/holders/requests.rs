@@ -39,8 +39,7 @@ struct HolderRequest {
 /// `sys/ceremonies/challenge`.
 pub(crate) fn challenge(base: &Base) -> Result<Reply, Refusal> {
     let config = crate::seal::recipients::initialized(base)?;
-    let issued = base.barrier.issue_challenge();
-    let (challenge, key) = issued.map_err(|why| base.fault(&why))?;
+    let (challenge, key) = base.barrier.issue_challenge().map_err(|why| base.fault(&why))?;
     Ok(Reply::bare(json!({
         "cluster_id": config.cluster.to_string(),
         "cluster_name": config.cluster_name,
@@ -74,9 +73,8 @@ pub(crate) async fn answer(
     let (challenge, recipient) = (text("challenge"), text("recipient"));
     // Anyone can call this, and parsing a PGP key is expensive.
     let is_short = recipient.len() < 100;
-    let key = is_short.then(|| Recipient::parse(recipient).ok()?.x25519());
-    let key =
-        (key.flatten()).ok_or_else(|| Refusal::field("recipient", "must be an age recipient"))?;
+    let key = (is_short.then(|| Recipient::parse(recipient).ok()?.x25519()).flatten())
+        .ok_or_else(|| Refusal::field("recipient", "must be an age recipient"))?;
     let message = decoded("message", text("message"))?;
     if let Some(reply) = relay::to_issuer(base, challenge, request).await? {
         return Ok(reply);
@@ -85,8 +83,10 @@ pub(crate) async fn answer(
     let cluster = roster.config.cluster.to_string();
     let context = HolderContext::request(&cluster, challenge);
     // Only the owner of a key learns whether it is a holder's.
-    let opened = base.barrier.decrypt_holder_request(&context, &key, &message);
-    let opened = opened.map_err(|why| Refusal::field("message", &why.to_string()))?;
+    let opened = base
+        .barrier
+        .decrypt_holder_request(&context, &key, &message)
+        .map_err(|why| Refusal::field("message", &why.to_string()))?;
     let stranger = "this key belongs to no key holder of this cluster: no rekey has added it yet, or one has replaced it";
     let (_, holder, held) = (roster.config.held_with(recipient).next())
         .ok_or_else(|| Refusal::Invalid(stranger.to_owned()))?;
@@ -100,8 +100,10 @@ pub(crate) async fn answer(
     let result = match asked.action.as_str() {
         "status" => Json::Null,
         "prove" => {
-            let mut own = roster.config.held_with(recipient);
-            let own = own.find(|(seal, ..)| hex::encode(seal.shares.set_id()) == asked.set_id);
+            let own = roster
+                .config
+                .held_with(recipient)
+                .find(|(seal, ..)| hex::encode(seal.shares.set_id()) == asked.set_id);
             let share = own.map_or(holder.share, |(_, holder, _)| holder.share);
             let by = custody::verify(base, challenge, &asked.set_id, share, &asked.signature)?;
             custody::record(base, by, recipient, &held.kind).await?;
@@ -113,8 +115,10 @@ pub(crate) async fn answer(
     status["you"] = json!({ "name": holder.name, "kind": held.kind });
     let reply = json!({ "status": status, "result": result }).to_string();
     let context = HolderContext::reply(&cluster, challenge);
-    let reply = base.barrier.encrypt_holder_reply(&context, &key, reply.as_bytes());
-    let reply = reply.map_err(|_| Refusal::Internal("reply to a key holder"))?;
+    let reply = base
+        .barrier
+        .encrypt_holder_reply(&context, &key, reply.as_bytes())
+        .map_err(|_| Refusal::Internal("reply to a key holder"))?;
     Ok(Reply::bare(json!({ "reply": BASE64_STANDARD.encode(reply) })))
 }
 

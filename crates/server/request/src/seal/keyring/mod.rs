@@ -166,8 +166,7 @@ pub(crate) async fn keyring_round(barrier: &Barrier) -> Result<(), Refusal> {
 }
 
 async fn keyring_step(barrier: &Barrier, walk: &mut Walk) -> Result<Then, Refusal> {
-    let begun = barrier.begin_local();
-    let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
+    let mut txn = barrier.begin_local().map_err(|why| Refusal::Unavailable(why.to_string()))?;
     // A restore brings back records of old terms, and the numbers of terms can then repeat.
     if walk.unseal != txn.unseal().number() {
         *walk = Walk { unseal: txn.unseal().number(), ..Walk::default() };

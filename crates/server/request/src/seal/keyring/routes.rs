@@ -173,8 +173,7 @@ fn set_schedule(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
 fn status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let terms = ctx.txn.key_terms();
-    let in_use = terms.iter().filter(|term| term.is_in_use());
-    let in_use: Vec<Json> = in_use
+    let in_use: Vec<Json> = terms.iter().filter(|term| term.is_in_use())
         .map(|term| json!({ "term": term.term, "install_time": rfc3339(ctx.txn.date(term.created_ms)) }))
         .collect();
     let active = terms.last().map_or(0, |term| term.term);

@@ -75,10 +75,8 @@ fn add(
 ) {
     let routes = || kind.routes.iter().copied().flatten();
     let path = |route: &Route| format!("{mount}/{}", route.pattern.replace("*}", "}"));
-    let has_read = |route: &&Route| {
-        let mut methods = route.methods.iter();
-        methods.any(|method| method.operation == Operation::Read)
-    };
+    let has_read =
+        |route: &&Route| route.methods.iter().any(|method| method.operation == Operation::Read);
     let readable: BTreeSet<String> = routes().filter(has_read).map(path).collect();
     for route in routes() {
         for method in route.methods {

@@ -314,8 +314,7 @@ path \"{END}\" {{ capabilities = [\"delete\", \"sudo\"] }}"
     let id = role_id(&cluster).await;
     let (kept, _) = secret_id(&cluster, json!({})).await;
     let (destroyed, accessor) = secret_id(&cluster, json!({})).await;
-    let parts = node.0.barrier().snapshot().unwrap();
-    let snapshot = parts.flat_map(Result::unwrap).collect();
+    let snapshot = node.0.barrier().snapshot().unwrap().flat_map(Result::unwrap).collect();
     let path = format!("{ROLE}/secret-id-accessor/destroy");
     let body = json!({ "secret_id_accessor": accessor });
     cluster.post(&path, body).await;

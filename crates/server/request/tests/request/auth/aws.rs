@@ -37,15 +37,14 @@ fn mac(key: &[u8], text: &str) -> Vec<u8> {
 
 /// AWS's signature, version 4.
 fn signature(key: &str, headers: &BTreeMap<String, String>, signed: &str, body: &str) -> String {
-    let lines = signed.split(';').map(|name| format!("{name}:{}\n", headers[name]));
-    let lines: String = lines.collect();
+    let lines: String =
+        signed.split(';').map(|name| format!("{name}:{}\n", headers[name])).collect();
     let body = hex(&Sha256::digest(body));
     let request = format!("POST\n/\n\n{lines}\n{signed}\n{body}");
     let scope = "20260101/us-east-1/sts/aws4_request";
     let digest = hex(&Sha256::digest(request));
     let text = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{digest}", headers["x-amz-date"]);
-    let parts = scope.split('/');
-    let key = parts.fold(format!("AWS4{key}").into_bytes(), |key, part| mac(&key, part));
+    let key = scope.split('/').fold(format!("AWS4{key}").into_bytes(), |key, part| mac(&key, part));
     hex(&mac(&key, &text))
 }
 

@@ -57,8 +57,7 @@ fn resources() -> Vec<(String, Json)> {
 
 async fn open() -> (TestCluster, Shared) {
     let (microsoft, mut config) = microsoft::start().await;
-    let known = resources().into_iter();
-    let known = known.map(|(path, body)| (path.to_lowercase(), body));
+    let known = resources().into_iter().map(|(path, body)| (path.to_lowercase(), body));
     microsoft.lock().unwrap().resources = known.collect();
     config.as_object_mut().unwrap().remove("subscription_id");
     config["resource"] = json!(AUDIENCE);

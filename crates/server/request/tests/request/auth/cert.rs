@@ -252,8 +252,7 @@ async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
     loop {
         if let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") {
             let head = String::from_utf8_lossy(&bytes[..end]).to_lowercase();
-            let mut headers = head.lines();
-            let length = headers.find_map(|line| line.strip_prefix("content-length: "));
+            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
             let whole = end + 4 + length.unwrap().parse::<usize>().unwrap();
             if bytes.len() >= whole {
                 return bytes[end + 4..whole].to_vec();

@@ -64,8 +64,7 @@ impl Shown {
 async fn enable(cluster: &TestCluster) {
     cluster.set_time_ms(NOW_MS).await;
     let body = json!({ "type": "device" });
-    let enabled = cluster.post("sys/auth/device", body);
-    enabled.await;
+    cluster.post("sys/auth/device", body).await;
 }
 
 async fn open() -> TestCluster {
@@ -175,10 +174,7 @@ async fn repeated_requests_write_nothing_that_delays_a_revocation() {
     cluster.set_time_ms(NOW_MS + 30_000).await;
     let again = device.enroll(&cluster.node, &code).await.unwrap();
     assert_eq!(again["expire_time"], first["expire_time"]);
-    let renew = async || {
-        let renewed = device.send(&cluster.node, "auth/device/renew", json!({}));
-        renewed.await
-    };
+    let renew = async || device.send(&cluster.node, "auth/device/renew", json!({})).await;
     expect_text(renew().await, "less than a minute ago");
     cluster.set_time_ms(NOW_MS + 90_000).await;
     expect_ok(renew().await);
@@ -304,8 +300,7 @@ async fn restore_keeps_devices_revoked() {
     let made = cluster.post("auth/device/invite/kept", settings).await;
     let code = made.data.unwrap()["code"].as_str().unwrap().to_owned();
     kept.enroll(&cluster.node, &code).await.unwrap();
-    let parts = node.0.barrier().snapshot().unwrap();
-    let snapshot = parts.flat_map(Result::unwrap).collect();
+    let snapshot = node.0.barrier().snapshot().unwrap().flat_map(Result::unwrap).collect();
     expect_ok(cluster.delete(DEVICE).await);
     cluster.set_time_ms(NOW_MS + 60_000).await;
     restore(&cluster, &node, snapshot).await;

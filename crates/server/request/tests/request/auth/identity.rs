@@ -43,8 +43,7 @@ async fn cluster() -> (TestCluster, String) {
     let root = &cluster.root;
     cluster.node.post(root, "sys/auth/directory", body).await;
     let mounts = cluster.node.data(root, "sys/auth").await;
-    let accessor = mounts["directory/"]["accessor"].as_str().unwrap();
-    let accessor = accessor.to_owned();
+    let accessor = mounts["directory/"]["accessor"].as_str().unwrap().to_owned();
     for name in ["one", "two"] {
         let text = format!("path \"kv/{name}\" {{ capabilities = [\"create\", \"update\"] }}");
         cluster.policy(&cluster.node, name, &text).await;

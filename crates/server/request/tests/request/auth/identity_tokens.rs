@@ -27,8 +27,7 @@ async fn fixture() -> Fixture {
     let policy = "path \"identity/oidc/*\" { capabilities = [\"read\", \"update\"] }";
     cluster.policy(node, "default", policy).await;
     let body = json!({ "name": "ann" });
-    let auth = node.post("", "auth/directory/login", body).await.auth;
-    let auth = auth.unwrap();
+    let auth = node.post("", "auth/directory/login", body).await.auth.unwrap();
     let settings = [
         ("key/main", json!({ "algorithm": "ES256", "allowed_client_ids": "*" })),
         ("scope/user", json!({ "template": "{\"username\": {{identity.entity.name}} }" })),
@@ -85,8 +84,8 @@ impl Fixture {
     async fn user_info(&self, token: &Json) -> (u16, Map<String, Json>) {
         let token = token.as_str().unwrap();
         let path = format!("{PROVIDER}/userinfo");
-        let reply = self.cluster.other.read(token, &path).await;
-        let reply = reply.unwrap_or_else(|why| panic!("{why}"));
+        let reply =
+            self.cluster.other.read(token, &path).await.unwrap_or_else(|why| panic!("{why}"));
         (reply.status.unwrap_or(200), reply.data.unwrap())
     }
 }
@@ -190,8 +189,7 @@ async fn identity_token_verifies_until_its_key_is_retired() {
     node.post(root, rotate, json!({ "verification_ttl": "1h" })).await;
     let keys = node.data("", "identity/oidc/.well-known/keys").await;
     let ids = |keys: &Map<String, Json>| -> Vec<String> {
-        let keys = keys["keys"].as_array().unwrap().iter();
-        keys.map(|key| key["kid"].to_string()).collect()
+        keys["keys"].as_array().unwrap().iter().map(|key| key["kid"].to_string()).collect()
     };
     assert_eq!(ids(&keys)[0], ids(&published)[1], "the next key was published before");
     assert_eq!((ids(&keys).len(), introspect().await), (3, json!(true)));

@@ -336,8 +336,12 @@ async fn workspace() -> Double {
             return (200, json!({ "access_token": "granted" }));
         }
         assert!(received.headers.contains("Bearer granted"));
-        let request = received.line.strip_prefix("GET /admin/directory/v1/");
-        let (request, _) = request.unwrap().split_once("&fields=").unwrap();
+        let (request, _) = received
+            .line
+            .strip_prefix("GET /admin/directory/v1/")
+            .unwrap()
+            .split_once("&fields=")
+            .unwrap();
         let group = |email: &str| json!({ "groups": [{ "email": email }] });
         match request {
             "groups?userKey=alice" => (200, json!({ "nextPageToken": "2" })),

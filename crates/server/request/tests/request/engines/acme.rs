@@ -268,8 +268,7 @@ async fn account_stays_valid_when_the_cluster_moves() {
     client.account = Some(header(&made, "location"));
     let moved = "https://new.example.com/v1/pki";
     let settings = json!({ "path": moved });
-    let changed = cluster.node.post(&cluster.root, "pki/config/cluster", settings);
-    changed.await;
+    cluster.node.post(&cluster.root, "pki/config/cluster", settings).await;
 
     let shown = client.post(&format!("{moved}/roles/web/acme/orders"), "").await;
     assert_eq!(body(&shown), json!({ "orders": [] }));

@@ -315,8 +315,10 @@ async fn revoked_token_changes_nothing_after_a_slow_connection() {
     let slow = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = slow.local_addr().unwrap().port();
     let mut settings = postgres_settings(&server);
-    let url = settings["connection_url"].as_str().unwrap();
-    let url = url.replace(&server.port.to_string(), &port.to_string());
+    let url = settings["connection_url"]
+        .as_str()
+        .unwrap()
+        .replace(&server.port.to_string(), &port.to_string());
     settings["connection_url"] = json!(url);
     settings["verify_connection"] = json!(false);
     node.post(root, "db/config/main", settings).await;

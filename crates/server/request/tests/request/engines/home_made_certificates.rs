@@ -17,8 +17,7 @@ async fn open() -> Option<TestCluster> {
 /// Writes a new connection, which makes the engine log in.
 async fn connect(cluster: &TestCluster, settings: Json) -> Result<(), String> {
     drop(cluster.delete("db/config/main").await);
-    let written = cluster.write("db/config/main", settings).await;
-    written.map(drop).map_err(|refusal| refusal.to_string())
+    cluster.write("db/config/main", settings).await.map(drop).map_err(|refusal| refusal.to_string())
 }
 
 fn postgres(server: &DatabaseServer, host: &str, sslmode: &str, ca: &str) -> Json {

@@ -182,8 +182,7 @@ async fn each_right_is_needed() {
         assert_eq!(current.is_ok(), *text == "deleted versions", "{text}");
     }
     // Without rights, neither mounts nor secrets can be told from missing ones.
-    let stranger = cluster.token_with(r#"path "kv/x" { policy = "read" }"#);
-    let stranger = stranger.await;
+    let stranger = cluster.token_with(r#"path "kv/x" { policy = "read" }"#).await;
     for from in ["one/a", "one/none", "none/a"] {
         let refused = node.write(&stranger, COPY, paths(from, "kv/b")).await;
         expect_text(refused, "a policy must allow access");

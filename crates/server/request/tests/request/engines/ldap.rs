@@ -78,8 +78,11 @@ async fn accounts(directory: &Directory) -> (usize, usize) {
         ..Search::default()
     };
     let found = connection.search(&search).await.unwrap();
-    let members = found.iter().flat_map(|entry| entry.texts("member"));
-    let members = members.filter(|member| member.starts_with("cn=v_")).count();
+    let members = found
+        .iter()
+        .flat_map(|entry| entry.texts("member"))
+        .filter(|member| member.starts_with("cn=v_"))
+        .count();
     (found.len() - 1, members)
 }
 

@@ -35,8 +35,8 @@ pub(crate) fn openssl_status(
 ) -> Option<(bool, String)> {
     let mut command = Command::new("openssl");
     command.args(arguments.split(' ')).current_dir(directory);
-    let output = holdfast_skip::are_installed(&["/usr/bin/openssl"]).then(|| command.output())?;
-    let output = output.unwrap();
+    let output =
+        holdfast_skip::are_installed(&["/usr/bin/openssl"]).then(|| command.output())?.unwrap();
     let shown = [output.stdout, output.stderr].concat();
     let shown = String::from_utf8_lossy(&shown).into_owned();
     Some((output.status.success(), shown))
@@ -62,9 +62,7 @@ pub(crate) fn accepts(root: &str, leaf: &str, chain: &str, name: &'static str) -
         WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
     let name = ServerName::try_from(name).unwrap();
     let intermediates = [der(chain)];
-    let result =
-        verifier.verify_server_cert(&der(leaf), &intermediates, &name, &[], UnixTime::now());
-    result.is_ok()
+    verifier.verify_server_cert(&der(leaf), &intermediates, &name, &[], UnixTime::now()).is_ok()
 }
 
 /// A cluster with a root CA in the mount `pki`, and the root's response.

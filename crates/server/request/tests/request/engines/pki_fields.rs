@@ -26,8 +26,7 @@ pub(super) fn csr(change: impl FnOnce(&mut CertificateParams)) -> String {
     let mut params = CertificateParams::new(["a.example.com".to_owned()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, "a.example.com");
     change(&mut params);
-    let request = params.serialize_request(&KeyPair::generate().unwrap());
-    request.unwrap().pem().unwrap()
+    params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap()
 }
 
 fn constrained_ca() -> Json {

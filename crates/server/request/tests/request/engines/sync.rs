@@ -119,8 +119,8 @@ impl Copies {
 
 fn status(answer: &Json) -> String {
     let associated = answer["associated_secrets"].as_object().unwrap();
-    let all = associated.values();
-    let all: Vec<&str> = all.map(|one| one["sync_status"].as_str().unwrap()).collect();
+    let all: Vec<&str> =
+        associated.values().map(|one| one["sync_status"].as_str().unwrap()).collect();
     all.join(",")
 }
 

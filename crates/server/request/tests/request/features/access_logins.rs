@@ -22,8 +22,7 @@ async fn post(cluster: &TestCluster, path: &str, body: Json) {
 }
 
 fn paths(data: &Map<String, Json>) -> Vec<&str> {
-    let logins = data["logins"].as_array().unwrap().iter();
-    logins.map(|login| login["path"].as_str().unwrap()).collect()
+    data["logins"].as_array().unwrap().iter().map(|login| login["path"].as_str().unwrap()).collect()
 }
 
 #[tokio::test]

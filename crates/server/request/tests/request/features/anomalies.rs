@@ -49,8 +49,7 @@ async fn findings(cluster: &TestCluster, token: &str) -> Vec<Json> {
 }
 
 fn texts(findings: &[Json]) -> Vec<&str> {
-    let texts = findings.iter().map(|one| one["text"].as_str().unwrap());
-    texts.collect()
+    findings.iter().map(|one| one["text"].as_str().unwrap()).collect()
 }
 
 #[tokio::test]

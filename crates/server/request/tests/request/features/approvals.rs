@@ -61,8 +61,7 @@ impl Office {
         let (mut tokens, mut entities) = (Vec::new(), Vec::new());
         for name in ["ann", "bob", "cid", "dan"] {
             let body = json!({ "name": name });
-            let auth = node.post("", "auth/directory/login", body).await.auth;
-            let auth = auth.unwrap();
+            let auth = node.post("", "auth/directory/login", body).await.auth.unwrap();
             tokens.push(auth.client_token);
             entities.push(auth.entity_id);
         }
@@ -471,8 +470,8 @@ async fn approvers_see_settings_that_decide_rights() {
         let asked = office.ask(ANN, Write, path, json!({ field: given })).await;
         let body = json!({ "accessor": asked.accessor });
         let request = "sys/control-group/request";
-        let shown = office.cluster.node.post(&office.tokens[BOB], request, body);
-        let shown = shown.await.data.unwrap();
+        let shown =
+            office.cluster.node.post(&office.tokens[BOB], request, body).await.data.unwrap();
         assert_eq!(shown["request_data"][field], expected);
     }
 }

@@ -450,8 +450,11 @@ async fn approved_request_names_approvers_and_reason() {
     node.post(root, "identity/group/name/leads", members).await;
     let [ann, bob] = [&people[0], &people[1]];
     let body = json!({ "meta": { "reason": "INC-7" } });
-    let asked = node.post(&ann.client_token, "auth/token/create/prod", body);
-    let asked = asked.await.wrap.expect("a wrapping token");
+    let asked = node
+        .post(&ann.client_token, "auth/token/create/prod", body)
+        .await
+        .wrap
+        .expect("a wrapping token");
     let body = json!({ "accessor": asked.accessor });
     node.post(&bob.client_token, "sys/control-group/authorize", body).await;
     let body = json!({ "token": asked.token });

@@ -27,8 +27,8 @@ async fn subscribe(node: &Node, token: &str, query: &str) -> Stream {
 /// The next event as `TYPE PATH`, or `compacted`, with the index of the message.
 async fn next(stream: &mut Stream) -> Result<(String, String), Refusal> {
     loop {
-        let notice = timeout(Duration::from_secs(20), stream.next()).await;
-        let notice = notice.expect("a message in time")?;
+        let notice =
+            timeout(Duration::from_secs(20), stream.next()).await.expect("a message in time")?;
         let text = match notice.news {
             News::Event(event) => format!("{} {}", event.event_type, event.change.path),
             News::Compacted => "compacted".to_owned(),
@@ -224,8 +224,7 @@ async fn useless_subscriptions_are_refused() {
         (root, "json=true&index=7", "\"index\""),
         (&blind, "json=true", "\"subscribe\""),
     ] {
-        let refused = try_subscribe(node, token, query).await.err();
-        let text = refused.expect("a refusal").to_string();
+        let text = try_subscribe(node, token, query).await.err().expect("a refusal").to_string();
         assert!(text.contains(reason), "{text}");
     }
     let allowed: Json = json!({ "policies": ["default"] });

@@ -52,16 +52,14 @@ fn body(items: &[Json], flag: &str) -> Json {
 }
 
 fn lines(text: &Json) -> Vec<Json> {
-    let lines = text.as_str().unwrap().lines();
-    lines.map(|line| serde_json::from_str(line).unwrap()).collect()
+    text.as_str().unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 /// The outcomes, separated by spaces.
 async fn import(cluster: &TestCluster, items: &[Json], flag: &str) -> String {
     let data = cluster.post(IMPORT, body(items, flag)).await.data.unwrap();
     let verdicts = lines(&data["verdicts"]);
-    let outcomes = verdicts.iter().map(|one| one["outcome"].as_str().unwrap());
-    outcomes.collect::<Vec<_>>().join(" ")
+    verdicts.iter().map(|one| one["outcome"].as_str().unwrap()).collect::<Vec<_>>().join(" ")
 }
 
 #[track_caller]

@@ -189,8 +189,12 @@ async fn target_in_the_parent_is_named_only_to_a_token_that_works_there() {
     let token = cluster.post("auth/token/create", json!({})).await.auth.unwrap();
     let rules = json!({ "policy": r#"path "*" { capabilities = ["update"] }"# });
     cluster.post("team/sys/policies/acl/all", rules).await;
-    let tenant = cluster.post("team/auth/token/create", json!({ "policies": ["all"] }));
-    let tenant = tenant.await.auth.unwrap().client_token;
+    let tenant = cluster
+        .post("team/auth/token/create", json!({ "policies": ["all"] }))
+        .await
+        .auth
+        .unwrap()
+        .client_token;
     for (path, body) in [
         ("team/auth/token/revoke", json!({ "token": token.client_token.as_str() })),
         ("team/auth/token/revoke-accessor", json!({ "accessor": token.accessor })),

@@ -48,8 +48,14 @@ async fn write_all(cluster: &TestCluster, requests: &[(&str, Json)]) {
 #[tokio::test]
 async fn every_kind_of_mount_says_what_it_holds() {
     let cluster = TestCluster::open().await;
-    let silent = cluster.node.0.kinds().iter().filter(|kind| kind.held.is_none());
-    let silent: Vec<_> = silent.map(|kind| kind.name).collect();
+    let silent: Vec<_> = cluster
+        .node
+        .0
+        .kinds()
+        .iter()
+        .filter(|kind| kind.held.is_none())
+        .map(|kind| kind.name)
+        .collect();
     assert_eq!(silent.len(), 4, "only the doubles may be silent: {silent:?}");
 }
 

@@ -152,8 +152,7 @@ async fn responses_report_maximum_age_of_state() {
     let read = async |freshness| {
         cluster.replica.set_age_ms(120_000);
         let path = "kv/absent";
-        let answer = cluster.node.answer(&cluster.root, Read, path, json!({}), freshness);
-        answer.await.age_ms
+        cluster.node.answer(&cluster.root, Read, path, json!({}), freshness).await.age_ms
     };
     // The local state is too old, so the node asks the leader first.
     let bounded = read(Freshness::BoundedMs(2_000)).await;

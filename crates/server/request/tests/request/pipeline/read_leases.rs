@@ -35,8 +35,7 @@ impl Replica for Holder {
             let keys = reads.prefixes.iter();
             let scanned = keys.flat_map(|key| view.scan_keys(key, key, usize::MAX).unwrap());
             let keys = scanned.chain(reads.keys.iter().cloned());
-            let rows = keys.map(|key| (view.written_at(&key).unwrap(), key));
-            rows.collect::<Vec<_>>()
+            keys.map(|key| (view.written_at(&key).unwrap(), key)).collect::<Vec<_>>()
         };
         (!reads.everything || now.index == index)
             && reads.changes_at_ms.is_none_or(|ms| now.time_ms < ms)
@@ -141,8 +140,7 @@ impl Leased {
 
     async fn ask(&self, node: &Node, (operation, path): (Operation, &str)) -> Response {
         let result = node.call(&self.token, operation, path, json!({})).await;
-        let data = result.map(|reply| reply.data);
-        data.map_err(|refusal| refusal.to_string())
+        result.map(|reply| reply.data).map_err(|refusal| refusal.to_string())
     }
 
     /// The request is local while another write and a tick are pending, and sees a pending change.

@@ -121,8 +121,7 @@ fn lease_of(owner: &str) -> Lease {
 
 fn state_of(cluster: &TestCluster, owner: &str) -> Option<LeaseState> {
     let mut txn = cluster.other.0.barrier().begin_local().unwrap();
-    let found = leases::load(&mut txn, ROOT, &LeaseId::of(&lease_of(owner))).unwrap();
-    found.map(|lease| lease.state)
+    leases::load(&mut txn, ROOT, &LeaseId::of(&lease_of(owner))).unwrap().map(|lease| lease.state)
 }
 
 #[tokio::test]

@@ -86,8 +86,7 @@ pub(crate) async fn failures(cluster: &TestCluster, task: &str) -> u64 {
     let data = cluster.other.data(&cluster.root, "sys/metrics").await;
     let name = format!("holdfast_background_failures_total{{task=\"{task}\"}} ");
     let mut lines = data["text"].as_str().unwrap().lines();
-    let count = lines.find_map(|line| line.strip_prefix(&name));
-    count.unwrap().parse().unwrap()
+    lines.find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
 }
 
 #[tokio::test]

@@ -18,8 +18,7 @@ pub(super) struct Holders {
 }
 
 pub(super) fn texts(list: &Json) -> Vec<String> {
-    let texts = list.as_array().unwrap().iter();
-    texts.map(|text| text.as_str().unwrap().to_owned()).collect()
+    list.as_array().unwrap().iter().map(|text| text.as_str().unwrap().to_owned()).collect()
 }
 
 impl Holders {
@@ -70,8 +69,7 @@ impl Holders {
             "secret_shares": 2, "secret_threshold": 2, "require_verification": verify, "key": shares[0],
         });
         self.put("sys/rekey/init", new).await;
-        let done = self.put("sys/rekey/update", json!({ "key": shares[1] }));
-        let done = done.await;
+        let done = self.put("sys/rekey/update", json!({ "key": shares[1] })).await;
         assert_eq!(done["complete"], json!(true));
         done
     }

@@ -109,9 +109,12 @@ async fn create_update_switch_lists_its_effects_and_is_restored_with_the_policie
         path "identity/*" { capabilities = ["create", "update"] }"#;
     let token = cluster.token_with(policy).await;
     let status = &cluster.data("sys/migration").await["create_update"];
-    let affected = status["affected"].as_array().unwrap().iter();
-    let affected: Vec<_> =
-        affected.map(|it| [&it["namespace"], &it["route"], &it["effect"]]).collect();
+    let affected: Vec<_> = status["affected"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| [&it["namespace"], &it["route"], &it["effect"]])
+        .collect();
     let expected = [
         ["", "identity/oidc/scope/{name}", "narrower"],
         ["", "team/ca/roles/{name}", "wider"],

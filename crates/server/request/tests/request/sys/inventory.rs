@@ -29,8 +29,8 @@ async fn old_and_unused_secrets_are_counted_by_class() {
     node.0.count_secrets().await.unwrap();
     let metrics = node.data(root, "sys/metrics").await;
     let metrics = metrics["text"].as_str().unwrap();
-    let lines = metrics.lines();
-    let mut lines: Vec<&str> = lines.filter(|line| line.starts_with("holdfast_secrets")).collect();
+    let mut lines: Vec<&str> =
+        metrics.lines().filter(|line| line.starts_with("holdfast_secrets")).collect();
     lines.sort_unstable();
     let expected = [
         "holdfast_secrets_ending{class=\"none\"} 0",

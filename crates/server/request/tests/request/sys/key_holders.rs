@@ -44,8 +44,7 @@ impl Person {
     }
 
     fn open(&self, context: &HolderContext, message: &Json) -> Vec<u8> {
-        let opened = context.decrypt(self.0.x25519(), None, &bytes(message));
-        opened.unwrap().to_vec()
+        context.decrypt(self.0.x25519(), None, &bytes(message)).unwrap().to_vec()
     }
 
     async fn ask(&self, node: &Node, asked: Json) -> Json {

@@ -26,8 +26,7 @@ pub(crate) async fn cluster() -> TestCluster {
     let refusal = expect_refusal(cluster.write("sys/cluster/invite", json!({})).await);
     assert!(refusal.to_string().contains("ca_key_file"), "{refusal}");
     for _ in 0..2 {
-        let stored = cluster.node.0.store_authority(&authority).await;
-        stored.ok().unwrap();
+        cluster.node.0.store_authority(&authority).await.ok().unwrap();
     }
     cluster
 }

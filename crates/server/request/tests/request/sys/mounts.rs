@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 async fn enable(cluster: &TestCluster, path: &str, body: Json) -> Result<(), String> {
     let path = format!("sys/mounts/{path}");
-    let answer = cluster.write(&path, body).await;
-    answer.map(drop).map_err(|refusal| refusal.to_string())
+    cluster.write(&path, body).await.map(drop).map_err(|refusal| refusal.to_string())
 }
 
 fn kv() -> Json {

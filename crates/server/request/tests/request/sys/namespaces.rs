@@ -298,8 +298,9 @@ async fn strangers_cannot_detect_namespaces() {
     ];
     let document = node.data(root, "sys/internal/specs/openapi").await;
     let routes = document["paths"].as_object().unwrap().iter();
-    let open = routes.filter(|(_, item)| item["x-vault-unauthenticated"] == json!(true));
-    let open = open.map(|(path, _)| path.trim_start_matches('/').replace("{name}", "default"));
+    let open = routes
+        .filter(|(_, item)| item["x-vault-unauthenticated"] == json!(true))
+        .map(|(path, _)| path.trim_start_matches('/').replace("{name}", "default"));
     let builtin = open.filter(|path| path.starts_with("sys/") || path.starts_with("identity/"));
     let more = [
         "sys/internal/ui/namespaces",
@@ -312,10 +313,10 @@ async fn strangers_cannot_detect_namespaces() {
     ];
     let id = json!({ "role_id": "a", "secret_id": "b", "token": tokens[2] });
     for path in builtin.chain(more.map(str::to_owned)) {
-        for (operation, token) in [Read, List, Write].into_iter().flat_map(|operation| {
-            let tokens = tokens.iter();
-            tokens.map(move |token| (operation, token))
-        }) {
+        for (operation, token) in [Read, List, Write]
+            .into_iter()
+            .flat_map(|operation| tokens.iter().map(move |token| (operation, token)))
+        {
             let mut seen = Vec::new();
             for name in ["missing", "team", "locked"] {
                 let below = format!("{name}/{path}");

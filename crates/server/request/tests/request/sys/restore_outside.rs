@@ -140,8 +140,10 @@ async fn number_that_is_given_during_a_restore_is_not_given_again() {
     assert_eq!(rotate(&token).await, Some(highest + 1));
 
     // The replaced state contains the announcement of its own replacement.
-    let files = std::fs::read_dir(saved.dir.path().join("snapshots")).unwrap().flatten();
-    let mut files = files.filter(|it| it.file_name().to_string_lossy().starts_with("before-"));
+    let mut files = std::fs::read_dir(saved.dir.path().join("snapshots"))
+        .unwrap()
+        .flatten()
+        .filter(|it| it.file_name().to_string_lossy().starts_with("before-"));
     let old = std::fs::read(files.next().unwrap().path()).unwrap();
     let cluster = TestCluster { root: token, ..cluster };
     let token = saved.restore_file(&cluster, &old).await;

@@ -147,8 +147,7 @@ async fn snapshot_of_a_newer_format_is_refused() {
             value: 2_u32.to_be_bytes().to_vec(),
         })],
     });
-    let written = older.replica.propose(command, Duration::from_secs(5));
-    written.await.unwrap();
+    older.replica.propose(command, Duration::from_secs(5)).await.unwrap();
     let refusal =
         expect_refusal(restore(&older.node, "", "10.0.0.1", &save(&origin.node), true).await);
     assert!(refusal.to_string().contains("has format 2"), "{refusal}");

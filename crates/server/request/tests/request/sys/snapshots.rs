@@ -22,8 +22,7 @@ pub(crate) fn node(replica: &Arc<MemoryReplica>, dir: &TempDir) -> Node {
 }
 
 pub(crate) fn save(node: &Node) -> Vec<u8> {
-    let parts = node.0.barrier().snapshot().unwrap();
-    parts.flat_map(Result::unwrap).collect()
+    node.0.barrier().snapshot().unwrap().flat_map(Result::unwrap).collect()
 }
 
 /// The body of a request that goes on until the sender is dropped.

@@ -13,8 +13,7 @@ pub(super) const DELETE: &str = "unalias-";
 
 /// An entity has a list of aliases, and a group one or an empty object.
 pub(super) fn of(record: &Json) -> Vec<&Json> {
-    let all = record["aliases"].as_array().into_iter().flatten();
-    let all = all.chain([&record["alias"]]);
+    let all = record["aliases"].as_array().into_iter().flatten().chain([&record["alias"]]);
     all.filter(|alias| alias["id"].is_string()).collect()
 }
 
@@ -73,8 +72,10 @@ pub(super) async fn delete(
     record: &Json,
 ) -> Result<(), Failure> {
     let id = browser.action().trim_start_matches(DELETE);
-    let alias = of(record).into_iter().find(|alias| alias["id"] == id);
-    let alias = alias.ok_or_else(|| Failure::invalid("This alias no longer exists."))?;
+    let alias = of(record)
+        .into_iter()
+        .find(|alias| alias["id"] == id)
+        .ok_or_else(|| Failure::invalid("This alias no longer exists."))?;
     confirmed(browser, text(&alias["name"]))?;
     client.delete(&path(kind, alias)).await
 }

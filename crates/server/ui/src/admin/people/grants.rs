@@ -25,8 +25,7 @@ impl Grants {
     fn add(&mut self, policies: &Json, source: &str) {
         for policy in texts(policies) {
             // The API returns names as they were written.
-            let sources = self.sources.entry(policy.trim().to_lowercase());
-            sources.or_default().push(source.to_owned());
+            self.sources.entry(policy.trim().to_lowercase()).or_default().push(source.to_owned());
         }
     }
 

@@ -68,8 +68,10 @@ pub(super) async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
     let finder = Editor::new(browser, "find", "Open")
         .title("Find")
         .input(Input::text("name", "Name").required());
-    let others = mounts.iter().filter(|other| other.path != mount.path);
-    let others = others.map(|other| Row::new(&other.path, &list_address(other)));
+    let others = mounts
+        .iter()
+        .filter(|other| other.path != mount.path)
+        .map(|other| Row::new(&other.path, &list_address(other)));
     page.intro(&format!("People who log in with a password at auth/{}/.", mount.path))
         .with(&listing.list("", "There are no users.").rows(rows))
         .beside_if(creates, &form)
@@ -112,8 +114,10 @@ struct User<'a> {
 
 pub(super) async fn show(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
     let mounts = mounts(client).await?;
-    let mount = mounts.iter().find(|mount| mount.path == browser.query.get("mount"));
-    let mount = mount.ok_or_else(Failure::no_page)?;
+    let mount = mounts
+        .iter()
+        .find(|mount| mount.path == browser.query.get("mount"))
+        .ok_or_else(Failure::no_page)?;
     let name = segment(browser.query.trimmed("name"))?.to_lowercase();
     let path = format!("auth/{}/users/{name}", mount.path);
     let settings = match client.read(&path).await {

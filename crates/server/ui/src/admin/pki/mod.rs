@@ -132,9 +132,12 @@ async fn role_input(
     let paths: Vec<String> =
         roles.iter().map(|role| engine.at(&format!("{verb}/{role}"))).collect();
     let rights = Rights::ask(client, &paths).await;
-    let usable = roles.iter().zip(&paths).filter(|(_, path)| rights.may(path, "update"));
-    let usable: Vec<(&str, &str)> =
-        usable.map(|(role, _)| (role.as_str(), role.as_str())).collect();
+    let usable: Vec<(&str, &str)> = roles
+        .iter()
+        .zip(&paths)
+        .filter(|(_, path)| rights.may(path, "update"))
+        .map(|(role, _)| (role.as_str(), role.as_str()))
+        .collect();
     (!usable.is_empty()).then(|| Input::choice("role", "Role", &usable))
 }
 

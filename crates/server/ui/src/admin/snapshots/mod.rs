@@ -172,8 +172,8 @@ async fn act(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure
 async fn change_retention(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
     let name = segment(browser, "name")?;
     let path = format!("{CONFIG}/{name}");
-    let old = ScheduleRetention::deserialize(&client.read(&path).await?);
-    let old = old.map_err(|_| Failure::field("name", "is not the name of a schedule"))?;
+    let old = ScheduleRetention::deserialize(&client.read(&path).await?)
+        .map_err(|_| Failure::field("name", "is not the name of a schedule"))?;
     let interval = match browser.form.trimmed("hours") {
         "" => Ok(old.interval),
         hours => hours.parse::<u32>().map(|hours| u64::from(hours) * 3600),

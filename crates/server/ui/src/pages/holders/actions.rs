@@ -47,8 +47,7 @@ async fn check_shown(client: Client<'_>, form: &Form) -> Result<(), Failure> {
         "rekey" | "verify-shares" | "generate-root" => !id.is_empty(),
         "cancel" => {
             let state = client.send(Ask::new("GET", "sys/ceremonies")).await?;
-            let mut pending = state["pending"].as_array().into_iter().flatten();
-            pending.any(|one| one["ceremony"]["id"] == id)
+            state["pending"].as_array().into_iter().flatten().any(|one| one["ceremony"]["id"] == id)
         }
         _ => true,
     };

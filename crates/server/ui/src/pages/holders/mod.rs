@@ -179,8 +179,12 @@ fn ceremony(pending: &Json) -> Ceremony {
     let kind = about["kind"].as_str().unwrap_or_default();
     let required =
         usize::try_from(pending["required"].as_u64().unwrap_or_default()).unwrap_or_default();
-    let given = pending["participants"].as_array().into_iter().flatten();
-    let given: Vec<String> = given.map(|participant| participant["share"].to_string()).collect();
+    let given: Vec<String> = pending["participants"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|participant| participant["share"].to_string())
+        .collect();
     let id = about["id"].as_str().unwrap_or_default();
     let (title, text) = describe(kind, pending);
     Ceremony {
@@ -200,8 +204,11 @@ fn ceremony(pending: &Json) -> Ceremony {
 /// What happens when enough holders have taken part.
 fn describe(kind: &str, pending: &Json) -> (&'static str, String) {
     let list = |items: &Json| {
-        let items = items.as_array().into_iter().flatten();
-        let items = items.map(|item| item.as_str().map_or_else(|| item.to_string(), str::to_owned));
+        let items = items
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|item| item.as_str().map_or_else(|| item.to_string(), str::to_owned));
         items.collect::<Vec<_>>().join(", ")
     };
     match kind {
@@ -281,8 +288,7 @@ fn fingerprint(ceremony: &Json) -> String {
 }
 
 fn grouped(digits: &str) -> String {
-    let groups = digits.as_bytes().chunks(4).map(String::from_utf8_lossy);
-    groups.collect::<Vec<_>>().join(" ")
+    digits.as_bytes().chunks(4).map(String::from_utf8_lossy).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

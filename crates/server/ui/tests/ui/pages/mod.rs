@@ -29,8 +29,7 @@ impl Table {
 
     fn writes_to(&self, path: &str) -> Vec<Json> {
         let writes = self.writes.lock().unwrap();
-        let found = writes.iter().filter(|(to, _)| to == path);
-        found.map(|(_, body)| body.clone()).collect()
+        writes.iter().filter(|(to, _)| to == path).map(|(_, body)| body.clone()).collect()
     }
 }
 

@@ -346,8 +346,7 @@ async fn log_in(
         sequence += 1;
     }
     let (mut plugin, mut scramble) = (greeting.plugin, greeting.scramble);
-    let proof = proof(&plugin, password, &scramble, upstream.is_secure());
-    let proof = proof.unwrap_or_else(|_| {
+    let proof = proof(&plugin, password, &scramble, upstream.is_secure()).unwrap_or_else(|_| {
         plugin = NATIVE.to_vec();
         native(password, &scramble)
     });

@@ -112,8 +112,7 @@ async fn start(client: &mut Stream) -> io::Result<Result<Start, Vec<u8>>> {
 
 impl Start {
     fn setting(&self, name: &str) -> Option<&[u8]> {
-        let mut settings = self.settings.iter();
-        let found = settings.find(|(known, _)| known == name.as_bytes());
+        let found = self.settings.iter().find(|(known, _)| known == name.as_bytes());
         found.map(|(_, value)| value.as_slice()).filter(|value| !value.is_empty())
     }
 
@@ -127,8 +126,11 @@ impl Start {
         // Without a database, the server would take the one that is named like the account.
         let database = self.setting("database").unwrap_or_else(|| self.user());
         let own = [(b"user".as_slice(), account.name.as_bytes()), (b"database", database)];
-        let others = self.settings.iter().map(|(name, value)| (name.as_slice(), value.as_slice()));
-        let others = others.filter(|(name, _)| ![b"user".as_slice(), b"database"].contains(name));
+        let others = self
+            .settings
+            .iter()
+            .map(|(name, value)| (name.as_slice(), value.as_slice()))
+            .filter(|(name, _)| ![b"user".as_slice(), b"database"].contains(name));
         let mut body = self.version.to_be_bytes().to_vec();
         for (name, value) in own.into_iter().chain(others) {
             body.extend([name, &[0], value, &[0]].concat());

@@ -321,8 +321,8 @@ impl Answers {
         let (response, path) = (response?, full_path(forward));
         let issuer = format!("/{path}")
             .split_once("/auth/")
-            .map(|(namespace, _)| namespace.trim_matches('/').to_owned());
-        let issuer = issuer.filter(|_| write.1.is_some() && !path.contains("auth/token/renew"));
+            .map(|(namespace, _)| namespace.trim_matches('/').to_owned())
+            .filter(|_| write.1.is_some() && !path.contains("auth/token/renew"));
         if issuer.is_none() && response.status() != StatusCode::FORBIDDEN {
             return Ok(streamed(response));
         }

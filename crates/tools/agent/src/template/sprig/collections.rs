@@ -167,8 +167,9 @@ fn slice(call: &Call<'_>) -> Outcome {
         None => Some(default),
     };
     let bounds = bound(1, 0).zip(bound(2, all.items.len()));
-    let items = bounds.and_then(|(start, end)| all.items.get(start..end));
-    let items = items.ok_or("a position is not an integer, or out of range")?;
+    let items = bounds
+        .and_then(|(start, end)| all.items.get(start..end))
+        .ok_or("a position is not an integer, or out of range")?;
     Ok(Value::list(all.kind, items.iter().cloned()))
 }
 

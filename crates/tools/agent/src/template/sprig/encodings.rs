@@ -40,7 +40,7 @@ fn bcrypt(password: &[u8]) -> Result<String, &'static str> {
     if password.len() > 72 {
         return Err("the password is longer than 72 bytes");
     }
-    let hash = bcrypt::hash_with_result(password, BCRYPT_COST);
-    let hash = hash.map_err(|_| "the password cannot be hashed")?;
+    let hash = bcrypt::hash_with_result(password, BCRYPT_COST)
+        .map_err(|_| "the password cannot be hashed")?;
     Ok(hash.format_for_version(bcrypt::Version::TwoA))
 }

@@ -116,8 +116,7 @@ impl Decimal {
 }
 
 fn decimals(values: &[Value], combine: fn(Decimal, Decimal) -> Option<Decimal>) -> Outcome {
-    let values = values.iter().map(Decimal::of);
-    let result = values.reduce(|a, b| combine(a?, b?));
+    let result = values.iter().map(Decimal::of).reduce(|a, b| combine(a?, b?));
     let Decimal(digits, exponent) = result.unwrap_or(Some(Decimal(0, 0))).ok_or(UNDEFINED)?;
     done(text::float(&format!("{digits}e{exponent}")).ok_or(UNDEFINED)?)
 }

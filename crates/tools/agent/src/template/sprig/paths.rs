@@ -35,8 +35,7 @@ fn parse_url(call: &Call<'_>) -> Outcome {
     let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
     let (name, port) = host.split_once(':').unwrap_or((host, ""));
     let is_of = |text: &str, also: &str| {
-        let mut chars = text.chars();
-        chars.all(|char| char.is_ascii_alphanumeric() || also.contains(char))
+        text.chars().all(|char| char.is_ascii_alphanumeric() || also.contains(char))
     };
     let is_supported = scheme.starts_with(|first: char| first.is_ascii_alphabetic())
         && is_of(scheme, "+-.")
@@ -62,7 +61,9 @@ fn parse_url(call: &Call<'_>) -> Outcome {
 /// Decodes `%20` and the like.
 pub(in crate::template) fn unescaped(text: &str) -> Result<String, &'static str> {
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
-    let decoded = percent_decode_str(text).decode_utf8().ok();
-    let decoded = decoded.filter(|_| text.split('%').skip(1).all(is_escape));
+    let decoded = percent_decode_str(text)
+        .decode_utf8()
+        .ok()
+        .filter(|_| text.split('%').skip(1).all(is_escape));
     Ok(decoded.ok_or("a % does not start a valid escape sequence")?.into_owned())
 }

@@ -47,8 +47,7 @@ pub(super) const ALL: &[Pure] = &[
     }),
     ("trunc", "is", |c| {
         let text = c.bytes(1);
-        let kept = usize::try_from(c.int(0).unsigned_abs()).unwrap_or(usize::MAX);
-        let kept = kept.min(text.len());
+        let kept = usize::try_from(c.int(0).unsigned_abs()).unwrap_or(usize::MAX).min(text.len());
         done(if c.int(0) < 0 { &text[text.len() - kept..] } else { &text[..kept] })
     }),
     ("abbrev", "is", |c| done(abbreviated(c.bytes(1), 0, count(c, 0).unwrap_or(0)))),
@@ -90,8 +89,7 @@ pub(super) const ALL: &[Pure] = &[
 
 /// For functions that Sprig gets wrong for other characters.
 fn ascii<'a>(call: &'a Call<'_>) -> Result<&'a str, &'static str> {
-    let text = call.text(0).ok().filter(|text| text.is_ascii());
-    text.ok_or("only ASCII characters are supported")
+    call.text(0).ok().filter(|text| text.is_ascii()).ok_or("only ASCII characters are supported")
 }
 
 /// Maps the first character of each word.
@@ -190,8 +188,7 @@ fn wrap(call: &Call<'_>, mut rest: &[u8], line_break: &[u8], splits_words: bool)
 }
 
 fn all_printed(call: &Call<'_>, values: &[Value]) -> Result<Vec<Vec<u8>>, &'static str> {
-    let present = values.iter().filter(|value| !value.is_absent());
-    present.map(|value| printed(call, value)).collect()
+    values.iter().filter(|value| !value.is_absent()).map(|value| printed(call, value)).collect()
 }
 
 /// The arguments with spaces between them.

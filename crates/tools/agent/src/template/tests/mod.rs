@@ -10,8 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 async fn render(source: &Source, sources: &Arc<Sources>) -> Result<String, String> {
-    let bytes = source.render(sources).await;
-    let bytes = bytes.map_err(|error| error.to_string())?;
+    let bytes = source.render(sources).await.map_err(|error| error.to_string())?;
     Ok(String::from_utf8(bytes.to_vec()).unwrap())
 }
 

@@ -37,8 +37,7 @@ async fn until(condition: impl AsyncFn() -> bool) {
 
 /// Gives Vault what the mock has.
 async fn fill(address: &str) {
-    let client = Client::builder().addr(address).token(Token::new("root"));
-    let client = client.build().unwrap();
+    let client = Client::builder().addr(address).token(Token::new("root")).build().unwrap();
     until(async || client.read("secret/config").await.is_ok_and(|found| found.is_some())).await;
     let root = json!({ "common_name": "Test", "key_type": "ec", "ttl": "48h" });
     let role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" });
@@ -87,8 +86,7 @@ async fn record_the_corpus() {
     let address = format!("http://{listen}");
     fill(&address).await;
 
-    let cases = files.iter().flat_map(|(_, text)| text.lines());
-    let cases = cases.filter_map(Case::parse).enumerate();
+    let cases = files.iter().flat_map(|(_, text)| text.lines()).filter_map(Case::parse).enumerate();
     let mut open: Vec<(usize, Json)> =
         cases.map(|(at, case)| (at, block(dir, at, &case))).collect();
     let output = |number: usize| fs::read(dir.join(format!("{number}.out"))).ok();

@@ -118,9 +118,9 @@ impl Directory {
     /// Converts the fields to the types that the server declares.
     pub(super) fn convert(&mut self, schema: &Schema) -> Result<(), Failure> {
         let objects = self.objects.iter();
-        let converted =
-            objects.map(|object| types::declared(object, schema.fields(object, &self.objects)?));
-        let converted: Vec<_> = converted.collect::<Result<_, _>>()?;
+        let converted: Vec<_> = objects
+            .map(|object| types::declared(object, schema.fields(object, &self.objects)?))
+            .collect::<Result<_, _>>()?;
         for (object, fields) in self.objects.iter_mut().zip(converted) {
             object.fields = fields;
         }

@@ -60,8 +60,8 @@ fn on_one_line(value: &Json) -> String {
         }
         Json::Object(members) if members.is_empty() => "{}".to_owned(),
         Json::Object(members) => {
-            let members = members.iter();
             let members: Vec<String> = members
+                .iter()
                 .map(|(name, value)| format!("{} = {}", key(name), on_one_line(value)))
                 .collect();
             format!("{{ {} }}", members.join(", "))

@@ -136,8 +136,12 @@ impl Apply {
         let options = Options { prune: self.prune, force: self.force };
         let plan = planner.plan(options, &mut unread).await?;
         plan.report_unknown();
-        let deleted = plan.changes.iter().filter(|change| change.verb == Verb::Delete);
-        let deleted: Vec<&str> = deleted.map(|change| change.path.as_str()).collect();
+        let deleted: Vec<&str> = plan
+            .changes
+            .iter()
+            .filter(|change| change.verb == Verb::Delete)
+            .map(|change| change.path.as_str())
+            .collect();
         if !deleted.is_empty() {
             let question = format!("Delete {}?", deleted.join(", "));
             input::confirm(&question, self.yes)?;
@@ -179,12 +183,13 @@ impl Planner<'_> {
 
 impl Plan {
     fn as_json(&self, unread: &Unread) -> Json {
-        let changes = self.changes.iter();
-        let changes: Map<String, Json> =
-            changes.map(|change| (change.path.clone(), change.verb.name().into())).collect();
-        let not_compared = self.not_compared.iter().cloned();
+        let changes: Map<String, Json> = self
+            .changes
+            .iter()
+            .map(|change| (change.path.clone(), change.verb.name().into()))
+            .collect();
         let not_compared: Map<String, Json> =
-            not_compared.map(|(path, fields)| (path, fields.into())).collect();
+            self.not_compared.iter().cloned().map(|(path, fields)| (path, fields.into())).collect();
         json!({ "changes": changes, "not_compared": not_compared, "left_out": unread.as_json() })
     }
 

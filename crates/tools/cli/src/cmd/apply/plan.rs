@@ -173,8 +173,12 @@ impl<'a> Planner<'a> {
     ) -> Result<Option<Map<String, Json>>, Failure> {
         let owner = if path.starts_with("identity/group") { "group" } else { "entity" };
         let wanted = json!({ "alias_name": fields.get("name"), "alias_mount_accessor": fields.get("mount_accessor") });
-        let found = self.session.client.write(&format!("identity/lookup/{owner}"), wanted).await?;
-        let found = found.and_then(|secret| secret.data);
+        let found = self
+            .session
+            .client
+            .write(&format!("identity/lookup/{owner}"), wanted)
+            .await?
+            .and_then(|secret| secret.data);
         Ok(found.map(|mut owner| {
             let mut alias = fields.clone();
             if let Some(id) = owner.get("alias").and_then(|alias| alias.get("id")) {
@@ -208,8 +212,8 @@ impl<'a> Planner<'a> {
             // Passwords in addresses come back as stars.
             let is_masked =
                 |value: &Json| is_secret && value.as_str().is_some_and(|text| text.contains("***"));
-            let current = found.and_then(|found| found.get(name));
-            let mut current = current.filter(|value| !is_masked(value)).cloned();
+            let mut current =
+                found.and_then(|found| found.get(name)).filter(|value| !is_masked(value)).cloned();
             if let Some(current) = current.as_mut().filter(|_| is_mount) {
                 restrict(current, wanted);
             }

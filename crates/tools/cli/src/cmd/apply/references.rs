@@ -128,14 +128,13 @@ impl Resolver<'_> {
             .rsplit_once('#')
             .ok_or_else(|| wrong(&object.place, "a path must have the form PATH#KEY"))?;
         let planned = &self.directory.objects;
-        let versioned = self.schema.mount(path, planned);
-        let versioned = versioned.filter(|(_, prefix)| prefix.starts_with("/{kv_v2"));
+        let versioned =
+            self.schema.mount(path, planned).filter(|(_, prefix)| prefix.starts_with("/{kv_v2"));
         let found = match versioned {
             Some((mount, _)) => {
                 let rest = path.strip_prefix(mount).unwrap_or_default();
                 let kv = self.session.client.kv2(mount);
-                let secret = kv.get(rest.trim_matches('/'), None).await?;
-                secret.and_then(|version| version.data)
+                kv.get(rest.trim_matches('/'), None).await?.and_then(|version| version.data)
             }
             None => match self.session.client.read(path).await {
                 Ok(found) => stored(self.session, found, path, &object.place).await?,
@@ -198,8 +197,7 @@ pub(super) fn referenced_files<'a>(
             collect(value, "file", &mut names);
         }
     }
-    let paths = names.iter().map(|name| root.join(name));
-    paths.filter_map(|path| path.canonicalize().ok()).collect()
+    names.iter().map(|name| root.join(name)).filter_map(|path| path.canonicalize().ok()).collect()
 }
 
 /// Adds the targets of the references of one kind in a value.

@@ -45,16 +45,19 @@ impl Schema {
     /// Reads it from the server. Tables that no object needs are not read, so the token needs no rights on them.
     pub(super) async fn read(session: &Session, objects: &[Object]) -> Result<Self, Failure> {
         let document = session.call(Request::get("sys/internal/specs/openapi"));
-        let paths = document.await?.body.and_then(|mut body| {
-            let at = if body.get("paths").is_some() { "/paths" } else { "/data/paths" };
-            match body.pointer_mut(at).map(Json::take) {
-                Some(Json::Object(paths)) => Some(paths),
-                _ => None,
-            }
-        });
-        let paths = paths.ok_or_else(|| {
-            Failure::local("the server does not describe its API at sys/internal/specs/openapi")
-        })?;
+        let paths = document
+            .await?
+            .body
+            .and_then(|mut body| {
+                let at = if body.get("paths").is_some() { "/paths" } else { "/data/paths" };
+                match body.pointer_mut(at).map(Json::take) {
+                    Some(Json::Object(paths)) => Some(paths),
+                    _ => None,
+                }
+            })
+            .ok_or_else(|| {
+                Failure::local("the server does not describe its API at sys/internal/specs/openapi")
+            })?;
         let mut tables: [Map<String, Json>; 3] = Default::default();
         for (table, entries) in TABLES.into_iter().zip(&mut tables) {
             let is_needed =

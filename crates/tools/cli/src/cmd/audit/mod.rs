@@ -166,8 +166,9 @@ pub(super) fn open(path: &Path) -> Result<BufReader<File>, Failure> {
 
 /// Reads the next line with its line break; false at the end.
 pub(super) fn read_line(from: &mut dyn BufRead, line: &mut Vec<u8>) -> Result<bool, Failure> {
-    let read = from.read_until(b'\n', line);
-    let read = read.map_err(|error| Failure::caused_by("cannot read the records", &error))?;
+    let read = from
+        .read_until(b'\n', line)
+        .map_err(|error| Failure::caused_by("cannot read the records", &error))?;
     Ok(read > 0)
 }
 
@@ -217,8 +218,8 @@ impl Verify {
 
 pub(super) async fn checkpoints(session: &Session) -> Result<Vec<Checkpoint>, Failure> {
     let response = session.call(Request::get("sys/audit-checkpoints")).await?;
-    let listed = response.data().and_then(|data| data.get("checkpoints"));
-    let listed = listed.cloned().unwrap_or_default();
+    let listed =
+        response.data().and_then(|data| data.get("checkpoints")).cloned().unwrap_or_default();
     serde_json::from_value(listed)
         .map_err(|error| Failure::caused_by("the server's checkpoints are invalid", &error))
 }

@@ -60,8 +60,9 @@ impl<'a> HolderChannel<'a> {
     /// The holder's share of the first of these sets that has one, and that set's ID.
     pub(super) fn share(&self, sets: &[&str]) -> Result<(Share, String), Failure> {
         let mut shares = elements(&self.status["shares"]).iter();
-        let own = shares.find(|one| sets.iter().any(|set| one["set"] == *set));
-        let own = own.ok_or_else(|| Failure::local("this key has no share for this ceremony"))?;
+        let own = shares
+            .find(|one| sets.iter().any(|set| one["set"] == *set))
+            .ok_or_else(|| Failure::local("this key has no share for this ceremony"))?;
         let id = plain_text(&own["set_id"]);
         let share = self.decrypt(&HolderContext::share(&self.cluster, &id), &own["encrypted"])?;
         Ok((Share::from_bytes(&share).map_err(invalid)?, id))

@@ -29,8 +29,8 @@ impl Check {
 
     pub(super) fn run_offline(self, out: Output) -> Result<(), Failure> {
         let path = self.share_set.clone().unwrap_or_default();
-        let sets = serde_json::from_str(&input::file_text(&path)?);
-        let sets: Json = sets.map_err(cannot("read", &path))?;
+        let sets: Json =
+            serde_json::from_str(&input::file_text(&path)?).map_err(cannot("read", &path))?;
         self.check(&sets, out)
     }
 

@@ -230,8 +230,7 @@ pub(super) fn fingerprint(ceremony: &Json) -> String {
 
 /// Separates the digits into groups of four.
 pub(crate) fn grouped(digits: &str) -> String {
-    let groups = digits.as_bytes().chunks(4).map(String::from_utf8_lossy);
-    groups.collect::<Vec<_>>().join(" ")
+    digits.as_bytes().chunks(4).map(String::from_utf8_lossy).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

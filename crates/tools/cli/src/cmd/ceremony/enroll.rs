@@ -36,8 +36,11 @@ impl Enroll {
         let key = HolderKey::generate();
         let recipient = key.recipient().fingerprint();
         let line = self.name.map(|name| format!("{}={recipient}", name.trim()));
-        let holder = line.as_deref().map(NamedHolder::parse).transpose();
-        let holder = holder.map_err(|why| Failure::local(format!("--name: the holder {why}")))?;
+        let holder = line
+            .as_deref()
+            .map(NamedHolder::parse)
+            .transpose()
+            .map_err(|why| Failure::local(format!("--name: the holder {why}")))?;
         let mut text =
             Zeroizing::new(format!("# public key: {recipient}\n{}\n", key.to_text().as_str()));
         if self.passphrase {

@@ -82,8 +82,7 @@ pub(super) async fn follow(
         let ended = elements(&state["outcomes"]).iter().find(|one| is_same(one)).map(outcome_line);
         as_joined(&mut state, joined);
         let state: CeremonyOverview = typed(STATE, &state)?;
-        let mut pending = state.pending.iter();
-        let Some(pending) = pending.find(|one| is_same(&one["ceremony"])) else {
+        let Some(pending) = state.pending.iter().find(|one| is_same(&one["ceremony"])) else {
             // A node can lag, and a recovery has no plan while it elects the leader.
             let is_led = state.has_leader;
             match outcome(&state, ceremony, ended) {

@@ -56,8 +56,7 @@ pub(super) async fn holders(
     };
     let set = json!(hex::encode(set.fingerprint()));
     let has = |line: &Json, name: &str| line[name].as_array().is_some_and(|all| all.contains(&set));
-    let lines = file.lines().map(serde_json::from_str::<Json>);
-    let mut lines = lines.filter_map(Result::ok);
+    let mut lines = file.lines().map(serde_json::from_str::<Json>).filter_map(Result::ok);
     let made = lines.find(|line| has(line, "share_sets_after") && !has(line, "share_sets_before"));
     Holders::read(&made.unwrap_or_default()["result"]["new_shares"])
 }

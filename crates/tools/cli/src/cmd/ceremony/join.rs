@@ -189,8 +189,7 @@ pub(super) fn show_cluster(session: &Session, state: &Json, sets: &Json) -> Resu
     if let Some(warning) = state["clock_warning"].as_str() {
         session.out.line(&one_line(warning))?;
     }
-    let active = read_set(sets, "active");
-    let fingerprint = active.map(|set| grouped(&hex::encode(set.fingerprint())));
+    let fingerprint = read_set(sets, "active").map(|set| grouped(&hex::encode(set.fingerprint())));
     session.out.line(&format!(
         "Cluster {name} ({id})\nFingerprint of its key shares: {}\n",
         fingerprint.unwrap_or_default()

@@ -34,8 +34,12 @@ impl KeyFile {
         let text = decode(&bytes, LineEnds::Lf).map_err(cannot("read", path))?;
         let file = path.canonicalize().ok().filter(|file| file.is_file());
         let beside = file.as_ref().map(|at| at.with_added_extension("cluster"));
-        let more = beside.as_deref().filter(|beside| beside.try_exists().unwrap_or(true));
-        let more = more.map(input::file_text).transpose()?.unwrap_or_default();
+        let more = beside
+            .as_deref()
+            .filter(|beside| beside.try_exists().unwrap_or(true))
+            .map(input::file_text)
+            .transpose()?
+            .unwrap_or_default();
         // The file may have lost its line breaks.
         let all = Zeroizing::new(
             [text.as_str(), &more].concat().to_lowercase().replace(char::is_whitespace, ""),

@@ -61,8 +61,7 @@ pub(crate) async fn offer(session: &Session, kind: &str) {
     if is_for_people(session)
         && let Ok((url, true)) = find(session, kind).await
     {
-        let flag = url.contains('?').then_some(" --kind recover");
-        let flag = flag.unwrap_or_default();
+        let flag = if url.contains('?') { " --kind recover" } else { "" };
         print_stderr(&format!(
             "Key holders open {url}\nor run `holdfast ceremony --key FILE{flag}`."
         ));

@@ -49,8 +49,7 @@ impl Transcript {
                 session.out.value(&file)
             };
         };
-        let written = NewFile::create(path)?.write(&file);
-        written.map_err(cannot("write", path))?;
+        NewFile::create(path)?.write(&file).map_err(cannot("write", path))?;
         session.out.done(&format!("Saved. Next: holdfast ceremony verify {}", path.display()))
     }
 }

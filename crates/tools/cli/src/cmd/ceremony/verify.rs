@@ -31,9 +31,11 @@ impl Verify {
         let (lines, signed) = SignedTranscripts::verify(&file)
             .map_err(|why| Failure::local(format!("{name}: {why}")))?;
         let is_known = self.compare(&signed, session.authority())?;
-        let transcripts = lines.iter().map(|line| serde_json::from_str(line));
-        let transcripts: Vec<Json> =
-            transcripts.collect::<Result<_, _>>().map_err(cannot("read", &self.file))?;
+        let transcripts: Vec<Json> = lines
+            .iter()
+            .map(|line| serde_json::from_str(line))
+            .collect::<Result<_, _>>()
+            .map_err(cannot("read", &self.file))?;
         if session.out.is_json() {
             return session.out.json(&json!({
                 "time": signed.time, "key": signed.key, "compared": is_known, "transcripts": transcripts,
@@ -113,8 +115,7 @@ fn show(session: &Session, transcript: &Json, later: &[Json]) -> Result<(), Fail
     let mut rows = vec![row(outcome(ceremony, later), time)];
     let result = &transcript["result"];
     let known = ["kind", "id", "new_shares"];
-    let objects = [ceremony, result].into_iter().filter_map(Json::as_object);
-    let parameters = objects.flatten();
+    let parameters = [ceremony, result].into_iter().filter_map(Json::as_object).flatten();
     for (name, value) in parameters.filter(|(name, _)| !known.contains(&name.as_str())) {
         let value = match value {
             Json::Array(_) => list(value),

@@ -59,8 +59,7 @@ impl Board {
         };
         for node in &now.nodes {
             let earlier = before.and_then(|before| {
-                let mut same = before.nodes.iter().filter(|one| one.name == node.name);
-                same.next()?.samples.as_ref()
+                before.nodes.iter().find(|one| one.name == node.name)?.samples.as_ref()
             });
             let window = earlier.zip(node.samples.as_ref()).zip(seconds);
             let mut row = Row::new(node, newest);
@@ -154,8 +153,7 @@ fn alarms(node: &Node, row: &Row, before: Option<&Samples>) -> Vec<String> {
     let Some(samples) = &node.samples else {
         return alarms;
     };
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now_s = now.unwrap_or_default().as_secs_f64();
+    let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
     let expiries = samples.by("holdfast_certificate_expiry_timestamp_seconds", "certificate");
     for (certificate, at) in expiries {
         let days = (at - now_s) / DAY_S;

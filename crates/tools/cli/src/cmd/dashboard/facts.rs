@@ -66,8 +66,8 @@ impl Facts {
                     session.node_clients()?.into_iter().map(|(address, _)| address).collect();
                 // Anyone may ask who leads. Otherwise the cluster would seem to have no leader.
                 let leader = ask(&session.client, Request::get("sys/leader")).await;
-                let leader = leader.map(|leader| text(&leader["leader_address"]));
-                let leader = leader.unwrap_or_default();
+                let leader =
+                    leader.map(|leader| text(&leader["leader_address"])).unwrap_or_default();
                 if !leader.is_empty() && !addresses.contains(&leader) {
                     addresses.push(leader);
                 }
@@ -140,8 +140,7 @@ async fn complete(session: &Session, mut node: Node) -> (Node, Option<String>) {
     let health = ask(&client, Request::get("sys/health").any_status()).await;
     let Ok(health) = health else {
         // This machine may not reach a node that the others do reach.
-        let others_hear = node.reachable;
-        let why = others_hear.then(|| format!("node {}: no answer to this machine", node.name));
+        let why = node.reachable.then(|| format!("node {}: no answer to this machine", node.name));
         return (node, why);
     };
     node.reachable = true;
@@ -170,9 +169,10 @@ async fn complete(session: &Session, mut node: Node) -> (Node, Option<String>) {
 }
 
 async fn ask(client: &Client, request: Request) -> Result<Json, String> {
-    let answer = tokio::time::timeout(ANSWER_TIME, client.call(request)).await;
-    let answer = answer.map_err(|_| "no answer in time".to_owned())?;
-    let answer = answer.map_err(|error| reason(&error))?;
+    let answer = tokio::time::timeout(ANSWER_TIME, client.call(request))
+        .await
+        .map_err(|_| "no answer in time".to_owned())?
+        .map_err(|error| reason(&error))?;
     Ok(answer.body.unwrap_or_default())
 }
 

@@ -71,8 +71,7 @@ fn print(session: &Session, board: &Board) -> Result<(), Failure> {
         [] => out.line("No alarms.")?,
         alarms => alarms.iter().try_for_each(|alarm| out.line(&format!("Alarm: {alarm}")))?,
     }
-    let mut missing = board.missing.iter();
-    missing.try_for_each(|text| out.line(&format!("Not shown: {text}")))
+    board.missing.iter().try_for_each(|text| out.line(&format!("Not shown: {text}")))
 }
 
 /// What the user did.

@@ -19,8 +19,7 @@ pub(super) struct Archive {
 
 /// The name without the extension of an archive.
 pub(super) fn stem(name: &str) -> &str {
-    let stem = name.strip_suffix(".tar.gz").or(name.strip_suffix(".tgz"));
-    stem.unwrap_or(name)
+    name.strip_suffix(".tar.gz").or(name.strip_suffix(".tgz")).unwrap_or(name)
 }
 
 impl Archive {

@@ -206,9 +206,11 @@ impl Collector {
         let host = self.address.split_once("://").map_or(self.address(), |(_, host)| host);
         let is_unusual = |c: char| !c.is_ascii_alphanumeric() && c != '.' && c != '-';
         let directory = format!("node-{}", host.trim_matches('/').replace(is_unusual, "_"));
-        let samples = self.samples.take().into_iter();
-        let samples =
-            samples.map(|(name, all)| (name.to_owned(), format!("{:#}\n", Json::Array(all))));
+        let samples = self
+            .samples
+            .take()
+            .into_iter()
+            .map(|(name, all)| (name.to_owned(), format!("{:#}\n", Json::Array(all))));
         let files = samples.chain(self.texts.take());
         files.map(|(name, text)| (format!("{directory}/{name}"), text)).collect()
     }

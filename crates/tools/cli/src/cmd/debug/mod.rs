@@ -194,8 +194,8 @@ async fn member_addresses(session: &Session) -> Result<Vec<String>, Failure> {
     let request = Request::get("sys/cluster/nodes").consistency(Consistency::Stale);
     let body = session.call(request).await?.body.unwrap_or_default();
     let nodes = body["data"]["nodes"].as_array().into_iter().flatten();
-    let addresses = nodes.filter_map(|node| node["api_address"].as_str());
-    let addresses: Vec<String> = addresses.map(str::to_owned).collect();
+    let addresses: Vec<String> =
+        nodes.filter_map(|node| node["api_address"].as_str()).map(str::to_owned).collect();
     if addresses.is_empty() {
         return Err(Failure::local("the node knows no members"));
     }

@@ -213,8 +213,7 @@ mod tests {
              ---\nkind: Secret\nmetadata: {{name: slack-webhook}}\ndata: {{url: YQ==}}\n"
         );
         let selected = |all: bool| -> Vec<String> {
-            let secrets = parse(&text).unwrap().select(all, &mut Summary::default());
-            secrets.into_keys().collect()
+            parse(&text).unwrap().select(all, &mut Summary::default()).into_keys().collect()
         };
         assert_eq!(selected(false), ["default/slack-webhook", "prod/db"]);
         assert_eq!(selected(true).len(), 5);

@@ -192,8 +192,7 @@ impl Source<'_> {
         match self {
             Self::Vault(reader) => reader.read(path).await,
             Self::Aws(secrets) => {
-                let value = secrets.value(path).await;
-                let value = value.map_err(|why| {
+                let value = secrets.value(path).await.map_err(|why| {
                     // Other secrets can still be copied if AWS refuses this one.
                     let code = match why {
                         Error::Refused { .. } | Error::Unexpected(_) => EXIT_REFUSED,
@@ -260,8 +259,10 @@ impl Import {
             }
             Origin::Azure { vault, prefix, target } => {
                 (tenant, address) = (azure(&vault)?, vault);
-                let client = tenant.key_vault(&address).await;
-                let client = client.map_err(|why| Failure::caused_by("cannot log in", &why))?;
+                let client = tenant
+                    .key_vault(&address)
+                    .await
+                    .map_err(|why| Failure::caused_by("cannot log in", &why))?;
                 (Source::Azure(client, prefix), target)
             }
         };
@@ -322,8 +323,9 @@ fn azure(vault: &str) -> Result<Tenant, Failure> {
 }
 
 fn aws(prefix: String) -> Result<Secrets, Failure> {
-    let region = Some(variable("AWS_REGION")).filter(|region| !region.is_empty());
-    let region = region.unwrap_or_else(|| variable("AWS_DEFAULT_REGION"));
+    let region = Some(variable("AWS_REGION"))
+        .filter(|region| !region.is_empty())
+        .unwrap_or_else(|| variable("AWS_DEFAULT_REGION"));
     if region.is_empty() {
         let text = "set AWS_REGION";
         return Err(Failure::local(text));

@@ -105,11 +105,11 @@ impl Vault {
         let mount = client.sys().mount_of(path).await.map_err(at_source)?;
         let root = mount.path.trim_matches('/');
         let below = path.strip_prefix(root);
-        let below = below.filter(|below| below.is_empty() || below.starts_with('/'));
-        let below = below.ok_or_else(|| {
-            let text = printable(&format!("the source returned the mount {root}/ for {path}"));
-            Failure::local(text)
-        })?;
+        let below =
+            below.filter(|below| below.is_empty() || below.starts_with('/')).ok_or_else(|| {
+                let text = printable(&format!("the source returned the mount {root}/ for {path}"));
+                Failure::local(text)
+            })?;
         if mount.kind != "kv" && mount.kind != "generic" {
             let text = format!("{root}/ of the source has the type {}, not kv", mount.kind);
             return Err(Failure::local(text));

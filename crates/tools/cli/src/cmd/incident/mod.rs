@@ -196,7 +196,6 @@ fn parse_time(text: &str) -> Result<u64, String> {
     let ago = parse_duration(text).map_err(|_| {
         "must be a time like 2026-05-04T10:00:00Z, or a duration like 2h".to_owned()
     })?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let at = now.unwrap_or_default().saturating_sub(ago);
+    let at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(ago);
     Ok(u64::try_from(at.as_millis()).unwrap_or(u64::MAX))
 }

@@ -117,8 +117,7 @@ impl Timeline {
 
     /// The chain that the first line of a file continues, or a new one.
     fn chain_before(&mut self, line: &[u8], known: &[Checkpoint]) -> usize {
-        let mut chains = self.chains.iter();
-        let found = chains.position(|chain| chain.is_followed_by(line));
+        let found = self.chains.iter().position(|chain| chain.is_followed_by(line));
         found.unwrap_or_else(|| {
             self.chains.push(Verifier::new(known.to_vec()));
             self.chains.len() - 1
@@ -128,10 +127,8 @@ impl Timeline {
     fn examine(&mut self, chain: usize, record: &Json) -> Result<(), Failure> {
         // Only the format `ecs` has this member.
         let record = record.get("holdfast").unwrap_or(record);
-        let text = |pointer: &str| {
-            let value = record.pointer(pointer).and_then(Json::as_str);
-            value.unwrap_or_default()
-        };
+        let text =
+            |pointer: &str| record.pointer(pointer).and_then(Json::as_str).unwrap_or_default();
         let id = text("/request/id");
         if id.is_empty() || !self.is_own(&text) {
             return Ok(());
@@ -228,8 +225,7 @@ impl Timeline {
     pub(super) fn missing_nodes(&self, known: &[Checkpoint]) -> BTreeSet<u64> {
         let sources = self.chains.iter().filter_map(|chain| chain.source.as_ref());
         let nodes: BTreeSet<u64> = sources.map(|(_, node, _)| *node).collect();
-        let all = known.iter().map(|known| known.node);
-        all.filter(|node| !nodes.contains(node)).collect()
+        known.iter().map(|known| known.node).filter(|node| !nodes.contains(node)).collect()
     }
 }
 

@@ -22,8 +22,7 @@ impl Verify {
     pub(super) fn run(self, session: &Session) -> Result<(), Failure> {
         let name = self.file.display();
         let report = std::fs::read(&self.file).map_err(cannot("read", &self.file))?;
-        let signature = signature(&report);
-        let signature = signature.ok_or_else(|| {
+        let signature = signature(&report).ok_or_else(|| {
             Failure::local(format!("{name} was changed after it was signed, or is not a report"))
         })?;
         if self.key.as_ref().is_some_and(|key| *key != signature.key) {

@@ -108,8 +108,7 @@ impl Location {
     /// Refuses `secret/data/app`, the API's path of `secret/app`. Otherwise `put` would store another secret, and `delete` would
     /// leave the one that is meant.
     fn refuse_api_path(&self) -> Result<(), Failure> {
-        let path = self.path.strip_prefix("data/");
-        let Some(path) = path.filter(|_| self.is_versioned()) else {
+        let Some(path) = self.path.strip_prefix("data/").filter(|_| self.is_versioned()) else {
             return Ok(());
         };
         Err(Failure::local(format!(
@@ -129,12 +128,12 @@ impl Location {
             return Err(Failure::local(format!("{root}/ has the type {}, not kv", mount.kind)));
         }
         let path = full_path.trim_matches('/').strip_prefix(root);
-        let path = path.filter(|path| path.is_empty() || path.starts_with('/'));
-        let path = path.ok_or_else(|| {
-            Failure::local(format!(
-                "the server returned the mount {root}/, which does not contain the path"
-            ))
-        })?;
+        let path =
+            path.filter(|path| path.is_empty() || path.starts_with('/')).ok_or_else(|| {
+                Failure::local(format!(
+                    "the server returned the mount {root}/, which does not contain the path"
+                ))
+            })?;
         Ok(Self {
             mount: root.to_owned(),
             path: path.trim_matches('/').to_owned(),

@@ -299,8 +299,7 @@ impl Job<'_> {
 }
 
 fn count(outcomes: &[Outcome], status: &str) -> usize {
-    let matching = outcomes.iter().filter(|outcome| outcome.status == status);
-    matching.count()
+    outcomes.iter().filter(|outcome| outcome.status == status).count()
 }
 
 /// Whether requests for other paths can still succeed.

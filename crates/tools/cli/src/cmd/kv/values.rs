@@ -130,9 +130,11 @@ async fn read(session: &Session, place: &Location) -> Result<Option<SecretValues
         return Ok(None);
     };
     let data = response.data().cloned().unwrap_or_default();
-    let owner = data.get("metadata");
-    let owner = owner.and_then(|metadata| metadata["custom_metadata"]["owner"].as_str());
-    let owner = owner.filter(|_| place.is_versioned()).map(str::to_owned);
+    let owner = data
+        .get("metadata")
+        .and_then(|metadata| metadata["custom_metadata"]["owner"].as_str())
+        .filter(|_| place.is_versioned())
+        .map(str::to_owned);
     let fields = match place.is_versioned() {
         true => data.get("data").and_then(Json::as_object).cloned(),
         false => Some(data),

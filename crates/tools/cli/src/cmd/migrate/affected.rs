@@ -97,8 +97,10 @@ impl Differences {
             patterns.split('|').any(holds) != name.starts_with('!')
         };
         let remark = |one: &Difference| {
-            let mut alternatives = one.records.get(item.label)?.iter();
-            alternatives.find(|words| words.split_whitespace().all(is_met))?;
+            one.records
+                .get(item.label)?
+                .iter()
+                .find(|words| words.split_whitespace().all(is_met))?;
             let why = format!("Vault: {} Holdfast: {}", one.vault, one.holdfast);
             Some(id.remark(item.label, &without_links(why)))
         };

@@ -236,8 +236,8 @@ impl<'a> Sender<'a> {
         }
         let (again, mut verdicts): (Vec<Line>, Vec<Verdict>) = refused.into_iter().unzip();
         if self.report.dry_run {
-            let removed = lines.iter().filter_map(|line| line.id.described_mount());
-            let removed: BTreeSet<String> = removed.collect();
+            let removed: BTreeSet<String> =
+                lines.iter().filter_map(|line| line.id.described_mount()).collect();
             for (line, verdict) in again.iter().zip(&mut verdicts) {
                 let place = line.id.place();
                 if removed.contains(&place) && !changed.contains(&place) {
@@ -332,8 +332,11 @@ impl<'a> Sender<'a> {
             import(body)
         };
         let data = data_of(&retried(self.session, request).await?);
-        let texts = data["verdicts"].as_str().unwrap_or_default().lines();
-        let texts = texts.skip(usize::from(before.is_some()));
+        let texts = data["verdicts"]
+            .as_str()
+            .unwrap_or_default()
+            .lines()
+            .skip(usize::from(before.is_some()));
         match texts.map(serde_json::from_str).collect::<Result<Vec<Verdict>, _>>() {
             Ok(verdicts) if (1..=lines.len()).contains(&verdicts.len()) => Ok(verdicts),
             _ => Err(Failure::local("the server's answer has an unknown form")),

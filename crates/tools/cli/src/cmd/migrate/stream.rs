@@ -48,8 +48,7 @@ struct Batches<'a> {
 impl Batches<'_> {
     fn flush(&mut self) -> Result<(), Error> {
         self.bytes = 0;
-        let sent = self.sender.blocking_send(std::mem::take(&mut self.batch));
-        sent.map_err(|_| Error::Stopped)
+        self.sender.blocking_send(std::mem::take(&mut self.batch)).map_err(|_| Error::Stopped)
     }
 }
 

@@ -42,8 +42,7 @@ pub(crate) struct Init {
 }
 
 async fn show_status(session: &Session) -> Result<(), Failure> {
-    let body = session.get("sys/init").await;
-    let body = body.map_err(vault::exits_with(EXIT_LOCAL))?;
+    let body = session.get("sys/init").await.map_err(vault::exits_with(EXIT_LOCAL))?;
     if session.is_vault() {
         return show_status_as_vault(session, body["initialized"] == true);
     }

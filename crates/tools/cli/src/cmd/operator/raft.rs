@@ -192,7 +192,10 @@ fn with_go_names(object: &Json) -> Json {
         Some((first, rest)) if word != "id" => first.to_uppercase() + rest,
         _ => word.to_uppercase(),
     };
-    let members = object.as_object().into_iter().flatten();
-    let members = members.map(|(name, value)| (name.split('_').map(word).collect(), value.clone()));
+    let members = object
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(name, value)| (name.split('_').map(word).collect(), value.clone()));
     Json::Object(members.collect())
 }

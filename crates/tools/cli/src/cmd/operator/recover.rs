@@ -105,8 +105,9 @@ pub(crate) async fn find_plan(session: &Session, reports: bool) -> Result<(Clien
             Ok(response) => {
                 // Survivors with equal logs each have a plan. This node relays approvals to the others.
                 let state = client.call(Request::get(STATE)).await.ok();
-                let begun = state.and_then(|state| state.body?.get("recovery").cloned());
-                let begun = begun.filter(|plan| plan["approvals"].as_u64() > Some(0));
+                let begun = state
+                    .and_then(|state| state.body?.get("recovery").cloned())
+                    .filter(|plan| plan["approvals"].as_u64() > Some(0));
                 return Ok((client, begun.or(response.body).unwrap_or_default()));
             }
             Err(error) => {

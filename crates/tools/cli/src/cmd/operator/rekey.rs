@@ -154,16 +154,16 @@ impl Rekey {
             found.map(|one| plain_text(&one["fingerprint"])).ok_or(Failure::local(text))
         };
         let (mut names, mut lines) = (Map::new(), Vec::new());
-        let leaves = self.replace.as_ref().map(|name| find("--replace", name));
-        let leaves = leaves.transpose()?;
+        let leaves = self.replace.as_ref().map(|name| find("--replace", name)).transpose()?;
         let keeps = leaves.is_some() || given.is_empty();
         for one in staying.iter().filter(|_| keeps) {
             names.insert(plain_text(&one["fingerprint"]), one["name"].clone());
             lines.push(one["name"].clone());
         }
         for one in given {
-            let own = Some(one.fingerprint.clone()).filter(|own| !own.is_empty());
-            let own = own.map_or_else(|| find("--holder", &one.key), Ok)?;
+            let own = Some(one.fingerprint.clone())
+                .filter(|own| !own.is_empty())
+                .map_or_else(|| find("--holder", &one.key), Ok)?;
             if leaves.as_ref() == Some(&own) {
                 print_stderr("warning: --holder has the same keys as the holder that it replaces");
             }
@@ -349,8 +349,10 @@ fn show_shares(session: &Session, answer: &Json) -> Result<(), Failure> {
     let fingerprints = answer.get("pgp_fingerprints").and_then(Json::as_array);
     for (at, share) in shares.into_iter().flatten().enumerate() {
         let share = plain_text(share);
-        let holder = fingerprints.and_then(|all| all.get(at)).map(plain_text);
-        let holder = holder.map_or_else(String::new, |name| format!(" for {name}, encrypted"));
+        let holder = fingerprints
+            .and_then(|all| all.get(at))
+            .map(plain_text)
+            .map_or_else(String::new, |name| format!(" for {name}, encrypted"));
         session.out.line(&format!("New share{}{holder}: {share}", share_number(&share)))?;
     }
     if answer["verification_required"] != true {

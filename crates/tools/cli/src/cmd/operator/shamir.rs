@@ -81,8 +81,12 @@ impl Shamir {
 
     /// The body of the request, and the holders to whom the shares are encrypted.
     pub(super) fn request(&self) -> Result<(Json, Vec<Holder>), Failure> {
-        let holders = self.recipients.iter().chain(&self.pgp_keys).map(|given| Holder::read(given));
-        let mut holders = holders.collect::<Result<Vec<_>, _>>()?;
+        let mut holders = self
+            .recipients
+            .iter()
+            .chain(&self.pgp_keys)
+            .map(|given| Holder::read(given))
+            .collect::<Result<Vec<_>, _>>()?;
         holders.extend(Holder::read_named(&self.named)?);
         let by_holders = u8::try_from(holders.len()).ok().filter(|count| *count > 0);
         let shares = self.shares.or(by_holders).unwrap_or(SHARES);

@@ -137,8 +137,10 @@ fn formatted(text: &str, name: &str) -> Result<String, Failure> {
 impl Lint {
     pub(super) async fn run_with_server(self, session: &Session) -> Result<(), Failure> {
         let mounts = session.client.sys().mounts().await?.into_iter();
-        let versioned = mounts.filter(|(_, mount)| mount.kind == "kv" && mount.kv_version() == 2);
-        let versioned: Vec<String> = versioned.map(|(path, _)| path).collect();
+        let versioned: Vec<String> = mounts
+            .filter(|(_, mount)| mount.kind == "kv" && mount.kv_version() == 2)
+            .map(|(path, _)| path)
+            .collect();
         self.run(session.out, &versioned)
     }
 
@@ -246,8 +248,7 @@ impl Change {
 /// The policies on the server by name, with their versions.
 pub(crate) async fn stored(session: &Session) -> Result<BTreeMap<String, (String, u64)>, Failure> {
     let response = session.call(Request::list("sys/policies/detailed/acl")).await?;
-    let details = response.data().and_then(|data| data.get("key_info"));
-    let details = details.and_then(Json::as_object);
+    let details = response.data().and_then(|data| data.get("key_info")).and_then(Json::as_object);
     let entry = |(name, policy): (&String, &Json)| {
         let text = policy["policy"].as_str().unwrap_or_default().to_owned();
         (name.clone(), (text, policy["version"].as_u64().unwrap_or(0)))
@@ -301,8 +302,8 @@ fn as_json(changes: &[Change], unread: &Unread) -> Json {
 impl Diff {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let out = session.out;
-        let changes = changes(session, &self.dir, &self.exclude, self.prune).await;
-        let (changes, unread) = changes.map_err(as_error)?;
+        let (changes, unread) =
+            changes(session, &self.dir, &self.exclude, self.prune).await.map_err(as_error)?;
         if out.is_json() {
             out.json(&as_json(&changes, &unread))?;
         } else {
@@ -315,8 +316,8 @@ impl Diff {
 
 impl Apply {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let changes = changes(session, &self.dir, &self.exclude, self.prune).await;
-        let (changes, unread) = changes.map_err(as_error)?;
+        let (changes, unread) =
+            changes(session, &self.dir, &self.exclude, self.prune).await.map_err(as_error)?;
         let total = changes.len();
         for (number, change) in (1..).zip(&changes) {
             if let Err(failure) = session.call(change.request()).await {

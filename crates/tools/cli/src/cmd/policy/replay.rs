@@ -40,8 +40,8 @@ pub(super) async fn replay(
 ) -> Result<(), Failure> {
     let mut before = BTreeMap::new();
     for (name, (text, _)) in stored(session).await.map_err(as_error)? {
-        let policy = parse_policy(&text);
-        let policy = policy.map_err(|why| Failure::local(format!("policy {name}: {why}")))?;
+        let policy =
+            parse_policy(&text).map_err(|why| Failure::local(format!("policy {name}: {why}")))?;
         before.insert(name, Arc::new(policy));
     }
     let changed = parse_policy(text).map_err(|why| Failure::local(why.to_string()))?;

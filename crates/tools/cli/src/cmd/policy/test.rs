@@ -60,8 +60,8 @@ impl Test {
             body["policy_name"] = Json::from(name);
             body["policy"] = Json::from(text);
         }
-        let response = session.call(Request::post("sys/policies/test", body)).await;
-        let response = response.map_err(as_error)?;
+        let response =
+            session.call(Request::post("sys/policies/test", body)).await.map_err(as_error)?;
         let data = data_of(&response);
         if session.out.is_json() {
             session.out.json(&data)?;

@@ -51,8 +51,9 @@ impl Learn {
             );
             return Err(Failure::local(text));
         }
-        let text = builder.finish();
-        let text = text.map_err(|error| Failure::caused_by("cannot build the index", &error))?;
+        let text = builder
+            .finish()
+            .map_err(|error| Failure::caused_by("cannot build the index", &error))?;
         replace(&self.out, &text).map_err(cannot("write", &self.out))?;
         let (values, refused) = (builder.len(), builder.refused());
         if session.out.is_json() {

@@ -19,8 +19,7 @@ pub(super) struct Time {
 
 pub(super) fn nanos(time: Option<Time>) -> i64 {
     let Time { seconds, nanos } = time.unwrap_or_default();
-    let whole = seconds.saturating_mul(1_000_000_000);
-    whole.saturating_add(nanos.into())
+    seconds.saturating_mul(1_000_000_000).saturating_add(nanos.into())
 }
 
 /// 0 if it is not set.

@@ -170,8 +170,9 @@ fn value(view: &View<'_>, salt: &[u8], path: &str, number: u64) -> Result<String
     let hash = Sha256::digest([salt, format!("{path}|{number}").as_bytes()].concat());
     let hash = HEXLOWER.encode(&hash);
     let (directory, name) = hash.split_at(3);
-    let bytes = view.bytes(&format!("versions/{directory}/{name}"))?;
-    let bytes = bytes.ok_or_else(|| Error::Record("the snapshot lacks its value".to_owned()))?;
+    let bytes = view
+        .bytes(&format!("versions/{directory}/{name}"))?
+        .ok_or_else(|| Error::Record("the snapshot lacks its value".to_owned()))?;
     let value: Value = decode(&bytes)?;
     if value.json.len() > VALUE_BYTES_MAX {
         return Err(Error::Record("its value is larger than 1 MiB".to_owned()));

@@ -95,12 +95,15 @@ fn settings(record: &mut Record) -> Result<Json, Error> {
         settings.as_object_mut().and_then(|fields| fields.shift_remove("enable_templating"));
     settings["enable_aia_url_templating"] = templating.into();
     settings["manual_chain"] = record.get::<Vec<String>>("manual_chain")?.into();
-    let behavior = NOT_AFTER.get(record.get::<usize>("not_after_behavior")?);
-    let behavior = behavior.ok_or_else(|| unsupported("leaf_not_after_behavior"))?;
+    let behavior = NOT_AFTER
+        .get(record.get::<usize>("not_after_behavior")?)
+        .ok_or_else(|| unsupported("leaf_not_after_behavior"))?;
     settings["leaf_not_after_behavior"] = (*behavior).into();
     let number: u64 = record.get("revocation_signature_algorithm")?;
-    let algorithm = ALGORITHMS.iter().find(|(known, _)| *known == number);
-    let (_, algorithm) = algorithm.ok_or_else(|| unsupported("revocation_signature_algorithm"))?;
+    let (_, algorithm) = ALGORITHMS
+        .iter()
+        .find(|(known, _)| *known == number)
+        .ok_or_else(|| unsupported("revocation_signature_algorithm"))?;
     settings["revocation_signature_algorithm"] = (*algorithm).into();
     let mut usage: u64 = record.get("usage")?;
     // Version 0 is older than OCSP.

@@ -96,8 +96,9 @@ pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
 
 /// The data of a certificate's lease.
 pub(crate) fn lease_data(_: &Mount<'_>, lease: &Json) -> Result<Option<Json>, Error> {
-    let number = lease["secret"]["internal_data"]["serial_number"].as_str();
-    let number = number.ok_or_else(|| Error::Record("it has no serial number".to_owned()))?;
+    let number = lease["secret"]["internal_data"]["serial_number"]
+        .as_str()
+        .ok_or_else(|| Error::Record("it has no serial number".to_owned()))?;
     Ok(Some(json!({ "serial": serial(number) })))
 }
 

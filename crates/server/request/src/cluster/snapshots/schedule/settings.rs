@@ -267,10 +267,13 @@ impl Schedule {
             value.map_or_else(|| default.to_owned(), Clone::clone)
         };
         let interval = call.fields.duration("interval").map(|time| time.as_secs());
-        let interval_s = interval.or(known.map(|known| known.interval_s));
-        let interval_s = interval_s.filter(|interval| *interval >= INTERVAL_S_MIN);
-        let retain = call.fields.integer("retain");
-        let retain = retain.unwrap_or_else(|| known.map_or(1, |known| known.retain.into()));
+        let interval_s = interval
+            .or(known.map(|known| known.interval_s))
+            .filter(|interval| *interval >= INTERVAL_S_MIN);
+        let retain = call
+            .fields
+            .integer("retain")
+            .unwrap_or_else(|| known.map_or(1, |known| known.retain.into()));
         let retain = u32::try_from(retain)
             .ok()
             .filter(|retain| (1..=RETAIN_MAX).contains(&i64::from(*retain)));

@@ -205,17 +205,17 @@ pub(super) fn written(
             return Err(Refusal::field(field, text));
         }
     }
-    let kind = call.fields.text("storage_type");
-    let kind = kind.or_else(|| known.map(Schedule::storage_type));
+    let kind = call.fields.text("storage_type").or_else(|| known.map(Schedule::storage_type));
     let cloud = match (kind, known.and_then(|known| known.cloud.clone())) {
         (None | Some("local"), _) => None,
         (Some(S3), _) => {
             let bucket =
                 s3(call, known.and_then(|known| known.bucket.clone()).unwrap_or_default())?;
             let field = "aws_s3_virtual_hosted_style";
-            let is_virtual_hosted = call.fields.boolean(field);
-            let is_virtual_hosted =
-                is_virtual_hosted.unwrap_or(known.is_some_and(|known| known.is_virtual_hosted));
+            let is_virtual_hosted = call
+                .fields
+                .boolean(field)
+                .unwrap_or(known.is_some_and(|known| known.is_virtual_hosted));
             if is_virtual_hosted && bucket.path_style {
                 return Err(Refusal::field(field, "contradicts aws_s3_force_path_style"));
             }

@@ -28,8 +28,7 @@ async fn read(session: &Session, request: Request) -> Result<Json, Failure> {
 }
 
 fn pairs(object: &Json) -> Vec<(String, String)> {
-    let members = without_nulls(object).into_iter();
-    members.map(|(key, it)| (key, plain_text(&it))).collect()
+    without_nulls(object).into_iter().map(|(key, it)| (key, plain_text(&it))).collect()
 }
 
 fn texts(list: &Json) -> impl Iterator<Item = String> {

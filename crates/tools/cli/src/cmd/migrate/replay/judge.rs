@@ -243,8 +243,8 @@ impl Judge {
         if keeps_slash || matches!(operation, Operation::List | Operation::Scan) {
             path = path.into_directory();
         }
-        let acl = self.acl(auth, self.entities.get(&auth.entity_id)?)?;
-        let acl = acl.with_names(&matched.names(mount));
+        let acl =
+            self.acl(auth, self.entities.get(&auth.entity_id)?)?.with_names(&matched.names(mount));
         let granted = acl.capabilities(&path);
         let is_denied =
             |(one, other)| full.starts_with(one) && acl.denies(&full.replacen(one, other, 1));
@@ -264,11 +264,11 @@ impl Judge {
     /// The path of the mount with a trailing slash, its type, and the route.
     fn find(&self, path: &str, operation: Operation) -> Result<(String, &str, Matched), Verdict> {
         let path = format!("{}/", canonical(path)?.as_str());
-        let mount = self.mounts.enclosing(&path);
-        let (mount, (kind, routes)) = mount.ok_or((Unsupported, "Holdfast has no such mount"))?;
+        let (mount, (kind, routes)) =
+            self.mounts.enclosing(&path).ok_or((Unsupported, "Holdfast has no such mount"))?;
         let rest = &path[mount.len()..];
-        let matched = route_call(routes, operation, &canonical(rest.trim_end_matches('/'))?);
-        let matched = matched.map_err(|_| (Unsupported, "Holdfast has no such route"))?;
+        let matched = route_call(routes, operation, &canonical(rest.trim_end_matches('/'))?)
+            .map_err(|_| (Unsupported, "Holdfast has no such route"))?;
         Ok((mount.to_owned(), kind, matched))
     }
 

@@ -190,8 +190,11 @@ mod tests {
             "statements": ["b", "a"], "metadata": { "ttl": "2" }, "claims": { "a": "1", "b": "2" }, "limit": 1,
         });
         let rules = Rules { ignored: vec!["ttl"], if_set: vec!["lockout"] };
-        let found = rules.differing(source.as_object().unwrap(), target.as_object().unwrap());
-        let found: Vec<String> = found.into_iter().map(|(name, _)| name).collect();
+        let found: Vec<String> = rules
+            .differing(source.as_object().unwrap(), target.as_object().unwrap())
+            .into_iter()
+            .map(|(name, _)| name)
+            .collect();
         assert_eq!(found, ["statements", "metadata", "claims", "limit", "lost"]);
     }
 

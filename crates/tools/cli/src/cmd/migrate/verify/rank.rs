@@ -21,8 +21,7 @@ pub(super) enum Rank {
 pub(super) fn class_of(name: &str) -> Option<&'static str> {
     include_str!("ranks.txt").lines().find_map(|line| {
         let (class, words) = line.split_once(' ').filter(|(class, _)| *class != "#")?;
-        let is_listed = words.split(' ').any(|word| matches(word, name));
-        is_listed.then_some(class)
+        words.split(' ').any(|word| matches(word, name)).then_some(class)
     })
 }
 

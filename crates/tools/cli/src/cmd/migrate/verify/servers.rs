@@ -41,8 +41,12 @@ impl Servers {
         let mut is_holdfast = Vec::new();
         for (client, side) in self.0.iter().zip(SIDES) {
             let anonymous = client.with_token(Token::new("")).with_namespace("");
-            let answer = anonymous.call(Request::get("sys/seal-status")).await;
-            let answer = answer.map_err(|error| at(side, error))?.body.unwrap_or_default();
+            let answer = anonymous
+                .call(Request::get("sys/seal-status"))
+                .await
+                .map_err(|error| at(side, error))?
+                .body
+                .unwrap_or_default();
             is_holdfast
                 .push(answer["version"].as_str().is_some_and(|text| text.contains("+holdfast.")));
         }

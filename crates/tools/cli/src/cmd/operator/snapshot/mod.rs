@@ -243,8 +243,8 @@ impl OneFile {
         mut file: &File,
     ) -> Result<Map<String, Json>, Failure> {
         let failed = cannot("write", &self.file);
-        let download = session.client.download("sys/storage/raft/snapshot").await;
-        let mut download = download.map_err(cut_short)?;
+        let mut download =
+            session.client.download("sys/storage/raft/snapshot").await.map_err(cut_short)?;
         let (copy, mut to_verify) = std::io::pipe().map_err(failed)?;
         let verifier = tokio::task::spawn_blocking(|| Snapshot::check(BufReader::new(copy)));
         let mut progress = Progress::new("received", None);

@@ -56,8 +56,7 @@ pub(super) fn date(text: &str) -> Result<Date, &'static str> {
     let rfc3339 = format!("{year}-{month}-{day}T{hour}:{minute}:{second}.{fraction}{offset}");
     let time =
         OffsetDateTime::parse(&rfc3339, &Rfc3339).or(Err("there is no such date or time"))?;
-    let ms = (time.unix_timestamp_nanos() / 1_000_000).try_into();
-    ms.map(Date::from_unix_ms).or(Err(EXPECTED))
+    (time.unix_timestamp_nanos() / 1_000_000).try_into().map(Date::from_unix_ms).or(Err(EXPECTED))
 }
 
 /// Applies `AM` or `PM`, if the zone begins with it.

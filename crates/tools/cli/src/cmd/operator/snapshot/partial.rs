@@ -154,8 +154,7 @@ impl<'a> PartialRestore<'a> {
         let found = root.call(request).await;
         unload(root, &snapshot).await;
         let saved: SavedPolicy = typed(POLICY, &found?.body.unwrap_or_default())?;
-        let live = optional(root.client.call(Request::get(&saved.path)).await)?;
-        let live = live
+        let live = optional(root.client.call(Request::get(&saved.path)).await)?
             .map(|response| root.accept(response))
             .transpose()?
             .as_ref()

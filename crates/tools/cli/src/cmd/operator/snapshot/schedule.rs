@@ -262,9 +262,11 @@ impl Set {
             input::confirm(&format!("This {shortening}. Delete the older backups now?"), false)?;
             self.prune = true;
         }
-        let kind =
-            [&body, &known].into_iter().find_map(|settings| settings["storage_type"].as_str());
-        let kind = kind.unwrap_or("aws-s3").to_owned();
+        let kind = [&body, &known]
+            .into_iter()
+            .find_map(|settings| settings["storage_type"].as_str())
+            .unwrap_or("aws-s3")
+            .to_owned();
         self.add_access(&kind, &mut body)?;
         (body["interval"], body["retain"]) = (self.every.into(), self.keep.into());
         (body["continuous"], body["prune"]) =
@@ -406,8 +408,7 @@ async fn list(session: &Session) -> Result<(), Failure> {
                 failure.unwrap_or_default()
             )))?;
         }
-        let held = one["retention_held_until"].as_str();
-        let held = held.map(|until| format!("existing files stay until {until}, after a restore or a shorter retention; `schedule set --prune` ends that"));
+        let held = one["retention_held_until"].as_str().map(|until| format!("existing files stay until {until}, after a restore or a shorter retention; `schedule set --prune` ends that"));
         let warnings =
             ["archive_damage", "last_retention_warning"].map(|field| one[field].as_str());
         for warning in
