@@ -26,7 +26,7 @@ const PERCENT_MAX: u64 = 5;
 
 const HTTP: &str = "<holdfast_api::http_front::HttpFront>::serve::{closure#0}";
 /// Runs within `HTTP`.
-const REQUEST: &str = "<holdfast_request::core::Core>::handle_traced::{closure#0}";
+const REQUEST: &str = "<holdfast_request::service::NodeService>::handle_traced::{closure#0}";
 const APPLY: &str = "<holdfast_store::state::store::StateStore>::apply";
 const LOG: &str = "<holdfast_store::log::committer::Committer>::write";
 /// Runs within `REQUEST`, but once per interval, so more often if the requests are slow.

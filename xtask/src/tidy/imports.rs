@@ -2,12 +2,12 @@
 
 const SOURCE: &str = "crates/server/request/src/";
 /// From top to bottom. A module can import only from those after it. Add new features here.
-const ORDER: &str = "pipeline core sys background telemetry \
+const ORDER: &str = "pipeline service sys background telemetry \
     features::incident features::capabilities features::login features::leases features::wrapping \
     features::approvals features::events features::idempotency features::audit_search \
     features::anomalies features::quotas features::lockout features::disk_full \
     features::self_lockout features::migration \
-    seal cluster base";
+    seal cluster core";
 /// The only files of the pipeline that import features.
 const STEPS: [&str; 2] = ["pipeline/steps.rs", "pipeline/actions.rs"];
 
@@ -39,8 +39,8 @@ pub(super) fn check(path: &str, text: &str) -> Vec<String> {
         }
     }
     // Such methods could be called from any layer without an import.
-    if code.contains("impl Base ") && module[0] != "base" {
-        errors.push("must not add methods to `Base`; write a function".to_owned());
+    if code.contains("impl Core ") && module[0] != "core" {
+        errors.push("must not add methods to `Core`; write a function".to_owned());
     }
     errors
 }
@@ -93,13 +93,13 @@ mod tests {
     #[test]
     fn imports_must_point_down() {
         for (file, code, errors) in [
-            ("seal/init.rs", "use crate::base::{Base, bootstrap};", 0),
+            ("seal/init.rs", "use crate::core::{Core, bootstrap};", 0),
             ("seal/init.rs", "use super::{count, recipients::{self, A}};", 0),
-            ("seal/init.rs", "fn a() { crate::core::b() }", 1),
-            ("seal/init.rs", "use crate::{\n base::A,\n sys,\n Core,\n};", 2),
+            ("seal/init.rs", "fn a() { crate::service::b() }", 1),
+            ("seal/init.rs", "use crate::{\n core::A,\n sys,\n NodeService,\n};", 2),
             ("seal/init.rs", "use super::super::pipeline::A;", 1),
             ("seal/mod.rs", "use super::sys;", 1),
-            ("seal/mod.rs", "impl Base {}", 1),
+            ("seal/mod.rs", "impl Core {}", 1),
             ("features/leases/mod.rs", "use crate::features::{login, wrapping};", 1),
             ("features/new.rs", "", 1),
             ("pipeline/steps.rs", "use crate::features::quotas;", 0),

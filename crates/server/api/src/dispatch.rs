@@ -15,8 +15,8 @@ use holdfast_contract::{
 };
 use holdfast_machine::Unavailable;
 use holdfast_request::{
-    Answer, BurstAllowance, Core, Cors, FairQueue, LanePermits, LaneTicket, Load, QueueShare,
-    Tenant, UiHeaders,
+    Answer, BurstAllowance, Cors, FairQueue, LanePermits, LaneTicket, Load, NodeService,
+    QueueShare, Tenant, UiHeaders,
 };
 use parking_lot::Mutex;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Answers requests: the node's core, or a substitute in tests.
+/// Answers requests: the node's service, or a substitute in tests.
 pub trait Pipeline: Send + Sync + 'static {
     /// Answers one request.
     fn handle(&self, incoming: Incoming) -> BoxFuture<'_, Answer>;
@@ -68,7 +68,7 @@ pub trait Pipeline: Send + Sync + 'static {
     }
 }
 
-impl Pipeline for Core {
+impl Pipeline for NodeService {
     fn handle(&self, incoming: Incoming) -> BoxFuture<'_, Answer> {
         Box::pin(self.handle(incoming))
     }

@@ -1,7 +1,7 @@
 //! HTTP, gRPC and the web UI on one listener: TLS, limits, status codes.
 //!
 //! ```text
-//! listener ── connection ── router ─┬─ ui ── http_front ─┬─ dispatch ── Pipeline (the node's Core)
+//! listener ── connection ── router ─┬─ ui ── http_front ─┬─ dispatch ── Pipeline (the node's NodeService)
 //!                                   ├─────── http_front ─┤
 //!                                   ├ grpc ─ http_front ─┤
 //!                                   └─────── grpc ───────┘

@@ -4,7 +4,7 @@
 use holdfast_barrier::{Barrier, Environment};
 use holdfast_consensus::{Consensus, Host, Options, StartError, hosted};
 use holdfast_machine::{BoxFuture, PeerHandler, Replica, Role};
-use holdfast_request::{Core, NodeInfo};
+use holdfast_request::{NodeInfo, NodeService};
 use std::sync::{Arc, Weak};
 use tokio::task::JoinSet;
 
@@ -13,18 +13,18 @@ pub struct Assembly {
     /// Raft.
     pub consensus: Consensus,
     /// The request pipeline.
-    pub core: Arc<Core>,
+    pub service: Arc<NodeService>,
     background: JoinSet<()>,
 }
 
 impl Assembly {
     /// Starts consensus and everything above it on the current runtime. `environment` should have the same clock as
-    /// `options`. `pipeline` creates the request pipeline: [`Core::new`], or one with additional kinds of mounts.
+    /// `options`. `pipeline` creates the request pipeline: [`NodeService::new`], or one with additional kinds of mounts.
     pub async fn start(
         options: Options,
         environment: Arc<dyn Environment>,
         cluster_name: String,
-        pipeline: impl FnOnce(Arc<Barrier>, NodeInfo) -> Core,
+        pipeline: impl FnOnce(Arc<Barrier>, NodeInfo) -> NodeService,
     ) -> Result<Self, StartError> {
         let host = Arc::clone(&options.host);
         let info = NodeInfo {
@@ -34,8 +34,8 @@ impl Assembly {
             snapshot_directory: None,
         };
         let consensus = Consensus::start(options).await?;
-        let core = |barrier| pipeline(barrier, info);
-        Ok(Self::above(consensus, &host, environment, core))
+        let service = |barrier| pipeline(barrier, info);
+        Ok(Self::above(consensus, &host, environment, service))
     }
 
     /// Starts everything above a running consensus on the current runtime, which need not be the one that consensus
@@ -44,35 +44,35 @@ impl Assembly {
         consensus: Consensus,
         host: &Arc<dyn Host>,
         environment: Arc<dyn Environment>,
-        pipeline: impl FnOnce(Arc<Barrier>) -> Core,
+        pipeline: impl FnOnce(Arc<Barrier>) -> NodeService,
     ) -> Self {
         let replica: Arc<dyn Replica> = Arc::new(consensus.clone());
         let barrier = Arc::new(Barrier::new(replica, environment));
         let handler: Weak<Barrier> = Arc::downgrade(&barrier);
         consensus.set_peer_handler(handler as Weak<dyn PeerHandler>);
-        let core = Arc::new(pipeline(Arc::clone(&barrier)));
-        let answers: Weak<Core> = Arc::downgrade(&core);
+        let service = Arc::new(pipeline(Arc::clone(&barrier)));
+        let answers: Weak<NodeService> = Arc::downgrade(&service);
         barrier.set_pipeline(answers as Weak<dyn PeerHandler>);
         let mut background = JoinSet::new();
         let seals = barrier.has_seals().then(|| Arc::clone(&barrier));
         let watch_seal = async move { barrier.watch().await };
-        let (leader, replica) = (Arc::clone(&core), consensus.clone());
+        let (leader, replica) = (Arc::clone(&service), consensus.clone());
         let leader_work = async move {
             leader.run_leader(|| replica.raft_status().role == Role::Leader).await;
         };
-        let reader = Arc::clone(&core);
+        let reader = Arc::clone(&service);
         let read_times =
             async move { reader.supervise("read times", || reader.run_read_times()).await };
-        let watcher = Arc::clone(&core);
+        let watcher = Arc::clone(&service);
         let unusual_access = async move {
             watcher.supervise("unusual access", || watcher.run_unusual_access()).await
         };
-        let (saver, replica) = (Arc::clone(&core), consensus.clone());
+        let (saver, replica) = (Arc::clone(&service), consensus.clone());
         let snapshots = async move {
             let leads = || replica.raft_status().role == Role::Leader;
             saver.supervise("snapshots", || saver.run_snapshots(leads)).await;
         };
-        let auditor = Arc::clone(&core);
+        let auditor = Arc::clone(&service);
         let mut tasks = vec![
             on(host, async move { auditor.run_audit_health().await }),
             on(host, watch_seal),
@@ -87,14 +87,14 @@ impl Assembly {
         for task in tasks {
             host.adopt(background.spawn(task));
         }
-        Self { consensus, core, background }
+        Self { consensus, service, background }
     }
 
     /// Exchanges the root key with other nodes, see [`Barrier::unseal_from_peers`].
     pub(crate) fn unseal_from_peers(&mut self, host: &Arc<dyn Host>) {
-        self.core.barrier().allow_unseal_from_peers();
-        let core = Arc::clone(&self.core);
-        let task = on(host, async move { core.barrier().unseal_from_peers().await });
+        self.service.barrier().allow_unseal_from_peers();
+        let service = Arc::clone(&self.service);
+        let task = on(host, async move { service.barrier().unseal_from_peers().await });
         host.adopt(self.background.spawn(task));
     }
 

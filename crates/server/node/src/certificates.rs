@@ -5,7 +5,7 @@ use crate::config::{Config, ConfigError, TlsChoice};
 use crate::node_dir::certificate_file;
 use crate::start::load_identity;
 use holdfast_api::{ClientCerts, LiveTls, TlsFiles};
-use holdfast_request::{Certificates, Core, NodeTrust, certificate_names, check_tls_names};
+use holdfast_request::{Certificates, NodeService, NodeTrust, certificate_names, check_tls_names};
 use holdfast_transport::{
     ClusterAuthority, Identity, NodeKey, QuicTransport, certificate_expires_at, normal_name,
     replace_public_file, replace_secret_file,
@@ -62,7 +62,7 @@ pub(crate) fn api_files(config: &Config) -> Option<TlsFiles> {
 /// The certificates of a running node.
 pub(crate) struct Renewal {
     config: Config,
-    core: Arc<Core>,
+    service: Arc<NodeService>,
     transport: Arc<QuicTransport>,
     /// Of each API listener with TLS.
     listeners: Vec<Arc<LiveTls>>,
@@ -78,14 +78,14 @@ pub(crate) struct Renewal {
 impl Renewal {
     pub(crate) fn new(
         config: &Config,
-        core: &Arc<Core>,
+        service: &Arc<NodeService>,
         transport: &Arc<QuicTransport>,
         listeners: Vec<Arc<LiveTls>>,
         identity: Identity,
     ) -> Self {
         let renewal = Self {
             config: config.clone(),
-            core: Arc::clone(core),
+            service: Arc::clone(service),
             transport: Arc::clone(transport),
             listeners,
             identity,
@@ -150,7 +150,7 @@ impl Renewal {
     fn report(&self) {
         let api = api_files(&self.config)
             .and_then(|files| holdfast_text::read_pem(&files.cert_file).ok());
-        self.core.set_certificates(Certificates {
+        self.service.set_certificates(Certificates {
             peer: Some(self.identity.expires_at()),
             authority: self.identity.authority_expires_at(),
             api: api.and_then(|pem| certificate_expires_at(&pem)),
@@ -169,7 +169,7 @@ impl Renewal {
 
     /// Whether the cluster would issue certificates that this node refuses.
     pub(crate) fn distrusts_stored_ca(&self) -> bool {
-        self.core.issuing_ca().is_ok_and(|ca| !self.identity.trusts(&ca))
+        self.service.issuing_ca().is_ok_and(|ca| !self.identity.trusts(&ca))
     }
 
     fn wanted_names(&self, tls_names: &[String]) -> Vec<String> {
@@ -195,7 +195,7 @@ impl Renewal {
         let is_fresh = is_valid && left > seconds / 3 * 2 && left <= seconds;
         let names = self.wanted_names(tls_names);
         let has_names = self.identity.api_names() == names.iter().cloned().collect::<BTreeSet<_>>();
-        let is_sealed = self.core.barrier().is_sealed();
+        let is_sealed = self.service.barrier().is_sealed();
         let awaited = std::mem::replace(&mut self.awaits_unseal, is_sealed && !has_names);
         if self.awaits_unseal && !awaited {
             tracing::info!(?names, "the certificate gets its names when this node is unsealed");
@@ -207,14 +207,14 @@ impl Renewal {
         // Unknown until a restore is complete.
         let lacks_chain = |pem: String| !self.identity.has_cross_certificates(&pem);
         if is_sealed
-            || (is_fresh && has_names && !self.core.cross_certificates().is_ok_and(lacks_chain))
+            || (is_fresh && has_names && !self.service.cross_certificates().is_ok_and(lacks_chain))
         {
             return Ok(());
         }
-        // The local state may be outdated, so only `Core::follow_ca` changes the issuer of a working certificate.
+        // The local state may be outdated, so only `NodeService::follow_ca` changes the issuer of a working certificate.
         if is_valid
             && self
-                .core
+                .service
                 .issuing_ca()
                 .is_ok_and(|ca| self.identity.trusts(&ca) && !self.identity.is_issued_by(&ca))
         {
@@ -239,7 +239,7 @@ impl Renewal {
         let key = NodeKey::generate().map_err(|error| text(&error))?;
         let request = key.request().map_err(|error| text(&error))?;
         let id = self.config.node_id();
-        let issued = self.core.certify_node(&request, id, names, lifetime);
+        let issued = self.service.certify_node(&request, id, names, lifetime);
         let certificate = issued.map_err(|error| text(&error))?.ok_or(
             "cannot renew the certificate: the cluster does not have the key of its authority; set peer.ca_key_file on one node",
         )?;

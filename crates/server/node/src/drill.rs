@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::start::{listener_options, start_consensus};
 use holdfast_api::Listener;
 use holdfast_barrier::{Barrier, SystemEnvironment};
-use holdfast_request::{Core, NodeInfo};
+use holdfast_request::{NodeInfo, NodeService};
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use std::error::Error;
 use std::net::UdpSocket;
@@ -31,14 +31,14 @@ pub async fn run_restore_drill(config: Config) -> Result<(), Box<dyn Error + Sen
         audit_directory: None,
         snapshot_directory: Some(config.snapshot_directory()),
     };
-    let core = Arc::new(Core::new(Arc::new(barrier), info).for_restore_drill());
-    let serving = tokio::spawn(listener.serve(Arc::clone(&core), std::future::pending()));
-    let watched = Arc::clone(&core);
+    let service = Arc::new(NodeService::new(Arc::new(barrier), info).for_restore_drill());
+    let serving = tokio::spawn(listener.serve(Arc::clone(&service), std::future::pending()));
+    let watched = Arc::clone(&service);
     tokio::spawn(async move { watched.barrier().watch().await });
-    while core.barrier().is_sealed() {
+    while service.barrier().is_sealed() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let txn = core.barrier().begin_local()?;
+    let txn = service.barrier().begin_local()?;
     let counts = tokio::task::spawn_blocking(|| txn.decrypt_all()).await??;
     let file = config.node.data_dir.join("decrypted.json");
     holdfast_transport::replace_secret_file(&file, &serde_json::to_vec(&counts)?)?;

@@ -9,7 +9,7 @@ use crate::reload::changed_sections;
 use crate::security::SecuritySettings;
 use holdfast_api::{Proxies, TrustedProxies};
 use holdfast_consensus::{Consensus, ReadLeases};
-use holdfast_request::{ClusterSettings, Core, SettingsReport, SettingsRevision};
+use holdfast_request::{ClusterSettings, NodeService, SettingsReport, SettingsRevision};
 use holdfast_transport::replace_secret_file;
 use holdfast_types::NodeId;
 use serde_json::{Value as Json, json};
@@ -62,11 +62,11 @@ impl LiveSettings {
     }
 
     /// On an unsealed node, reads the cluster settings and saves their copy.
-    pub(crate) async fn read_cluster(&mut self, core: &Core) -> Result<(), String> {
-        if core.barrier().is_sealed() {
+    pub(crate) async fn read_cluster(&mut self, service: &NodeService) -> Result<(), String> {
+        if service.barrier().is_sealed() {
             return Ok(());
         }
-        let read = core
+        let read = service
             .cluster_settings(&self.of_cluster)
             .await
             .map_err(|error| format!("cannot read the cluster settings: {error}"))?;

@@ -21,7 +21,7 @@ use holdfast_consensus::{
 };
 use holdfast_format0::NeedsMigration;
 use holdfast_machine::{Replica, Role};
-use holdfast_request::{Core, NodeInfo, NodeSettings, WaitLimits};
+use holdfast_request::{NodeInfo, NodeService, NodeSettings, WaitLimits};
 use holdfast_store::{OpenError, Options as StoreOptions, Stores};
 use holdfast_transport::{
     BindError as PeerBindError, Identity, IdentityError, QuicTransport, Settings,
@@ -227,10 +227,10 @@ async fn run_with(
     let proxies = listeners.iter().map(Listener::proxies).collect();
     let upkeep = Upkeep {
         settings: LiveSettings::new(&config, node.consensus.clone(), proxies),
-        renewal: Renewal::new(&config, &node.core, &transport, tls, identity),
+        renewal: Renewal::new(&config, &node.service, &transport, tls, identity),
         standing,
         config,
-        core: Arc::clone(&node.core),
+        service: Arc::clone(&node.service),
         consensus: node.consensus.clone(),
         transport,
     };
@@ -238,7 +238,7 @@ async fn run_with(
     background.spawn(upkeep.run(reload));
 
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let serving = tokio::spawn(serve(listeners, Arc::clone(&node.core), stopped));
+    let serving = tokio::spawn(serve(listeners, Arc::clone(&node.service), stopped));
     let ended = tokio::select! {
         () = asked => Ended::Asked,
         why = node.consensus.fatal() => Ended::Fatal(why),
@@ -288,14 +288,14 @@ async fn loopback_listeners(config: &Config, limits: &Limits) -> Vec<Listener> {
 
 async fn serve(
     listeners: Vec<Listener>,
-    core: Arc<Core>,
+    service: Arc<NodeService>,
     stopped: tokio::sync::oneshot::Receiver<()>,
 ) {
     let (stop, stopping) = tokio::sync::watch::channel(());
     let mut serving = JoinSet::new();
     for listener in listeners {
         let mut stopping = stopping.clone();
-        serving.spawn(listener.serve(Arc::clone(&core), async move {
+        serving.spawn(listener.serve(Arc::clone(&service), async move {
             let _dropped = stopping.changed().await;
         }));
     }
@@ -335,7 +335,7 @@ async fn shut_down(
         Ended::NotAdded(why) => tracing::warn!(why, "the cluster did not add this node"),
         Ended::NotInvited => tracing::error!("the invitation has expired, shutting down"),
     }
-    node.core.end_log_streams();
+    node.service.end_log_streams();
     let _already_ended = stop.send(());
     if serving.await.is_err() {
         tracing::error!("API listener did not stop cleanly");
@@ -387,10 +387,11 @@ async fn start_node(
     let (consensus, transport, identity) = raft_threads.run(start_consensus(config, port)).await?;
     let host: Arc<dyn Host> = Arc::new(SystemHost);
     let environment = Arc::new(SystemEnvironment);
-    let core = |barrier: Arc<Barrier>| {
+    let service = |barrier: Arc<Barrier>| {
         barrier.use_seals(seals);
-        let core = Core::new(barrier, info).with_modules(modules);
-        core.with_settings(settings, outbound)
+        let service = NodeService::new(barrier, info).with_modules(modules);
+        service
+            .with_settings(settings, outbound)
             .with_audit_directories(audit_directories)
             .with_wait_limits(wait_limits)
             .with_vault_metrics(vault_metrics)
@@ -400,7 +401,7 @@ async fn start_node(
             .with_process(process)
             .with_traces(follow_client)
     };
-    let mut node = Assembly::above(consensus, &host, environment, core);
+    let mut node = Assembly::above(consensus, &host, environment, service);
     if unseal_from_peers {
         node.unseal_from_peers(&host);
     }
@@ -507,22 +508,22 @@ pub(crate) fn load_identity(config: &Config) -> Result<Identity, StartError> {
 /// The loops that the simulator does not run by default.
 fn server_loops(node: &Assembly, config: &Config) -> JoinSet<()> {
     let mut background = JoinSet::new();
-    let (core, replica) = (Arc::clone(&node.core), node.consensus.clone());
+    let (service, replica) = (Arc::clone(&node.service), node.consensus.clone());
     background.spawn(async move {
         let leads = || replica.raft_status().role == Role::Leader;
-        core.supervise("autopilot", || core.run_autopilot(leads)).await;
+        service.supervise("autopilot", || service.run_autopilot(leads)).await;
     });
     if config.telemetry.probe {
-        let (core, replica) = (Arc::clone(&node.core), node.consensus.clone());
+        let (service, replica) = (Arc::clone(&node.service), node.consensus.clone());
         background.spawn(async move {
             let leads = || replica.raft_status().role == Role::Leader;
-            core.supervise("probe", || core.run_probe(leads)).await;
+            service.supervise("probe", || service.run_probe(leads)).await;
         });
     }
     if config.holders.webhook_url_file.is_some() {
-        let core = Arc::clone(&node.core);
+        let service = Arc::clone(&node.service);
         background.spawn(async move {
-            core.supervise("holders' webhook", || core.run_holder_webhook()).await
+            service.supervise("holders' webhook", || service.run_holder_webhook()).await
         });
     }
     background

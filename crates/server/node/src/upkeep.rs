@@ -8,7 +8,7 @@ use crate::settings::LiveSettings;
 use crate::standing::Standing;
 use holdfast_consensus::Consensus;
 use holdfast_machine::{Replica as _, Role};
-use holdfast_request::{Authority, Core, StartSettings};
+use holdfast_request::{Authority, NodeService, StartSettings};
 use holdfast_transport::{QuicTransport, Transport as _, replace_secret_file};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The parts of a node that need upkeep.
 pub(crate) struct Upkeep {
     pub(crate) config: Config,
-    pub(crate) core: Arc<Core>,
+    pub(crate) service: Arc<NodeService>,
     pub(crate) consensus: Consensus,
     pub(crate) transport: Arc<QuicTransport>,
     pub(crate) renewal: Renewal,
@@ -41,10 +41,10 @@ impl Upkeep {
     /// Tells the pipeline what it must know before the first request.
     pub(crate) async fn prepare(&self) {
         let cluster = &self.config.cluster;
-        self.core.report_settings(self.settings.report.clone());
-        crate::faults::connect(self.core.faults(), &self.transport);
-        self.core.faults().allow(self.settings.allow_faults);
-        self.core.set_start_settings(StartSettings {
+        self.service.report_settings(self.settings.report.clone());
+        crate::faults::connect(self.service.faults(), &self.transport);
+        self.service.faults().allow(self.settings.allow_faults);
+        self.service.set_start_settings(StartSettings {
             timing: timing_name(cluster.timing).to_owned(),
             home_region: cluster.home_region.clone(),
             discard_restored_ca: self.config.peer.discard_restored_ca,
@@ -55,7 +55,7 @@ impl Upkeep {
         if let Some(file) = &self.config.peer.ca_key_file
             && let Ok(authority) = self.read_authority(file)
         {
-            self.core.offer_authority(authority).await;
+            self.service.offer_authority(authority).await;
         }
     }
 
@@ -67,7 +67,7 @@ impl Upkeep {
             self.wait_for_round(&reload).await;
             let mut results = vec![
                 self.settings.read_file(false),
-                self.settings.read_cluster(&self.core).await,
+                self.settings.read_cluster(&self.service).await,
                 self.settings.apply(),
                 self.restore_members().await,
                 self.move_authority_key().await,
@@ -81,7 +81,7 @@ impl Upkeep {
             report.missing_tls_names = self.renewal.missing_names(names);
             report.configuration_error =
                 report.configuration_error.or_else(|| self.renewal.files_error.clone());
-            self.core.report_settings(report);
+            self.service.report_settings(report);
             results.push(self.save_members(&mut members));
             results.push(self.observe_peers());
             let failed: BTreeSet<String> = results.into_iter().filter_map(Result::err).collect();
@@ -102,8 +102,8 @@ impl Upkeep {
             }
             // Now, so that a later edit waits for its own reload. The next round reports an invalid file.
             let _is_invalid = self.settings.read_file(true);
-            self.core.faults().allow(self.settings.allow_faults);
-            self.core.reopen_audit_files();
+            self.service.faults().allow(self.settings.allow_faults);
+            self.service.reopen_audit_files();
             if let Err(error) = self.renewal.reload() {
                 tracing::error!(error, "certificates not reloaded");
             }
@@ -116,7 +116,7 @@ impl Upkeep {
             tls_names,
             clock_agrees: self.consensus.clock_agrees(),
         };
-        self.core
+        self.service
             .follow_ca(&mut files)
             .await
             .map_err(|error| format!("cannot follow the change of the cluster CA: {error}"))
@@ -127,16 +127,16 @@ impl Upkeep {
         let file = &self.config.peer.ca_file;
         let trusted = holdfast_text::read(file)
             .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-        let restored = self.core.restore_members(&trusted).await;
+        let restored = self.service.restore_members(&trusted).await;
         restored.map_err(|error| format!("cannot restore what is known of the members: {error}"))
     }
 
     /// On an unsealed leader, adds its version to `sys/version-history`.
     async fn record_version(&self) -> Result<(), String> {
-        if self.core.barrier().is_sealed() || self.consensus.raft_status().role != Role::Leader {
+        if self.service.barrier().is_sealed() || self.consensus.raft_status().role != Role::Leader {
             return Ok(());
         }
-        let recorded = self.core.record_version().await;
+        let recorded = self.service.record_version().await;
         recorded.map_err(|error| format!("cannot record the version: {error}"))
     }
 
@@ -145,11 +145,11 @@ impl Upkeep {
         let Some(file) = &self.config.peer.ca_key_file else {
             return Ok(());
         };
-        if self.core.barrier().is_sealed() || !file.exists() {
+        if self.service.barrier().is_sealed() || !file.exists() {
             return Ok(());
         }
         let authority = self.read_authority(file)?;
-        let stored = self.core.store_authority(&authority).await;
+        let stored = self.service.store_authority(&authority).await;
         stored.map_err(|error| format!("cannot store the certificate authority: {error}"))?;
         erase(file).map_err(|error| format!("cannot erase {}: {error}", file.display()))?;
         tracing::info!("cluster CA key moved into the encrypted state");
@@ -217,9 +217,9 @@ impl Upkeep {
         let remedy = self.standing.removal();
         let is_removed = remedy.is_some();
         self.consensus.report_removal(remedy);
-        if is_removed && !self.core.barrier().is_sealed() {
+        if is_removed && !self.service.barrier().is_sealed() {
             tracing::warn!("discarding the keys of a removed node");
-            self.core.barrier().forget_keys();
+            self.service.barrier().forget_keys();
         }
         observed
     }

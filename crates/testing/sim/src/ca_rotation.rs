@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::node::CLUSTER;
 use crate::operator::Operator;
 use crate::request::run_on;
-use holdfast_request::{Authority, Core, NodeTrust};
+use holdfast_request::{Authority, NodeService, NodeTrust};
 use holdfast_workload::{Nodes as _, Recorder, Request, Rng, Verb, insist};
 use parking_lot::Mutex;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
@@ -68,7 +68,7 @@ struct RotationCourse {
 struct SimulatedTrust {
     course: RotationCourse,
     id: u64,
-    core: Arc<Core>,
+    service: Arc<NodeService>,
 }
 
 impl SimulatedTrust {
@@ -111,7 +111,7 @@ impl NodeTrust for SimulatedTrust {
     }
 
     fn renew(&mut self) -> Result<(), String> {
-        let issuer = self.core.issuing_ca().map_err(|why| why.to_string())?;
+        let issuer = self.service.issuing_ca().map_err(|why| why.to_string())?;
         self.write(|files| files.issuer = issuer)
     }
 }
@@ -147,8 +147,8 @@ pub(crate) async fn check(cluster: &Cluster) -> Result<(), String> {
         .leader()
         .and_then(|id| course.cluster.handle(id))
         .ok_or("there is no leader")?;
-    let (core, retired) = (Arc::clone(&leader.core), first.cert_pem.clone());
-    run_on(&leader, async move { core.store_authority(&first).await })
+    let (service, retired) = (Arc::clone(&leader.service), first.cert_pem.clone());
+    run_on(&leader, async move { service.store_authority(&first).await })
         .await
         .ok_or("the leader has ended")?
         .map_err(|why| why.to_string())?;
@@ -179,16 +179,16 @@ impl RotationCourse {
         let Some(handle) = self.cluster.handle(id) else {
             return;
         };
-        let core = Arc::clone(&handle.core);
-        let mut files = SimulatedTrust { course: self.clone(), id, core: Arc::clone(&core) };
+        let service = Arc::clone(&handle.service);
+        let mut files = SimulatedTrust { course: self.clone(), id, service: Arc::clone(&service) };
         drop(run_on(&handle, async move {
             loop {
                 sleep(PAUSE).await;
                 let trusted: String =
                     files.course.files.lock()[&id].trusted.iter().cloned().collect();
                 // The next round tries again.
-                drop(core.restore_members(&trusted).await);
-                drop(core.follow_ca(&mut files).await);
+                drop(service.restore_members(&trusted).await);
+                drop(service.follow_ca(&mut files).await);
             }
         }));
     }
@@ -207,7 +207,7 @@ impl RotationCourse {
             self.start(id).await;
         }
         for id in self.cluster.ids() {
-            if self.cluster.handle(id).is_some_and(|node| node.core.barrier().is_sealed()) {
+            if self.cluster.handle(id).is_some_and(|node| node.service.barrier().is_sealed()) {
                 self.cluster.unseal(id).await;
             }
         }

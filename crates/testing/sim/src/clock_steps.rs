@@ -73,7 +73,7 @@ pub(crate) async fn check(cluster: &Cluster) -> ClockResult {
     {
         // No majority of the members is left, but a quorum is.
         if cluster.handle(1).is_some_and(|node| {
-            node.core
+            node.service
                 .barrier()
                 .replica()
                 .status()
@@ -196,9 +196,9 @@ impl ClockCourse<'_> {
     }
 
     fn is_sealed(&self) -> bool {
-        self.nodes
-            .iter()
-            .all(|id| self.cluster.handle(*id).is_some_and(|node| node.core.barrier().is_sealed()))
+        self.nodes.iter().all(|id| {
+            self.cluster.handle(*id).is_some_and(|node| node.service.barrier().is_sealed())
+        })
     }
 
     async fn await_dates(&mut self) -> ClockResult {

@@ -303,7 +303,7 @@ impl Cluster {
         let mut handles = self.active_nodes().into_iter().filter_map(|node| self.handle(node));
         let protected = handles
             .find_map(|handle| {
-                keys.held().iter().find_map(|set| handle.core.barrier().keys_behind(&set.shares))
+                keys.held().iter().find_map(|set| handle.service.barrier().keys_behind(&set.shares))
             })
             .into_iter()
             .flatten()

@@ -11,7 +11,7 @@ use holdfast_consensus::{
 };
 use holdfast_machine::BoxFuture;
 use holdfast_node::Assembly;
-use holdfast_request::Core;
+use holdfast_request::NodeService;
 use holdfast_store::memory::{DiskOp, IgnoredSyncs, MemoryDisk};
 use holdfast_transport::MemoryNetwork;
 use holdfast_types::{NodeId, StoreId};
@@ -111,7 +111,7 @@ pub(crate) struct Running {
 #[derive(Clone)]
 pub(crate) struct NodeHandle {
     pub(crate) process: Arc<Process>,
-    pub(crate) core: Arc<Core>,
+    pub(crate) service: Arc<NodeService>,
     pub(crate) consensus: Consensus,
 }
 
@@ -187,7 +187,7 @@ impl Node {
     pub(crate) fn handle(&self) -> Option<NodeHandle> {
         self.running.as_ref().map(|running| NodeHandle {
             process: Arc::clone(&running.process),
-            core: Arc::clone(&running.assembly.core),
+            service: Arc::clone(&running.assembly.service),
             consensus: running.assembly.consensus.clone(),
         })
     }
@@ -203,7 +203,7 @@ impl Running {
     }
 
     pub(crate) fn barrier(&self) -> &Barrier {
-        self.assembly.core.barrier()
+        self.assembly.service.barrier()
     }
 
     pub(crate) fn is_sealed(&self) -> bool {
@@ -267,7 +267,7 @@ pub(crate) async fn start(
     options.host = Arc::clone(&host);
     let assembly =
         Assembly::start(options, process.clone(), CLUSTER.to_owned(), |barrier, info| {
-            Core::with_kinds(barrier, info, &[&ACCOUNTS])
+            NodeService::with_kinds(barrier, info, &[&ACCOUNTS])
                 .with_backup_destination(setup.bucket.clone())
                 .with_ca_generator(crate::ca_rotation::authority)
         })

@@ -22,7 +22,7 @@ pub(crate) async fn run(cluster: Cluster) {
 
 /// Checks the newest state that an unsealed node has.
 pub(crate) fn check(cluster: &Cluster) {
-    let begin = |node| cluster.handle(node)?.core.barrier().begin_local().ok();
+    let begin = |node| cluster.handle(node)?.service.barrier().begin_local().ok();
     let views = cluster.active_nodes().into_iter().filter_map(begin);
     let Some(mut txn) = views.max_by_key(Txn::index) else {
         return;

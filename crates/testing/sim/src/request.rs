@@ -44,8 +44,8 @@ impl Cluster {
         };
         let waits = Arc::new(());
         incoming.client.waits = Some(Arc::downgrade(&waits));
-        let core = Arc::clone(&handle.core);
-        let answer = run_on(&handle, async move { core.handle(incoming).await });
+        let service = Arc::clone(&handle.service);
+        let answer = run_on(&handle, async move { service.handle(incoming).await });
         let Ok(Some(answer)) = tokio::time::timeout(time, answer).await else {
             return Exchange::Lost;
         };

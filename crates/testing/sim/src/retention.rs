@@ -143,7 +143,8 @@ impl RetentionCourse {
     fn observe(&self) {
         let (cluster, mut promises) = (&self.cluster, self.promises.lock());
         let nodes = cluster.ids().into_iter().filter_map(|id| cluster.handle(id));
-        let times = nodes.filter_map(|node| Some(node.core.barrier().begin_local().ok()?.now_ms()));
+        let times =
+            nodes.filter_map(|node| Some(node.service.barrier().begin_local().ok()?.now_ms()));
         promises.now_ms = times.fold(promises.now_ms, u64::max);
         let (now_ms, period_ms) = (promises.now_ms + SLACK_MS, promises.period_ms(CONTINUOUS));
         let (bucket, spans) = (&cluster.setup.bucket, cluster.setup.bucket.catalog().spans);
@@ -250,7 +251,7 @@ impl RetentionCourse {
             }
         }
         for id in self.cluster.ids() {
-            if self.cluster.handle(id).is_some_and(|node| node.core.barrier().is_sealed()) {
+            if self.cluster.handle(id).is_some_and(|node| node.service.barrier().is_sealed()) {
                 self.cluster.unseal(id).await;
             }
         }

@@ -8,7 +8,7 @@ use holdfast_barrier::testing::opens_newer_snapshot;
 use holdfast_barrier::{Barrier, EncryptedKey, ProviderError, SealProvider};
 use holdfast_machine::BoxFuture;
 use holdfast_memory::SecretKey;
-use holdfast_request::Core;
+use holdfast_request::NodeService;
 use holdfast_types::ClusterId;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -29,7 +29,7 @@ pub(crate) struct SimulatedKms {
 
 struct KmsClient {
     kms: Arc<SimulatedKms>,
-    node: Weak<Core>,
+    node: Weak<NodeService>,
 }
 
 impl SealProvider for KmsClient {
@@ -72,10 +72,10 @@ pub(crate) fn configure(cluster: &Cluster, node: u64) {
     else {
         return;
     };
-    let core = Arc::clone(&handle.core);
-    let (kms, node) = (Arc::clone(&cluster.kms), Arc::downgrade(&core));
-    core.barrier().use_seals(vec![Arc::new(KmsClient { kms, node })]);
-    drop(run_on(&handle, async move { core.barrier().run_seals().await }));
+    let service = Arc::clone(&handle.service);
+    let (kms, node) = (Arc::clone(&cluster.kms), Arc::downgrade(&service));
+    service.barrier().use_seals(vec![Arc::new(KmsClient { kms, node })]);
+    drop(run_on(&handle, async move { service.barrier().run_seals().await }));
 }
 
 /// Adds the automatic seal to a new cluster.
@@ -83,8 +83,8 @@ pub(crate) async fn add_seal(cluster: &Cluster) -> Result<(), String> {
     cluster.kms.is_added.store(true, Ordering::Relaxed);
     cluster.ids().into_iter().for_each(|node| configure(cluster, node));
     let handle = cluster.handle(1).ok_or("node 1 is down")?;
-    let core = Arc::clone(&handle.core);
-    let added = run_on(&handle, async move { core.barrier().add_seal(NAME, UNSEAL_TIME).await });
+    let service = Arc::clone(&handle.service);
+    let added = run_on(&handle, async move { service.barrier().add_seal(NAME, UNSEAL_TIME).await });
     added.await.ok_or("node 1 died")?.map_err(|why| why.to_string())
 }
 
@@ -92,11 +92,11 @@ pub(crate) async fn add_seal(cluster: &Cluster) -> Result<(), String> {
 pub(crate) async fn check(cluster: &Cluster, has_backup: bool) -> Result<(), String> {
     let nodes = cluster.active_nodes().into_iter();
     let handles: Vec<NodeHandle> = nodes.filter_map(|node| cluster.handle(node)).collect();
-    handles.iter().for_each(|handle| handle.core.barrier().allow_unseal_from_peers());
+    handles.iter().for_each(|handle| handle.service.barrier().allow_unseal_from_peers());
     let handle = handles.last().ok_or("no node runs")?;
-    let (core, cluster) = (Arc::clone(&handle.core), cluster.clone());
+    let (service, cluster) = (Arc::clone(&handle.service), cluster.clone());
     let checked = run_on(handle, async move {
-        let barrier = core.barrier();
+        let barrier = service.barrier();
         let sets = cluster.keys.lock().held().to_vec();
         let with_shares = async {
             for share in sets.iter().flat_map(|set| &set.shares) {

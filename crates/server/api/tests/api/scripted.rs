@@ -5,7 +5,7 @@ use holdfast_api::{Limits, Listener, ListenerOptions, Pipeline, Security, Truste
 use holdfast_barrier::{Barrier, Freshness, SystemEnvironment};
 use holdfast_contract::{Incoming, Refusal, Reply};
 use holdfast_machine::testing::MemoryReplica;
-use holdfast_request::{Answer, Core, NodeInfo};
+use holdfast_request::{Answer, NodeInfo, NodeService};
 use serde_json::{Value as Json, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -146,8 +146,12 @@ pub(crate) async fn node_on(replica: Arc<MemoryReplica>) -> Served {
         audit_directory: None,
         snapshot_directory: None,
     };
-    serve(Arc::new(Core::new(Arc::new(barrier), info)), Security::PlainLoopback, Limits::default())
-        .await
+    serve(
+        Arc::new(NodeService::new(Arc::new(barrier), info)),
+        Security::PlainLoopback,
+        Limits::default(),
+    )
+    .await
 }
 
 pub(crate) fn client() -> reqwest::Client {

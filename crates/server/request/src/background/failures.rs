@@ -5,8 +5,8 @@
 //! when the cause is gone.
 
 use crate::background::jobs;
-use crate::base::Base;
-use crate::base::metrics::Background;
+use crate::core::Core;
+use crate::core::metrics::Background;
 use crate::features::leases;
 use futures::{FutureExt as _, TryFutureExt as _};
 use holdfast_barrier::{CommitError, Txn};
@@ -25,12 +25,12 @@ const RESTART_PAUSE: Duration = Duration::from_secs(10);
 
 /// Runs a background loop, and starts it again after a panic. Returns when the loop returns.
 pub(crate) async fn supervise<F: Future<Output = ()>>(
-    base: &Base,
+    core: &Core,
     name: &'static str,
     start: impl Fn() -> F,
 ) {
     while AssertUnwindSafe(start()).catch_unwind().await.is_err() {
-        base.metrics.background_failure(Background::Loop);
+        core.metrics.background_failure(Background::Loop);
         tracing::error!(name, "background loop panicked, will restart");
         sleep(RESTART_PAUSE).await;
     }
@@ -38,24 +38,24 @@ pub(crate) async fn supervise<F: Future<Output = ()>>(
 
 /// Runs a job that is due, and parks it if it fails.
 pub(crate) async fn run_job_or_park(
-    base: &Base,
+    core: &Core,
     namespace: NamespaceId,
     mount: MountId,
     name: &str,
 ) -> Result<(), Refusal> {
-    let work = jobs::run_job(base, namespace, mount, name);
+    let work = jobs::run_job(core, namespace, mount, name);
     let park = |txn: &mut Txn, why: &Refusal| Ok(jobs::park(txn, namespace, mount, name, why)?);
-    contain(base, Background::Job, (namespace, mount), work, park).await
+    contain(core, Background::Job, (namespace, mount), work, park).await
 }
 
 /// Revokes a lease that is due, and parks it if that fails.
 pub(crate) async fn revoke_or_park(
-    base: &Base,
+    core: &Core,
     namespace: NamespaceId,
     id: &LeaseId,
 ) -> Result<(), Refusal> {
     // The revocation logs its warnings.
-    let work = leases::revoke_lease(base, &base.own_client, namespace, id).map_ok(drop);
+    let work = leases::revoke_lease(core, &core.own_client, namespace, id).map_ok(drop);
     let park = |txn: &mut Txn, why: &Refusal| {
         let lease = holdfast_lease::leases::load(txn, namespace, id)?;
         let due_ms = lease.and_then(|lease| lease.due_ms);
@@ -64,29 +64,29 @@ pub(crate) async fn revoke_or_park(
         }
         Ok(())
     };
-    contain(base, Background::Lease, (namespace, id.mount), work, park).await
+    contain(core, Background::Lease, (namespace, id.mount), work, park).await
 }
 
 /// Runs `work`, which syncs one secret, and parks the association if it fails.
 pub(crate) async fn sync_or_park(
-    base: &Base,
+    core: &Core,
     due: &Due,
     work: impl Future<Output = Result<(), Refusal>>,
 ) -> Result<(), Refusal> {
     let place = (due.namespace, mounts::SYSTEM);
     let park = |txn: &mut Txn, why: &Refusal| Ok(sync::park(txn, due, why)?);
-    contain(base, Background::Sync, place, work, park).await?;
+    contain(core, Background::Sync, place, work, park).await?;
     // Errors of templates and destinations are stored with the association, and not returned.
-    let mut txn = base.barrier.begin_local().map_err(|_| Refusal::Sealed)?;
+    let mut txn = core.barrier.begin_local().map_err(|_| Refusal::Sealed)?;
     if sync::is_failing(&mut txn, due)? {
-        base.metrics.background_failure(Background::Sync);
+        core.metrics.background_failure(Background::Sync);
     }
     Ok(())
 }
 
 /// Runs a task. After an error or a panic, `park` records it in a transaction of its own.
 async fn contain(
-    base: &Base,
+    core: &Core,
     kind: Background,
     (namespace, mount): (NamespaceId, MountId),
     work: impl Future<Output = Result<(), Refusal>>,
@@ -100,13 +100,13 @@ async fn contain(
             Refusal::Invalid("the task panicked; the log of the leader has the location".to_owned())
         }
     };
-    base.metrics.background_failure(kind);
+    core.metrics.background_failure(kind);
     // The cluster failed, not the task. It stays due for the next leader.
     let is_outage = matches!(
         why,
         Refusal::Sealed | Refusal::Commit(CommitError::Unavailable(_) | CommitError::Unknown(_))
     );
-    let record = || base.until_committed(namespace, mount, |txn, _| park(txn, &why));
+    let record = || core.until_committed(namespace, mount, |txn, _| park(txn, &why));
     if is_outage || Box::pin(record()).await.is_err() {
         sleep(UNRECORDED_PAUSE).await;
     }

@@ -12,10 +12,10 @@
 use super::{failures, retained, stranded, sync};
 use crate::background::jobs;
 use crate::background::removal;
-use crate::base::Base;
-use crate::base::tenants::{Tenant, fits};
-use crate::base::{migration, outbound};
 use crate::cluster::snapshots::restored;
+use crate::core::Core;
+use crate::core::tenants::{Tenant, fits};
+use crate::core::{migration, outbound};
 use crate::features::anomalies;
 use crate::features::lockout;
 use crate::seal::keyring;
@@ -114,34 +114,34 @@ impl Positions {
 
 /// Does the leader's background work while `leads` returns true. Never returns. If two nodes do the same work for a
 /// short time, their transactions conflict and only one takes effect.
-pub(crate) async fn run_leader(base: &Base, leads: impl Fn() -> bool + Send + Sync) {
+pub(crate) async fn run_leader(core: &Core, leads: impl Fn() -> bool + Send + Sync) {
     let unsealed = || async {
         futures::join!(
-            failures::supervise(base, "expiry", || run_due(base, &leads)),
-            failures::supervise(base, "keyring", || keyring::run_keyring(&base.barrier, &leads)),
-            failures::supervise(base, "sync", || sync::run_sync(base, &leads)),
-            failures::supervise(base, "sweep", || stranded::run_sweeps(base, &leads)),
-            failures::supervise(base, "restore", || restored::run_repairs(base, &leads)),
-            failures::supervise(base, "hourly", || run_hourly(base, &leads))
+            failures::supervise(core, "expiry", || run_due(core, &leads)),
+            failures::supervise(core, "keyring", || keyring::run_keyring(&core.barrier, &leads)),
+            failures::supervise(core, "sync", || sync::run_sync(core, &leads)),
+            failures::supervise(core, "sweep", || stranded::run_sweeps(core, &leads)),
+            failures::supervise(core, "restore", || restored::run_repairs(core, &leads)),
+            failures::supervise(core, "hourly", || run_hourly(core, &leads))
         );
     };
     futures::join!(
-        base.barrier.during_each_unseal(unsealed),
-        failures::supervise(base, "counts", || vault::run_counts(base, &leads))
+        core.barrier.during_each_unseal(unsealed),
+        failures::supervise(core, "counts", || vault::run_counts(core, &leads))
     );
 }
 
 /// Work that reads much and that nobody waits for.
-async fn run_hourly(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
-    let inventory = base.barrier.memory::<Inventory>();
+async fn run_hourly(core: &Core, leads: &(impl Fn() -> bool + Sync)) {
+    let inventory = core.barrier.memory::<Inventory>();
     let mut next = None;
     loop {
         if !leads() {
             next = None;
             inventory.clear();
         } else if *next.get_or_insert_with(|| Instant::now() + HOURLY_AFTER) <= Instant::now() {
-            let counted = inventory.count_secrets(base).await;
-            if let Err(error) = counted.and(anomalies::forget_unused_profiles(base).await) {
+            let counted = inventory.count_secrets(core).await;
+            if let Err(error) = counted.and(anomalies::forget_unused_profiles(core).await) {
                 tracing::warn!(%error, "hourly maintenance is incomplete");
             }
             next = Some(Instant::now() + HOUR);
@@ -150,7 +150,7 @@ async fn run_hourly(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
     }
 }
 
-async fn run_due(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
+async fn run_due(core: &Core, leads: &(impl Fn() -> bool + Sync)) {
     let mut running = FuturesUnordered::new();
     let mut running_tasks = BTreeMap::new();
     let mut positions = Positions::default();
@@ -158,7 +158,7 @@ async fn run_due(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
         let mut wait = IDLE_INTERVAL;
         if leads() {
             let mut tasks = Vec::new();
-            let done = collect_due(base, &running_tasks, &mut positions, &mut tasks);
+            let done = collect_due(core, &running_tasks, &mut positions, &mut tasks);
             match done.await {
                 Ok(progress) => wait = positions.wait(progress),
                 Err(error) => tracing::warn!(%error, "background work failed, will retry"),
@@ -166,7 +166,7 @@ async fn run_due(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
             for (task, tenant) in tasks {
                 running_tasks.insert(task.clone(), tenant);
                 running.push(async move {
-                    run_task(base, &task).await;
+                    run_task(core, &task).await;
                     task
                 });
             }
@@ -183,37 +183,37 @@ async fn run_due(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
 /// Does one round of the leader's work and waits for its tasks. Returns whether anything was due.
 ///
 /// Fails when a step could not be committed. The next round repeats it.
-pub(crate) async fn leader_round(base: &Base) -> Result<bool, Refusal> {
+pub(crate) async fn leader_round(core: &Core) -> Result<bool, Refusal> {
     let mut positions = Positions::default();
     let mut tasks = Vec::new();
-    let progress = collect_due(base, &BTreeMap::new(), &mut positions, &mut tasks).await?;
+    let progress = collect_due(core, &BTreeMap::new(), &mut positions, &mut tasks).await?;
     for (task, _) in &tasks {
-        run_task(base, task).await;
+        run_task(core, task).await;
     }
-    let copied = sync::sync_round(base).await?;
+    let copied = sync::sync_round(core).await?;
     Ok(progress || copied || !tasks.is_empty())
 }
 
 /// Does the work that needs no other system and adds the other tasks, even if a later step fails. Returns true if
 /// something was done, so that more work may be due.
 async fn collect_due(
-    base: &Base,
+    core: &Core,
     running_tasks: &BTreeMap<Task, Tenant>,
     positions: &mut Positions,
     tasks: &mut Vec<(Task, Tenant)>,
 ) -> Result<bool, Refusal> {
     let mut round = (std::mem::take(&mut positions.due), Vec::new());
-    let expired = base
+    let expired = core
         .commit_step(&mut round, |txn, (last, tasks)| {
-            handle_due_entries(txn, &base.kinds, running_tasks, tasks, last)
+            handle_due_entries(txn, &core.kinds, running_tasks, tasks, last)
         })
         .await;
     (positions.due, *tasks) = round;
     let expired = expired?;
-    let mounts = base
+    let mounts = core
         .commit_step(&mut positions.mounts, |txn, turn| Ok(removal::mounts_step(txn, turn)?))
         .await?;
-    let namespaces = base
+    let namespaces = core
         .commit_step(&mut positions.namespaces, |txn, turn| {
             Ok(removal::namespaces_step(txn, turn)?)
         })
@@ -221,13 +221,13 @@ async fn collect_due(
     Ok(expired || mounts || namespaces)
 }
 
-async fn run_task(base: &Base, task: &Task) {
+async fn run_task(core: &Core, task: &Task) {
     let (done, what) = match task {
         Task::Lease(namespace, id) => {
-            (failures::revoke_or_park(base, *namespace, id).await, "lease")
+            (failures::revoke_or_park(core, *namespace, id).await, "lease")
         }
         Task::Job(namespace, mount, name) => {
-            (failures::run_job_or_park(base, *namespace, *mount, name).await, "job")
+            (failures::run_job_or_park(core, *namespace, *mount, name).await, "job")
         }
     };
     if let Err(error) = done {

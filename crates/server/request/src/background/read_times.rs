@@ -1,8 +1,8 @@
 //! Last read times of secrets. Each node collects them in memory and writes them in batches, so
 //! that reads cost no writes. Answers are therefore up to [`INTERVAL`] old.
 
-use crate::base::Base;
-use crate::base::transactions::DEADLINE;
+use crate::core::Core;
+use crate::core::transactions::DEADLINE;
 use holdfast_barrier::{CommitError, Freshness, Name};
 use holdfast_contract::{LastRead, Refusal, SecretRead};
 use holdfast_types::limits::TXN_ATTEMPTS_MAX;
@@ -33,10 +33,10 @@ impl ReadTimes {
     }
 
     /// Writes the times of reads from time to time. Never returns.
-    pub(crate) async fn run_read_times(base: &Base) {
+    pub(crate) async fn run_read_times(core: &Core) {
         loop {
             tokio::time::sleep(INTERVAL).await;
-            if let Err(error) = Self::write_read_times(base).await {
+            if let Err(error) = Self::write_read_times(core).await {
                 tracing::warn!(%error, "cannot store all last read times");
             }
         }
@@ -45,22 +45,22 @@ impl ReadTimes {
     /// Writes the times of all reads since the last call.
     ///
     /// Fails when some could not be written. They are not repeated.
-    pub(crate) async fn write_read_times(base: &Base) -> Result<(), Refusal> {
-        let reads = std::mem::take(&mut *base.barrier.memory::<Self>().0.lock());
+    pub(crate) async fn write_read_times(core: &Core) -> Result<(), Refusal> {
+        let reads = std::mem::take(&mut *core.barrier.memory::<Self>().0.lock());
         let mut reads: Vec<SecretRead> = reads.into_values().collect();
         // A simulation must form the same transactions in every run.
         reads.sort_unstable_by(|one, other| one.time.cmp(&other.time));
         let mut result = Ok(());
         for batch in reads.chunks(WRITTEN_AT_ONCE) {
-            result = result.and(write_batch(base, batch).await);
+            result = result.and(write_batch(core, batch).await);
         }
         result
     }
 }
 
-async fn write_batch(base: &Base, batch: &[SecretRead]) -> Result<(), Refusal> {
+async fn write_batch(core: &Core, batch: &[SecretRead]) -> Result<(), Refusal> {
     for attempt in 1..=TXN_ATTEMPTS_MAX {
-        let begun = base.barrier.begin(Freshness::Linearizable, DEADLINE).await;
+        let begun = core.barrier.begin(Freshness::Linearizable, DEADLINE).await;
         let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
         for read in batch {
             let known = txn.load::<LastRead>(&read.time)?;
@@ -71,8 +71,8 @@ async fn write_batch(base: &Base, batch: &[SecretRead]) -> Result<(), Refusal> {
                 txn.store(&read.time, &LastRead { at_ms })?;
             }
         }
-        match base.barrier.commit(txn, DEADLINE).await {
-            Err(CommitError::Conflict) => base.back_off(attempt).await,
+        match core.barrier.commit(txn, DEADLINE).await {
+            Err(CommitError::Conflict) => core.back_off(attempt).await,
             done => return Ok(done.map(drop)?),
         }
     }

@@ -5,7 +5,7 @@
 //! answer, so all removed mounts and namespaces get their turn.
 
 use super::retained;
-use crate::base::mount_copies;
+use crate::core::mount_copies;
 use crate::features::anomalies::profiles_of_mount;
 use crate::features::quotas::{self, of_mount::HiddenQuotas};
 use crate::seal::keyring;

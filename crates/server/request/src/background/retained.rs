@@ -4,7 +4,7 @@
 //! them commits, and a mount is either whole or gone.
 
 use super::removal;
-use crate::base::mount_retention::{self, retained as names};
+use crate::core::mount_retention::{self, retained as names};
 use crate::features::quotas::of_mount::HiddenQuotas;
 use holdfast_barrier::{ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{MountEntry, mounts};

@@ -1,7 +1,7 @@
 //! Ends what has outlived its token: leases, and cubbyholes in child namespaces. Version 0.2.0 could leave such leases, also
 //! during a rolling upgrade, and a restore can bring them back. So each leader looks for both when it begins, and then hourly.
 
-use crate::base::{Base, migration};
+use crate::core::{Core, migration};
 use holdfast_access::tokens;
 use holdfast_barrier::{ScanGuard, Txn, TxnError};
 use holdfast_contract::{Refusal, mounts, namespaces};
@@ -20,7 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// Sweeps while `leads` returns true. Never returns.
-pub(super) async fn run_sweeps(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
+pub(super) async fn run_sweeps(core: &Core, leads: &(impl Fn() -> bool + Sync)) {
     let is_due = |swept: Option<Instant>| swept.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL);
     let (mut leases_swept, mut cubbyholes_swept) = (None, None);
     loop {
@@ -30,13 +30,13 @@ pub(super) async fn run_sweeps(base: &Base, leads: &(impl Fn() -> bool + Sync)) 
             continue;
         }
         if is_due(leases_swept) {
-            match sweep_leases(base).await {
+            match sweep_leases(core).await {
                 Ok(is_complete) => leases_swept = is_complete.then(Instant::now),
                 Err(error) => tracing::warn!(%error, "sweep of leases failed, will retry"),
             }
         }
         if is_due(cubbyholes_swept) {
-            match sweep_cubbyholes(base).await {
+            match sweep_cubbyholes(core).await {
                 Ok(()) => cubbyholes_swept = Some(Instant::now()),
                 Err(error) => tracing::warn!(%error, "sweep of cubbyholes failed, will retry"),
             }
@@ -44,20 +44,20 @@ pub(super) async fn run_sweeps(base: &Base, leads: &(impl Fn() -> bool + Sync)) 
     }
 }
 
-async fn sweep_cubbyholes(base: &Base) -> Result<(), Refusal> {
-    let all = namespaces::all_below(&mut base.begin_local()?, NamespaceId::ROOT)?;
+async fn sweep_cubbyholes(core: &Core) -> Result<(), Refusal> {
+    let all = namespaces::all_below(&mut core.begin_local()?, NamespaceId::ROOT)?;
     for namespace in all {
         let mut cursor = Vec::new();
         loop {
             let owners =
-                tokens::next_cubbyholes(&mut base.begin_local()?, namespace, &mut cursor, AT_ONCE)?;
+                tokens::next_cubbyholes(&mut core.begin_local()?, namespace, &mut cursor, AT_ONCE)?;
             sleep(PAUSE).await;
             if owners.is_empty() {
                 break;
             }
             for owner in owners {
-                if tokens::was_deleted(&mut base.begin_local()?, &owner)? {
-                    while delete_some(base, namespace, &owner).await? == AT_ONCE {}
+                if tokens::was_deleted(&mut core.begin_local()?, &owner)? {
+                    while delete_some(core, namespace, &owner).await? == AT_ONCE {}
                 }
             }
         }
@@ -66,9 +66,9 @@ async fn sweep_cubbyholes(base: &Base) -> Result<(), Refusal> {
 }
 
 /// Deletes records of a cubbyhole if linearizable state confirms that its token was deleted. Returns their number.
-async fn delete_some(base: &Base, namespace: NamespaceId, owner: &str) -> Result<usize, Refusal> {
+async fn delete_some(core: &Core, namespace: NamespaceId, owner: &str) -> Result<usize, Refusal> {
     let mut count = 0;
-    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+    core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
         count = tokens::delete_stranded_cubbyhole(txn, namespace, owner, AT_ONCE)?;
         Ok(())
     })
@@ -77,10 +77,10 @@ async fn delete_some(base: &Base, namespace: NamespaceId, owner: &str) -> Result
 }
 
 /// Returns false if the sweep has to wait.
-async fn sweep_leases(base: &Base) -> Result<bool, Refusal> {
+async fn sweep_leases(core: &Core) -> Result<bool, Refusal> {
     let mut cursor = Vec::new();
     loop {
-        let mut txn = base.begin_local()?;
+        let mut txn = core.begin_local()?;
         if must_wait(&mut txn)? {
             return Ok(false);
         }
@@ -90,8 +90,8 @@ async fn sweep_leases(base: &Base) -> Result<bool, Refusal> {
             return Ok(true);
         }
         for owner in owners {
-            if tokens::was_deleted(&mut base.begin_local()?, &owner)? {
-                while revoke_some(base, &owner).await? == AT_ONCE {}
+            if tokens::was_deleted(&mut core.begin_local()?, &owner)? {
+                while revoke_some(core, &owner).await? == AT_ONCE {}
             }
         }
         sleep(PAUSE).await;
@@ -104,9 +104,9 @@ fn must_wait(txn: &mut Txn) -> Result<bool, TxnError> {
 }
 
 /// Revokes leases of a token if linearizable state confirms that it was deleted. Returns their number.
-async fn revoke_some(base: &Base, owner: &str) -> Result<usize, Refusal> {
+async fn revoke_some(core: &Core, owner: &str) -> Result<usize, Refusal> {
     let mut count = 0;
-    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+    core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
         count = 0;
         if !must_wait(txn)? && tokens::was_deleted(txn, owner)? {
             let guard = ScanGuard::Mark("the token or an ancestor is deleted");

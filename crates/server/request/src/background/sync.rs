@@ -5,9 +5,9 @@
 //! destination has its own task, so one that does not answer delays no other.
 
 use super::failures;
-use crate::base::Base;
-use crate::base::outbound;
-use crate::base::tenants::{Tenant, fits};
+use crate::core::Core;
+use crate::core::outbound;
+use crate::core::tenants::{Tenant, fits};
 use futures::stream::{FuturesUnordered, StreamExt};
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Purpose, Refusal, mounts};
@@ -46,7 +46,7 @@ fn has_place(busy: &BTreeSet<Destination>, destination: &Destination) -> bool {
 }
 
 /// Copies changed secrets while `leads` returns true. Never returns.
-pub(crate) async fn run_sync(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
+pub(crate) async fn run_sync(core: &Core, leads: &(impl Fn() -> bool + Sync)) {
     let mut running = FuturesUnordered::new();
     let mut busy: BTreeSet<Destination> = BTreeSet::new();
     let mut last: Option<Destination> = None;
@@ -54,7 +54,7 @@ pub(crate) async fn run_sync(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
         let mut wait = INTERVAL;
         if leads() {
             let started = Instant::now();
-            match due_copies(&base.barrier).await {
+            match due_copies(&core.barrier).await {
                 Ok(due) => {
                     let mut due: Vec<_> = due.into_iter().collect();
                     // Begins after the last one, so that each gets its turn.
@@ -67,7 +67,7 @@ pub(crate) async fn run_sync(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
                         last = Some(destination.clone());
                         busy.insert(destination.clone());
                         running.push(async move {
-                            copy_some(base, &secrets).await;
+                            copy_some(core, &secrets).await;
                             destination
                         });
                     }
@@ -84,10 +84,10 @@ pub(crate) async fn run_sync(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
 }
 
 /// Copies the secrets that have changed, once. For `leader_round`.
-pub(crate) async fn sync_round(base: &Base) -> Result<bool, Refusal> {
-    let due = due_copies(&base.barrier).await?;
+pub(crate) async fn sync_round(core: &Core) -> Result<bool, Refusal> {
+    let due = due_copies(&core.barrier).await?;
     for secrets in due.values() {
-        copy_some(base, secrets).await;
+        copy_some(core, secrets).await;
     }
     Ok(!due.is_empty())
 }
@@ -116,9 +116,9 @@ async fn due_copies(barrier: &Barrier) -> Result<BTreeMap<Destination, Vec<Due>>
 }
 
 /// Copies secrets to one destination.
-async fn copy_some(base: &Base, secrets: &[Due]) {
+async fn copy_some(core: &Core, secrets: &[Due]) {
     for due in secrets.iter().take(SECRETS_AT_ONCE) {
-        if let Err(error) = failures::sync_or_park(base, due, copy(base, due)).await {
+        if let Err(error) = failures::sync_or_park(core, due, copy(core, due)).await {
             let (kind, name) = &due.destination;
             tracing::warn!(kind, name, %error, "cannot sync secrets, will retry");
             return;
@@ -126,16 +126,16 @@ async fn copy_some(base: &Base, secrets: &[Due]) {
     }
 }
 
-async fn copy(base: &Base, due: &Due) -> Result<(), Refusal> {
+async fn copy(core: &Core, due: &Due) -> Result<(), Refusal> {
     let mut again = true;
     for _ in 0..STEPS_MAX {
-        let step = base.until_committed(due.namespace, mounts::SYSTEM, |txn, lookups| {
+        let step = core.until_committed(due.namespace, mounts::SYSTEM, |txn, lookups| {
             again = false;
             let system = mounts::by_id(txn, due.namespace, mounts::SYSTEM)?;
             let Some((system, _)) = system else {
                 return Ok(());
             };
-            let mut ctx = base.context(txn, lookups, due.namespace, &system);
+            let mut ctx = core.context(txn, lookups, due.namespace, &system);
             again = sync::advance(&mut ctx, due)?;
             Ok(())
         });

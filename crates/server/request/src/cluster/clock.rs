@@ -1,6 +1,6 @@
 //! `sys/clock`: how the cluster's date relates to the clocks, and the confirmation of a jump.
 
-use crate::base::Base;
+use crate::core::Core;
 use holdfast_contract::{Call, Guard, Refusal, Reply, Route, SysContext, SysMethod};
 use holdfast_types::{format_go_duration, rfc3339};
 use serde_json::{Value as Json, json};
@@ -46,8 +46,8 @@ fn confirm(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 /// Adds to a sealed node's status what unsealing will do to the time.
-pub(crate) fn show_gap(base: &Base, shown: &mut Json) -> Result<(), Refusal> {
-    let clock = base.clock_status()?;
+pub(crate) fn show_gap(core: &Core, shown: &mut Json) -> Result<(), Refusal> {
+    let clock = core.clock_status()?;
     let gap_s = clock.gap_ms / 1000;
     if clock.gap_ms.unsigned_abs() > holdfast_barrier::DATE_GAP_MS_MAX {
         shown["clock_gap_seconds"] = gap_s.into();

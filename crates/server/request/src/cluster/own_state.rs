@@ -2,7 +2,7 @@
 
 use super::members::Authority;
 use super::settings::ClusterSettings;
-use crate::base::Base;
+use crate::core::Core;
 use holdfast_audit::Devices;
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Client, Refusal};
@@ -112,7 +112,7 @@ impl OwnState {
     /// The facts about this node for `sys/ha-status`.
     pub(crate) fn shown_own_state(
         &self,
-        base: &Base,
+        core: &Core,
         id: NodeId,
         devices: &Devices,
         holder_webhook_error: Option<String>,
@@ -122,8 +122,8 @@ impl OwnState {
         };
         let (certificates, report) = (self.certificates(), self.report.lock().clone());
         let read_ms = self.metrics_read_ms.load(Ordering::Relaxed);
-        let (replica, clock) = (base.barrier.replica(), base.clock_status()?);
-        let view = replica.view().map_err(|why| base.fault(&why))?;
+        let (replica, clock) = (core.barrier.replica(), core.clock_status()?);
+        let view = replica.view().map_err(|why| core.fault(&why))?;
         let leases = replica.read_lease_status();
         let failing = devices.states().into_iter().filter(|device| device.is_failing);
         let settings = self.settings.get();
@@ -131,10 +131,10 @@ impl OwnState {
         displayed["timing"] = json!(settings.map(|settings| &settings.timing));
         displayed["home_region"] = json!(settings.map(|settings| &settings.home_region));
         displayed["local_reads"] = leases.local_reads.into();
-        displayed["quorum_reads"] = base.metrics.quorum_reads.get().into();
+        displayed["quorum_reads"] = core.metrics.quorum_reads.get().into();
         let facts = AnsweringNode {
             node_id: id.0,
-            data_format: view.format().map_err(|why| base.fault(&why))?,
+            data_format: view.format().map_err(|why| core.fault(&why))?,
             cluster_time_ahead_ms: Some(clock.gap_ms.min(0).unsigned_abs()),
             cluster_time_behind_ms: Some(clock.gap_ms.max(0).unsigned_abs()),
             unconfirmed_jump_ms: Some(clock.unconfirmed_jump_ms()),

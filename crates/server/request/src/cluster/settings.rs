@@ -6,7 +6,7 @@
 //!   nodes put their copies back. `base/create_update.rs` and `base/mount_retention.rs` have the exceptions.
 
 use super::members::check_tls_names;
-use crate::base::{Base, create_update, mount_retention};
+use crate::core::{Core, create_update, mount_retention};
 use holdfast_barrier::{Appended, FormatGate, HmacPurpose, Name, Stored, Txn, TxnError};
 use holdfast_connectors::outbound::Network;
 use holdfast_contract::fields::public;
@@ -267,7 +267,7 @@ pub(crate) fn current(txn: &mut Txn) -> Result<SettingsRevision, Refusal> {
 
 /// The settings in the local state. After a restore, it first puts back this node's copy.
 pub(crate) async fn follow(
-    base: &Base,
+    core: &Core,
     copy: &SettingsRevision,
 ) -> Result<SettingsRevision, Refusal> {
     let is_lost = |txn: &mut Txn| {
@@ -275,10 +275,10 @@ pub(crate) async fn follow(
             |record: SettingsRecord| record.is_put_back && record.revision.number < copy.number;
         load(txn).map(|record| record.is_none_or(is_older))
     };
-    if !is_lost(&mut base.begin_local()?)? {
-        return current(&mut base.begin_local()?);
+    if !is_lost(&mut core.begin_local()?)? {
+        return current(&mut core.begin_local()?);
     }
-    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+    core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
         if is_lost(txn)? {
             store(txn, copy.clone(), true)?;
         }

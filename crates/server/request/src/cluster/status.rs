@@ -1,7 +1,7 @@
 //! `sys/health`, `sys/leader`, `sys/ha-status` and `sys/step-down`.
 
-use crate::base::Base;
 use crate::cluster::own_state::OwnState;
+use crate::core::Core;
 use holdfast_audit::Devices;
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Fields, Refusal, Reply};
@@ -28,12 +28,12 @@ fn is_unhealthy(status: &ReplicaStatus) -> bool {
 }
 
 pub(crate) fn health(
-    base: &Base,
+    core: &Core,
     fields: &Fields,
     is_audit_failing: bool,
 ) -> Result<Reply, Refusal> {
-    let seal = base.barrier.seal_status().map_err(|why| base.fault(&why))?;
-    let status = base.barrier.replica().status();
+    let seal = core.barrier.seal_status().map_err(|why| core.fault(&why))?;
+    let status = core.barrier.replica().status();
     let standby = status.role != Role::Leader;
     let standby_ok =
         fields.boolean("standbyok") == Some(true) || fields.boolean("perfstandbyok") == Some(true);
@@ -58,7 +58,7 @@ pub(crate) fn health(
         };
     // As in Vault, both measurements are relative to the leader, and 0 on the leader.
     let leader = status.leader.and_then(|id| member(&status, id));
-    let is_removed = base.barrier.replica().is_removed();
+    let is_removed = core.barrier.replica().is_removed();
     let mut body = json!({
         "initialized": seal.initialized,
         "sealed": seal.sealed,
@@ -66,7 +66,7 @@ pub(crate) fn health(
         "performance_standby": false,
         "replication_performance_mode": "disabled",
         "replication_dr_mode": "disabled",
-        "server_time_utc": base.barrier.environment().wall_ms() / 1000,
+        "server_time_utc": core.barrier.environment().wall_ms() / 1000,
         "enterprise": false,
         "echo_duration_ms": leader.and_then(|leader| leader.rtt_us).unwrap_or(0) / 1000,
         "clock_skew_ms": leader.and_then(|leader| leader.clock_skew_ms).unwrap_or(0),
@@ -84,7 +84,7 @@ pub(crate) fn health(
     let troubles = status.troubles.iter().map(|(kind, text)| ((*kind).to_owned(), text.clone()));
     let facts = NodeHealth {
         // Clients split this version at its dots, and expect three parts.
-        version: format!("{API_VERSION}+holdfast-{}", base.info.version.replace('.', "-")),
+        version: format!("{API_VERSION}+holdfast-{}", core.info.version.replace('.', "-")),
         trouble: status.trouble(),
         troubles: (!status.troubles.is_empty()).then(|| troubles.collect()),
     };
@@ -154,15 +154,15 @@ pub(crate) fn member_facts(barrier: &Barrier, status: &ReplicaStatus) -> Vec<HaM
 }
 
 pub(crate) fn ha_status(
-    base: &Base,
+    core: &Core,
     own_state: &OwnState,
     devices: &Devices,
     holder_webhook_error: Option<String>,
 ) -> Result<Json, Refusal> {
-    let replica = base.barrier.replica();
+    let replica = core.barrier.replica();
     let (status, disks) = (replica.status(), replica.disks());
     let leases = replica.read_lease_status();
-    let facts = member_facts(&base.barrier, &status);
+    let facts = member_facts(&core.barrier, &status);
     let health = ClusterHealth::of(&facts);
     let nodes = status.members.iter().zip(&facts).map(|(member, facts)| {
         let mut shown = response(facts, shown_member(member));
@@ -175,7 +175,7 @@ pub(crate) fn ha_status(
     });
     Ok(json!({
         "nodes": nodes.collect::<Json>(),
-        "answered_by": own_state.shown_own_state(base, status.node, devices, holder_webhook_error)?,
+        "answered_by": own_state.shown_own_state(core, status.node, devices, holder_webhook_error)?,
         "regions": health.regions(),
         "failure_tolerance": health.failure_tolerance(),
     }))

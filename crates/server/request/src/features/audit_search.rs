@@ -4,8 +4,8 @@
 //! The node that got the request has checked the caller's rights. It asks the others through the
 //! barrier, which lets only unsealed nodes ask.
 
-use crate::base::Base;
 use crate::cluster::status::member;
+use crate::core::Core;
 use futures::future::join_all;
 use holdfast_audit::Devices;
 use holdfast_audit::{Event, FOUND_MAX, Found, Hasher, Query, Settings, newest};
@@ -121,21 +121,21 @@ fn query(fields: &Fields, now_ms: u64) -> Result<Query, Refusal> {
 
 /// Searches the files of all nodes at once.
 pub(crate) async fn search_audit(
-    base: &Base,
+    core: &Core,
     devices: &Devices,
     fields: &Fields,
 ) -> Result<Reply, Refusal> {
-    let query = query(fields, base.barrier.environment().wall_ms())?;
-    let status = base.barrier.replica().status();
+    let query = query(fields, core.barrier.environment().wall_ms())?;
+    let status = core.barrier.replica().status();
     let own = status.node;
     let question = serde_json::to_vec(&query).map_err(|_| Refusal::Internal("audit query"))?;
     let ask = |node: NodeId| {
         let (query, question) = (query.clone(), &question);
         async move {
             let found = if node == own {
-                search_own(&base.barrier, devices, query).await
+                search_own(&core.barrier, devices, query).await
             } else {
-                ask_for_audit(&base.barrier, node, question).await
+                ask_for_audit(&core.barrier, node, question).await
             };
             (node, found)
         }
@@ -144,7 +144,7 @@ pub(crate) async fn search_audit(
     if member(&status, own).is_none() {
         nodes.push(own);
     }
-    let removed = removed_nodes(base, &nodes, query.since_ms)?;
+    let removed = removed_nodes(core, &nodes, query.since_ms)?;
     let mut answers = join_all(nodes.into_iter().map(ask)).await;
     answers.extend(removed.into_iter().map(|node| {
         let why = "it was removed from the cluster, so its files were not searched";
@@ -167,11 +167,11 @@ pub(crate) async fn search_audit(
 
 /// Nodes that wrote records since this time and are no members any more.
 fn removed_nodes(
-    base: &Base,
+    core: &Core,
     members: &[NodeId],
     since_ms: u64,
 ) -> Result<BTreeSet<NodeId>, Refusal> {
-    let mut txn = base.begin_local()?;
+    let mut txn = core.begin_local()?;
     let known = newest(&mut txn)?;
     let recent = known.iter().filter(|known| known.time_ms >= since_ms);
     let nodes = recent.map(|known| NodeId(known.node));

@@ -1,6 +1,6 @@
 //! Refuses new client data while disks are full.
 
-use crate::base::request::Request;
+use crate::core::request::Request;
 use holdfast_barrier::{Barrier, Txn};
 use holdfast_contract::{Kind, Operation, Refusal};
 

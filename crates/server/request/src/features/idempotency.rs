@@ -19,8 +19,8 @@
 //!   no longer applies: "nothing was written" would be false.
 //! - A route that declares itself repeatable ignores the key, but not the deadline.
 
-use crate::base::index;
-use crate::base::request::Request;
+use crate::core::index;
+use crate::core::request::Request;
 use crate::seal::keyring;
 use holdfast_barrier::{Barrier, CommitError, HmacPurpose, Txn};
 use holdfast_contract::{Class, Events, InlineAuth, Kind, MountChange, Refusal, Reply, mounts};

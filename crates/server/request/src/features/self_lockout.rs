@@ -3,9 +3,9 @@
 //! Cluster settings are always checked, because they can shut out key holders too. Vault's clients cannot confirm, and
 //! reduce their own rights on purpose, so policies, auth methods and identities are checked only on request.
 
-use crate::base::request::{Request, authenticate, authenticate_token};
 use crate::cluster::own_state::OwnState;
 use crate::cluster::settings::{self, ClusterSettings};
+use crate::core::request::{Request, authenticate, authenticate_token};
 use holdfast_access::{Capability, TokenRecord, acl_of_caller};
 use holdfast_barrier::Txn;
 use holdfast_contract::{Call, Guard, Operation, Refusal, SysContext, mounts};

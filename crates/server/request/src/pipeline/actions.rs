@@ -5,12 +5,12 @@
 //! outage. The token is then checked against the local state, which is at most an hour old.
 
 use super::State;
-use crate::base::request::Request;
 use crate::cluster::gameday::faults;
 use crate::cluster::{members, snapshots, status};
-use crate::core::Core;
+use crate::core::request::Request;
 use crate::features::audit_search;
 use crate::seal::{self, automatic, ceremonies, init, recipients, recovery};
+use crate::service::NodeService;
 use crate::sys::{self, diagnostics, openapi, restore::contents};
 use crate::telemetry::{self, Sources};
 use holdfast_barrier::snapshot::Restorer;
@@ -53,7 +53,7 @@ impl NodeRoute {
     }
 }
 
-impl Core {
+impl NodeService {
     /// Runs an action if it needs no token now; otherwise returns `None`.
     pub(super) async fn act_without_token(
         &self,
@@ -61,32 +61,32 @@ impl Core {
         &NodeRoute { ref matched, action }: &NodeRoute,
         state: &mut State,
     ) -> Result<Option<Reply>, Refusal> {
-        let (base, client) = (&self.base, &request.client);
+        let (core, client) = (&self.core, &request.client);
         if matches!(action, NodeAction::Init | NodeAction::Ceremony(_)) && client.wrap_ttl.is_some()
         {
             let text = "header X-Vault-Wrap-TTL: is not possible for this path";
             return Err(Refusal::Invalid(text.to_owned()));
         }
         let done = if matched.route.guard == Guard::Open {
-            let (fields, _) = request.decode(matched, base.settings.compatibility)?;
+            let (fields, _) = request.decode(matched, core.settings.compatibility)?;
             state.mount_type = sys::SYSTEM.name;
             self.audit_action(&mut state.trail, request, matched).await;
             Box::pin(self.act(action, &fields, request)).await
         } else if matches!(action, NodeAction::RestoreSnapshot { .. })
-            && snapshots::has_no_tokens(base).await?
+            && snapshots::has_no_tokens(core).await?
         {
             self.audit_action(&mut state.trail, request, matched).await;
-            Box::pin(self.snapshots.restore_snapshot(base, client, Restorer::Anyone)).await
+            Box::pin(self.snapshots.restore_snapshot(core, client, Restorer::Anyone)).await
         } else {
             return Ok(None);
         };
-        members::authority::store_offered_authority(base, &self.own_state).await;
+        members::authority::store_offered_authority(core, &self.own_state).await;
         done.map(Some)
     }
 
     fn ha_status(&self) -> Result<Reply, Refusal> {
         let webhook_error = self.holder_webhook.error.lock().clone();
-        status::ha_status(&self.base, &self.own_state, &self.devices, webhook_error)
+        status::ha_status(&self.core, &self.own_state, &self.devices, webhook_error)
             .map(Reply::doubled)
     }
 
@@ -98,68 +98,68 @@ impl Core {
         request: &Request,
     ) -> Result<Reply, Refusal> {
         let client = &request.client;
-        let (base, barrier, snapshots) = (&self.base, &self.base.barrier, &self.snapshots);
+        let (core, barrier, snapshots) = (&self.core, &self.core.barrier, &self.snapshots);
         match action {
-            NodeAction::InitStatus => init::status(base),
-            NodeAction::Init => init::initialize(base, fields).await,
-            NodeAction::SealStatus => seal::seal_status(base),
-            NodeAction::ShareSet => recipients::share_set(base),
+            NodeAction::InitStatus => init::status(core),
+            NodeAction::Init => init::initialize(core, fields).await,
+            NodeAction::SealStatus => seal::seal_status(core),
+            NodeAction::ShareSet => recipients::share_set(core),
             NodeAction::Ceremony(action) => {
                 ceremonies::act_in_ceremony(self, action, fields, request).await
             }
             NodeAction::Seal => {
                 // An isolated node would not learn of the seal, and keep its keys.
-                let sealed = seal::seal_cluster(base, request);
-                tokio::join!(biased; sealed, faults::end(base, &self.faults)).0
+                let sealed = seal::seal_cluster(core, request);
+                tokio::join!(biased; sealed, faults::end(core, &self.faults)).0
             }
-            NodeAction::Faults => faults::list(base, &self.faults).await,
-            NodeAction::BeginFault => Box::pin(faults::begin(base, &self.faults, fields)).await,
-            NodeAction::EndFaults => Ok(faults::end(base, &self.faults).await),
-            NodeAction::AutomaticSeals => automatic::automatic_seals(base).await,
-            NodeAction::AddAutomaticSeal => automatic::add_automatic_seal(base, fields).await,
-            NodeAction::RemoveAutomaticSeal => automatic::remove_automatic_seal(base, fields).await,
-            NodeAction::RecoveryPlan => recovery::recovery_plan(base),
-            NodeAction::Recover => recovery::recover(base, fields, request).await,
-            NodeAction::Health => status::health(base, fields, self.is_audit_failing()),
+            NodeAction::Faults => faults::list(core, &self.faults).await,
+            NodeAction::BeginFault => Box::pin(faults::begin(core, &self.faults, fields)).await,
+            NodeAction::EndFaults => Ok(faults::end(core, &self.faults).await),
+            NodeAction::AutomaticSeals => automatic::automatic_seals(core).await,
+            NodeAction::AddAutomaticSeal => automatic::add_automatic_seal(core, fields).await,
+            NodeAction::RemoveAutomaticSeal => automatic::remove_automatic_seal(core, fields).await,
+            NodeAction::RecoveryPlan => recovery::recovery_plan(core),
+            NodeAction::Recover => recovery::recover(core, fields, request).await,
+            NodeAction::Health => status::health(core, fields, self.is_audit_failing()),
             NodeAction::Leader => Ok(Reply::bare(status::leader(barrier))),
             NodeAction::HaStatus => self.ha_status(),
             NodeAction::Nodes => Ok(status::node_addresses(barrier)),
             NodeAction::StepDown => status::step_down(barrier, fields).await,
             NodeAction::Members(action) => {
-                members::act_on_members(base, &self.observed, &self.own_state, action, fields).await
+                members::act_on_members(core, &self.observed, &self.own_state, action, fields).await
             }
             NodeAction::SaveSnapshot => match fields.text("name") {
-                Some(name) => Box::pin(snapshots.send_saved(base, name, fields)).await,
-                None => snapshots.send_snapshot(base).await,
+                Some(name) => Box::pin(snapshots.send_saved(core, name, fields)).await,
+                None => snapshots.send_snapshot(core).await,
             },
             NodeAction::RestoreSnapshot { force } => {
-                snapshots.restore_snapshot(base, client, Restorer::Operator { force }).await
+                snapshots.restore_snapshot(core, client, Restorer::Operator { force }).await
             }
-            NodeAction::ProbeSnapshot => Box::pin(snapshots.probe_saved(base, fields)).await,
+            NodeAction::ProbeSnapshot => Box::pin(snapshots.probe_saved(core, fields)).await,
             NodeAction::LoadSnapshot { force } => {
-                snapshots.load_snapshot(base, client, force).await
+                snapshots.load_snapshot(core, client, force).await
             }
-            NodeAction::SnapshotContents => contents::list(snapshots, base, client).await,
-            NodeAction::PreviewRestore => Box::pin(snapshots.preview_restore(base, client)).await,
+            NodeAction::SnapshotContents => contents::list(snapshots, core, client).await,
+            NodeAction::PreviewRestore => Box::pin(snapshots.preview_restore(core, client)).await,
             NodeAction::LoadedSnapshots => Ok(snapshots.loaded_snapshots()),
             NodeAction::UnloadSnapshot => snapshots.unload_snapshot(fields),
             NodeAction::SearchAudit => {
-                audit_search::search_audit(base, &self.devices, fields).await
+                audit_search::search_audit(core, &self.devices, fields).await
             }
             NodeAction::Diagnose(action) => {
                 let (process, now_ms) = (self.process.as_deref(), barrier.environment().wall_ms());
                 let (in_flight, streams) = (&self.in_flight, &self.log_streams);
                 diagnostics::act(process, in_flight, streams, now_ms, action, fields, request).await
             }
-            NodeAction::OpenApi => Ok(Reply::bare(openapi::document(&base.kinds, fields))),
+            NodeAction::OpenApi => Ok(Reply::bare(openapi::document(&core.kinds, fields))),
             NodeAction::Metrics => Ok(self.metrics(request)),
         }
     }
 
     fn metrics(&self, request: &Request) -> Reply {
-        self.own_state.note_metrics_read(&self.base.barrier, &request.client);
+        self.own_state.note_metrics_read(&self.core.barrier, &request.client);
         let sources = Sources {
-            base: &self.base,
+            core: &self.core,
             certificates: self.own_state.certificates(),
             accesses: &self.accesses,
             devices: &self.devices,

@@ -12,9 +12,9 @@
 
 use super::evaluate::Seen;
 use super::steps;
-use crate::base::request::Request;
-use crate::base::transactions::DEADLINE;
-use crate::core::Core;
+use crate::core::request::Request;
+use crate::core::transactions::DEADLINE;
+use crate::service::NodeService;
 use crate::sys;
 use holdfast_audit::{
     ActiveDevices, Checkpoint, Device, Entry, Hasher, Mount, PolicyResult, Record, Settings,
@@ -100,7 +100,7 @@ impl Trail {
     }
 }
 
-impl Core {
+impl NodeService {
     /// Records a request, unless this was done already.
     pub(super) async fn audit_request(
         &self,
@@ -146,11 +146,11 @@ impl Core {
     ) -> Result<Result<ActiveDevices, Unrecorded>, Refusal> {
         self.devices.follow(txn.unseal().number(), settings, || {
             if let Some(checkpoints) = self.devices.take_checkpoints() {
-                tokio::spawn(store_checkpoints(Arc::clone(&self.base.barrier), checkpoints));
+                tokio::spawn(store_checkpoints(Arc::clone(&self.core.barrier), checkpoints));
             }
             let node = self.barrier().replica().status().node;
             // Not in the request's transaction, whose writes do not depend on this scan.
-            Ok((node, newest(&mut self.base.begin_local()?)?))
+            Ok((node, newest(&mut self.core.begin_local()?)?))
         })
     }
 
@@ -190,7 +190,7 @@ impl Core {
             }
             Err(why) => Err(why),
         };
-        if let Some(vault) = &self.base.metrics.vault {
+        if let Some(vault) = &self.core.metrics.vault {
             (vault.audit_requests.lock()).observe(started.elapsed(), stored.is_err());
         }
         match stored {
@@ -259,7 +259,7 @@ impl Core {
             let line = self.record(txn, trail, seen, &hasher, entry);
             let line = line.request_line(None, self.barrier().environment().wall_ms());
             let node = self.barrier().replica().status().node;
-            let known = newest(&mut self.base.begin_local()?)?;
+            let known = newest(&mut self.core.begin_local()?)?;
             let checked = self.devices.check(entry, node, &known, line).await;
             checked.map_err(|_| {
                 let text = "this node cannot write there; its log contains the reason";
@@ -325,7 +325,7 @@ impl Core {
         };
         let lines = trail.copies.iter_mut().map(lines).collect();
         let stored = Box::pin(write(lines, false)).await;
-        if let Some(vault) = &self.base.metrics.vault {
+        if let Some(vault) = &self.core.metrics.vault {
             let request = has_request.then_some(&vault.audit_requests);
             for summary in request.into_iter().chain([&vault.audit_responses]) {
                 summary.lock().observe(started.elapsed(), stored.is_err());
@@ -366,7 +366,7 @@ impl Core {
             .or(reply.wrap.as_ref().map(|wrap| wrap.token.as_str()));
         let lease = reply.lease.as_ref().map(|lease| lease.lease_id.as_str());
         let (token, lease) = (token.filter(|new| is_new(new)), lease.filter(|new| is_new(new)));
-        if let Err(error) = steps::after_withholding(&self.base, namespace, token, lease).await {
+        if let Err(error) = steps::after_withholding(&self.core, namespace, token, lease).await {
             tracing::error!(%error, request = trail.request_id, "cannot revoke a withheld secret");
         }
     }

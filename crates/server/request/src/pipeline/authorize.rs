@@ -1,7 +1,7 @@
 //! Checks a request against the caller's ACL policies.
 
-use crate::base::create_update;
-use crate::base::request::takes_directory;
+use crate::core::create_update;
+use crate::core::request::takes_directory;
 use holdfast_access::Capability::{Create, Update};
 use holdfast_access::{Acl, Capability, ControlGroup, Inputs, Missing};
 use holdfast_audit::PolicyResult;

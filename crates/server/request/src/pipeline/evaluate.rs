@@ -2,10 +2,10 @@
 
 use super::authorize::{authorize, capabilities};
 use super::steps::{self, Access};
-use crate::base::request::{Request, authenticate_token};
-use crate::base::transactions::WRITE_AGE_MS_MAX;
-use crate::base::{migration, outbound, own_token};
-use crate::core::Core;
+use crate::core::request::{Request, authenticate_token};
+use crate::core::transactions::WRITE_AGE_MS_MAX;
+use crate::core::{migration, outbound, own_token};
+use crate::service::NodeService;
 use crate::sys;
 use holdfast_access::{Acl, TokenRecord, acl_of_caller, tokens};
 use holdfast_audit::{PolicyResult, Settings};
@@ -139,7 +139,7 @@ impl<'a> Seen<'a> {
 
 /// One evaluation.
 pub(super) struct Evaluation<'a, 'r> {
-    pub(super) core: &'a Core,
+    pub(super) service: &'a NodeService,
     pub(super) txn: &'a mut Txn,
     pub(super) lookups: &'a mut Lookups,
     /// The requested freshness of the transaction.
@@ -195,7 +195,7 @@ impl Evaluation<'_, '_> {
             return Err(self.unrouted(Refusal::NoRoute(text))?.into());
         };
         self.seen.mount = Some(Arc::clone(&mount));
-        self.seen.kind = mount.kind(self.core.kinds());
+        self.seen.kind = mount.kind(self.service.kinds());
         let kind = self.seen.kind.ok_or(Refusal::Internal("unknown mount kind"))?;
         if !fits_mount(self.seen.request, kind, &rest) {
             return Err(self.unrouted(WRONG_MOUNT_TYPE)?.into());
@@ -405,7 +405,7 @@ impl Evaluation<'_, '_> {
         }
         let acl =
             self.rights(caller, mount, matched.route)?.with_names(&matched.names(&mount.path));
-        let (base, seen) = (&self.core.base, &mut *self.seen);
+        let (core, seen) = (&self.service.core, &mut *self.seen);
         let mut ctx = SysContext {
             txn: self.txn,
             mount,
@@ -413,17 +413,17 @@ impl Evaluation<'_, '_> {
             namespace_path: &seen.namespace.path,
             caller,
             client: &seen.request.client,
-            kinds: &base.kinds,
-            modules: &base.modules,
+            kinds: &core.kinds,
+            modules: &core.modules,
             new_host: holdfast_host::of_mount,
-            settings: &base.settings,
+            settings: &core.settings,
             lookups: self.lookups,
             denies: &|path| acl.denies(path),
         };
         // A request to `sys/` may enable the first device.
         let is_audited = !seen.audit.devices.is_empty() || mount.id == mounts::SYSTEM;
         let result = is_audited.then_some(&mut seen.policy_result);
-        let needed = authorize(&base.barrier, &mut ctx, &acl, matched, &call, result)?;
+        let needed = authorize(&core.barrier, &mut ctx, &acl, matched, &call, result)?;
         seen.policy_result.allowed = true;
         let warnings = decoded?;
         if let Some(held) = steps::after_authorization(&mut ctx, seen, matched, &call, needed)? {
@@ -442,9 +442,9 @@ impl Evaluation<'_, '_> {
             }
         };
         let writes = ctx.txn.write_count();
-        let (snapshots, query) = (&self.core.snapshots, &seen.request.query);
+        let (snapshots, query) = (&self.service.snapshots, &seen.request.query);
         let mut reply = snapshots.run_handler(
-            &base.barrier,
+            &core.barrier,
             &mut ctx,
             &call,
             matched.method,
@@ -455,7 +455,7 @@ impl Evaluation<'_, '_> {
             return Err(Refusal::Internal("handler of a read operation wrote data"));
         }
         reply.warnings.splice(0..0, warnings);
-        steps::after_handler(self.core, &mut ctx, seen, &acl, matched.route, &call, reply)
+        steps::after_handler(self.service, &mut ctx, seen, &acl, matched.route, &call, reply)
     }
 
     /// The call of a handler. Invalid parameters must be reported only after the policy check;
@@ -463,7 +463,7 @@ impl Evaluation<'_, '_> {
     fn call(&self, matched: &Matched) -> (Call, Result<Vec<String>, Refusal>) {
         let request = &self.seen.request;
         let decoded = sys::kv::check_query(matched.route, &request.query, &request.body)
-            .and_then(|()| request.decode(matched, self.core.base.settings.compatibility));
+            .and_then(|()| request.decode(matched, self.service.core.settings.compatibility));
         let (fields, decoded) = match decoded {
             Ok((fields, warnings)) => (fields, Ok(warnings)),
             Err(refusal) => (Fields::default(), Err(refusal)),

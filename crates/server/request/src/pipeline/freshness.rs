@@ -6,7 +6,7 @@
 
 use super::evaluate::{Evaluated, Next, Seen};
 use super::steps;
-use crate::base::metrics::Metrics;
+use crate::core::metrics::Metrics;
 use holdfast_barrier::{Freshness, Txn};
 use holdfast_contract::{Effect, Refusal, Work};
 

@@ -33,11 +33,11 @@ mod evaluate;
 mod freshness;
 mod steps;
 
-use crate::base::metrics::{self, Counted};
-use crate::base::request::Request;
-use crate::base::transactions::Attempts;
 use crate::cluster::members::carried;
-use crate::core::Core;
+use crate::core::metrics::{self, Counted};
+use crate::core::request::Request;
+use crate::core::transactions::Attempts;
+use crate::service::NodeService;
 use actions::NodeRoute;
 use audit::{Recorded, Trail};
 use evaluate::{Evaluated, Evaluation, Next, Seen, Stop, first_freshness};
@@ -146,7 +146,7 @@ enum Retry {
     Contended(Contended),
 }
 
-impl Core {
+impl NodeService {
     /// Processes a request.
     pub fn handle(&self, mut incoming: Incoming) -> impl Future<Output = Answer> {
         // Log messages of the request have its id, as the audit records do. A span of this level exists at every log level.
@@ -203,7 +203,7 @@ impl Core {
             steps::after_audit(self, unseal, state.disclosed);
         }
         drop(listed);
-        self.base.metrics.observe(&Counted {
+        self.core.metrics.observe(&Counted {
             operation: request.operation,
             kind: state.kind,
             is_login: state.is_login,
@@ -317,7 +317,7 @@ impl Core {
             Err(Stop::Refused(refusal)) => Err(refusal),
         };
         let keyed = steps::before_commit(self, &mut txn, &seen, &mut result, state.effects);
-        if has_leader && !may_send(&self.base.metrics, &result, &mut txn, &seen)? {
+        if has_leader && !may_send(&self.core.metrics, &result, &mut txn, &seen)? {
             return retry(Retry::Stale(Freshness::Linearizable));
         }
         let is_keyed = keyed.is_some();
@@ -333,7 +333,7 @@ impl Core {
         if !audited.await? {
             return retry(Retry::Stale(Freshness::Linearizable));
         }
-        let index = match self.base.commit(txn, &state.attempts).await? {
+        let index = match self.core.commit(txn, &state.attempts).await? {
             Ok(committed) => committed.index,
             Err(contended) => {
                 // A client must not avoid the count of its failed logins by leaving.
@@ -385,7 +385,7 @@ impl Core {
     ) -> Result<Evaluated, Stop> {
         let lookups = &mut state.attempts.lookups;
         let mut evaluation = Evaluation {
-            core: self,
+            service: self,
             txn,
             lookups,
             // Without a leader, a retry cannot get fresher state.
@@ -393,7 +393,7 @@ impl Core {
             seen,
         };
         let evaluated = evaluation.run();
-        state.attempts.tenant = self.base.tenants.learn(&seen.namespace.path);
+        state.attempts.tenant = self.core.tenants.learn(&seen.namespace.path);
         (state.kind, state.is_login) = (seen.kind, seen.is_login);
         // A POST learns only from its route that it is a read.
         state.may_use_lease &= matches!(evaluated, Err(Stop::Freshness(_)));
@@ -409,7 +409,7 @@ impl Core {
     ) -> Result<Outcome, Refusal> {
         txn.discard_writes();
         txn.identify(id, Some(AttemptMark::LATE));
-        drop(self.base.commit(txn, attempts).await?);
+        drop(self.core.commit(txn, attempts).await?);
         Ok(Outcome::Retry(Retry::Stale(Freshness::Linearizable)))
     }
 
@@ -417,30 +417,30 @@ impl Core {
     /// state stands in.
     async fn begin(&self, state: &mut State) -> Result<(Txn, bool), Refusal> {
         if state.local_state == LocalState::Always {
-            return Ok((self.base.begin_local()?, false));
+            return Ok((self.core.begin_local()?, false));
         }
         let attempts = &mut state.attempts;
         if attempts.fresh == Freshness::Linearizable
             && std::mem::take(&mut state.may_use_lease)
-            && let Some(txn) = self.base.begin_leased()?
+            && let Some(txn) = self.core.begin_leased()?
         {
             return Ok((txn, true));
         }
         let left = attempts.left();
         let begun = match state.local_state {
             LocalState::WithoutLeader => {
-                Box::pin(self.base.begin(attempts.fresh, left.min(LEADERLESS_WAIT))).await
+                Box::pin(self.core.begin(attempts.fresh, left.min(LEADERLESS_WAIT))).await
             }
-            _ => self.base.begin_attempt(attempts).await,
+            _ => self.core.begin_attempt(attempts).await,
         };
         let (txn, has_leader) = match begun {
             Err(Refusal::Unavailable(_)) if state.local_state == LocalState::WithoutLeader => {
-                (self.base.begin(Freshness::Stale, left).await?, false)
+                (self.core.begin(Freshness::Stale, left).await?, false)
             }
             Ok(txn) if carried::is_awaited(&txn) => {
                 drop(txn);
-                Box::pin(carried::wait(&self.base)).await;
-                (self.base.begin(attempts.fresh, attempts.left()).await?, true)
+                Box::pin(carried::wait(&self.core)).await;
+                (self.core.begin(attempts.fresh, attempts.left()).await?, true)
             }
             begun => (begun?, true),
         };
@@ -460,13 +460,13 @@ impl Core {
             Retry::Stale(needed) => attempts.fresh = needed,
             Retry::Lookup(namespace, mount) => {
                 let (work, answers) = (attempts.lookups.work(), attempts.lookups.count());
-                self.base.look_up(attempts, namespace, mount.as_deref(), &request.client).await?;
+                self.core.look_up(attempts, namespace, mount.as_deref(), &request.client).await?;
                 // Work that has paused before its change has no answer yet.
                 state.effects.has_changed |=
                     work == Some(Work::Change) && attempts.lookups.count() > answers;
             }
             Retry::Contended(contended) => {
-                self.base.wait_for_keys(contended, attempts, &request.client).await?;
+                self.core.wait_for_keys(contended, attempts, &request.client).await?;
             }
         }
         Ok(())

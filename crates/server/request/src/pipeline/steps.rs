@@ -9,13 +9,13 @@ pub(super) use crate::features::quotas::RateState;
 
 use super::evaluate::{Evaluated, Next, Seen};
 use crate::background::read_times::ReadTimes;
-use crate::base::request::{Request, authenticate};
-use crate::base::{Base, migration, outbound, suspension};
-use crate::core::Core;
+use crate::core::request::{Request, authenticate};
+use crate::core::{Core, migration, outbound, suspension};
 use crate::features::idempotency::{self, KeyedEvaluation, Prepared, Sequel};
 use crate::features::{
     approvals, capabilities, disk_full, events, leases, lockout, login, self_lockout, wrapping,
 };
+use crate::service::NodeService;
 use holdfast_access::{Acl, ControlGroup, tokens};
 use holdfast_barrier::{Txn, Unseal};
 use holdfast_contract::{
@@ -28,11 +28,11 @@ use std::collections::BTreeSet;
 
 /// Applies rate limit quotas and checks headers, before the request costs a transaction.
 pub(super) fn before_routing(
-    core: &Core,
+    service: &NodeService,
     request: &Request,
     rate: &mut Option<RateState>,
 ) -> Result<(), Refusal> {
-    core.limiter.limit(&core.base, request, rate)?;
+    service.limiter.limit(&service.core, request, rate)?;
     idempotency::check_deadline(request)
 }
 
@@ -68,7 +68,7 @@ pub(super) fn after_authorization(
 /// Completes a handler's reply in its transaction: refuses a lockout, filters listings, issues tokens
 /// and leases, and wraps the response.
 pub(super) fn after_handler(
-    core: &Core,
+    service: &NodeService,
     ctx: &mut SysContext<'_>,
     seen: &Seen<'_>,
     acl: &Acl,
@@ -77,7 +77,14 @@ pub(super) fn after_handler(
     mut reply: Reply,
 ) -> Result<Evaluated, Refusal> {
     let request = seen.request;
-    self_lockout::check(ctx, &core.own_state, request, call, seen.token.as_deref(), route.guard)?;
+    self_lockout::check(
+        ctx,
+        &service.own_state,
+        request,
+        call,
+        seen.token.as_deref(),
+        route.guard,
+    )?;
     if reply.again {
         migration::check_steps(ctx, route)?;
     }
@@ -190,7 +197,7 @@ pub(super) enum Stopped {
 
 /// Checks the `Idempotency-Key` and the deadline before a lookup changes another system, which no commit can undo.
 pub(super) fn before_lookup(
-    core: &Core,
+    service: &NodeService,
     txn: &mut Txn,
     seen: &Seen<'_>,
     work: Option<Work>,
@@ -201,7 +208,7 @@ pub(super) fn before_lookup(
     }
     let reply = Reply::none();
     let evaluation = keyed(seen, Ok(&reply), Sequel::ExternalChange, effects);
-    match evaluation.prepare(core.barrier(), txn) {
+    match evaluation.prepare(service.barrier(), txn) {
         Ok(Prepared::Commit(KeyedCommit::UseUp(id))) => Some(Stopped::UseUp(id)),
         Ok(Prepared::No | Prepared::Commit(_)) => None,
         Ok(Prepared::Repeated(reply)) => Some(Stopped::Result(Ok(seen.result(*reply)))),
@@ -212,7 +219,7 @@ pub(super) fn before_lookup(
 /// Uses up approvals, refuses a write while disks are full, and makes one with an `Idempotency-Key`
 /// take effect once. Each can replace the result.
 pub(super) fn before_commit(
-    core: &Core,
+    service: &NodeService,
     txn: &mut Txn,
     seen: &Seen<'_>,
     result: &mut Result<Evaluated, Refusal>,
@@ -222,7 +229,7 @@ pub(super) fn before_commit(
         let approved = seen.request.approved.as_ref().filter(|_| !done.reply.again);
         let checked = approved
             .map_or(Ok(()), |approved| approvals::end(txn, approved))
-            .and_then(|()| disk_full::check_room(core.barrier(), txn, seen.request, seen.kind));
+            .and_then(|()| disk_full::check_room(service.barrier(), txn, seen.request, seen.kind));
         if let Err(refusal) = checked {
             *result = Err(refusal);
         }
@@ -237,7 +244,7 @@ pub(super) fn before_commit(
     });
     let reply = result.as_ref().map(|done| &done.reply);
     let evaluation = keyed(seen, reply, sequel, effects);
-    match evaluation.prepare(core.barrier(), txn) {
+    match evaluation.prepare(service.barrier(), txn) {
         Ok(Prepared::No) => {}
         Ok(Prepared::Commit(commit)) => return Some(commit),
         Ok(Prepared::Repeated(reply)) => *result = Ok(seen.result(*reply)),
@@ -322,7 +329,7 @@ pub(super) enum Then {
 /// Does what cannot be part of a transaction: node actions, creating and revoking secrets in other
 /// systems, and subscribing to events.
 pub(super) async fn after_commit(
-    core: &Core,
+    service: &NodeService,
     request: &Request,
     evaluated: Evaluated,
     totals: &mut Totals,
@@ -332,7 +339,7 @@ pub(super) async fn after_commit(
     match evaluated.next {
         Next::RevokeLeases(revoked) if totals.failure.is_none() => {
             totals.failure = Box::pin(leases::revoke_now(
-                &core.base,
+                &service.core,
                 &request.client,
                 namespace.id,
                 revoked,
@@ -344,19 +351,21 @@ pub(super) async fn after_commit(
         // After a failure, the leader removes the secrets of the other parts.
         Next::Nothing | Next::RevokeLeases(_) => {}
         Next::Act(action, fields) => {
-            let acted = Box::pin(core.act(action, &fields, request));
+            let acted = Box::pin(service.act(action, &fields, request));
             return acted.await.map(Then::Respond);
         }
         Next::CreateLease(id) => {
-            Box::pin(leases::create_lease(&core.base, &namespace, id, request, &mut reply)).await?;
+            Box::pin(leases::create_lease(&service.core, &namespace, id, request, &mut reply))
+                .await?;
         }
         Next::Share(mount, step) => {
-            let warning = Box::pin(core.base.run_shared_step(namespace.id, mount, *step)).await?;
+            let warning =
+                Box::pin(service.core.run_shared_step(namespace.id, mount, *step)).await?;
             reply.warnings.extend(warning);
         }
         Next::CarryOut(approved) => return Ok(Then::CarryOut(approved)),
         Next::Subscribe(wanted) => {
-            reply.notices = Some(events::subscribe(&core.feed, wanted, request, &namespace)?);
+            reply.notices = Some(events::subscribe(&service.feed, wanted, request, &namespace)?);
         }
     }
     disclosed.reads.append(&mut reply.reads);
@@ -383,31 +392,31 @@ pub(super) struct Disclosed {
 }
 
 /// Records the reads of a response that was audited and will be sent.
-pub(super) fn after_audit(core: &Core, unseal: &Unseal, disclosed: Disclosed) {
+pub(super) fn after_audit(service: &NodeService, unseal: &Unseal, disclosed: Disclosed) {
     for read in disclosed.reads {
         unseal.memory::<ReadTimes>().add(read);
     }
     for access in disclosed.accesses {
-        core.accesses.add(unseal, access);
+        service.accesses.add(unseal, access);
     }
 }
 
 /// Revokes the token and the lease of a response that is withheld, because it was not audited.
 pub(super) async fn after_withholding(
-    base: &Base,
+    core: &Core,
     namespace: NamespaceId,
     token: Option<&str>,
     lease: Option<&str>,
 ) -> Result<(), Refusal> {
     let mut done = Ok(());
     if let Some(token) = token {
-        let revoked = base.until_committed(namespace, mounts::TOKEN, |txn, _| {
+        let revoked = core.until_committed(namespace, mounts::TOKEN, |txn, _| {
             Ok(holdfast_access::revoke_token(txn, token)?)
         });
         done = revoked.await;
     }
     if let Some(lease) = lease {
-        done = done.and(leases::revoke_by_id(base, namespace, lease).await);
+        done = done.and(leases::revoke_by_id(core, namespace, lease).await);
     }
     done
 }

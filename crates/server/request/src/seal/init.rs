@@ -5,11 +5,11 @@ use super::ceremonies::new_shares;
 use super::count;
 use super::holders::naming::{NEEDS_FORMAT, NewHolders};
 use super::recipients::{self, ShownShares};
-use crate::base::Base;
-use crate::base::bootstrap;
-use crate::base::{create_update, mount_retention};
 use crate::cluster::settings::display_name;
 use crate::cluster::status::CLUSTER_ACTION_TIME;
+use crate::core::Core;
+use crate::core::bootstrap;
+use crate::core::{create_update, mount_retention};
 use holdfast_barrier::{
     CommitError, Completed, FormatGate, InitError, InitOptions, Share, Txn, TxnError,
 };
@@ -21,21 +21,21 @@ use zeroize::Zeroizing;
 
 const UNUSABLE_KEY: &str = "has a key that nothing can be encrypted to";
 
-pub(crate) fn status(base: &Base) -> Result<Reply, Refusal> {
-    let config = base.barrier.config().map_err(|why| base.fault(&why))?;
+pub(crate) fn status(core: &Core) -> Result<Reply, Refusal> {
+    let config = core.barrier.config().map_err(|why| core.fault(&why))?;
     Ok(Reply::bare(json!({ "initialized": config.is_some() })))
 }
 
-pub(crate) async fn initialize(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+pub(crate) async fn initialize(core: &Core, fields: &Fields) -> Result<Reply, Refusal> {
     // Anyone can call this, and parsing keys is expensive.
-    let config = base.barrier.config();
-    if config.map_err(|why| base.fault(&why))?.is_some() {
+    let config = core.barrier.config();
+    if config.map_err(|why| core.fault(&why))?.is_some() {
         return Err(Refusal::Invalid(InitError::Already.to_string()));
     }
-    let names = automatic::share_names(&base.barrier, fields)?;
+    let names = automatic::share_names(&core.barrier, fields)?;
     let named = NewHolders::parse(fields.texts("holders").unwrap_or_default())?;
     let options = InitOptions {
-        cluster_name: display_name(fields)?.unwrap_or(&base.info.cluster_name).to_owned(),
+        cluster_name: display_name(fields)?.unwrap_or(&core.info.cluster_name).to_owned(),
         shares: named.count(fields, names.shares, names.pgp_keys)?,
         threshold: count(fields, names.threshold)?,
     };
@@ -43,9 +43,9 @@ pub(crate) async fn initialize(base: &Base, fields: &Fields) -> Result<Reply, Re
     let token_holder = recipients::of_token(fields, "root_token_pgp_key")?;
     let mut root_token = Zeroizing::new(String::new());
     let mut keys = ShownShares::default();
-    base.barrier
+    core.barrier
         .initialize_for(&options, CLUSTER_ACTION_TIME, |txn, shares| {
-            bootstrap::write(txn, NamespaceId::ROOT, &base.kinds)?;
+            bootstrap::write(txn, NamespaceId::ROOT, &core.kinds)?;
             if txn.supports(FormatGate::VAULT_CREATE_UPDATE)? {
                 create_update::set(txn, true)?;
             }

@@ -9,36 +9,36 @@ pub(crate) mod keyring;
 pub(crate) mod recipients;
 pub(crate) mod recovery;
 
-use crate::base::Base;
-use crate::base::request::{Request, authenticate};
 use crate::cluster::status::{CLUSTER_ACTION_TIME, api_version};
+use crate::core::Core;
+use crate::core::request::{Request, authenticate};
 use holdfast_barrier::{CommitError, Completed, SealStatus};
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_wire::{SealSummary, response};
 use serde_json::{Value as Json, json};
 
 /// `sys/seal`.
-pub(crate) async fn seal_cluster(base: &Base, request: &Request) -> Result<Reply, Refusal> {
-    let caller = (base.begin_local()).and_then(|mut txn| authenticate(&mut txn, request));
+pub(crate) async fn seal_cluster(core: &Core, request: &Request) -> Result<Reply, Refusal> {
+    let caller = (core.begin_local()).and_then(|mut txn| authenticate(&mut txn, request));
     let done = Completed {
         ceremony: json!({ "kind": "seal" }).to_string(),
         result: json!({ "by": caller.ok().map(|caller| caller.display_name) }).to_string(),
         required: 0,
         participants: Vec::new(),
     };
-    let sealed = base.barrier.seal_with_transcript(done, CLUSTER_ACTION_TIME).await;
+    let sealed = core.barrier.seal_with_transcript(done, CLUSTER_ACTION_TIME).await;
     // This node is sealed, and the others may be: the client must check before it retries.
     sealed.map_err(|why| CommitError::Unknown(why.to_string()))?;
     Ok(Reply::none())
 }
 
 /// `sys/seal-status`.
-pub(crate) fn seal_status(base: &Base) -> Result<Reply, Refusal> {
-    let status = base.barrier.seal_status().map_err(|why| base.fault(&why))?;
-    Ok(Reply::bare(shown_seal(base, &status)?))
+pub(crate) fn seal_status(core: &Core) -> Result<Reply, Refusal> {
+    let status = core.barrier.seal_status().map_err(|why| core.fault(&why))?;
+    Ok(Reply::bare(shown_seal(core, &status)?))
 }
 
-fn shown_seal(base: &Base, status: &SealStatus) -> Result<Json, Refusal> {
+fn shown_seal(core: &Core, status: &SealStatus) -> Result<Json, Refusal> {
     let kind = match status.automatic.as_str() {
         "" => "shamir",
         automatic => automatic,
@@ -47,7 +47,7 @@ fn shown_seal(base: &Base, status: &SealStatus) -> Result<Json, Refusal> {
         "type": kind,
         "progress": status.progress,
         "nonce": status.nonce,
-        "version": api_version(&base.info.version),
+        "version": api_version(&core.info.version),
         "build_date": "",
         "migration": false,
         "recovery_seal": !status.automatic.is_empty(),
@@ -57,18 +57,18 @@ fn shown_seal(base: &Base, status: &SealStatus) -> Result<Json, Refusal> {
         shown["cluster_name"] = Json::from(name.as_str());
         shown["cluster_id"] = Json::from(cluster.to_string());
     }
-    if base.barrier.replica().is_removed() {
+    if core.barrier.replica().is_removed() {
         shown["removed_from_cluster"] = Json::from(true);
     }
-    if let Some(trouble) = base.barrier.replica().status().trouble() {
+    if let Some(trouble) = core.barrier.replica().status().trouble() {
         shown["trouble"] = trouble.into();
     }
     automatic::show(status, &mut shown);
     if status.initialized && status.sealed {
-        crate::cluster::clock::show_gap(base, &mut shown)?;
+        crate::cluster::clock::show_gap(core, &mut shown)?;
     }
-    let is_paused = base.barrier.is_outbound_paused().map_err(|why| base.fault(&why))?;
-    let config = base.barrier.config().map_err(|why| base.fault(&why))?;
+    let is_paused = core.barrier.is_outbound_paused().map_err(|why| core.fault(&why))?;
+    let config = core.barrier.config().map_err(|why| core.fault(&why))?;
     let facts = SealSummary {
         initialized: status.initialized,
         sealed: status.sealed,

@@ -1,6 +1,6 @@
 //! Encrypts shares and tokens to PGP keys and age recipients.
 
-use crate::base::Base;
+use crate::core::Core;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::{SealConfig, Share};
@@ -86,14 +86,14 @@ impl ShownShares {
     }
 }
 
-pub(crate) fn initialized(base: &Base) -> Result<SealConfig, Refusal> {
-    let config = base.barrier.config().map_err(|why| base.fault(&why))?;
+pub(crate) fn initialized(core: &Core) -> Result<SealConfig, Refusal> {
+    let config = core.barrier.config().map_err(|why| core.fault(&why))?;
     config.ok_or_else(|| Refusal::Unavailable("Vault is not initialized".to_owned()))
 }
 
 /// What is needed to check a share without sending it. Public.
-pub(crate) fn share_set(base: &Base) -> Result<Reply, Refusal> {
-    let config = initialized(base)?;
+pub(crate) fn share_set(core: &Core) -> Result<Reply, Refusal> {
+    let config = initialized(core)?;
     Ok(Reply::bare(json!({
         "cluster_id": config.cluster.to_string(),
         "fingerprint": hex::encode(config.active.shares.fingerprint()),

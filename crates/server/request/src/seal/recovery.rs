@@ -4,36 +4,36 @@
 use super::ceremonies::with_progress;
 use super::holders::relay;
 use super::recipients::initialized;
-use crate::base::Base;
-use crate::base::request::Request;
+use crate::core::Core;
+use crate::core::request::Request;
 use holdfast_barrier::{Approved, Barrier, Completed, Participant, UnsealError};
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_machine::{RecoveryMember, RecoveryPlan};
 use holdfast_types::{NodeId, rfc3339};
 use serde_json::{Value as Json, json};
 
-pub(crate) fn recovery_plan(base: &Base) -> Result<Reply, Refusal> {
-    let plan = base.barrier.replica().plan_recovery().map_err(Refusal::Invalid)?;
+pub(crate) fn recovery_plan(core: &Core) -> Result<Reply, Refusal> {
+    let plan = core.barrier.replica().plan_recovery().map_err(Refusal::Invalid)?;
     let approved =
-        base.barrier.recovery_approvals(&plan.id).map_err(|why| not_approved(base, &why))?;
+        core.barrier.recovery_approvals(&plan.id).map_err(|why| not_approved(core, &why))?;
     let members: Vec<Json> = plan.members.iter().map(shown_member).collect();
     let shown = json!({
         "plan": plan.id,
         "node_id": plan.node.0,
         "last_index": plan.last_index,
-        "last_time": rfc3339(base.clock_status()?.calendar.date(plan.time_ms)),
+        "last_time": rfc3339(core.clock_status()?.calendar.date(plan.time_ms)),
         "members": members,
         "approvals": approved.count,
     });
     Ok(Reply::bare(with_progress(
         shown,
-        &initialized(base)?,
-        &base.barrier.recovery_participants(&plan.id),
+        &initialized(core)?,
+        &core.barrier.recovery_participants(&plan.id),
     )))
 }
 
 pub(crate) async fn recover(
-    base: &Base,
+    core: &Core,
     fields: &Fields,
     request: &Request,
 ) -> Result<Reply, Refusal> {
@@ -42,25 +42,25 @@ pub(crate) async fn recover(
     let (approved_plan, share) = (required("plan")?, required("key")?);
     if let Some(node) = fields.integer("node_id") {
         // Without a valid share there is no traffic between nodes.
-        (base.barrier.check_share(share)).map_err(|why| not_approved(base, &why))?;
+        (core.barrier.check_share(share)).map_err(|why| not_approved(core, &why))?;
         let node = u64::try_from(node).ok().map(NodeId);
-        if let Some(reply) = relay::to_node(base, "node_id", node, request).await? {
+        if let Some(reply) = relay::to_node(core, "node_id", node, request).await? {
             return Ok(reply);
         }
     }
-    let replica = base.barrier.replica();
+    let replica = core.barrier.replica();
     let plan = replica.plan_recovery().map_err(Refusal::Invalid)?;
     if plan.id != approved_plan {
         let what = "is outdated: the nodes that answer, or their logs, have changed";
         return Err(Refusal::field("plan", what));
     }
     let approved =
-        base.barrier.approve_recovery(&plan.id, share).map_err(|why| not_approved(base, &why))?;
+        core.barrier.approve_recovery(&plan.id, share).map_err(|why| not_approved(core, &why))?;
     if approved.is_enough() {
         let (_, participants) =
-            initialized(base)?.nearest(&base.barrier.recovery_participants(&plan.id));
+            initialized(core)?.nearest(&core.barrier.recovery_participants(&plan.id));
         replica.recover(plan.id.clone()).await.map_err(Refusal::Unavailable)?;
-        record_recovery(&base.barrier, &plan, approved.required, participants).await;
+        record_recovery(&core.barrier, &plan, approved.required, participants).await;
     }
     Ok(Reply::bare(progress(approved)))
 }
@@ -89,9 +89,9 @@ async fn record_recovery(
     barrier.record_completed(done).await;
 }
 
-fn not_approved(base: &Base, why: &UnsealError) -> Refusal {
+fn not_approved(core: &Core, why: &UnsealError) -> Refusal {
     match why {
-        UnsealError::Storage(fault) => base.fault(fault),
+        UnsealError::Storage(fault) => core.fault(fault),
         why => Refusal::Invalid(why.to_string()),
     }
 }

@@ -4,7 +4,7 @@ use super::mounts::check_path;
 use super::remount;
 use crate::background::removal;
 use crate::background::retained::{self, RetainedMount};
-use crate::base::{mount_copies, mount_retention};
+use crate::core::{mount_copies, mount_retention};
 use crate::features::leases::give_up_command;
 use crate::features::quotas;
 use holdfast_barrier::Txn;

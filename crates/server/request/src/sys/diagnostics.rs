@@ -1,6 +1,6 @@
 //! Routes for troubleshooting one node: its log, configuration, machine and current requests.
 
-use crate::base::request::Request;
+use crate::core::request::Request;
 use crate::telemetry::host;
 use crate::telemetry::in_flight::InFlight;
 use crate::telemetry::log_stream::{LogReader, LogStreams};

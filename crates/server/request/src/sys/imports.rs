@@ -3,7 +3,7 @@
 use super::mount_settings::{self, FLAGS, SETTINGS};
 use super::mounts::{change_version, check_path, new_entry, shown, start};
 use crate::background::{removal, retained};
-use crate::base::migration;
+use crate::core::migration;
 use holdfast_access::PolicyName;
 use holdfast_access::policies;
 use holdfast_barrier::ScanGuard;

@@ -1,8 +1,8 @@
 //! `sys/kv`: moves, copies and restores KV secrets. The routes are not in the engines, because a secret can
 //! change its mount, and every path of KV v1 is a secret.
 
-use crate::base::migration;
 use crate::cluster::snapshots::loaded;
+use crate::core::migration;
 use holdfast_access::{Capability, Rule, acl_of_caller};
 use holdfast_contract::{
     AUTHORIZATION, Call, Field, FieldKind, Guard, Object, Refusal, Reply, Route, SysContext,

@@ -1,7 +1,7 @@
 //! `sys/namespaces`: manages the namespaces below the request's namespace.
 
 use crate::background::removal;
-use crate::base::bootstrap;
+use crate::core::bootstrap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{HmacPurpose, ScanGuard};

@@ -1,7 +1,7 @@
 //! What tools ask to learn which server they talk to: its versions and its optional features.
 
-use crate::base::Base;
 use crate::cluster::status::api_version;
+use crate::core::Core;
 use holdfast_barrier::{FormatGate, Name, Stored};
 use holdfast_contract::{Call, Guard, Object, Refusal, Reply, Route, SysContext, SysMethod};
 use holdfast_types::{Class, NamespaceId, rfc3339};
@@ -55,9 +55,9 @@ fn name() -> Name {
 }
 
 /// Adds this node's version to the history, unless it is there.
-pub(crate) async fn record(base: &Base) -> Result<(), Refusal> {
-    let version = &base.info.version;
-    base.commit_step(&mut (), |txn, ()| {
+pub(crate) async fn record(core: &Core) -> Result<(), Refusal> {
+    let version = &core.info.version;
+    core.commit_step(&mut (), |txn, ()| {
         let known = txn.load::<VersionHistory>(&name())?.unwrap_or_default();
         if !txn.supports(FormatGate::VERSION_HISTORY)?
             || known.0.iter().any(|(known, _)| known == version)

@@ -1,6 +1,6 @@
 //! The requests that a node is processing, for `sys/in-flight-req`.
 
-use crate::base::request::Request;
+use crate::core::request::Request;
 use holdfast_contract::Operation;
 use holdfast_types::{Date, rfc3339_sortable};
 use parking_lot::Mutex;

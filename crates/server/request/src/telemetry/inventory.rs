@@ -2,7 +2,7 @@
 //! them in small steps, because that reads all leases and the metadata of all secrets.
 
 use super::sheet::{Labels, Sheet, label};
-use crate::base::Base;
+use crate::core::Core;
 use crate::features::leases::counts::count_irrevocable;
 use holdfast_contract::mount_walk::MountWalk;
 use holdfast_contract::{Lookups, MountEntry, NextSecrets, Refusal, SecretAge, mounts};
@@ -88,25 +88,25 @@ impl Inventory {
     /// Counts the secrets of all engines for the metrics.
     ///
     /// Fails when this node is sealed or its disk fails. The former numbers remain.
-    pub(crate) async fn count_secrets(&self, base: &Base) -> Result<(), Refusal> {
+    pub(crate) async fn count_secrets(&self, core: &Core) -> Result<(), Refusal> {
         let mut classes = BTreeMap::new();
-        for namespace in base.all_namespaces()? {
-            let mut txn = base.begin_local()?;
+        for namespace in core.all_namespaces()? {
+            let mut txn = core.begin_local()?;
             if !txn.has_namespace(namespace)? {
                 continue;
             }
             let all = mounts::committed(&mut txn, namespace)?;
             drop(txn);
             for mount in &all {
-                let stored = mount.kind(&base.kinds).and_then(|kind| kind.stored);
+                let stored = mount.kind(&core.kinds).and_then(|kind| kind.stored);
                 if let Some(next) = stored.and_then(|stored| stored.inventory) {
-                    count_mount(base, namespace, mount, next, &mut classes).await?;
+                    count_mount(core, namespace, mount, next, &mut classes).await?;
                 }
             }
         }
         *self.classes.lock() = classes;
-        let mut walk = MountWalk::new("", base.all_namespaces()?);
-        while !walk.step(&mut base.begin_local()?, count_irrevocable)? {
+        let mut walk = MountWalk::new("", core.all_namespaces()?);
+        while !walk.step(&mut core.begin_local()?, count_irrevocable)? {
             sleep(PAUSE).await;
         }
         *self.irrevocable_leases.lock() = Some(walk.found.values().sum::<usize>() as u64);
@@ -142,7 +142,7 @@ fn count(classes: &mut BTreeMap<String, Counts>, secret: &SecretAge, now_ms: u64
 }
 
 async fn count_mount(
-    base: &Base,
+    core: &Core,
     namespace: NamespaceId,
     mount: &MountEntry,
     next: NextSecrets,
@@ -151,14 +151,14 @@ async fn count_mount(
     let mut cursor = Vec::new();
     loop {
         {
-            let mut txn = base.begin_local()?;
+            let mut txn = core.begin_local()?;
             // It may have been deleted since the last step.
             if !txn.has_namespace(namespace)? {
                 return Ok(());
             }
             let now_ms = txn.now_ms();
             let mut lookups = Lookups::default();
-            let mut ctx = base.context(&mut txn, &mut lookups, namespace, mount);
+            let mut ctx = core.context(&mut txn, &mut lookups, namespace, mount);
             let Some(secrets) = next(&mut ctx.confined(), &mut cursor, PAGE)? else {
                 return Ok(());
             };

@@ -1,7 +1,7 @@
 //! The streams of `sys/monitor`. Each lasts as long as its token may read the log.
 
-use crate::base::request::{Request, authenticate_token};
-use crate::base::transactions::STALE_MS_MAX;
+use crate::core::request::{Request, authenticate_token};
+use crate::core::transactions::STALE_MS_MAX;
 use bytes::Bytes;
 use holdfast_access::acl_of_caller;
 use holdfast_barrier::{Barrier, BeginError, Freshness};

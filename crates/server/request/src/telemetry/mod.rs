@@ -18,7 +18,7 @@ mod vault_json;
 
 pub(crate) use state::Sources;
 
-use crate::base::request::Request;
+use crate::core::request::Request;
 use holdfast_contract::{Form, Reply};
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use serde_json::json;
@@ -31,11 +31,11 @@ pub(crate) fn scrape(sources: &Sources<'_>, request: &Request) -> Reply {
         return vault_json::scrape(sources);
     }
     let mut text = String::new();
-    let counted = &sources.base.metrics.registry;
+    let counted = &sources.core.metrics.registry;
     let encoded = [counted, &state::measure(sources), &process::measure()]
         .into_iter()
         .try_for_each(|registry| encode_registry(&mut text, registry));
-    let (ended, content_type) = match &sources.base.metrics.vault {
+    let (ended, content_type) = match &sources.core.metrics.vault {
         Some(own) => (vault::append(&mut text, sources, own), vault::CONTENT_TYPE),
         None => (encode_eof(&mut text), CONTENT_TYPE),
     };

@@ -6,12 +6,12 @@
 use super::inventory::Inventory;
 use super::probe::Probes;
 use super::sheet::{Labels, Sheet, label};
-use crate::base::Base;
 use crate::cluster::members::Observed;
 use crate::cluster::own_state::Certificates;
 use crate::cluster::snapshots::archive_status::{self, ArchiveHealth};
 use crate::cluster::snapshots::schedule;
 use crate::cluster::status::member_facts;
+use crate::core::Core;
 use crate::features::anomalies::Accesses;
 use crate::seal::holders::custody::Roster;
 use holdfast_audit::Devices;
@@ -25,7 +25,7 @@ const UNREACHABLE_MS: u64 = 10_000;
 
 /// The parts of a node that are measured at each scrape.
 pub(crate) struct Sources<'a> {
-    pub(crate) base: &'a Base,
+    pub(crate) core: &'a Core,
     pub(crate) certificates: Certificates,
     pub(crate) accesses: &'a Accesses,
     pub(crate) devices: &'a Devices,
@@ -34,11 +34,11 @@ pub(crate) struct Sources<'a> {
 
 pub(super) fn measure(sources: &Sources<'_>) -> Registry {
     let mut sheet = Sheet(Registry::with_prefix("holdfast"));
-    let barrier = &sources.base.barrier;
+    let barrier = &sources.core.barrier;
     let status = barrier.replica().status();
-    node(&mut sheet, sources.base, sources.certificates, &status);
+    node(&mut sheet, sources.core, sources.certificates, &status);
     raft(&mut sheet, barrier, &status);
-    read_leases(&mut sheet, sources.base, &status);
+    read_leases(&mut sheet, sources.core, &status);
     peers(&mut sheet, &status);
     clock(&mut sheet, barrier);
     storage(&mut sheet, barrier, &status);
@@ -54,20 +54,20 @@ fn seconds(ms: u64) -> f64 {
     ms as f64 / 1000.0
 }
 
-fn node(sheet: &mut Sheet, base: &Base, certificates: Certificates, status: &ReplicaStatus) {
+fn node(sheet: &mut Sheet, core: &Core, certificates: Certificates, status: &ReplicaStatus) {
     let own = status.members.iter().find(|one| one.id == status.node);
     let text = |text: Option<&String>| text.cloned().unwrap_or_default();
     let labels = vec![
         ("node", status.node.0.to_string()),
         ("region", text(own.map(|own| &own.region))),
         ("zone", text(own.map(|own| &own.zone))),
-        ("version", base.info.version.clone()),
+        ("version", core.info.version.clone()),
         ("voter", own.is_some_and(|own| own.voter).to_string()),
     ];
     sheet.numbers("node_info", "Always 1; the labels describe this node", None, [(labels, 1)]);
-    sheet.flag("sealed", "1 if this node is sealed", base.barrier.is_sealed());
-    key_holders(sheet, base);
-    let seals = base.barrier.seal_health().into_iter();
+    sheet.flag("sealed", "1 if this node is sealed", core.barrier.is_sealed());
+    key_holders(sheet, core);
+    let seals = core.barrier.seal_health().into_iter();
     sheet.numbers(
         "auto_unseal_healthy",
         "1 if the seal decrypted this node's key at the last check, which runs every five minutes",
@@ -113,8 +113,8 @@ fn clock(sheet: &mut Sheet, barrier: &Barrier) {
     );
 }
 
-fn key_holders(sheet: &mut Sheet, base: &Base) {
-    let txn = base.barrier.begin_local().ok();
+fn key_holders(sheet: &mut Sheet, core: &Core) {
+    let txn = core.barrier.begin_local().ok();
     let txn = txn.filter(|txn| txn.supports(holdfast_barrier::FormatGate::KEY_HOLDERS) == Ok(true));
     let roster = txn.and_then(|mut txn| Roster::of(&mut txn).ok());
     let missing = roster.as_ref().map(Roster::missing_recovery_proofs);
@@ -162,8 +162,8 @@ fn raft(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {
     );
 }
 
-fn read_leases(sheet: &mut Sheet, base: &Base, status: &ReplicaStatus) {
-    let leases = base.barrier.replica().read_lease_status();
+fn read_leases(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
+    let leases = core.barrier.replica().read_lease_status();
     sheet.flag(
         "read_lease_held",
         "1 if this node holds a read lease",
@@ -174,7 +174,7 @@ fn read_leases(sheet: &mut Sheet, base: &Base, status: &ReplicaStatus) {
         "Number of linearizable reads that this node has answered",
         [
             (label("path", "local"), leases.local_reads),
-            (label("path", "quorum"), base.metrics.quorum_reads.get()),
+            (label("path", "quorum"), core.metrics.quorum_reads.get()),
         ],
     );
     sheet.counters(

@@ -1,9 +1,9 @@
 //! Metrics with Vault's names, types, units and labels, for `telemetry.vault_metrics`.
 
 use super::Sources;
-use crate::base::Base;
-use crate::base::vault_metrics::{Summary, VaultMetrics, WINDOW};
 use crate::cluster::members::show_state;
+use crate::core::Core;
+use crate::core::vault_metrics::{Summary, VaultMetrics, WINDOW};
 use holdfast_access::TokenRecord;
 use holdfast_barrier::{Name, ScanGuard, Stored, Txn};
 use holdfast_contract::{Lease, Refusal, namespaces};
@@ -59,7 +59,7 @@ pub(super) fn append(text: &mut String, sources: &Sources<'_>, own: &VaultMetric
             labels => writeln!(text, "vault_{name}{{{labels}}} {value}")?,
         }
     }
-    let (hits, misses) = sources.base.barrier.cache_counts();
+    let (hits, misses) = sources.core.barrier.cache_counts();
     let failures = [&own.audit_requests, &own.audit_responses].map(|it| it.lock().failures);
     for (name, value) in [
         ("audit_log_request_failure", failures[0]),
@@ -93,9 +93,9 @@ pub(super) const fn summaries(own: &VaultMetrics) -> [(&'static str, &Mutex<Summ
     ]
 }
 
-fn cluster_label(base: &Base) -> Labels {
+fn cluster_label(core: &Core) -> Labels {
     // It is empty on a node that was just sealed, as in Vault.
-    let name = base.begin_local().and_then(|txn| Ok(txn.display_name()?));
+    let name = core.begin_local().and_then(|txn| Ok(txn.display_name()?));
     Labels::from([("cluster", name.unwrap_or_default())])
 }
 
@@ -106,17 +106,17 @@ fn with(labels: &Labels, name: &'static str, value: &(impl ToString + ?Sized)) -
 }
 
 pub(super) fn gauges(sources: &Sources<'_>) -> Gauges {
-    let counts = sources.base.barrier.memory::<Mutex<LeaderCounts>>();
-    let (base, mut all) = (sources.base, counts.lock().gauges.clone());
+    let counts = sources.core.barrier.memory::<Mutex<LeaderCounts>>();
+    let (core, mut all) = (sources.core, counts.lock().gauges.clone());
     let mut set = |name, labels: &Labels, value: u64| all.insert((name, labels.clone()), value);
-    let (status, cluster) = (base.barrier.replica().status(), cluster_label(base));
+    let (status, cluster) = (core.barrier.replica().status(), cluster_label(core));
     let (none, leads) = (Labels::new(), status.role == Role::Leader);
     let peer = with(&cluster, "peer_id", &status.node);
-    let running = base.metrics.load.requests.get().unsigned_abs();
+    let running = core.metrics.load.requests.get().unsigned_abs();
     let pending = status.committed.saturating_sub(status.applied);
     set("core.active", &cluster, leads.into());
     set("core.in_flight_requests", &cluster, running);
-    set("core.unsealed", &cluster, (!base.barrier.is_sealed()).into());
+    set("core.unsealed", &cluster, (!core.barrier.is_sealed()).into());
     set("raft_storage.stats.applied_index", &peer, status.applied);
     set("raft_storage.stats.commit_index", &peer, status.committed);
     set("raft_storage.stats.fsm_pending", &peer, pending);
@@ -126,7 +126,7 @@ pub(super) fn gauges(sources: &Sources<'_>) -> Gauges {
     {
         set("core.unsealed", &with(&cluster, "peer_id", &sealed.id), 0);
     }
-    if leads && let Ok(state) = show_state(&base.barrier, sources.observed) {
+    if leads && let Ok(state) = show_state(&core.barrier, sources.observed) {
         let state = json!(state.data);
         let tolerance = state["failure_tolerance"].as_u64().unwrap_or(0);
         set("raft.peers", &none, status.members.len() as u64);
@@ -141,8 +141,8 @@ pub(super) fn gauges(sources: &Sources<'_>) -> Gauges {
 }
 
 /// Counts tokens and leases while this node leads, and measures how long it led.
-pub(crate) async fn run_counts(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
-    let Some(own) = &base.metrics.vault else {
+pub(crate) async fn run_counts(core: &Core, leads: &(impl Fn() -> bool + Sync)) {
+    let Some(own) = &core.metrics.vault else {
         return;
     };
     let mut leading = None;
@@ -150,14 +150,14 @@ pub(crate) async fn run_counts(base: &Base, leads: &(impl Fn() -> bool + Sync)) 
         {
             let mut cache = own.cache_counts.lock();
             cache.retain(|(at, _)| at.elapsed() < WINDOW);
-            cache.push_back((Instant::now(), base.barrier.cache_counts()));
+            cache.push_back((Instant::now(), core.barrier.cache_counts()));
         }
-        let counts = base.barrier.memory::<Mutex<LeaderCounts>>();
-        if leads() && !base.barrier.is_sealed() {
+        let counts = core.barrier.memory::<Mutex<LeaderCounts>>();
+        if leads() && !core.barrier.is_sealed() {
             leading.get_or_insert_with(Instant::now);
             if counts.lock().next.is_none_or(|next| next <= Instant::now()) {
                 counts.lock().next = Some(Instant::now() + COUNT_INTERVAL);
-                match count(base).await {
+                match count(core).await {
                     Ok(gauges) => counts.lock().gauges = gauges,
                     Err(error) => tracing::warn!(%error, "cannot count tokens and leases"),
                 }
@@ -170,10 +170,10 @@ pub(crate) async fn run_counts(base: &Base, leads: &(impl Fn() -> bool + Sync)) 
     }
 }
 
-async fn count(base: &Base) -> Result<Gauges, Refusal> {
+async fn count(core: &Core) -> Result<Gauges, Refusal> {
     let mut all = Gauges::from([LEASES, IRREVOCABLE].map(|name| ((name, Labels::new()), 0)));
     let mut add = |name, labels, is: bool| *all.entry((name, labels)).or_default() += u64::from(is);
-    let cluster = cluster_label(base);
+    let cluster = cluster_label(core);
     let add_token = |txn: &mut Txn, token: TokenRecord| {
         // Stored records without an accessor are only the parents of tokens.
         if let Some(home) = namespaces::by_id(txn, token.namespace)?.filter(|_| !token.is_batch()) {
@@ -187,9 +187,9 @@ async fn count(base: &Base) -> Result<Gauges, Refusal> {
         }
         Ok(())
     };
-    visit_all(base, NamespaceId::ROOT, Class::Token, add_token).await?;
-    for namespace in base.all_namespaces()? {
-        visit_all(base, namespace, Class::Lease, |_, lease: Lease| {
+    visit_all(core, NamespaceId::ROOT, Class::Token, add_token).await?;
+    for namespace in core.all_namespaces()? {
+        visit_all(core, namespace, Class::Lease, |_, lease: Lease| {
             add(LEASES, Labels::new(), true);
             add(IRREVOCABLE, Labels::new(), lease.due_ms.is_none());
             Ok(())
@@ -200,7 +200,7 @@ async fn count(base: &Base) -> Result<Gauges, Refusal> {
 }
 
 async fn visit_all<T: Stored>(
-    base: &Base,
+    core: &Core,
     namespace: NamespaceId,
     class: Class,
     mut visit: impl FnMut(&mut Txn, T) -> Result<(), Refusal>,
@@ -208,7 +208,7 @@ async fn visit_all<T: Stored>(
     let (all, mut cursor, mut found) = (Name::new(namespace, class), Vec::new(), PAGE);
     while found == PAGE {
         sleep(PAUSE).await;
-        let mut txn = base.begin_local()?;
+        let mut txn = core.begin_local()?;
         let page = txn.read_below(&all, &mut cursor, PAGE, ScanGuard::PointInTime)?;
         found = page.len();
         (page.into_iter()).try_for_each(|(_, record)| visit(&mut txn, record))?;

@@ -1,8 +1,8 @@
 //! The metrics of [`vault`] in Vault's JSON format, which Telegraf reads. Counters and samples cover the last ten seconds.
 
 use super::{Sources, vault};
-use crate::base::request::Request;
-use crate::base::vault_metrics::{Aggregate, VaultMetrics, WINDOW};
+use crate::core::request::Request;
+use crate::core::vault_metrics::{Aggregate, VaultMetrics, WINDOW};
 use holdfast_contract::Reply;
 use holdfast_types::{Date, rfc3339};
 use serde_json::{Value as Json, json};
@@ -26,7 +26,7 @@ pub(super) fn scrape(sources: &Sources<'_>) -> Reply {
         json!({ "Name": format!("vault.{name}"), "Value": value, "Labels": labels })
     });
     let (mut counters, mut samples) = (Vec::new(), Vec::new());
-    if let Some(own) = &sources.base.metrics.vault {
+    if let Some(own) = &sources.core.metrics.vault {
         let counts = counts(sources, own).into_iter();
         counters.extend(
             counts.filter_map(|(name, count)| sampled(name, Aggregate::repeated(1.0, count))),
@@ -36,7 +36,7 @@ pub(super) fn scrape(sources: &Sources<'_>) -> Reply {
             summaries.filter_map(|(name, summary)| sampled(name, summary.lock().aggregate())),
         );
     }
-    let now = Date::from_unix_ms(sources.base.barrier.environment().wall_ms());
+    let now = Date::from_unix_ms(sources.core.barrier.environment().wall_ms());
     let now = rfc3339(now.truncated()).replace('T', " ");
     Reply::bare(json!({
         "Timestamp": now.replace('Z', " +0000 UTC"),
@@ -48,7 +48,7 @@ pub(super) fn scrape(sources: &Sources<'_>) -> Reply {
 }
 
 fn counts(sources: &Sources<'_>, own: &VaultMetrics) -> [(&'static str, u64); 4] {
-    let now = sources.base.barrier.cache_counts();
+    let now = sources.core.barrier.cache_counts();
     let before = own.cache_counts.lock().front().map_or(now, |(_, counts)| *counts);
     let failures =
         [&own.audit_requests, &own.audit_responses].map(|it| it.lock().aggregate().failures);

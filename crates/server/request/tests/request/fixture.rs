@@ -4,7 +4,7 @@ use holdfast_barrier::{Barrier, Freshness, SystemEnvironment};
 use holdfast_contract::{Incoming, Operation, Refusal, Reply};
 use holdfast_machine::Replica;
 use holdfast_machine::testing::MemoryReplica;
-use holdfast_request::{Answer, Core, NodeInfo};
+use holdfast_request::{Answer, NodeInfo, NodeService};
 use holdfast_types::CanonPath;
 use holdfast_types::Date;
 use serde_json::{Map, Value as Json, json};
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 pub(crate) use Operation::{Delete, List, Patch, Read, Write};
 
 /// A node.
-pub(crate) struct Node(pub(crate) Core);
+pub(crate) struct Node(pub(crate) NodeService);
 
 impl Node {
     pub(crate) fn over(replica: Arc<dyn Replica>) -> Self {
@@ -31,7 +31,7 @@ impl Node {
             snapshot_directory: audit_directory.as_ref().map(|dir| dir.join("snapshots")),
             audit_directory,
         };
-        Self(Core::with_kinds(
+        Self(NodeService::with_kinds(
             barrier,
             info,
             &[

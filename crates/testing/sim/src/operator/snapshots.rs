@@ -42,9 +42,9 @@ impl Operator {
     pub(crate) async fn save(&mut self) -> Result<(), String> {
         let (_, handle) = self.any_node().ok_or("the node is down")?;
         let sets = self.cluster.keys.lock().held().to_vec();
-        let core = Arc::clone(&handle.core);
+        let service = Arc::clone(&handle.service);
         let saving = run_on(&handle, async move {
-            let barrier = core.barrier();
+            let barrier = service.barrier();
             // The API checks the token on the current state, so the snapshot is not older than the request.
             let begun = barrier.begin(Freshness::Linearizable, READ_TIME).await;
             drop(begun.map_err(|why| why.to_string())?);
@@ -116,10 +116,10 @@ impl Operator {
             let Some((_, handle)) = self.any_node() else {
                 continue;
             };
-            let core = Arc::clone(&handle.core);
+            let service = Arc::clone(&handle.service);
             let taken = run_on(&handle, async move {
-                core.restore_members("").await.ok()?;
-                let txn = core.barrier().begin_local().ok()?;
+                service.restore_members("").await.ok()?;
+                let txn = service.barrier().begin_local().ok()?;
                 Some(txn.was_restored_since(restored_ms) && !txn.has_carried().ok()?)
             });
             if tokio::time::timeout(READ_TIME, taken).await == Ok(Some(Some(true))) {
@@ -171,7 +171,7 @@ impl Operator {
         let old_state = saved.old_state.lock().clone();
         let file = old_state.filter(|_| self.rng.percent(30)).unwrap_or_else(|| saved.file.clone());
         let (_, handle) = self.any_node()?;
-        let core = Arc::clone(&handle.core);
+        let service = Arc::clone(&handle.service);
         let copy = Arc::clone(&saved.old_state);
         let keep: Keep = Box::new(move |old| {
             let file = write(old)?;
@@ -181,7 +181,7 @@ impl Operator {
         });
         let restoring = run_on(&handle, async move {
             let snapshot = Snapshot::check(&file[..]).map_err(RestoreError::from)?;
-            let barrier = core.barrier();
+            let barrier = service.barrier();
             barrier.restore(&snapshot, &file[..], restorer, keep).await
         });
         restoring.await
@@ -191,9 +191,9 @@ impl Operator {
     async fn progress(&self) -> Progress {
         loop {
             if let Some((_, handle)) = self.any_node() {
-                let core = Arc::clone(&handle.core);
+                let service = Arc::clone(&handle.service);
                 let asked = run_on(&handle, async move {
-                    let barrier = core.barrier();
+                    let barrier = service.barrier();
                     barrier.replica().read_index(READ_TIME).await.ok()?;
                     Some((barrier.is_restoring().ok()?, barrier.last_restore()))
                 });

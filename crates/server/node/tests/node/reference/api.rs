@@ -97,7 +97,7 @@ fn describe_field(field: &Field) -> String {
 #[test]
 fn api_reference_is_current() {
     let (mut index, mut files) = (BTreeSet::new(), BTreeSet::new());
-    for kind in node::core().kinds().iter() {
+    for kind in node::service().kinds().iter() {
         let (title, file, mount) = names(kind);
         let summary = cell(kind.summary);
         let mut text = format!(
@@ -145,7 +145,7 @@ fn deliberate_differences() -> String {
 
 #[test]
 fn compatibility_reference_is_current() {
-    let all: Vec<_> = node::core().kinds().iter().flat_map(routes).collect();
+    let all: Vec<_> = node::service().kinds().iter().flat_map(routes).collect();
     page::fill("vault-compatibility.md", |marker| {
         if marker == "differences" {
             return deliberate_differences();

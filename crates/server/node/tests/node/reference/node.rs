@@ -3,12 +3,12 @@
 use holdfast_barrier::{Barrier, Freshness, SystemEnvironment};
 use holdfast_contract::{Client, Incoming, Operation};
 use holdfast_machine::testing::MemoryReplica;
-use holdfast_request::{Core, NodeInfo};
+use holdfast_request::{NodeInfo, NodeService};
 use holdfast_types::CanonPath;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
-pub(crate) fn core() -> Core {
+pub(crate) fn service() -> NodeService {
     let barrier = Barrier::new(Arc::new(MemoryReplica::new()), Arc::new(SystemEnvironment));
     let info = NodeInfo {
         version: "0.0.0".to_owned(),
@@ -16,12 +16,12 @@ pub(crate) fn core() -> Core {
         audit_directory: None,
         snapshot_directory: None,
     };
-    Core::new(Arc::new(barrier), info)
+    NodeService::new(Arc::new(barrier), info)
 }
 
 /// Reads a path of a new cluster with the root token.
 pub(crate) async fn read(path: &str) -> Json {
-    let core = core();
+    let service = service();
     let send = async |operation, path: &str, token: Option<&str>, body: Json| {
         let incoming = Incoming {
             request_id: String::new(),
@@ -34,7 +34,7 @@ pub(crate) async fn read(path: &str) -> Json {
             client: Client::default(),
             freshness: Freshness::Linearizable,
         };
-        json!(Box::pin(core.handle(incoming)).await.result.unwrap().data)
+        json!(Box::pin(service.handle(incoming)).await.result.unwrap().data)
     };
     let shares = json!({ "secret_shares": 1, "secret_threshold": 1 });
     let made = send(Operation::Write, "sys/init", None, shares).await;

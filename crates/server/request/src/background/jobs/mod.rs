@@ -2,15 +2,15 @@
 
 pub(crate) mod routes;
 
-use crate::base::Base;
-use crate::base::metrics::Background;
+use crate::core::Core;
+use crate::core::metrics::Background;
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{JobFn, Kind, MountEntry, Refusal, SysContext, mounts};
 use holdfast_lease::jobs::{self, JobRecord};
 use holdfast_types::{MountId, NamespaceId};
 use std::time::Duration;
 
-/// Base delay after a failed run. It doubles with each consecutive failure, up to [`RETRY_MAX`].
+/// Core delay after a failed run. It doubles with each consecutive failure, up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_secs(10);
 /// Maximum backoff after a failed run of a mount's background job.
 const RETRY_MAX: Duration = Duration::from_secs(30 * 60);
@@ -96,13 +96,13 @@ pub(crate) fn park(
 /// Runs a job that is due and schedules its next run. After an error it is still due: see [`park`].
 /// A run with warnings commits and keeps its schedule, but counts as failed.
 pub(crate) async fn run_job(
-    base: &Base,
+    core: &Core,
     namespace: NamespaceId,
     mount: MountId,
     name: &str,
 ) -> Result<(), Refusal> {
     let mut error = String::new();
-    base.until_committed(namespace, mount, |txn, lookups| {
+    core.until_committed(namespace, mount, |txn, lookups| {
         error.clear();
         lookups.warnings.clear();
         let record = jobs::load(txn, namespace, mount, name)?;
@@ -114,14 +114,14 @@ pub(crate) async fn run_job(
         let Some((entry, _)) = found else {
             return Ok(jobs::remove(txn, namespace, mount)?);
         };
-        let kind = entry.kind(&base.kinds);
+        let kind = entry.kind(&core.kinds);
         let job = kind.and_then(|kind| kind.jobs.iter().find(|job| job.name == name)).ok_or_else(
             || {
                 let text = "the leader's version does not have this job; upgrade all nodes";
                 Refusal::Invalid(text.to_owned())
             },
         )?;
-        let ctx = &mut base.context(txn, lookups, namespace, &entry);
+        let ctx = &mut core.context(txn, lookups, namespace, &entry);
         let next = match job.run {
             JobFn::Confined(run) => run(&mut ctx.confined())?,
             JobFn::Sys(run) => run(ctx)?,
@@ -138,7 +138,7 @@ pub(crate) async fn run_job(
     })
     .await?;
     if !error.is_empty() {
-        base.metrics.background_failure(Background::Job);
+        core.metrics.background_failure(Background::Job);
         tracing::warn!(job = name, %mount, error, "background job is incomplete, will retry");
     }
     Ok(())

@@ -6,9 +6,9 @@
 use super::injector::{
     FaultInjector, FaultMessage, FaultOrder, InjectedFault, InjectorState, START_DELAY,
 };
-use crate::base::Base;
-use crate::base::transactions::DEADLINE;
 use crate::cluster::status::{member, member_facts};
+use crate::core::Core;
+use crate::core::transactions::DEADLINE;
 use futures::future::join_all;
 use holdfast_barrier::{CommitError, Freshness, Name, Stored, Txn};
 use holdfast_connectors::outbound::HostPort;
@@ -74,21 +74,21 @@ fn load(txn: &mut Txn) -> Result<Vec<FaultOrder>, Refusal> {
 type InjectorStates = BTreeMap<u64, (InjectorState, Instant)>;
 
 async fn ask_all(
-    base: &Base,
+    core: &Core,
     injector: &Arc<FaultInjector>,
     message: &FaultMessage,
 ) -> InjectorStates {
-    let members = base.barrier.replica().status().members;
+    let members = core.barrier.replica().status().members;
     let asked = members.into_iter().map(|one| async move {
         Some((one.id.0, (injector.ask(one.id, message).await?, Instant::now())))
     });
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-pub(crate) async fn list(base: &Base, injector: &Arc<FaultInjector>) -> Result<Reply, Refusal> {
-    super::require_format(&mut base.begin_local()?)?;
+pub(crate) async fn list(core: &Core, injector: &Arc<FaultInjector>) -> Result<Reply, Refusal> {
+    super::require_format(&mut core.begin_local()?)?;
     let (mut allowed, mut faults) = (Vec::new(), BTreeMap::<_, Vec<u64>>::new());
-    let states = ask_all(base, injector, &FaultMessage::Show).await;
+    let states = ask_all(core, injector, &FaultMessage::Show).await;
     let attempts: Option<u64> = states.values().map(|(state, _)| state.blocked_attempts).sum();
     for (node, (state, _)) in states {
         allowed.extend(state.is_allowed.then_some(node));
@@ -105,11 +105,11 @@ pub(crate) async fn list(base: &Base, injector: &Arc<FaultInjector>) -> Result<R
 }
 
 /// An isolated node may not know that the token is revoked, so it ends only its own faults.
-pub(crate) async fn end(base: &Base, injector: &Arc<FaultInjector>) -> Reply {
+pub(crate) async fn end(core: &Core, injector: &Arc<FaultInjector>) -> Reply {
     if injector.is_isolated() {
         injector.end_all();
     } else {
-        ask_all(base, injector, &FaultMessage::End).await;
+        ask_all(core, injector, &FaultMessage::End).await;
     }
     Reply::none()
 }
@@ -193,7 +193,7 @@ async fn check_address(address: &str, status: &ReplicaStatus) -> Result<(), Refu
 
 /// The probes are newer than the health model, but do not show links or disks.
 fn check_quorum(
-    base: &Base,
+    core: &Core,
     status: &ReplicaStatus,
     states: &InjectorStates,
     orders: &[FaultOrder],
@@ -213,7 +213,7 @@ fn check_quorum(
             "the fault would cost the quorum: {count} of {all} voters would remain, without those that are isolated, down or lagging"
         )));
     }
-    let (mut members, mut lost) = (member_facts(&base.barrier, status), Vec::new());
+    let (mut members, mut lost) = (member_facts(&core.barrier, status), Vec::new());
     for one in &mut members {
         match remaining(NodeId(one.node_id)) {
             Some(state) => one.sealed = Some(state.is_sealed),
@@ -232,14 +232,14 @@ fn check_quorum(
 
 /// Returns the committed orders; `None` if another fault was committed since the nodes were asked.
 async fn commit(
-    base: &Base,
+    core: &Core,
     injector: &Arc<FaultInjector>,
     request: &FaultRequest,
 ) -> Result<Option<Vec<FaultOrder>>, Refusal> {
-    let before = load(&mut base.begin(Freshness::Linearizable, DEADLINE).await?)?;
-    let states = ask_all(base, injector, &FaultMessage::Probe).await;
-    let status = base.barrier.replica().status();
-    let new = request.orders(&states, base.barrier.environment().wall_ms())?;
+    let before = load(&mut core.begin(Freshness::Linearizable, DEADLINE).await?)?;
+    let states = ask_all(core, injector, &FaultMessage::Probe).await;
+    let status = core.barrier.replica().status();
+    let new = request.orders(&states, core.barrier.environment().wall_ms())?;
     let may_run = |order: &&FaultOrder| match states.get(&order.node) {
         Some((state, _)) => {
             state.generation == order.generation && state.uptime.as_millis() < order.until_ms.into()
@@ -248,10 +248,10 @@ async fn commit(
     };
     let orders: Vec<_> = before.iter().filter(may_run).chain(&new).cloned().collect();
     if request.address.is_none() {
-        check_quorum(base, &status, &states, &orders)?;
+        check_quorum(core, &status, &states, &orders)?;
     }
     let (record, mut is_unchanged) = (FaultOrders { orders }, false);
-    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+    core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
         is_unchanged = load(txn)? == before;
         if is_unchanged {
             txn.store(&name(), &record)?;
@@ -263,15 +263,15 @@ async fn commit(
 }
 
 pub(crate) async fn begin(
-    base: &Base,
+    core: &Core,
     injector: &Arc<FaultInjector>,
     fields: &Fields,
 ) -> Result<Reply, Refusal> {
-    let status = base.barrier.replica().status();
+    let status = core.barrier.replica().status();
     let request = FaultRequest::parse(fields, &status).await?;
     // The views are a ping old, so they may still show the previous fault.
     let is_safe = || {
-        let members = member_facts(&base.barrier, &base.barrier.replica().status());
+        let members = member_facts(&core.barrier, &core.barrier.replica().status());
         ClusterHealth::of(&members).without(&Vec::from_iter(request.nodes.iter().copied())).can_stop
     };
     let deadline = Instant::now() + VIEWS_WAIT;
@@ -280,16 +280,16 @@ pub(crate) async fn begin(
     }
     let tell = |order: FaultOrder| async move {
         let (to, text) = (NodeId(order.node), serde_json::to_vec(&order).ok()?);
-        let text = base.begin_local().ok()?.encrypt_for_node(status.node, to, &text);
+        let text = core.begin_local().ok()?.encrypt_for_node(status.node, to, &text);
         let state = injector.ask(to, &FaultMessage::Begin(text.ok()?)).await?;
         state.orders.contains(&order).then_some(())
     };
     for _ in 0..FAULTS_MAX {
-        let Some(orders) = commit(base, injector, &request).await? else {
+        let Some(orders) = commit(core, injector, &request).await? else {
             continue;
         };
         if join_all(orders.into_iter().map(tell)).await.contains(&None) {
-            ask_all(base, injector, &FaultMessage::End).await;
+            ask_all(core, injector, &FaultMessage::End).await;
             let text =
                 "a node did not confirm the fault, so all nodes were told to end their faults";
             return Err(CommitError::Unknown(text.to_owned()).into());

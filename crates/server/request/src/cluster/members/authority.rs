@@ -1,8 +1,8 @@
 //! The cluster CA, stored as an encrypted record: only unsealed nodes can issue certificates.
 
 use super::{carried, restored_ca};
-use crate::base::Base;
 use crate::cluster::own_state::OwnState;
+use crate::core::Core;
 use holdfast_barrier::{BeginError, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_transport::{AuthorityError, CertificateRequest, ClusterAuthority};
@@ -97,13 +97,13 @@ pub(super) fn refused(why: AuthorityError) -> Refusal {
 ///
 /// Fails when this node is sealed, the key does not belong to the certificate, or the state cannot be changed now.
 pub(crate) async fn store_authority(
-    base: &Base,
+    core: &Core,
     own_state: &OwnState,
     authority: &Authority,
 ) -> Result<(), Refusal> {
     authority.check()?;
     let discard = own_state.discards_restored_ca();
-    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+    core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
         if load(txn)?
             .is_some_and(|known| ClusterAuthority::is_among(&known.cert_pem, &authority.cert_pem))
         {
@@ -122,15 +122,15 @@ pub(crate) async fn store_authority(
 
 /// Stores the authority that waits in a file for the first unseal. It is called before each response that can tell a client
 /// that the node is unsealed, so the client can invite nodes at once.
-pub(crate) async fn store_offered_authority(base: &Base, own_state: &OwnState) {
-    if base.barrier.is_sealed() {
+pub(crate) async fn store_offered_authority(core: &Core, own_state: &OwnState) {
+    if core.barrier.is_sealed() {
         return;
     }
     // Concurrent requests wait for the lock until it is stored.
     let mut offered = own_state.offered_authority.lock().await;
     if let Some(authority) = offered.take() {
         // The node's maintenance tries again, and reports a failure.
-        drop(Box::pin(store_authority(base, own_state, &authority)).await);
+        drop(Box::pin(store_authority(core, own_state, &authority)).await);
     }
 }
 
@@ -139,14 +139,14 @@ pub(crate) async fn store_offered_authority(base: &Base, own_state: &OwnState) {
 ///
 /// Fails when this node is sealed, or the request is not valid.
 pub(crate) fn certify_node(
-    base: &Base,
+    core: &Core,
     request_pem: &str,
     node: NodeId,
     names: &[String],
     validity: Duration,
 ) -> Result<Option<String>, Refusal> {
-    let mut txn = base.barrier.begin_local().map_err(|why| match why {
-        BeginError::Storage(fault) => base.fault(&fault),
+    let mut txn = core.barrier.begin_local().map_err(|why| match why {
+        BeginError::Storage(fault) => core.fault(&fault),
         _ => Refusal::Sealed,
     })?;
     let Some(authority) = load(&mut txn)? else {

@@ -4,8 +4,8 @@
 
 use super::authority;
 use super::ca_rotation::CaRotation;
-use crate::base::Base;
-use crate::base::transactions::DEADLINE;
+use crate::core::Core;
+use crate::core::transactions::DEADLINE;
 use holdfast_barrier::{Freshness, Txn};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_transport::QuicTransport;
@@ -55,18 +55,18 @@ async fn change_files(
     }
 }
 
-pub(crate) async fn follow(base: &Base, files: &mut dyn NodeTrust) -> Result<(), Refusal> {
-    let node = base.barrier.replica().status().node.0;
-    if base.barrier.is_sealed() || due(base.begin_local()?, node, files)?.is_none() {
+pub(crate) async fn follow(core: &Core, files: &mut dyn NodeTrust) -> Result<(), Refusal> {
+    let node = core.barrier.replica().status().node.0;
+    if core.barrier.is_sealed() || due(core.begin_local()?, node, files)?.is_none() {
         return Ok(());
     }
-    let Some(rotation) = due(base.begin(Freshness::Linearizable, DEADLINE).await?, node, files)?
+    let Some(rotation) = due(core.begin(Freshness::Linearizable, DEADLINE).await?, node, files)?
     else {
         return Ok(());
     };
     let changed = change_files(&rotation, node, files).await;
     let report = changed.clone().err().unwrap_or_default();
-    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+    core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
         let mut current = CaRotation::load(txn)?;
         if current.step == rotation.step
             && current.waits_for(node)

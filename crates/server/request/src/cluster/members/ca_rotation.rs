@@ -11,9 +11,9 @@
 
 use super::authority::{self, Authority};
 use super::{carried, invitations, restored_ca};
-use crate::base::Base;
 use crate::cluster::own_state::OwnState;
 use crate::cluster::snapshots::schedule;
+use crate::core::Core;
 use holdfast_barrier::{Name, RestoreId, Stored, Txn, TxnError};
 use holdfast_contract::{Fields, Refusal, Reply, mounts};
 use holdfast_machine::ReplicaStatus;
@@ -284,14 +284,14 @@ fn check_issuer_is_valid(txn: &mut Txn) -> Result<(), Refusal> {
 
 /// `sys/rotate/ca`.
 pub(super) async fn act(
-    base: &Base,
+    core: &Core,
     own_state: &OwnState,
     fields: &Fields,
 ) -> Result<Reply, Refusal> {
     let mut shown = None;
-    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+    core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
         // The members are current after a linearizable read.
-        let (mut rotation, status) = (CaRotation::load(txn)?, base.barrier.replica().status());
+        let (mut rotation, status) = (CaRotation::load(txn)?, core.barrier.replica().status());
         issuer(txn)?;
         if fields.has("step") {
             let phase = rotation.advance(txn, &status, own_state, fields)?;

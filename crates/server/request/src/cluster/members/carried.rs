@@ -5,12 +5,12 @@
 use super::ca_rotation::CaRotation;
 use super::plans::{self, Plans};
 use super::{authority, invitations, restored_ca};
-use crate::base::Base;
-use crate::base::transactions::DEADLINE;
 use crate::cluster::own_state::OwnState;
 use crate::cluster::snapshots::follow_ups::CarriedComparison;
 use crate::cluster::snapshots::outliving::OutlivingFacts;
 use crate::cluster::snapshots::schedule::CarriedSchedules;
+use crate::core::Core;
+use crate::core::transactions::DEADLINE;
 use authority::Authority;
 use holdfast_barrier::key_history::KeyHistory;
 use holdfast_barrier::{CommitError, FormatGate, Freshness, Txn, TxnError};
@@ -112,19 +112,19 @@ pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
 ///
 /// Fails when the state cannot be read or changed now.
 pub(crate) async fn restore_members(
-    base: &Base,
+    core: &Core,
     own_state: &OwnState,
     trusted_pem: &str,
 ) -> Result<(), Refusal> {
     // Most calls end here, at the price of one read.
     let waits = |txn: Txn| txn.has_carried().unwrap_or_default();
-    if !base.barrier.begin_local().is_ok_and(waits) {
+    if !core.barrier.begin_local().is_ok_and(waits) {
         return Ok(());
     }
-    let pending = base.begin(Freshness::Linearizable, DEADLINE).await?.peek_carried()?;
+    let pending = core.begin(Freshness::Linearizable, DEADLINE).await?.peek_carried()?;
     let row = pending.as_ref().and_then(|bytes| CarriedRow::parse(bytes));
     if let Some((.., facts)) = row.and_then(|row| row.promises) {
-        match Box::pin(facts.apply(base)).await {
+        match Box::pin(facts.apply(core)).await {
             // It must not stop all expiry for ever.
             Err(Refusal::Txn(error @ (TxnError::Corrupt(_) | TxnError::TooLarge(_)))) => {
                 tracing::error!(%error, "cannot carry all leases and key versions across the restore");
@@ -132,7 +132,7 @@ pub(crate) async fn restore_members(
             applied => applied?,
         }
     }
-    let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+    let mut txn = core.begin(Freshness::Linearizable, DEADLINE).await?;
     let taken = txn.take_carried()?;
     let row = taken.as_ref().and_then(|bytes| CarriedRow::parse(bytes));
     let is_trusted = |ca: &Authority| ClusterAuthority::is_among(&ca.cert_pem, trusted_pem);
@@ -170,7 +170,7 @@ pub(crate) async fn restore_members(
     } else if taken.is_none() {
         CaRotation::resume_restored(&mut txn, is_trusted)?;
     }
-    match base.barrier.commit(txn, DEADLINE).await {
+    match core.barrier.commit(txn, DEADLINE).await {
         // Another node has done it.
         Err(CommitError::Conflict) => Ok(()),
         done => Ok(done.map(drop)?),
@@ -191,8 +191,8 @@ pub(crate) fn is_awaited(txn: &Txn) -> bool {
 }
 
 /// Waits while [`is_awaited`].
-pub(crate) async fn wait(base: &Base) {
-    while base.begin_local().is_ok_and(|txn| is_awaited(&txn)) {
+pub(crate) async fn wait(core: &Core) {
+    while core.begin_local().is_ok_and(|txn| is_awaited(&txn)) {
         sleep(Duration::from_millis(20)).await;
     }
 }

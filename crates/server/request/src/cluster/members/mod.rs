@@ -12,9 +12,9 @@ pub(crate) mod restored_ca;
 pub(crate) mod routes;
 mod show;
 
-use crate::base::Base;
-use crate::base::transactions::DEADLINE;
 use crate::cluster::own_state::OwnState;
+use crate::core::Core;
+use crate::core::transactions::DEADLINE;
 use autopilot::Observations;
 use holdfast_barrier::{Barrier, CommitError, Freshness, Txn};
 use holdfast_contract::{Fields, MembersAction, Refusal, Reply};
@@ -56,37 +56,37 @@ pub(crate) struct Observed {
 
 /// Runs an action on the members. The caller has checked the route's guard.
 pub(crate) async fn act_on_members(
-    base: &Base,
+    core: &Core,
     observed: &Observed,
     own_state: &OwnState,
     action: MembersAction,
     fields: &Fields,
 ) -> Result<Reply, Refusal> {
     match action {
-        MembersAction::Join => join(base, own_state, fields).await,
-        MembersAction::RotateCa => Box::pin(ca_rotation::act(base, own_state, fields)).await,
-        MembersAction::Configuration => Ok(show::show_configuration(&base.barrier)),
-        MembersAction::State => show_state(&base.barrier, observed),
+        MembersAction::Join => join(core, own_state, fields).await,
+        MembersAction::RotateCa => Box::pin(ca_rotation::act(core, own_state, fields)).await,
+        MembersAction::Configuration => Ok(show::show_configuration(&core.barrier)),
+        MembersAction::State => show_state(&core.barrier, observed),
         MembersAction::Promote => {
-            change_member(base, fields, MemberChange::Promote, |plan| Plan {
+            change_member(core, fields, MemberChange::Promote, |plan| Plan {
                 standby: false,
                 ..plan
             })
             .await
         }
         MembersAction::Demote => {
-            change_member(base, fields, MemberChange::Demote, |plan| Plan { standby: true, ..plan })
+            change_member(core, fields, MemberChange::Demote, |plan| Plan { standby: true, ..plan })
                 .await
         }
         MembersAction::Remove => {
-            change_member(base, fields, MemberChange::Remove, |_| Plan::default()).await
+            change_member(core, fields, MemberChange::Remove, |_| Plan::default()).await
         }
     }
 }
 
 /// Changes one member. Its plan is changed first, so that the leader does not undo the change.
 async fn change_member(
-    base: &Base,
+    core: &Core,
     fields: &Fields,
     change: fn(NodeId) -> MemberChange,
     plan: fn(Plan) -> Plan,
@@ -97,7 +97,7 @@ async fn change_member(
         .unwrap_or(given)
         .parse()
         .map_err(|_| Refusal::field("server_id", "must be the id of a node"))?;
-    let status = base.barrier.replica().status();
+    let status = core.barrier.replica().status();
     if !status.members.iter().any(|member| member.id.0 == id) {
         return Err(Refusal::field(
             "server_id",
@@ -105,35 +105,35 @@ async fn change_member(
         ));
     }
     let change = change(NodeId(id));
-    plans::change_plans(base, |plans| match change {
+    plans::change_plans(core, |plans| match change {
         MemberChange::Remove(_) => {
             plans.0.remove(&id);
         }
         _ => plans.set(id, plan(plans.of(id))),
     })
     .await?;
-    let replica = base.barrier.replica();
+    let replica = core.barrier.replica();
     let changed = replica.change_members(change, CHANGE_TIME).await;
     changed.map(|()| Reply::none()).map_err(|why| not_changed(&why))
 }
 
 /// `sys/cluster/join`. A new machine first gets its identity. When it runs with it, it names its node id and becomes a member.
-async fn join(base: &Base, own_state: &OwnState, fields: &Fields) -> Result<Reply, Refusal> {
+async fn join(core: &Core, own_state: &OwnState, fields: &Fields) -> Result<Reply, Refusal> {
     let token = fields.text("token").and_then(Invitation::parse).ok_or(Refusal::Denied)?;
-    let txn = base.begin(Freshness::Stale, DEADLINE).await?;
+    let txn = core.begin(Freshness::Stale, DEADLINE).await?;
     if !invitations::is_genuine(&txn, &token) {
         return Err(Refusal::Denied);
     }
     drop(txn);
     match (fields.text("certificate_request"), fields.integer("node_id")) {
-        (Some(request), None) => identify(base, own_state, &token, request, fields).await,
-        (request, node) => admit(base, &token, request, node).await,
+        (Some(request), None) => identify(core, own_state, &token, request, fields).await,
+        (request, node) => admit(core, &token, request, node).await,
     }
 }
 
 /// The new node inherits the settings that this node runs with.
 async fn identify(
-    base: &Base,
+    core: &Core,
     own_state: &OwnState,
     token: &Invitation,
     request: &str,
@@ -145,10 +145,10 @@ async fn identify(
     let report = own_state.report.lock().clone();
     let of_file = &report.of_file;
     for _ in 0..TXN_ATTEMPTS_MAX {
-        let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
-        let status = base.barrier.replica().status();
-        let view = base.barrier.replica().view().map_err(|why| base.fault(&why))?;
-        let highest = highest_id(&*view, &status).map_err(|why| base.fault(&why))?;
+        let mut txn = core.begin(Freshness::Linearizable, DEADLINE).await?;
+        let status = core.barrier.replica().status();
+        let view = core.barrier.replica().view().map_err(|why| core.fault(&why))?;
+        let highest = highest_id(&*view, &status).map_err(|why| core.fault(&why))?;
         let (plan, before) = invitations::redeem(&mut txn, token, &mut guest, highest)?;
         if status.members.len() >= NODES_MAX {
             let text = format!("a cluster has at most {NODES_MAX} nodes");
@@ -159,7 +159,7 @@ async fn identify(
         if let Some(before) = before {
             let record = view.get(&SystemKey::Node(before).to_bytes());
             // It was a member, and must not come back after its removal.
-            if record.map_err(|why| base.fault(&why))?.is_some() {
+            if record.map_err(|why| core.fault(&why))?.is_some() {
                 return Err(Refusal::Denied);
             }
             plans.0.remove(&before);
@@ -190,12 +190,12 @@ async fn identify(
             "certificate": certificate.map_err(authority::refused)?,
             "members": status.members.iter().map(show::address).collect::<Vec<Json>>(),
         });
-        match base.barrier.commit(txn, DEADLINE).await {
+        match core.barrier.commit(txn, DEADLINE).await {
             Ok(_) => {
                 tracing::info!(node = guest.node, "issued an identity to a new node");
                 return Ok(Reply::json(reply));
             }
-            Err(CommitError::Conflict) => base.back_off(1).await,
+            Err(CommitError::Conflict) => core.back_off(1).await,
             Err(why) => return Err(why.into()),
         }
     }
@@ -205,12 +205,12 @@ async fn identify(
 /// Adds a node that runs with the identity that it got for this token. The leader has then reached it at its address, so
 /// it gets a certificate that contains the address.
 async fn admit(
-    base: &Base,
+    core: &Core,
     token: &Invitation,
     request: Option<&str>,
     node: Option<i64>,
 ) -> Result<Reply, Refusal> {
-    let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+    let mut txn = core.begin(Freshness::Linearizable, DEADLINE).await?;
     let guest = invitations::guest(&mut txn, token)?;
     let invited = invitations::tls_names(&mut txn, token)?;
     drop(txn);
@@ -221,7 +221,7 @@ async fn admit(
     if node.is_some_and(|node| u64::try_from(node) != Ok(guest.node)) {
         return outdated();
     }
-    let replica = base.barrier.replica();
+    let replica = core.barrier.replica();
     let is_member = || {
         let members = replica.status().members;
         members.iter().any(|member| member.id.0 == guest.node)
@@ -239,7 +239,7 @@ async fn admit(
             guest.peer_addr
         )))?,
     };
-    if refused.is_none() && !close_invitation(base, token, guest.node).await? {
+    if refused.is_none() && !close_invitation(core, token, guest.node).await? {
         // It got another id while this one was added.
         let remove = MemberChange::Remove(NodeId(guest.node));
         let removed = replica.change_members(remove, CHANGE_TIME).await;
@@ -247,7 +247,7 @@ async fn admit(
         return outdated();
     }
     let request = request.filter(|_| refused.is_none());
-    let certificate = request.map(|request| certify_guest(base, &guest, &invited, request));
+    let certificate = request.map(|request| certify_guest(core, &guest, &invited, request));
     Ok(Reply::json(json!({
         "added": refused.is_none(),
         "reason": refused,
@@ -255,13 +255,13 @@ async fn admit(
     })))
 }
 
-async fn close_invitation(base: &Base, token: &Invitation, node: u64) -> Result<bool, Refusal> {
+async fn close_invitation(core: &Core, token: &Invitation, node: u64) -> Result<bool, Refusal> {
     for _ in 0..TXN_ATTEMPTS_MAX {
-        let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+        let mut txn = core.begin(Freshness::Linearizable, DEADLINE).await?;
         let closed = invitations::close(&mut txn, token, node)?;
-        match base.barrier.commit(txn, DEADLINE).await {
+        match core.barrier.commit(txn, DEADLINE).await {
             Ok(_) => return Ok(closed),
-            Err(CommitError::Conflict) => base.back_off(1).await,
+            Err(CommitError::Conflict) => core.back_off(1).await,
             Err(why) => return Err(why.into()),
         }
     }
@@ -269,7 +269,7 @@ async fn close_invitation(base: &Base, token: &Invitation, node: u64) -> Result<
 }
 
 fn certify_guest(
-    base: &Base,
+    core: &Core,
     guest: &Guest,
     invited: &[String],
     request: &str,
@@ -279,27 +279,27 @@ fn certify_guest(
         return Err(Refusal::Denied);
     }
     let host = api_host(&guest.api_addr).unwrap_or("localhost");
-    let members = base.barrier.replica().status().members;
+    let members = core.barrier.replica().status().members;
     let hosts = members.iter().filter_map(|member| api_host(&member.api_addr));
     let names = names::guest_names(host, invited, &hosts.collect::<Vec<_>>());
     let node = NodeId(guest.node);
-    let issued = authority::certify_node(base, request, node, &names, CERTIFICATE_LIFETIME);
+    let issued = authority::certify_node(core, request, node, &names, CERTIFICATE_LIFETIME);
     issued?.ok_or_else(authority::missing)
 }
 
 /// Observes the members, and while `leads` returns true, makes the changes that are due. Never returns.
 pub(crate) async fn run_autopilot(
-    base: &Base,
+    core: &Core,
     observed: &Observed,
     leads: impl Fn() -> bool + Send,
 ) {
-    let barrier = &base.barrier;
+    let barrier = &core.barrier;
     let mut has_planned = observed.non_voters.is_empty();
     let mut last_failure = String::new();
     loop {
         tokio::time::sleep(OBSERVE_INTERVAL).await;
         if !has_planned && !barrier.is_sealed() {
-            has_planned = plan_non_voters(base, observed).await.is_ok();
+            has_planned = plan_non_voters(core, observed).await.is_ok();
         }
         let Some(change) = due_change(barrier, observed, &leads) else {
             continue;
@@ -328,13 +328,13 @@ pub(crate) async fn run_autopilot(
 }
 
 /// Stores the role of the configured non-voters, for their replacements and for leaders with another configuration.
-async fn plan_non_voters(base: &Base, observed: &Observed) -> Result<(), Refusal> {
+async fn plan_non_voters(core: &Core, observed: &Observed) -> Result<(), Refusal> {
     // The members are current after a linearizable read.
-    carried::check(&base.begin(Freshness::Linearizable, DEADLINE).await?)?;
-    let members = base.barrier.replica().status().members;
+    carried::check(&core.begin(Freshness::Linearizable, DEADLINE).await?)?;
+    let members = core.barrier.replica().status().members;
     let mut nodes = observed.non_voters.clone();
     nodes.retain(|id| members.iter().any(|one| one.id.0 == *id && !one.voter));
-    plans::change_plans(base, |plans| plans.keep_without_vote(&nodes)).await?;
+    plans::change_plans(core, |plans| plans.keep_without_vote(&nodes)).await?;
     tracing::info!(?nodes, "roles of the configured non-voters stored");
     Ok(())
 }

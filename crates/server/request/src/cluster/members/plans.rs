@@ -1,7 +1,7 @@
 //! The role that operators intend for each node. The leader reconciles the membership with it.
 
-use crate::base::Base;
-use crate::base::transactions::DEADLINE;
+use crate::core::Core;
+use crate::core::transactions::DEADLINE;
 use holdfast_barrier::{CommitError, Freshness, HmacPurpose, Name, Stored, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_types::limits::TXN_ATTEMPTS_MAX;
@@ -61,9 +61,9 @@ pub(super) fn store(txn: &mut Txn, plans: &Plans) -> Result<(), TxnError> {
 }
 
 /// Changes the plans in a transaction of its own.
-pub(super) async fn change_plans(base: &Base, change: impl Fn(&mut Plans)) -> Result<(), Refusal> {
+pub(super) async fn change_plans(core: &Core, change: impl Fn(&mut Plans)) -> Result<(), Refusal> {
     for _ in 0..TXN_ATTEMPTS_MAX {
-        let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+        let mut txn = core.begin(Freshness::Linearizable, DEADLINE).await?;
         let before = load(&mut txn)?;
         let mut plans = before.clone();
         change(&mut plans);
@@ -71,7 +71,7 @@ pub(super) async fn change_plans(base: &Base, change: impl Fn(&mut Plans)) -> Re
             return Ok(());
         }
         store(&mut txn, &plans)?;
-        match base.barrier.commit(txn, DEADLINE).await {
+        match core.barrier.commit(txn, DEADLINE).await {
             Ok(_) => return Ok(()),
             Err(CommitError::Conflict) => {}
             Err(why) => return Err(why.into()),

@@ -6,7 +6,7 @@
 
 use super::authority::{self, Authority};
 use super::carried;
-use crate::base::Base;
+use crate::core::Core;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_transport::{AuthorityError, ClusterAuthority};
@@ -102,6 +102,6 @@ pub(super) fn stored_chain(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
 }
 
 /// [`chain`] in the local state, also without a leader.
-pub(crate) fn cross_certificates(base: &Base) -> Result<String, Refusal> {
-    chain(&mut base.begin_local()?)
+pub(crate) fn cross_certificates(core: &Core) -> Result<String, Refusal> {
+    chain(&mut core.begin_local()?)
 }

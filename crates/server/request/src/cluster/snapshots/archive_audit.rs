@@ -344,12 +344,12 @@ impl<'a> AuditPass<'a> {
 
     /// Writes only a change, because each write makes a segment.
     async fn store(&self, next: &ArchiveAudit) -> Result<(), Refusal> {
-        let ScheduleSaver { base, name, .. } = self.saver;
-        if ArchiveAudit::load(&mut base.begin_local()?, name)? == *next {
+        let ScheduleSaver { core, name, .. } = self.saver;
+        if ArchiveAudit::load(&mut core.begin_local()?, name)? == *next {
             return Ok(());
         }
         let new_damage = next.damage.as_ref().filter(|_| next.damage != self.last.damage);
-        let stored = base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+        let stored = core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
             if !self.saver.is_current(txn)?
                 || ArchiveAudit::load(txn, name)?.accepted_until != next.accepted_until
             {

@@ -4,7 +4,7 @@
 use super::READ_TIME;
 use super::archive_status::ArchiveStatus;
 use super::download::SavedFile;
-use crate::base::Base;
+use crate::core::Core;
 use futures::TryFutureExt as _;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use holdfast_barrier::Freshness;
@@ -27,11 +27,11 @@ pub(super) struct SavedArchive {
 impl SavedArchive {
     /// `sibling` is any file of the schedule.
     pub(super) async fn list(
-        base: &Base,
+        core: &Core,
         schedule: &str,
         sibling: &SavedFile,
     ) -> Result<Self, Refusal> {
-        let status = ArchiveStatus::load(&mut base.begin_local()?, schedule)?;
+        let status = ArchiveStatus::load(&mut core.begin_local()?, schedule)?;
         let anchor = status.anchor().ok_or_else(|| {
             Refusal::Invalid(
                 "the schedule has no continuous backup with a base snapshot yet".to_owned(),
@@ -71,24 +71,24 @@ impl SavedArchive {
     /// Checks the end of the base, the names of all segments and the content of the last one, and looks for later changes in
     /// this node's log.
     pub(super) async fn probe(
-        base: &Base,
+        core: &Core,
         schedule: &str,
         sibling: &SavedFile,
     ) -> Result<ArchiveProbe, Refusal> {
-        let began_ms = base.begin_local()?.now_ms();
+        let began_ms = core.begin_local()?.now_ms();
         // The listing of a directory can miss a file that is added meanwhile, and have the next one.
-        let list = || Self::list(base, schedule, sibling);
+        let list = || Self::list(core, schedule, sibling);
         let archive = list().or_else(|_| list()).await?;
         archive.check_base().await.map_err(Refusal::Invalid)?;
         let last = archive.plan.objects.iter().max().expect("a plan has an anchor");
         let file = archive.file(last).segment().await.map_err(Refusal::Unavailable)?;
         let segment = Segment::parse_named(last, &file)
             .map_err(|fault| Refusal::Invalid(format!("{last} {fault}")))?;
-        let mut txn = base.begin(Freshness::Linearizable, READ_TIME).await?;
+        let mut txn = core.begin(Freshness::Linearizable, READ_TIME).await?;
         let mut archived_ms = txn.calendar().time_ms(last.date());
         if let Some(mut later) = txn.resume_chain(&segment)? {
             while later.changed_ms().is_none()
-                && later.read(&**base.barrier.replica()).map_err(|fault| base.fault(&fault))?
+                && later.read(&**core.barrier.replica()).map_err(|fault| core.fault(&fault))?
                     == LogProgress::Behind
             {}
             archived_ms = later.changed_ms().unwrap_or(later.time_ms());

@@ -8,7 +8,7 @@ use super::archive_status::{ArchiveStatus, ArchivedUntil};
 use super::destination::LAST_NAME;
 use super::scheduled::ScheduleSaver;
 use super::{READ_TIME, Snapshots, archive_audit, schedule};
-use crate::base::Base;
+use crate::core::Core;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use holdfast_barrier::snapshot::Snapshot;
@@ -48,7 +48,7 @@ type Leads<'a> = &'a (dyn Fn() -> bool + Sync);
 
 impl Snapshots {
     /// Never returns.
-    pub(super) async fn run_archives(&self, base: &Base, leads: Leads<'_>) {
+    pub(super) async fn run_archives(&self, core: &Core, leads: Leads<'_>) {
         let (mut running, mut names) = (FuturesUnordered::new(), BTreeSet::new());
         loop {
             tokio::select! {
@@ -56,14 +56,14 @@ impl Snapshots {
                 Some(name) = running.next() => drop(names.remove(&name)),
                 () = sleep(RETRY_PAUSE) => {}
             }
-            let Some(Ok(mut txn)) = leads().then(|| base.barrier.begin_local()) else {
+            let Some(Ok(mut txn)) = leads().then(|| core.barrier.begin_local()) else {
                 continue;
             };
             let started = schedule::continuous(&mut txn).and_then(|all| {
                 all.into_iter().try_for_each(|(name, schedule)| {
                     if !names.contains(&name) {
                         running.push(
-                            Archiver::new(self.saver(base, name.clone(), schedule), &mut txn)?
+                            Archiver::new(self.saver(core, name.clone(), schedule), &mut txn)?
                                 .run(leads),
                         );
                         names.insert(name);
@@ -132,7 +132,7 @@ impl<'a> Archiver<'a> {
 
     /// Fails once this archiver is outdated. After a restore, it must not begin a chain: the schedule is paused.
     fn begin(&self) -> Result<Txn, Refusal> {
-        let mut txn = self.saver.base.begin_local()?;
+        let mut txn = self.saver.core.begin_local()?;
         self.check_current(&mut txn).map(|()| txn)
     }
 
@@ -173,7 +173,7 @@ impl<'a> Archiver<'a> {
 
     /// Continues the chain of the newest base. `None` if a new one is needed.
     async fn resume(&self) -> Result<Option<SegmentCollector>, Refusal> {
-        let fresh = || self.saver.base.begin(Freshness::Linearizable, READ_TIME);
+        let fresh = || self.saver.core.begin(Freshness::Linearizable, READ_TIME);
         let mut txn = fresh().await?;
         let status = ArchiveStatus::load(&mut txn, &self.saver.name)?;
         let anchor = match status.anchor() {
@@ -308,8 +308,8 @@ impl<'a> Archiver<'a> {
         &self,
         change: impl Fn(&mut ArchiveStatus) + Sync,
     ) -> Result<(), Refusal> {
-        let ScheduleSaver { base, name, .. } = &self.saver;
-        Box::pin(base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+        let ScheduleSaver { core, name, .. } = &self.saver;
+        Box::pin(core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
             self.check_current(txn)?;
             let before = ArchiveStatus::load(txn, name)?;
             let mut status = before.clone();
@@ -370,7 +370,7 @@ impl ActiveChain<'_> {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
-            let is_behind = match collector.read(&**self.archiver.saver.base.barrier.replica()) {
+            let is_behind = match collector.read(&**self.archiver.saver.core.barrier.replica()) {
                 Ok(LogProgress::Behind) => true,
                 Ok(LogProgress::CaughtUp) if !self.archiver.must_stop.load(Relaxed) => false,
                 Ok(LogProgress::CaughtUp | LogProgress::ChainEnded) => break None,

@@ -3,7 +3,7 @@
 use super::archive_reader::SavedArchive;
 use super::destination::{BackupDestination, LAST_NAME};
 use super::{PART_TIME, Snapshots, blocking, files, schedule};
-use crate::base::Base;
+use crate::core::Core;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -71,16 +71,16 @@ impl SavedFile {
     }
 
     /// Checks that this is a snapshot of the cluster, from this time or later.
-    async fn probe(&self, base: &Base, time_ms: u64) -> Result<(), String> {
+    async fn probe(&self, core: &Core, time_ms: u64) -> Result<(), String> {
         // Peers of earlier releases cannot send the end of a file.
-        let reads_tail = base
+        let reads_tail = core
             .begin_local()
             .and_then(|txn| Ok(txn.supports(FormatGate::CONTINUOUS_BACKUP)?))
             .map_err(|why| why.to_string())?;
-        let config = base.barrier.config().map_err(|why| why.to_string())?;
+        let config = core.barrier.config().map_err(|why| why.to_string())?;
         let cluster = config.map(|config| config.cluster);
         let read =
-            base.asker(NamespaceId::ROOT, Purpose::Other).scope(self.checked_header(reads_tail));
+            core.asker(NamespaceId::ROOT, Purpose::Other).scope(self.checked_header(reads_tail));
         let why = match tokio::time::timeout(PROBE_TIME, Box::pin(read)).await {
             Ok(Ok(found)) if found.time_ms >= time_ms && Some(found.cluster) == cluster => {
                 return Ok(());
@@ -202,28 +202,28 @@ pub(crate) async fn file_part(directory: Option<PathBuf>, question: Vec<u8>) -> 
 
 impl Snapshots {
     /// The newest snapshot of a schedule, its time, and the URL of the one that is being saved.
-    fn saved(&self, base: &Base, name: &str) -> Result<(SavedFile, u64, String), Refusal> {
-        let mut txn = base.begin_local()?;
+    fn saved(&self, core: &Core, name: &str) -> Result<(SavedFile, u64, String), Refusal> {
+        let mut txn = core.begin_local()?;
         let status = schedule::load_status(&mut txn, name)?;
         let saved = status.saved.ok_or(Refusal::NotFound)?;
         let file = SavedFile {
             url: saved.url,
             bucket: schedule::load(&mut txn, name)?.and_then(|schedule| schedule.bucket()),
-            barrier: Arc::clone(&base.barrier),
+            barrier: Arc::clone(&core.barrier),
             directory: self.directory.clone(),
         };
         Ok((file, saved.time_ms, status.running_url))
     }
 
-    pub(crate) async fn probe_saved(&self, base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+    pub(crate) async fn probe_saved(&self, core: &Core, fields: &Fields) -> Result<Reply, Refusal> {
         let name = fields.text("name").unwrap_or_default();
-        let (mut file, time_ms, running) = self.saved(base, name)?;
-        let is_continuous = schedule::load(&mut base.begin_local()?, name)?
+        let (mut file, time_ms, running) = self.saved(core, name)?;
+        let is_continuous = schedule::load(&mut core.begin_local()?, name)?
             .is_some_and(|schedule| schedule.continuous);
         let archive = is_continuous.then_some(async {
-            let probe = base
+            let probe = core
                 .asker(NamespaceId::ROOT, Purpose::Other)
-                .scope(SavedArchive::probe(base, name, &file));
+                .scope(SavedArchive::probe(core, name, &file));
             let probed = tokio::time::timeout(PROBE_TIME * 2, Box::pin(probe)).await;
             probed
                 .map_or_else(
@@ -233,11 +233,11 @@ impl Snapshots {
                 .unwrap_or_else(|error| ArchiveProbe::Failed { error })
         });
         let (mut probed, archive) =
-            tokio::join!(file.probe(base, time_ms), futures::future::OptionFuture::from(archive));
+            tokio::join!(file.probe(core, time_ms), futures::future::OptionFuture::from(archive));
         // Retention deletes a snapshot before its successor is recorded.
         if probed.is_err() && !running.is_empty() {
             file.url = running;
-            probed = file.probe(base, time_ms).await.or(probed);
+            probed = file.probe(core, time_ms).await.or(probed);
         }
         let error = probed.err().unwrap_or_default();
         Ok(Reply::json(json!(SnapshotProbe { error, archive })))
@@ -245,16 +245,16 @@ impl Snapshots {
 
     pub(crate) async fn send_saved(
         &self,
-        base: &Base,
+        core: &Core,
         name: &str,
         fields: &Fields,
     ) -> Result<Reply, Refusal> {
         let turn = self.turn_to_send()?;
-        let (file, ..) = self.saved(base, name)?;
-        let asker = base.asker(NamespaceId::ROOT, Purpose::Other);
+        let (file, ..) = self.saved(core, name)?;
+        let asker = core.asker(NamespaceId::ROOT, Purpose::Other);
         let mut source = match fields.boolean("archive") == Some(true) {
             true => {
-                asker.clone().scope(Box::pin(SavedArchive::list(base, name, &file))).await?.bundle()
+                asker.clone().scope(Box::pin(SavedArchive::list(core, name, &file))).await?.bundle()
             }
             false => file.parts(),
         };

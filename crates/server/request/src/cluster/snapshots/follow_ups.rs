@@ -5,8 +5,8 @@
 
 use super::outliving::OutlivingFacts;
 use super::{blocking, not_received, preview};
-use crate::base::{Base, mount_copies, mount_retention};
 use crate::cluster::members::ca_rotation::CaRotation;
+use crate::core::{Core, mount_copies, mount_retention};
 use holdfast_barrier::snapshot::OpenSnapshot;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::{Call, Guard, Refusal, Reply, Route, SysContext, SysMethod};
@@ -80,22 +80,22 @@ pub(crate) struct CarriedComparison(pub(crate) Mutex<(Vec<u8>, OutlivingFacts)>)
 
 impl CarriedComparison {
     /// Compares a snapshot with the state. A state that cannot be compared must still be replaceable.
-    pub(super) async fn prepare(base: &Base, file: &File) {
-        let made = Self::make(base, file).await.inspect_err(
+    pub(super) async fn prepare(core: &Core, file: &File) {
+        let made = Self::make(core, file).await.inspect_err(
             |error| tracing::warn!(%error, "cannot compare the snapshot with the state"),
         );
-        *base.barrier.memory::<Self>().0.lock() = made.unwrap_or_default();
+        *core.barrier.memory::<Self>().0.lock() = made.unwrap_or_default();
     }
 
-    async fn make(base: &Base, file: &File) -> Result<(Vec<u8>, OutlivingFacts), Refusal> {
+    async fn make(core: &Core, file: &File) -> Result<(Vec<u8>, OutlivingFacts), Refusal> {
         let copy = file.try_clone();
         let file = blocking(|| Ok(OpenSnapshot::new(copy?)?)).await?.map_err(not_received)?;
-        let mut before = base.begin_local()?;
+        let mut before = core.begin_local()?;
         // What an earlier restore has lost is in neither of the two states.
         let mut list = FollowUps::load(&mut before)?;
-        let (preview, facts) = preview::compare(base, &file).await?;
+        let (preview, facts) = preview::compare(core, &file).await?;
         let is_all = list.extend(&preview.differences) && preview.complete;
-        let later = base
+        let later = core
             .barrier
             .replica()
             .read_log(before.index(), LIST_BYTES_MAX)

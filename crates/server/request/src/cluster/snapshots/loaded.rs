@@ -3,8 +3,8 @@
 
 use super::files::{self, FileError};
 use super::{BEGINNING_TIME, blocking, not_received};
-use crate::base::Base;
 use crate::cluster::snapshots::Snapshots;
+use crate::core::Core;
 use holdfast_barrier::snapshot::{OpenError, OpenSnapshot};
 use holdfast_barrier::{Barrier, Txn};
 use holdfast_contract::{
@@ -79,18 +79,18 @@ impl Snapshots {
     /// Loads the snapshot in the request's body.
     pub(crate) async fn load_snapshot(
         &self,
-        base: &Base,
+        core: &Core,
         client: &Client,
         force: bool,
     ) -> Result<Reply, Refusal> {
-        let barrier = &base.barrier;
+        let barrier = &core.barrier;
         let snapshot = self.receive_open(barrier, client).await?;
         let mut random = [0; 16];
         barrier.environment().fill(&mut random);
         let id = hyphenated(random);
         // Shows whether the keys are right.
         let saved = barrier.begin_in(&snapshot).map_err(not_opened)?;
-        if !force && base.begin_local()?.has_other_audit_key(&saved) {
+        if !force && core.begin_local()?.has_other_audit_key(&saved) {
             let text = "only a retired audit key authenticates this snapshot, so a thief of that key could have written it; if you trust its origin, use --force (sys/storage/raft/snapshot-load-force)";
             return Err(Refusal::Invalid(text.to_owned()));
         }

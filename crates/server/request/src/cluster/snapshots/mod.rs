@@ -21,8 +21,8 @@ pub(crate) mod schedule;
 mod scheduled;
 mod uploads;
 
-use crate::base::Base;
-use crate::base::outbound::PAUSED;
+use crate::core::Core;
+use crate::core::outbound::PAUSED;
 use bytes::Bytes;
 use files::FileError;
 use futures::FutureExt as _;
@@ -99,9 +99,9 @@ impl Snapshots {
     }
 
     /// Sends a snapshot to the client.
-    pub(crate) async fn send_snapshot(&self, base: &Base) -> Result<Reply, Refusal> {
+    pub(crate) async fn send_snapshot(&self, core: &Core) -> Result<Reply, Refusal> {
         let turn = self.turn_to_send()?;
-        let snapshot = snapshot(base).await?;
+        let snapshot = snapshot(core).await?;
         let (sender, parts) = mpsc::channel(PARTS_WAITING);
         let runtime = Handle::current();
         tokio::task::spawn_blocking(move || {
@@ -125,7 +125,7 @@ impl Snapshots {
     /// Replaces the state of the cluster with the snapshot in the request's body.
     pub(crate) async fn restore_snapshot(
         &self,
-        base: &Base,
+        core: &Core,
         client: &Client,
         restorer: Restorer,
     ) -> Result<Reply, Refusal> {
@@ -137,7 +137,7 @@ impl Snapshots {
             Restorer::Anyone => None,
         };
         let directory = self.directory()?;
-        let (snapshot, file) = self.receive_snapshot(&base.barrier, client, turn.is_none()).await?;
+        let (snapshot, file) = self.receive_snapshot(&core.barrier, client, turn.is_none()).await?;
         let _turn = match turn {
             Some(turn) => turn,
             None => restoring.acquire().await.map_err(|_| busy())?,
@@ -145,14 +145,14 @@ impl Snapshots {
         // The old state becomes a snapshot too. It may be damaged, which must not prevent its replacement.
         let swept = match restorer {
             Restorer::Operator { .. } => {
-                let swept = revived::delete_all(base).await;
-                outliving::give_notice(base, restore_notice::announce).await;
-                Box::pin(follow_ups::CarriedComparison::prepare(base, &file)).await;
+                let swept = revived::delete_all(core).await;
+                outliving::give_notice(core, restore_notice::announce).await;
+                Box::pin(follow_ups::CarriedComparison::prepare(core, &file)).await;
                 swept
             }
             Restorer::Anyone => Ok(()),
         };
-        let index = base.barrier.replica().status().applied;
+        let index = core.barrier.replica().status().applied;
         let kept = directory.join(format!("{OLD_STATE}{index}.snapshot"));
         let path = kept.clone();
         let keep: Keep = Box::new(move |old| {
@@ -160,23 +160,23 @@ impl Snapshots {
             forget_old_states(&directory).map_err(|why| why.to_string())?;
             Ok(written)
         });
-        let restored = base.barrier.restore(&snapshot, BufReader::new(file), restorer, keep).await;
+        let restored = core.barrier.restore(&snapshot, BufReader::new(file), restorer, keep).await;
         if restored.is_err() && matches!(restorer, Restorer::Operator { .. }) {
-            outliving::give_notice(base, restore_notice::withdraw).await;
+            outliving::give_notice(core, restore_notice::withdraw).await;
         }
-        let restored = restored.map_err(|why| not_restored(base, why))?;
-        if base.settings.compatibility.resume_after_restore
-            && let Err(error) = base.barrier.resume_outbound().await
+        let restored = restored.map_err(|why| not_restored(core, why))?;
+        if core.settings.compatibility.resume_after_restore
+            && let Err(error) = core.barrier.resume_outbound().await
         {
             tracing::warn!(%error, "cannot resume outbound work after a restore");
         }
-        let is_paused = base.barrier.is_outbound_paused().map_err(|why| base.fault(&why))?;
+        let is_paused = core.barrier.is_outbound_paused().map_err(|why| core.fault(&why))?;
         let old_state = kept.exists().then(|| kept.display().to_string());
         let reply = Reply::json(json!({
             "index": restored.snapshot_index,
             "time": rfc3339(snapshot.header.date()),
             "records": snapshot.end.records,
-            "node_id": base.barrier.replica().status().node.0,
+            "node_id": core.barrier.replica().status().node.0,
             "old_state": old_state,
             "outbound_paused": is_paused,
             "paused": paused(is_paused),
@@ -249,39 +249,39 @@ fn paused(is_outbound_paused: bool) -> Vec<Json> {
 }
 
 /// The state as this node has applied it.
-pub(crate) async fn snapshot(base: &Base) -> Result<SnapshotWriter, Refusal> {
-    revived::delete_all(base).await.map_err(|why| match why {
+pub(crate) async fn snapshot(core: &Core) -> Result<SnapshotWriter, Refusal> {
+    revived::delete_all(core).await.map_err(|why| match why {
         Refusal::Sealed => why,
         why => Refusal::Unavailable(format!("a snapshot {REVIVES} ({why}); try again")),
     })?;
-    base.barrier.snapshot().map_err(|why| match why {
-        BeginError::Storage(fault) => base.fault(&fault),
+    core.barrier.snapshot().map_err(|why| match why {
+        BeginError::Storage(fault) => core.fault(&fault),
         BeginError::Sealed => Refusal::Sealed,
         why => Refusal::Unavailable(why.to_string()),
     })
 }
 
 /// Whether the cluster is not initialised, or a restore was interrupted or rejected. There are no tokens then.
-pub(crate) async fn has_no_tokens(base: &Base) -> Result<bool, Refusal> {
+pub(crate) async fn has_no_tokens(core: &Core) -> Result<bool, Refusal> {
     let missing = || {
-        let config = base.barrier.config().map_err(|why| base.fault(&why))?;
+        let config = core.barrier.config().map_err(|why| core.fault(&why))?;
         Ok::<_, Refusal>(
             config.is_none()
-                || base.barrier.has_rejected_restore().map_err(|why| base.fault(&why))?,
+                || core.barrier.has_rejected_restore().map_err(|why| core.fault(&why))?,
         )
     };
     if !missing()? {
         return Ok(false);
     }
     // This node may be behind.
-    let fresh = base.barrier.replica().read_index(READ_TIME).await;
+    let fresh = core.barrier.replica().read_index(READ_TIME).await;
     fresh.map_err(|why| Refusal::Unavailable(why.to_string()))?;
     missing()
 }
 
-fn not_restored(base: &Base, why: RestoreError) -> Refusal {
+fn not_restored(core: &Core, why: RestoreError) -> Refusal {
     match why {
-        RestoreError::Storage(fault) => base.fault(&fault),
+        RestoreError::Storage(fault) => core.fault(&fault),
         // The state may have changed, so clients must not simply try again.
         RestoreError::File(_) | RestoreError::Unavailable(_) | RestoreError::NotKept(_) => {
             CommitError::Unknown(why.to_string()).into()

@@ -4,7 +4,7 @@
 //! The comparison before a restore collects both, and the carried row takes them into the restored state. Nothing expires and
 //! no version is added while that row exists, and it is deleted only after [`OutlivingFacts::apply`].
 
-use crate::base::Base;
+use crate::core::Core;
 use holdfast_access::{extend_restored_lease, token_end_ms};
 use holdfast_barrier::{FormatGate, Txn, TxnError};
 use holdfast_contract::{Kind, Lease, LeaseState, Refusal, mounts};
@@ -47,8 +47,8 @@ pub(super) struct RenewedLease {
 }
 
 /// Announces or withdraws a restore. A state that refuses this must still be replaceable.
-pub(super) async fn give_notice(base: &Base, change: fn(&mut Txn) -> Result<(), TxnError>) {
-    let given = base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+pub(super) async fn give_notice(core: &Core, change: fn(&mut Txn) -> Result<(), TxnError>) {
+    let given = core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
         if txn.supports(FormatGate::CARRIED_PROMISES)? {
             change(txn)?;
         }
@@ -123,15 +123,15 @@ impl OutlivingFacts {
     }
 
     /// Can be repeated, also by several nodes at once.
-    pub(crate) async fn apply(&self, base: &Base) -> Result<(), Refusal> {
+    pub(crate) async fn apply(&self, core: &Core) -> Result<(), Refusal> {
         for (&(namespace, mount), facts) in &self.mounts {
             for numbers in Vec::from_iter(&facts.numbers).chunks(AT_ONCE) {
-                let noted = base.until_committed(namespace, mount, |txn, _| {
+                let noted = core.until_committed(namespace, mount, |txn, _| {
                     if !txn.has_carried()? || !txn.has_namespace(namespace)? {
                         return Ok(());
                     }
                     let found = mounts::by_id(txn, namespace, mount)?;
-                    let numbered = found.and_then(|(entry, _)| entry.kind(&base.kinds)?.numbered);
+                    let numbered = found.and_then(|(entry, _)| entry.kind(&core.kinds)?.numbered);
                     for ((_, folder), (name, number)) in numbered.iter().cycle().zip(numbers) {
                         let record = mounts::prefix(namespace, mount)
                             .with(*folder)
@@ -147,7 +147,7 @@ impl OutlivingFacts {
             }
             let mut cursor = (!facts.leases.is_empty()).then(Vec::new);
             while let Some(start) = &mut cursor {
-                let mut txn = base.begin_local()?;
+                let mut txn = core.begin_local()?;
                 let page = match txn.has_namespace(namespace)? {
                     true => leases::read_next(&mut txn, namespace, mount, start, AT_ONCE)?,
                     false => Vec::new(),
@@ -157,7 +157,7 @@ impl OutlivingFacts {
                 let carried = page.iter().filter_map(|lease| {
                     Some((LeaseId::of(lease), *facts.leases.get(&hash(lease))?))
                 });
-                Box::pin(self.extend(base, namespace, &Vec::from_iter(carried))).await?;
+                Box::pin(self.extend(core, namespace, &Vec::from_iter(carried))).await?;
             }
         }
         Ok(())
@@ -165,7 +165,7 @@ impl OutlivingFacts {
 
     async fn extend(
         &self,
-        base: &Base,
+        core: &Core,
         namespace: NamespaceId,
         carried: &[(LeaseId, [u64; 2])],
     ) -> Result<(), Refusal> {
@@ -173,7 +173,7 @@ impl OutlivingFacts {
             tokio::task::yield_now().await;
             return Ok(());
         };
-        base.until_committed(namespace, first.mount, |txn, _| {
+        core.until_committed(namespace, first.mount, |txn, _| {
             // Without the row, clients may have renewed or shortened them since.
             let is_pending = txn.has_carried()? && txn.has_namespace(namespace)?;
             for (id, [expires_ms, last_s]) in carried.iter().filter(|_| is_pending) {

@@ -3,7 +3,7 @@
 use super::loaded::not_opened;
 use super::outliving::{self, OutlivingFacts, RENEWED_MAX, RenewedLease};
 use super::{READ_TIME, Snapshots, blocking};
-use crate::base::{Base, mount_copies, mount_retention};
+use crate::core::{Core, mount_copies, mount_retention};
 use holdfast_barrier::snapshot::{OpenSnapshot, RecordDifference};
 use holdfast_barrier::{FormatGate, Freshness, Name, Txn};
 use holdfast_contract::{
@@ -26,13 +26,13 @@ impl Snapshots {
     /// Compares the snapshot in the request's body with the live state.
     pub(crate) async fn preview_restore(
         &self,
-        base: &Base,
+        core: &Core,
         client: &Client,
     ) -> Result<Reply, Refusal> {
-        let file = self.receive_open(&base.barrier, client).await?;
-        let (mut preview, _) = compare(base, &file).await?;
-        let mut saved = base.barrier.begin_in_whole(&file).map_err(not_opened)?;
-        preview.differences.extend(limited_roles(base, &mut saved, false).await?);
+        let file = self.receive_open(&core.barrier, client).await?;
+        let (mut preview, _) = compare(core, &file).await?;
+        let mut saved = core.barrier.begin_in_whole(&file).map_err(not_opened)?;
+        preview.differences.extend(limited_roles(core, &mut saved, false).await?);
         preview.differences.sort_by_key(|one| one.topic);
         Ok(Reply::json(json!(preview)))
     }
@@ -40,7 +40,7 @@ impl Snapshots {
 
 /// See [`holdfast_contract::Kind::limited_roles`].
 pub(super) async fn limited_roles(
-    base: &Base,
+    core: &Core,
     txn: &mut Txn,
     only_ended: bool,
 ) -> Result<Vec<RestoreDifference>, Refusal> {
@@ -48,11 +48,11 @@ pub(super) async fn limited_roles(
     for namespace in namespaces::with_root(txn)? {
         Txn::unverified(txn, |txn| {
             for mount in mounts::committed_within(txn, namespace.id, "auth/")? {
-                let Some(list) = mount.kind(&base.kinds).and_then(|kind| kind.limited_roles) else {
+                let Some(list) = mount.kind(&core.kinds).and_then(|kind| kind.limited_roles) else {
                     continue;
                 };
                 for role in list(
-                    &mut base
+                    &mut core
                         .context(txn, &mut Lookups::default(), namespace.id, &mount)
                         .confined(),
                     only_ended,
@@ -73,13 +73,13 @@ pub(super) async fn limited_roles(
 }
 
 pub(super) async fn compare(
-    base: &Base,
+    core: &Core,
     file: &OpenSnapshot,
 ) -> Result<(RestorePreview, OutlivingFacts), Refusal> {
     let mut comparison = StateComparison {
-        saved: base.barrier.begin_in_whole(file).map_err(not_opened)?,
-        live: base.begin(Freshness::Linearizable, READ_TIME).await?,
-        kinds: Kinds::new(base.kinds.iter().collect()),
+        saved: core.barrier.begin_in_whole(file).map_err(not_opened)?,
+        live: core.begin(Freshness::Linearizable, READ_TIME).await?,
+        kinds: Kinds::new(core.kinds.iter().collect()),
         budget: COMPARED_MAX,
         found: Differences::default(),
         renewed: Vec::new(),

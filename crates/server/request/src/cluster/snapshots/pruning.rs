@@ -78,7 +78,7 @@ impl ScheduleSaver<'_> {
         if !names.contains(&series.newest) {
             return Err("the listing of the destination lacks the newest snapshot".to_owned());
         }
-        let mut txn = self.base.begin_local().map_err(text)?;
+        let mut txn = self.core.begin_local().map_err(text)?;
         let terms = self.terms(&mut txn, &names).map_err(text)?;
         let folder = self.schedule.segment_folder(&txn).map_err(text)?;
         drop(txn);
@@ -173,7 +173,7 @@ impl ScheduleSaver<'_> {
         floor: Option<(&str, &String)>,
     ) -> Result<bool, String> {
         let mut still_hold = false;
-        let committed = self.base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+        let committed = self.core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
             still_hold = self.terms(txn, listed)? == *terms;
             let mut promise = RetentionPromise::load(txn, &self.name)?;
             // A leader of an earlier version deletes without moving the floor.
@@ -199,7 +199,7 @@ impl ScheduleSaver<'_> {
         let (mut left, mut reason) = (oldest_first.len(), None);
         for name in oldest_first {
             // An operator may raise the retention to save what is left.
-            let is_current = self.base.begin_local().and_then(|mut txn| self.is_current(&mut txn));
+            let is_current = self.core.begin_local().and_then(|mut txn| self.is_current(&mut txn));
             if chain.is_some_and(ActiveChain::has_ended) || !is_current.map_err(text)? {
                 return Err(
                     "the deletion was interrupted, and goes on after the next snapshot".to_owned()

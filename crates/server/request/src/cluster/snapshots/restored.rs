@@ -5,7 +5,7 @@
 //! outdates CRLs and the planned times of cron schedules.
 
 use super::{follow_ups, preview, revived};
-use crate::base::Base;
+use crate::core::Core;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::{Job, Refusal, mounts};
 use holdfast_lease::jobs::run_by;
@@ -31,16 +31,16 @@ fn name() -> Name {
 }
 
 /// Does the work that follows a restore, while `leads` returns true. Never returns.
-pub(crate) async fn run_repairs(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
+pub(crate) async fn run_repairs(core: &Core, leads: &(impl Fn() -> bool + Sync)) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         if !leads() {
             continue;
         }
-        if let Err(error) = revived::delete_all(base).await {
+        if let Err(error) = revived::delete_all(core).await {
             tracing::warn!(%error, "cannot delete destroyed credentials after a restore, will retry");
         }
-        if let Err(error) = run_jobs_after_restore(base).await {
+        if let Err(error) = run_jobs_after_restore(core).await {
             tracing::warn!(%error, "cannot run jobs after a restore, will retry");
         }
     }
@@ -49,18 +49,18 @@ pub(crate) async fn run_repairs(base: &Base, leads: &(impl Fn() -> bool + Sync))
 /// Makes all jobs run now, and deletes revoked tokens, if history was lost since this was last done.
 ///
 /// Fails when a step could not be committed. The next call repeats all.
-pub(crate) async fn run_jobs_after_restore(base: &Base) -> Result<(), Refusal> {
-    if has_old_jobs(base)? {
-        wake_all(base).await?;
+pub(crate) async fn run_jobs_after_restore(core: &Core) -> Result<(), Refusal> {
+    if has_old_jobs(core)? {
+        wake_all(core).await?;
     }
-    revived::delete_tokens(base).await
+    revived::delete_tokens(core).await
 }
 
-async fn wake_all(base: &Base) -> Result<(), Refusal> {
-    for namespace in base.all_namespaces()? {
-        for (mount, jobs) in mounts_with_jobs(base, namespace)? {
+async fn wake_all(core: &Core) -> Result<(), Refusal> {
+    for namespace in core.all_namespaces()? {
+        for (mount, jobs) in mounts_with_jobs(core, namespace)? {
             let woken =
-                base.until_committed(namespace, mount, |txn, _| wake(txn, namespace, mount, jobs));
+                core.until_committed(namespace, mount, |txn, _| wake(txn, namespace, mount, jobs));
             match woken.await {
                 Err(why @ (Refusal::Sealed | Refusal::Unavailable(_) | Refusal::Commit(_))) => {
                     return Err(why);
@@ -72,7 +72,7 @@ async fn wake_all(base: &Base) -> Result<(), Refusal> {
             }
         }
     }
-    let roles = match preview::limited_roles(base, &mut base.begin_local()?, true).await {
+    let roles = match preview::limited_roles(core, &mut core.begin_local()?, true).await {
         // It must not make all jobs run again and again.
         Err(Refusal::Txn(error @ TxnError::Corrupt(_))) => {
             tracing::error!(%error, "cannot list the roles whose secret ids have ended");
@@ -80,7 +80,7 @@ async fn wake_all(base: &Base) -> Result<(), Refusal> {
         }
         roles => roles?,
     };
-    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+    core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
         if has_unnoted_loss(txn)? {
             follow_ups::note_loss(txn, &roles)?;
         }
@@ -90,8 +90,8 @@ async fn wake_all(base: &Base) -> Result<(), Refusal> {
     .await
 }
 
-fn has_old_jobs(base: &Base) -> Result<bool, Refusal> {
-    let mut txn = base.begin_local()?;
+fn has_old_jobs(core: &Core) -> Result<bool, Refusal> {
+    let mut txn = core.begin_local()?;
     Ok(has_unnoted_loss(&mut txn)? || txn.calendar().changed_ms() > woken_ms(&mut txn)?)
 }
 
@@ -104,16 +104,16 @@ pub(super) fn has_unnoted_loss(txn: &mut Txn) -> Result<bool, TxnError> {
 }
 
 fn mounts_with_jobs(
-    base: &Base,
+    core: &Core,
     namespace: NamespaceId,
 ) -> Result<Vec<(MountId, &'static [Job])>, Refusal> {
-    let mut txn = base.begin_local()?;
+    let mut txn = core.begin_local()?;
     if !txn.has_namespace(namespace)? {
         return Ok(Vec::new());
     }
     let all = mounts::committed(&mut txn, namespace)?;
     let jobs = all.iter().filter_map(|mount| {
-        let kind = mount.kind(&base.kinds)?;
+        let kind = mount.kind(&core.kinds)?;
         (!kind.jobs.is_empty()).then_some((mount.id, kind.jobs))
     });
     Ok(jobs.collect())

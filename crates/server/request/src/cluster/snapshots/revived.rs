@@ -3,7 +3,7 @@
 //! Only system rows deny the former, and snapshots omit those. The leader deletes the records soon after a restore, and a node
 //! that saves a snapshot first makes sure that this is done.
 
-use crate::base::Base;
+use crate::core::Core;
 use holdfast_access::RestoredTokenSweep;
 use holdfast_barrier::{HmacPurpose, Name, ScanGuard, TxnError};
 use holdfast_contract::{MountEntry, Refusal, mounts};
@@ -18,10 +18,10 @@ fn swept() -> Name {
 }
 
 /// Returns when the local state has no such record. It needs a quorum only if there may be one.
-pub(super) async fn delete_all(base: &Base) -> Result<(), Refusal> {
-    while let Some(id) = unswept(base)? {
-        for namespace in base.all_namespaces()? {
-            let mut txn = base.begin_local()?;
+pub(super) async fn delete_all(core: &Core) -> Result<(), Refusal> {
+    while let Some(id) = unswept(core)? {
+        for namespace in core.all_namespaces()? {
+            let mut txn = core.begin_local()?;
             if !txn.has_namespace(namespace)? {
                 continue;
             }
@@ -30,10 +30,10 @@ pub(super) async fn delete_all(base: &Base) -> Result<(), Refusal> {
                     .concat();
             drop(txn);
             for mount in &all {
-                Box::pin(delete_in(base, namespace, mount)).await?;
+                Box::pin(delete_in(core, namespace, mount)).await?;
             }
         }
-        let done = base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+        let done = core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
             Ok(txn.put(&swept(), id.to_vec().into())?)
         });
         Box::pin(done).await?;
@@ -41,26 +41,26 @@ pub(super) async fn delete_all(base: &Base) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn unswept(base: &Base) -> Result<Option<[u8; 32]>, Refusal> {
-    let mut txn = base.begin_local()?;
+fn unswept(core: &Core) -> Result<Option<[u8; 32]>, Refusal> {
+    let mut txn = core.begin_local()?;
     let Some(id) = txn.denials_id()? else {
         return Ok(None);
     };
     Ok(txn.get(&swept())?.is_none_or(|last| *last != id).then_some(id))
 }
 
-async fn delete_in(base: &Base, namespace: NamespaceId, mount: &MountEntry) -> Result<(), Refusal> {
-    let Some((folder, delete)) = mount.kind(&base.kinds).and_then(|kind| kind.revived) else {
+async fn delete_in(core: &Core, namespace: NamespaceId, mount: &MountEntry) -> Result<(), Refusal> {
+    let Some((folder, delete)) = mount.kind(&core.kinds).and_then(|kind| kind.revived) else {
         return Ok(());
     };
     let mut next = Some(Vec::new());
     while let Some(start) = next.take() {
-        base.until_committed(namespace, mount.id, |txn, lookups| {
+        core.until_committed(namespace, mount.id, |txn, lookups| {
             next = None;
             if !txn.has_namespace(namespace)? {
                 return Ok(());
             }
-            let mut ctx = base.context(txn, lookups, namespace, mount);
+            let mut ctx = core.context(txn, lookups, namespace, mount);
             let (below, mut cursor) = (ctx.root().with(folder), start.clone());
             let guard = ScanGuard::Tolerated("a new credential does not predate the restore");
             let paths = ctx.txn.next_below(&below, &mut cursor, AT_ONCE, guard)?;
@@ -82,9 +82,9 @@ async fn delete_in(base: &Base, namespace: NamespaceId, mount: &MountEntry) -> R
 }
 
 /// Marks the tokens from before the last restore for deletion, unless that was done.
-pub(super) async fn delete_tokens(base: &Base) -> Result<(), Refusal> {
+pub(super) async fn delete_tokens(core: &Core) -> Result<(), Refusal> {
     let swept = Name::new(NamespaceId::ROOT, Class::Config).with("restored tokens");
-    let mut txn = base.begin_local()?;
+    let mut txn = core.begin_local()?;
     let id = txn.hmac(HmacPurpose::RESTORED_TOKENS, &[]);
     // The old tokens would cut the leases whose later expiry is not back yet.
     let mut is_done = !txn.was_restored_since(0)
@@ -94,7 +94,7 @@ pub(super) async fn delete_tokens(base: &Base) -> Result<(), Refusal> {
     let mut sweep = RestoredTokenSweep::default();
     while !is_done {
         let start = sweep.clone();
-        base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+        core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
             sweep.clone_from(&start);
             is_done = sweep.step(txn)?;
             if is_done {

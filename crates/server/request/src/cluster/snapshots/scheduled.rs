@@ -7,7 +7,7 @@ use super::destination::{BackupDestination, NodeDirectory};
 use super::retention::Series;
 use super::schedule::{self, RetentionPromise, Saved, Schedule};
 use super::{Snapshots, snapshot};
-use crate::base::Base;
+use crate::core::Core;
 use holdfast_contract::{Purpose, Refusal, mounts};
 use holdfast_types::NamespaceId;
 use std::sync::Arc;
@@ -19,33 +19,33 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 impl Snapshots {
     /// Saves scheduled snapshots while `leads` returns true. Never returns. If two nodes do
     /// so for a short time, both snapshots are complete.
-    pub(crate) async fn run_snapshots(&self, base: &Base, leads: impl Fn() -> bool + Send + Sync) {
+    pub(crate) async fn run_snapshots(&self, core: &Core, leads: impl Fn() -> bool + Send + Sync) {
         let periodic = async {
             loop {
                 tokio::time::sleep(IDLE_INTERVAL).await;
                 if leads()
-                    && let Err(error) = self.save_due(base).await
+                    && let Err(error) = self.save_due(core).await
                 {
                     tracing::warn!(%error, "scheduled snapshot failed, will retry");
                 }
             }
         };
-        let both = futures::future::join(Box::pin(periodic), self.run_archives(base, &leads));
-        base.asker(NamespaceId::ROOT, Purpose::Other).scope(both).await;
+        let both = futures::future::join(Box::pin(periodic), self.run_archives(core, &leads));
+        core.asker(NamespaceId::ROOT, Purpose::Other).scope(both).await;
     }
 
     /// Saves a snapshot that is due, if there is one.
-    async fn save_due(&self, base: &Base) -> Result<(), Refusal> {
-        let due = base.barrier.begin_local().map_or(Ok(None), |mut txn| schedule::due(&mut txn))?;
+    async fn save_due(&self, core: &Core) -> Result<(), Refusal> {
+        let due = core.barrier.begin_local().map_or(Ok(None), |mut txn| schedule::due(&mut txn))?;
         if let Some((name, schedule)) = due {
-            self.saver(base, name, schedule).save(None).await?;
+            self.saver(core, name, schedule).save(None).await?;
         }
         Ok(())
     }
 
     pub(super) fn saver<'a>(
         &self,
-        base: &'a Base,
+        core: &'a Core,
         name: String,
         schedule: Arc<Schedule>,
     ) -> ScheduleSaver<'a> {
@@ -53,18 +53,18 @@ impl Snapshots {
             (Some(simulated), _) => Arc::clone(simulated),
             (None, Some(bucket)) => Arc::new(bucket),
             (None, None) => Arc::new(NodeDirectory {
-                node: base.barrier.replica().status().node,
+                node: core.barrier.replica().status().node,
                 path: self.directory.clone(),
                 leaves_room: schedule.continuous,
             }),
         };
-        ScheduleSaver { base, name, schedule, destination }
+        ScheduleSaver { core, name, schedule, destination }
     }
 }
 
 /// A schedule with its destination.
 pub(super) struct ScheduleSaver<'a> {
-    pub(super) base: &'a Base,
+    pub(super) core: &'a Core,
     pub(super) name: String,
     pub(super) schedule: Arc<Schedule>,
     pub(super) destination: Arc<dyn BackupDestination>,
@@ -73,9 +73,9 @@ pub(super) struct ScheduleSaver<'a> {
 impl ScheduleSaver<'_> {
     /// Saves a snapshot, makes it a base of the chain, and deletes older backups. The status gets the result.
     pub(super) async fn save(&self, chain: Option<&ActiveChain<'_>>) -> Result<(), Refusal> {
-        let Self { base, name, schedule, destination } = self;
-        let snapshot = snapshot(base).await?;
-        let mut txn = base.begin_local()?;
+        let Self { core, name, schedule, destination } = self;
+        let snapshot = snapshot(core).await?;
+        let mut txn = core.begin_local()?;
         if let Some(active) = chain
             && !active.chain.lasts_until(&txn)?
         {
@@ -88,7 +88,7 @@ impl ScheduleSaver<'_> {
         );
         let (start_ms, url) = (txn.stamp_ms(), destination.url(&series.newest));
         drop(txn);
-        change_status(base, name, |status| status.begin(start_ms, &url)).await?;
+        change_status(core, name, |status| status.begin(start_ms, &url)).await?;
         let result: Result<_, String> = async {
             let snapshot = destination.save(&series.newest, snapshot).await?;
             if let Some(active) = chain {
@@ -116,17 +116,17 @@ impl ScheduleSaver<'_> {
                 tracing::error!(schedule = name, error, "cannot save a scheduled snapshot")
             }
         }
-        let end_ms = base.begin_local()?.stamp_ms();
-        change_status(base, name, |status| status.end(schedule, end_ms, result.clone())).await
+        let end_ms = core.begin_local()?.stamp_ms();
+        change_status(core, name, |status| status.end(schedule, end_ms, result.clone())).await
     }
 }
 
 async fn change_status(
-    base: &Base,
+    core: &Core,
     name: &str,
     change: impl Fn(&mut schedule::Status),
 ) -> Result<(), Refusal> {
-    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+    core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
         // The schedule may have been deleted.
         if schedule::load(txn, name)?.is_none() {
             return Ok(());

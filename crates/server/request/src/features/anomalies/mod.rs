@@ -19,7 +19,7 @@ pub(crate) use finding::{ENTITY_FINDINGS_MAX, EVENTS, FINDINGS_MAX, Finding, Sec
 pub(crate) use profile::profiles_of_mount;
 pub(crate) use recent::Access;
 
-use crate::base::Base;
+use crate::core::Core;
 use finding::Report;
 use holdfast_barrier::{Barrier, CommitError, Name, Stored, Txn, TxnError, Unseal};
 use holdfast_contract::{Refusal, mounts};
@@ -89,19 +89,19 @@ impl Accesses {
     }
 
     /// Looks for unusual access. Never returns.
-    pub(crate) async fn run_unusual_access(&self, base: &Base) {
-        let accesses = base.barrier.memory::<AccessQueue>();
+    pub(crate) async fn run_unusual_access(&self, core: &Core) {
+        let accesses = core.barrier.memory::<AccessQueue>();
         let mut state = accesses.state.lock().await;
         let mut compared = Instant::now();
         loop {
             let first = timeout(CHECK_EVERY, state.queue.recv()).await;
             if let Ok(Some(access)) = first {
-                self.count_access(&base.barrier, &mut state.recent, access);
+                self.count_access(&core.barrier, &mut state.recent, access);
                 sleep(PAUSE).await;
             }
-            self.empty_queue(&base.barrier, &mut state);
+            self.empty_queue(&core.barrier, &mut state);
             if compared.elapsed() >= COMPARE_EVERY {
-                match self.compare(base, &mut state).await {
+                match self.compare(core, &mut state).await {
                     // They wait until there is a leader.
                     Ok(()) | Err(Refusal::Unavailable(_)) => {}
                     Err(error) => {
@@ -116,10 +116,10 @@ impl Accesses {
     /// Compares all reads since the last call with what is usual.
     ///
     /// Fails when the results could not be stored.
-    pub(crate) async fn compare_accesses(&self, base: &Base) -> Result<(), Refusal> {
-        let accesses = base.barrier.memory::<AccessQueue>();
+    pub(crate) async fn compare_accesses(&self, core: &Core) -> Result<(), Refusal> {
+        let accesses = core.barrier.memory::<AccessQueue>();
         let mut state = accesses.state.lock().await;
-        self.compare(base, &mut state).await
+        self.compare(core, &mut state).await
     }
 
     fn empty_queue(&self, barrier: &Barrier, state: &mut State) {
@@ -135,19 +135,19 @@ impl Accesses {
         }
     }
 
-    async fn compare(&self, base: &Base, state: &mut State) -> Result<(), Refusal> {
+    async fn compare(&self, core: &Core, state: &mut State) -> Result<(), Refusal> {
         // Nothing new is stored while disks are full.
-        if !base.barrier.replica().full_disks().is_empty() {
+        if !core.barrier.replica().full_disks().is_empty() {
             return Ok(());
         }
         for _ in 0..TRANSACTIONS_MAX {
             // Transactions can take long between regions.
-            self.empty_queue(&base.barrier, state);
+            self.empty_queue(&core.barrier, state);
             let batch = state.recent.take(COMPARED_AT_ONCE);
             if batch.is_empty() {
                 break;
             }
-            let done = base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+            let done = core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
                 Ok(compare_all(txn, &batch)?)
             });
             if let Err(error) = done.await {
@@ -200,8 +200,8 @@ impl Settings {
 }
 
 /// Deletes what is known about secrets that nobody reads any more.
-pub(crate) async fn forget_unused_profiles(base: &Base) -> Result<(), Refusal> {
-    for namespace in base.all_namespaces()? {
+pub(crate) async fn forget_unused_profiles(core: &Core) -> Result<(), Refusal> {
+    for namespace in core.all_namespaces()? {
         let mut cursor = Vec::new();
         let mut more = true;
         while more {
@@ -209,7 +209,7 @@ pub(crate) async fn forget_unused_profiles(base: &Base) -> Result<(), Refusal> {
                 Ok(txn.has_namespace(namespace)?
                     && forget_unused(txn, namespace, cursor, COMPARED_AT_ONCE)?)
             };
-            more = base.commit_step(&mut cursor, step).await?;
+            more = core.commit_step(&mut cursor, step).await?;
             sleep(PAUSE).await;
         }
     }

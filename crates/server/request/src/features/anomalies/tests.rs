@@ -2,7 +2,7 @@
 
 use super::recent::{Access, Recent};
 use super::{ENTITY_FINDINGS_MAX, FINDINGS_MAX, Settings, findings, profile};
-use crate::{Core, NodeInfo};
+use crate::{NodeInfo, NodeService};
 use holdfast_barrier::{Barrier, Freshness, ScanGuard, SystemEnvironment, Tally};
 use holdfast_contract::{
     Caller, Client, Incoming, MountEntry, Namespace, Operation, Refusal, mounts,
@@ -33,12 +33,12 @@ fn access(mount: &Arc<MountEntry>, path: &str, name: &str) -> Access {
     Access::new((NamespaceId::ROOT, mount, &path), &caller(name), None)
 }
 
-fn add(core: &Core, access: Access) {
-    let unseal = core.barrier().current_unseal().unwrap();
-    core.accesses.add(&unseal, access);
+fn add(service: &NodeService, access: Access) {
+    let unseal = service.barrier().current_unseal().unwrap();
+    service.accesses.add(&unseal, access);
 }
 
-async fn post(core: &Core, token: &str, path: &str, body: Json) -> Json {
+async fn post(service: &NodeService, token: &str, path: &str, body: Json) -> Json {
     let Json::Object(body) = body else { panic!("a body is an object") };
     let incoming = Incoming {
         request_id: String::new(),
@@ -51,13 +51,13 @@ async fn post(core: &Core, token: &str, path: &str, body: Json) -> Json {
         client: Client::default(),
         freshness: Freshness::Linearizable,
     };
-    let answer = Box::pin(core.handle(incoming)).await;
+    let answer = Box::pin(service.handle(incoming)).await;
     let reply = answer.result.unwrap_or_else(|why| panic!("{path}: {why}"));
     reply.data.map_or(Json::Null, Json::Object)
 }
 
 /// An unsealed node that reports at once, and a mount.
-async fn node() -> (Core, Arc<MountEntry>) {
+async fn node() -> (NodeService, Arc<MountEntry>) {
     let replica = Arc::new(MemoryReplica::new());
     let info = NodeInfo {
         version: "1.2.3".to_owned(),
@@ -65,75 +65,76 @@ async fn node() -> (Core, Arc<MountEntry>) {
         audit_directory: None,
         snapshot_directory: None,
     };
-    let core = Core::new(Arc::new(Barrier::new(replica, Arc::new(SystemEnvironment))), info);
+    let service =
+        NodeService::new(Arc::new(Barrier::new(replica, Arc::new(SystemEnvironment))), info);
     let keys = json!({ "secret_shares": 1, "secret_threshold": 1 });
-    let made = post(&core, "", "sys/init", keys).await;
-    post(&core, "", "sys/unseal", json!({ "key": made["keys"][0] })).await;
+    let made = post(&service, "", "sys/init", keys).await;
+    post(&service, "", "sys/unseal", json!({ "key": made["keys"][0] })).await;
     let root = made["root_token"].as_str().unwrap();
-    post(&core, root, "sys/mounts/kv", json!({ "type": "kv" })).await;
+    post(&service, root, "sys/mounts/kv", json!({ "type": "kv" })).await;
     let config = json!({ "learning_time": 0 });
-    post(&core, root, "sys/unusual-access/config", config).await;
-    let mut txn = core.barrier().begin_local().unwrap();
+    post(&service, root, "sys/unusual-access/config", config).await;
+    let mut txn = service.barrier().begin_local().unwrap();
     let mount = mounts::at(&mut txn, NamespaceId::ROOT, "kv").unwrap();
     assert_eq!(Settings::load(&mut txn).unwrap().learning_s, 0);
-    (core, mount.unwrap())
+    (service, mount.unwrap())
 }
 
-async fn compare(core: &Core) -> Result<(), Refusal> {
+async fn compare(service: &NodeService) -> Result<(), Refusal> {
     // Each call compares a limited number.
     for _ in 0..5 {
-        core.compare_accesses().await?;
+        service.compare_accesses().await?;
     }
     Ok(())
 }
 
 #[tokio::test]
 async fn flood_cannot_grow_the_stored_state() {
-    let (core, mount) = node().await;
+    let (service, mount) = node().await;
     let count = |name: &holdfast_barrier::Name| {
-        let mut txn = core.barrier().begin_local().unwrap();
+        let mut txn = service.barrier().begin_local().unwrap();
         txn.count_below(name, ScanGuard::PointInTime).unwrap()
     };
     let profiles = profile::profiles_of_mount(NamespaceId::ROOT, mount.id);
     for number in 0..250 {
         let path = format!("one/{number}");
-        add(&core, access(&mount, &path, "web"));
+        add(&service, access(&mount, &path, "web"));
     }
-    compare(&core).await.unwrap();
+    compare(&service).await.unwrap();
     assert_eq!(count(&profiles), 101, "a directory has a limit of its own");
     for round in 0..3 {
         for number in 0..4_000 {
             let path = format!("{round}-{number}/a");
-            add(&core, access(&mount, &path, "web"));
+            add(&service, access(&mount, &path, "web"));
         }
-        compare(&core).await.unwrap();
+        compare(&service).await.unwrap();
     }
     assert_eq!(count(&profiles), 9_001);
-    assert_eq!(core.accesses.left_out(), 0);
+    assert_eq!(service.accesses.left_out(), 0);
 
     for number in 0..1_000 {
         let name = format!("caller-{number}");
-        add(&core, access(&mount, "one/1", &name));
+        add(&service, access(&mount, "one/1", &name));
     }
-    compare(&core).await.unwrap();
+    compare(&service).await.unwrap();
     assert_eq!(count(&findings(NamespaceId::ROOT)), FINDINGS_MAX);
-    assert_eq!(core.barrier().tally(Tally::UnusualAccess), 1_000);
+    assert_eq!(service.barrier().tally(Tally::UnusualAccess), 1_000);
     assert_eq!(count(&profiles), 9_001);
 }
 
 #[tokio::test]
 async fn invented_names_hide_nobody() {
-    let (core, mount) = node().await;
+    let (service, mount) = node().await;
     let path = CanonPath::parse("a").unwrap();
     let read = async |entity_id: &str, names: &[String]| {
         for name in names {
             let mut caller = caller(name);
             entity_id.clone_into(&mut caller.entity_id);
             let place = (NamespaceId::ROOT, &mount, &path);
-            add(&core, Access::new(place, &caller, None));
+            add(&service, Access::new(place, &caller, None));
         }
-        compare(&core).await.unwrap();
-        let mut txn = core.barrier().begin_local().unwrap();
+        compare(&service).await.unwrap();
+        let mut txn = service.barrier().begin_local().unwrap();
         let all = findings(NamespaceId::ROOT);
         txn.count_below(&all, ScanGuard::PointInTime).unwrap()
     };
@@ -149,7 +150,7 @@ async fn invented_names_hide_nobody() {
 
 #[tokio::test]
 async fn flood_cannot_grow_memory() {
-    let (core, mount) = node().await;
+    let (service, mount) = node().await;
     let mut recent = Recent::default();
     let path = |number| format!("{}/{number}", "a".repeat(1_000));
     let mut refused = 0;
@@ -174,7 +175,7 @@ async fn flood_cannot_grow_memory() {
 
     // Nobody empties the queue.
     for _ in 0..100_000 {
-        add(&core, access(&mount, "a", "web"));
+        add(&service, access(&mount, "a", "web"));
     }
-    assert!(core.accesses.left_out() > 90_000);
+    assert!(service.accesses.left_out() > 90_000);
 }

@@ -21,7 +21,7 @@ mod summary;
 
 pub(crate) use notify::{JOBS, Settings, Trouble};
 
-use crate::base::request::{Approved, Request};
+use crate::core::request::{Approved, Request};
 use holdfast_access::{
     ControlGroup, Factor, TokenRecord, create_wrapping_token, find_wrapping_token, revoke_token,
     tokens, wrapped_name,

@@ -6,7 +6,7 @@ mod changes;
 pub(crate) mod logins;
 mod preview;
 
-use crate::base::request::{add_policies, takes_directory};
+use crate::core::request::{add_policies, takes_directory};
 use holdfast_access::policies::{self, StoredPolicy};
 use holdfast_access::{
     Acl, Capability, Inputs, Policy, PolicyName, Rule, TokenRecord, acl_with, parse_policy, tokens,

@@ -12,7 +12,7 @@
 
 use super::logins::{self, call_route, texts};
 use super::{Insight, Subject, allows, changes};
-use crate::base::request::add_policies;
+use crate::core::request::add_policies;
 use holdfast_access::{
     Acl, Capability, Finding, Policy, PolicyName, TokenRecord, acl_of_caller, acl_with, lint_kv2,
     lint_policy, parse_policy, policies, tokens, versioned_mounts,

@@ -1,6 +1,6 @@
 //! The recent events of a node, derived from its log while anybody subscribes.
 
-use crate::base::tenants::Tenant;
+use crate::core::tenants::Tenant;
 use crate::seal::keyring;
 use holdfast_access::tokens;
 use holdfast_barrier::{Barrier, ChangedRecord, HmacPurpose, Txn, TxnError};

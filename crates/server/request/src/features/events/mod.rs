@@ -12,8 +12,8 @@ mod subscriber;
 
 pub(crate) use feed::Feed;
 
-use crate::base::request::Request;
-use crate::base::tenants::Tenant;
+use crate::core::request::Request;
+use crate::core::tenants::Tenant;
 use holdfast_contract::{Namespace, Notices, Refusal, Subscription};
 use std::sync::Arc;
 use subscriber::{Subscriber, Wanted};

@@ -1,6 +1,6 @@
 //! `sys/events/subscribe`: what changes, as it happens.
 
-use crate::base::index;
+use crate::core::index;
 use holdfast_access::{Capability, acl_of_caller};
 use holdfast_contract::{
     Call, Field, FieldKind, FollowUp, InlineAuth, Refusal, Reply, Route, Subscription, SysContext,

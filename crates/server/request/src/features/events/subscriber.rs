@@ -4,8 +4,8 @@
 //! that was revoked or has expired ends the subscription within [`CHECK_INTERVAL`].
 
 use super::feed::{Indexed, Part, Place};
-use crate::base::index;
-use crate::base::request::authenticate_token;
+use crate::core::index;
+use crate::core::request::authenticate_token;
 use holdfast_access::{Acl, Capability, acl_of_caller};
 use holdfast_barrier::{BeginError, Txn};
 use holdfast_contract::{

@@ -1,7 +1,7 @@
 //! Visits everything that a thief of the state could use, in all namespaces and in as many transactions as that takes.
 
-use crate::base::mount_retention;
 use crate::cluster::members;
+use crate::core::mount_retention;
 use holdfast_access::token_leases::{TokenLeases, lineage};
 use holdfast_access::tokens;
 use holdfast_barrier::Txn;

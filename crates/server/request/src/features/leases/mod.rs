@@ -20,11 +20,11 @@ mod tokens;
 
 pub(crate) use import::IMPORTS;
 
-use crate::base::Base;
-use crate::base::metrics::Revocation;
-use crate::base::outbound;
-use crate::base::request::Request;
-use crate::base::transactions::DEADLINE;
+use crate::core::Core;
+use crate::core::metrics::Revocation;
+use crate::core::outbound;
+use crate::core::request::Request;
+use crate::core::transactions::DEADLINE;
 use holdfast_access::tokens::{exists, is_valid};
 use holdfast_barrier::{Freshness, Tally, Txn};
 use holdfast_contract::{
@@ -42,7 +42,7 @@ use tokio::time::Instant;
 
 /// Delay in milliseconds before the secret of a pending lease is removed a second time.
 const REPEAT_MS: u64 = 60 * 60 * 1000;
-/// Base delay in milliseconds after a failed revocation. It doubles with each failure.
+/// Core delay in milliseconds after a failed revocation. It doubles with each failure.
 const RETRY_MS: u64 = 10_000;
 /// Maximum backoff in milliseconds after a failed lease revocation.
 const RETRY_MS_MAX: u64 = 60 * 60 * 1000;
@@ -58,7 +58,7 @@ const INTERRUPTED: &str =
 
 /// Creates the secret of a pending lease and completes the response.
 pub(crate) async fn create_lease(
-    base: &Base,
+    core: &Core,
     home: &Namespace,
     id: LeaseId,
     request: &Request,
@@ -69,7 +69,7 @@ pub(crate) async fn create_lease(
     let (mut answers, mut new_data) = (0, None);
     let client = &request.client;
     let created =
-        base.until_committed_for(client, Priority::Normal, namespace, id.mount, |txn, lookups| {
+        core.until_committed_for(client, Priority::Normal, namespace, id.mount, |txn, lookups| {
             done = Reply::none();
             answers = lookups.count();
             new_data = lookups.lease_data();
@@ -77,7 +77,7 @@ pub(crate) async fn create_lease(
                 let text = "the client has left, so it gets no secret with a lease";
                 return Err(Refusal::Unavailable(text.to_owned()));
             }
-            try_create(base, txn, lookups, namespace, &id, &mut done)
+            try_create(core, txn, lookups, namespace, &id, &mut done)
                 .map_err(|refusal| for_client(txn, request, refusal))?;
             if lookups.is_waiting() {
                 return Ok(());
@@ -103,7 +103,7 @@ pub(crate) async fn create_lease(
         Err(refusal) => refusal,
     };
     // The secret may exist. If this commit fails too, the pending lease expires.
-    let ended = base.until_committed(namespace, id.mount, |txn, _| {
+    let ended = core.until_committed(namespace, id.mount, |txn, _| {
         if let Some(data) = &new_data
             && let Some(lease) = leases::load(txn, namespace, &id)?
         {
@@ -117,7 +117,7 @@ pub(crate) async fn create_lease(
         tracing::warn!("cannot revoke a pending lease, will revoke it on expiry");
     } else if answers > 0 && is_own_failure(&refusal) {
         // The other system has the secret. After its own errors the leader does this, so that the client need not wait.
-        let removed = Box::pin(revoke_lease(base, client, namespace, &id)).await;
+        let removed = Box::pin(revoke_lease(core, client, namespace, &id)).await;
         if let Err(error) = removed {
             tracing::warn!(%error, "cannot revoke a failed lease, will retry");
         }
@@ -147,7 +147,7 @@ fn is_own_failure(refusal: &Refusal) -> bool {
 }
 
 fn try_create(
-    base: &Base,
+    core: &Core,
     txn: &mut Txn,
     lookups: &mut Lookups,
     namespace: NamespaceId,
@@ -164,11 +164,11 @@ fn try_create(
     if !lease.token_key.is_empty() && !is_valid(txn, &lease.token_key)? {
         return Err(Refusal::Denied);
     }
-    let (mount, handlers) = issuer(base, txn, namespace, id.mount)?.ok_or(Refusal::Denied)?;
+    let (mount, handlers) = issuer(core, txn, namespace, id.mount)?.ok_or(Refusal::Denied)?;
     let create =
         handlers.create.ok_or(Refusal::Internal("mount kind does not create leased secrets"))?;
     lookups.pauses = true;
-    let mut ctx = base.context(txn, lookups, namespace, &mount);
+    let mut ctx = core.context(txn, lookups, namespace, &mount);
     let created = create(&mut ctx.confined(), &lease);
     let now_ms = ctx.stamp_ms();
     let mut lease = (*lease).clone();
@@ -193,7 +193,7 @@ fn try_create(
 /// skips only the leases of its role. If another system does not answer, the client should not wait for each role. The
 /// leader removes what was skipped.
 pub(crate) async fn revoke_now(
-    base: &Base,
+    core: &Core,
     client: &Client,
     namespace: NamespaceId,
     ended: Vec<(MountId, String)>,
@@ -206,7 +206,7 @@ pub(crate) async fn revoke_now(
             continue;
         }
         let started = Instant::now();
-        match revoke_lease(base, client, namespace, &LeaseId { mount, path }).await {
+        match revoke_lease(core, client, namespace, &LeaseId { mount, path }).await {
             Err(Refusal::Upstream(why)) => {
                 first.get_or_insert((mount, why));
                 failed_roles.insert(role);
@@ -219,20 +219,20 @@ pub(crate) async fn revoke_now(
         }
     }
     match first {
-        Some((mount, why)) => Err(not_removed(base, namespace, mount, &why).await),
+        Some((mount, why)) => Err(not_removed(core, namespace, mount, &why).await),
         None => Ok(()),
     }
 }
 
 /// Revokes the lease with an ID as clients know it, and removes its secret.
 pub(crate) async fn revoke_by_id(
-    base: &Base,
+    core: &Core,
     namespace: NamespaceId,
     lease_id: &str,
 ) -> Result<(), Refusal> {
     let path = CanonPath::parse(lease_id).map_err(|why| Refusal::Invalid(why.to_string()))?;
     let mut ended = None;
-    base.until_committed(namespace, mounts::SYSTEM, |txn, _| {
+    core.until_committed(namespace, mounts::SYSTEM, |txn, _| {
         ended = mounts::find(txn, namespace, &path)?
             .map(|(mount, rest)| LeaseId { mount: mount.id, path: rest.as_str().to_owned() });
         match &ended {
@@ -242,14 +242,14 @@ pub(crate) async fn revoke_by_id(
     })
     .await?;
     match ended {
-        Some(id) => revoke_lease(base, &base.own_client, namespace, &id).await.map(drop),
+        Some(id) => revoke_lease(core, &core.own_client, namespace, &id).await.map(drop),
         None => Ok(()),
     }
 }
 
 /// The error for the client when the secret of a revoked lease could not be removed.
-async fn not_removed(base: &Base, namespace: NamespaceId, mount: MountId, why: &str) -> Refusal {
-    let text = match left_by_removed(base, namespace, mount).await {
+async fn not_removed(core: &Core, namespace: NamespaceId, mount: MountId, why: &str) -> Refusal {
+    let text = match left_by_removed(core, namespace, mount).await {
         Ok(Some((path, count, command))) => format!(
             "{path}/ is disabled, but its secrets in another system could not be removed yet ({count} left): {why}. The cluster keeps trying. You can still correct its connection and roles at {path}/, and then disable it again. To give up: `{command}`"
         ),
@@ -303,11 +303,11 @@ pub(crate) fn give_up_command(
 
 /// The path of a removed mount, the number of its leases and [`give_up_command`]; `None` if the mount was not removed.
 async fn left_by_removed(
-    base: &Base,
+    core: &Core,
     namespace: NamespaceId,
     mount: MountId,
 ) -> Result<Option<(String, usize, String)>, Refusal> {
-    let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+    let mut txn = core.begin(Freshness::Linearizable, DEADLINE).await?;
     let Some((mount, true)) = mounts::by_id(&mut txn, namespace, mount)? else {
         return Ok(None);
     };
@@ -319,15 +319,15 @@ async fn left_by_removed(
 /// Removes the secret of a revoked lease, then deletes the lease. A failure is stored, and the leader retries
 /// later. Logs and returns the warnings of the engine.
 pub(crate) async fn revoke_lease(
-    base: &Base,
+    core: &Core,
     client: &Client,
     namespace: NamespaceId,
     id: &LeaseId,
 ) -> Result<Vec<String>, Refusal> {
-    let (step, mut warnings) = commit_revocation(base, client, namespace, id, true).await?;
+    let (step, mut warnings) = commit_revocation(core, client, namespace, id, true).await?;
     if let Some(step) = step {
-        warnings.extend(Box::pin(base.run_shared_step(namespace, id.mount, *step)).await?);
-        let (_, more) = commit_revocation(base, client, namespace, id, false).await?;
+        warnings.extend(Box::pin(core.run_shared_step(namespace, id.mount, *step)).await?);
+        let (_, more) = commit_revocation(core, client, namespace, id, false).await?;
         warnings.extend(more);
     }
     warnings.dedup();
@@ -338,7 +338,7 @@ pub(crate) async fn revoke_lease(
 }
 
 async fn commit_revocation(
-    base: &Base,
+    core: &Core,
     client: &Client,
     namespace: NamespaceId,
     id: &LeaseId,
@@ -351,7 +351,7 @@ async fn commit_revocation(
     let revoke = |txn: &mut Txn, lookups: &mut Lookups| {
         failure = None;
         revocation = ended_since(txn, namespace, id)?.map(Revocation::Done);
-        let revoked = try_revoke(base, txn, lookups, namespace, id);
+        let revoked = try_revoke(core, txn, lookups, namespace, id);
         step = lookups.shared_step.take();
         warnings = std::mem::take(&mut lookups.warnings);
         // Sharing takes two more commits, so the first evaluation does without.
@@ -368,9 +368,9 @@ async fn commit_revocation(
             other => other,
         }
     };
-    base.until_committed_for(client, Priority::Revocation, namespace, id.mount, revoke).await?;
+    core.until_committed_for(client, Priority::Revocation, namespace, id.mount, revoke).await?;
     if let Some(revocation) = revocation.filter(|_| step.is_none()) {
-        base.metrics.revocation(revocation);
+        core.metrics.revocation(revocation);
     }
     match failure {
         None => Ok((step, warnings)),
@@ -379,7 +379,7 @@ async fn commit_revocation(
 }
 
 fn try_revoke(
-    base: &Base,
+    core: &Core,
     txn: &mut Txn,
     lookups: &mut Lookups,
     namespace: NamespaceId,
@@ -390,9 +390,9 @@ fn try_revoke(
     let Some(lease) = lease.filter(|lease| lease.expires_ms <= now_ms) else {
         return Ok(());
     };
-    if let Some((mount, handlers)) = issuer(base, txn, namespace, id.mount)? {
+    if let Some((mount, handlers)) = issuer(core, txn, namespace, id.mount)? {
         lookups.purpose = outbound::revocation(txn, namespace, &lease)?;
-        let mut ctx = base.context(txn, lookups, namespace, &mount);
+        let mut ctx = core.context(txn, lookups, namespace, &mount);
         (handlers.revoke)(&mut ctx.confined(), &lease)?;
     }
     if lookups.shared_step.is_some() {
@@ -414,7 +414,7 @@ fn try_revoke(
 
 /// The mount that issued a lease, even if it was removed.
 fn issuer(
-    base: &Base,
+    core: &Core,
     txn: &mut Txn,
     namespace: NamespaceId,
     mount: MountId,
@@ -423,7 +423,7 @@ fn issuer(
         return Ok(None);
     };
     let handlers = mount
-        .kind(&base.kinds)
+        .kind(&core.kinds)
         .and_then(|kind| kind.leases)
         .ok_or(Refusal::Internal("mount kind without leases"))?;
     Ok(Some((mount, handlers)))

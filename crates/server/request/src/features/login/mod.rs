@@ -2,8 +2,8 @@
 
 pub(crate) mod routes;
 
-use crate::base::request::add_policies;
-use crate::base::suspension;
+use crate::core::request::add_policies;
+use crate::core::suspension;
 use crate::features::lockout;
 use holdfast_access::{add_identity_policies, auth_reply, create_login_token};
 use holdfast_barrier::Txn;

@@ -6,7 +6,7 @@
 
 use super::Run;
 use super::item::{self, Item, Verdict};
-use crate::base::migration;
+use crate::core::migration;
 use holdfast_barrier::TxnError;
 use holdfast_contract::{Call, Refusal, Reply, SysContext, Work};
 use serde_json::json;

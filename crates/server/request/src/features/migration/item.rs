@@ -4,7 +4,7 @@ use super::Run;
 use super::ledger::{self, Entry, Migrated};
 use super::operator;
 use super::target::{self, Target};
-use crate::base::{migration, outbound};
+use crate::core::{migration, outbound};
 use holdfast_barrier::{HmacPurpose, Name, Txn};
 use holdfast_contract::{Refusal, SysContext, mounts, namespaces};
 use holdfast_types::{Date, MountId};

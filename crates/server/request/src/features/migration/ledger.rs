@@ -2,7 +2,7 @@
 
 use super::item::hash;
 use super::target::{self, Place, Target};
-use crate::base::migration;
+use crate::core::migration;
 use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Stored, Txn};
 use holdfast_contract::{Call, MountEntry, Refusal, Reply, SysContext, mounts};
 use holdfast_types::{CanonPath, MountId, NamespaceId};

@@ -11,9 +11,9 @@ mod ledger;
 mod operator;
 mod target;
 
-use crate::base::create_update;
-use crate::base::migration::{self, Migration};
-use crate::base::suspension::{self, LastRun};
+use crate::core::create_update;
+use crate::core::migration::{self, Migration};
+use crate::core::suspension::{self, LastRun};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, TxnError};
 use holdfast_contract::{
     Call, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod,

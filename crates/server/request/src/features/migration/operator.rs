@@ -2,8 +2,8 @@
 
 use super::item::Item;
 use super::ledger;
-use crate::base::migration;
-use crate::base::request::authenticate_token;
+use crate::core::migration;
+use crate::core::request::authenticate_token;
 use holdfast_access::{Capability, PolicyName, acl_of_caller, policies};
 use holdfast_contract::{Call, Object, Refusal, Reply, SysContext, mounts, namespaces};
 use holdfast_types::CanonPath;

@@ -20,8 +20,8 @@ pub(crate) mod routes;
 pub(crate) use grouping::Grouping;
 pub use rate_limit::RateState;
 
-use crate::base::request::{Request, authenticate};
-use crate::base::{Base, own_token};
+use crate::core::request::{Request, authenticate};
+use crate::core::{Core, own_token};
 use crate::features::quotas::rate_limit::{Counters, Rate};
 use crate::seal::holders::OPEN_PATHS;
 use holdfast_access::acl_of_caller;
@@ -356,7 +356,7 @@ impl Limiter {
     /// Applies the rate limit quotas to a request. `shown` is what the response's headers show.
     pub(crate) fn limit(
         &self,
-        base: &Base,
+        core: &Core,
         request: &Request,
         shown: &mut Option<RateState>,
     ) -> Result<(), Refusal> {
@@ -368,11 +368,11 @@ impl Limiter {
         if UNLIMITED.contains(&full) {
             return Ok(());
         }
-        let quotas = self.quotas(&base.barrier);
+        let quotas = self.quotas(&core.barrier);
         if quotas.values().all(|(_, quotas)| quotas.rates.is_empty()) {
             return Ok(());
         }
-        let home = home_of(&base.barrier, request);
+        let home = home_of(&core.barrier, request);
         let at_home = home.as_ref().map(|home| format!("{}{}", home.path, request.path.as_str()));
         let full = at_home.as_deref().unwrap_or(full);
         let global = quotas.get("").map(|(_, quotas)| quotas);
@@ -392,23 +392,23 @@ impl Limiter {
             };
             let found = set_there.rates_for(
                 &normal_path(path),
-                || login_role(base, request),
+                || login_role(core, request),
                 || {
                     home.as_ref()
                         .map(|home| home.id)
-                        .or_else(|| namespace_of(&base.barrier, request))
+                        .or_else(|| namespace_of(&core.barrier, request))
                 },
             );
             for quota in found {
                 let grouping = set_there.grouping(&quota.name);
                 let (client, rate) = grouping
-                    .client(quota.rate, request.client.ip(), || entity_of(&base.barrier, request));
+                    .client(quota.rate, request.client.ip(), || entity_of(&core.barrier, request));
                 let counted = (*id, Arc::clone(&quota.name), client);
                 let mut counters = self.counters.lock();
                 let (state, allowed) =
                     counters.take(counted, quota.per_client(rate), Instant::now());
                 drop(counters);
-                let refused = !allowed && !is_operator(&base.barrier, request, namespace, path);
+                let refused = !allowed && !is_operator(&core.barrier, request, namespace, path);
                 let is_closest =
                     |known: &RateState| refused || headers && state.remaining < known.remaining;
                 if shown.as_ref().map_or(refused || headers, is_closest) {
@@ -536,8 +536,8 @@ fn entity_of(barrier: &Barrier, request: &Request) -> Option<String> {
 }
 
 /// The role that a login request names: in the path as a user's name, or as a parameter.
-fn login_role(base: &Base, request: &Request) -> Option<String> {
-    let mut txn = base.barrier.begin_local().ok()?;
+fn login_role(core: &Core, request: &Request) -> Option<String> {
+    let mut txn = core.barrier.begin_local().ok()?;
     let above = namespaces::at(&mut txn, request.given_namespace()).ok()??;
     let found = namespaces::find_mount(&mut txn, above, &request.path).ok()?;
     let (namespace, mount, rest) = found.ok()?;
@@ -547,7 +547,7 @@ fn login_role(base: &Base, request: &Request) -> Option<String> {
         given.insert(name.clone(), Json::from(value.as_str()));
     }
     given.extend(request.body.clone());
-    let role = match mount.kind(&base.kinds)?.login_role {
+    let role = match mount.kind(&core.kinds)?.login_role {
         Some(find) => find(&mut MountTxn::new(&mut txn, namespace.id, mount.id), &given).ok()??,
         None => match user.trim_matches('/') {
             "" => given.get("role")?.as_str()?.to_owned(),

@@ -5,7 +5,7 @@
 
 pub(crate) mod routes;
 
-use crate::base::Base;
+use crate::core::Core;
 use holdfast_barrier::{
     AutomaticSealError, Barrier, Calendar, CommitError, SealReport, SealState, SealStatus,
 };
@@ -83,25 +83,25 @@ pub(crate) fn share_names(
     }
 }
 
-pub(crate) async fn automatic_seals(base: &Base) -> Result<Reply, Refusal> {
-    let reports = base.barrier.seal_reports().await.map_err(|why| base.fault(&why))?;
-    let node_id = base.barrier.replica().status().node.0;
-    let calendar = base.clock_status()?.calendar;
+pub(crate) async fn automatic_seals(core: &Core) -> Result<Reply, Refusal> {
+    let reports = core.barrier.seal_reports().await.map_err(|why| core.fault(&why))?;
+    let node_id = core.barrier.replica().status().node.0;
+    let calendar = core.clock_status()?.calendar;
     let seals = reports.iter().map(|report| shown_report(&calendar, report)).collect();
     Ok(Reply::json(json!(AutoSeals { node_id, seals })))
 }
 
-pub(crate) async fn add_automatic_seal(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
-    let added = base.barrier.add_seal(name(fields)?, CHANGE_TIME).await;
-    changed(base, added)
+pub(crate) async fn add_automatic_seal(core: &Core, fields: &Fields) -> Result<Reply, Refusal> {
+    let added = core.barrier.add_seal(name(fields)?, CHANGE_TIME).await;
+    changed(core, added)
 }
 
-pub(crate) async fn remove_automatic_seal(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
-    let removed = base.barrier.remove_seal(name(fields)?, CHANGE_TIME).await;
-    changed(base, removed)
+pub(crate) async fn remove_automatic_seal(core: &Core, fields: &Fields) -> Result<Reply, Refusal> {
+    let removed = core.barrier.remove_seal(name(fields)?, CHANGE_TIME).await;
+    changed(core, removed)
 }
 
-fn changed(base: &Base, result: Result<(), AutomaticSealError>) -> Result<Reply, Refusal> {
+fn changed(core: &Core, result: Result<(), AutomaticSealError>) -> Result<Reply, Refusal> {
     let Err(why) = result else {
         return Ok(Reply::none());
     };
@@ -113,7 +113,7 @@ fn changed(base: &Base, result: Result<(), AutomaticSealError>) -> Result<Reply,
         AutomaticSealError::Provider(..) => Refusal::Upstream(why.to_string()),
         AutomaticSealError::NotProposed(_) => Refusal::Unavailable(why.to_string()),
         AutomaticSealError::Unknown(_) => CommitError::Unknown(why.to_string()).into(),
-        AutomaticSealError::Storage(fault) => base.fault(&fault),
+        AutomaticSealError::Storage(fault) => core.fault(&fault),
     })
 }
 

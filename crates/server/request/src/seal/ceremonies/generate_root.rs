@@ -5,9 +5,9 @@
 use super::proposals::{CeremonyActor, in_status, with_others};
 use super::{cannot_encrypt, ended, transcripts};
 use super::{check_open, commit_ceremony, contribute, has_first_share};
-use crate::base::Base;
-use crate::base::request::Request;
-use crate::base::transactions::DEADLINE;
+use crate::core::Core;
+use crate::core::request::Request;
+use crate::core::transactions::DEADLINE;
 use crate::seal::recipients;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
@@ -27,9 +27,9 @@ const TTL_S_DEFAULT: u64 = 60 * 60;
 /// Maximum TTL in seconds of a root token from `sys/generate-root`.
 const TTL_S_MAX: u64 = 24 * 60 * 60;
 
-pub(super) fn root_status(base: &Base) -> Result<Reply, Refusal> {
-    let open = Ceremony::open(&mut base.begin_local()?, KIND)?;
-    Ok(Reply::doubled(with_others(shown_root(&base.barrier, in_status(&open, false)), &open)))
+pub(super) fn root_status(core: &Core) -> Result<Reply, Refusal> {
+    let open = Ceremony::open(&mut core.begin_local()?, KIND)?;
+    Ok(Reply::doubled(with_others(shown_root(&core.barrier, in_status(&open, false)), &open)))
 }
 
 fn shown_root(barrier: &Barrier, open: Option<&Ceremony>) -> Json {
@@ -55,7 +55,7 @@ fn shown_root(barrier: &Barrier, open: Option<&Ceremony>) -> Json {
 }
 
 pub(super) async fn start_root(
-    base: &Base,
+    core: &Core,
     fields: &Fields,
     request: &Request,
 ) -> Result<Reply, Refusal> {
@@ -74,10 +74,10 @@ pub(super) async fn start_root(
     if !(1..=TTL_S_MAX).contains(&ttl_s) {
         return Err(Refusal::field("ttl", "must be at least 1s and at most 24h"));
     }
-    let has_share = has_first_share(base, fields)?;
+    let has_share = has_first_share(core, fields)?;
     let mut started = None;
     let mut made = Zeroizing::new(String::new());
-    commit_ceremony(base, |txn| {
+    commit_ceremony(core, |txn| {
         if given.is_empty() && recipient.is_empty() {
             *made = random_text(txn);
         }
@@ -89,40 +89,40 @@ pub(super) async fn start_root(
             ttl_s,
         };
         let ceremony = Ceremony::new(txn, task);
-        started = Some(CeremonyActor::of(base, txn, fields, request)?.start(txn, ceremony)?);
+        started = Some(CeremonyActor::of(core, txn, fields, request)?.start(txn, ceremony)?);
         Ok(())
     })
     .await?;
     tracing::warn!("root token generation started");
     let mut shown = if has_share && let Some(started) = &started {
         let contribution =
-            contribute(base, KIND, &started.nonce(), fields, request.client.ip()).await?;
-        after_root_share(base, contribution).await?
+            contribute(core, KIND, &started.nonce(), fields, request.client.ip()).await?;
+        after_root_share(core, contribution).await?
     } else {
-        shown_root(&base.barrier, started.as_ref())
+        shown_root(&core.barrier, started.as_ref())
     };
     shown["otp"] = Json::from(made.as_str());
     Ok(Reply::doubled(shown))
 }
 
 pub(super) async fn update_root(
-    base: &Base,
+    core: &Core,
     nonce: &str,
     fields: &Fields,
     from: Option<IpAddr>,
 ) -> Result<Reply, Refusal> {
     let otp = fields.text("otp").unwrap_or_default();
     // Only a key holder may learn whether a one-time password is right.
-    if !otp.is_empty() && has_first_share(base, fields)? {
-        check_otp(base, nonce, otp).await?;
+    if !otp.is_empty() && has_first_share(core, fields)? {
+        check_otp(core, nonce, otp).await?;
     }
-    let contribution = contribute(base, KIND, nonce, fields, from).await?;
-    Ok(Reply::doubled(after_root_share(base, contribution).await?))
+    let contribution = contribute(core, KIND, nonce, fields, from).await?;
+    Ok(Reply::doubled(after_root_share(core, contribution).await?))
 }
 
 /// The nonce ensures that the share then goes to the ceremony that was checked.
-async fn check_otp(base: &Base, nonce: &str, given: &str) -> Result<(), Refusal> {
-    let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+async fn check_otp(core: &Core, nonce: &str, given: &str) -> Result<(), Refusal> {
+    let mut txn = core.begin(Freshness::Linearizable, DEADLINE).await?;
     let open = Ceremony::open(&mut txn, KIND)?
         .into_iter()
         .find(|open| open.nonce() == nonce)
@@ -137,19 +137,19 @@ async fn check_otp(base: &Base, nonce: &str, given: &str) -> Result<(), Refusal>
 }
 
 /// Creates the token if there are enough shares.
-async fn after_root_share(base: &Base, contribution: Contribution) -> Result<Json, Refusal> {
+async fn after_root_share(core: &Core, contribution: Contribution) -> Result<Json, Refusal> {
     let ceremony = &*contribution.ceremony;
-    let mut shown = shown_root(&base.barrier, Some(ceremony));
+    let mut shown = shown_root(&core.barrier, Some(ceremony));
     let Task::GenerateRoot { otp, recipient, ttl_s, .. } = &ceremony.task else {
         return Err(Refusal::Internal("ceremony of another kind"));
     };
     if !contribution.is_complete() {
-        check_open(base, ceremony).await?;
+        check_open(core, ceremony).await?;
         return Ok(shown);
     }
     let recipient = recipients::parse("pgp_key", recipient)?;
     let mut encoded = Zeroizing::new(String::new());
-    commit_ceremony(base, |txn| {
+    commit_ceremony(core, |txn| {
         if !contribution.conclude(txn)? {
             return Err(ended());
         }

@@ -10,9 +10,9 @@ mod transcripts;
 mod unseal;
 
 use super::holders::{custody, requests, webhook};
-use crate::base::Base;
-use crate::base::request::Request;
-use crate::base::transactions::DEADLINE;
+use crate::core::Core;
+use crate::core::request::Request;
+use crate::core::transactions::DEADLINE;
 use crate::seal::holders::relay::CeremonyHost;
 use holdfast_barrier::{Ceremony, CeremonyError, CeremonyKind, Contribution, Freshness, Txn};
 use holdfast_contract::{CeremonyAction, Fields, Refusal, Reply, mounts};
@@ -33,67 +33,67 @@ pub(crate) async fn act_in_ceremony(
     fields: &Fields,
     request: &Request,
 ) -> Result<Reply, Refusal> {
-    let (base, from) = (host.base(), request.client.ip());
+    let (core, from) = (host.core(), request.client.ip());
     let nonce = || fields.text("nonce").unwrap_or_default();
     let withdraws = || fields.boolean("withdraw") == Some(true);
     match action {
         CeremonyAction::Pending => pending(host).await.map(Reply::bare),
-        CeremonyAction::Challenge => requests::challenge(base),
+        CeremonyAction::Challenge => requests::challenge(core),
         CeremonyAction::HolderRequest => Box::pin(requests::answer(host, fields, request)).await,
-        CeremonyAction::Prove => Box::pin(custody::prove(base, fields, request)).await,
+        CeremonyAction::Prove => Box::pin(custody::prove(core, fields, request)).await,
         CeremonyAction::TestWebhook => Box::pin(webhook::test(host)).await,
-        CeremonyAction::Unseal => unseal::unseal(base, fields, from).await,
-        CeremonyAction::RootStatus => generate_root::root_status(base),
-        CeremonyAction::RootStart => generate_root::start_root(base, fields, request).await,
+        CeremonyAction::Unseal => unseal::unseal(core, fields, from).await,
+        CeremonyAction::RootStatus => generate_root::root_status(core),
+        CeremonyAction::RootStart => generate_root::start_root(core, fields, request).await,
         CeremonyAction::RootCancel => {
-            proposals::cancel(base, CeremonyKind::GenerateRoot, fields, request).await
+            proposals::cancel(core, CeremonyKind::GenerateRoot, fields, request).await
         }
         CeremonyAction::RootUpdate if withdraws() => {
-            proposals::withdraw(base, CeremonyKind::GenerateRoot, fields).await
+            proposals::withdraw(core, CeremonyKind::GenerateRoot, fields).await
         }
-        CeremonyAction::RootUpdate => generate_root::update_root(base, nonce(), fields, from).await,
-        CeremonyAction::RekeyStatus => rekey::rekey_status(base),
-        CeremonyAction::RekeyStart => rekey::start_rekey(base, fields, request).await,
+        CeremonyAction::RootUpdate => generate_root::update_root(core, nonce(), fields, from).await,
+        CeremonyAction::RekeyStatus => rekey::rekey_status(core),
+        CeremonyAction::RekeyStart => rekey::start_rekey(core, fields, request).await,
         CeremonyAction::RekeyCancel => {
-            proposals::cancel(base, CeremonyKind::Rekey, fields, request).await
+            proposals::cancel(core, CeremonyKind::Rekey, fields, request).await
         }
         CeremonyAction::RekeyUpdate if withdraws() => {
-            proposals::withdraw(base, CeremonyKind::Rekey, fields).await
+            proposals::withdraw(core, CeremonyKind::Rekey, fields).await
         }
-        CeremonyAction::RekeyUpdate => rekey::update_rekey(base, nonce(), fields, from).await,
-        CeremonyAction::VerifyStatus => rekey::verify_status(base),
-        CeremonyAction::VerifyRestart => rekey::restart_verify(base, fields, request).await,
-        CeremonyAction::VerifyUpdate => rekey::update_verify(base, fields).await,
+        CeremonyAction::RekeyUpdate => rekey::update_rekey(core, nonce(), fields, from).await,
+        CeremonyAction::VerifyStatus => rekey::verify_status(core),
+        CeremonyAction::VerifyRestart => rekey::restart_verify(core, fields, request).await,
+        CeremonyAction::VerifyUpdate => rekey::update_verify(core, fields).await,
     }
 }
 
 /// Whether the request that starts a ceremony contains the first share. Fails if the share is not valid, because
 /// the ceremony must not start then: its one-time password would be lost with the response.
-fn has_first_share(base: &Base, fields: &Fields) -> Result<bool, Refusal> {
+fn has_first_share(core: &Core, fields: &Fields) -> Result<bool, Refusal> {
     let share = fields.text("key").unwrap_or_default();
     if share.is_empty() {
         return Ok(false);
     }
-    base.barrier.check_share(share).map(|()| true).map_err(|why| refused_share(base, why))
+    core.barrier.check_share(share).map(|()| true).map_err(|why| refused_share(core, why))
 }
 
 /// Adds the share in `key` to the ceremony with this nonce, or to any if it is empty.
 async fn contribute(
-    base: &Base,
+    core: &Core,
     kind: CeremonyKind,
     nonce: &str,
     fields: &Fields,
     from: Option<IpAddr>,
 ) -> Result<Contribution, Refusal> {
     let share = fields.text("key").ok_or_else(|| Refusal::field("key", "is required"))?;
-    let contributed = base.barrier.contribute(kind, nonce, share, from).await;
-    contributed.map_err(|why| not_contributed(base, why))
+    let contributed = core.barrier.contribute(kind, nonce, share, from).await;
+    contributed.map_err(|why| not_contributed(core, why))
 }
 
-fn not_contributed(base: &Base, why: CeremonyError) -> Refusal {
+fn not_contributed(core: &Core, why: CeremonyError) -> Refusal {
     match why {
-        CeremonyError::Share(why) => refused_share(base, why),
-        CeremonyError::Begin(why) => base.not_begun(why, Freshness::Stale),
+        CeremonyError::Share(why) => refused_share(core, why),
+        CeremonyError::Begin(why) => core.not_begun(why, Freshness::Stale),
         CeremonyError::Txn(why) => why.into(),
         CeremonyError::None | CeremonyError::Nonce | CeremonyError::Ambiguous => {
             Refusal::Invalid(why.to_string())
@@ -103,8 +103,8 @@ fn not_contributed(base: &Base, why: CeremonyError) -> Refusal {
 
 /// Fails if a ceremony has ended. Nodes forget its shares then, so what they know of it may only be told if this succeeds
 /// afterwards.
-async fn check_open(base: &Base, ceremony: &Ceremony) -> Result<(), Refusal> {
-    let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+async fn check_open(core: &Core, ceremony: &Ceremony) -> Result<(), Refusal> {
+    let mut txn = core.begin(Freshness::Linearizable, DEADLINE).await?;
     if ceremony.is_open(&mut txn)? {
         return Ok(());
     }
@@ -112,10 +112,10 @@ async fn check_open(base: &Base, ceremony: &Ceremony) -> Result<(), Refusal> {
 }
 
 pub(crate) async fn commit_ceremony(
-    base: &Base,
+    core: &Core,
     mut work: impl FnMut(&mut Txn) -> Result<(), Refusal>,
 ) -> Result<(), Refusal> {
-    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| work(txn)).await
+    core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| work(txn)).await
 }
 
 fn cannot_encrypt(field: &str, why: EncryptError) -> Refusal {

@@ -3,7 +3,7 @@
 use super::outcomes::CeremonyOutcome;
 use super::proposals::has_proposals;
 use super::transcripts::{describe, describe_verification, shown_participants, with_progress};
-use crate::base::Base;
+use crate::core::Core;
 use crate::seal::holders::relay::CeremonyHost;
 use crate::seal::recovery::recovery_plan;
 use holdfast_barrier::{Barrier, Ceremony, CeremonyKind, SealCause, Txn, UNSEAL, Verification};
@@ -25,11 +25,11 @@ pub(crate) fn has_leader(barrier: &Barrier) -> bool {
 }
 
 /// What only this node may know: the shares that it has for unsealing, and its plan for a recovery.
-pub(crate) fn own_progress(base: &Base) -> Result<Json, Refusal> {
-    let plan = recovery_plan(base).ok().and_then(|plan| plan.data);
+pub(crate) fn own_progress(core: &Core) -> Result<Json, Refusal> {
+    let plan = recovery_plan(core).ok().and_then(|plan| plan.data);
     let mut shown = json!({ "recovery": plan });
-    if let Some(config) = base.barrier.config().map_err(|why| base.fault(&why))? {
-        shown = with_progress(shown, &config, &base.barrier.unseal_participants());
+    if let Some(config) = core.barrier.config().map_err(|why| core.fault(&why))? {
+        shown = with_progress(shown, &config, &core.barrier.unseal_participants());
         // The name under which nodes of all releases read it.
         shown["unseal"] = shown["participants"].take();
     }
@@ -38,7 +38,7 @@ pub(crate) fn own_progress(base: &Base) -> Result<Json, Refusal> {
 
 /// `progress` has [`own_progress`] of each node that has answered.
 fn pending_unseal(
-    base: &Base,
+    core: &Core,
     sealed: &[u64],
     progress: &[Json],
     threshold: u8,
@@ -48,14 +48,14 @@ fn pending_unseal(
         .iter()
         .max_by_key(|one| (count(&one["unseal"]), count(&one["all_participants"])))
         .unwrap_or(&Json::Null);
-    let (cause, date) = match base.barrier.seal_cause().map_err(|why| base.fault(&why))? {
+    let (cause, date) = match core.barrier.seal_cause().map_err(|why| core.fault(&why))? {
         SealCause::Start => ("start", None),
         SealCause::Operator(date) => ("seal", date),
         SealCause::Restore(date) => ("restore", Some(date)),
     };
     // An approval also covers the members that are still starting, or whose seal this node has not heard of yet.
     let (replica, unavailable) =
-        (base.barrier.replica().status(), unavailable_nodes(&base.barrier));
+        (core.barrier.replica().status(), unavailable_nodes(&core.barrier));
     let covered = replica.members.iter().filter(|one| {
         sealed.contains(&one.id.0)
             || one.id != replica.node
@@ -76,27 +76,27 @@ fn pending_unseal(
 
 /// Anyone may see it, so it has numbers of shares but no names of their holders.
 pub(crate) async fn pending(host: &dyn CeremonyHost) -> Result<Json, Refusal> {
-    let base = host.base();
-    let has_leader = has_leader(&base.barrier);
-    let config = base.barrier.config().map_err(|why| base.fault(&why))?;
-    let is_usual = has_leader && sealed_nodes(&base.barrier, base.barrier.is_sealed()).is_empty();
+    let core = host.core();
+    let has_leader = has_leader(&core.barrier);
+    let config = core.barrier.config().map_err(|why| core.fault(&why))?;
+    let is_usual = has_leader && sealed_nodes(&core.barrier, core.barrier.is_sealed()).is_empty();
     let mut progress = Vec::new();
     if config.is_some() && !is_usual {
-        progress = host.peer_progress().get(base).await;
+        progress = host.peer_progress().get(core).await;
     }
-    progress.push(own_progress(base)?);
+    progress.push(own_progress(core)?);
     let plans =
         progress.iter().map(|one| &one["recovery"]).filter(|plan| !has_leader && plan.is_object());
-    let status = base.barrier.seal_status().map_err(|why| base.fault(&why))?;
+    let status = core.barrier.seal_status().map_err(|why| core.fault(&why))?;
     let mut pending = Vec::new();
-    let sealed = sealed_nodes(&base.barrier, status.sealed);
+    let sealed = sealed_nodes(&core.barrier, status.sealed);
     if status.initialized && !sealed.is_empty() {
-        pending.push(pending_unseal(base, &sealed, &progress, status.threshold)?);
+        pending.push(pending_unseal(core, &sealed, &progress, status.threshold)?);
     }
     let (mut ended, mut outcomes, mut proposals) = (Vec::new(), Vec::new(), false);
     if !status.sealed {
-        let mut txn = base.begin_local()?;
-        add_open(&base.barrier, &mut txn, &mut pending)?;
+        let mut txn = core.begin_local()?;
+        add_open(&core.barrier, &mut txn, &mut pending)?;
         (outcomes, proposals) = (CeremonyOutcome::latest(&mut txn)?, has_proposals(&mut txn)?);
         let transcripts = txn.transcripts()?;
         let newest = transcripts.iter().rev();
@@ -114,7 +114,7 @@ pub(crate) async fn pending(host: &dyn CeremonyHost) -> Result<Json, Refusal> {
         has_leader,
         pending,
         completed: ended,
-        unavailable_nodes: Some(unavailable_nodes(&base.barrier)),
+        unavailable_nodes: Some(unavailable_nodes(&core.barrier)),
     };
     let mut displayed = json!({
         "cluster_id": cluster,
@@ -126,7 +126,7 @@ pub(crate) async fn pending(host: &dyn CeremonyHost) -> Result<Json, Refusal> {
         "recovery": plans.max_by_key(|plan| (plan["approvals"].as_u64(), plan["node_id"].as_u64())),
     });
     if status.initialized && status.sealed {
-        crate::cluster::clock::show_gap(base, &mut displayed)?;
+        crate::cluster::clock::show_gap(core, &mut displayed)?;
     }
     Ok(response(&facts, displayed))
 }

@@ -5,8 +5,8 @@
 
 use super::transcripts::{describe, describe_verification};
 use super::{commit_ceremony, not_contributed, refused_share};
-use crate::base::Base;
-use crate::base::request::{Request, authenticate};
+use crate::core::Core;
+use crate::core::request::{Request, authenticate};
 use holdfast_barrier::{
     Ceremony, CeremonyKind, Completed, FormatGate, KeyHolder, Participant, Task, Txn, TxnError,
     Verification, discard_next_shares,
@@ -36,7 +36,7 @@ pub(super) struct CeremonyActor {
 
 impl CeremonyActor {
     pub(super) fn of(
-        base: &Base,
+        core: &Core,
         txn: &mut Txn,
         fields: &Fields,
         request: &Request,
@@ -45,7 +45,7 @@ impl CeremonyActor {
         match fields
             .text("key")
             .filter(|key| !key.is_empty())
-            .map(|key| base.barrier.participant_of(key))
+            .map(|key| core.barrier.participant_of(key))
         {
             Some(Ok(share)) => {
                 if txn.supports(FormatGate::HOLDER_PROPOSALS)? {
@@ -59,9 +59,9 @@ impl CeremonyActor {
                 actor.share = Some(Participant { custody_key: None, ..share });
             }
             // It may have been retired since the guard accepted it, and must not count as `sudo` then.
-            Some(Err(why)) if actor.has_proposals => return Err(refused_share(base, why)),
+            Some(Err(why)) if actor.has_proposals => return Err(refused_share(core, why)),
             _ => {
-                actor.operator = authenticate(&mut base.begin_local()?, request)
+                actor.operator = authenticate(&mut core.begin_local()?, request)
                     .ok()
                     .map(|caller| caller.display_name)
             }
@@ -82,7 +82,7 @@ impl CeremonyActor {
     }
 
     /// Otherwise a key could propose its own removal, and discard the approvals of those who join it.
-    fn check_not_a_veto(&self, base: &Base, txn: &mut Txn, own: &Ceremony) -> Result<(), Refusal> {
+    fn check_not_a_veto(&self, core: &Core, txn: &mut Txn, own: &Ceremony) -> Result<(), Refusal> {
         let (Some(holder), Task::Rekey(new)) = (&self.holder, &own.task) else {
             return Ok(());
         };
@@ -92,7 +92,7 @@ impl CeremonyActor {
             known.is_none_or(|(other, _)| !own.is_proposal_of(other))
         };
         if !new.fingerprints.contains(&holder.fingerprint)
-            && base.barrier.ceremony_participants(own).iter().any(is_of_another)
+            && core.barrier.ceremony_participants(own).iter().any(is_of_another)
         {
             let text = "this rekey removes your keys, and another holder has approved it, so only a token with sudo can cancel it. You can still withdraw your approval";
             return Err(Refusal::Invalid(text.to_owned()));
@@ -148,15 +148,15 @@ pub(super) fn supersede(
 
 /// Cancels the open ceremonies of a kind, or if there is no such rekey, the verification.
 pub(super) async fn cancel(
-    base: &Base,
+    core: &Core,
     kind: CeremonyKind,
     fields: &Fields,
     request: &Request,
 ) -> Result<Reply, Refusal> {
     let nonce = fields.text("nonce").filter(|nonce| !nonce.is_empty());
     let mut warning = None;
-    commit_ceremony(base, |txn| {
-        let actor = CeremonyActor::of(base, txn, fields, request)?;
+    commit_ceremony(core, |txn| {
+        let actor = CeremonyActor::of(core, txn, fields, request)?;
         let mut open = Ceremony::open(txn, kind)?;
         let mut verification =
             Verification::find(txn)?.filter(|one| one.required && kind == CeremonyKind::Rekey);
@@ -184,7 +184,7 @@ pub(super) async fn cancel(
                 || actor.holder.as_ref().is_some_and(|holder| one.is_proposal_of(holder))
         });
         for one in &open {
-            actor.check_not_a_veto(base, txn, one)?;
+            actor.check_not_a_veto(core, txn, one)?;
             one.end(txn)?;
             actor.record_end(txn, &describe(one), "cancelled")?;
         }
@@ -205,16 +205,16 @@ pub(super) async fn cancel(
 
 /// Takes the share in `key` out of a ceremony.
 pub(super) async fn withdraw(
-    base: &Base,
+    core: &Core,
     kind: CeremonyKind,
     fields: &Fields,
 ) -> Result<Reply, Refusal> {
     let [nonce, share] = ["nonce", "key"].map(|name| fields.text(name).unwrap_or_default());
-    let nodes = base
+    let nodes = core
         .barrier
         .withdraw(kind, nonce, share)
         .await
-        .map_err(|why| not_contributed(base, why))?;
+        .map_err(|why| not_contributed(core, why))?;
     let unreached = nodes.iter().filter_map(|one| {
         Some(json!({ "node_id": one.node.0, "error": one.state.as_ref().err()? }))
     });

@@ -3,8 +3,8 @@
 use super::proposals::{CeremonyActor, in_status, supersede, with_others};
 use super::{cannot_encrypt, ended, transcripts};
 use super::{check_open, commit_ceremony, contribute, has_first_share, unseal};
-use crate::base::Base;
-use crate::base::request::Request;
+use crate::core::Core;
+use crate::core::request::Request;
 use crate::seal::holders::naming::{NewHolders, intended_set};
 use crate::seal::recipients::{self, ShownShares};
 use holdfast_barrier::{
@@ -20,12 +20,12 @@ const KIND: CeremonyKind = CeremonyKind::Rekey;
 const UNVERIFIED: &str =
     "the new shares of the last rekey are not verified yet; verify them, or cancel it first";
 
-pub(super) fn rekey_status(base: &Base) -> Result<Reply, Refusal> {
-    let mut txn = base.begin_local()?;
+pub(super) fn rekey_status(core: &Core) -> Result<Reply, Refusal> {
+    let mut txn = core.begin_local()?;
     let open = Ceremony::open(&mut txn, KIND)?;
     let verification = Verification::find(&mut txn)?;
     let shown = in_status(&open, verification.as_ref().is_some_and(|one| one.required));
-    Ok(Reply::bare(with_others(shown_rekey(&base.barrier, shown, verification.as_deref()), &open)))
+    Ok(Reply::bare(with_others(shown_rekey(&core.barrier, shown, verification.as_deref()), &open)))
 }
 
 fn shown_rekey(
@@ -64,15 +64,15 @@ fn shown_rekey(
 }
 
 pub(super) async fn start_rekey(
-    base: &Base,
+    core: &Core,
     fields: &Fields,
     request: &Request,
 ) -> Result<Reply, Refusal> {
-    let has_share = has_first_share(base, fields)?;
+    let has_share = has_first_share(core, fields)?;
     let mut started = None;
-    commit_ceremony(base, |txn| {
+    commit_ceremony(core, |txn| {
         let (ceremony, actor) =
-            (requested(txn, fields)?, CeremonyActor::of(base, txn, fields, request)?);
+            (requested(txn, fields)?, CeremonyActor::of(core, txn, fields, request)?);
         if !actor.has_proposals && Verification::find(txn)?.is_some_and(|open| open.required) {
             return Err(Refusal::Invalid(UNVERIFIED.to_owned()));
         }
@@ -82,27 +82,27 @@ pub(super) async fn start_rekey(
     .await?;
     tracing::warn!("rekey started");
     if has_share && let Some(started) = &started {
-        return update_rekey(base, &started.nonce(), fields, request.client.ip()).await;
+        return update_rekey(core, &started.nonce(), fields, request.client.ip()).await;
     }
-    Ok(Reply::bare(shown_rekey(&base.barrier, started.as_ref(), None)))
+    Ok(Reply::bare(shown_rekey(&core.barrier, started.as_ref(), None)))
 }
 
 pub(super) async fn update_rekey(
-    base: &Base,
+    core: &Core,
     nonce: &str,
     fields: &Fields,
     from: Option<IpAddr>,
 ) -> Result<Reply, Refusal> {
-    let contribution = contribute(base, KIND, nonce, fields, from).await?;
+    let contribution = contribute(core, KIND, nonce, fields, from).await?;
     let ceremony = &*contribution.ceremony;
     if !contribution.is_complete() {
-        let shown = shown_rekey(&base.barrier, Some(ceremony), None);
-        check_open(base, ceremony).await?;
+        let shown = shown_rekey(&core.barrier, Some(ceremony), None);
+        check_open(core, ceremony).await?;
         return Ok(Reply::bare(shown));
     }
     let new = new_shares(ceremony).ok_or(Refusal::Internal("ceremony of another kind"))?;
     let named = NewHolders::parse(&ceremony.holders)?;
-    let (made, verification) = replace_shares(base, new, &named, &contribution).await?;
+    let (made, verification) = replace_shares(core, new, &named, &contribution).await?;
     tracing::warn!("new key shares created");
     let mut shown = json!({
         "nonce": ceremony.nonce(),
@@ -125,14 +125,14 @@ pub(super) async fn update_rekey(
 }
 
 async fn replace_shares(
-    base: &Base,
+    core: &Core,
     new: &NewShares,
     named: &NewHolders,
     contribution: &Contribution,
 ) -> Result<(ShownShares, Verification), Refusal> {
     let recipients = recipients::parse_all("pgp_keys", &new.recipients)?;
     let mut result = None;
-    commit_ceremony(base, |txn| {
+    commit_ceremony(core, |txn| {
         if !contribution.conclude(txn)? {
             return Err(ended());
         }
@@ -166,20 +166,20 @@ async fn replace_shares(
     result.ok_or(Refusal::Internal("no new shares"))
 }
 
-pub(super) fn verify_status(base: &Base) -> Result<Reply, Refusal> {
-    let verification = Verification::find(&mut base.begin_local()?)?.ok_or_else(no_verification)?;
+pub(super) fn verify_status(core: &Core) -> Result<Reply, Refusal> {
+    let verification = Verification::find(&mut core.begin_local()?)?.ok_or_else(no_verification)?;
     Ok(Reply::bare(shown_verification(&verification)))
 }
 
 pub(super) async fn restart_verify(
-    base: &Base,
+    core: &Core,
     fields: &Fields,
     request: &Request,
 ) -> Result<Reply, Refusal> {
     let mut shown = Json::Null;
-    commit_ceremony(base, |txn| {
+    commit_ceremony(core, |txn| {
         let verification = Verification::find(txn)?.ok_or_else(no_verification)?;
-        let actor = CeremonyActor::of(base, txn, fields, request)?;
+        let actor = CeremonyActor::of(core, txn, fields, request)?;
         actor.check_may_undo_others()?;
         actor.record_end(txn, &transcripts::describe_verification(&verification), "reset")?;
         shown = shown_verification(&verification.restart(txn)?);
@@ -189,13 +189,13 @@ pub(super) async fn restart_verify(
     Ok(Reply::bare(shown))
 }
 
-pub(super) async fn update_verify(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+pub(super) async fn update_verify(core: &Core, fields: &Fields) -> Result<Reply, Refusal> {
     let share = fields.text("key").unwrap_or_default();
     // Anyone can call this, so it must not cost a quorum round without a valid share.
-    base.barrier.check_share(share).map_err(|why| unseal::refused_share(base, why))?;
+    core.barrier.check_share(share).map_err(|why| unseal::refused_share(core, why))?;
     let nonce = fields.text("nonce").unwrap_or_default();
     let mut shown = Json::Null;
-    commit_ceremony(base, |txn| {
+    commit_ceremony(core, |txn| {
         let verification = Verification::find(txn)?.ok_or_else(no_verification)?;
         if !nonce.is_empty() && nonce != verification.nonce() {
             return Err(Refusal::field(
@@ -218,7 +218,7 @@ pub(super) async fn update_verify(base: &Base, fields: &Fields) -> Result<Reply,
                 transcripts::record_verification(txn, &verification)?;
                 json!({ "nonce": verification.nonce(), "complete": true })
             }
-            Err(RekeyError::Share(why)) => return Err(unseal::refused_share(base, why)),
+            Err(RekeyError::Share(why)) => return Err(unseal::refused_share(core, why)),
             Err(RekeyError::Txn(why)) => return Err(why.into()),
             Err(RekeyError::NoVerification) => return Err(no_verification()),
         };

@@ -1,7 +1,7 @@
 //! `sys/unseal`.
 
-use crate::base::Base;
 use crate::cluster::status::member;
+use crate::core::Core;
 use crate::seal::shown_seal;
 use holdfast_barrier::{Barrier, NodeProgress, NodeSeal, SealStatus, UnsealError};
 use holdfast_contract::{Fields, Refusal, Reply};
@@ -10,13 +10,13 @@ use serde_json::{Value as Json, json};
 use std::net::IpAddr;
 
 pub(crate) async fn unseal(
-    base: &Base,
+    core: &Core,
     fields: &Fields,
     from: Option<IpAddr>,
 ) -> Result<Reply, Refusal> {
-    if base.barrier.replica().is_removed() {
+    if core.barrier.replica().is_removed() {
         // Its shares would never count.
-        let why = base
+        let why = core
             .barrier
             .replica()
             .status()
@@ -27,7 +27,7 @@ pub(crate) async fn unseal(
     let share = fields.text("key");
     let status = if fields.boolean("reset") == Some(true) {
         let share = share.filter(|share| !share.is_empty());
-        base.barrier.reset_attempt(from, share).await
+        core.barrier.reset_attempt(from, share).await
     } else {
         let share =
             share.ok_or_else(|| Refusal::field("key", "is required, unless reset is true"))?;
@@ -40,28 +40,28 @@ pub(crate) async fn unseal(
             .ok_or_else(|| {
                 Refusal::field("nodes", &format!("must be at most {NODES_MAX} node IDs"))
             })?;
-        base.barrier.submit_share_for(share, from, ids).await
+        core.barrier.submit_share_for(share, from, ids).await
     };
-    let status = status.map_err(|why| refused_share(base, why))?;
-    let mut shown = shown_seal(base, &status)?;
+    let status = status.map_err(|why| refused_share(core, why))?;
+    let mut shown = shown_seal(core, &status)?;
     if status.repeated {
         let text = "this share had been given already, and counts once: another holder must give the next one";
         shown["warnings"] = json!([text]);
     }
     if fields.boolean("reset") == Some(true)
         && status.progress > 0
-        && crate::seal::recipients::initialized(base)?.is_named()
+        && crate::seal::recipients::initialized(core)?.is_named()
     {
         shown["warnings"] =
             json!(["the approvals of named key holders stay: each withdraws only their own"]);
     }
-    shown["nodes"] = shown_nodes(&base.barrier, status);
+    shown["nodes"] = shown_nodes(&core.barrier, status);
     Ok(Reply::bare(shown))
 }
 
-pub(crate) fn refused_share(base: &Base, why: UnsealError) -> Refusal {
+pub(crate) fn refused_share(core: &Core, why: UnsealError) -> Refusal {
     match why {
-        UnsealError::Storage(why) => base.fault(&why),
+        UnsealError::Storage(why) => core.fault(&why),
         why => Refusal::Invalid(why.to_string()),
     }
 }

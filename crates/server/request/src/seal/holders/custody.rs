@@ -3,9 +3,9 @@
 use super::naming::{NEEDS_FORMAT, NewHolders, intended_set};
 use super::relay;
 use super::requests::{check_challenge, decoded};
-use crate::base::Base;
-use crate::base::request::Request;
 use crate::cluster::snapshots::schedule;
+use crate::core::Core;
+use crate::core::request::Request;
 use crate::seal::ceremonies::{commit_ceremony, refused_share};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -55,11 +55,11 @@ impl Roster {
         })
     }
 
-    pub(super) fn local(base: &Base) -> Result<Self, Refusal> {
-        match base.begin_local() {
+    pub(super) fn local(core: &Core) -> Result<Self, Refusal> {
+        match core.begin_local() {
             Ok(mut txn) => Self::of(&mut txn),
-            Err(_) if base.barrier.is_sealed() => Ok(Self {
-                config: crate::seal::recipients::initialized(base)?,
+            Err(_) if core.barrier.is_sealed() => Ok(Self {
+                config: crate::seal::recipients::initialized(core)?,
                 custody: None,
                 revived: Vec::new(),
                 open: Vec::new(),
@@ -202,36 +202,36 @@ pub(super) fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal>
 
 /// `sys/ceremonies/prove`.
 pub(crate) async fn prove(
-    base: &Base,
+    core: &Core,
     fields: &Fields,
     request: &Request,
 ) -> Result<Reply, Refusal> {
     let text = |name| fields.text(name).unwrap_or_default();
     let by = if let Some(share) = fields.text("key") {
-        base.barrier.participant_of(share).map_err(|why| refused_share(base, why))?
+        core.barrier.participant_of(share).map_err(|why| refused_share(core, why))?
     } else {
         let challenge = text("challenge");
-        if let Some(reply) = relay::to_issuer(base, challenge, request).await? {
+        if let Some(reply) = relay::to_issuer(core, challenge, request).await? {
             return Ok(reply);
         }
         let share = crate::seal::count(fields, "share")?;
-        let by = verify(base, challenge, text("set_id"), share, text("signature"))?;
-        check_challenge(base, challenge, Some(&format!("{} {share}", text("set_id"))))?;
+        let by = verify(core, challenge, text("set_id"), share, text("signature"))?;
+        check_challenge(core, challenge, Some(&format!("{} {share}", text("set_id"))))?;
         by
     };
-    record(base, by, "share", "share").await?;
-    Ok(Reply::bare(Roster::local(base)?.shown()))
+    record(core, by, "share", "share").await?;
+    Ok(Reply::bare(Roster::local(core)?.shown()))
 }
 
 /// Checks a proof's signature.
 pub(super) fn verify(
-    base: &Base,
+    core: &Core,
     challenge: &str,
     set_id: &str,
     share: u8,
     signature: &str,
 ) -> Result<Participant, Refusal> {
-    let mut txn = base.begin_local()?;
+    let mut txn = core.begin_local()?;
     let config = txn.trusted_seal_config()?;
     let mut sets = config.seals().map(|seal| &seal.shares);
     let set = sets.find(|set| hex::encode(set.set_id()) == set_id);
@@ -253,14 +253,14 @@ pub(super) fn verify(
 
 /// Records a verified proof, made with a key of this kind.
 pub(super) async fn record(
-    base: &Base,
+    core: &Core,
     mut by: Participant,
     key: &str,
     kind: &str,
 ) -> Result<(), Refusal> {
-    let barrier: &Barrier = &base.barrier;
+    let barrier: &Barrier = &core.barrier;
     by.given = Some((barrier.replica().status().node, barrier.environment().wall_ms()));
-    commit_ceremony(base, |txn| {
+    commit_ceremony(core, |txn| {
         if !txn.supports(FormatGate::KEY_HOLDERS)? {
             return Err(Refusal::Invalid(format!("a proof {NEEDS_FORMAT}")));
         }

@@ -4,8 +4,8 @@
 
 use super::OPEN_PATHS;
 use super::webhook::HolderWebhook;
-use crate::base::Base;
-use crate::base::request::Request;
+use crate::core::Core;
+use crate::core::request::Request;
 use crate::seal::ceremonies::own_progress;
 use futures::future::{BoxFuture, join_all};
 use holdfast_barrier::{CommitError, Freshness, challenge_issuer};
@@ -24,7 +24,7 @@ const PROGRESS_WAIT: Duration = Duration::from_secs(1);
 
 /// The node on which a ceremony's request runs.
 pub(crate) trait CeremonyHost: Sync {
-    fn base(&self) -> &Base;
+    fn core(&self) -> &Core;
     fn peer_progress(&self) -> &PeerProgress;
     fn webhook(&self) -> &HolderWebhook;
     /// Where links for key holders lead. No host without keys can choose it.
@@ -50,13 +50,13 @@ enum RelayedAnswer {
 }
 
 async fn ask(
-    base: &Base,
+    core: &Core,
     node: NodeId,
     question: &RelayedQuestion,
     wait: Duration,
 ) -> Result<Json, Refusal> {
     let question = Zeroizing::new(serde_json::to_vec(question).expect("it is JSON"));
-    let answer = base.barrier.relay(node, &question, wait).await.and_then(|bytes| {
+    let answer = core.barrier.relay(node, &question, wait).await.and_then(|bytes| {
         serde_json::from_slice(&bytes).map_err(|_| "its answer is malformed".to_owned())
     });
     let lost = |why| {
@@ -76,12 +76,12 @@ async fn ask(
 
 /// The reply of the node that `field` names; `None` if that is this one.
 pub(crate) async fn to_node(
-    base: &Base,
+    core: &Core,
     field: &str,
     node: Option<NodeId>,
     request: &Request,
 ) -> Result<Option<Reply>, Refusal> {
-    let status = base.barrier.replica().status();
+    let status = core.barrier.replica().status();
     if node == Some(status.node) {
         return Ok(None);
     }
@@ -90,18 +90,18 @@ pub(crate) async fn to_node(
         .ok_or_else(|| Refusal::field(field, "is not that of a node of this cluster"))?;
     let path = request.path.as_str().trim_end_matches('/').to_owned();
     let question = RelayedQuestion::Post(path, request.body.clone(), request.client.address);
-    Ok(Some(Reply::bare(ask(base, node, &question, RELAY_TIME_MAX).await?)))
+    Ok(Some(Reply::bare(ask(core, node, &question, RELAY_TIME_MAX).await?)))
 }
 
 /// The reply of the node that has issued a challenge; `None` if that is this one, and the challenge is valid.
 pub(super) async fn to_issuer(
-    base: &Base,
+    core: &Core,
     challenge: &str,
     request: &Request,
 ) -> Result<Option<Reply>, Refusal> {
-    let relayed = to_node(base, "challenge", challenge_issuer(challenge), request).await?;
+    let relayed = to_node(core, "challenge", challenge_issuer(challenge), request).await?;
     if relayed.is_none() {
-        super::requests::check_challenge(base, challenge, None)?;
+        super::requests::check_challenge(core, challenge, None)?;
     }
     Ok(relayed)
 }
@@ -111,14 +111,14 @@ pub(super) async fn to_issuer(
 pub(crate) struct PeerProgress(tokio::sync::Mutex<(Option<Instant>, Vec<Json>)>);
 
 impl PeerProgress {
-    pub(crate) async fn get(&self, base: &Base) -> Vec<Json> {
+    pub(crate) async fn get(&self, core: &Core) -> Vec<Json> {
         let arrived = Some(Instant::now());
         let mut round = self.0.lock().await;
         if round.0 <= arrived {
-            let (started, status) = (Instant::now(), base.barrier.replica().status());
+            let (started, status) = (Instant::now(), core.barrier.replica().status());
             let others = status.members.iter().filter(|one| one.id != status.node);
             let asked =
-                others.map(|one| ask(base, one.id, &RelayedQuestion::Progress, PROGRESS_WAIT));
+                others.map(|one| ask(core, one.id, &RelayedQuestion::Progress, PROGRESS_WAIT));
             *round = (Some(started), join_all(asked).await.into_iter().flatten().collect());
         }
         round.1.clone()
@@ -128,7 +128,7 @@ impl PeerProgress {
 /// Answers what another node has relayed.
 pub(crate) async fn answer(host: &dyn CeremonyHost, question: &[u8]) -> Vec<u8> {
     let result = match serde_json::from_slice(question) {
-        Ok(RelayedQuestion::Progress) => own_progress(host.base()).map(|mut progress| {
+        Ok(RelayedQuestion::Progress) => own_progress(host.core()).map(|mut progress| {
             progress["called"] = host.webhook().ages();
             progress
         }),
@@ -158,7 +158,7 @@ pub(super) async fn call(
     address: Option<SocketAddr>,
 ) -> Result<Json, Refusal> {
     let mut id = [0; 16];
-    host.base().barrier.environment().fill(&mut id);
+    host.core().barrier.environment().fill(&mut id);
     let incoming = Incoming {
         request_id: hyphenated(id),
         operation,

@@ -3,8 +3,8 @@
 use super::custody::{self, Roster};
 use super::relay;
 use super::status::status;
-use crate::base::Base;
-use crate::base::request::Request;
+use crate::core::Core;
+use crate::core::request::Request;
 use crate::seal::ceremonies::{has_leader, refused_share};
 use crate::seal::holders::relay::CeremonyHost;
 use base64::Engine;
@@ -37,9 +37,9 @@ struct HolderRequest {
 }
 
 /// `sys/ceremonies/challenge`.
-pub(crate) fn challenge(base: &Base) -> Result<Reply, Refusal> {
-    let config = crate::seal::recipients::initialized(base)?;
-    let (challenge, key) = base.barrier.issue_challenge().map_err(|why| base.fault(&why))?;
+pub(crate) fn challenge(core: &Core) -> Result<Reply, Refusal> {
+    let config = crate::seal::recipients::initialized(core)?;
+    let (challenge, key) = core.barrier.issue_challenge().map_err(|why| core.fault(&why))?;
     Ok(Reply::bare(json!({
         "cluster_id": config.cluster.to_string(),
         "cluster_name": config.cluster_name,
@@ -49,13 +49,13 @@ pub(crate) fn challenge(base: &Base) -> Result<Reply, Refusal> {
 }
 
 pub(super) fn check_challenge(
-    base: &Base,
+    core: &Core,
     challenge: &str,
     used_by: Option<&str>,
 ) -> Result<(), Refusal> {
-    let checked = base.barrier.check_challenge(challenge, used_by);
+    let checked = core.barrier.check_challenge(challenge, used_by);
     checked.map_err(|why| match why {
-        ChallengeError::Storage(why) => base.fault(&why),
+        ChallengeError::Storage(why) => core.fault(&why),
         why => Refusal::field("challenge", &why.to_string()),
     })
 }
@@ -69,31 +69,31 @@ pub(crate) async fn answer(
     fields: &Fields,
     request: &Request,
 ) -> Result<Reply, Refusal> {
-    let (base, text) = (host.base(), |name| fields.text(name).unwrap_or_default());
+    let (core, text) = (host.core(), |name| fields.text(name).unwrap_or_default());
     let (challenge, recipient) = (text("challenge"), text("recipient"));
     // Anyone can call this, and parsing a PGP key is expensive.
     let is_short = recipient.len() < 100;
     let key = (is_short.then(|| Recipient::parse(recipient).ok()?.x25519()).flatten())
         .ok_or_else(|| Refusal::field("recipient", "must be an age recipient"))?;
     let message = decoded("message", text("message"))?;
-    if let Some(reply) = relay::to_issuer(base, challenge, request).await? {
+    if let Some(reply) = relay::to_issuer(core, challenge, request).await? {
         return Ok(reply);
     }
-    let roster = Roster::local(base)?;
+    let roster = Roster::local(core)?;
     let cluster = roster.config.cluster.to_string();
     let context = HolderContext::request(&cluster, challenge);
     // Only the owner of a key learns whether it is a holder's.
-    let opened = base
+    let opened = core
         .barrier
         .decrypt_holder_request(&context, &key, &message)
         .map_err(|why| Refusal::field("message", &why.to_string()))?;
     let stranger = "this key belongs to no key holder of this cluster: no rekey has added it yet, or one has replaced it";
     let (_, holder, held) = (roster.config.held_with(recipient).next())
         .ok_or_else(|| Refusal::Invalid(stranger.to_owned()))?;
-    if has_leader(&base.barrier) {
-        let _stale_if_failed = base.barrier.replica().read_index(CATCH_UP).await;
+    if has_leader(&core.barrier) {
+        let _stale_if_failed = core.barrier.replica().read_index(CATCH_UP).await;
     }
-    check_challenge(base, challenge, Some(recipient))?;
+    check_challenge(core, challenge, Some(recipient))?;
     // The parser's error could quote a share.
     let asked: HolderRequest = serde_json::from_slice(&opened)
         .map_err(|_| Refusal::field("message", "is not a request that this node knows"))?;
@@ -105,8 +105,8 @@ pub(crate) async fn answer(
                 .held_with(recipient)
                 .find(|(seal, ..)| hex::encode(seal.shares.set_id()) == asked.set_id);
             let share = own.map_or(holder.share, |(_, holder, _)| holder.share);
-            let by = custody::verify(base, challenge, &asked.set_id, share, &asked.signature)?;
-            custody::record(base, by, recipient, &held.kind).await?;
+            let by = custody::verify(core, challenge, &asked.set_id, share, &asked.signature)?;
+            custody::record(core, by, recipient, &held.kind).await?;
             Json::Null
         }
         _ => use_shares(host, recipient, asked, request.client.address).await?,
@@ -115,7 +115,7 @@ pub(crate) async fn answer(
     status["you"] = json!({ "name": holder.name, "kind": held.kind });
     let reply = json!({ "status": status, "result": result }).to_string();
     let context = HolderContext::reply(&cluster, challenge);
-    let reply = base
+    let reply = core
         .barrier
         .encrypt_holder_reply(&context, &key, reply.as_bytes())
         .map_err(|_| Refusal::Internal("reply to a key holder"))?;
@@ -187,9 +187,9 @@ async fn use_shares(
 ) -> Result<Json, Refusal> {
     let (operation, mut path, id_field) = route(&asked.action, &asked.kind)?;
     for share in std::iter::once(&asked.share).chain(&asked.other_share) {
-        host.base().barrier.check_share(share).map_err(|why| refused_share(host.base(), why))?;
+        host.core().barrier.check_share(share).map_err(|why| refused_share(host.core(), why))?;
     }
-    let last_seal = host.base().barrier.last_seal();
+    let last_seal = host.core().barrier.last_seal();
     let mut body = match asked.action.as_str() {
         "start" | "transcripts" => asked.parameters,
         _ => bound_fields(&status(host, recipient).await?, &asked, id_field)?,
@@ -203,7 +203,7 @@ async fn use_shares(
     let has_ended = operation == Operation::Delete
         || result["complete"] == true
         || result["recovered"] == true
-        || host.base().barrier.last_seal() != last_seal;
+        || host.core().barrier.last_seal() != last_seal;
     if let Some(share) = asked.other_share.filter(|_| !has_ended) {
         if asked.action == "start" {
             path = route("approve", &asked.kind)?.1;

@@ -13,15 +13,15 @@ use serde_json::{Value as Json, json};
 /// `sys/ceremonies` with names, and with what is encrypted to this key.
 pub(super) async fn status(host: &dyn CeremonyHost, recipient: &str) -> Result<Json, Refusal> {
     let mut status = pending(host).await?;
-    let roster = Roster::local(host.base())?;
-    let last_seal = host.base().barrier.last_seal().map_err(|why| host.base().fault(&why))?;
+    let roster = Roster::local(host.core())?;
+    let last_seal = host.core().barrier.last_seal().map_err(|why| host.core().fault(&why))?;
     let format = host
-        .base()
+        .core()
         .barrier
         .replica()
         .view()
         .and_then(|view| view.format())
-        .map_err(|why| host.base().fault(&why))?;
+        .map_err(|why| host.core().fault(&why))?;
     let plan = status["recovery"].clone();
     let open = status["pending"].as_array_mut().expect("it is a list");
     if !plan.is_null() {
@@ -48,7 +48,7 @@ pub(super) async fn status(host: &dyn CeremonyHost, recipient: &str) -> Result<J
         add_names(&roster, recipient, one);
     }
     if status["sealed"] == false {
-        let outcomes = CeremonyOutcome::latest(&mut host.base().begin_local()?)?;
+        let outcomes = CeremonyOutcome::latest(&mut host.core().begin_local()?)?;
         status["outcomes"] = outcomes.iter().map(|one| one.shown(true)).collect();
     }
     let shares = roster.config.held_with(recipient).map(|(seal, holder, key)| {

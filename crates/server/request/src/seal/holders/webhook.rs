@@ -107,21 +107,21 @@ impl HolderWebhook {
 }
 
 async fn send(host: &dyn CeremonyHost, call: &HolderCall) -> Result<(), String> {
-    let (base, webhook) = (host.base(), host.webhook());
-    let config = base.barrier.config().map_err(|why| why.to_string())?;
+    let (core, webhook) = (host.core(), host.webhook());
+    let config = core.barrier.config().map_err(|why| why.to_string())?;
     let body = call.body(
         config.as_ref().map_or("", |config| &config.cluster_name),
         host.holder_address().as_deref(),
     );
     let sent =
-        base.asker(NamespaceId::ROOT, Purpose::Other).scope(Box::pin(webhook.post(&body))).await;
+        core.asker(NamespaceId::ROOT, Purpose::Other).scope(Box::pin(webhook.post(&body))).await;
     *webhook.error.lock() = sent.clone().err();
     sent
 }
 
 /// `sys/ceremonies/test-webhook`.
 pub(crate) async fn test(host: &dyn CeremonyHost) -> Result<Reply, Refusal> {
-    let node = host.base().barrier.replica().status().node.0;
+    let node = host.core().barrier.replica().status().node.0;
     if host.webhook().settings.webhook_url_file.is_none() {
         return Err(Refusal::Invalid(format!(
             "node {node} has no webhook: set holders.webhook_url_file in its configuration, and restart it"
@@ -136,7 +136,7 @@ pub(crate) async fn run(host: &dyn CeremonyHost) {
     *host.webhook().error.lock() = host.webhook().settings.webhook_problem();
     let mut caller = HolderCaller {
         host,
-        started_ms: host.base().barrier.environment().wall_ms(),
+        started_ms: host.core().barrier.environment().wall_ms(),
         due: BTreeMap::new(),
         owes_all_clear: false,
     };
@@ -166,7 +166,7 @@ struct HolderCaller<'a> {
 
 impl HolderCaller<'_> {
     async fn round(&mut self) -> Result<(), Refusal> {
-        let replica = self.host.base().barrier.replica();
+        let replica = self.host.core().barrier.replica();
         let status = replica.status();
         if replica.is_removed()
             || status.members.iter().any(|one| one.id == status.node && one.quarantined)
@@ -199,9 +199,9 @@ impl HolderCaller<'_> {
     }
 
     fn calls(&mut self, state: &Json, members: usize) -> Result<Vec<HolderCall>, Refusal> {
-        let (base, webhook) = (self.host.base(), self.host.webhook());
+        let (core, webhook) = (self.host.core(), self.host.webhook());
         let list = |name: &str| state[name].as_array().into_iter().flatten();
-        let since_ms = base.barrier.environment().wall_ms().saturating_sub(OUTCOME_AGE_MS_MAX);
+        let since_ms = core.barrier.environment().wall_ms().saturating_sub(OUTCOME_AGE_MS_MAX);
         let since = rfc3339(Date::from_unix_ms(since_ms.max(self.started_ms)));
         let mut calls: Vec<_> = list("outcomes")
             .rev()
@@ -226,13 +226,13 @@ impl HolderCaller<'_> {
             calls.push(HolderCall::pending(&json!("recover"), &plan["plan"], plan));
         }
         if let Some(one) = unseal.first() {
-            let last_seal = base.barrier.last_seal().map_err(|why| base.fault(&why))?;
+            let last_seal = core.barrier.last_seal().map_err(|why| core.fault(&why))?;
             let is_outage = one["nodes"].as_array().is_some_and(|nodes| nodes.len() >= members);
             calls.push(HolderCall::sealed(
                 one,
                 last_seal,
                 is_outage,
-                base.barrier.has_seals() || webhook.unseals_from_peers,
+                core.barrier.has_seals() || webhook.unseals_from_peers,
             ));
             webhook.sent.lock().remove(UNSEALED);
         } else if state["sealed"] == false {
@@ -245,7 +245,7 @@ impl HolderCaller<'_> {
             );
         }
         if state["sealed"] == false {
-            calls.extend(HolderCall::proofs(&Roster::local(base)?));
+            calls.extend(HolderCall::proofs(&Roster::local(core)?));
         }
         Ok(calls)
     }
@@ -253,7 +253,7 @@ impl HolderCaller<'_> {
     /// Returns how long to wait if the message is still unsent.
     async fn deliver(&self, call: &HolderCall) -> Duration {
         let (peers, webhook) =
-            (self.host.peer_progress().get(self.host.base()).await, self.host.webhook());
+            (self.host.peer_progress().get(self.host.core()).await, self.host.webhook());
         let ages = peers.iter().filter_map(|peer| peer["called"][&call.key].as_u64());
         if let Some(age) = ages.map(Duration::from_secs).min().filter(|age| *age < call.repeat) {
             // Until then, the peer's request can still fail.

@@ -7,7 +7,7 @@
 
 pub(crate) mod routes;
 
-use crate::base::transactions::DEADLINE;
+use crate::core::transactions::DEADLINE;
 use holdfast_barrier::{Barrier, CommitError, Name, Reencrypted, Stored, Txn, TxnError};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_types::{Class, NamespaceId};

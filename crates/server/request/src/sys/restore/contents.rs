@@ -1,9 +1,9 @@
 //! Lists the namespaces, mounts and policies of a snapshot.
 
 use crate::background::retained;
-use crate::base::Base;
 use crate::cluster::snapshots::loaded::not_opened;
 use crate::cluster::snapshots::{Snapshots, blocking};
+use crate::core::Core;
 use holdfast_access::policies;
 use holdfast_barrier::Txn;
 use holdfast_barrier::snapshot::OpenSnapshot;
@@ -12,12 +12,12 @@ use serde_json::{Value as Json, json};
 
 pub(crate) async fn list(
     snapshots: &Snapshots,
-    base: &Base,
+    core: &Core,
     client: &Client,
 ) -> Result<Reply, Refusal> {
-    let file = snapshots.receive_open(&base.barrier, client).await?;
-    let mut saved = base.barrier.begin_in_whole(&file).map_err(not_opened)?;
-    let is_retired = base.begin_local()?.has_other_audit_key(&saved);
+    let file = snapshots.receive_open(&core.barrier, client).await?;
+    let mut saved = core.barrier.begin_in_whole(&file).map_err(not_opened)?;
+    let is_retired = core.begin_local()?.has_other_audit_key(&saved);
     blocking(move || {
         let mut all = namespaces::with_root(&mut saved)?;
         all.sort_by(|a, b| a.path.cmp(&b.path));

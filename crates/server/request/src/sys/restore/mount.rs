@@ -6,8 +6,8 @@
 use super::{check_denial, is_dry_run, missing, split, split_target};
 use crate::background::removal;
 use crate::background::retained::{self, CopyPosition, RetainedMount};
-use crate::base::{mount_copies, outbound};
 use crate::cluster::snapshots::loaded;
+use crate::core::{mount_copies, outbound};
 use crate::sys::deleted_mounts::check_target;
 use crate::sys::remount;
 use holdfast_barrier::snapshot::OpenSnapshot;

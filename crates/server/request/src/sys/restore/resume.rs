@@ -2,7 +2,7 @@
 
 use super::{check_denial, check_unlocked, is_dry_run, split};
 use crate::background::{jobs, retained};
-use crate::base::{migration, mount_copies};
+use crate::core::{migration, mount_copies};
 use crate::sys::remount;
 use holdfast_barrier::{FormatGate, Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::{

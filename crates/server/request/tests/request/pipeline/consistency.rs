@@ -333,10 +333,12 @@ pub(crate) async fn metrics(cluster: &TestCluster) -> String {
 /// Every request allocates, moves and wipes its future. Box a new branch that is large and rare.
 #[test]
 fn future_of_a_request_is_small() {
-    fn size<'a, F>(_: fn(&'a holdfast_request::Core, holdfast_contract::Incoming) -> F) -> usize {
+    fn size<'a, F>(
+        _: fn(&'a holdfast_request::NodeService, holdfast_contract::Incoming) -> F,
+    ) -> usize {
         size_of::<F>()
     }
-    let bytes = size(holdfast_request::Core::handle);
+    let bytes = size(holdfast_request::NodeService::handle);
     assert!(bytes <= 6 << 10, "{bytes} bytes");
 }
 

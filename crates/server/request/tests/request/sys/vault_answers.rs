@@ -137,8 +137,8 @@ async fn absolute_audit_paths_stay_in_allowed_directories() {
     let cluster = TestCluster::open().await;
     let root = &cluster.root;
     let [own, logs, outside, second] = [(); 4].map(|()| tempfile::tempdir().unwrap());
-    let core = cluster.node_in(&own).await.0;
-    let node = Node(core.with_audit_directories(vec![logs.path().to_owned()]));
+    let service = cluster.node_in(&own).await.0;
+    let node = Node(service.with_audit_directories(vec![logs.path().to_owned()]));
     std::os::unix::fs::symlink(outside.path(), logs.path().join("folder")).unwrap();
     std::os::unix::fs::symlink(outside.path().join("a"), logs.path().join("link")).unwrap();
     let enable = |file: std::path::PathBuf| {

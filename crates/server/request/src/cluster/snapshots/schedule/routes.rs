@@ -211,7 +211,7 @@ fn read_status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> 
     } else if schedule.is_paused(ctx.txn) {
         status.error = "paused, because a snapshot was restored: set the schedule again, or run `holdfast operator snapshot schedule resume`".to_owned();
     } else if ctx.txn.is_outbound_paused()? {
-        crate::base::outbound::PAUSED.clone_into(&mut status.error);
+        crate::core::outbound::PAUSED.clone_into(&mut status.error);
     }
     let calendar = ctx.txn.calendar().clone();
     let time = |ms: u64| match ms {

@@ -47,7 +47,7 @@ pub struct NodeInfo {
 }
 
 /// The parts of a node that belong to no feature.
-pub(crate) struct Base {
+pub(crate) struct Core {
     pub(crate) barrier: Arc<Barrier>,
     pub(crate) info: NodeInfo,
     pub(crate) metrics: Metrics,
@@ -65,7 +65,7 @@ pub(crate) struct Base {
     step_locks: shared_step::StepLocks,
 }
 
-impl Base {
+impl Core {
     pub(crate) fn new(barrier: Arc<Barrier>, info: NodeInfo, kinds: Kinds) -> Self {
         let wait_limits = WaitLimits::default();
         Self {

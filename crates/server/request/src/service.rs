@@ -1,11 +1,7 @@
-//! [`Core`] owns the state of all features of a node, and gives each the parts that it needs.
+//! [`NodeService`] owns the state of all features of a node, and gives each the parts that it needs.
 
 use crate::background::read_times::ReadTimes;
 use crate::background::{failures, leader};
-use crate::base::fair_queue::FairQueue;
-use crate::base::load::Load;
-use crate::base::waiting::WaitLimits;
-use crate::base::{Base, NodeInfo};
 use crate::cluster::gameday::injector::FaultInjector;
 use crate::cluster::members::ca_follower::{self, NodeTrust};
 use crate::cluster::members::{self, Authority, Observed, authority, carried, restored_ca};
@@ -13,6 +9,10 @@ use crate::cluster::own_state::{Certificates, OwnState, SettingsReport, StartSet
 use crate::cluster::settings::{self, SettingsRevision};
 use crate::cluster::snapshots::destination::BackupDestination;
 use crate::cluster::snapshots::{Snapshots, download, restored};
+use crate::core::fair_queue::FairQueue;
+use crate::core::load::Load;
+use crate::core::waiting::WaitLimits;
+use crate::core::{Core, NodeInfo};
 use crate::features::anomalies::Accesses;
 use crate::features::audit_search;
 use crate::features::events::Feed;
@@ -39,11 +39,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// One node above the barrier: it answers requests ([`Core::handle`]) and does background work.
+/// One node above the barrier: it answers requests ([`NodeService::handle`]) and does background work.
 ///
 /// Its fields outlive a restore. What is derived from the state belongs to a [`holdfast_barrier::Unseal`].
-pub struct Core {
-    pub(crate) base: Base,
+pub struct NodeService {
+    pub(crate) core: Core,
     pub(crate) accesses: Accesses,
     pub(crate) devices: Devices,
     pub(crate) faults: Arc<FaultInjector>,
@@ -62,14 +62,14 @@ pub struct Core {
     pub(crate) set_trace_parent: fn(&tracing::Span, &str),
 }
 
-impl Core {
+impl NodeService {
     /// A node with all secrets engines and auth methods.
     #[must_use]
     pub fn new(barrier: Arc<Barrier>, info: NodeInfo) -> Self {
         Self::with_kinds(barrier, info, &[])
     }
 
-    /// Like [`Core::new`], with additional kinds, for tests.
+    /// Like [`NodeService::new`], with additional kinds, for tests.
     #[must_use]
     pub fn with_kinds(barrier: Arc<Barrier>, info: NodeInfo, more: &[&'static Kind]) -> Self {
         let builtin = [&sys::SYSTEM, &holdfast_access::TOKENS, &holdfast_identity::IDENTITY];
@@ -92,7 +92,7 @@ impl Core {
             process: None,
             snapshots: Snapshots::new(info.snapshot_directory.clone()),
             set_trace_parent: |_, _| {},
-            base: Base::new(barrier, info, kinds),
+            core: Core::new(barrier, info, kinds),
         }
     }
 
@@ -119,29 +119,29 @@ impl Core {
 
     /// Whose turn a request takes. It reads no state.
     #[must_use]
-    pub fn tenant_of(&self, namespace: &str, path: &str) -> crate::base::tenants::Tenant {
-        self.base.tenants.of(namespace, path)
+    pub fn tenant_of(&self, namespace: &str, path: &str) -> crate::core::tenants::Tenant {
+        self.core.tenants.of(namespace, path)
     }
 
     /// Lets engines use keys in the node's HSMs.
     #[must_use]
     pub fn with_modules(mut self, modules: Arc<dyn KeyModules>) -> Self {
-        self.base.modules = modules;
+        self.core.modules = modules;
         self
     }
 
     /// Applies the node's configuration.
     #[must_use]
     pub fn with_settings(mut self, settings: NodeSettings, outbound: Rules) -> Self {
-        self.base.settings = settings;
-        self.base.outbound = Arc::new(outbound);
+        self.core.settings = settings;
+        self.core.outbound = Arc::new(outbound);
         self
     }
 
     /// Also exports metrics under Vault's names.
     #[must_use]
     pub fn with_vault_metrics(mut self, is_on: bool) -> Self {
-        self.base.metrics.vault = is_on.then(Box::default);
+        self.core.metrics.vault = is_on.then(Box::default);
         self
     }
 
@@ -156,15 +156,15 @@ impl Core {
     /// Sets the limits of slow work.
     #[must_use]
     pub fn with_wait_limits(mut self, limits: WaitLimits) -> Self {
-        self.base.wait_limits = limits;
-        self.base.waiting = FairQueue::new(limits.requests);
+        self.core.wait_limits = limits;
+        self.core.waiting = FairQueue::new(limits.requests);
         self
     }
 
     /// Lets the root namespace run the registered plugins in this directory.
     #[must_use]
     pub fn with_plugins(mut self, directory: Option<PathBuf>) -> Self {
-        self.base.plugins = crate::base::outbound::plugins(&self.base.barrier, directory);
+        self.core.plugins = crate::core::outbound::plugins(&self.core.barrier, directory);
         self
     }
 
@@ -199,7 +199,7 @@ impl Core {
     /// The node's barrier.
     #[must_use]
     pub fn barrier(&self) -> &Barrier {
-        &self.base.barrier
+        &self.core.barrier
     }
 
     /// The faults of game days.
@@ -211,30 +211,30 @@ impl Core {
     /// The kinds of mounts, with their routes.
     #[must_use]
     pub const fn kinds(&self) -> &Kinds {
-        &self.base.kinds
+        &self.core.kinds
     }
 
     /// The load metrics, which the node's listener updates.
     #[must_use]
     pub const fn load(&self) -> &Load {
-        &self.base.metrics.load
+        &self.core.metrics.load
     }
 
     /// The CORS settings in the local state; `None` if CORS is disabled or the node is sealed.
     #[must_use]
     pub fn cors(&self) -> Option<Arc<Cors>> {
-        Cors::load(&mut self.base.begin_local().ok()?).ok()?
+        Cors::load(&mut self.core.begin_local().ok()?).ok()?
     }
 
     /// The web UI's custom headers in the local state; `None` also while the node is sealed.
     #[must_use]
     pub fn ui_headers(&self) -> Option<Arc<UiHeaders>> {
-        UiHeaders::load(&mut self.base.begin_local().ok()?).ok()?
+        UiHeaders::load(&mut self.core.begin_local().ok()?).ok()?
     }
 
     /// Adds this node's version to `sys/version-history`, unless it is there.
     pub async fn record_version(&self) -> Result<(), Refusal> {
-        versions::record(&self.base).await
+        versions::record(&self.core).await
     }
 
     /// Reports when this node's certificates expire.
@@ -262,7 +262,7 @@ impl Core {
         &self,
         copy: &SettingsRevision,
     ) -> Result<SettingsRevision, Refusal> {
-        settings::follow(&self.base, copy).await
+        settings::follow(&self.core, copy).await
     }
 
     /// Reports the settings that this node applies, and the state of its configuration file.
@@ -275,24 +275,24 @@ impl Core {
         *self.own_state.offered_authority.lock().await = Some(authority);
     }
 
-    /// The cross-certificates that [`Core::certify_node`] appends after disaster recovery, in PEM.
+    /// The cross-certificates that [`NodeService::certify_node`] appends after disaster recovery, in PEM.
     pub fn cross_certificates(&self) -> Result<String, Refusal> {
-        restored_ca::cross_certificates(&self.base)
+        restored_ca::cross_certificates(&self.core)
     }
 
-    /// The certificate of the CA that [`Core::certify_node`] uses, in PEM.
+    /// The certificate of the CA that [`NodeService::certify_node`] uses, in PEM.
     pub fn issuing_ca(&self) -> Result<String, Refusal> {
-        members::authority_certificate(&mut self.base.begin_local()?)
+        members::authority_certificate(&mut self.core.begin_local()?)
     }
 
     /// Does this node's part of a change of the cluster CA.
     pub async fn follow_ca(&self, files: &mut dyn NodeTrust) -> Result<(), Refusal> {
-        Box::pin(ca_follower::follow(&self.base, files)).await
+        Box::pin(ca_follower::follow(&self.core, files)).await
     }
 
     /// Stores the cluster CA that this node trusts, unless it is stored already.
     pub async fn store_authority(&self, authority: &Authority) -> Result<(), Refusal> {
-        authority::store_authority(&self.base, &self.own_state, authority).await?;
+        authority::store_authority(&self.core, &self.own_state, authority).await?;
         // An offer that is left would later undo a replacement of the CA.
         *self.own_state.offered_authority.lock().await = None;
         Ok(())
@@ -306,39 +306,39 @@ impl Core {
         names: &[String],
         validity: Duration,
     ) -> Result<Option<String>, Refusal> {
-        authority::certify_node(&self.base, request_pem, node, names, validity)
+        authority::certify_node(&self.core, request_pem, node, names, validity)
     }
 
     /// After a restore, restores the cluster's membership data.
     pub async fn restore_members(&self, trusted_pem: &str) -> Result<(), Refusal> {
-        carried::restore_members(&self.base, &self.own_state, trusted_pem).await
+        carried::restore_members(&self.core, &self.own_state, trusted_pem).await
     }
 }
 
 /// The background loops. They never return. Those with `leads` act only while it returns true.
-impl Core {
+impl NodeService {
     /// Runs a loop, and restarts it after a panic.
     pub async fn supervise<F: Future<Output = ()>>(
         &self,
         name: &'static str,
         start: impl Fn() -> F,
     ) {
-        failures::supervise(&self.base, name, start).await;
+        failures::supervise(&self.core, name, start).await;
     }
 
     /// Expires tokens and leases, runs jobs, syncs secrets, and rotates the keyring.
     pub async fn run_leader(&self, leads: impl Fn() -> bool + Send + Sync) {
-        leader::run_leader(&self.base, leads).await;
+        leader::run_leader(&self.core, leads).await;
     }
 
     /// Saves scheduled snapshots and continuous backups.
     pub async fn run_snapshots(&self, leads: impl Fn() -> bool + Send + Sync) {
-        self.snapshots.run_snapshots(&self.base, leads).await;
+        self.snapshots.run_snapshots(&self.core, leads).await;
     }
 
     /// Promotes and removes members.
     pub async fn run_autopilot(&self, leads: impl Fn() -> bool + Send) {
-        members::run_autopilot(&self.base, &self.observed, leads).await;
+        members::run_autopilot(&self.core, &self.observed, leads).await;
     }
 
     /// Probes all nodes every minute, for the metrics.
@@ -370,22 +370,22 @@ impl Core {
 
     /// Stores when secrets were last read.
     pub async fn run_read_times(&self) {
-        let start = || ReadTimes::run_read_times(&self.base);
+        let start = || ReadTimes::run_read_times(&self.core);
         self.barrier().during_each_unseal(start).await;
     }
 
     /// Detects anomalies in reads.
     pub async fn run_unusual_access(&self) {
-        let start = || self.accesses.run_unusual_access(&self.base);
+        let start = || self.accesses.run_unusual_access(&self.core);
         self.barrier().during_each_unseal(start).await;
     }
 }
 
 /// Single rounds of those loops, for tests and the simulator.
-impl Core {
+impl NodeService {
     /// Does the leader's due work and waits for it. Returns whether anything was due.
     pub async fn leader_round(&self) -> Result<bool, Refusal> {
-        leader::leader_round(&self.base).await
+        leader::leader_round(&self.core).await
     }
 
     /// Does all due work on the keyring, without pauses.
@@ -395,29 +395,29 @@ impl Core {
 
     /// Makes all jobs due, if a snapshot was restored since this was last done.
     pub async fn run_jobs_after_restore(&self) -> Result<(), Refusal> {
-        restored::run_jobs_after_restore(&self.base).await
+        restored::run_jobs_after_restore(&self.core).await
     }
 
     /// Counts the secrets of all engines for the metrics.
     pub async fn count_secrets(&self) -> Result<(), Refusal> {
         let inventory = self.barrier().memory::<Inventory>();
-        inventory.count_secrets(&self.base).await
+        inventory.count_secrets(&self.core).await
     }
 
     /// Stores the times of all reads since the last call.
     pub async fn write_read_times(&self) -> Result<(), Refusal> {
-        ReadTimes::write_read_times(&self.base).await
+        ReadTimes::write_read_times(&self.core).await
     }
 
     /// Checks all reads since the last call for anomalies.
     pub async fn compare_accesses(&self) -> Result<(), Refusal> {
-        self.accesses.compare_accesses(&self.base).await
+        self.accesses.compare_accesses(&self.core).await
     }
 }
 
-impl CeremonyHost for Core {
-    fn base(&self) -> &Base {
-        &self.base
+impl CeremonyHost for NodeService {
+    fn core(&self) -> &Core {
+        &self.core
     }
 
     fn peer_progress(&self) -> &PeerProgress {
@@ -429,7 +429,7 @@ impl CeremonyHost for Core {
     }
 
     fn holder_address(&self) -> Option<String> {
-        let stored = self.base.begin_local().and_then(|mut txn| settings::current(&mut txn));
+        let stored = self.core.begin_local().and_then(|mut txn| settings::current(&mut txn));
         let address = stored.map_or_else(
             |_| self.own_state.report.lock().holder_address.clone(),
             |stored| stored.holder_address,
@@ -444,7 +444,7 @@ impl CeremonyHost for Core {
     }
 }
 
-impl PeerHandler for Core {
+impl PeerHandler for NodeService {
     fn handle(&self, _from: NodeId, question: Vec<u8>) -> BoxFuture<'_, Vec<u8>> {
         Box::pin(async move {
             match question.strip_prefix(RELAYED) {

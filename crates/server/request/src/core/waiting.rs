@@ -3,7 +3,7 @@
 //! A request that comes here gives up its slot in the listener, so that it delays no quick request. It counts toward
 //! [`WaitLimits::requests`] instead, until it is answered.
 
-use super::Base;
+use super::Core;
 use super::fair_queue::{LanePermits, LaneTicket, QueueShare};
 use super::transactions::Attempts;
 use holdfast_contract::{Client, Purpose, Refusal, network};
@@ -109,7 +109,7 @@ impl From<GaveUp> for Refusal {
     }
 }
 
-impl Base {
+impl Core {
     /// Takes a place in a lane, in exchange for the client's slot.
     pub(super) fn join_lane(
         &self,

@@ -4,7 +4,7 @@ use super::contention::Contention;
 use super::fair_queue::LaneTicket;
 use super::tenants::Tenant;
 use super::waiting::WaitLane;
-use super::{Base, migration, outbound};
+use super::{Core, migration, outbound};
 use futures::TryFutureExt as _;
 use holdfast_barrier::{
     BeginError, ClockStatus, CommitError, Committed, Contended, Freshness, Txn, TxnError,
@@ -41,7 +41,7 @@ pub(crate) struct Attempts {
     pub(super) has_read_index: bool,
     /// When the cluster must have answered.
     pub(crate) deadline: Instant,
-    /// See [`Base::wait_until`].
+    /// See [`Core::wait_until`].
     pub(super) wait_until: Option<Instant>,
     /// It waits only until the log has this index, after which its `Idempotency-Key` is too old.
     pub(crate) last_index: u64,
@@ -89,7 +89,7 @@ impl Attempts {
     }
 }
 
-impl Base {
+impl Core {
     /// Begins the transaction of the next attempt.
     pub(crate) async fn begin_attempt(&self, attempts: &mut Attempts) -> Result<Txn, Refusal> {
         let is_recent = |age_ms| age_ms <= WRITE_AGE_MS_MAX;
@@ -218,7 +218,7 @@ impl Base {
         self.until_committed_for(&self.own_client, Priority::Normal, namespace, mount, work).await
     }
 
-    /// Like [`Base::until_committed`], as a part of a client's request.
+    /// Like [`Core::until_committed`], as a part of a client's request.
     pub(crate) async fn until_committed_for(
         &self,
         client: &Client,

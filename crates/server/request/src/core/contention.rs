@@ -7,7 +7,7 @@
 //!
 //! Invariant: a request holds no key during a lookup, and no reservation while it waits.
 
-use super::Base;
+use super::Core;
 use super::transactions::{Attempts, DEADLINE};
 use super::waiting::{GaveUp, WaitLane};
 use futures::FutureExt as _;
@@ -43,7 +43,7 @@ impl Attempts {
     }
 }
 
-impl Base {
+impl Core {
     /// Commits a transaction, unless it is another's turn.
     pub(super) fn commit_in_turn<'a>(
         &'a self,

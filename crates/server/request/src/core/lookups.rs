@@ -1,6 +1,6 @@
 //! Runs lookups when it is their turn.
 
-use super::Base;
+use super::Core;
 use super::fair_queue::LaneTicket;
 use super::transactions::{Attempts, DEADLINE};
 use super::waiting::{GaveUp, WaitLane};
@@ -24,7 +24,7 @@ const LANES_PER_MOUNT: u64 = 8;
 /// token may have been revoked meanwhile, or its user locked out.
 const RECHECK_AFTER: Duration = Duration::from_millis(250);
 
-impl Base {
+impl Core {
     /// Runs the lookup that the last evaluation requested, without holding a transaction.
     pub(crate) async fn look_up(
         &self,

@@ -1,6 +1,6 @@
 //! Runs the [`SharedStep`]s of a mount one at a time, so that those that have waited find their work done.
 
-use super::Base;
+use super::Core;
 use super::transactions::DEADLINE;
 use holdfast_contract::{Refusal, SharedStep, mounts};
 use holdfast_machine::Priority;
@@ -9,7 +9,7 @@ use holdfast_types::{MountId, NamespaceId};
 /// Mounts are spread over these locks. They only save work: steps that overlap conflict.
 pub(super) type StepLocks = [tokio::sync::Mutex<()>; 32];
 
-impl Base {
+impl Core {
     /// Returns when the work is committed, with its warning.
     pub(crate) async fn run_shared_step(
         &self,

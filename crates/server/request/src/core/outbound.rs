@@ -7,7 +7,7 @@
 //!
 //! Work that waits stays due and commits nothing, so it uses up no retries.
 
-use super::Base;
+use super::Core;
 use holdfast_barrier::{Barrier, Name, Stored, Txn, TxnError};
 use holdfast_connectors::database::plugin::Plugins;
 use holdfast_connectors::outbound::{Asker, Trust};
@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 pub(crate) const PAUSED: &str = "outgoing work is paused, because the snapshot of another cluster was restored; when that cluster is out of service, run `holdfast operator resume` (compatibility.resume_after_restore in the node configuration restores without this pause)";
 
-impl Base {
+impl Core {
     /// The scope for connections of a namespace.
     pub(crate) fn asker(&self, namespace: NamespaceId, purpose: Purpose) -> Asker {
         let trust = match purpose {
