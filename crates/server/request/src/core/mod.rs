@@ -14,6 +14,7 @@ pub(crate) mod mount_retention;
 pub(crate) mod outbound;
 pub(crate) mod own_token;
 pub(crate) mod request;
+pub(crate) mod restore_gate;
 mod shared_step;
 pub(crate) mod shedding;
 pub(crate) mod suspension;

@@ -33,9 +33,9 @@ mod evaluate;
 mod freshness;
 mod steps;
 
-use crate::cluster::members::carried;
 use crate::core::metrics::{self, Counted};
 use crate::core::request::Request;
+use crate::core::restore_gate;
 use crate::core::transactions::Attempts;
 use crate::service::NodeService;
 use actions::NodeRoute;
@@ -437,9 +437,9 @@ impl NodeService {
             Err(Refusal::Unavailable(_)) if state.local_state == LocalState::WithoutLeader => {
                 (self.core.begin(Freshness::Stale, left).await?, false)
             }
-            Ok(txn) if carried::is_awaited(&txn) => {
+            Ok(txn) if restore_gate::is_awaited(&txn) => {
                 drop(txn);
-                Box::pin(carried::wait(&self.core)).await;
+                Box::pin(restore_gate::wait(&self.core)).await;
                 (self.core.begin(attempts.fresh, attempts.left()).await?, true)
             }
             begun => (begun?, true),

@@ -82,7 +82,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         wrapping::routes::ROUTES,
         remount::ROUTES,
         restore::ROUTES,
-        snapshots::follow_ups::ROUTES,
+        restore::status::ROUTES,
         kv::ROUTES,
         snapshots::resume::ROUTES,
         migration::ROUTES,

@@ -1,8 +1,9 @@
 //! The cluster CA, stored as an encrypted record: only unsealed nodes can issue certificates.
 
-use super::{carried, restored_ca};
+use super::restored_ca;
 use crate::cluster::own_state::OwnState;
 use crate::core::Core;
+use crate::core::restore_gate;
 use holdfast_barrier::{BeginError, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_transport::{AuthorityError, CertificateRequest, ClusterAuthority};
@@ -33,7 +34,7 @@ fn name() -> Name {
 }
 
 pub(super) fn load(txn: &mut Txn) -> Result<Option<Arc<Authority>>, Refusal> {
-    carried::check(txn)?;
+    restore_gate::check(txn)?;
     Ok(find(txn)?)
 }
 

@@ -10,10 +10,10 @@
 //! neither add a CA nor confirm for a member.
 
 use super::authority::{self, Authority};
-use super::{carried, invitations, restored_ca};
+use super::{invitations, restored_ca};
 use crate::cluster::own_state::OwnState;
 use crate::cluster::snapshots::schedule;
-use crate::core::Core;
+use crate::core::{Core, restore_gate};
 use holdfast_barrier::{Name, RestoreId, Stored, Txn, TxnError};
 use holdfast_contract::{Fields, Refusal, Reply, mounts};
 use holdfast_machine::ReplicaStatus;
@@ -61,7 +61,7 @@ fn refuse<T>(text: &str) -> Result<T, Refusal> {
 
 /// A new key must not be stored where the shares that are being replaced still open it.
 pub(crate) fn check_may_rotate(txn: &mut Txn) -> Result<(), Refusal> {
-    carried::check(txn)?;
+    restore_gate::check(txn)?;
     if txn.trusted_seal_config()?.next.is_some() {
         return refuse(
             "two sets of key shares are valid, so the previous one would open the new key; first verify all new shares (holdfast operator rekey --verify), or cancel that rekey",

@@ -19,9 +19,6 @@ use holdfast_transport::ClusterAuthority;
 use holdfast_types::ClusterId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::sync::OnceLock;
-use std::time::Duration;
-use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 #[derive(Serialize, Deserialize)]
@@ -41,8 +38,6 @@ const PROMISES_FOLLOW: [u8; 10] = [0xfe; 10];
 type CarriedPromises = (String, Option<CarriedSchedules>, OutlivingFacts);
 /// Maximum size in bytes of the snapshot schedules that a restore carries over.
 const SCHEDULES_BYTES_MAX: usize = 300 * 1024;
-/// Maximum time for which requests after a restore wait until the carried data is back.
-const WAIT_TIME: Duration = Duration::from_secs(3);
 
 /// The parts of the carried row. Earlier releases wrote fewer.
 struct CarriedRow<'a> {
@@ -175,33 +170,4 @@ pub(crate) async fn restore_members(
         Err(CommitError::Conflict) => Ok(()),
         done => Ok(done.map(drop)?),
     }
-}
-
-/// The end of the wait in this unseal.
-#[derive(Default)]
-struct CarriedWait(OnceLock<Instant>);
-
-/// Whether a request had better wait for [`restore_members`], which runs within a second of the unseal.
-pub(crate) fn is_awaited(txn: &Txn) -> bool {
-    txn.was_restored_since(0) && {
-        let until =
-            *txn.unseal().memory::<CarriedWait>().0.get_or_init(|| Instant::now() + WAIT_TIME);
-        Instant::now() < until && txn.has_carried() == Ok(true)
-    }
-}
-
-/// Waits while [`is_awaited`].
-pub(crate) async fn wait(core: &Core) {
-    while core.begin_local().is_ok_and(|txn| is_awaited(&txn)) {
-        sleep(Duration::from_millis(20)).await;
-    }
-}
-
-/// Fails until [`restore_members`] has run.
-pub(crate) fn check(txn: &Txn) -> Result<(), Refusal> {
-    if txn.has_carried()? {
-        let text = "a snapshot was just restored, and what outlives it is not back yet; try again";
-        return Err(Refusal::Unavailable(text.to_owned()));
-    }
-    Ok(())
 }

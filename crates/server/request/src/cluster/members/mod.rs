@@ -13,8 +13,8 @@ pub(crate) mod routes;
 mod show;
 
 use crate::cluster::own_state::OwnState;
-use crate::core::Core;
 use crate::core::transactions::DEADLINE;
+use crate::core::{Core, restore_gate};
 use autopilot::Observations;
 use holdfast_barrier::{Barrier, CommitError, Freshness, Txn};
 use holdfast_contract::{Fields, MembersAction, Refusal, Reply};
@@ -330,7 +330,7 @@ pub(crate) async fn run_autopilot(
 /// Stores the role of the configured non-voters, for their replacements and for leaders with another configuration.
 async fn plan_non_voters(core: &Core, observed: &Observed) -> Result<(), Refusal> {
     // The members are current after a linearizable read.
-    carried::check(&core.begin(Freshness::Linearizable, DEADLINE).await?)?;
+    restore_gate::check(&core.begin(Freshness::Linearizable, DEADLINE).await?)?;
     let members = core.barrier.replica().status().members;
     let mut nodes = observed.non_voters.clone();
     nodes.retain(|id| members.iter().any(|one| one.id.0 == *id && !one.voter));
@@ -346,7 +346,7 @@ fn due_change(
 ) -> Option<MemberChange> {
     let status = barrier.replica().status();
     let mut txn = barrier.begin_local().ok()?;
-    carried::check(&txn).ok()?;
+    restore_gate::check(&txn).ok()?;
     let settings = autopilot::load(&mut txn).ok()?;
     let now = Instant::now();
     let mut seen = observed.seen.lock();

@@ -5,8 +5,8 @@
 //! new `ca.pem`.
 
 use super::authority::{self, Authority};
-use super::carried;
 use crate::core::Core;
+use crate::core::restore_gate;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_transport::{AuthorityError, ClusterAuthority};
@@ -93,7 +93,7 @@ fn sign(restored: &Authority, own: &Authority, now: Date) -> Result<String, Refu
 
 /// The certificates that follow a node's own, in PEM. Empty unless the CA has replaced another.
 pub(super) fn chain(txn: &mut Txn) -> Result<String, Refusal> {
-    carried::check(txn)?;
+    restore_gate::check(txn)?;
     Ok(stored_chain(txn)?.concat())
 }
 

@@ -1,15 +1,14 @@
-//! `sys/restore/status`: what operators have left to do after a restore or a quorum recovery.
+//! What operators have left to do after a restore or a quorum recovery.
 //!
 //! A restore carries its comparison of the two states into the new one. Where there is none, the leader notes only the time
 //! after which changes are lost. Entries stay until an operator deletes them.
 
 use super::outliving::OutlivingFacts;
 use super::{blocking, not_received, preview};
-use crate::cluster::members::ca_rotation::CaRotation;
 use crate::core::{Core, mount_copies, mount_retention};
 use holdfast_barrier::snapshot::OpenSnapshot;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
-use holdfast_contract::{Call, Guard, Refusal, Reply, Route, SysContext, SysMethod};
+use holdfast_contract::Refusal;
 use holdfast_types::{Class, NamespaceId, rfc3339};
 use holdfast_wire::undo::{RecoveryStatus, RestoreDifference};
 use parking_lot::Mutex;
@@ -21,13 +20,6 @@ use std::sync::Arc;
 
 /// Maximum size in bytes of the list of what is left to do after restores. The rest is reported as unknown changes.
 const LIST_BYTES_MAX: usize = 256 * 1024;
-
-pub(crate) static ROUTES: &[Route] = &[Route::new(
-    "restore/status",
-    "Lists what is left to do after restores and quorum recoveries. A deletion marks all of it as done, except paused mounts.",
-    &[],
-    &[SysMethod::read(read), SysMethod::delete(clear)],
-).guard(Guard::Sudo)];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct FollowUps {
@@ -143,36 +135,29 @@ fn is_repairing(txn: &mut Txn) -> Result<bool, TxnError> {
     Ok(txn.has_carried()? || super::restored::has_unnoted_loss(txn)?)
 }
 
-fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
-    ctx.require_root_namespace()?;
-    let list = FollowUps::load(ctx.txn)?;
-    let (history, rotation) = (ctx.txn.key_history()?, CaRotation::load(ctx.txn)?);
-    Ok(Reply::json(json!(RecoveryStatus {
-        revived_holders: ctx.txn.revived_holders()?,
+/// What is left to do, without the state of the cluster CA's rotation.
+pub(crate) fn status(txn: &mut Txn) -> Result<RecoveryStatus, Refusal> {
+    let (list, history) = (FollowUps::load(txn)?, txn.key_history()?);
+    Ok(RecoveryStatus {
+        revived_holders: txn.revived_holders()?,
         exposed_ca: Some(history.exposes_ca),
         exposed_audit_key: Some(history.exposes_audit_key),
-        ca_rotation_unfinished: Some(rotation.is_active()),
-        ca_unconfirmed_nodes: Some(rotation.unconfirmed()),
-        repairing: is_repairing(ctx.txn)?,
-        lost_after: list
-            .losses
-            .values()
-            .flatten()
-            .map(|at_ms| rfc3339(ctx.txn.date(*at_ms)))
-            .collect(),
+        ca_rotation_unfinished: None,
+        ca_unconfirmed_nodes: None,
+        repairing: is_repairing(txn)?,
+        lost_after: list.losses.values().flatten().map(|at_ms| rfc3339(txn.date(*at_ms))).collect(),
         differences: list.parsed().ok_or(TxnError::Corrupt("follow-up"))?,
-        paused_mounts: mount_copies::paused(ctx.txn)?,
-        deleted_mount_retention: mount_retention::seconds(ctx.txn)?,
-    })))
+        paused_mounts: mount_copies::paused(txn)?,
+        deleted_mount_retention: mount_retention::seconds(txn)?,
+    })
 }
 
-fn clear(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
-    ctx.require_root_namespace()?;
-    if is_repairing(ctx.txn)? {
+/// Marks all entries as done.
+pub(crate) fn clear(txn: &mut Txn) -> Result<(), Refusal> {
+    if is_repairing(txn)? {
         return Err(Refusal::Unavailable(
             "the list is not complete yet; try again in some seconds".to_owned(),
         ));
     }
-    ctx.txn.delete(&name())?;
-    Ok(Reply::none())
+    Ok(txn.delete(&name())?)
 }

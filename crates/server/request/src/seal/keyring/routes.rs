@@ -1,6 +1,7 @@
 //! `sys/rotate` and `sys/key-status`: the keyring, which encrypts all records.
 
-use crate::cluster::members::{ca_rotation::check_may_rotate, carried};
+use crate::cluster::members::ca_rotation::check_may_rotate;
+use crate::core::restore_gate;
 use crate::seal::keyring::{BATCH_KEY_KEPT_MS, Progress, Schedule};
 use holdfast_contract::{
     Call, Field, FieldKind, Guard, Method, Refusal, Reply, Route, SysContext, SysMethod,
@@ -105,7 +106,7 @@ fn rotate_audit_key(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal
 
 fn accept_revived_keys(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    carried::check(ctx.txn)?;
+    restore_gate::check(ctx.txn)?;
     ctx.txn.key_admin().accept_revived_keys()?;
     Ok(Reply::none())
 }

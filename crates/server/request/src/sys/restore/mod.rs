@@ -6,6 +6,7 @@ pub(crate) mod contents;
 mod mount;
 mod policy;
 mod resume;
+pub(super) mod status;
 
 use crate::cluster::snapshots::loaded::{RESTORE_MOUNT, RESTORE_POLICY};
 use holdfast_barrier::Txn;

@@ -6,9 +6,9 @@ use super::{
     NAME, RetentionPromise, Schedule, config_name, load, load_status, names, namesakes,
     record_names, root, shared_with, store_status,
 };
-use crate::cluster::members::carried;
 use crate::cluster::snapshots::archive_audit::ArchiveAudit;
 use crate::cluster::snapshots::archive_status::ArchiveStatus;
+use crate::core::restore_gate;
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{Call, Guard, Refusal, Reply, Route, SysContext, SysMethod};
 use holdfast_types::rfc3339;
@@ -66,13 +66,13 @@ pub(crate) static ROUTES: &[Route] = &[
 
 fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    carried::check(ctx.txn)?;
+    restore_gate::check(ctx.txn)?;
     Reply::keys(names(ctx.txn)?)
 }
 
 fn known(ctx: &mut SysContext<'_>, call: &Call) -> Result<Arc<Schedule>, Refusal> {
     ctx.require_root_namespace()?;
-    carried::check(ctx.txn)?;
+    restore_gate::check(ctx.txn)?;
     load(ctx.txn, call.param("name"))?.ok_or(Refusal::NotFound)
 }
 
@@ -83,7 +83,7 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let name = call.param("name");
-    carried::check(ctx.txn)?;
+    restore_gate::check(ctx.txn)?;
     let known = load(ctx.txn, name)?;
     if known.is_none() && names(ctx.txn)?.len() >= SCHEDULES_MAX {
         let text = format!("there are already {SCHEDULES_MAX} schedules");
@@ -171,7 +171,7 @@ fn accept_damage(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal
 
 fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    carried::check(ctx.txn)?;
+    restore_gate::check(ctx.txn)?;
     let name = call.param("name");
     // Unreadable settings must not prevent their deletion.
     match load(ctx.txn, name) {
