@@ -16,7 +16,8 @@ const LAYERS: [&str; 9] = [
     "holdfast-client",
 ];
 /// What no tool can link, although it is below `tools`: the CLI contains neither the server, nor RocksDB and openraft.
-const NOT_FOR_CLI: &str = "node format0 api request host engines auth identity consensus store";
+const NOT_FOR_CLI: &str = "node format0 api request ceremonies membership backup core \
+    host engines auth identity consensus store";
 /// Crates that never see stored state. Besides each other, they can use only [`STATELESS_LAYERS`].
 const STATELESS: &str = "agent kubernetes ui connectors workload check report";
 const STATELESS_LAYERS: [&str; 2] = ["libraries", "holdfast-client"];
@@ -209,7 +210,7 @@ mod tests {
 
     #[test]
     fn cli_cannot_link_the_server() {
-        for name in ["node", "format0", "request", "consensus", "store"] {
+        for name in ["node", "format0", "request", "backup", "consensus", "store"] {
             let name = format!("holdfast-{name}");
             assert!(!is_allowed("holdfast-cli", "dependencies", &name), "{name}");
             assert!(!is_allowed("holdfast-migrate", "dependencies", &name), "{name}");

@@ -7,7 +7,7 @@ const ORDER: &str = "pipeline service sys background telemetry \
     features::approvals features::events features::idempotency features::audit_search \
     features::anomalies features::quotas features::lockout features::disk_full \
     features::self_lockout features::migration \
-    seal cluster core";
+    gameday";
 /// The only files of the pipeline that import features.
 const STEPS: [&str; 2] = ["pipeline/steps.rs", "pipeline/actions.rs"];
 
@@ -37,10 +37,6 @@ pub(super) fn check(path: &str, text: &str) -> Vec<String> {
         } else if module[0] == "pipeline" && target[0] == "features" && !STEPS.contains(&file) {
             errors.push(format!("must call crate::{name} through pipeline/steps.rs"));
         }
-    }
-    // Such methods could be called from any layer without an import.
-    if code.contains("impl Core ") && module[0] != "core" {
-        errors.push("must not add methods to `Core`; write a function".to_owned());
     }
     errors
 }
@@ -93,13 +89,12 @@ mod tests {
     #[test]
     fn imports_must_point_down() {
         for (file, code, errors) in [
-            ("seal/init.rs", "use crate::core::{Core, bootstrap};", 0),
-            ("seal/init.rs", "use super::{count, recipients::{self, A}};", 0),
-            ("seal/init.rs", "fn a() { crate::service::b() }", 1),
-            ("seal/init.rs", "use crate::{\n core::A,\n sys,\n NodeService,\n};", 2),
-            ("seal/init.rs", "use super::super::pipeline::A;", 1),
-            ("seal/mod.rs", "use super::sys;", 1),
-            ("seal/mod.rs", "impl Core {}", 1),
+            ("sys/node.rs", "use crate::background::{Leader, jobs};", 0),
+            ("sys/node.rs", "use super::{count, mounts::{self, A}};", 0),
+            ("sys/node.rs", "fn a() { crate::service::b() }", 1),
+            ("sys/node.rs", "use crate::{\n gameday::A,\n pipeline,\n NodeService,\n};", 2),
+            ("sys/node.rs", "use super::super::pipeline::A;", 1),
+            ("gameday/mod.rs", "use super::sys;", 1),
             ("features/leases/mod.rs", "use crate::features::{login, wrapping};", 1),
             ("features/new.rs", "", 1),
             ("pipeline/steps.rs", "use crate::features::quotas;", 0),

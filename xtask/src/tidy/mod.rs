@@ -42,14 +42,14 @@ const UNFINISHED: [&str; 6] = ["// TODO", "// FIXME", "// XXX", "// HACK", "# TO
 const UNSAFE_HOMES: [&str; 3] =
     ["crates/libraries/os/src/windows.rs", "crates/libraries/memory/", "chaos/shim/"];
 /// The only places that can call `Txn::key_admin`, besides tests.
-const KEY_ADMINS: [&str; 2] = ["crates/encryption/barrier/src/", "crates/server/request/src/seal/"];
+const KEY_ADMINS: [&str; 2] = ["crates/encryption/barrier/src/", "crates/server/ceremonies/src/"];
 const CONFINED: [&str; 2] = ["crates/mounts/engines/src/", "crates/mounts/auth/src/"];
 /// What their dependencies export for privileged code only.
 const PRIVILEGED: &str =
     "SysContext SysMethod Asker set_blocked install_proxy enable_identity( seal::";
 /// The crates whose timers the simulator controls.
-const SIMULATED: &str =
-    "access barrier consensus contract engines host identity lease machine request workload";
+const SIMULATED: &str = "access backup barrier ceremonies consensus contract core engines host identity lease machine \
+    membership request workload";
 /// Tests must wait for a condition. A sleep is allowed only in a polling loop, which checks a deadline within this
 /// many lines.
 const DEADLINE_LINES_NEAR: usize = 10;
@@ -209,11 +209,13 @@ fn check_line(path: &str, line: &str, near: &[&str]) -> Option<&'static str> {
     }
     let is_key_admin = is_test || KEY_ADMINS.iter().any(|home| path.starts_with(home));
     if has(&["key_admin"]) && !is_key_admin && !line.starts_with("///") {
-        return Some("only ceremonies and key rotation manage keys; move this to request/seal/");
+        return Some(
+            "only ceremonies and key rotation manage keys; move this to holdfast-ceremonies",
+        );
     }
     let is_simulated = crates::in_crate(path)
         .and_then(|rest| rest.split_once("/src/"))
-        .is_some_and(|(name, _)| SIMULATED.split(' ').any(|known| known == name));
+        .is_some_and(|(name, _)| SIMULATED.split_whitespace().any(|known| known == name));
     if is_simulated && !is_test && has(&["std::time::"]) && has(&["Instant"]) {
         return Some("real time makes simulations unrepeatable; use `tokio::time::Instant`");
     }

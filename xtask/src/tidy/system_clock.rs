@@ -23,13 +23,13 @@ const READERS: [&str; 7] = [
     "consensus/src/clock.rs barrier/src/environment.rs barrier/src/barrier.rs barrier/src/snapshot/view.rs",
     // No cluster exists yet, or the node must work without one: for its own certificate, and in ceremonies.
     "holdfast/src/dev/files.rs node/src/node_dir.rs node/src/certificates.rs transport/src/certs/authority.rs \
-     request/src/cluster/members/authority.rs barrier/src/init.rs barrier/src/unseal.rs barrier/src/recovery.rs \
-     request/src/seal/holders/",
+     membership/src/ca/authority.rs barrier/src/init.rs barrier/src/unseal.rs barrier/src/recovery.rs \
+     ceremonies/src/holders/",
     // A record of this node has this node's time; see docs/operations/clocks.md.
     "audit/src/device.rs request/src/pipeline/ request/src/features/audit_search.rs request/src/features/anomalies/mod.rs",
     // They show the state of this node, or limit a fault on it.
-    "node/src/monitor.rs request/src/telemetry/ request/src/cluster/status.rs request/src/cluster/own_state.rs \
-     request/src/cluster/members/show.rs request/src/cluster/gameday/faults.rs",
+    "node/src/monitor.rs request/src/telemetry/ membership/src/status.rs membership/src/own_state.rs \
+     membership/src/raft_status.rs request/src/gameday/faults.rs",
     // The time is in the signature of one request, or is compared with one response.
     "connectors/src/aws/json.rs connectors/src/aws/mod.rs connectors/src/http/retry.rs connectors/src/bucket/mod.rs",
     // They verify a certificate or a key.

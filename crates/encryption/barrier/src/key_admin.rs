@@ -7,7 +7,7 @@ use std::ops::{Deref, DerefMut};
 pub struct KeyAdmin<'a>(&'a mut Txn);
 
 impl Txn {
-    /// Only for ceremonies and key rotation. `tidy` allows the call in this crate and in `request/seal/`.
+    /// Only for ceremonies and key rotation. `tidy` allows the call in this crate and in `ceremonies/`.
     pub const fn key_admin(&mut self) -> KeyAdmin<'_> {
         KeyAdmin(self)
     }

@@ -13,7 +13,7 @@ use crate::unread::BodyFate;
 use crate::unsent::{Receiver, Unsent};
 use axum::body::Body;
 use holdfast_contract::Refusal;
-use holdfast_request::Load;
+use holdfast_core::load::Load;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HeaderValue};
 use hyper::service::service_fn;

@@ -13,11 +13,12 @@ use holdfast_barrier::{CommitError, Freshness};
 use holdfast_contract::{
     Effect, Incoming, Operation, Refusal, RequestSlot, is_revocation, network,
 };
+use holdfast_core::fair_queue::{FairQueue, LanePermits, LaneTicket, QueueShare};
+use holdfast_core::load::Load;
+use holdfast_core::load_shedding::BurstAllowance;
+use holdfast_core::tenants::Tenant;
 use holdfast_machine::Unavailable;
-use holdfast_request::{
-    Answer, BurstAllowance, Cors, FairQueue, LanePermits, LaneTicket, Load, NodeService,
-    QueueShare, Tenant, UiHeaders,
-};
+use holdfast_request::{Answer, Cors, NodeService, UiHeaders};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;

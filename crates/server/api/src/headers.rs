@@ -4,7 +4,7 @@ use crate::dispatch::Origin;
 use crate::inline_auth;
 use holdfast_barrier::Freshness;
 use holdfast_contract::{AUTHORIZATION as BASIC, Client, InlineAuth, Refusal};
-use holdfast_request::index;
+use holdfast_core::index;
 use holdfast_types::limits::TOKEN_BYTES_MAX;
 use holdfast_types::parse_duration;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, HOST, PROXY_AUTHORIZATION};

@@ -3,8 +3,9 @@
 
 use holdfast_barrier::{Barrier, Environment};
 use holdfast_consensus::{Consensus, Host, Options, StartError, hosted};
+use holdfast_core::NodeInfo;
 use holdfast_machine::{BoxFuture, PeerHandler, Replica, Role};
-use holdfast_request::{NodeInfo, NodeService};
+use holdfast_request::NodeService;
 use std::sync::{Arc, Weak};
 use tokio::task::JoinSet;
 

@@ -5,7 +5,10 @@ use crate::config::{Config, ConfigError, TlsChoice};
 use crate::node_dir::certificate_file;
 use crate::start::load_identity;
 use holdfast_api::{ClientCerts, LiveTls, TlsFiles};
-use holdfast_request::{Certificates, NodeService, NodeTrust, certificate_names, check_tls_names};
+use holdfast_membership::ca::follower::NodeTrust;
+use holdfast_membership::ca::tls_names::{certificate_names, check_tls_names};
+use holdfast_membership::own_state::Certificates;
+use holdfast_request::NodeService;
 use holdfast_transport::{
     ClusterAuthority, Identity, NodeKey, QuicTransport, certificate_expires_at, normal_name,
     replace_public_file, replace_secret_file,

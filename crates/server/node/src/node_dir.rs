@@ -21,7 +21,8 @@ use crate::config::{
 };
 use holdfast_barrier::{Environment as _, SystemEnvironment};
 use holdfast_client::{BuildError, CallError};
-use holdfast_request::{CERTIFICATE_LIFETIME, certificate_names, check_tls_names};
+use holdfast_membership::ca::tls_names::{certificate_names, check_tls_names};
+use holdfast_membership::members::CERTIFICATE_LIFETIME;
 use holdfast_transport::{
     AuthorityError, CertificateRequest, ClusterAuthority, NodeKey, replace_secret_file,
 };

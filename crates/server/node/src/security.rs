@@ -4,7 +4,7 @@ use crate::certificates::{Stamp, stamp};
 use crate::config::{Config, TlsChoice, TlsFiles};
 use holdfast_connectors::outbound::Rules;
 use holdfast_connectors::tls::ClientCas;
-use holdfast_request::SettingsReport;
+use holdfast_membership::own_state::SettingsReport;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 

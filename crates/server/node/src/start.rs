@@ -19,9 +19,11 @@ use holdfast_consensus::{
     Consensus, HomeRegion, Host, Member, MemberInfo, Options, Preset, StartError as ConsensusError,
     SystemHost, TraceLinks,
 };
+use holdfast_core::NodeInfo;
+use holdfast_core::wait_lanes::WaitLimits;
 use holdfast_format0::NeedsMigration;
 use holdfast_machine::{Replica, Role};
-use holdfast_request::{NodeInfo, NodeService, NodeSettings, WaitLimits};
+use holdfast_request::{NodeService, NodeSettings};
 use holdfast_store::{OpenError, Options as StoreOptions, Stores};
 use holdfast_transport::{
     BindError as PeerBindError, Identity, IdentityError, QuicTransport, Settings,

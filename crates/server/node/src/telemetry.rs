@@ -17,17 +17,26 @@ static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 static LEVELS: Mutex<Levels> = Mutex::new(Levels::all(tracing::Level::INFO));
 
 /// The names in `sys/loggers`, and how the targets of their messages begin. The longest match
-/// applies, so `core` has the remaining crates.
-const LOGGERS: [(&str, &str); 9] = [
-    ("api", "holdfast_api"),
-    ("audit", "holdfast_audit"),
-    ("barrier", "holdfast_barrier"),
-    ("connectors", "holdfast_connectors"),
-    ("consensus", "holdfast_consensus"),
-    ("core", "holdfast"),
-    ("request", "holdfast_request"),
-    ("storage", "holdfast_store"),
-    ("transport", "holdfast_transport"),
+/// applies, so `core` has the remaining crates. The names are part of the API, and do not follow the crates.
+const LOGGERS: [(&str, &[&str]); 9] = [
+    ("api", &["holdfast_api"]),
+    ("audit", &["holdfast_audit"]),
+    ("barrier", &["holdfast_barrier"]),
+    ("connectors", &["holdfast_connectors"]),
+    ("consensus", &["holdfast_consensus"]),
+    ("core", &["holdfast"]),
+    (
+        "request",
+        &[
+            "holdfast_request",
+            "holdfast_ceremonies",
+            "holdfast_membership",
+            "holdfast_backup",
+            "holdfast_core",
+        ],
+    ),
+    ("storage", &["holdfast_store"]),
+    ("transport", &["holdfast_transport"]),
 ];
 
 /// The levels of a log.
@@ -46,7 +55,9 @@ impl Levels {
         let own: String = LOGGERS
             .iter()
             .zip(self.loggers)
-            .map(|((_, target), level)| format!(",{target}={level}"))
+            .flat_map(|((_, targets), level)| {
+                targets.iter().map(move |target| format!(",{target}={level}"))
+            })
             .collect();
         // Libraries log only errors and warnings, because their other messages may contain secrets.
         EnvFilter::new(format!(
@@ -171,5 +182,18 @@ mod tests {
         set_logger(None, None);
         assert_eq!(enabled(), (false, false, false));
         assert_eq!(loggers()[0], ("api", tracing::Level::INFO));
+    }
+
+    #[test]
+    fn request_logger_covers_the_crates_that_answer_requests() {
+        let mut levels = Levels::all(tracing::Level::INFO);
+        let request = LOGGERS.iter().position(|(name, _)| *name == "request").unwrap();
+        levels.loggers[request] = tracing::Level::DEBUG;
+        let _log = tracing::subscriber::set_default(Registry::default().with(levels.filter()));
+        assert!(tracing::enabled!(target: "holdfast_backup::schedule", tracing::Level::DEBUG));
+        assert!(tracing::enabled!(target: "holdfast_ceremonies::rekey", tracing::Level::DEBUG));
+        assert!(tracing::enabled!(target: "holdfast_core::lookups", tracing::Level::DEBUG));
+        assert!(tracing::enabled!(target: "holdfast_membership::ca", tracing::Level::DEBUG));
+        assert!(!tracing::enabled!(target: "holdfast_contract", tracing::Level::DEBUG));
     }
 }

@@ -12,39 +12,25 @@
 //! background   the leader's loops: expiry, jobs, secrets sync, removal of mounts
 //! telemetry    metrics and the probe
 //! features     what applies across mounts: leases, quotas, wrapping, approvals, events, …
-//! seal         initialization, unsealing, key ceremonies, the keyring
-//! cluster      members, health, snapshots
-//! core         the barrier, settings, transactions, lookups
+//! gameday      faults that a node injects into itself, and the results of game days
 //! ```
+//!
+//! Below these are the crates `ceremonies`, `membership`, `backup` and `core`, in this order.
 
 mod background;
-mod cluster;
-mod core;
 mod features;
+mod gameday;
 mod pipeline;
-mod seal;
 mod service;
 mod sys;
 mod telemetry;
 
-pub use crate::core::fair_queue::{FairQueue, LanePermits, LaneTicket, QueueShare};
-pub use crate::core::load::{Busy, Load};
-pub use crate::core::shedding::BurstAllowance;
-pub use crate::core::tenants::Tenant;
-pub use crate::core::waiting::WaitLimits;
-pub use crate::core::{NodeInfo, index};
-pub use cluster::gameday::injector::FaultInjector;
-pub use cluster::members::ca_follower::NodeTrust;
-pub use cluster::members::{Authority, CERTIFICATE_LIFETIME, certificate_names, check_tls_names};
-pub use cluster::own_state::{Certificates, SettingsReport, StartSettings};
-pub use cluster::settings::{ClusterSettings, SettingsRevision, holder_address};
-pub use cluster::snapshots::destination::{BackupDestination, DestinationResult};
 pub use features::quotas::RateState;
 pub use features::self_lockout::ProxyTrial;
+pub use gameday::injector::FaultInjector;
 pub use holdfast_connectors::bucket::Lock as ObjectLock;
 pub use holdfast_contract::{Compatibility, NamespaceLimits, NodeSettings};
 pub use pipeline::Answer;
-pub use seal::holders::webhook::HolderSettings;
 pub use service::NodeService;
 pub use sys::cors::Cors;
 pub use sys::diagnostics::Process;

@@ -2,24 +2,11 @@
 
 use crate::background::read_times::ReadTimes;
 use crate::background::{failures, leader};
-use crate::cluster::gameday::injector::FaultInjector;
-use crate::cluster::members::ca_follower::{self, NodeTrust};
-use crate::cluster::members::{self, Authority, Observed, authority, carried, restored_ca};
-use crate::cluster::own_state::{Certificates, OwnState, SettingsReport, StartSettings};
-use crate::cluster::settings::{self, SettingsRevision};
-use crate::cluster::snapshots::destination::BackupDestination;
-use crate::cluster::snapshots::{Snapshots, download, restored};
-use crate::core::fair_queue::FairQueue;
-use crate::core::load::Load;
-use crate::core::waiting::WaitLimits;
-use crate::core::{Core, NodeInfo};
 use crate::features::anomalies::Accesses;
 use crate::features::audit_search;
 use crate::features::events::Feed;
 use crate::features::quotas::Limiter;
-use crate::seal::holders::relay::{self, CeremonyHost, PeerProgress};
-use crate::seal::holders::webhook::{self, HolderSettings, HolderWebhook};
-use crate::seal::keyring;
+use crate::gameday::injector::FaultInjector;
 use crate::sys::cors::Cors;
 use crate::sys::diagnostics::Process;
 use crate::sys::ui_headers::UiHeaders;
@@ -30,10 +17,28 @@ use crate::telemetry::log_stream::LogStreams;
 use crate::telemetry::probe::Probes;
 use futures::future::BoxFuture;
 use holdfast_audit::Devices;
+use holdfast_backup::destination::BackupDestination;
+use holdfast_backup::download;
+use holdfast_backup::restore::jobs_after_restore;
+use holdfast_backup::snapshots::Snapshots;
 use holdfast_barrier::{Barrier, RELAYED};
+use holdfast_ceremonies::holders::relay::{self, CeremonyHost, PeerProgress};
+use holdfast_ceremonies::holders::webhook::{self, HolderSettings, HolderWebhook};
+use holdfast_ceremonies::keyring;
 use holdfast_connectors::outbound::Rules;
 use holdfast_contract::{Incoming, KeyModules, Kind, Kinds, NodeSettings, Refusal, Reply};
+use holdfast_core::fair_queue::FairQueue;
+use holdfast_core::load::Load;
+use holdfast_core::wait_lanes::WaitLimits;
+use holdfast_core::{Core, NodeInfo};
 use holdfast_machine::PeerHandler;
+use holdfast_membership::ca::authority::{self, Authority};
+use holdfast_membership::ca::cross_certificates;
+use holdfast_membership::ca::follower::{self, NodeTrust};
+use holdfast_membership::carry_over;
+use holdfast_membership::members::{self, Observed};
+use holdfast_membership::own_state::{Certificates, OwnState, SettingsReport, StartSettings};
+use holdfast_membership::settings::{self, SettingsRevision};
 use holdfast_types::NodeId;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -75,7 +80,7 @@ impl NodeService {
         let builtin = [&sys::SYSTEM, &holdfast_access::TOKENS, &holdfast_identity::IDENTITY];
         let (engines, methods) = (holdfast_engines::KINDS, holdfast_auth::KINDS);
         let kinds = Kinds::new([&builtin, engines, methods, more].concat());
-        barrier.carry(carried::collect);
+        barrier.carry(carry_over::collect);
         Self {
             accesses: Accesses::default(),
             devices: Devices::new(info.audit_directory.clone()),
@@ -119,7 +124,7 @@ impl NodeService {
 
     /// Whose turn a request takes. It reads no state.
     #[must_use]
-    pub fn tenant_of(&self, namespace: &str, path: &str) -> crate::core::tenants::Tenant {
+    pub fn tenant_of(&self, namespace: &str, path: &str) -> holdfast_core::tenants::Tenant {
         self.core.tenants.of(namespace, path)
     }
 
@@ -164,7 +169,7 @@ impl NodeService {
     /// Lets the root namespace run the registered plugins in this directory.
     #[must_use]
     pub fn with_plugins(mut self, directory: Option<PathBuf>) -> Self {
-        self.core.plugins = crate::core::outbound::plugins(&self.core.barrier, directory);
+        self.core.plugins = holdfast_core::outbound::plugins(&self.core.barrier, directory);
         self
     }
 
@@ -277,7 +282,7 @@ impl NodeService {
 
     /// The cross-certificates that [`NodeService::certify_node`] appends after disaster recovery, in PEM.
     pub fn cross_certificates(&self) -> Result<String, Refusal> {
-        restored_ca::cross_certificates(&self.core)
+        cross_certificates::cross_certificates(&self.core)
     }
 
     /// The certificate of the CA that [`NodeService::certify_node`] uses, in PEM.
@@ -287,7 +292,7 @@ impl NodeService {
 
     /// Does this node's part of a change of the cluster CA.
     pub async fn follow_ca(&self, files: &mut dyn NodeTrust) -> Result<(), Refusal> {
-        Box::pin(ca_follower::follow(&self.core, files)).await
+        Box::pin(follower::follow(&self.core, files)).await
     }
 
     /// Stores the cluster CA that this node trusts, unless it is stored already.
@@ -311,7 +316,7 @@ impl NodeService {
 
     /// After a restore, restores the cluster's membership data.
     pub async fn restore_members(&self, trusted_pem: &str) -> Result<(), Refusal> {
-        carried::restore_members(&self.core, &self.own_state, trusted_pem).await
+        carry_over::restore_members(&self.core, &self.own_state, trusted_pem).await
     }
 }
 
@@ -395,7 +400,7 @@ impl NodeService {
 
     /// Makes all jobs due, if a snapshot was restored since this was last done.
     pub async fn run_jobs_after_restore(&self) -> Result<(), Refusal> {
-        restored::run_jobs_after_restore(&self.core).await
+        jobs_after_restore::run_jobs_after_restore(&self.core).await
     }
 
     /// Counts the secrets of all engines for the metrics.

@@ -3,6 +3,7 @@
 
 use crate::cluster::Cluster;
 use crate::committed_log::CommittedLog;
+use holdfast_backup::destination::{BackupDestination, DestinationResult};
 use holdfast_barrier::snapshot::continuous::{
     ArchiveCatalog, RestorePlan, RestorePoint, fold_bundle,
 };
@@ -10,7 +11,7 @@ use holdfast_barrier::snapshot::{Snapshot, SnapshotReader, SnapshotWriter};
 use holdfast_consensus::{EntryPayload, read_entry};
 use holdfast_machine::testing::MemoryTable;
 use holdfast_machine::{Batch, Machine, Row, Space, SystemKey};
-use holdfast_request::{BackupDestination, DestinationResult, ObjectLock};
+use holdfast_request::ObjectLock;
 use holdfast_types::RecordHeader;
 use holdfast_workload::{Exchange, Nodes as _, Request, Rng, Verb};
 use parking_lot::Mutex;

@@ -6,9 +6,9 @@ use super::relay::{Messages, relay};
 use crate::dispatch::Dispatch;
 use futures::stream;
 use holdfast_contract::{Event, News, Notice, Operation};
+use holdfast_core::index;
 use holdfast_proto::v1::subscribe_response::News as Sent;
 use holdfast_proto::v1::{Change, Compacted, SubscribeRequest, SubscribeResponse, events_server};
-use holdfast_request::index;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 

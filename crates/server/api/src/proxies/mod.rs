@@ -9,7 +9,8 @@ mod protocol;
 
 use crate::slots::Source;
 use holdfast_contract::Refusal;
-use holdfast_request::{ClusterSettings, ProxyTrial};
+use holdfast_membership::settings::ClusterSettings;
+use holdfast_request::ProxyTrial;
 use http::{HeaderValue, Request};
 use ipnet::IpNet;
 use parking_lot::{Mutex, RwLock};

@@ -6,7 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use holdfast_contract::{AuthReply, Form, MfaFactor, MfaRequirement, Refusal, Reply, WrapReply};
-use holdfast_request::{Answer, index};
+use holdfast_core::index;
+use holdfast_request::Answer;
 use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS,
 };

@@ -2,7 +2,7 @@
 
 use super::{TlsChoice, is_default};
 use holdfast_connectors::outbound::Network;
-use holdfast_request::ClusterSettings;
+use holdfast_membership::settings::ClusterSettings;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 

@@ -1,7 +1,7 @@
 //! Validates the values of a configuration.
 
 use super::{Config, ConfigError, Member, TlsChoice};
-use holdfast_request::holder_address;
+use holdfast_membership::settings::holder_address;
 use holdfast_types::limits::NODES_MAX;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -6,7 +6,7 @@
 
 use super::LimitSection;
 use holdfast_api::Limits;
-use holdfast_request::WaitLimits;
+use holdfast_core::wait_lanes::WaitLimits;
 
 /// The lowest open file limit with which a node starts.
 pub(crate) const OPEN_FILES_MIN: usize = 512;

@@ -1,7 +1,7 @@
 //! The section `[limits]`.
 
 use holdfast_api::Limits;
-use holdfast_request::WaitLimits;
+use holdfast_core::wait_lanes::WaitLimits;
 use holdfast_types::parse_duration;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

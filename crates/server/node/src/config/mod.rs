@@ -18,9 +18,10 @@ pub use limits::LimitSection;
 
 use crate::join::JOINING_FILE;
 use environment::Environment;
+use holdfast_ceremonies::holders::webhook::HolderSettings;
 use holdfast_connectors::outbound::{ProxyError, Rules};
 use holdfast_connectors::seal::Seal;
-use holdfast_request::{Compatibility, HolderSettings, NamespaceLimits};
+use holdfast_request::{Compatibility, NamespaceLimits};
 use holdfast_types::{NodeId, parse_duration};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;

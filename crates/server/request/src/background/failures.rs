@@ -5,12 +5,12 @@
 //! when the cause is gone.
 
 use crate::background::jobs;
-use crate::core::Core;
-use crate::core::metrics::Background;
 use crate::features::leases;
 use futures::{FutureExt as _, TryFutureExt as _};
 use holdfast_barrier::{CommitError, Txn};
 use holdfast_contract::{Refusal, mounts};
+use holdfast_core::Core;
+use holdfast_core::metrics::Background;
 use holdfast_host::sync::{self, Due};
 use holdfast_lease::LeaseId;
 use holdfast_types::{MountId, NamespaceId};

@@ -7,23 +7,21 @@
 //!
 //! Each round examines a limited number of entries, and the next one goes on after them. So what
 //! has to wait, such as the leases of a system that does not answer, delays nothing else. Work that
-//! `base::outbound` or `base::migration` holds back waits in the same way.
+//! `core/outbound.rs` or `core/migration.rs` holds back waits in the same way.
 
-use super::{failures, retained, stranded, sync};
-use crate::background::jobs;
-use crate::background::removal;
-use crate::cluster::snapshots::restored;
-use crate::core::Core;
-use crate::core::tenants::{Tenant, fits};
-use crate::core::{migration, outbound};
-use crate::features::anomalies;
-use crate::features::lockout;
-use crate::seal::keyring;
-use crate::telemetry::{inventory::Inventory, vault};
+use super::{failures, retained_mounts, sync, token_remains};
+use crate::background::{jobs, removal};
+use crate::features::{anomalies, lockout};
+use crate::telemetry::inventory::Inventory;
+use crate::telemetry::vault;
 use futures::stream::{FuturesUnordered, StreamExt};
 use holdfast_access::{Budget, Revoked, expire_token};
+use holdfast_backup::restore::jobs_after_restore;
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
+use holdfast_ceremonies::keyring;
 use holdfast_contract::{Kinds, Purpose, Refusal};
+use holdfast_core::tenants::{Tenant, fits};
+use holdfast_core::{Core, migration, outbound};
 use holdfast_lease::{DueItem, Expiring, LeaseId, due_after, leases, reschedule, unschedule};
 use holdfast_types::{Class, MountId, NamespaceId};
 use std::collections::BTreeMap;
@@ -120,8 +118,8 @@ pub(crate) async fn run_leader(core: &Core, leads: impl Fn() -> bool + Send + Sy
             failures::supervise(core, "expiry", || run_due(core, &leads)),
             failures::supervise(core, "keyring", || keyring::run_keyring(&core.barrier, &leads)),
             failures::supervise(core, "sync", || sync::run_sync(core, &leads)),
-            failures::supervise(core, "sweep", || stranded::run_sweeps(core, &leads)),
-            failures::supervise(core, "restore", || restored::run_repairs(core, &leads)),
+            failures::supervise(core, "sweep", || token_remains::run_sweeps(core, &leads)),
+            failures::supervise(core, "restore", || jobs_after_restore::run_repairs(core, &leads)),
             failures::supervise(core, "hourly", || run_hourly(core, &leads))
         );
     };
@@ -272,7 +270,7 @@ fn handle_due_entries(
                 }
             }
             Expiring::Lockout { id } => lockout::expire(txn, namespace, id, *at_ms)?,
-            Expiring::Purge { id } => retained::expire(txn, namespace, id, *at_ms)?,
+            Expiring::Purge { id } => retained_mounts::expire(txn, namespace, id, *at_ms)?,
             Expiring::Policy { name } => {
                 holdfast_access::policies::expire(txn, namespace, name, *at_ms)?;
             }

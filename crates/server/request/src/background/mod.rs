@@ -5,6 +5,6 @@ pub(crate) mod jobs;
 pub(crate) mod leader;
 pub(crate) mod read_times;
 pub(crate) mod removal;
-pub(crate) mod retained;
-mod stranded;
+pub(crate) mod retained_mounts;
 mod sync;
+mod token_remains;

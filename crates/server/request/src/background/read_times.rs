@@ -1,10 +1,10 @@
 //! Last read times of secrets. Each node collects them in memory and writes them in batches, so
 //! that reads cost no writes. Answers are therefore up to [`INTERVAL`] old.
 
-use crate::core::Core;
-use crate::core::transactions::DEADLINE;
 use holdfast_barrier::{CommitError, Freshness, Name};
 use holdfast_contract::{LastRead, Refusal, SecretRead};
+use holdfast_core::Core;
+use holdfast_core::transactions::DEADLINE;
 use holdfast_types::limits::TXN_ATTEMPTS_MAX;
 use parking_lot::Mutex;
 use std::collections::HashMap;

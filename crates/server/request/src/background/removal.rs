@@ -4,13 +4,14 @@
 //! because lease revocation needs its settings. This can take long if another system does not
 //! answer, so all removed mounts and namespaces get their turn.
 
-use super::retained;
-use crate::core::mount_copies;
+use super::retained_mounts;
 use crate::features::anomalies::profiles_of_mount;
-use crate::features::quotas::{self, of_mount::HiddenQuotas};
-use crate::seal::keyring;
+use crate::features::quotas;
+use crate::features::quotas::of_mount::HiddenQuotas;
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
+use holdfast_ceremonies::keyring;
 use holdfast_contract::{MountEntry, Namespace, Refusal, SysContext, mounts, namespaces};
+use holdfast_core::mount_copies;
 use holdfast_lease::{jobs, leases};
 use holdfast_types::{Class, MountId, NamespaceId};
 use zeroize::Zeroizing;
@@ -88,7 +89,7 @@ pub(crate) fn undo(
     namespace: NamespaceId,
     mount: &MountEntry,
 ) -> Result<(), Refusal> {
-    retained::set(ctx.txn, namespace, mount.id, None)?;
+    retained_mounts::set(ctx.txn, namespace, mount.id, None)?;
     ctx.txn.delete(&entry(namespace, mount.id))?;
     mounts::add(ctx.txn, namespace, mount)?;
     if mount.is_auth() {
@@ -154,7 +155,7 @@ fn mount_step(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<b
         return Err(TxnError::Invariant("it deletes the data of an enabled mount"));
     }
     if !leases::exist(txn, namespace, mount, REMOVED)? {
-        if retained::load(txn, namespace, mount)?.is_some() {
+        if retained_mounts::load(txn, namespace, mount)?.is_some() {
             txn.delete(&entry(namespace, mount))?;
         } else if !remove_aliases(txn, namespace, mount)? {
             delete_data(txn, namespace, mount)?;
@@ -179,7 +180,7 @@ fn namespace_step(txn: &mut Txn, namespace: NamespaceId) -> Result<bool, TxnErro
         }
         return Ok(true);
     }
-    retained::purge_some(txn, namespace)?;
+    retained_mounts::purge_some(txn, namespace)?;
     let all = mounts::all(txn, namespace)?;
     for mount in all.iter().filter(|mount| !mount.is_builtin()) {
         begin(txn, namespace, mount)?;

@@ -5,12 +5,11 @@
 //! destination has its own task, so one that does not answer delays no other.
 
 use super::failures;
-use crate::core::Core;
-use crate::core::outbound;
-use crate::core::tenants::{Tenant, fits};
 use futures::stream::{FuturesUnordered, StreamExt};
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Purpose, Refusal, mounts};
+use holdfast_core::tenants::{Tenant, fits};
+use holdfast_core::{Core, outbound};
 use holdfast_host::sync::{self, Due};
 use holdfast_types::NamespaceId;
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,8 +4,6 @@
 //! The node that got the request has checked the caller's rights. It asks the others through the
 //! barrier, which lets only unsealed nodes ask.
 
-use crate::cluster::status::member;
-use crate::core::Core;
 use futures::future::join_all;
 use holdfast_audit::Devices;
 use holdfast_audit::{Event, FOUND_MAX, Found, Hasher, Query, Settings, newest};
@@ -13,6 +11,8 @@ use holdfast_barrier::Barrier;
 use holdfast_contract::{
     Field, FieldKind, Fields, Guard, Method, NodeAction, Operation, Refusal, Reply, Route,
 };
+use holdfast_core::Core;
+use holdfast_membership::status::member;
 use holdfast_types::rfc3339;
 use holdfast_types::{Date, NodeId, parse_duration};
 use serde_json::{Value as Json, json};

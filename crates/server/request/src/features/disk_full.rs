@@ -1,8 +1,8 @@
 //! Refuses new client data while disks are full.
 
-use crate::core::request::Request;
 use holdfast_barrier::{Barrier, Txn};
 use holdfast_contract::{Kind, Operation, Refusal};
+use holdfast_core::request::Request;
 
 /// Refuses what would store more for a caller while too many disks are full: in a secrets engine, in a cubbyhole, or as a
 /// wrapped response. What remains is needed to log in, to delete and revoke, and for the cluster itself.

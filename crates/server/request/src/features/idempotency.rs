@@ -19,11 +19,11 @@
 //!   no longer applies: "nothing was written" would be false.
 //! - A route that declares itself repeatable ignores the key, but not the deadline.
 
-use crate::core::index;
-use crate::core::request::Request;
-use crate::seal::keyring;
 use holdfast_barrier::{Barrier, CommitError, HmacPurpose, Txn};
+use holdfast_ceremonies::keyring;
 use holdfast_contract::{Class, Events, InlineAuth, Kind, MountChange, Refusal, Reply, mounts};
+use holdfast_core::index;
+use holdfast_core::request::Request;
 use holdfast_machine::{AttemptMark, FormatGate, Outcome, ResponseShape};
 use holdfast_types::TxnId;
 use holdfast_types::limits::DEDUPE_ENTRIES;

@@ -3,12 +3,12 @@
 //! Cluster settings are always checked, because they can shut out key holders too. Vault's clients cannot confirm, and
 //! reduce their own rights on purpose, so policies, auth methods and identities are checked only on request.
 
-use crate::cluster::own_state::OwnState;
-use crate::cluster::settings::{self, ClusterSettings};
-use crate::core::request::{Request, authenticate, authenticate_token};
 use holdfast_access::{Capability, TokenRecord, acl_of_caller};
 use holdfast_barrier::Txn;
 use holdfast_contract::{Call, Guard, Operation, Refusal, SysContext, mounts};
+use holdfast_core::request::{Request, authenticate, authenticate_token};
+use holdfast_membership::own_state::OwnState;
+use holdfast_membership::settings::{self, ClusterSettings};
 use holdfast_types::CanonPath;
 use std::net::IpAddr;
 

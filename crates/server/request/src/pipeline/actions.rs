@@ -5,18 +5,21 @@
 //! outage. The token is then checked against the local state, which is at most an hour old.
 
 use super::State;
-use crate::cluster::gameday::faults;
-use crate::cluster::{members, snapshots, status};
-use crate::core::request::Request;
 use crate::features::audit_search;
-use crate::seal::{self, automatic, ceremonies, init, recipients, recovery};
+use crate::gameday::faults;
 use crate::service::NodeService;
-use crate::sys::{self, diagnostics, openapi, restore::contents};
+use crate::sys::restore::contents;
+use crate::sys::{self, diagnostics, openapi};
 use crate::telemetry::{self, Sources};
+use holdfast_backup::snapshots;
 use holdfast_barrier::snapshot::Restorer;
+use holdfast_ceremonies::{actions, auto_unseal, init, quorum_recovery, recipients, seal};
 use holdfast_contract::{
     DiagnoseAction, Effect, Fields, Guard, Matched, NodeAction, Refusal, Reply, Run, route_call,
 };
+use holdfast_core::request::Request;
+use holdfast_membership::ca::authority;
+use holdfast_membership::{members, status};
 
 /// The route of an action.
 pub(super) struct NodeRoute {
@@ -80,7 +83,7 @@ impl NodeService {
         } else {
             return Ok(None);
         };
-        members::authority::store_offered_authority(core, &self.own_state).await;
+        authority::store_offered_authority(core, &self.own_state).await;
         done.map(Some)
     }
 
@@ -105,7 +108,7 @@ impl NodeService {
             NodeAction::SealStatus => seal::seal_status(core),
             NodeAction::ShareSet => recipients::share_set(core),
             NodeAction::Ceremony(action) => {
-                ceremonies::act_in_ceremony(self, action, fields, request).await
+                actions::act_in_ceremony(self, action, fields, request).await
             }
             NodeAction::Seal => {
                 // An isolated node would not learn of the seal, and keep its keys.
@@ -115,11 +118,13 @@ impl NodeService {
             NodeAction::Faults => faults::list(core, &self.faults).await,
             NodeAction::BeginFault => Box::pin(faults::begin(core, &self.faults, fields)).await,
             NodeAction::EndFaults => Ok(faults::end(core, &self.faults).await),
-            NodeAction::AutomaticSeals => automatic::automatic_seals(core).await,
-            NodeAction::AddAutomaticSeal => automatic::add_automatic_seal(core, fields).await,
-            NodeAction::RemoveAutomaticSeal => automatic::remove_automatic_seal(core, fields).await,
-            NodeAction::RecoveryPlan => recovery::recovery_plan(core),
-            NodeAction::Recover => recovery::recover(core, fields, request).await,
+            NodeAction::AutomaticSeals => auto_unseal::automatic_seals(core).await,
+            NodeAction::AddAutomaticSeal => auto_unseal::add_automatic_seal(core, fields).await,
+            NodeAction::RemoveAutomaticSeal => {
+                auto_unseal::remove_automatic_seal(core, fields).await
+            }
+            NodeAction::RecoveryPlan => quorum_recovery::recovery_plan(core),
+            NodeAction::Recover => quorum_recovery::recover(core, fields, request).await,
             NodeAction::Health => status::health(core, fields, self.is_audit_failing()),
             NodeAction::Leader => Ok(Reply::bare(status::leader(barrier))),
             NodeAction::HaStatus => self.ha_status(),

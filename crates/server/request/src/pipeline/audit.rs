@@ -12,8 +12,6 @@
 
 use super::evaluate::Seen;
 use super::steps;
-use crate::core::request::Request;
-use crate::core::transactions::DEADLINE;
 use crate::service::NodeService;
 use crate::sys;
 use holdfast_audit::{
@@ -22,6 +20,8 @@ use holdfast_audit::{
 };
 use holdfast_barrier::{Barrier, CommitError, Freshness, Txn};
 use holdfast_contract::{Effect, Matched, Namespace, Operation, Refusal, Reply};
+use holdfast_core::request::Request;
+use holdfast_core::transactions::DEADLINE;
 use std::sync::Arc;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::Instant;

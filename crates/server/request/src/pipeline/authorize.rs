@@ -1,12 +1,12 @@
 //! Checks a request against the caller's ACL policies.
 
-use crate::core::create_update;
-use crate::core::request::takes_directory;
 use holdfast_access::Capability::{Create, Update};
 use holdfast_access::{Acl, Capability, ControlGroup, Inputs, Missing};
 use holdfast_audit::PolicyResult;
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Call, Guard, Matched, Operation, Refusal, SysContext};
+use holdfast_core::create_update;
+use holdfast_core::request::takes_directory;
 use holdfast_types::CanonPath;
 
 const READ_PARAMETERS: &str = "allowed_parameters, denied_parameters or required_parameters of the policy's rule for this path do not allow the query of this read";

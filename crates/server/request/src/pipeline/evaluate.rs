@@ -2,9 +2,6 @@
 
 use super::authorize::{authorize, capabilities};
 use super::steps::{self, Access};
-use crate::core::request::{Request, authenticate_token};
-use crate::core::transactions::WRITE_AGE_MS_MAX;
-use crate::core::{migration, outbound, own_token};
 use crate::service::NodeService;
 use crate::sys;
 use holdfast_access::{Acl, TokenRecord, acl_of_caller, tokens};
@@ -15,6 +12,9 @@ use holdfast_contract::{
     NodeAction, Operation, Refusal, Reply, Route, Run, SharedStep, Subscription, SysContext, Work,
     mounts, namespaces, route_call,
 };
+use holdfast_core::request::{Request, authenticate_token};
+use holdfast_core::transactions::WRITE_AGE_MS_MAX;
+use holdfast_core::{migration, outbound, own_token};
 use holdfast_lease::LeaseId;
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use std::sync::Arc;

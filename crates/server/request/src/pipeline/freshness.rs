@@ -6,9 +6,9 @@
 
 use super::evaluate::{Evaluated, Next, Seen};
 use super::steps;
-use crate::core::metrics::Metrics;
 use holdfast_barrier::{Freshness, Txn};
 use holdfast_contract::{Effect, Refusal, Work};
+use holdfast_core::metrics::Metrics;
 
 /// Whether a lookup must wait until the request was evaluated on linearizable state.
 pub(super) fn lookup_needs_linearizable(work: Option<Work>, txn: &Txn, effect: Effect) -> bool {

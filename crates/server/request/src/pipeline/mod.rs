@@ -33,10 +33,6 @@ mod evaluate;
 mod freshness;
 mod steps;
 
-use crate::core::metrics::{self, Counted};
-use crate::core::request::Request;
-use crate::core::restore_gate;
-use crate::core::transactions::Attempts;
 use crate::service::NodeService;
 use actions::NodeRoute;
 use audit::{Recorded, Trail};
@@ -47,6 +43,10 @@ use holdfast_barrier::{Contended, Freshness, Txn, Unseal};
 use holdfast_contract::{
     Incoming, Kind, MountEntry, NodeAction, Refusal, Reply, Work, is_revocation,
 };
+use holdfast_core::metrics::{self, Counted};
+use holdfast_core::request::Request;
+use holdfast_core::restore_gate;
+use holdfast_core::transactions::Attempts;
 use holdfast_machine::{AttemptMark, Priority};
 use holdfast_types::{NamespaceId, TxnId, hyphenated};
 use std::sync::Arc;

@@ -9,8 +9,6 @@ pub(super) use crate::features::quotas::RateState;
 
 use super::evaluate::{Evaluated, Next, Seen};
 use crate::background::read_times::ReadTimes;
-use crate::core::request::{Request, authenticate};
-use crate::core::{Core, migration, outbound, suspension};
 use crate::features::idempotency::{self, KeyedEvaluation, Prepared, Sequel};
 use crate::features::{
     approvals, capabilities, disk_full, events, leases, lockout, login, self_lockout, wrapping,
@@ -22,6 +20,8 @@ use holdfast_contract::{
     Call, Effect, FollowUp, Guard, Kind, Matched, Operation, Progress, Refusal, Reply, Route,
     SecretRead, SysContext, Work, mounts,
 };
+use holdfast_core::request::{Request, authenticate};
+use holdfast_core::{Core, migration, outbound, suspension};
 use holdfast_identity::Codes;
 use holdfast_types::{CanonPath, NamespaceId, TxnId};
 use std::collections::BTreeSet;

@@ -3,7 +3,7 @@
 //! The OpenAPI document cannot serve: it describes all mounts at once, and has neither the order of the routes nor which
 //! reads have an effect.
 
-use super::visible;
+use super::visible_mounts;
 use holdfast_access::Acl;
 use holdfast_contract::{
     Body, Call, Class, DiagnoseAction, Effect, Field, FieldKind, Guard, Method, NodeAction, Object,
@@ -85,7 +85,7 @@ fn types(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn routes(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let (entry, path, acl) = visible::find(ctx, call)?;
+    let (entry, path, acl) = visible_mounts::find(ctx, call)?;
     let kind = entry.kind(ctx.kinds).ok_or(Refusal::Internal("unknown mount kind"))?;
     let all = kind.routes.iter().copied().flatten();
     let routes: Vec<Json> =

@@ -3,8 +3,7 @@
 use super::mounts::check_path;
 use super::remount;
 use crate::background::removal;
-use crate::background::retained::{self, RetainedMount};
-use crate::core::{mount_copies, mount_retention};
+use crate::background::retained_mounts::{self, RetainedMount};
 use crate::features::leases::give_up_command;
 use crate::features::quotas;
 use holdfast_barrier::Txn;
@@ -13,6 +12,7 @@ use holdfast_contract::{
     Call, Field, Guard, Method, MountEntry, Pause, Refusal, Reply, Route, ScanGuard, SysContext,
     SysMethod, mounts,
 };
+use holdfast_core::{mount_copies, mount_retention};
 use holdfast_lease::leases;
 use holdfast_types::{NamespaceId, rfc3339};
 use holdfast_wire::undo::{DeletedMount, DeletedMounts};
@@ -60,7 +60,7 @@ fn check_denial(ctx: &SysContext<'_>, call: &Call, path: &str) -> Result<(), Ref
 
 fn of_class(ctx: &mut SysContext<'_>, call: &Call) -> Result<Vec<DeletedEntry>, Refusal> {
     check_denial(ctx, call, call.param("path"))?;
-    let mut all = retained::deleted(ctx.txn, ctx.namespace)?;
+    let mut all = retained_mounts::deleted(ctx.txn, ctx.namespace)?;
     all.retain(|(entry, _)| entry.is_auth() != class(call).0.is_empty());
     Ok(all)
 }
@@ -109,7 +109,7 @@ fn purge(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         );
         return Err(Refusal::field("id", &text));
     }
-    retained::purge(ctx.txn, ctx.namespace, entry.id)?;
+    retained_mounts::purge(ctx.txn, ctx.namespace, entry.id)?;
     Ok(Reply::none())
 }
 

@@ -1,6 +1,5 @@
 //! Routes for troubleshooting one node: its log, configuration, machine and current requests.
 
-use crate::core::request::Request;
 use crate::telemetry::host;
 use crate::telemetry::in_flight::InFlight;
 use crate::telemetry::log_stream::{LogReader, LogStreams};
@@ -8,6 +7,7 @@ use holdfast_contract::{
     DiagnoseAction, Field, FieldKind, Fields, Method, NodeAction, Object, Operation, Refusal,
     Reply, Route,
 };
+use holdfast_core::request::Request;
 use serde_json::Value as Json;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -2,8 +2,7 @@
 
 use super::mount_settings::{self, FLAGS, SETTINGS};
 use super::mounts::{change_version, check_path, new_entry, shown, start};
-use crate::background::{removal, retained};
-use crate::core::migration;
+use crate::background::{removal, retained_mounts};
 use holdfast_access::PolicyName;
 use holdfast_access::policies;
 use holdfast_barrier::ScanGuard;
@@ -11,6 +10,7 @@ use holdfast_contract::{
     Call, Field, Fields, MountEntry, Object, Operation, Refusal, Route, Run, SysContext, SysImport,
     decode, described, join, mounts, route_call,
 };
+use holdfast_core::migration;
 use holdfast_types::{CanonPath, Date, rfc3339};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -153,7 +153,7 @@ fn check_accessor(ctx: &mut SysContext<'_>, path: &str, accessor: &str) -> Resul
     let mut is_taken = mounts::is_imported(ctx.txn, ctx.namespace, accessor)?;
     if is_auth {
         // Its purge would delete the aliases of the new mount.
-        if let Some((deleted, _)) = retained::deleted(ctx.txn, ctx.namespace)?
+        if let Some((deleted, _)) = retained_mounts::deleted(ctx.txn, ctx.namespace)?
             .iter()
             .find(|(other, _)| other.accessor == accessor)
         {

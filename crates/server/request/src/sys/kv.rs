@@ -1,13 +1,13 @@
 //! `sys/kv`: moves, copies and restores KV secrets. The routes are not in the engines, because a secret can
 //! change its mount, and every path of KV v1 is a secret.
 
-use crate::cluster::snapshots::loaded;
-use crate::core::migration;
 use holdfast_access::{Capability, Rule, acl_of_caller};
+use holdfast_backup::restore::loaded_snapshots;
 use holdfast_contract::{
     AUTHORIZATION, Call, Field, FieldKind, Guard, Object, Refusal, Reply, Route, SysContext,
     SysMethod,
 };
+use holdfast_core::migration;
 use holdfast_host::{KvRestore, KvTransfer};
 use holdfast_types::CanonPath;
 
@@ -56,7 +56,7 @@ pub(crate) static ROUTES: &[Route] = &[
     )
     .guard(Guard::AnyToken),
     Route::new(
-        loaded::RESTORE,
+        loaded_snapshots::RESTORE,
         "Restores a KV secret with its versions and metadata from a loaded snapshot. The caller must be allowed to read and write the secret. The `status` is `restored`, `unchanged` or `absent`.",
         &[
             Field { name: "path", ..FIELDS[0] },
@@ -125,7 +125,7 @@ fn transfer(ctx: &mut SysContext<'_>, call: &Call, moves: bool) -> Result<Reply,
 }
 
 fn restore(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let snapshot = loaded::take_source(ctx);
+    let snapshot = loaded_snapshots::take_source(ctx);
     check_route(ctx, call)?;
     if !call.fields.payload().is_empty() {
         return Err(Refusal::Invalid("unknown field; the fields are path and dry_run".to_owned()));
@@ -134,7 +134,7 @@ fn restore(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         path: call.fields.text("path").unwrap_or_default(),
         dry_run: call.fields.boolean("dry_run") == Some(true),
         snapshot: &mut snapshot?.1,
-        find_mount: loaded::find_mount,
+        find_mount: loaded_snapshots::find_mount,
     };
     let writes = ctx.txn.write_count();
     let (reply, mount) = restore.run(ctx)?;

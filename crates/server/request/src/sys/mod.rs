@@ -17,28 +17,29 @@ pub(crate) mod restore;
 mod rotations;
 pub(crate) mod ui_headers;
 pub(crate) mod versions;
-mod visible;
+mod visible_mounts;
 
-use crate::background;
-use crate::cluster::{gameday, members, settings, snapshots};
 use crate::features::{
     anomalies, approvals, audit_search, capabilities, events, incident, leases, lockout, login,
     migration, quotas, wrapping,
 };
-use crate::seal::{automatic, ceremonies, keyring};
+use crate::{background, gameday};
+use holdfast_backup as backup;
+use holdfast_ceremonies as ceremonies;
 use holdfast_contract::{Class, Kind, Route};
+use holdfast_membership as membership;
 use holdfast_types::CanonPath;
 
 /// Routes of actions of the node itself.
 pub(crate) static NODE_ROUTES: &[&[Route]] = &[
     node::ROUTES,
     diagnostics::ROUTES,
-    automatic::routes::ROUTES,
+    ceremonies::auto_unseal::routes::ROUTES,
     ceremonies::routes::ROUTES,
-    crate::seal::holders::ROUTES,
+    ceremonies::holders::ROUTES,
     gameday::faults::ROUTES,
-    members::routes::NODE_ROUTES,
-    snapshots::routes::NODE_ROUTES,
+    membership::routes::NODE_ROUTES,
+    backup::routes::NODE_ROUTES,
 ];
 
 /// The mount kind of `sys/`.
@@ -49,25 +50,25 @@ pub(crate) static SYSTEM: Kind = Kind::new(
     &[
         node::ROUTES,
         diagnostics::ROUTES,
-        automatic::routes::ROUTES,
-        members::routes::NODE_ROUTES,
-        members::routes::ROUTES,
-        settings::ROUTES,
+        ceremonies::auto_unseal::routes::ROUTES,
+        membership::routes::NODE_ROUTES,
+        membership::routes::ROUTES,
+        membership::settings::ROUTES,
         gameday::faults::ROUTES,
         gameday::results::ROUTES,
-        snapshots::routes::NODE_ROUTES,
-        snapshots::schedule::ROUTES,
+        backup::routes::NODE_ROUTES,
+        backup::schedule::ROUTES,
         ceremonies::routes::ROUTES,
-        crate::seal::holders::ROUTES,
+        ceremonies::holders::ROUTES,
         mounts::ROUTES,
         deleted_mounts::ROUTES,
-        visible::ROUTES,
+        visible_mounts::ROUTES,
         declarations::ROUTES,
         cors::ROUTES,
         ui_headers::ROUTES,
         plugins::ROUTES,
         versions::ROUTES,
-        crate::cluster::clock::ROUTES,
+        membership::clock::ROUTES,
         leases::routes::ROUTES,
         approvals::routes::ROUTES,
         events::routes::ROUTES,
@@ -76,7 +77,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         lockout::routes::ROUTES,
         capabilities::ROUTES,
         rotations::ROUTES,
-        keyring::routes::ROUTES,
+        ceremonies::keyring::routes::ROUTES,
         login::routes::ROUTES,
         namespaces::ROUTES,
         wrapping::routes::ROUTES,
@@ -84,7 +85,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         restore::ROUTES,
         restore::status::ROUTES,
         kv::ROUTES,
-        snapshots::resume::ROUTES,
+        backup::restore::resumption::ROUTES,
         migration::ROUTES,
         anomalies::routes::ROUTES,
         quotas::routes::ROUTES,

@@ -1,8 +1,7 @@
 //! `sys/mounts` and `sys/auth`: manage secrets engines and auth methods.
 
 use super::mount_settings::{self, FLAGS, SETTINGS, check_options};
-use crate::background::jobs;
-use crate::background::retained;
+use crate::background::{jobs, retained_mounts};
 use crate::features::leases::prefixes::{REVOKED_AT_ONCE, revoke_left};
 use holdfast_access::{Capability, Inputs, acl_of_caller};
 use holdfast_contract::{
@@ -424,7 +423,7 @@ fn disable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     for id in &ended {
         leases::end(ctx.txn, ctx.namespace, id)?;
     }
-    let mut warnings = retained::disable(ctx.txn, ctx.namespace, &entry)?;
+    let mut warnings = retained_mounts::disable(ctx.txn, ctx.namespace, &entry)?;
     if !is_all {
         warnings.push("Further leases are still being revoked. To wait for them and see errors, disable the mount again.".to_owned());
     }

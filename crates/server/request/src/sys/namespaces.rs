@@ -1,7 +1,6 @@
 //! `sys/namespaces`: manages the namespaces below the request's namespace.
 
 use crate::background::removal;
-use crate::core::bootstrap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{HmacPurpose, ScanGuard};
@@ -9,6 +8,7 @@ use holdfast_contract::{
     Call, Field, FieldKind, Guard, Namespace, Operation, Refusal, Reply, Route, SysContext,
     SysMethod, mounts, namespaces,
 };
+use holdfast_core::bootstrap;
 use holdfast_types::NamespaceId;
 use serde_json::{Map, Value as Json, json};
 use std::sync::Arc;

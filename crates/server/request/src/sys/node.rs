@@ -31,8 +31,8 @@ pub(crate) static ROUTES: &[Route] = &[
                 "Number of shares required to unseal.",
             )
             .public(),
-            crate::cluster::settings::DISPLAY_NAME,
-            crate::seal::holders::naming::HOLDERS,
+            holdfast_membership::settings::DISPLAY_NAME,
+            holdfast_ceremonies::holders::nomination::HOLDERS,
             Field::inert("stored_shares", FieldKind::Integer, "0", "Auto-unseal uses its own key and stores no shares."),
             Field::new(
                 "pgp_keys",

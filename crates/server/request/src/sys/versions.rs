@@ -1,9 +1,9 @@
 //! What tools ask to learn which server they talk to: its versions and its optional features.
 
-use crate::cluster::status::api_version;
-use crate::core::Core;
 use holdfast_barrier::{FormatGate, Name, Stored};
 use holdfast_contract::{Call, Guard, Object, Refusal, Reply, Route, SysContext, SysMethod};
+use holdfast_core::Core;
+use holdfast_membership::status::api_version;
 use holdfast_types::{Class, NamespaceId, rfc3339};
 use serde::{Deserialize, Serialize};
 use serde_json::json;

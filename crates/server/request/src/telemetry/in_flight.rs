@@ -1,7 +1,7 @@
 //! The requests that a node is processing, for `sys/in-flight-req`.
 
-use crate::core::request::Request;
 use holdfast_contract::Operation;
+use holdfast_core::request::Request;
 use holdfast_types::{Date, rfc3339_sortable};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};

@@ -2,10 +2,10 @@
 //! them in small steps, because that reads all leases and the metadata of all secrets.
 
 use super::sheet::{Labels, Sheet, label};
-use crate::core::Core;
 use crate::features::leases::counts::count_irrevocable;
 use holdfast_contract::mount_walk::MountWalk;
 use holdfast_contract::{Lookups, MountEntry, NextSecrets, Refusal, SecretAge, mounts};
+use holdfast_core::Core;
 use holdfast_types::NamespaceId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -1,11 +1,11 @@
 //! The streams of `sys/monitor`. Each lasts as long as its token may read the log.
 
-use crate::core::request::{Request, authenticate_token};
-use crate::core::transactions::STALE_MS_MAX;
 use bytes::Bytes;
 use holdfast_access::acl_of_caller;
 use holdfast_barrier::{Barrier, BeginError, Freshness};
 use holdfast_contract::{BoxFuture, Parts, Refusal};
+use holdfast_core::request::{Request, authenticate_token};
+use holdfast_core::transactions::STALE_MS_MAX;
 use holdfast_types::CanonPath;
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -18,8 +18,8 @@ mod vault_json;
 
 pub(crate) use state::Sources;
 
-use crate::core::request::Request;
 use holdfast_contract::{Form, Reply};
+use holdfast_core::request::Request;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use serde_json::json;
 

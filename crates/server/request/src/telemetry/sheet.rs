@@ -1,6 +1,6 @@
 //! Metrics that are measured when they are read.
 
-use crate::core::metrics::Always;
+use holdfast_core::metrics::Always;
 use holdfast_machine::SyncTimes;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;

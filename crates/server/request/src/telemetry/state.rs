@@ -6,17 +6,17 @@
 use super::inventory::Inventory;
 use super::probe::Probes;
 use super::sheet::{Labels, Sheet, label};
-use crate::cluster::members::Observed;
-use crate::cluster::own_state::Certificates;
-use crate::cluster::snapshots::archive_status::{self, ArchiveHealth};
-use crate::cluster::snapshots::schedule;
-use crate::cluster::status::member_facts;
-use crate::core::Core;
 use crate::features::anomalies::Accesses;
-use crate::seal::holders::custody::Roster;
 use holdfast_audit::Devices;
+use holdfast_backup::continuous::archive_status::{self, ArchiveHealth};
+use holdfast_backup::schedule;
 use holdfast_barrier::{Barrier, ClockStatus, Tally, Txn, TxnError};
+use holdfast_ceremonies::holders::custody::Roster;
+use holdfast_core::Core;
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
+use holdfast_membership::members::Observed;
+use holdfast_membership::own_state::Certificates;
+use holdfast_membership::status::member_facts;
 use holdfast_readiness::health::ClusterHealth;
 use prometheus_client::registry::{Registry, Unit};
 

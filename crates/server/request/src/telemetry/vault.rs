@@ -1,13 +1,13 @@
 //! Metrics with Vault's names, types, units and labels, for `telemetry.vault_metrics`.
 
 use super::Sources;
-use crate::cluster::members::show_state;
-use crate::core::Core;
-use crate::core::vault_metrics::{Summary, VaultMetrics, WINDOW};
 use holdfast_access::TokenRecord;
 use holdfast_barrier::{Name, ScanGuard, Stored, Txn};
 use holdfast_contract::{Lease, Refusal, namespaces};
+use holdfast_core::Core;
+use holdfast_core::vault_metrics::{Summary, VaultMetrics, WINDOW};
 use holdfast_machine::Role;
+use holdfast_membership::raft_status::show_state;
 use holdfast_types::{Class, NamespaceId};
 use parking_lot::Mutex;
 use serde_json::json;

@@ -1,9 +1,9 @@
 //! The metrics of [`vault`] in Vault's JSON format, which Telegraf reads. Counters and samples cover the last ten seconds.
 
 use super::{Sources, vault};
-use crate::core::request::Request;
-use crate::core::vault_metrics::{Aggregate, VaultMetrics, WINDOW};
 use holdfast_contract::Reply;
+use holdfast_core::request::Request;
+use holdfast_core::vault_metrics::{Aggregate, VaultMetrics, WINDOW};
 use holdfast_types::{Date, rfc3339};
 use serde_json::{Value as Json, json};
 

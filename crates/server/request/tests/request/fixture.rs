@@ -2,9 +2,10 @@
 
 use holdfast_barrier::{Barrier, Freshness, SystemEnvironment};
 use holdfast_contract::{Incoming, Operation, Refusal, Reply};
+use holdfast_core::NodeInfo;
 use holdfast_machine::Replica;
 use holdfast_machine::testing::MemoryReplica;
-use holdfast_request::{Answer, NodeInfo, NodeService};
+use holdfast_request::{Answer, NodeService};
 use holdfast_types::CanonPath;
 use holdfast_types::Date;
 use serde_json::{Map, Value as Json, json};

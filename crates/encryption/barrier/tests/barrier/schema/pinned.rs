@@ -15,9 +15,9 @@ const OTHERS: [&str; 9] = [
     "holdfast_barrier::snapshot::format::SnapshotHeader",
     "holdfast_barrier::snapshot::restore::Mark",
     "holdfast_crypto::share_set::Parts",
-    "holdfast_request::cluster::members::carried::Carried",
-    "holdfast_request::cluster::snapshots::outliving::OutlivingFacts",
-    "holdfast_request::cluster::snapshots::schedule::carried::CarriedSchedules",
+    "holdfast_membership::carry_over::Carried",
+    "holdfast_backup::restore::outside_facts::OutlivingFacts",
+    "holdfast_backup::schedule::carry_over::CarriedSchedules",
 ];
 
 #[derive(Debug, PartialEq)]

@@ -2,8 +2,9 @@
 
 use holdfast_barrier::{Barrier, Freshness, SystemEnvironment};
 use holdfast_contract::{Client, Incoming, Operation};
+use holdfast_core::NodeInfo;
 use holdfast_machine::testing::MemoryReplica;
-use holdfast_request::{NodeInfo, NodeService};
+use holdfast_request::NodeService;
 use holdfast_types::CanonPath;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;

@@ -2,10 +2,10 @@
 
 pub(crate) mod routes;
 
-use crate::core::Core;
-use crate::core::metrics::Background;
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{JobFn, Kind, MountEntry, Refusal, SysContext, mounts};
+use holdfast_core::Core;
+use holdfast_core::metrics::Background;
 use holdfast_lease::jobs::{self, JobRecord};
 use holdfast_types::{MountId, NamespaceId};
 use std::time::Duration;

@@ -19,10 +19,10 @@ pub(crate) use finding::{ENTITY_FINDINGS_MAX, EVENTS, FINDINGS_MAX, Finding, Sec
 pub(crate) use profile::profiles_of_mount;
 pub(crate) use recent::Access;
 
-use crate::core::Core;
 use finding::Report;
 use holdfast_barrier::{Barrier, CommitError, Name, Stored, Txn, TxnError, Unseal};
 use holdfast_contract::{Refusal, mounts};
+use holdfast_core::Core;
 use holdfast_types::{Class, NamespaceId};
 use profile::{Counts, Moment, forget_unused};
 use recent::{Recent, Seen};

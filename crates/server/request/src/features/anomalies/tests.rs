@@ -2,11 +2,12 @@
 
 use super::recent::{Access, Recent};
 use super::{ENTITY_FINDINGS_MAX, FINDINGS_MAX, Settings, findings, profile};
-use crate::{NodeInfo, NodeService};
+use crate::NodeService;
 use holdfast_barrier::{Barrier, Freshness, ScanGuard, SystemEnvironment, Tally};
 use holdfast_contract::{
     Caller, Client, Incoming, MountEntry, Namespace, Operation, Refusal, mounts,
 };
+use holdfast_core::NodeInfo;
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_types::{CanonPath, NamespaceId};
 use serde_json::{Value as Json, json};

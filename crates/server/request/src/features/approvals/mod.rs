@@ -21,7 +21,6 @@ mod summary;
 
 pub(crate) use notify::{JOBS, Settings, Trouble};
 
-use crate::core::request::{Approved, Request};
 use holdfast_access::{
     ControlGroup, Factor, TokenRecord, create_wrapping_token, find_wrapping_token, revoke_token,
     tokens, wrapped_name,
@@ -32,6 +31,7 @@ use holdfast_contract::{
     Call, Caller, Client, FieldKind, Guard, Identity, InlineAuth, Matched, Object, Operation,
     Place, Refusal, Reply, Sensitivity, SysContext, WrapReply, mounts,
 };
+use holdfast_core::request::{Approved, Request};
 use holdfast_lease::{Expiring, schedule, unschedule};
 use holdfast_types::rfc3339;
 use holdfast_types::{CanonPath, NamespaceId};

@@ -6,7 +6,6 @@ mod changes;
 pub(crate) mod logins;
 mod preview;
 
-use crate::core::request::{add_policies, takes_directory};
 use holdfast_access::policies::{self, StoredPolicy};
 use holdfast_access::{
     Acl, Capability, Inputs, Policy, PolicyName, Rule, TokenRecord, acl_with, parse_policy, tokens,
@@ -16,6 +15,7 @@ use holdfast_contract::{
     Call, Field, FieldKind, Fields, Guard, Identity, Matched, MountEntry, Object, Operation, Place,
     Refusal, Reply, Route, SysContext, SysMethod, decode, namespaces, route_call,
 };
+use holdfast_core::request::{add_policies, takes_directory};
 use holdfast_types::CanonPath;
 use holdfast_types::limits::{CAPABILITY_PATHS_MAX, TXN_ASSERTS_MAX};
 use holdfast_wire::{PathAccess, TokenWithAccess, response};

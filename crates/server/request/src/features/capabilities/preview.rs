@@ -12,7 +12,6 @@
 
 use super::logins::{self, call_route, texts};
 use super::{Insight, Subject, allows, changes};
-use crate::core::request::add_policies;
 use holdfast_access::{
     Acl, Capability, Finding, Policy, PolicyName, TokenRecord, acl_of_caller, acl_with, lint_kv2,
     lint_policy, parse_policy, policies, tokens, versioned_mounts,
@@ -21,6 +20,7 @@ use holdfast_contract::{
     Call, Field, FieldKind, Guard, Identity, Object, Operation, Refusal, Reply, Route, SysContext,
     SysMethod, mounts, normal_name,
 };
+use holdfast_core::request::add_policies;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;

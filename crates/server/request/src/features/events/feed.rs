@@ -1,10 +1,10 @@
 //! The recent events of a node, derived from its log while anybody subscribes.
 
-use crate::core::tenants::Tenant;
-use crate::seal::keyring;
 use holdfast_access::tokens;
 use holdfast_barrier::{Barrier, ChangedRecord, HmacPurpose, Txn, TxnError};
+use holdfast_ceremonies::keyring;
 use holdfast_contract::{Event, Kind, Kinds, MountChange, Refusal, mounts, namespaces};
+use holdfast_core::tenants::Tenant;
 use holdfast_types::rfc3339;
 use holdfast_types::{MountId, TxnId};
 use parking_lot::Mutex;

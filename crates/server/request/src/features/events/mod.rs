@@ -12,9 +12,9 @@ mod subscriber;
 
 pub(crate) use feed::Feed;
 
-use crate::core::request::Request;
-use crate::core::tenants::Tenant;
 use holdfast_contract::{Namespace, Notices, Refusal, Subscription};
+use holdfast_core::request::Request;
+use holdfast_core::tenants::Tenant;
 use std::sync::Arc;
 use subscriber::{Subscriber, Wanted};
 

@@ -1,11 +1,11 @@
 //! `sys/events/subscribe`: what changes, as it happens.
 
-use crate::core::index;
 use holdfast_access::{Capability, acl_of_caller};
 use holdfast_contract::{
     Call, Field, FieldKind, FollowUp, InlineAuth, Refusal, Reply, Route, Subscription, SysContext,
     SysMethod, pattern,
 };
+use holdfast_core::index;
 
 /// Maximum total size in bytes of the filters of an event subscription. A node keeps thousands in
 /// memory.

@@ -4,14 +4,14 @@
 //! that was revoked or has expired ends the subscription within [`CHECK_INTERVAL`].
 
 use super::feed::{Indexed, Part, Place};
-use crate::core::index;
-use crate::core::request::authenticate_token;
 use holdfast_access::{Acl, Capability, acl_of_caller};
 use holdfast_barrier::{BeginError, Txn};
 use holdfast_contract::{
     BoxFuture, Caller, Event, Namespace, News, Notice, Notices, Refusal, Subscription, namespaces,
     pattern,
 };
+use holdfast_core::index;
+use holdfast_core::request::authenticate_token;
 use holdfast_types::CanonPath;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;

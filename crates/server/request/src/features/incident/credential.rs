@@ -131,7 +131,7 @@ fn with_accessor(ctx: &mut SysContext<'_>, accessor: &str) -> Result<Selected, R
     if let Some(key) = tokens::key_of_accessor(ctx.txn, ctx.namespace, accessor)? {
         return of_token(ctx, key);
     }
-    if accessor.len() <= 64 && super::open::load(ctx, accessor)?.is_some() {
+    if accessor.len() <= 64 && super::open_incidents::load(ctx, accessor)?.is_some() {
         return Ok(Selected::open(accessor.to_owned()));
     }
     let text = "belongs to no valid token of this namespace";
@@ -141,7 +141,7 @@ fn with_accessor(ctx: &mut SysContext<'_>, accessor: &str) -> Result<Selected, R
 fn with_text(ctx: &mut SysContext<'_>, token: &str) -> Result<Selected, Refusal> {
     let key = tokens::key(ctx.txn, token);
     let Some(record) = tokens::find(ctx, token)? else {
-        let open = super::open::of_token(ctx, &key)?;
+        let open = super::open_incidents::of_token(ctx, &key)?;
         let text = "is not valid in this namespace";
         return open.map(Selected::open).ok_or_else(|| Refusal::field("token", text));
     };
@@ -190,7 +190,7 @@ fn of_entity(ctx: &mut SysContext<'_>, id: &str) -> Result<Selected, Refusal> {
         ControlFlow::Continue(again) => return Ok(Selected::Searching(Box::new(again))),
     };
     // The rights of tokens that are already revoked are known only to the plan that was made before.
-    if disabled && super::open::load(ctx, id)?.is_some() {
+    if disabled && super::open_incidents::load(ctx, id)?.is_some() {
         let tokens = own.values().map(|record| record.accessor.clone());
         return Ok(Selected::Open { id: id.clone(), tokens: tokens.collect() });
     }

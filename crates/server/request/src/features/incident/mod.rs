@@ -5,12 +5,12 @@
 //! cannot be found again after that. So anyone can continue the work.
 
 mod credential;
-mod open;
+mod open_incidents;
 mod reach;
 mod report;
-mod stolen;
 mod theft;
 mod theft_list;
+mod theft_walk;
 
 use holdfast_contract::mount_walk::CHILD_NAMESPACES;
 use holdfast_contract::{Field, FieldKind, Guard, Route, SysMethod};
@@ -34,7 +34,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "incident/open",
         "Lists the open incidents.",
         &[CHILD_NAMESPACES],
-        &[SysMethod::list(open::list)],
+        &[SysMethod::list(open_incidents::list)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -42,9 +42,9 @@ pub(crate) static ROUTES: &[Route] = &[
         "Shows the remediation status of a leaked credential, adds a plan, or closes the incident.",
         &[ID, TOKEN, SECRETS, LEASES, BY_HAND, COMPLETE, CONTAINED],
         &[
-            SysMethod::read(open::read),
-            SysMethod::write(open::write),
-            SysMethod::delete(open::close),
+            SysMethod::read(open_incidents::read),
+            SysMethod::write(open_incidents::write),
+            SysMethod::delete(open_incidents::close),
         ],
     )
     .guard(Guard::Sudo),

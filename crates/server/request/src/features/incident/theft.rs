@@ -8,7 +8,7 @@
 //! Most credentials do not record their age. So a stage marks their values, and a mark follows its value through a move,
 //! an undelete or the copy of a mount. The client replaces what is listed, on the usual routes.
 
-use super::stolen::{Sources, StolenWalk, Visited};
+use super::theft_walk::{Sources, StolenWalk, Visited};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::held::{HeldSecret, HeldSince};
 use holdfast_contract::{Call, Field, FieldKind, Refusal, Reply, SysContext};

@@ -1,7 +1,7 @@
 //! Lists what a thief still has. See `theft.rs`.
 
-use super::stolen::{Sources, StolenWalk, Visited};
 use super::theft::{Theft, parsed, place_id};
+use super::theft_walk::{Sources, StolenWalk, Visited};
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::held::{HeldSecret, HeldSince, StolenKind};
 use holdfast_contract::{Call, Refusal, Reply, SysContext};

@@ -20,17 +20,16 @@ mod tokens;
 
 pub(crate) use import::IMPORTS;
 
-use crate::core::Core;
-use crate::core::metrics::Revocation;
-use crate::core::outbound;
-use crate::core::request::Request;
-use crate::core::transactions::DEADLINE;
 use holdfast_access::tokens::{exists, is_valid};
 use holdfast_barrier::{Freshness, Tally, Txn};
 use holdfast_contract::{
     Client, Lease, LeaseHandlers, LeaseState, Lookups, MountEntry, Namespace, Refusal, Reply,
     SharedStep, mounts, namespaces,
 };
+use holdfast_core::metrics::Revocation;
+use holdfast_core::request::Request;
+use holdfast_core::transactions::DEADLINE;
+use holdfast_core::{Core, outbound};
 use holdfast_lease::{LeaseId, leases};
 use holdfast_machine::Priority;
 use holdfast_sanitize::shell_word;

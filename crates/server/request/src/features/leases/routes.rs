@@ -240,7 +240,7 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     check_older(ctx, call)?;
-    crate::core::restore_gate::check(ctx.txn)?;
+    holdfast_core::restore_gate::check(ctx.txn)?;
     let id = ids::given(call)?;
     if tokens::is_of_tokens(id) && tokens::find(ctx, id)?.is_some() {
         return Err(invalid("tokens cannot be renewed through this endpoint"));

@@ -2,8 +2,6 @@
 
 pub(crate) mod routes;
 
-use crate::core::request::add_policies;
-use crate::core::suspension;
 use crate::features::lockout;
 use holdfast_access::{add_identity_policies, auth_reply, create_login_token};
 use holdfast_barrier::Txn;
@@ -11,6 +9,8 @@ use holdfast_contract::{
     AuthReply, Identified, Identity, InlineAuth, Login, MountEntry, MountTokenType, Refusal, Reply,
     SysContext, TokenType,
 };
+use holdfast_core::request::add_policies;
+use holdfast_core::suspension;
 use holdfast_identity::Codes;
 use holdfast_types::limits::REQUEST_TIME_MS_MAX;
 use holdfast_types::{CanonPath, NamespaceId};

@@ -6,9 +6,9 @@
 
 use super::Run;
 use super::item::{self, Item, Verdict};
-use crate::core::migration;
 use holdfast_barrier::TxnError;
 use holdfast_contract::{Call, Refusal, Reply, SysContext, Work};
+use holdfast_core::migration;
 use serde_json::json;
 use std::sync::Arc;
 

@@ -1,12 +1,11 @@
 //! Writes or removes one item, unless that would undo what somebody did in this cluster.
 
-use super::Run;
 use super::ledger::{self, Entry, Migrated};
-use super::operator;
 use super::target::{self, Target};
-use crate::core::{migration, outbound};
+use super::{Run, operator};
 use holdfast_barrier::{HmacPurpose, Name, Txn};
 use holdfast_contract::{Refusal, SysContext, mounts, namespaces};
+use holdfast_core::{migration, outbound};
 use holdfast_types::{Date, MountId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;

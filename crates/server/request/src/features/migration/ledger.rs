@@ -2,9 +2,9 @@
 
 use super::item::hash;
 use super::target::{self, Place, Target};
-use crate::core::migration;
 use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Stored, Txn};
 use holdfast_contract::{Call, MountEntry, Refusal, Reply, SysContext, mounts};
+use holdfast_core::migration;
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

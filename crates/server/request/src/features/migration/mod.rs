@@ -11,13 +11,13 @@ mod ledger;
 mod operator;
 mod target;
 
-use crate::core::create_update;
-use crate::core::migration::{self, Migration};
-use crate::core::suspension::{self, LastRun};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, TxnError};
 use holdfast_contract::{
     Call, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod,
 };
+use holdfast_core::create_update;
+use holdfast_core::migration::{self, Migration};
+use holdfast_core::suspension::{self, LastRun};
 use holdfast_types::{Class, NamespaceId, rfc3339};
 use holdfast_wire::{MigrationStatus, response};
 use serde_json::json;

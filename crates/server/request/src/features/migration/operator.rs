@@ -2,10 +2,10 @@
 
 use super::item::Item;
 use super::ledger;
-use crate::core::migration;
-use crate::core::request::authenticate_token;
 use holdfast_access::{Capability, PolicyName, acl_of_caller, policies};
 use holdfast_contract::{Call, Object, Refusal, Reply, SysContext, mounts, namespaces};
+use holdfast_core::migration;
+use holdfast_core::request::authenticate_token;
 use holdfast_types::CanonPath;
 use serde_json::{Value as Json, json};
 

@@ -20,13 +20,13 @@ pub(crate) mod routes;
 pub(crate) use grouping::Grouping;
 pub use rate_limit::RateState;
 
-use crate::core::request::{Request, authenticate};
-use crate::core::{Core, own_token};
 use crate::features::quotas::rate_limit::{Counters, Rate};
-use crate::seal::holders::OPEN_PATHS;
 use holdfast_access::acl_of_caller;
 use holdfast_barrier::{Appended, Barrier, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
+use holdfast_ceremonies::holders::OPEN_PATHS;
 use holdfast_contract::{MountTxn, Namespace, Refusal, namespaces, normal_name};
+use holdfast_core::request::{Request, authenticate};
+use holdfast_core::{Core, own_token};
 use holdfast_lease::limits::{self, Scope};
 use holdfast_types::{Class, MountId, NamespaceId};
 use parking_lot::Mutex;

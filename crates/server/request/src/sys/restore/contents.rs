@@ -1,13 +1,13 @@
 //! Lists the namespaces, mounts and policies of a snapshot.
 
-use crate::background::retained;
-use crate::cluster::snapshots::loaded::not_opened;
-use crate::cluster::snapshots::{Snapshots, blocking};
-use crate::core::Core;
+use crate::background::retained_mounts;
 use holdfast_access::policies;
+use holdfast_backup::restore::loaded_snapshots::not_opened;
+use holdfast_backup::snapshots::{Snapshots, blocking};
 use holdfast_barrier::Txn;
 use holdfast_barrier::snapshot::OpenSnapshot;
 use holdfast_contract::{Client, Namespace, Refusal, Reply, mounts, namespaces};
+use holdfast_core::Core;
 use serde_json::{Value as Json, json};
 
 pub(crate) async fn list(
@@ -33,7 +33,8 @@ pub(crate) async fn list(
 
 fn show(file: &OpenSnapshot, txn: &mut Txn, namespace: &Namespace) -> Result<Json, Refusal> {
     let enabled = mounts::all(txn, namespace.id)?.into_iter().map(|mount| (mount, false));
-    let deleted = retained::deleted(txn, namespace.id)?.into_iter().map(|(mount, _)| (mount, true));
+    let deleted =
+        retained_mounts::deleted(txn, namespace.id)?.into_iter().map(|(mount, _)| (mount, true));
     let mut shown = Vec::new();
     for (mount, is_deleted) in enabled.chain(deleted).filter(|(mount, _)| !mount.is_builtin()) {
         shown.push(json!({

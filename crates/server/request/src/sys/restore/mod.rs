@@ -8,7 +8,7 @@ mod policy;
 mod resume;
 pub(super) mod status;
 
-use crate::cluster::snapshots::loaded::{RESTORE_MOUNT, RESTORE_POLICY};
+use holdfast_backup::restore::loaded_snapshots::{RESTORE_MOUNT, RESTORE_POLICY};
 use holdfast_barrier::Txn;
 use holdfast_contract::fields::{flag, text};
 use holdfast_contract::{

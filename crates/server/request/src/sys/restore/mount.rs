@@ -5,14 +5,14 @@
 
 use super::{check_denial, is_dry_run, missing, split, split_target};
 use crate::background::removal;
-use crate::background::retained::{self, CopyPosition, RetainedMount};
-use crate::cluster::snapshots::loaded;
-use crate::core::{mount_copies, outbound};
+use crate::background::retained_mounts::{self, CopyPosition, RetainedMount};
 use crate::sys::deleted_mounts::check_target;
 use crate::sys::remount;
+use holdfast_backup::restore::loaded_snapshots;
 use holdfast_barrier::snapshot::OpenSnapshot;
 use holdfast_barrier::{FormatGate, Txn};
 use holdfast_contract::{Call, Kind, MountEntry, Refusal, Reply, SysContext, mounts};
+use holdfast_core::{mount_copies, outbound};
 use holdfast_types::{MountId, NamespaceId};
 use holdfast_wire::undo::MountRestore;
 use serde_json::json;
@@ -32,7 +32,7 @@ struct SavedMount {
 
 impl SavedMount {
     fn find(ctx: &mut SysContext<'_>, call: &Call) -> Result<Self, Refusal> {
-        let (file, mut txn) = loaded::take_source(ctx)?;
+        let (file, mut txn) = loaded_snapshots::take_source(ctx)?;
         ctx.require_root_namespace()?;
         if !ctx.txn.supports(FormatGate::UNDO)? || file.header().format > ctx.txn.format()? {
             return Err(Refusal::Invalid("restoring this mount needs a newer data format: upgrade all nodes of the cluster, then try again".to_owned()));
@@ -42,7 +42,7 @@ impl SavedMount {
 
         let entry = match mounts::at(&mut txn, namespace.id, path)? {
             Some(entry) => entry,
-            None => retained::deleted(&mut txn, namespace.id)?
+            None => retained_mounts::deleted(&mut txn, namespace.id)?
                 .into_iter()
                 .map(|(entry, _)| entry)
                 .find(|entry| {
@@ -101,8 +101,8 @@ impl SavedMount {
         if !is_removed {
             return Ok(None);
         }
-        let position =
-            retained::load(ctx.txn, namespace, id)?.and_then(|retained| retained.copy.clone());
+        let position = retained_mounts::load(ctx.txn, namespace, id)?
+            .and_then(|retained| retained.copy.clone());
         let mut position =
             position.filter(|position| position.source == start.source).ok_or_else(unknown_copy)?;
         check_target(ctx.txn, namespace, path, false)?;
@@ -156,7 +156,7 @@ fn keep(
         copy: Some(position.clone()),
         ..RetainedMount::default()
     };
-    Ok(retained::set(txn, namespace, id, Some(&retained))?)
+    Ok(retained_mounts::set(txn, namespace, id, Some(&retained))?)
 }
 
 pub(super) fn step(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -192,7 +192,7 @@ pub(super) fn step(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
         reply = reply.warn("The mount comes from another namespace, or from a deleted one. Review its connection settings before you resume it: the password policies and managed keys that they name are not copied.");
     }
     if ctx.txn.has_namespace(saved.namespace)?
-        && retained::load(ctx.txn, saved.namespace, saved.entry.id)?.is_some()
+        && retained_mounts::load(ctx.txn, saved.namespace, saved.entry.id)?.is_some()
     {
         reply = reply.warn("The deleted original is still retained. `holdfast secrets undelete` brings it back with the changes since the snapshot.");
     }

@@ -1,16 +1,16 @@
 //! Reads a policy from a snapshot. The client writes it to the usual route, so that all rules for policies apply.
 
 use super::{missing, split, split_target};
-use crate::cluster::snapshots::loaded;
 use crate::sys::remount;
 use holdfast_access::{PolicyName, policies};
+use holdfast_backup::restore::loaded_snapshots;
 use holdfast_contract::{Call, Refusal, Reply, SysContext, namespaces};
 use holdfast_types::rfc3339;
 use holdfast_wire::undo::SavedPolicy;
 use serde_json::json;
 
 pub(super) fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let (_, mut saved) = loaded::take_source(ctx)?;
+    let (_, mut saved) = loaded_snapshots::take_source(ctx)?;
     ctx.require_root_namespace()?;
     let parse = |field: &str, name: &str| {
         PolicyName::parse(name).map_err(|why| Refusal::field(field, &why.to_string()))

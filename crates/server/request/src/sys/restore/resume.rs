@@ -1,13 +1,13 @@
 //! Ends the pause of a restored mount, after saying what it lacks.
 
 use super::{check_denial, check_unlocked, is_dry_run, split};
-use crate::background::{jobs, retained};
-use crate::core::{migration, mount_copies};
+use crate::background::{jobs, retained_mounts};
 use crate::sys::remount;
 use holdfast_barrier::{FormatGate, Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::{
     Call, MountEntry, RecordMeaning, RecordTopic, Refusal, Reply, RestoreEffect, SysContext, mounts,
 };
+use holdfast_core::{migration, mount_copies};
 use holdfast_types::{NamespaceId, rfc3339};
 use holdfast_wire::undo::MountResume;
 use serde_json::json;
@@ -109,7 +109,7 @@ fn compare(
     for other in mount_copies::relatives(txn, entry)? {
         let place = (other.namespace.id, other.entry.id);
         // A mount that is being purged has only a part of its records.
-        if other.is_disabled && retained::load(txn, place.0, place.1)?.is_none() {
+        if other.is_disabled && retained_mounts::load(txn, place.0, place.1)?.is_none() {
             continue;
         }
         has_original |= entry.original.is_none_or(|original| original == place);

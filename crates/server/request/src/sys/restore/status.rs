@@ -1,8 +1,8 @@
 //! `sys/restore/status`: what operators have left to do after a restore or a quorum recovery.
 
-use crate::cluster::members::ca_rotation::CaRotation;
-use crate::cluster::snapshots::follow_ups;
+use holdfast_backup::restore::follow_ups;
 use holdfast_contract::{Call, Guard, Refusal, Reply, Route, SysContext, SysMethod};
+use holdfast_membership::ca::rotation::CaRotation;
 use holdfast_wire::undo::RecoveryStatus;
 use serde_json::json;
 

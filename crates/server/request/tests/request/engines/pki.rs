@@ -216,8 +216,11 @@ async fn revocation_is_published_by_the_other_node() {
 #[tokio::test]
 async fn ocsp_requests_of_one_client_are_limited() {
     let (mut cluster, root) = with_root("rsa", 2048).await;
-    let limits =
-        holdfast_request::WaitLimits { requests: 8, computations: 1, ..Default::default() };
+    let limits = holdfast_core::wait_lanes::WaitLimits {
+        requests: 8,
+        computations: 1,
+        ..Default::default()
+    };
     cluster.node.0 = cluster.node.0.with_wait_limits(limits);
     let pem = text(&root, "certificate").as_bytes();
     let (_, pem) = x509_parser::pem::parse_x509_pem(pem).unwrap();

@@ -117,7 +117,7 @@ async fn subscription_continues_on_another_node() {
     let mut stream = subscribe(&cluster.other, root, &format!("index={from}")).await;
     expect(&mut stream, &["kv-v1/write kv/d"]).await;
     // An index of another history.
-    let index = holdfast_request::index::encode(1_000_000);
+    let index = holdfast_core::index::encode(1_000_000);
     let mut stream = subscribe(node, root, &format!("index={index}")).await;
     expect(&mut stream, &["compacted"]).await;
 }
@@ -145,7 +145,7 @@ async fn slow_subscriber_gets_nothing_after_revocation() {
     for _ in 0..2 {
         write(node, root, "kv/app").await;
     }
-    let from = holdfast_request::index::encode(before);
+    let from = holdfast_core::index::encode(before);
     let mut stream = subscribe(node, &token, &format!("index={from}")).await;
     // The second event is ready too.
     expect(&mut stream, &["kv-v1/write kv/app"]).await;

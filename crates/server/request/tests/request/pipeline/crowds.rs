@@ -5,7 +5,7 @@ use crate::features::leases::{cluster_with_accounts, mount_accounts};
 use crate::fixture::{Node, Read, TestCluster, Write, expect_ok, expect_refusal};
 use futures::future::join_all;
 use holdfast_contract::{Incoming, Refusal, Reply, RequestSlot};
-use holdfast_request::WaitLimits;
+use holdfast_core::wait_lanes::WaitLimits;
 use serde_json::json;
 use std::sync::{Arc, Weak};
 use std::time::Duration;

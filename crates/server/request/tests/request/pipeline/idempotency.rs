@@ -4,7 +4,7 @@ use crate::doubles::external::with_system;
 use crate::features::leases::cluster_with_accounts;
 use crate::fixture::*;
 use holdfast_contract::{Incoming, InlineAuth, Operation, Refusal, Reply};
-use holdfast_request::index;
+use holdfast_core::index;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@ use crate::engines::pki_vault::set_format;
 use crate::fixture::{TestCluster, expect_denied, expect_refusal};
 use crate::sys::members::cluster;
 use crate::sys::snapshots::Saved;
-use holdfast_request::SettingsRevision;
+use holdfast_membership::settings::SettingsRevision;
 use serde_json::json;
 
 const PATH: &str = "sys/cluster/settings";

@@ -2,7 +2,9 @@
 
 use crate::fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal, expect_text};
 use holdfast_machine::testing::MemoryReplica;
-use holdfast_request::{Authority, ClusterSettings, SettingsReport, StartSettings};
+use holdfast_membership::ca::authority::Authority;
+use holdfast_membership::own_state::{SettingsReport, StartSettings};
+use holdfast_membership::settings::ClusterSettings;
 use holdfast_transport::{ClusterAuthority, Invitation, NodeKey};
 use holdfast_types::Date;
 use serde_json::{Value as Json, json};

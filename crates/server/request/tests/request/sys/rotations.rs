@@ -4,7 +4,7 @@ use super::members;
 use super::snapshots::{restore, save, send};
 use crate::fixture::{Node, Read, Write, expect_denied, expect_ok, expect_refusal, expect_text};
 use holdfast_barrier::snapshot::{Keep, Restorer, Snapshot};
-use holdfast_request::NodeTrust;
+use holdfast_membership::ca::follower::NodeTrust;
 use serde_json::{Value as Json, json};
 
 const CA: &str = "sys/rotate/ca";

@@ -8,7 +8,7 @@ use futures::future::{join_all, pending};
 use holdfast_barrier::snapshot::{Keep, Restorer, Snapshot};
 use holdfast_contract::{Refusal, Reply, Upload};
 use holdfast_machine::testing::MemoryReplica;
-use holdfast_request::StartSettings;
+use holdfast_membership::own_state::StartSettings;
 use holdfast_transport::NodeKey;
 use serde_json::json;
 use std::io::{Error, Read};
