@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 /// Sorts after every name of a backup.
 pub(crate) const LAST_NAME: &str = "~";
 
-/// An error is a text for operators.
+/// The result of an operation on a destination. An error is a text for operators.
 pub type DestinationResult<'a, T> = BoxFuture<'a, Result<T, String>>;
 
 /// Storage in which a file appears completely or not at all. The simulator has its own.
@@ -104,7 +104,7 @@ impl BackupDestination for Bucket {
     }
 }
 
-/// Its operations have no timeout, because each attempt on a hung mount would take another thread.
+/// A directory of this node. Its operations have no timeout, because each attempt on a hung mount would take another thread.
 pub(crate) struct NodeDirectory {
     pub(crate) node: NodeId,
     pub(crate) path: Option<PathBuf>,

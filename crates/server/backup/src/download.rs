@@ -25,13 +25,13 @@ use tokio::sync::mpsc;
 
 /// Begins a peer's question for a part of a file, and an answer that is no error.
 pub const FILE_PART: &[u8] = b"snapshot part\0";
-/// Fits a message between nodes.
+/// Size of a part of a file, which fits a message between nodes.
 const PART_BYTES: usize = 512 * 1024;
 /// Number of the names of segments that fit a message between nodes.
 const NAMES_AT_ONCE: usize = 3000;
-/// In a question, it stands between a folder and the name after which the listing begins.
+/// The separator in a question, between a folder and the name after which the listing begins.
 const LIST_AFTER: char = '\0';
-/// In a question, this offset stands for the last [`TAIL_BYTES`].
+/// The offset in a question that stands for the last [`TAIL_BYTES`].
 const TAIL: u64 = u64::MAX;
 const TAIL_BYTES: u64 = 1024;
 const MOVED: &str = "the destination of the schedule has changed; save a new snapshot";

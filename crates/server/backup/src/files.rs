@@ -86,7 +86,7 @@ fn space(file: &File) -> io::Result<DiskSpace> {
     })
 }
 
-/// The directory may be on the disk of the node's data.
+/// Appends to a file. The directory may be on the disk of the node's data.
 fn append(file: &mut File, bytes: &[u8], leaves_room: bool) -> Result<(), FileError> {
     if leaves_room && space(file)?.room() != DiskRoom::Enough {
         return Err(FileError::LowDisk);

@@ -6,9 +6,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
 use tokio::sync::oneshot;
 
-/// Most at once.
+/// Maximum number of uploads at once.
 const PLACES: usize = 8;
-/// Most clients that have sent only the beginning of a snapshot, or nothing.
+/// Maximum number of clients that have sent only the beginning of a snapshot, or nothing.
 const BEGINNINGS: usize = 256;
 
 #[derive(Default)]

@@ -15,13 +15,13 @@ pub(crate) struct CeremonyOutcome {
     /// `completed`, `approved` (a rekey that waits for verification), `cancelled`, `superseded`, `reset` or `expired`.
     pub(crate) outcome: String,
     pub(crate) date: Date,
-    /// Key holders or an operator.
+    /// Who ended it: key holders or an operator.
     by: Vec<String>,
     is_mere_proposal: bool,
 }
 
 impl CeremonyOutcome {
-    /// Newest first.
+    /// The latest outcomes, newest first.
     pub(crate) fn latest(txn: &mut Txn) -> Result<Vec<Self>, TxnError> {
         let mut all: Vec<Self> = txn.transcripts()?.iter().rev().filter_map(Self::of).collect();
         for kind in CeremonyKind::ALL {
@@ -46,7 +46,7 @@ impl CeremonyOutcome {
         Ok(all)
     }
 
-    /// `None` for a transcript without an ID, such as that of an unseal or a proof.
+    /// The outcome in a transcript; `None` for one without an ID, such as that of an unseal or a proof.
     fn of(transcript: &Transcript) -> Option<Self> {
         let described: Json = serde_json::from_str(&transcript.ceremony).ok()?;
         let result: Json = serde_json::from_str(&transcript.result).ok()?;

@@ -36,7 +36,7 @@ pub(crate) fn own_progress(core: &Core) -> Result<Json, Refusal> {
     Ok(shown)
 }
 
-/// `progress` has [`own_progress`] of each node that has answered.
+/// The state of an unseal. `progress` has [`own_progress`] of each node that has answered.
 fn pending_unseal(
     core: &Core,
     sealed: &[u64],
@@ -74,7 +74,7 @@ fn pending_unseal(
     }))
 }
 
-/// Anyone may see it, so it has numbers of shares but no names of their holders.
+/// The response of `sys/ceremonies`. Anyone may see it, so it counts shares but does not name their holders.
 pub(crate) async fn pending(host: &dyn CeremonyHost) -> Result<Json, Refusal> {
     let core = host.core();
     let has_leader = has_leader(&core.barrier);

@@ -82,7 +82,8 @@ impl CeremonyActor {
         Ok(())
     }
 
-    /// Otherwise a key could propose its own removal, and discard the approvals of those who join it.
+    /// Fails if cancelling a proposal would be a veto: a key could propose its own removal, and discard the approvals of
+    /// those who join it.
     fn check_not_a_veto(&self, core: &Core, txn: &mut Txn, own: &Ceremony) -> Result<(), Refusal> {
         let (Some(holder), Task::Rekey(new)) = (&self.holder, &own.task) else {
             return Ok(());
@@ -228,7 +229,7 @@ pub(crate) fn in_status(open: &[Arc<Ceremony>], is_verifying: bool) -> Option<&C
     found.or(open.first().filter(|_| open.len() == 1 && !is_verifying)).map(AsRef::as_ref)
 }
 
-/// Several proposals are shown as started, without a nonce.
+/// Adds the other open proposals to a status. Several are shown as started, without a nonce.
 pub(crate) fn with_others(mut status: Json, open: &[Arc<Ceremony>]) -> Json {
     if !open.is_empty() && status["started"] == false {
         status["started"] = true.into();

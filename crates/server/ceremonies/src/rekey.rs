@@ -290,7 +290,7 @@ fn no_verification() -> Refusal {
     Refusal::Invalid("no new shares wait for verification".to_owned())
 }
 
-/// Every holder must show a share, so as many are needed as there are.
+/// The status of a verification. Every holder must show a share, so all of them are required.
 fn shown_verification(verification: &Verification) -> Json {
     json!({
         "nonce": verification.nonce(),

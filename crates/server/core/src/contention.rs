@@ -175,7 +175,7 @@ impl Core {
         self.wait(attempts, client, turn, check).await
     }
 
-    /// Zero if this node is out of service.
+    /// The index that this node has applied; 0 if it is out of service.
     fn applied_index(&self) -> u64 {
         let view = self.barrier.replica().view();
         view.map_or(0, |view| view.position().index)

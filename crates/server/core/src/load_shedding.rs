@@ -11,15 +11,15 @@ use tokio::time::Instant;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum queueing delay that an overloaded node accepts for the addresses with the most requests.
 const SHEDDING_DELAY_MAX: Duration = Duration::from_millis(250);
-/// Keeps the permits busy when service resumes after a stall.
+/// The length up to which a queue sheds nothing. It keeps the permits busy when service resumes after a stall.
 const SHORTEST: usize = 16;
 
 /// What a queue admits before an overload has lasted.
 #[derive(Clone, Copy, Debug)]
 pub struct BurstAllowance {
-    /// This many requests at any pace, which says nothing about the future during an election.
+    /// Number of requests that it admits at any pace, because the pace says nothing about the future during an election.
     pub length: usize,
-    /// Further ones that will probably be served in this time.
+    /// The time within which further requests must probably be served.
     pub delay: Duration,
 }
 

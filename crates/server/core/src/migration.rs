@@ -24,9 +24,9 @@ pub struct Migration {
     pub source: String,
     /// The Raft index of its latest snapshot.
     pub index: u64,
-    /// Milliseconds since the Unix epoch.
+    /// When it began, in milliseconds since the Unix epoch.
     pub started_ms: u64,
-    /// Nothing waits any more, and the ledger is being deleted.
+    /// Whether it is ending: nothing waits any more, and the ledger is being deleted.
     pub is_finishing: bool,
 }
 

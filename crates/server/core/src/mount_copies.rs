@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 struct ListedCopy {
     namespace: NamespaceId,
     mount: MountId,
-    /// It lacks the changes of the others after this time.
+    /// The time of its snapshot. It lacks the others' later changes.
     saved_ms: u64,
 }
 

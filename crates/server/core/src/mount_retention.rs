@@ -22,7 +22,7 @@ fn name() -> Name {
     Name::new(NamespaceId::ROOT, Class::Config).with(SETTING)
 }
 
-/// `None` in an upgraded cluster whose operators have not decided. It retains nothing.
+/// The retention; `None` in an upgraded cluster whose operators have not decided, which retains nothing.
 pub fn seconds(txn: &mut Txn) -> Result<Option<u64>, TxnError> {
     Ok(txn.load::<RetentionSeconds>(&name())?.map(|found| found.0))
 }

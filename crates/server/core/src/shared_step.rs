@@ -6,7 +6,7 @@ use holdfast_contract::{Refusal, SharedStep, mounts};
 use holdfast_machine::Priority;
 use holdfast_types::{MountId, NamespaceId};
 
-/// Mounts are spread over these locks. They only save work: steps that overlap conflict.
+/// The locks of shared steps, over which mounts are spread. They only save work: steps that overlap conflict.
 pub(crate) type StepLocks = [tokio::sync::Mutex<()>; 32];
 
 impl Core {

@@ -28,7 +28,7 @@ pub fn name() -> Name {
     migration::ledger().with("last run")
 }
 
-/// Adds nothing to the log entry of a request.
+/// Reads the last run, without adding to the log entry of a request.
 pub fn last_run(txn: &mut Txn) -> Result<Option<LastRun>, TxnError> {
     let decode =
         |bytes: &[u8]| serde_json::from_slice(bytes).map_err(|_| TxnError::Corrupt("last run"));
@@ -42,7 +42,7 @@ impl LastRun {
             .filter_map(move |path| path.strip_prefix(namespace)?.strip_prefix(mount))
     }
 
-    /// `name` is that of the role or the user that a request is for.
+    /// Whether a request is suspended. `name` is that of the role or the user that a request is for.
     fn covers(
         &self,
         ctx: &SysContext<'_>,

@@ -43,14 +43,14 @@ pub struct Attempts {
     pub(crate) deadline: Instant,
     /// See [`Core::wait_until`].
     pub(crate) wait_until: Option<Instant>,
-    /// It waits only until the log has this index, after which its `Idempotency-Key` is too old.
+    /// The log index at which it stops waiting, because its `Idempotency-Key` is then too old.
     pub last_index: u64,
     pub(crate) priority: Priority,
     /// Whether it has done or learned something that must be recorded even if its client leaves.
     pub has_effect: bool,
     pub(crate) contention: Option<Box<Contention>>,
     pub tenant: Tenant,
-    /// Keeps other requests from repeating its computation before it has committed.
+    /// The permit that keeps other requests from repeating its computation before it has committed.
     pub(crate) sole: Option<Box<LaneTicket<WaitLane>>>,
     pub(crate) has_awaited_sole: bool,
 }

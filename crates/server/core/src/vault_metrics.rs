@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 /// Maximum number of recent observations from which the quantiles of a `vault_*` summary are computed.
 const SAMPLES_MAX: usize = 1_024;
-/// Older observations do not count for quantiles, as in Vault.
+/// The time for which an observation counts for quantiles, as in Vault.
 pub const WINDOW: Duration = Duration::from_secs(10);
 /// The steps in which the window of [`Summary::aggregate`] moves.
 const STEP: Duration = Duration::from_secs(1);

@@ -29,13 +29,13 @@ struct Carried {
     plans: Plans,
 }
 
-/// Precedes [`CarriedKeys`]. No comparison begins so.
+/// The mark before [`CarriedKeys`]. No comparison begins with these bytes.
 const KEYS_FOLLOW: [u8; 10] = [0xff; 10];
 type CarriedKeys = (CaRotation, Vec<String>, (ClusterId, KeyHistory));
 
-/// Precedes [`CarriedPromises`], which follow the keys.
+/// The mark before [`CarriedPromises`], which follow the keys.
 const PROMISES_FOLLOW: [u8; 10] = [0xfe; 10];
-/// The first is the fingerprint of the cluster.
+/// The cluster's fingerprint, its snapshot schedules, and what other systems have seen.
 type CarriedPromises = (String, Option<CarriedSchedules>, OutlivingFacts);
 /// Maximum size in bytes of the snapshot schedules that a restore carries over.
 const SCHEDULES_BYTES_MAX: usize = 300 * 1024;
@@ -65,7 +65,7 @@ impl<'a> CarriedRow<'a> {
     }
 }
 
-/// Collects it, see [`holdfast_barrier::Barrier::carry`].
+/// Collects the data to carry; see [`holdfast_barrier::Barrier::carry`].
 pub fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
     let carried = Carried {
         authority: authority::find(txn)?.map(|known| (*known).clone()),

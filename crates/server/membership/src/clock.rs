@@ -6,7 +6,7 @@ use holdfast_types::{format_go_duration, rfc3339};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 
-/// Key holders are told of a gap of this many seconds. Most restarts take less.
+/// The shortest gap in seconds of which key holders are told. Most restarts take less.
 const TOLD_GAP_S: u64 = 3600;
 
 pub static ROUTES: &[Route] = &[

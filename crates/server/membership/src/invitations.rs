@@ -43,7 +43,7 @@ struct Open {
     expires_ms: u64,
     plan: Plan,
     used: Option<Guest>,
-    /// The guest has become a member.
+    /// Whether the guest has become a member.
     admitted: bool,
 }
 

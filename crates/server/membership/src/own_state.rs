@@ -70,7 +70,7 @@ pub struct OwnState {
     certificates: Mutex<Certificates>,
     /// When a monitoring system last read the metrics, in milliseconds since the Unix epoch; 0 = never.
     metrics_read_ms: AtomicU64,
-    /// Unset on a node without a configuration, as in the simulator.
+    /// The settings that the node has started with. They are unset on a node without a configuration, as in the simulator.
     pub settings: OnceLock<StartSettings>,
     pub report: Mutex<SettingsReport>,
     /// Creates the CA of a rotation from a seed, so that simulations are deterministic.

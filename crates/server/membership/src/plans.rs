@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// What a node is meant to be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Plan {
-    /// It gets no vote.
+    /// Whether the node stays a non-voter.
     pub(crate) standby: bool,
     /// A node that is removed when this one has taken its place.
     pub(crate) replaces: Option<u64>,

@@ -212,9 +212,9 @@ pub struct SettingsRevision {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct SettingsRecord {
-    /// Changes with every restore.
+    /// Identifies the history that the record belongs to. It changes with every restore.
     era: [u8; 32],
-    /// It is a node's copy, which a node with a later one replaces.
+    /// Whether this is a node's copy, which a node with a later one replaces.
     is_put_back: bool,
     revision: SettingsRevision,
     holder_address: Option<String>,
@@ -234,7 +234,7 @@ fn era(txn: &Txn) -> [u8; 32] {
     txn.hmac(HmacPurpose::CLUSTER_SETTINGS, &[])
 }
 
-/// `None` from a restore until a node has put its copy back.
+/// The stored settings; `None` from a restore until a node has put its copy back.
 fn load(txn: &mut Txn) -> Result<Option<SettingsRecord>, TxnError> {
     if !txn.supports(FormatGate::CLUSTER_SETTINGS)? {
         return Ok(Some(SettingsRecord::default()));

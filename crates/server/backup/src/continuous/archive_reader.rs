@@ -25,7 +25,7 @@ pub(crate) struct SavedArchive {
 }
 
 impl SavedArchive {
-    /// `sibling` is any file of the schedule.
+    /// Lists the newest base and its segments. `sibling` is any file of the schedule.
     pub(crate) async fn list(
         core: &Core,
         schedule: &str,
@@ -100,7 +100,8 @@ impl SavedArchive {
         })
     }
 
-    /// The segments are not checked here, because a response that has begun cannot name a damaged one. The restore does.
+    /// Streams the archive as a bundle. The restore checks the segments, because a response that has begun cannot name a
+    /// damaged one.
     pub(crate) fn bundle(self) -> BoxStream<'static, Result<Vec<u8>, String>> {
         let (start, base) =
             (BundleWriter::new(&self.plan).start(), self.folder.at(self.plan.base.clone()));

@@ -1,6 +1,6 @@
 //! What the cluster knows of a continuous backup. Its position is not stored, because that write would need another segment.
 
-use super::verification::ArchiveAudit;
+use super::verification::ArchiveVerification;
 use crate::schedule;
 use holdfast_barrier::snapshot::continuous::SegmentName;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
@@ -48,7 +48,7 @@ pub(crate) struct ArchivedUntil(pub(crate) Mutex<BTreeMap<String, Weak<AtomicU64
 /// The metrics of a continuous backup.
 pub struct ArchiveHealth {
     pub schedule: String,
-    /// Only the leader knows it.
+    /// How far the backup is behind. Only the leader knows it.
     pub lag_ms: Option<u64>,
     pub gaps: u64,
     pub is_damaged: bool,
@@ -64,7 +64,7 @@ pub fn health(txn: &mut Txn) -> Result<Vec<ArchiveHealth>, TxnError> {
             all.push(ArchiveHealth {
                 lag_ms: until.map(|ms| txn.now_ms().saturating_sub(ms.load(Ordering::Relaxed))),
                 gaps: ArchiveStatus::load(txn, &schedule)?.gaps,
-                is_damaged: !ArchiveAudit::load(txn, &schedule)?.damage_text().is_empty(),
+                is_damaged: ArchiveVerification::load(txn, &schedule)?.damage_text().is_some(),
                 schedule,
             });
         }

@@ -23,6 +23,7 @@ use holdfast_core::Core;
 use holdfast_types::NamespaceId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem::replace;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -30,14 +31,14 @@ use tokio::time::{Instant, sleep};
 
 /// Time between two segments while there are changes.
 const SEGMENT_INTERVAL: Duration = Duration::from_secs(2);
-/// The same without changes. Such a segment shows that the time up to it can be restored.
+/// Time between two segments without changes. Such a segment shows that the time up to it can be restored.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum size in bytes of the segments that wait for the destination of one continuous backup, plus one segment.
 const QUEUED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Maximum pause between two attempts to save the first base snapshot of a continuous backup.
 const BASE_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Time between two checks that the destination still has the newest base and its segments.
-const AUDIT_INTERVAL: Duration = Duration::from_secs(300);
+const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// The RPO. A longer period between two chains counts as a gap, whatever has ended the first.
 const CHANGEOVER_MS_MAX: u64 = 10_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -49,7 +50,7 @@ const LOST_FILES: &str = "the destination has lost files";
 type Leads<'a> = &'a (dyn Fn() -> bool + Sync);
 
 impl Snapshots {
-    /// Never returns.
+    /// Keeps an archiver running for each continuous backup while this node leads. Never returns.
     pub(crate) async fn run_archives(&self, core: &Core, leads: Leads<'_>) {
         let (mut running, mut names) = (FuturesUnordered::new(), BTreeSet::new());
         loop {
@@ -80,7 +81,17 @@ impl Snapshots {
     }
 }
 
-/// Lasts for one leadership, one unseal and one version of the schedule.
+/// How the last use of the destination has ended.
+#[derive(Clone, Default)]
+enum DestinationState {
+    #[default]
+    Untried,
+    Working,
+    /// With the error, as a text for operators.
+    Failing(String),
+}
+
+/// Runs one continuous backup. It lasts for one leadership, one unseal and one version of the schedule.
 struct Archiver<'a> {
     saver: ScheduleSaver<'a>,
     folder: String,
@@ -89,8 +100,7 @@ struct Archiver<'a> {
     archived_ms: Arc<AtomicU64>,
     /// For each chain that this archiver has written since the newest base, the last index that reached the destination.
     uploaded: Mutex<BTreeMap<u64, u64>>,
-    /// Of the last use of the destination.
-    result: Mutex<Option<Result<(), String>>>,
+    destination_state: Mutex<DestinationState>,
     must_stop: AtomicBool,
 }
 
@@ -108,12 +118,12 @@ impl<'a> Archiver<'a> {
             saver,
             archived_ms,
             uploaded: Mutex::default(),
-            result: Mutex::default(),
+            destination_state: Mutex::default(),
             must_stop: AtomicBool::new(false),
         })
     }
 
-    /// Returns the name of the schedule.
+    /// Archives until this archiver is outdated. Returns the name of the schedule.
     async fn run(self, leads: Leads<'_>) -> String {
         let stopped = async {
             while leads() && self.begin().is_ok() {
@@ -132,7 +142,7 @@ impl<'a> Archiver<'a> {
         self.saver.name
     }
 
-    /// Fails once this archiver is outdated. After a restore, it must not begin a chain: the schedule is paused.
+    /// Begins a transaction, unless this archiver is outdated. After a restore, it must not begin a chain: the schedule is paused.
     fn begin(&self) -> Result<Txn, Refusal> {
         let mut txn = self.saver.core.begin_local()?;
         self.check_current(&mut txn).map(|()| txn)
@@ -160,13 +170,13 @@ impl<'a> Archiver<'a> {
                         queue: Mutex::default(),
                         has_base,
                         has_ended: AtomicBool::new(false),
-                        audit_at: Mutex::new(Instant::now() + AUDIT_INTERVAL),
+                        loss_check_at: Mutex::new(Instant::now() + LOSS_CHECK_INTERVAL),
                     };
                     tokio::join!(biased; active.collect(collector), active.upload(), Box::pin(active.save_bases()));
                     is_first = false;
                 }
                 Err(why) => {
-                    *self.result.lock() = Some(Err(why.to_string()));
+                    *self.destination_state.lock() = DestinationState::Failing(why.to_string());
                     sleep(RETRY_PAUSE).await;
                 }
             }
@@ -242,7 +252,8 @@ impl<'a> Archiver<'a> {
         }))
     }
 
-    /// Searches from shortly before each of the times, because a chain can have too many segments to list in seconds.
+    /// Reads the last segment of the anchor's chain. It searches from shortly before each of the times, because a chain can
+    /// have too many segments to list in seconds.
     async fn last_segment(
         &self,
         anchor: &SegmentName,
@@ -276,7 +287,7 @@ impl<'a> Archiver<'a> {
             "continuous backup has a gap, will save a new base"
         );
         let count = |status: &mut ArchiveStatus| {
-            status.gaps += u64::from(!std::mem::replace(&mut status.is_broken, true))
+            status.gaps += u64::from(!replace(&mut status.is_broken, true))
         };
         if let Err(error) = self.change_status(count).await {
             tracing::warn!(%error, "cannot record the gap of a continuous backup");
@@ -285,15 +296,19 @@ impl<'a> Archiver<'a> {
 
     /// Stores only the start and the end of a failure. Never returns.
     async fn report_failures(&self) {
-        let mut reported = None;
+        let mut reported = DestinationState::Untried;
         loop {
             sleep(SEGMENT_INTERVAL).await;
-            let Some(result) =
-                self.result.lock().clone().filter(|result| Some(result.is_ok()) != reported)
-            else {
-                continue;
+            let state = self.destination_state.lock().clone();
+            let failure = match (&state, &reported) {
+                (DestinationState::Untried, _)
+                | (DestinationState::Working, DestinationState::Working)
+                | (DestinationState::Failing(_), DestinationState::Failing(_)) => continue,
+                (DestinationState::Working, _) => None,
+                (DestinationState::Failing(error), _) => {
+                    Some((error.clone(), self.archived_ms.load(Relaxed)))
+                }
             };
-            let failure = result.err().map(|error| (error, self.archived_ms.load(Relaxed)));
             if let Some((error, _)) = &failure {
                 tracing::error!(
                     schedule = self.saver.name,
@@ -302,7 +317,7 @@ impl<'a> Archiver<'a> {
                 );
             }
             let stored = self.change_status(|status| status.failure.clone_from(&failure)).await;
-            reported = stored.is_ok().then_some(failure.is_none());
+            reported = if stored.is_ok() { state } else { DestinationState::Untried };
         }
     }
 
@@ -337,11 +352,11 @@ impl<'a> Archiver<'a> {
 pub(crate) struct ActiveChain<'a> {
     archiver: &'a Archiver<'a>,
     pub(crate) chain: ArchiveChain,
-    /// Each with the cluster time of its end. A segment stays until it is uploaded.
+    /// The segments that are not uploaded yet, each with the cluster time of its end.
     queue: Mutex<VecDeque<(Arc<NewSegment>, u64)>>,
     has_base: AtomicBool,
     has_ended: AtomicBool,
-    audit_at: Mutex<Instant>,
+    loss_check_at: Mutex<Instant>,
 }
 
 impl ActiveChain<'_> {
@@ -412,29 +427,30 @@ impl ActiveChain<'_> {
                 sleep(POLL_INTERVAL).await;
                 continue;
             };
-            let result = self.archiver.put(&segment).await;
-            let (is_uploaded, before) =
-                (result.is_ok(), self.archiver.result.lock().replace(result));
-            if is_uploaded {
-                if matches!(before, Some(Err(_))) {
-                    *self.audit_at.lock() = Instant::now();
-                }
-                self.archiver.note_uploaded(self.chain.id(), segment.name.upto);
-                self.queue.lock().pop_front();
-                self.note_archived(until_ms);
-            } else {
+            if let Err(error) = self.archiver.put(&segment).await {
+                *self.archiver.destination_state.lock() = DestinationState::Failing(error);
                 sleep(RETRY_PAUSE).await;
+                continue;
             }
+            let before =
+                replace(&mut *self.archiver.destination_state.lock(), DestinationState::Working);
+            if matches!(before, DestinationState::Failing(_)) {
+                *self.loss_check_at.lock() = Instant::now();
+            }
+            self.archiver.note_uploaded(self.chain.id(), segment.name.upto);
+            self.queue.lock().pop_front();
+            self.note_archived(until_ms);
         }
     }
 
-    /// A base that has begun is completed also after a gap. Otherwise a slow destination would never get one.
+    /// Saves a base whenever one is needed. A base that has begun is completed also after a gap, or a slow destination would
+    /// never get one.
     async fn save_bases(&self) {
         let (mut not_before, mut pause) = (Instant::now(), RETRY_PAUSE);
         while !self.has_ended() {
             if self.needs_base().is_ok_and(|is_needed| !is_needed) {
                 (not_before, pause) = (Instant::now(), RETRY_PAUSE);
-                if let Err(error) = self.audit().await {
+                if let Err(error) = self.check_for_loss().await {
                     tracing::warn!(%error, "cannot list a continuous backup, will retry");
                 }
             } else if Instant::now() >= not_before && self.archiver.begin().is_ok() {
@@ -448,11 +464,11 @@ impl ActiveChain<'_> {
     }
 
     /// Notices lost files, such as those of a volume that has returned empty. Later segments would be of no use.
-    async fn audit(&self) -> Result<(), Refusal> {
-        if Instant::now() < *self.audit_at.lock() {
+    async fn check_for_loss(&self) -> Result<(), Refusal> {
+        if Instant::now() < *self.loss_check_at.lock() {
             return Ok(());
         }
-        *self.audit_at.lock() = Instant::now() + AUDIT_INTERVAL;
+        *self.loss_check_at.lock() = Instant::now() + LOSS_CHECK_INTERVAL;
         if self.archiver.has_lost_files().await? {
             self.has_base.store(false, Relaxed);
             self.archiver.record_gap(LOST_FILES).await;
@@ -477,10 +493,10 @@ impl ActiveChain<'_> {
             if self.has_ended() || Instant::now() >= until {
                 return Err(error);
             }
-            *archiver.result.lock() = Some(Err(error));
+            *archiver.destination_state.lock() = DestinationState::Failing(error);
             sleep(RETRY_PAUSE).await;
         }
-        *archiver.result.lock() = Some(Ok(()));
+        *archiver.destination_state.lock() = DestinationState::Working;
         let is_late = !self.has_base.swap(true, Relaxed)
             && snapshot.header.time_ms > archiver.archived_ms.load(Relaxed) + CHANGEOVER_MS_MAX;
         if is_late {
@@ -489,7 +505,7 @@ impl ActiveChain<'_> {
                 "continuous backup has a base again, after more than its RPO"
             );
         }
-        // Later audits begin at the new base, which would hide a loss before it.
+        // Later checks begin at the new base, which would hide a loss before it.
         match archiver.has_lost_files().await {
             Ok(true) => archiver.record_gap(LOST_FILES).await,
             Ok(false) => {}

@@ -32,21 +32,21 @@ const CHAINS_MAX: usize = 200;
 
 /// What the last pass has found. Times are those in the names of files.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ArchiveAudit {
+pub(crate) struct ArchiveVerification {
     /// The URL of the folder with the segments.
     folder: String,
-    chains: BTreeMap<u64, AuditedChain>,
+    chains: BTreeMap<u64, VerifiedChain>,
     damage: Option<ArchiveDamage>,
-    /// Earlier files are not checked, because an operator has accepted a loss among them.
+    /// The time up to which files are not checked, because an operator has accepted a loss among them.
     accepted_until: String,
 }
 
-impl Stored for ArchiveAudit {
+impl Stored for ArchiveVerification {
     const VERSION: u8 = 1;
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct AuditedChain {
+struct VerifiedChain {
     first_base: String,
     last_base: String,
     /// The index that it reaches. For the chain that still grows, the stored one is that of its last base.
@@ -59,23 +59,24 @@ struct ArchiveDamage {
     text: String,
 }
 
-enum AuditFailure {
+enum VerificationFailure {
     Damage(ArchiveDamage),
     Incomplete(String),
 }
 
-impl From<String> for AuditFailure {
+impl From<String> for VerificationFailure {
     fn from(why: String) -> Self {
         Self::Incomplete(why)
     }
 }
 
-fn damage(time: &str, text: String) -> AuditFailure {
-    AuditFailure::Damage(ArchiveDamage { time: time.to_owned(), text })
+fn damage(time: &str, text: String) -> VerificationFailure {
+    VerificationFailure::Damage(ArchiveDamage { time: time.to_owned(), text })
 }
 
-impl ArchiveAudit {
+impl ArchiveVerification {
     pub(crate) fn name(schedule: &str) -> Name {
+        // The stored name cannot change.
         schedule::root().with("audit").with(schedule)
     }
 
@@ -84,35 +85,35 @@ impl ArchiveAudit {
         Ok(stored.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
-    /// Empty if none is known.
-    pub(crate) fn damage_text(self) -> String {
-        self.damage.map(|damage| damage.text).unwrap_or_default()
+    /// Describes the damage that was found, if any.
+    pub(crate) fn damage_text(self) -> Option<String> {
+        self.damage.map(|damage| damage.text)
     }
 
-    /// Returns whether there was any.
+    /// Ends the report of the damage. Returns whether there was any.
     pub(crate) fn accept_damage(txn: &mut Txn, schedule: &str) -> Result<bool, TxnError> {
-        let mut audit = Self::load(txn, schedule)?;
-        let Some(damage) = audit.damage.take() else {
+        let mut last = Self::load(txn, schedule)?;
+        let Some(damage) = last.damage.take() else {
             return Ok(false);
         };
-        audit.accepted_until = format!("{}{LAST_NAME}", damage.time);
-        audit.chains.retain(|_, chain| chain.first_base > damage.time);
-        txn.store(&Self::name(schedule), &audit).map(|()| true)
+        last.accepted_until = format!("{}{LAST_NAME}", damage.time);
+        last.chains.retain(|_, chain| chain.first_base > damage.time);
+        txn.store(&Self::name(schedule), &last).map(|()| true)
     }
 }
 
 /// One pass, with the state in which it began.
-struct AuditPass<'a> {
+struct VerificationPass<'a> {
     saver: &'a ScheduleSaver<'a>,
     folder: &'a str,
-    last: ArchiveAudit,
+    last: ArchiveVerification,
     promise: RetentionPromise,
     /// The newest anchor.
     anchor: SegmentName,
     now_ms: u64,
 }
 
-/// Never returns. `begin` fails once the archiver is outdated.
+/// Runs one pass after another, and never returns. `begin` fails once the archiver is outdated.
 pub(crate) async fn run(
     saver: &ScheduleSaver<'_>,
     folder: &str,
@@ -122,7 +123,7 @@ pub(crate) async fn run(
     loop {
         sleep(std::mem::replace(&mut pause, PASS_PAUSE_MIN)).await;
         let began = Instant::now();
-        let pass = begin().and_then(|mut txn| Ok(AuditPass::new(saver, folder, &mut txn)?));
+        let pass = begin().and_then(|mut txn| Ok(VerificationPass::new(saver, folder, &mut txn)?));
         let Ok(Some(pass)) = pass else {
             pause = SHORT_PAUSE;
             continue;
@@ -134,12 +135,14 @@ pub(crate) async fn run(
             // The pass has read only the files of that time.
             Ok(()) if examined.is_some() => (next.damage, pause) = (None, SHORT_PAUSE),
             Ok(()) => {}
-            Err(AuditFailure::Damage(found)) if Some(&found.time) == examined.as_ref() => {
+            Err(VerificationFailure::Damage(found)) if Some(&found.time) == examined.as_ref() => {
                 // The text of an error can vary, which is no reason for a write.
                 next.damage = next.damage.filter(|known| known.time == found.time).or(Some(found));
             }
-            Err(AuditFailure::Damage(found)) => (suspect, pause) = (Some(found.time), SHORT_PAUSE),
-            Err(AuditFailure::Incomplete(error)) => {
+            Err(VerificationFailure::Damage(found)) => {
+                (suspect, pause) = (Some(found.time), SHORT_PAUSE)
+            }
+            Err(VerificationFailure::Incomplete(error)) => {
                 tracing::warn!(
                     schedule = saver.name,
                     error,
@@ -158,8 +161,8 @@ pub(crate) async fn run(
     }
 }
 
-impl<'a> AuditPass<'a> {
-    /// `None` before the first base, and while a leader of an earlier version may delete files without a record.
+impl<'a> VerificationPass<'a> {
+    /// Begins a pass; `None` before the first base, and while a leader of an earlier version may delete files without a record.
     fn new(
         saver: &'a ScheduleSaver<'a>,
         folder: &'a str,
@@ -172,7 +175,7 @@ impl<'a> AuditPass<'a> {
         Ok(Some(Self {
             saver,
             folder,
-            last: ArchiveAudit::load(txn, &saver.name)?,
+            last: ArchiveVerification::load(txn, &saver.name)?,
             promise: RetentionPromise::load(txn, &saver.name)?,
             anchor,
             now_ms: txn.now_ms(),
@@ -197,12 +200,12 @@ impl<'a> AuditPass<'a> {
         Ok(names)
     }
 
-    /// With a time, it reads only the files of that second.
+    /// Checks the names and the files. With a time, it reads only the files of that second.
     async fn examine(
         &self,
         only: Option<&str>,
-        next: &mut ArchiveAudit,
-    ) -> Result<(), AuditFailure> {
+        next: &mut ArchiveVerification,
+    ) -> Result<(), VerificationFailure> {
         let prefix = format!("{}-", self.saver.schedule.prefix());
         let bases = self.saver.destination.paths(&prefix, ""..LAST_NAME).await?;
         let bases = BTreeSet::from_iter(bases);
@@ -243,7 +246,7 @@ impl<'a> AuditPass<'a> {
         walk: &mut ChainWalk,
         bases: &BTreeSet<String>,
         name: SegmentName,
-    ) -> Result<(), AuditFailure> {
+    ) -> Result<(), VerificationFailure> {
         let Some(base) = name.base_path(self.folder) else {
             let Some(chain) = walk.chains.get_mut(&name.chain) else {
                 return Ok(());
@@ -259,7 +262,7 @@ impl<'a> AuditPass<'a> {
             return Ok(());
         };
         if bases.contains(&base) {
-            let new = AuditedChain {
+            let new = VerifiedChain {
                 first_base: name.time.clone(),
                 last_base: String::new(),
                 upto: name.upto,
@@ -275,7 +278,7 @@ impl<'a> AuditPass<'a> {
     }
 
     /// Finds what the last pass has seen, and this one has not.
-    fn compare(&self, found: &BTreeMap<u64, AuditedChain>) -> Result<(), AuditFailure> {
+    fn compare(&self, found: &BTreeMap<u64, VerifiedChain>) -> Result<(), VerificationFailure> {
         let (destination, floor, known) =
             (&self.saver.destination, self.floor(), &self.last.chains);
         // Each leader may have a directory of its own.
@@ -343,15 +346,15 @@ impl<'a> AuditPass<'a> {
     }
 
     /// Writes only a change, because each write makes a segment.
-    async fn store(&self, next: &ArchiveAudit) -> Result<(), Refusal> {
+    async fn store(&self, next: &ArchiveVerification) -> Result<(), Refusal> {
         let ScheduleSaver { core, name, .. } = self.saver;
-        if ArchiveAudit::load(&mut core.begin_local()?, name)? == *next {
+        if ArchiveVerification::load(&mut core.begin_local()?, name)? == *next {
             return Ok(());
         }
         let new_damage = next.damage.as_ref().filter(|_| next.damage != self.last.damage);
         let stored = core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
             if !self.saver.is_current(txn)?
-                || ArchiveAudit::load(txn, name)?.accepted_until != next.accepted_until
+                || ArchiveVerification::load(txn, name)?.accepted_until != next.accepted_until
             {
                 return Ok(());
             }
@@ -359,7 +362,7 @@ impl<'a> AuditPass<'a> {
             if new_damage.is_some_and(|damage| damage.time >= self.anchor.time) {
                 schedule::run(txn, name)?;
             }
-            Ok(txn.store(&ArchiveAudit::name(name), next)?)
+            Ok(txn.store(&ArchiveVerification::name(name), next)?)
         });
         Box::pin(stored).await?;
         if let Some(damage) = new_damage {
@@ -372,12 +375,12 @@ impl<'a> AuditPass<'a> {
 /// The chains that have a base, as far as their names were followed.
 #[derive(Default)]
 struct ChainWalk {
-    chains: BTreeMap<u64, AuditedChain>,
+    chains: BTreeMap<u64, VerifiedChain>,
 }
 
 impl ChainWalk {
     /// Leaves out what has come after the newest anchor, so that the result changes only with that.
-    fn remembered(&self, anchor: &SegmentName) -> BTreeMap<u64, AuditedChain> {
+    fn remembered(&self, anchor: &SegmentName) -> BTreeMap<u64, VerifiedChain> {
         let mut all = Vec::from_iter(self.chains.clone());
         for (_, chain) in all.iter_mut().filter(|(id, _)| *id == anchor.chain) {
             chain.upto = chain.upto.min(anchor.upto);

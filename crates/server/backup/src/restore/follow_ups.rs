@@ -24,7 +24,7 @@ const LIST_BYTES_MAX: usize = 256 * 1024;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct FollowUps {
-    /// Each a [`RestoreDifference`] in JSON.
+    /// The changes that need an operator, each a [`RestoreDifference`] in JSON.
     differences: Vec<String>,
     /// By the time of each loss: the time after which changes are missing, or `None` if `differences` has all of them.
     losses: BTreeMap<u64, Option<u64>>,

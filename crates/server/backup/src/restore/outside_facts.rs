@@ -122,7 +122,7 @@ impl OutlivingFacts {
         }
     }
 
-    /// Can be repeated, also by several nodes at once.
+    /// Applies the facts to the restored state. This can be repeated, also by several nodes at once.
     pub async fn apply(&self, core: &Core) -> Result<(), Refusal> {
         for (&(namespace, mount), facts) in &self.mounts {
             for numbers in Vec::from_iter(&facts.numbers).chunks(AT_ONCE) {

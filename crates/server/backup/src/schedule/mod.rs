@@ -17,7 +17,7 @@ pub(crate) use settings::{NAME, Schedule};
 pub(crate) use status::{Saved, Status};
 
 use crate::continuous::archive_status::ArchiveStatus;
-use crate::continuous::verification::ArchiveAudit;
+use crate::continuous::verification::ArchiveVerification;
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_types::{Class, NamespaceId};
 use std::sync::Arc;
@@ -45,7 +45,7 @@ fn record_names(name: &str) -> [Name; 5] {
         status_name(name),
         RetentionPromise::name(name),
         ArchiveStatus::name(name),
-        ArchiveAudit::name(name),
+        ArchiveVerification::name(name),
     ]
 }
 

@@ -9,7 +9,7 @@ use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Times are cluster time in milliseconds.
+/// Which of its location's files a schedule owns, and which it must keep. Times are cluster time in milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RetentionPromise {
     /// The time and the log index at which the schedule began to write to its location.
@@ -61,7 +61,7 @@ impl RetentionPromise {
         txn.store(&Self::name(schedule), self)
     }
 
-    /// For a schedule that begins at a location now. What is there already is another's.
+    /// The promise of a schedule that begins at a location now. It owns none of the files that are there already.
     pub(super) fn begin(txn: &Txn) -> Self {
         Self { owns_after: (txn.now_ms(), txn.index()), ..Self::default() }
     }

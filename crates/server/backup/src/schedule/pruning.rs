@@ -1,7 +1,7 @@
 //! Deletes the backups that a schedule no longer retains.
 //!
 //! The choice is committed before the first deletion. That transaction fails if the settings or the promises have changed
-//! since the snapshot began, and it tells the audit which files to expect.
+//! since the snapshot began, and it tells the verification which files to expect.
 
 use super::RetentionPromise;
 use super::retention::Series;
@@ -25,7 +25,7 @@ enum PruningTerms {
     Shared(String),
     Open {
         owns_after: (String, u64),
-        /// Files up to this cluster time stay.
+        /// The cluster time up to which files must stay.
         held_ms: Option<u64>,
         /// The same, because time has jumped after it.
         jumped_ms: Option<u64>,
@@ -42,7 +42,7 @@ impl ScheduleSaver<'_> {
         Ok(stored.is_some_and(|now| now == self.schedule && !now.is_paused(txn)))
     }
 
-    /// `listed` are the snapshots with this schedule's prefix.
+    /// Decides what may be deleted. `listed` are the snapshots with this schedule's prefix.
     fn terms(&self, txn: &mut Txn, listed: &[String]) -> Result<PruningTerms, Refusal> {
         if !self.is_current(txn)? {
             return Ok(PruningTerms::Outdated);
@@ -165,7 +165,7 @@ impl ScheduleSaver<'_> {
         Ok("")
     }
 
-    /// Returns whether the terms still hold.
+    /// Commits the choice of the files to delete. Returns whether the terms still hold.
     async fn commit(
         &self,
         terms: &PruningTerms,

@@ -19,9 +19,9 @@ pub(crate) struct Series {
     /// The name of the snapshot that is being saved.
     pub(crate) newest: String,
     cluster: String,
-    /// Files up to this time and index are those of an earlier schedule.
+    /// The time and the index up to which files are those of an earlier schedule.
     pub(crate) owns_after: (String, u64),
-    /// Earlier releases wrote no fingerprint. Such files are another cluster's if this one is a copy.
+    /// Whether it owns the files without a fingerprint, which earlier releases wrote. A copy of a cluster does not.
     owns_unmarked: bool,
     kept_until: Option<String>,
 }

@@ -7,7 +7,7 @@ use super::{
     record_names, root, shared_with, store_status,
 };
 use crate::continuous::archive_status::ArchiveStatus;
-use crate::continuous::verification::ArchiveAudit;
+use crate::continuous::verification::ArchiveVerification;
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{Call, Guard, Refusal, Reply, Route, SysContext, SysMethod};
 use holdfast_core::restore_gate;
@@ -134,7 +134,7 @@ fn change_files(
     let Some(old) = known.filter(|old| old.claims_files_of(new)) else {
         known.map(|old| leave(txn, name, old)).transpose()?;
         txn.delete(&ArchiveStatus::name(name))?;
-        txn.delete(&ArchiveAudit::name(name))?;
+        txn.delete(&ArchiveVerification::name(name))?;
         RetentionPromise::begin(txn).store(txn, name)?;
         return Ok(None);
     };
@@ -142,7 +142,7 @@ fn change_files(
         txn.delete(&ArchiveStatus::name(name))?;
     }
     if !new.continuous {
-        txn.delete(&ArchiveAudit::name(name))?;
+        txn.delete(&ArchiveVerification::name(name))?;
     }
     let mut promise = RetentionPromise::load(txn, name)?;
     let shortening = old.retention().shortening(new.retention());
@@ -159,10 +159,10 @@ fn change_files(
     }))
 }
 
-/// Ends the report of a damaged or lost file. The audit goes on after it.
+/// Ends the report of a damaged or lost file. The verification goes on after it.
 fn accept_damage(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     known(ctx, call)?;
-    if !ArchiveAudit::accept_damage(ctx.txn, call.param("name"))? {
+    if !ArchiveVerification::accept_damage(ctx.txn, call.param("name"))? {
         return Err(Refusal::Invalid("no damage is known in this archive".to_owned()));
     }
     // The file may be one that the newest points need.
@@ -226,7 +226,9 @@ fn read_status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> 
         && (archive.anchor.is_empty() || archive.is_broken);
     let next_ms = if lacks_base { ctx.now_ms() } else { status.due_ms(ctx.txn)? };
     let facts = ScheduleStatus {
-        archive_damage: Some(ArchiveAudit::load(ctx.txn, name)?.damage_text()),
+        archive_damage: Some(
+            ArchiveVerification::load(ctx.txn, name)?.damage_text().unwrap_or_default(),
+        ),
         retention_held_until: hold.map(|hold| rfc3339(calendar.date(hold.until_ms).truncated())),
         archive_error: Some(archive.failure.unwrap_or_default().0),
         last_snapshot_time: saved.map(|saved| rfc3339(calendar.date(saved.time_ms))),

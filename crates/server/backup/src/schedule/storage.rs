@@ -41,7 +41,7 @@ pub(super) struct StoredContainer {
     account: String,
     name: String,
     key: String,
-    /// As it was written. If it is empty, the key decides.
+    /// The way to authenticate, as it was written. If it is empty, the key decides.
     auth_mode: String,
     client_id: String,
     environment: String,

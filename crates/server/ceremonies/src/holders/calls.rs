@@ -17,7 +17,7 @@ pub(super) struct HolderCall {
     pub(super) key: String,
     text: String,
     pub(super) delay: Duration,
-    /// It is sent again if it lasts for this time.
+    /// The time after which the message is sent again, if the event lasts.
     pub(super) repeat: Duration,
 }
 
@@ -107,7 +107,7 @@ impl HolderCall {
         )
     }
 
-    /// `None` for an approved rekey, whose verification is the news.
+    /// The event for an ended ceremony; `None` for an approved rekey, whose verification is the news.
     pub(super) fn ended(one: &Json) -> Option<Self> {
         let outcome = one["outcome"].as_str().filter(|outcome| *outcome != "approved")?;
         let effect = match (one["kind"].as_str()?, outcome) {
@@ -134,7 +134,7 @@ impl HolderCall {
         })
     }
 
-    /// `text` is the message in the format of Slack and Mattermost.
+    /// The body of the request. Its `text` is the message in the format of Slack and Mattermost.
     pub(super) fn body(&self, cluster: &str, address: Option<&str>) -> Json {
         // A host without keys can change the name. As code, it becomes neither a link nor a mention.
         let cluster = cluster.replace(|c: char| !c.is_alphanumeric() && !" -_.".contains(c), "?");

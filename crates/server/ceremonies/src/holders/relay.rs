@@ -33,7 +33,7 @@ pub trait CeremonyHost: Sync {
     fn process(&self, incoming: Incoming) -> BoxFuture<'_, Result<Reply, Refusal>>;
 }
 
-/// Encoded as JSON.
+/// What a node asks a peer. It is encoded as JSON.
 #[derive(Serialize, Deserialize)]
 enum RelayedQuestion {
     Progress,

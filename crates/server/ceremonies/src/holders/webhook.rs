@@ -90,7 +90,7 @@ impl HolderWebhook {
         sent.insert(key.to_owned(), at);
     }
 
-    /// The URL is a credential, so an error has only its host.
+    /// Sends a message. The URL is a credential, so an error has only its host.
     async fn post(&self, body: &Json) -> Result<(), String> {
         let mut request = self.settings.request()?.json(body);
         let late = "the webhook did not answer in time";
@@ -131,7 +131,7 @@ pub(crate) async fn test(host: &dyn CeremonyHost) -> Result<Reply, Refusal> {
     Ok(Reply::json(json!({ "node_id": node })))
 }
 
-/// Never returns.
+/// Watches the cluster, and calls the key holders when it needs them. Never returns.
 pub async fn run(host: &dyn CeremonyHost) {
     *host.webhook().error.lock() = host.webhook().settings.webhook_problem();
     let mut caller = HolderCaller {

@@ -84,7 +84,7 @@ pub struct Progress {
     pub(crate) changed: u64,
     pub(crate) unreadable: u64,
     pub(crate) started_ms: u64,
-    /// 0 until the old terms were erased.
+    /// When the old terms were erased; 0 until then.
     pub(crate) finished_ms: u64,
 }
 
@@ -93,7 +93,7 @@ impl Stored for Progress {
 }
 
 impl Progress {
-    /// Written by every transaction that re-encrypts records, and by no other.
+    /// The name of the record. Every transaction that re-encrypts records writes it, and no other.
     pub fn name() -> Name {
         Name::new(NamespaceId::ROOT, Class::Config).with("re-encryption")
     }

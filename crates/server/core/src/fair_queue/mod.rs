@@ -118,7 +118,7 @@ struct ShareLane {
     running: usize,
     /// The lane's number of grants when it arrived or was last served.
     turn: u64,
-    /// Only in lanes with a limit per source.
+    /// The permits that each source holds, only in lanes with a limit per source.
     running_by_source: BTreeMap<Source, usize>,
     round: u64,
     shedding: Option<LoadShedding>,

@@ -18,9 +18,9 @@ const PREDECESSORS_MAX: usize = 4;
 
 #[derive(Serialize, Deserialize)]
 struct CrossCertificates {
-    /// In PEM. The first certifies the cluster CA, and each further one the issuer of the one before it.
+    /// The certificates in PEM. The first certifies the cluster CA, and each further one the issuer of the one before it.
     chain: Vec<String>,
-    /// Restores before this time were considered, milliseconds since the Unix epoch.
+    /// The time up to which restores were considered, in milliseconds since the Unix epoch.
     considered_ms: u64,
 }
 

@@ -3,7 +3,7 @@
 //! It acts only on a linearizable read. After a crash, its own state can be older than a step that it has confirmed.
 
 use super::authority;
-use super::rotation::CaRotation;
+use super::rotation::{CaRotation, StepReport};
 use holdfast_barrier::{Freshness, Txn};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_core::Core;
@@ -65,12 +65,13 @@ pub async fn follow(core: &Core, files: &mut dyn NodeTrust) -> Result<(), Refusa
         return Ok(());
     };
     let changed = change_files(&rotation, node, files).await;
-    let report = changed.clone().err().unwrap_or_default();
+    let report =
+        changed.as_ref().err().map_or(StepReport::Confirmed, |why| StepReport::Pending(why));
     core.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
         let mut current = CaRotation::load(txn)?;
         if current.step == rotation.step
             && current.waits_for(node)
-            && current.reports.insert(node, report.clone()).as_ref() != Some(&report)
+            && current.set_report(node, report)
         {
             current.store(txn)?;
         }

@@ -29,7 +29,15 @@ use std::sync::Arc;
 
 const UNCONFIRMED: &str = "it has not confirmed yet";
 
-/// There is no `Debug`: it contains a private key.
+/// How far a member is with the current step.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum StepReport<'a> {
+    Confirmed,
+    /// With the reason, as a text for operators.
+    Pending(&'a str),
+}
+
+/// The state of the last rotation. It has no `Debug`, because it contains a private key.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct CaRotation {
     pub(crate) phase: CaPhase,
@@ -39,12 +47,12 @@ pub struct CaRotation {
     pub(crate) other: Option<Authority>,
     /// The cross-certificates that follow the certificates of `other`.
     other_chain: Vec<String>,
-    /// For each member in this step: empty when it is done, and otherwise why it is not.
-    pub(crate) reports: BTreeMap<u64, String>,
+    /// The stored form of each member's [`StepReport`]. Use [`Self::report`] and [`Self::set_report`].
+    reports: BTreeMap<u64, String>,
     is_cross_signed: bool,
-    /// No revived shares open the new key.
+    /// Whether finishing ends the exposure of the CA by a restore, because no revived shares open the new key.
     ends_exposure: bool,
-    /// The record in a snapshot describes other nodes, or an earlier time.
+    /// The restore after which this was stored. The record in a snapshot describes other nodes, or an earlier time.
     after_restore: RestoreId,
 }
 
@@ -60,7 +68,7 @@ fn refuse<T>(text: &str) -> Result<T, Refusal> {
     Err(Refusal::Invalid(text.to_owned()))
 }
 
-/// A new key must not be stored where the shares that are being replaced still open it.
+/// Fails while a rotation is unsafe. A new key must not be stored where the shares that are being replaced still open it.
 pub fn check_may_rotate(txn: &mut Txn) -> Result<(), Refusal> {
     restore_gate::check(txn)?;
     if txn.trusted_seal_config()?.next.is_some() {
@@ -71,7 +79,7 @@ pub fn check_may_rotate(txn: &mut Txn) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// A node that joins would trust only one of the two CAs.
+/// Fails during a rotation, because a node that joins would trust only one of the two CAs.
 pub(crate) fn check_idle(txn: &mut Txn) -> Result<(), Refusal> {
     if CaRotation::load(txn)?.is_active() {
         let text = "the cluster CA is being rotated; finish that or roll it back first: holdfast operator rotate-ca status";
@@ -92,14 +100,14 @@ impl CaRotation {
         txn.store(&name(), self)
     }
 
-    /// Continues after a restore, which may have exposed the new key too.
+    /// Stores the rotation again after a restore, which may have exposed the new key too.
     pub(crate) fn put_back(mut self, txn: &mut Txn) -> Result<(), TxnError> {
         self.ends_exposure = false;
         self.store(txn)
     }
 
-    /// If nothing could be carried, as when the `before-restore` file completes an interrupted restore: continues the
-    /// restored rotation if it is between two CAs that this node trusts.
+    /// Continues the rotation in a restored snapshot, if it is between two CAs that this node trusts. This is for restores
+    /// that carry nothing, as when the `before-restore` file completes an interrupted one.
     pub(crate) fn resume_restored(
         txn: &mut Txn,
         is_trusted: impl Fn(&Authority) -> bool,
@@ -119,14 +127,33 @@ impl CaRotation {
         matches!(self.phase, CaPhase::Prepared | CaPhase::Switched | CaPhase::RollingBack)
     }
 
-    /// Some may have been removed since.
+    /// The nodes that have not confirmed the current step. Some may have been removed since.
     pub fn unconfirmed(&self) -> Vec<u64> {
         self.reports.keys().copied().filter(|id| self.waits_for(*id)).collect()
     }
 
-    /// A node that joins after the last step has only the surviving CA.
+    /// Whether the current step waits for a node. One that joins after the last step has only the surviving CA.
     pub(crate) fn waits_for(&self, node: u64) -> bool {
-        self.reports.get(&node).map_or(self.is_active(), |why| !why.is_empty())
+        self.report(node).map_or(self.is_active(), |report| report != StepReport::Confirmed)
+    }
+
+    /// A member's report; `None` for a node that has joined since the step began, and has not reported.
+    fn report(&self, node: u64) -> Option<StepReport<'_>> {
+        self.reports.get(&node).map(|stored| match stored.as_str() {
+            "" => StepReport::Confirmed,
+            why => StepReport::Pending(why),
+        })
+    }
+
+    /// Returns whether the member's report has changed.
+    pub(super) fn set_report(&mut self, node: u64, report: StepReport<'_>) -> bool {
+        let stored = match report {
+            StepReport::Confirmed => "",
+            // An error without a text must not confirm the step.
+            StepReport::Pending("") => UNCONFIRMED,
+            StepReport::Pending(why) => why,
+        };
+        self.reports.insert(node, stored.to_owned()).is_none_or(|before| before != stored)
     }
 
     fn waiting(&self, status: &ReplicaStatus) -> BTreeMap<u64, String> {
@@ -141,8 +168,10 @@ impl CaRotation {
                     "it does not answer; start it or remove it"
                 } else if one.sealed == Some(true) {
                     "it is sealed; unseal it"
+                } else if let Some(StepReport::Pending(why)) = self.report(one.id.0) {
+                    why
                 } else {
-                    self.reports.get(&one.id.0).map_or(UNCONFIRMED, String::as_str)
+                    UNCONFIRMED
                 };
                 (one.id.0, why.to_owned())
             })
