@@ -193,15 +193,20 @@ impl Listener {
             });
         }
         drop((socket, stop));
-        let finished = async { while connections.join_next().await.is_some() {} };
-        if timeout(shared.limits.drain_time, finished).await.is_err() {
-            tracing::warn!(
-                connections = connections.len(),
-                "drain timed out, closing connections with active requests"
-            );
-        }
-        connections.shutdown().await;
+        drain(connections, shared.limits.drain_time).await;
     }
+}
+
+/// Lets the connections finish for this time, and then closes those that are left.
+async fn drain(mut connections: JoinSet<()>, time: Duration) {
+    let finished = async { while connections.join_next().await.is_some() {} };
+    if timeout(time, finished).await.is_err() {
+        tracing::warn!(
+            connections = connections.len(),
+            "drain timed out, closing connections with active requests"
+        );
+    }
+    connections.shutdown().await;
 }
 
 async fn accept(socket: &TcpListener, shared: &Shared) -> Option<(TcpStream, SocketAddr)> {

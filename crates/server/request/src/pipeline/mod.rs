@@ -107,6 +107,12 @@ struct State {
 }
 
 impl State {
+    /// Notes the index for the response. Errors such as 404 also report one. Node actions have none.
+    fn note_index(&mut self, result: &Result<Evaluated, Refusal>, index: u64) {
+        let acts = |done: &Evaluated| matches!(done.next, Next::Act(..));
+        self.index = (!result.as_ref().is_ok_and(acts)).then_some(index);
+    }
+
     fn check_unseal(&mut self, txn: &Txn) -> Result<(), Refusal> {
         let first = self.unseal.get_or_insert_with(|| Arc::clone(txn.unseal()));
         if !Arc::ptr_eq(first, txn.unseal()) {
@@ -329,8 +335,7 @@ impl NodeService {
             Some(KeyedCommit::InTime) | None => None,
         };
         state.is_local = txn.is_leased();
-        let audited = self.audit_result(&mut txn, &seen, &mut result, &mut state.trail);
-        if !audited.await? {
+        if !self.audit_result(&mut txn, &seen, &mut result, &mut state.trail).await? {
             return retry(Retry::Stale(Freshness::Linearizable));
         }
         let index = match self.core.commit(txn, &state.attempts).await? {
@@ -342,17 +347,11 @@ impl NodeService {
                 return retry(Retry::Contended(contended));
             }
         };
-        // Errors such as 404 also report the index they were read at. Node actions have none.
-        let acts = |done: &Evaluated| matches!(done.next, Next::Act(..));
-        state.index = (!result.as_ref().is_ok_and(acts)).then_some(index);
-        let mut evaluated = result?;
+        state.note_index(&result, index);
+        let evaluated = result?;
         state.effects.has_committed |= is_keyed;
-        if let Some(idempotent) = idempotent
-            && let Some(reply) = idempotent.response(self.barrier(), index)?
-        {
-            evaluated = seen.result(reply);
-        }
-        Ok(Outcome::Committed(evaluated))
+        let reply = idempotent.map_or(Ok(None), |write| write.response(self.barrier(), index))?;
+        Ok(Outcome::Committed(reply.map_or(evaluated, |reply| seen.result(reply))))
     }
 
     /// Audits the request, and records a refusal. Returns false if that needs linearizable state.

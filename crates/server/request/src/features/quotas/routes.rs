@@ -365,8 +365,7 @@ fn write_rate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     quota.inheritable = inheritable(call, &target, before)?;
     quota.namespace = target.whole();
     if !quota.role.is_empty() && !target.mount.is_some_and(|mount| mount.is_auth()) {
-        let text = "requires the path of an auth method";
-        return Err(Refusal::field("role", text));
+        return Err(Refusal::field("role", "requires the path of an auth method"));
     }
     quota.path = target.path;
     // Pairs that exist are both enforced, and stay writable.

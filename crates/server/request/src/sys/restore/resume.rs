@@ -139,9 +139,8 @@ fn compare(
         }
         for (folder, meaning) in meanings {
             visit_different(txn, &folders(folder), |path, own, theirs| {
-                for (topic, effect, name) in
-                    mount_copies::undone(*meaning, path, own, Some(theirs))?
-                {
+                let undone = mount_copies::undone(*meaning, path, own, Some(theirs))?;
+                for (topic, effect, name) in undone {
                     match (topic, effect) {
                         (RecordTopic::Revocations, _) => {
                             // An intermediate CA is also listed by its serial number alone.
