@@ -46,6 +46,10 @@ impl AppendWindow {
     /// The peer responded after `took`. A slow response does not shrink the window: the peer's disk may be slow, not
     /// the link.
     pub(crate) fn on_response(&mut self, carried: usize, took: Duration) {
+        assert!(
+            (WINDOW_MIN..=APPEND_BYTES_MAX).contains(&self.bytes),
+            "the window stays within its bounds"
+        );
         if took <= self.fast && carried > self.bytes / 2 {
             self.bytes = (self.bytes * 2).min(APPEND_BYTES_MAX);
         }
@@ -108,5 +112,11 @@ mod tests {
         assert_eq!(transfer(2, LINK_RATE_MIN), Duration::from_secs(1));
         assert_eq!(transfer(2, LINK_RATE_MIN * 60), TRANSFER_TIME_MAX);
         assert_eq!(transfer(1, LINK_RATE_MIN * 60), Duration::from_secs(60));
+    }
+
+    #[test]
+    #[should_panic = "the window stays within its bounds"]
+    fn closed_window_fails_an_assertion() {
+        AppendWindow { fast: FAST, bytes: 0 }.on_response(0, SOON);
     }
 }

@@ -124,10 +124,11 @@ impl Appender {
     }
 
     /// Sends the requests, and returns their results in order. It ends early if Raft must start again from the last result.
-    pub(crate) fn pipeline<S>(&mut self, requests: S) -> BoxStream<'_, Appended>
+    pub(crate) fn pipeline<'a, S>(&'a mut self, requests: S) -> BoxStream<'a, Appended>
     where
         S: Stream<Item = Request> + Send + Unpin + 'static,
     {
+        let link = Arc::clone(&self.link);
         let pipeline = Pipeline {
             appender: self,
             requests: Some(Box::pin(requests)),
@@ -136,7 +137,11 @@ impl Appender {
             sent_at: Instant::now(),
             answered: VecDeque::new(),
         };
-        stream::unfold(pipeline, Pipeline::advance).boxed()
+        let advance = |(pipeline, link): (Pipeline<'a>, Arc<Link>)| async move {
+            let (result, pipeline) = link.panic_alarm.watch(pipeline.advance()).await?;
+            Some((result, (pipeline, link)))
+        };
+        stream::unfold((pipeline, link), advance).boxed()
     }
 
     /// Where Raft tries next if the peer lacks `missing`: after the last committed entry, which most peers have.
@@ -268,6 +273,8 @@ struct Pipeline<'a> {
 impl Pipeline<'_> {
     async fn advance(mut self) -> Option<(Appended, Self)> {
         loop {
+            let outstanding = self.in_flight.len() + self.answered.len();
+            assert!(outstanding <= OUTSTANDING_MAX, "outstanding requests are bounded");
             let leases = &self.appender.link.leases;
             let held = self.answered.front().map(|(index, _)| *index);
             if held.is_some_and(|index| leases.blocked_for(index).is_none()) {
@@ -275,7 +282,7 @@ impl Pipeline<'_> {
                 return Some((result, self));
             }
             let may_send = self.requests.is_some()
-                && self.in_flight.len() + self.answered.len() < OUTSTANDING_MAX
+                && outstanding < OUTSTANDING_MAX
                 && self.appender.window.has_room(self.bytes, 1);
             let send_at = (!self.in_flight.is_empty()).then(|| self.sent_at + SPACING);
             tokio::select! {
@@ -293,12 +300,17 @@ impl Pipeline<'_> {
             self.requests = None;
             return;
         };
+        assert!(
+            self.bytes == 0 || !self.in_flight.is_empty(),
+            "only requests in flight are counted"
+        );
         let (sent, body) = match self.appender.prepare(&rpc, self.bytes) {
             Ok(prepared) => prepared,
             Err(error) => return self.end(Some(Err(error))),
         };
         // Raft's next request would begin after the entries that were left out.
         if !sent.is_whole {
+            assert!(sent.bytes > 0, "a request carries at least the first entry");
             self.requests = None;
         }
         self.bytes += sent.bytes;
@@ -311,6 +323,7 @@ impl Pipeline<'_> {
     }
 
     fn receive(&mut self, sent: &Sent, (called, is_copy): (Called, bool)) {
+        assert!(sent.bytes <= self.bytes, "a request is counted until it is answered");
         self.bytes -= sent.bytes;
         self.appender.adapt_window(sent, called.is_ok());
         let result = match self.appender.decode(sent, called) {

@@ -139,6 +139,7 @@ impl<T, R> Batches<T, R> {
                     () = &mut hold, if may_leave => break,
                 }
             }
+            assert!(in_flight.len() < IN_FLIGHT_MAX, "a batch leaves only if there is room for it");
             let (waiters, is_full) = self.take();
             let now = Instant::now();
             held_until = if is_full { now } else { now + HOLD_MAX };
@@ -149,7 +150,9 @@ impl<T, R> Batches<T, R> {
             let (items, done): (Vec<T>, Vec<_>) = parts.unzip();
             let sent = send(items, until.saturating_duration_since(now));
             in_flight.push(async move {
-                for (done, result) in done.into_iter().zip(sent.await) {
+                let results = sent.await;
+                assert!(results.len() == done.len(), "each item of a batch gets one result");
+                for (done, result) in done.into_iter().zip(results) {
                     // The receiver is gone if the item timed out.
                     let _ = done.send(result);
                 }
@@ -315,5 +318,13 @@ mod tests {
         let mut first = pin!(batcher.join(1, 0, until));
         assert!(futures::poll!(&mut first).is_pending());
         assert_eq!(batcher.join(2, 0, until).await, Ok(2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    #[should_panic = "each item of a batch gets one result"]
+    async fn batch_without_results_fails_an_assertion() {
+        let (batcher, batches) = Batcher::<u8, u8>::new();
+        let joined = batcher.join(1, 0, Instant::now() + LONG);
+        let _never = tokio::join!(joined, batches.run(|_, _| async { Vec::new() }));
     }
 }

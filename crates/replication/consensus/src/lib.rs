@@ -52,6 +52,7 @@ mod log_edit;
 mod member;
 mod members;
 mod network;
+mod panic_alarm;
 mod peer_sync;
 mod peers;
 mod propose;

@@ -8,6 +8,7 @@ use crate::clock::WallClock;
 use crate::codec::Malformed;
 use crate::durability_reports::DurabilityReports;
 use crate::lease::Leases;
+use crate::panic_alarm::PanicAlarm;
 use crate::quorum_gate::QuorumGate;
 use bytes::Bytes;
 use holdfast_proto::peer::v1 as pb;
@@ -96,6 +97,7 @@ pub(crate) struct Link {
     pub(crate) leases: Arc<Leases>,
     /// Notified when this node cannot read its snapshot, or a peer refuses it after the transfer.
     pub(crate) snapshot_doubted: tokio::sync::Notify,
+    pub(crate) panic_alarm: PanicAlarm,
 }
 
 impl Link {
@@ -234,6 +236,7 @@ mod tests {
             clock: Arc::new(SystemClock),
             known: KnownStores::default(),
             snapshot_doubted: tokio::sync::Notify::new(),
+            panic_alarm: PanicAlarm::default(),
             acknowledged: Acknowledged::default(),
             durability: DurabilityReports::starting_at(1, 0),
             gate: QuorumGate::new(Duration::ZERO, Duration::ZERO),

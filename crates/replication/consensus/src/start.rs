@@ -17,6 +17,7 @@ use crate::link::{KnownStores, Link};
 use crate::log_adapter::LogAdapter;
 use crate::member::{Member, MemberInfo};
 use crate::network::Network;
+use crate::panic_alarm::PanicAlarm;
 use crate::propose::IN_FLIGHT_KIB_MAX;
 use crate::propose_batch::{self, Attempt, Queued};
 use crate::quorum_gate::QuorumGate;
@@ -229,13 +230,13 @@ impl Consensus {
         tasks.spawn(on_current_host(digest_check::run(Arc::clone(&inner), check_after)));
         tasks.spawn(on_current_host(damage::check_doubted_snapshots(Arc::clone(&inner))));
         tasks.spawn(on_current_host(erasure::run(Arc::clone(&inner), erase_every)));
-        tasks.spawn(on_current_host(stop_on_storage_fault(Arc::clone(&inner))));
+        tasks.spawn(on_current_host(stop_on_fault(Arc::clone(&inner))));
         let tasks = Arc::new(Mutex::new(tasks));
         Ok(Self { inner, tasks })
     }
 
-    /// Resolves when the process should exit (code 74), because storage failed or Raft stopped by itself. The text is
-    /// for operators.
+    /// Resolves when the process should exit (code 74), because storage failed, Raft stopped by itself or an
+    /// assertion failed. The text is for operators.
     pub async fn fatal(&self) -> String {
         let mut fatal = self.inner.fatal.subscribe();
         loop {
@@ -324,6 +325,7 @@ fn link(options: &Options, own_info: &MemberInfo) -> Link {
         clock: Arc::clone(&options.clock),
         known: KnownStores::default(),
         snapshot_doubted: tokio::sync::Notify::new(),
+        panic_alarm: PanicAlarm::default(),
         acknowledged: Acknowledged::default(),
         durability: DurabilityReports::new(&options.stores),
         gate: QuorumGate::new(timing.election_max, timing.quorum_loss_pause()),
@@ -437,16 +439,18 @@ pub(crate) async fn start_raft(inner: &Arc<Inner>) -> Option<Raft> {
 }
 
 /// Stops the node when its storage fails, even in a write that no caller waits for. After a failed purge, for example,
-/// the node could neither vote nor write, and would not notice until it had to.
-async fn stop_on_storage_fault(inner: Arc<Inner>) {
+/// the node could neither vote nor write, and would not notice until it had to. A failed assertion stops it too.
+async fn stop_on_fault(inner: Arc<Inner>) {
     let (send, fault) = oneshot::channel();
     // The hook may run on any thread, so it only forwards the fault.
     inner.log.on_fault(Box::new(move |fault: &StorageFault| {
         // The receiver is gone once the node has stopped.
         let _ = send.send(fault.to_string());
     }));
-    if let Ok(fault) = fault.await {
-        inner.fail(&fault);
+    tokio::select! {
+        biased;
+        Ok(fault) = fault => inner.fail(&fault),
+        () = inner.link.panic_alarm.raised() => inner.fail("a task of consensus panicked"),
     }
 }
 
@@ -478,12 +482,12 @@ async fn run_reads(inner: Arc<Inner>, rounds: Rounds) {
     let round = |reads: Vec<()>, time| async move {
         vec![read_index::leased_round(inner, time).await; reads.len()]
     };
-    rounds.run(round).await;
+    inner.link.panic_alarm.watch(rounds.run(round)).await;
 }
 
 async fn run_writes(inner: Arc<Inner>, batches: Batches<Queued, Attempt>) {
     let send = |batch, time| propose_batch::send(&inner, batch, time);
-    batches.run(send).await;
+    inner.link.panic_alarm.watch(batches.run(send)).await;
 }
 
 /// When a quorum last acknowledged this leader; `None` if this node does not lead or is the only voter.

@@ -56,6 +56,7 @@ impl StateAdapter {
     async fn apply_batch(&self, batch: Batch) -> io::Result<()> {
         let state = Arc::clone(&self.state);
         let outcomes = blocking(move || state.apply(batch.entries)).await?;
+        assert!(outcomes.len() == batch.waiting.len(), "each applied entry has one outcome");
         if let Some((last, _)) = batch.waiting.last() {
             self.applied.advance(*last);
         }

@@ -68,6 +68,10 @@ impl Machine {
         }
         self.scalars.last_index = index;
         self.advance_time(table, batch, command.proposed_at_ms())?;
+        assert!(
+            self.time_ms() >= command.proposed_at_ms(),
+            "the clock is not behind an applied entry"
+        );
         match command {
             Command::Transaction(txn) => self.transact(table, batch, index, txn),
             Command::Tick { .. } => Ok(Outcome::Applied { index }),
@@ -164,6 +168,10 @@ impl Machine {
         index: u64,
         txn: &Transaction<impl AsRef<[u8]>>,
     ) -> Result<Outcome, StorageFault> {
+        assert!(
+            self.has_revision == self.outcomes.is_ring(),
+            "the revision and the ring of outcomes begin together"
+        );
         let id = txn.txn_id;
         if let Some(outcome) = self.outcomes.find(table, batch, id)? {
             return Ok(outcome);
@@ -172,6 +180,8 @@ impl Machine {
             match check(table, batch, index, self.scalars.time_ms, txn, self.has_revision)? {
                 Check::Refused(outcome) => outcome,
                 Check::Passed(replaced) => {
+                    assert!(id.view_index() < index, "a transaction takes effect after its view");
+                    assert!(replaced.len() == txn.writes.len(), "every write has been checked");
                     for (write, old) in txn.writes.iter().zip(replaced) {
                         self.write(batch, index, write, old.as_deref());
                     }
@@ -224,6 +234,10 @@ impl Machine {
         write: &Write<impl AsRef<[u8]>>,
         old: Option<&[u8]>,
     ) {
+        assert!(
+            validate::is_writable(write.key()),
+            "only records and system rows enter the digest"
+        );
         if let Some(old) = old {
             self.scalars.digest.subtract(write.key(), old);
         }
@@ -338,4 +352,32 @@ fn conflict(key: &[u8]) -> Check {
 
 fn written_at_of(row: Option<&[u8]>) -> Result<u64, StorageFault> {
     row.map_or(Ok(0), |row| Ok(split_row(row)?.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::Delete;
+    use crate::scalars::CHECKPOINTS_KEPT;
+    use crate::testing::MemoryTable;
+
+    fn empty() -> Machine {
+        Machine::load(&MemoryTable::default()).unwrap()
+    }
+
+    #[test]
+    #[should_panic = "only records and system rows enter the digest"]
+    fn write_of_the_scalars_fails_an_assertion() {
+        let write: Write = Write::Delete(Delete { key: Scalars::key(), replaces: 1 });
+        empty().write(&mut Batch::new(), 2, &write, None);
+    }
+
+    #[test]
+    #[should_panic = "only the latest checkpoints are kept"]
+    fn surplus_checkpoint_fails_an_assertion() {
+        let mut scalars = empty().scalars;
+        scalars.checkpoints =
+            vec![CheckpointMark { index: 0, summary: [0; 32] }; CHECKPOINTS_KEPT + 1];
+        scalars.note_checkpoint();
+    }
 }

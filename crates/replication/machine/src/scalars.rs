@@ -64,6 +64,7 @@ impl Scalars {
             self.checkpoints.remove(0);
         }
         self.checkpoints.push(CheckpointMark { index: self.last_index, summary: self.summary() });
+        assert!(self.checkpoints.len() <= CHECKPOINTS_KEPT, "only the latest checkpoints are kept");
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {

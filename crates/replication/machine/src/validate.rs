@@ -86,7 +86,8 @@ fn restores(txn: &Transaction<impl AsRef<[u8]>>) -> bool {
     asserts.any(|(key, written_at)| *written_at > 0 && SystemKey::Restore.is(key.as_ref()))
 }
 
-fn is_writable(key: &[u8]) -> bool {
+/// Whether this can be the key of a record or of a system row.
+pub(crate) fn is_writable(key: &[u8]) -> bool {
     let writable = matches!(key.first(), Some(&space) if space == Space::Record as u8 || space == Space::System as u8);
     writable && key.len() > 1 && key.len() <= KEY_BYTES_MAX
 }

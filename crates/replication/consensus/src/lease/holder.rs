@@ -25,6 +25,8 @@ pub(super) struct Holder {
 impl Holder {
     /// Takes a grant. It counts from the request, because nobody knows how long the answer took.
     pub(super) fn accept(&mut self, grant: Grant, asked_at: Duration) {
+        let is_recalled = self.lease.is_some_and(|lease| Some(lease.round) <= self.recalled);
+        assert!(!is_recalled, "a recalled lease is not held");
         let until = asked_at + less_drift(grant.duration);
         if Some(grant.round) > self.recalled && self.lease.is_none_or(|old| old.until < until) {
             self.lease = Some(Lease { round: grant.round, until, floor: grant.floor });
@@ -79,5 +81,14 @@ mod tests {
         holder.accept(grant(1), ms(1));
         holder.recall(grant(0).round);
         assert!(holder.covers(7, ms(2)));
+    }
+
+    #[test]
+    #[should_panic = "a recalled lease is not held"]
+    fn lease_that_outlives_its_recall_fails_an_assertion() {
+        let mut holder = Holder::default();
+        holder.accept(grant(0), ms(0));
+        holder.recalled = Some(grant(0).round);
+        holder.accept(grant(1), ms(1));
     }
 }

@@ -34,6 +34,7 @@ impl Pending {
 
     /// Notes the next entry, with its encoded command if it has one.
     pub(super) fn note(&mut self, index: u64, command: Option<&[u8]>) {
+        assert!(self.key_bytes <= KEY_BYTES_MAX, "the keys of pending entries are bounded");
         // A snapshot has replaced the entries in between.
         if index != self.last + 1 {
             self.reset(index.saturating_sub(1));
@@ -60,8 +61,11 @@ impl Pending {
     }
 
     fn add(&mut self, key: &[u8], index: u64) {
-        if self.written.insert(key.to_vec(), index).is_none() {
-            self.key_bytes += key.len();
+        match self.written.insert(key.to_vec(), index) {
+            Some(earlier) => {
+                assert!(earlier <= index, "no noted entry is beyond the end of the log")
+            }
+            None => self.key_bytes += key.len(),
         }
     }
 
@@ -158,5 +162,11 @@ mod tests {
         assert!(pending.touches(18, &nothing) && !pending.touches(19, &nothing));
         pending.note(21, Some(&b"\xff"[..]));
         assert!(pending.touches(20, &nothing));
+    }
+
+    #[test]
+    #[should_panic = "no noted entry is beyond the end of the log"]
+    fn key_of_a_truncated_entry_fails_an_assertion() {
+        pending(b"\x01ab").add(b"\x01ab", 10);
     }
 }

@@ -5,6 +5,7 @@ use crate::acknowledged::Acknowledged;
 use crate::durability_reports::DurabilityReports;
 use crate::link::{KnownStores, Link, LinkError};
 use crate::members::{MemberChange, MembersError};
+use crate::panic_alarm::PanicAlarm;
 use crate::peers::PingReply;
 use crate::quorum_gate::QuorumGate;
 use crate::raft_types::{LeaderId, Vote};
@@ -140,6 +141,7 @@ async fn snapshot_from_unknown_peer_is_refused() {
         clock: Arc::clone(&inner.clock),
         known: KnownStores::default(),
         snapshot_doubted: tokio::sync::Notify::new(),
+        panic_alarm: PanicAlarm::default(),
         acknowledged: Acknowledged::default(),
         durability: DurabilityReports::starting_at(1, 0),
         gate: QuorumGate::new(Duration::ZERO, Duration::ZERO),

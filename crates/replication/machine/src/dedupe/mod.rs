@@ -50,6 +50,10 @@ impl Outcomes {
         Ok(Self { is_ring, index })
     }
 
+    pub(crate) const fn is_ring(&self) -> bool {
+        self.is_ring
+    }
+
     /// The outcome of this transaction, if it is remembered.
     pub(crate) fn find(
         &self,
