@@ -1,11 +1,11 @@
 //! The database engine.
 
 use crate::client::Client;
+use crate::conversions::{SecretText, decode};
 use crate::leases::Lease;
 use crate::live::{IssuedSource, Live, RotatedSource};
 use crate::request::Request;
 use crate::sdk_error::SdkError;
-use crate::typed::{SecretText, decode};
 use serde::Deserialize;
 use serde_json::Value as Json;
 

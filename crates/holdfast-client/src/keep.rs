@@ -3,6 +3,7 @@
 
 use crate::certificate_check::{CertificateCheck, IssuingPath, SshCheck, Verdict};
 use crate::client::Client;
+use crate::conversions::decode;
 use crate::envelope::{Auth, Response};
 use crate::error::CallError;
 use crate::expiry::Expiry;
@@ -10,7 +11,6 @@ use crate::renew::{Lifetime, Renewal, RenewalEnd};
 use crate::request::Request;
 use crate::revocation::{RevocationCheck, shows_end};
 use crate::send::parse;
-use crate::typed::decode;
 use serde_json::{Value as Json, json};
 use std::future::pending;
 use std::sync::atomic::Ordering;

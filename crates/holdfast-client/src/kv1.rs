@@ -1,11 +1,11 @@
 //! KV version 1: one value per path.
 
 use crate::client::Client;
+use crate::conversions::encode;
 use crate::error::CallError;
 use crate::live::{KvSource, Live};
 use crate::request::Request;
 use crate::sdk_error::SdkError;
-use crate::typed::encode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json};

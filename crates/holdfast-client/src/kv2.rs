@@ -1,12 +1,12 @@
 //! KV version 2: versions, check-and-set, soft delete.
 
 use crate::client::Client;
+use crate::conversions::encode;
 use crate::envelope::Response;
 use crate::error::CallError;
 use crate::live::{KvSource, Live};
 use crate::request::Request;
 use crate::sdk_error::SdkError;
-use crate::typed::encode;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};

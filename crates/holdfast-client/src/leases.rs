@@ -1,9 +1,9 @@
 //! Leases of dynamic secrets.
 
 use crate::client::Client;
+use crate::conversions::ttl_text;
 use crate::request::Request;
 use crate::sdk_error::SdkError;
-use crate::typed::ttl_text;
 use serde::Deserialize;
 use serde_json::json;
 use std::time::Duration;

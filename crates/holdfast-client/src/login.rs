@@ -36,7 +36,7 @@ impl Client {
                 Err(SdkError::new(ErrorKind::LoginFailed, "the login needs an MFA code")
                     .about(path))
             }
-            Ok(auth) => crate::typed::decode(&auth),
+            Ok(auth) => crate::conversions::decode(&auth),
             Err(mut error) => {
                 if matches!(
                     error.kind,
@@ -66,7 +66,7 @@ pub(crate) async fn look_up(client: &Client) -> Result<Auth, SdkError> {
     Ok(Auth {
         client_token: client.current_token().unwrap_or_else(|| Token::new("")),
         accessor: data["accessor"].as_str().unwrap_or_default().to_owned(),
-        policies: crate::typed::decode(&data["policies"]).unwrap_or_default(),
+        policies: crate::conversions::decode(&data["policies"]).unwrap_or_default(),
         // In its last second, a token has the TTL of one that never expires.
         lease_duration: ttl.max(data["expire_time"].is_string().into()),
         renewable: data["renewable"] == true,

@@ -1,10 +1,10 @@
 //! The PKI engine.
 
 use crate::client::Client;
+use crate::conversions::{SecretText, decode, ttl_text};
 use crate::live::{IssuedSource, Live};
 use crate::request::Request;
 use crate::sdk_error::SdkError;
-use crate::typed::{SecretText, decode, ttl_text};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use std::time::Duration;

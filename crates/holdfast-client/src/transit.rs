@@ -1,9 +1,9 @@
 //! The transit engine. Its computations store nothing, so they are repeated like reads.
 
 use crate::client::Client;
+use crate::conversions::{SecretText, decode};
 use crate::request::Request;
 use crate::sdk_error::{ErrorKind, SdkError};
-use crate::typed::{SecretText, decode};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::de::DeserializeOwned;

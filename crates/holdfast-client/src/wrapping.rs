@@ -1,11 +1,11 @@
 //! Response wrapping.
 
 use crate::client::Client;
+use crate::conversions::{decode, encode, ttl_text};
 use crate::envelope::Secret;
 use crate::request::Request;
 use crate::sdk_error::SdkError;
 use crate::token::Token;
-use crate::typed::{decode, encode, ttl_text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

@@ -4,13 +4,14 @@
 //!
 //! Invariant: in CI, a program that stays missing fails the run.
 
-use std::env;
+mod kept_logs;
+
+pub use kept_logs::keep_logs_on_panic;
+
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::Once;
-use std::{panic, thread};
+use std::{env, thread};
 
 /// Names the file for reports. xtask sets it for each test.
 const REPORTS: &str = "HOLDFAST_SKIPPED";
@@ -52,23 +53,6 @@ pub fn unsupported(reason: &str) {
 /// Reports that the test is about to fail before it has checked anything. xtask repeats it once, and names it.
 pub fn setup_failed() {
     report("setup", "failed");
-}
-
-/// Lets xtask read the logs in the test's temporary directories after a panic, which deletes them.
-pub fn keep_logs_on_panic() {
-    static INSTALLED: Once = Once::new();
-    let Some(kept) = env::var_os("HOLDFAST_KEPT") else {
-        return;
-    };
-    INSTALLED.call_once(|| {
-        let print = panic::take_hook();
-        panic::set_hook(Box::new(move |panic| {
-            print(panic);
-            let mut link = Command::new("cp");
-            link.arg("-alxfT").arg(env::temp_dir()).arg(&kept);
-            let _files_may_vanish = link.output();
-        }));
-    });
 }
 
 /// `cargo xtask test` runs the same tests on every machine, whatever is installed.

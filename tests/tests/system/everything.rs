@@ -8,7 +8,7 @@
 //! - `name=/pointer`: sets a variable from the response.
 //! - `as:TOKEN`, `in:NAMESPACE`; `since:FORMAT` leaves the line out for older formats.
 
-use crate::database_servers::DatabaseServer;
+use holdfast_databases::DatabaseServer;
 use holdfast_tests::Http;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

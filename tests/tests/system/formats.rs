@@ -3,10 +3,10 @@
 //! Each is from a node that was killed while it served. A new format adds its own, and never changes another:
 //! `HOLDFAST_RECORD_FORMAT=6 cargo xtask test system formats`.
 
-use crate::database_servers::DatabaseServer;
 use crate::everything::{self, Check};
 use crate::releases::{releases, tar};
 use crate::verdicts::faults::Shim;
+use holdfast_databases::DatabaseServer;
 use holdfast_recipients::HolderKey;
 use holdfast_tests::{Cluster, Keys, binary};
 use serde::{Deserialize, Serialize};

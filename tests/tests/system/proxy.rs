@@ -1,6 +1,6 @@
 //! Tests of `holdfast proxy` with real databases and their own clients.
 
-use crate::database_servers::{DatabaseServer, free_port};
+use holdfast_databases::{DatabaseServer, free_port};
 use holdfast_tests::{Cluster, Process, binary, until};
 use serde_json::{Value as Json, json};
 use std::io::{Read as _, Write as _};

@@ -1,9 +1,9 @@
 //! Upgrades a cluster of the previous release node by node, while clients write. `xtask/last-release` names that release.
 
-use crate::database_servers::DatabaseServer;
 use crate::everything;
 use crate::verdicts::{assert_rule_fails, operator};
 use holdfast_client::{Client, Token};
+use holdfast_databases::DatabaseServer;
 use holdfast_tests::{Cluster, Http, binary, client_program, eventually};
 use serde_json::json;
 use std::sync::Arc;

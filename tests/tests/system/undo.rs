@@ -1,8 +1,8 @@
 //! Brings mounts and policies back with the CLI, while the cluster serves.
 
-use crate::database_servers::DatabaseServer;
 use crate::everything;
 use crate::verdicts::assert_rule_fails;
+use holdfast_databases::DatabaseServer;
 use holdfast_tests::{Cluster, Http, binary, eventually};
 use serde_json::{Value as Json, json};
 use std::process::Stdio;

@@ -34,7 +34,7 @@ const LEFT_TARGETS: &[&str] = &[
 /// The tests that `cargo xtask test` does not run, because each takes over two processor seconds. See
 /// `target/xtask-logs/test-seconds.log`.
 const SLOW: &[&str] = &[
-    "barrier --integration schema::pinned::stored_types_have_the_pinned_layout",
+    "barrier --integration schema::comparison::stored_types_have_the_pinned_layout",
     "consensus --lib tests::gossip::time_runs_on_when_non_voters_outvote",
     "engines --integration kv_v2_model::engine_agrees_with_model",
     "gameday --lib steps::tests::every_built_in_step_fails_in_its_bad_state",
@@ -66,7 +66,7 @@ const INTEROP: &[&str] = &[
     "system kubernetes::secrets_reach_kubernetes",
     "system migrate::",
     "system oidc::browser_login_works_with_a_real_provider",
-    "system operating::vault_monitor_",
+    "system operations::vault_monitor_",
     "system plugins::",
     "system sdk::application_",
     "system signing::cosign_",

@@ -75,7 +75,7 @@ pub(super) fn check(files: &BTreeMap<String, String>) -> Vec<String> {
     errors
 }
 
-/// A path below `crates/` without its layer: `barrier/src/txn.rs` for `crates/encryption/barrier/src/txn.rs`.
+/// A path below `crates/` without its layer: `barrier/src/name.rs` for `crates/encryption/barrier/src/name.rs`.
 pub(super) fn in_crate(path: &str) -> Option<&str> {
     let path = path.strip_prefix("crates/")?;
     let (folder, rest) = path.split_once('/')?;

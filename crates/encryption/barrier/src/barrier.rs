@@ -1,10 +1,9 @@
 //! The barrier of a node: begins and commits transactions, and holds the keys while the node is unsealed.
 
-use crate::automatic::{self, Automatic};
+use crate::automatic_seals::{self, Automatic};
 use crate::ceremony::CeremonyShares;
 use crate::challenge::Challenges;
 use crate::environment::{Entropy, Environment};
-use crate::leased::{Recorded, RecordingView};
 use crate::open::OpenKeys;
 use crate::peers::Peers;
 use crate::recovery::Approvals;
@@ -12,6 +11,7 @@ use crate::seal::{SealConfig, SealStatus, seal_epoch};
 use crate::snapshot::Carry;
 use crate::tally::{Tallies, Tally};
 use crate::transcript::Completed;
+use crate::txn::lease_reads::{Recorded, RecordingView};
 use crate::txn::{Freshness, Txn};
 use crate::unseal::Attempt;
 use holdfast_machine::{Calendar, Replica, StorageFault, SystemKey, Unavailable};
@@ -234,7 +234,7 @@ impl Barrier {
         let view = self.replica.view()?;
         let config = SealConfig::of(&*view)?;
         let seals = config.as_ref().map(|config| &*config.automatic);
-        let sealed_by_hand = automatic::is_sealed_by_hand(&*view)?;
+        let sealed_by_hand = automatic_seals::is_sealed_by_hand(&*view)?;
         let attempt = self.attempt.lock();
         let (threshold, shares, progress) = config.as_ref().map_or((0, 0, 0), |config| {
             let (seal, progress) = attempt.collected.leading(config);
@@ -248,7 +248,7 @@ impl Barrier {
             progress,
             nonce: attempt.nonce.clone(),
             automatic: self.automatic.shown_kind(seals).to_owned(),
-            depends_on: automatic::dependencies(seals.unwrap_or_default()),
+            depends_on: automatic_seals::dependencies(seals.unwrap_or_default()),
             sealed_by_hand,
             cluster: config.map(|config| (config.cluster, config.cluster_name)),
             repeated: false,

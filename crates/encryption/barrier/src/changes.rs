@@ -9,9 +9,9 @@ use crate::barrier::{Barrier, BeginError};
 use crate::hmac::HmacPurpose;
 use crate::keys::{decrypt_segments, segments_start};
 use crate::name::Name;
-use crate::restored::Restored;
+use crate::restore_effects::Restored;
 use crate::rotate_records::place_of;
-use crate::stored::{self, Stored};
+use crate::serialization::{self, Stored};
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::{Key, Outcome, Row, Space, SystemKey, Transaction, Write, outcome_of};
 use holdfast_types::Class;
@@ -181,7 +181,7 @@ impl Txn {
         let name = &changed.name;
         let row = changed.row.as_ref()?;
         let plain = self.decrypt(name.namespace, name.class, &changed.key, row);
-        stored::decode(&plain.ok()?)
+        serialization::decode(&plain.ok()?)
     }
 
     /// Identifies the history that log indexes belong to. It changes when a snapshot is restored, and when entries were lost

@@ -1,9 +1,9 @@
 //! Commits transactions, and finds the keys on which one has conflicted.
 
 use crate::barrier::Barrier;
-use crate::derived::Reads;
+use crate::txn::conflict_avoidance::OptionalRead;
+use crate::txn::derived_values::Reads;
 use crate::txn::{CommitError, Committed, Txn, TxnError};
-use crate::unshared::OptionalRead;
 use futures::FutureExt as _;
 use holdfast_machine::{AttemptMark, Command, Key, KeyHash, Outcome, ProposeError};
 use holdfast_types::TxnId;

@@ -11,7 +11,7 @@
 //! limit is reached exactly when all are full. Before format 9 there are no shards.
 
 use crate::name::Name;
-use crate::stored::Stored;
+use crate::serialization::Stored;
 use crate::txn::{Txn, TxnError};
 use serde::{Deserialize, Serialize};
 

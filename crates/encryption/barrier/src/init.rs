@@ -1,6 +1,6 @@
 //! Initialisation: creates the keys and shares of a cluster.
 
-use crate::automatic_changes::{AutomaticSealError, Prepared};
+use crate::automatic_seals::changes::{AutomaticSealError, Prepared};
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
 use crate::open::OpenKeys;

@@ -7,8 +7,8 @@
 use crate::key_admin::KeyAdmin;
 use crate::name::Name;
 use crate::seal::{SealConfig, ShareSeal};
+use crate::serialization::Stored;
 use crate::shares::SetId;
-use crate::stored::Stored;
 use crate::time::STAMP_AHEAD_MS_MAX;
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::FormatGate;

@@ -5,14 +5,14 @@
 //!
 //! A scan reads everything, or advances a cursor, or returns [`Bounded`]. `tidy` refuses a cursor that is thrown away.
 
-use crate::bounded::Bounded;
 use crate::keys::{
     KeyPath, after_prefix, class_prefix, decrypt_segment, decrypt_segments, segment_at,
     segments_start,
 };
 use crate::name::{Child, Name};
 use crate::scan_guard::ScanGuard;
-use crate::stored::{self, Stored};
+use crate::serialization::{self, Stored};
+use crate::txn::bounded_scan::Bounded;
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::Key;
 use holdfast_types::limits::LIST_KEYS_MAX;
@@ -203,7 +203,7 @@ impl Txn {
             for (key, row) in rows {
                 let segments = decrypt_segments(&keys.names, path.iv, &key, path.key.len())?;
                 let plain = self.decrypt(name.namespace, name.class, &key, &row)?;
-                let value = stored::decode(&plain).ok_or(TxnError::Corrupt("value"))?;
+                let value = serialization::decode(&plain).ok_or(TxnError::Corrupt("value"))?;
                 found.push((segments, value));
                 *cursor = key;
             }

@@ -5,7 +5,7 @@
 
 use crate::key_admin::KeyAdmin;
 use crate::name::Name;
-use crate::stored::Stored;
+use crate::serialization::Stored;
 use crate::txn::{Txn, TxnError};
 use holdfast_crypto::NameCipher;
 use holdfast_memory::SecretKey;

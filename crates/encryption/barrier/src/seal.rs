@@ -1,9 +1,9 @@
 //! The seal configuration and the manual seal.
 
-use crate::automatic::{AutomaticSeal, is_sealed_by_hand};
+use crate::automatic_seals::{AutomaticSeal, is_sealed_by_hand};
 use crate::barrier::Barrier;
 use crate::custody::{HeldKey, KeyHolder};
-use crate::restored::Restored;
+use crate::restore_effects::Restored;
 use crate::shares::SetId;
 use crate::transcript::{Completed, Participant};
 use crate::txn::{Txn, TxnError};

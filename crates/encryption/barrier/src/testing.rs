@@ -1,7 +1,7 @@
 //! For tests only: access to the keys, so that tests can search for leaked keys.
 
 use crate::Barrier;
-use crate::restored::Restored;
+use crate::restore_effects::Restored;
 use crate::rotate::open_keyring;
 use crate::seal::{SealConfig, ShareSeal};
 use crate::snapshot::SnapshotReader;

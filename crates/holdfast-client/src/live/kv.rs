@@ -3,10 +3,10 @@
 use super::value::{Live, LiveSource};
 use crate::cache::AGE_MAX;
 use crate::client::Client;
+use crate::conversions::decode;
 use crate::request::{Consistency, Request};
 use crate::retry::half_random;
 use crate::sdk_error::SdkError;
-use crate::typed::decode;
 use crate::watch::{Step, Watch};
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;

@@ -1,11 +1,11 @@
 //! Values that the client keeps up to date.
 
-mod issued;
+mod issuance;
 mod kv;
-mod rotated;
+mod rotation;
 mod value;
 
-pub(crate) use issued::IssuedSource;
+pub(crate) use issuance::IssuedSource;
 pub(crate) use kv::KvSource;
-pub(crate) use rotated::{RotatedSource, rotation_in};
+pub(crate) use rotation::{RotatedSource, rotation_in};
 pub use value::Live;

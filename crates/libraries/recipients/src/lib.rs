@@ -13,13 +13,13 @@
 
 mod age;
 mod bech32;
-mod named;
+mod named_holder;
 mod openpgp;
 mod passphrase;
 mod recipient;
 
 pub use age::{HolderKey, HolderKeyError, OpenError};
-pub use named::{NamedHolder, NamedHolderError};
+pub use named_holder::{NamedHolder, NamedHolderError};
 pub use passphrase::{dearmor, decrypt_with_passphrase, encrypt_with_passphrase};
 pub use recipient::{EncryptError, Recipient, RecipientError};
 

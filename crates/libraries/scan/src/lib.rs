@@ -12,7 +12,7 @@
 //!
 //! It links no code of the server. Nothing here prints or returns the whole value of a secret that it found.
 
-mod allowed;
+mod allowlist;
 mod checks;
 mod encodings;
 mod escapes;
@@ -35,7 +35,7 @@ mod unpack;
 mod utf16;
 mod zip;
 
-pub use allowed::{Allowed, FILE_NAME as ALLOWED_FILE};
+pub use allowlist::{Allowed, FILE_NAME as ALLOWED_FILE};
 pub use git::{scan_history, scan_staged};
 pub use image::scan_image;
 pub use index::{Builder as IndexBuilder, Index, IndexError, Owned};

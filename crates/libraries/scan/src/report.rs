@@ -1,6 +1,6 @@
 //! What was found, what was skipped, and how much was read.
 
-use crate::allowed::Allowed;
+use crate::allowlist::Allowed;
 use crate::index::Owned;
 use crate::scanner::{Found, Scanner};
 use crate::unpack::scan_file;

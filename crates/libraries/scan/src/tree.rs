@@ -90,7 +90,7 @@ pub fn scan_stream(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::allowed::Allowed;
+    use crate::allowlist::Allowed;
 
     const SECRET: &str = "api_key = \"Zk3vQ9xTLm2wRt8yPq\"\n";
 

@@ -1,6 +1,5 @@
 //! The state that all parts of a node's consensus share, and the phase that the node is in.
 
-use crate::applied::AppliedIndex;
 use crate::batcher::Batcher;
 use crate::clock::{ClockCheck, WallClock};
 use crate::cluster_time::RunningClock;
@@ -18,6 +17,7 @@ use crate::raft_types::{Metrics, Raft};
 use crate::recovery_record::RecoveryRecord;
 use crate::reservations::Reservations;
 use crate::role_log::LastTransfer;
+use crate::storage::applied_index::AppliedIndex;
 use crate::timing::{Snapshots, Timing};
 use crate::trace::TraceLinks;
 use crate::unknown_peers::UnknownPeers;

@@ -7,7 +7,6 @@
 
 use crate::format;
 use crate::inner::{Inner, Phase, leadership, metrics};
-use crate::log_edit;
 use crate::member::NodeRecord;
 use crate::peers::PeerView;
 use crate::quarantine;
@@ -15,6 +14,7 @@ use crate::raft_types::{LeaderId, Membership, Payload, Raft};
 use crate::read_index;
 use crate::records;
 use crate::start;
+use crate::storage::log_edit;
 use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::Channel;
 use holdfast_types::NodeId;

@@ -3,7 +3,7 @@
 //! Both sides check protocol version, cluster name, sender and receiver, and that the sender's data directory is the
 //! one that its node id is bound to. Only pings and join requests are accepted from another data directory.
 
-use crate::acknowledged::Acknowledged;
+use crate::acknowledgments::Acknowledged;
 use crate::clock::WallClock;
 use crate::codec::Malformed;
 use crate::durability_reports::DurabilityReports;

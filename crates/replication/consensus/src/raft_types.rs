@@ -17,7 +17,7 @@ openraft::declare_raft_types!(
         AsyncRuntime = crate::host::HostRuntime,
 );
 
-pub(crate) type Raft = openraft::Raft<TypeConfig, crate::state_adapter::StateAdapter>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, crate::storage::state_adapter::StateAdapter>;
 pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(crate) type LeaderId = openraft::alias::LeaderIdOf<TypeConfig>;
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;

@@ -9,7 +9,6 @@
 //! retires its data directory.
 
 use crate::inner::{Inner, Phase, metrics};
-use crate::log_edit;
 use crate::member::MemberInfo;
 use crate::members::{self, MemberChange};
 use crate::quarantine::{self, LEFT_BEHIND};
@@ -17,6 +16,7 @@ use crate::raft_types::{CommandBytes, LeaderId, LogId, Membership, Payload, Raft
 use crate::records;
 use crate::recovery_record::{self, RecoveryRecord};
 use crate::start;
+use crate::storage::log_edit;
 use crate::unknown_peers;
 use holdfast_machine::{Command, Put, RecoveryMember, RecoveryPlan, SystemKey, View as _, Write};
 use holdfast_types::NodeId;

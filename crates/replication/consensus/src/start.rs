@@ -1,7 +1,6 @@
 //! Starts and stops a node's consensus.
 
-use crate::acknowledged::Acknowledged;
-use crate::applied::AppliedIndex;
+use crate::acknowledgments::Acknowledged;
 use crate::batcher::{Batcher, Batches};
 use crate::clock::{SystemClock, WallClock};
 use crate::copied_keys::CopiedKeys;
@@ -14,7 +13,6 @@ use crate::inner::{Inner, Phase};
 use crate::leader_rank::HomeRegion;
 use crate::lease::{self, Leases, ReadLeases};
 use crate::link::{KnownStores, Link};
-use crate::log_adapter::LogAdapter;
 use crate::member::{Member, MemberInfo};
 use crate::network::Network;
 use crate::panic_alarm::PanicAlarm;
@@ -22,19 +20,21 @@ use crate::propose::IN_FLIGHT_KIB_MAX;
 use crate::propose_batch::{self, Attempt, Queued};
 use crate::quorum_gate::QuorumGate;
 use crate::raft_types::{Metrics, Raft, TypeConfig};
-use crate::reconcile::reconcile;
 use crate::reservations::{self, Reservations, WantedKeys};
 use crate::role_log::{self, LastTransfer};
 use crate::server::Server;
-use crate::state_adapter::StateAdapter;
-use crate::stored_members::StoredMembers;
+use crate::storage::applied_index::AppliedIndex;
+use crate::storage::damage;
+use crate::storage::digest_check;
+use crate::storage::erasure;
+use crate::storage::log_adapter::LogAdapter;
+use crate::storage::reconcile::reconcile;
+use crate::storage::state_adapter::StateAdapter;
+use crate::storage::stored_members::StoredMembers;
 use crate::timing::{Preset, Snapshots, Timing, TimingError};
 use crate::trace::TraceLinks;
 use crate::unknown_peers::UnknownPeers;
-use crate::{
-    damage, digest_check, disk_stall, duties, erasure, format, join, peer_sync, quarantine,
-    read_index,
-};
+use crate::{disk_stall, duties, format, join, peer_sync, quarantine, read_index};
 use holdfast_machine::{BoxFuture, Formats, StorageFault, Unavailable};
 use holdfast_store::Stores;
 use holdfast_transport::Transport;

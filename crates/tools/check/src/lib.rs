@@ -28,7 +28,7 @@ mod nonces;
 mod raft;
 mod restore;
 mod revocation;
-mod sealed;
+mod sealed_nodes;
 mod stale_reads;
 #[cfg(test)]
 mod tests;
@@ -53,7 +53,7 @@ pub use nonces::Nonces;
 pub use raft::{committed_immutable, digests, election_safety, log_matching, monotonic};
 pub use restore::{Restore, eras};
 pub use revocation::{revocation, single_use};
-pub use sealed::sealed;
+pub use sealed_nodes::sealed;
 pub use stale_reads::{phantoms, stale_reads};
 pub use verdict::VerdictBuilder;
 pub use wgl::{wgl, wgl_key};

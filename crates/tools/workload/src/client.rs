@@ -2,7 +2,7 @@
 
 use crate::exchange::{Kind, Request, Response, Secret, Verb};
 use crate::generator::{Step, What};
-use crate::known::{Credential, Token};
+use crate::knowledge::{Credential, Token};
 use crate::rng::pick;
 use crate::session::Session;
 use holdfast_check::{Action, Consistency, Outcome, Seen, SingleUse};

@@ -5,7 +5,7 @@
 //! operations. Refused ones are repeated as new operations until the timeout.
 
 use crate::client::Client;
-use crate::known::{Credential, Token, sample};
+use crate::knowledge::{Credential, Token, sample};
 use crate::session::Session;
 use crate::workload::Finished;
 use futures::StreamExt as _;

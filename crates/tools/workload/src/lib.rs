@@ -22,7 +22,7 @@ mod final_reads;
 mod generator;
 mod http;
 mod keyholders;
-mod known;
+mod knowledge;
 mod plan;
 mod recorder;
 mod rng;

@@ -3,7 +3,7 @@
 use crate::canary_text::CanaryText;
 use crate::client::Client;
 use crate::exchange::{Nodes, Response, Secret};
-use crate::known::{Keys, Tokens, sample};
+use crate::knowledge::{Keys, Tokens, sample};
 use crate::plan::Plan;
 use crate::recorder::Recorder;
 use holdfast_check::{Consistency, Seen};

@@ -2,7 +2,7 @@
 
 use super::terminal::Terminal;
 use crate::agent::{agent, create_role};
-use crate::database_servers::DatabaseServer;
+use holdfast_databases::DatabaseServer;
 use holdfast_tests::{Cluster, eventually};
 use serde_json::{Value as Json, json};
 use std::fs;

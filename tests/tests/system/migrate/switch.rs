@@ -3,8 +3,8 @@
 use super::pki::{OPENSSL, crl_has, fill, text, verify};
 use super::source::Move;
 use super::way_back::GUIDE;
-use crate::database_servers::DatabaseServer;
 use crate::vault::server::program;
+use holdfast_databases::DatabaseServer;
 use holdfast_tests::{Http, Process, are_installed, eventually, until};
 use serde_json::{Value as Json, json};
 use std::future::ready;

@@ -4,8 +4,8 @@ mod access;
 mod deploy;
 mod forms;
 mod holders;
-mod moving;
 mod operate;
+mod transfer;
 
 use holdfast_tests::{Browser, CHROMEDRIVER, Cluster, are_installed};
 use serde_json::json;

@@ -1,6 +1,6 @@
 //! The versions of the audit key. The keyring has the newest; the retired ones only search old logs.
 
-use crate::automatic::lifted_record;
+use crate::automatic_seals::lifted_record;
 use crate::key_admin::KeyAdmin;
 use crate::name::Name;
 use crate::seal::last_seal;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! "holdfast snapshot\n" ‖ layout (1)
-//! 1 ‖ length (4) ‖ header, in postcard ‖ [format (4) ‖ instance (16)] ‖ recipient (see `carried.rs`)
+//! 1 ‖ length (4) ‖ header, in postcard ‖ [format (4) ‖ instance (16)] ‖ recipient (see `carry_over.rs`)
 //! 2 ‖ length (4) ‖ (length (2) ‖ key ‖ length (4) ‖ row)+            repeated, keys in ascending order
 //! 3 ‖ length (4) ‖ count of records (8) ‖ digest (32) ‖ tag (32)     last
 //! ```
@@ -15,7 +15,7 @@
 //!
 //! Each part with rows fits in one transaction. Clients download this in an archive: see `archive.rs`.
 
-use super::carried;
+use super::carry_over;
 use super::continuous::BrokenChain;
 use crate::open::OpenKeys;
 use holdfast_machine::{Calendar, FormatGate, StorageFault, VALUE_BYTES_MAX};
@@ -222,7 +222,7 @@ pub(super) struct Marks {
 
 impl Marks {
     pub(super) fn of(keys: &OpenKeys) -> Self {
-        Self { tag_key: tag_key(keys), recipient: carried::recipient_of(keys) }
+        Self { tag_key: tag_key(keys), recipient: carry_over::recipient_of(keys) }
     }
 }
 

@@ -1,9 +1,10 @@
 //! Snapshots: the whole state in a file, encrypted as it is stored.
 
 mod archive;
-mod carried;
+mod carry_over;
 pub mod continuous;
 mod decrypt;
+pub(crate) mod destroyed_credentials;
 mod format;
 mod reader;
 mod records;
@@ -12,7 +13,7 @@ mod view;
 mod writer;
 
 pub use archive::unpacked;
-pub use carried::Carry;
+pub use carry_over::Carry;
 pub use decrypt::DecryptedRecords;
 pub use format::{SnapshotEnd, SnapshotError, SnapshotHeader};
 pub use reader::{Snapshot, SnapshotReader};

@@ -12,16 +12,16 @@
 //! the old state is on disk, and no record is deleted before.
 //!
 //! Node records and the membership are not part of a snapshot and do not change. Cluster time only moves forward. Records of the
-//! running cluster are carried over (see `carried.rs`). The snapshot of another cluster pauses outgoing work (see `instance.rs`).
+//! running cluster are carried over (see `carry_over.rs`). The snapshot of another cluster pauses outgoing work (see `instance.rs`).
 
-use super::carried::{self, Carry};
+use super::carry_over::{self, Carry};
 use super::format::{Marks, PART_BYTES, PART_ROWS, SnapshotError, SnapshotHeader, tag, tag_key};
 use super::reader::{Snapshot, SnapshotReader};
 use super::writer::{RecordSource, SnapshotWriter};
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
 use crate::instance::Instance;
-use crate::restored::{RestoreId, Restored};
+use crate::restore_effects::{RestoreId, Restored};
 use crate::seal::{SealConfig, ShareSeal, put_seal};
 use crate::txn::TxnError;
 use futures::stream::{self, TryStreamExt};
@@ -335,7 +335,7 @@ impl Barrier {
         }
         let data = carry(&mut txn).map_err(not_carried)?;
         let entropy = &mut Entropy(self.environment());
-        if let Some(wrapped) = carried::wrap(&snapshot.header, &data, entropy) {
+        if let Some(wrapped) = carry_over::wrap(&snapshot.header, &data, entropy) {
             writes.push(put(SystemKey::Carried, 0, wrapped));
             asserts.extend(txn.read_set(|_| true));
         } else if txn.key_history().map_err(not_carried)?.rotated_ms > 0 {

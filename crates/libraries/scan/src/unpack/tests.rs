@@ -1,7 +1,7 @@
 //! Tests of packed and encoded files: a secret is found, or what hides it is named.
 
 use super::*;
-use crate::allowed::Allowed;
+use crate::allowlist::Allowed;
 use crate::scan_stream;
 use flate2::Compression;
 use flate2::write::{DeflateEncoder, GzEncoder};

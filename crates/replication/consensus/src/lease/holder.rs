@@ -1,7 +1,7 @@
 //! This node's own lease.
 
 use super::grants::Grant;
-use super::pending::Pending;
+use super::pending_entries::Pending;
 use super::{Round, less_drift};
 use crate::raft_types::LeaderId;
 use std::time::Duration;

@@ -3,14 +3,14 @@
 //!
 //! - `promise.rs`: a voter does not vote for some time after it has acknowledged a leader.
 //! - `grants.rs`: within these promises the leader grants leases, and commits only what every holder has received.
-//! - `holder.rs`, `pending.rs`: a holder checks each read against the entries that it has received but not applied.
+//! - `holder.rs`, `pending_entries.rs`: a holder checks each read against the entries that it has received but not applied.
 //! - `renewal.rs`: the messages between them.
 //!
 //! All times are readings of [`Host::lease_clock`] on this node.
 
 mod grants;
 mod holder;
-mod pending;
+mod pending_entries;
 mod promise;
 mod renewal;
 

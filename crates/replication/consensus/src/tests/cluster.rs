@@ -1,6 +1,6 @@
 //! A cluster for tests. Its nodes can be started, stopped, disconnected and wiped.
 
-use super::simulated::{self, SimulatedHost};
+use super::simulation::{self, SimulatedHost};
 use crate::host::hosted;
 use crate::member::{Member, MemberInfo};
 use crate::members::{MemberChange, MembersError};
@@ -151,7 +151,7 @@ impl Cluster {
         loop {
             let opened = match &mut self.platform {
                 Platform::Simulated(_, disks) => {
-                    simulated::open(disks.entry(id).or_insert_with(simulated::disk))
+                    simulation::open(disks.entry(id).or_insert_with(simulation::disk))
                 }
                 Platform::Real(dirs) => {
                     let dir = dirs.entry(id).or_insert_with(|| TempDir::new().unwrap());

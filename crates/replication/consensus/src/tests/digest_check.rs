@@ -1,7 +1,7 @@
 //! The periodic check of the rows against the digest.
 
 use super::cluster::{Cluster, SOON, eventually, key};
-use crate::digest_check;
+use crate::storage::digest_check;
 use holdfast_machine::{DigestChecks, Replica as _, Role, Row};
 use std::sync::Arc;
 use std::time::Duration;

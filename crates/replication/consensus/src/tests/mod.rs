@@ -25,7 +25,7 @@ mod regions;
 mod reservations;
 mod restored_disk;
 mod sick_disks;
-mod simulated;
+mod simulation;
 mod slow_link;
 mod snapshots;
 mod storage_fault;

@@ -1,11 +1,11 @@
 //! Starting with a state that is ahead of the log.
 
-use super::simulated;
-use crate::applied::AppliedIndex;
-use crate::log_adapter::LogAdapter;
+use super::simulation;
 use crate::raft_types::{Entry, LeaderId, LogId};
-use crate::reconcile::reconcile;
-use crate::state_adapter::StateAdapter;
+use crate::storage::applied_index::AppliedIndex;
+use crate::storage::log_adapter::LogAdapter;
+use crate::storage::reconcile::reconcile;
+use crate::storage::state_adapter::StateAdapter;
 use holdfast_machine::Formats;
 use holdfast_store::Stores;
 use openraft::StorageHelper;
@@ -19,7 +19,7 @@ const fn id(term: u64, node_id: u64, index: u64) -> LogId {
 
 /// Stores with these logged and applied entries.
 async fn stores(logged: &[LogId], applied: &[LogId]) -> Stores {
-    let stores = simulated::open(&simulated::disk()).unwrap();
+    let stores = simulation::open(&simulation::disk()).unwrap();
     let entries =
         |ids: &[LogId]| -> Vec<Entry> { ids.iter().copied().map(Entry::new_blank).collect() };
     let (mut log, mut state) = adapters(&stores);

@@ -1,7 +1,7 @@
 //! Snapshots for nodes that are too far behind, and membership changes, over QUIC.
 
 use super::cluster::{CLUSTER, Cluster, SOON, eventually};
-use crate::acknowledged::Acknowledged;
+use crate::acknowledgments::Acknowledged;
 use crate::durability_reports::DurabilityReports;
 use crate::link::{KnownStores, Link, LinkError};
 use crate::members::{MemberChange, MembersError};

@@ -3,10 +3,10 @@
 //! The suite starts some logs and states at index 1, 2 or 3. The stores refuse that, because the first entries seem to
 //! be lost. [`Filled`] inserts blank entries first.
 
-use crate::applied::AppliedIndex;
-use crate::log_adapter::LogAdapter;
 use crate::raft_types::{Entry, LeaderId, LogId, SnapshotMeta, StoredMembership, TypeConfig, Vote};
-use crate::state_adapter::StateAdapter;
+use crate::storage::applied_index::AppliedIndex;
+use crate::storage::log_adapter::LogAdapter;
+use crate::storage::state_adapter::StateAdapter;
 use futures::{Stream, StreamExt};
 use holdfast_machine::Formats;
 use holdfast_store::{LogStore, SnapshotHandle, StateStore};

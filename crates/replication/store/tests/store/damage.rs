@@ -1,6 +1,6 @@
 //! Absent, damaged and unreadable data are three results, and none of them destroys what is left.
 
-use crate::support::simulated::{Simulated, append_later};
+use crate::support::simulation::{Simulated, append_later};
 use crate::support::{append, entry, filled, names, open_at, options, purged, put, tables_of};
 use holdfast_machine::{SystemKey, View as _};
 use holdfast_store::{OpenError, ReceiveError, open};

@@ -1,7 +1,7 @@
 //! The simulated disk: what survives crashes, injected faults, and that the store detects them.
 
 use crate::support::crash_test::run;
-use crate::support::simulated::{Simulated, append_later, counted};
+use crate::support::simulation::{Simulated, append_later, counted};
 use crate::support::{entry, options, put};
 use holdfast_machine::{SystemKey, View as _};
 use holdfast_store::memory::{DiskOp, IgnoredSyncs};

@@ -18,7 +18,7 @@ export const recipient = (key) => toBech32("age", key.publicKey);
 /** @param {{ name: string | null, keys: { kind: string, recipient: string }[] }} holder */
 export const holderLine = ({ name, keys }) => `${name}=${keys.map((key) => `${key.kind}:${key.recipient}`).join(",")}`;
 
-/** The rules of `recipients/named.rs`. @param {string} name */
+/** The rules of `recipients/named_holder.rs`. @param {string} name */
 export function checkName(name) {
   if (!/^[^=\p{Cc}\u200b\u200e\u200f\u2028-\u202e\u2060-\u2069\ufeff]{1,64}$/u.test(name) || name.toLowerCase().includes(PRIVATE_PREFIX)) {
     throw new Error("The name must have 1 to 64 visible characters, and no “=”.");

@@ -1,7 +1,8 @@
 //! Tests of `revocation`, `single_use` and `sealed`.
 
 use crate::fixtures::{expect, history, sample};
-use crate::{NodeSample, NodeState, Verdict, revocation, sealed, single_use};
+use crate::sealed;
+use crate::{NodeSample, NodeState, Verdict, revocation, single_use};
 
 /// Judges what happens after the revocation of token 1, the parent of token 2.
 fn after_revocation(revoked: &str, then: &str) -> Verdict {

@@ -3,5 +3,5 @@
 //! `postcard` is positional, so a member that moves or changes its type makes old records decode
 //! wrongly. `HOLDFAST_WRITE_GOLDEN=1` writes the file again, but only if old records still decode.
 
-mod pinned;
+mod comparison;
 mod source;

@@ -1,7 +1,7 @@
 //! Uses a store on a simulated disk at random, crashes it, and checks that acknowledged data survives.
 
 use super::random::Random;
-use super::simulated::{Answers, Simulated, append_later, vote_later};
+use super::simulation::{Answers, Simulated, append_later, vote_later};
 use super::{applied, options, purged, put};
 use bytes::Bytes;
 use holdfast_store::{LogBounds, Payload, Stores};

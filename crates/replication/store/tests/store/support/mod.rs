@@ -4,7 +4,7 @@ pub(crate) mod crash_test;
 pub(crate) mod node;
 pub(crate) mod random;
 pub(crate) mod script;
-pub(crate) mod simulated;
+pub(crate) mod simulation;
 
 use bytes::Bytes;
 use holdfast_machine::{Command, Put, StorageFault, SystemKey, Transaction, Write};

@@ -3,7 +3,7 @@
 
 use super::random::Random;
 use super::script::{Action, Bounds, Script};
-use super::simulated::{Answers, Simulated, append_later, vote_later};
+use super::simulation::{Answers, Simulated, append_later, vote_later};
 use super::{options, send};
 use bytes::Bytes;
 use holdfast_machine::View as _;

@@ -3,12 +3,12 @@
 //! Entries are applied in batches of limited size on a blocking thread. Then each proposer gets its answer, and the
 //! applied index is published.
 
-use crate::applied::AppliedIndex;
 use crate::codec;
 use crate::host;
 use crate::raft_types::{
     Answer, CommandBytes, Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig,
 };
+use crate::storage::applied_index::AppliedIndex;
 use futures::{Stream, StreamExt};
 use holdfast_machine::{Command, Formats, cluster_format};
 use holdfast_store::{ApplyEntry, SnapshotHandle, StateStore};

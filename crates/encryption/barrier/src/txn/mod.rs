@@ -1,10 +1,13 @@
 //! One request's transaction: what it read, what it writes.
 
+pub(crate) mod bounded_scan;
+pub(crate) mod conflict_avoidance;
+pub(crate) mod derived_values;
+pub(crate) mod lease_reads;
+
 use crate::cache::Cached;
-use crate::derived::Reads;
 use crate::environment::Entropy;
 use crate::keys::{KeyPath, namespace_prefix};
-use crate::leased::Recorded;
 use crate::listing::PAGE;
 use crate::name::Name;
 use crate::name_cache::RecentSegments;
@@ -12,9 +15,11 @@ use crate::namespace::NamespaceKeys;
 use crate::open::OpenKeys;
 use crate::rotate_records::place_of;
 use crate::scan_guard::ScanGuard;
-use crate::stored::{self, Stored};
+use crate::serialization::{self, Stored};
 use crate::tally::Tally;
-use crate::unshared::OptionalRead;
+use crate::txn::conflict_avoidance::OptionalRead;
+use crate::txn::derived_values::Reads;
+use crate::txn::lease_reads::Recorded;
 use holdfast_crypto::{AuditKey, Keyring, RecordContext};
 use holdfast_machine::{
     ANY_INDEX, AttemptMark, Calendar, Delete, FormatGate, Key, Put, Replica, Row, StorageFault,
@@ -308,7 +313,7 @@ impl Txn {
     pub fn load<T: Stored>(&mut self, name: &Name) -> Result<Option<Arc<T>>, TxnError> {
         let path = self.encrypt_name(name)?;
         if let Some(pending) = self.writes.get(&path.key) {
-            let decoded = pending.plaintext.as_ref().map(|bytes| stored::decode::<T>(bytes));
+            let decoded = pending.plaintext.as_ref().map(|bytes| serialization::decode::<T>(bytes));
             return decoded
                 .map(|value| value.map(Arc::new).ok_or(TxnError::Corrupt("value")))
                 .transpose();
@@ -324,7 +329,7 @@ impl Txn {
             return Ok(None);
         };
         let plain = self.decrypt(name.namespace, name.class, &path.key, &row)?;
-        let value = Arc::new(stored::decode::<T>(&plain).ok_or(TxnError::Corrupt("value"))?);
+        let value = Arc::new(serialization::decode::<T>(&plain).ok_or(TxnError::Corrupt("value"))?);
         let cached = Cached::new(row.written_at, plain.len(), Arc::clone(&value));
         self.keys.cache.put(path.key.clone(), cached);
         Ok(Some(value))
@@ -346,7 +351,7 @@ impl Txn {
     /// # Errors
     /// When the transaction is too large, or the value sets a field that the cluster's format does not have yet.
     pub fn store<T: Stored>(&mut self, name: &Name, value: &T) -> Result<(), TxnError> {
-        let (bytes, needs) = stored::encode(value);
+        let (bytes, needs) = serialization::encode(value);
         if let Some(needs) = needs
             && !self.supports(needs.format)?
         {

@@ -3,9 +3,9 @@
 //! The digest is updated with each write, so nodes that compare digests (`gossip.rs`) do not notice a row that changed
 //! on disk. The scan runs in small steps with pauses, so that it takes little from requests and ends with the node.
 
-use crate::damage;
 use crate::host;
 use crate::inner::Inner;
+use crate::storage::damage;
 use holdfast_store::VerifyError;
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,6 +3,7 @@
 use super::value::{Live, LiveSource};
 use crate::certificate_check::{CertificateCheck, IssuingPath};
 use crate::client::Client;
+use crate::conversions::decode;
 use crate::expiry::{Expiry, Moment};
 use crate::leases::Lease;
 use crate::renew::Lifetime;
@@ -10,7 +11,6 @@ use crate::request::Request;
 use crate::revocation::RevocationCheck;
 use crate::sdk_error::{ErrorKind, SdkError};
 use crate::token::Token;
-use crate::typed::decode;
 use serde_json::Value as Json;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};

@@ -9,7 +9,7 @@ use std::path::Path;
 
 /// Types that are stored with `postcard` outside of records. Replication has golden bytes for its own.
 const OTHERS: [&str; 9] = [
-    "holdfast_barrier::restored::Restored",
+    "holdfast_barrier::restore_effects::Restored",
     "holdfast_barrier::rotate::NextRootKeys",
     "holdfast_barrier::seal::SealConfig",
     "holdfast_barrier::snapshot::format::SnapshotHeader",

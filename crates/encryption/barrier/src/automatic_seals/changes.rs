@@ -2,7 +2,7 @@
 //!
 //! A seal is added only after its system has encrypted a key and decrypted it again.
 
-use crate::automatic::{
+use crate::automatic_seals::{
     AutomaticSeal, EncryptedKey, ProviderError, SealProvider, answer, root_key,
 };
 use crate::barrier::Barrier;

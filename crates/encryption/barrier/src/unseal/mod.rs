@@ -6,6 +6,8 @@
 //! removes only the shares that came from the same address, unless it contains a valid share itself. The share of a named
 //! holder is removed only by a reset with that share.
 
+pub(crate) mod period;
+
 use crate::barrier::Barrier;
 use crate::open::OpenKeys;
 use crate::peers::Change;

@@ -9,6 +9,8 @@
 //!   records that ([`SystemKey::SealLifted`]), and then the others unseal themselves.
 //! - A node unseals itself only on the cluster's current state, so it cannot miss a manual seal.
 
+pub(crate) mod changes;
+
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
 use crate::key_admin::KeyAdmin;

@@ -1,7 +1,7 @@
 //! Tests with systems in memory, on virtual time.
 
 use super::*;
-use crate::automatic_changes::{AutomaticSealError, SealState};
+use crate::automatic_seals::changes::{AutomaticSealError, SealState};
 use crate::environment::SystemEnvironment;
 use crate::init::{InitError, InitOptions};
 use holdfast_machine::Replica;

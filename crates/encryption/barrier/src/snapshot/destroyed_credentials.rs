@@ -15,7 +15,7 @@
 //!   credentials from before the restore.
 
 use crate::hmac::HmacPurpose;
-use crate::restored::RestoreId;
+use crate::restore_effects::RestoreId;
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::{Delete, SystemKey, Write};
 

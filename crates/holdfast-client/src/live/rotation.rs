@@ -2,12 +2,12 @@
 
 use super::value::{FETCH_INTERVAL_MIN, Live, LiveSource};
 use crate::client::Client;
+use crate::conversions::decode;
 use crate::database::DatabaseAccount;
 use crate::expiry::{Expiry, Moment};
 use crate::request::{Consistency, Request};
 use crate::retry::half_random;
 use crate::sdk_error::SdkError;
-use crate::typed::decode;
 use serde_json::{Map, Value as Json};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Reads and writes that leave a record out of the read set, so that unrelated requests do not conflict on it.
 
 use crate::name::Name;
-use crate::stored::Stored;
+use crate::serialization::Stored;
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::{ANY_INDEX, FormatGate, Key, SystemKey};
 use holdfast_types::limits::TXN_WRITES_MAX;
