@@ -58,14 +58,14 @@ struct Sent {
     vote: Vote,
     prev: Option<LogId>,
     last: Option<LogId>,
-    /// It has all entries that Raft wanted to send.
+    /// Whether it has all entries that Raft wanted to send.
     is_whole: bool,
     /// The size of its entries, and that of the entries in flight before it.
     bytes: usize,
     ahead: usize,
     wait: AnswerWait,
     at: Instant,
-    /// `None` if the request asks for no promise.
+    /// The reading of the lease clock when it left; `None` if it asks for no promise.
     lease_clock: Option<Duration>,
 }
 
@@ -260,7 +260,7 @@ fn lost_entries() -> RPCError<TypeConfig> {
 
 struct Pipeline<'a> {
     appender: &'a mut Appender,
-    /// `None` once no more are sent.
+    /// The requests that Raft wants to send; `None` once no more are sent.
     requests: Option<BoxStream<'static, Request>>,
     in_flight: FuturesOrdered<BoxFuture<'static, (Sent, (Called, bool))>>,
     /// The size of the entries in flight.

@@ -48,7 +48,7 @@ struct Waiter<T, R> {
 }
 
 struct Queue<T, R> {
-    /// `None` once nothing sends batches any more.
+    /// The items for the next batches; `None` once nothing sends batches any more.
     waiting: Mutex<Option<VecDeque<Waiter<T, R>>>>,
     /// Notified when the waiting items may leave.
     gathered: Arc<Notify>,

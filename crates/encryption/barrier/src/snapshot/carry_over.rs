@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 /// Collects the data in a transaction of the old state.
 pub type Carry = fn(&mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError>;
 
-/// It does not change when the key ring is rotated.
+/// The private key for carried data. It does not change when the key ring is rotated.
 fn key_of(keys: &OpenKeys) -> SecretKey {
     let audit_key = keys.keyring.audit_key().expose();
     let derived = blake3::derive_key("holdfast carried data v1", audit_key);
@@ -65,7 +65,7 @@ impl Txn {
         self.peek_carried()
     }
 
-    /// The same without deleting the row.
+    /// Like [`Self::take_carried`], without deleting the row.
     pub fn peek_carried(&self) -> Result<Option<Zeroizing<Vec<u8>>>, TxnError> {
         let (key, context) = (key_of(&self.keys), context(self.keys.cluster));
         let row = self.carried_row()?;

@@ -63,7 +63,8 @@ pub struct SnapshotHeader {
     pub(super) instance: [u8; 16],
     #[serde(skip)]
     pub(super) calendar: Calendar,
-    /// Empty if a sealed node or an older version wrote the file.
+    /// The public key to which a restore encrypts the data that it carries over; empty if a sealed node or an older
+    /// version wrote the file.
     #[serde(skip)]
     pub(super) recipient: Vec<u8>,
 }

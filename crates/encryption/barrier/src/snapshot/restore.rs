@@ -102,8 +102,8 @@ pub enum RestoreError {
 /// The row that exists while a snapshot is restored.
 #[derive(Serialize, Deserialize)]
 struct Mark {
-    /// The snapshots with which the restore can be completed: the given one and that of the old state. Of each the digest and
-    /// the hash of its beginning.
+    /// The hashes of the snapshots that can complete the restore: the given one and that of the old state. Each has
+    /// two, its digest and the hash of its beginning.
     snapshots: Vec<[u8; 32]>,
     /// Seal configuration and key ring of the old state, until it was kept.
     old: Option<OldKeys>,
@@ -158,7 +158,7 @@ pub(crate) fn is_running(view: &dyn View) -> Result<bool, StorageFault> {
 const PROPOSAL_TIME: Duration = Duration::from_secs(10);
 const DEADLINE: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// Transactions proposed at once.
+/// Number of transactions that are proposed at once.
 const IN_FLIGHT: usize = 4;
 
 type Writes = Result<Vec<Write>, RestoreError>;

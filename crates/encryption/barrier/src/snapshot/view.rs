@@ -47,7 +47,8 @@ pub enum OpenError {
          restore it into a new cluster to read it"
     )]
     Keys,
-    /// AEAD authenticates single records. Only the snapshot's tag detects the removal or rollback of one.
+    /// The snapshot's tag does not verify. AEAD authenticates single records, so only the tag detects the removal or
+    /// rollback of one.
     #[error(
         "the snapshot was changed after it was saved, or a sealed node wrote it; use another one"
     )]

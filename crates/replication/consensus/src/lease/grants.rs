@@ -21,14 +21,14 @@ pub(super) struct Grant {
 
 #[derive(Debug, Default)]
 struct Member {
-    /// It has this leader's log up to here.
+    /// The index up to which it has this leader's log.
     received: u64,
     /// When the latest request that it accepted was sent. Its promise began later.
     promised_at: Option<Duration>,
-    /// Its lease ends before this.
+    /// The time until which the leader waits for it. Its lease ends before then.
     counted_until: Duration,
     floor: u64,
-    /// It has all entries that existed at this time.
+    /// The latest time for which it has all entries that existed then.
     complete_at: Option<Duration>,
     /// An entry that it lacked when it asked for a lease, and that time.
     owed: Option<(u64, Duration)>,

@@ -13,11 +13,11 @@ struct Lease {
     floor: u64,
 }
 
-/// While the lease lasts, every committed entry above its floor is in this node's log.
+/// This node as the holder of a lease. While the lease lasts, every committed entry above its floor is in this node's log.
 #[derive(Debug, Default)]
 pub(super) struct Holder {
     lease: Option<Lease>,
-    /// A grant of this round or an earlier one may still be on its way.
+    /// The last round that was recalled. A grant of it or of an earlier one may still be on its way.
     recalled: Option<Round>,
     pub(super) pending: Pending,
 }

@@ -34,7 +34,7 @@ pub(crate) async fn run(inner: Arc<Inner>, first_after: Duration) {
     }
 }
 
-/// `None` if the node is stopping.
+/// Recomputes the digest from the rows and compares it; `None` if the node is stopping.
 async fn scan(inner: &Inner) -> Option<Result<(), VerifyError>> {
     let state = Arc::clone(&inner.state);
     let begun = host::blocking(move || state.check_digest()).await.ok()?;

@@ -33,7 +33,7 @@ fn corrupt() -> StorageFault {
 /// The stored outcomes. Transactions are numbered from 0, and `count` is always the number of the next one.
 pub(crate) struct Outcomes {
     is_ring: bool,
-    /// Empty until there is a ring.
+    /// The slot of each outcome in the ring; empty until there is a ring.
     pub(crate) index: OutcomeIndex,
 }
 

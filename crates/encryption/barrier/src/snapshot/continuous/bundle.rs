@@ -22,7 +22,7 @@ pub struct BundleWriter {
 }
 
 impl BundleWriter {
-    /// Stands between the last segment and the base snapshot.
+    /// The marker between the last segment and the base snapshot.
     pub const BEFORE_BASE: [u8; 4] = [0; 4];
 
     #[must_use]
@@ -61,7 +61,7 @@ impl BundleWriter {
         Ok(Self::frame(name, file))
     }
 
-    /// The same bytes without any check.
+    /// The bytes that [`Self::add`] returns for a file, without its checks.
     #[must_use]
     pub fn frame(name: &SegmentName, file: &[u8]) -> Vec<u8> {
         let (name, length) = (name.to_string().into_bytes(), |bytes: &[u8]| {
@@ -84,6 +84,8 @@ pub struct BundleStart {
 }
 
 impl BundleStart {
+    /// Reads a bundle up to the end of its anchor.
+    ///
     /// # Errors
     /// When the source is no bundle that this version can read.
     pub fn read(mut source: impl Read) -> Result<Self, SnapshotError> {
@@ -106,7 +108,7 @@ impl BundleStart {
     }
 }
 
-/// `None` after the last one.
+/// Reads the next segment of a bundle; `None` after the last one.
 pub(super) fn next_segment(
     mut source: impl Read,
 ) -> Result<Option<(SegmentName, Vec<u8>)>, SnapshotError> {

@@ -38,7 +38,7 @@ pub struct RestorableSpan {
     pub until: SegmentName,
     /// The next segment of the chain, if one before it is missing.
     pub after_hole: Option<SegmentName>,
-    /// Ordered by their first index. Each anchor has its base.
+    /// Its anchors and segments, ordered by their first index. Each anchor has its base.
     objects: Vec<SegmentName>,
 }
 
@@ -81,7 +81,7 @@ pub(super) fn described(end: &SegmentName) -> String {
 
 /// What the listing of an archive says.
 pub struct ArchiveCatalog {
-    /// Ordered by their end.
+    /// The restorable ranges, ordered by their end.
     pub spans: Vec<RestorableSpan>,
     /// The newest segment of each timeline, with its folder.
     newest: BTreeMap<Timeline, (SegmentName, String)>,
@@ -90,7 +90,7 @@ pub struct ArchiveCatalog {
 }
 
 impl ArchiveCatalog {
-    /// With a timeline, all others are left out.
+    /// The catalog of an archive with these paths. If a timeline is given, all others are left out.
     #[must_use]
     pub fn new(paths: &BTreeSet<String>, timeline: Option<&str>) -> Self {
         let mut chains = BTreeMap::<_, Vec<SegmentName>>::new();
@@ -123,6 +123,8 @@ impl ArchiveCatalog {
         Self { spans, newest, newest_snapshot }
     }
 
+    /// Chooses the objects that restore a point.
+    ///
     /// # Errors
     /// When no timeline or several have the point.
     pub fn plan(&self, point: RestorePoint) -> Result<RestorePlan, UnrestorablePoint> {
@@ -146,7 +148,8 @@ impl ArchiveCatalog {
         Err(UnrestorablePoint::Uncovered(before.until.clone()))
     }
 
-    /// Otherwise a time at which one cluster has no backup would select the other.
+    /// Refuses to choose between the archives of two clusters. Otherwise a time at which one has no backup would
+    /// select the other.
     fn check_one_cluster(&self, point: RestorePoint) -> Result<(), UnrestorablePoint> {
         // A restored copy counts as another cluster, and the names of their folders end in other fingerprints.
         let folders = self.newest.values().map(|(_, folder)| folder);
@@ -167,7 +170,7 @@ impl ArchiveCatalog {
         ))
     }
 
-    /// An earlier state must never pass as the latest one.
+    /// Checks that nothing in the archive is newer than `last`. An earlier state must never pass as the latest one.
     fn check_latest(&self, last: &RestorableSpan) -> Result<(), UnrestorablePoint> {
         let end = &last.until;
         let own =
@@ -247,7 +250,7 @@ impl RestorableSpan {
         })
     }
 
-    /// Starts from the newest base at or before the point.
+    /// The plan for a point. It starts from the newest base at or before the point.
     #[must_use]
     pub fn plan(&self, point: RestorePoint) -> RestorePlan {
         let anchor = self

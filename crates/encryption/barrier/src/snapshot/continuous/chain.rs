@@ -62,7 +62,7 @@ impl ChainVerifier {
         {
             return Err(self.refuse(name, SegmentFault::Foreign));
         }
-        let mut links = vec![(name.after, header.links[0])];
+        let mut links = vec![(name.after, header.links.start)];
         links.extend(segment.transactions.iter().map(|(txn, link)| (txn.index, *link)));
         let reached = last.name.upto;
         let common = reached.min(name.upto);

@@ -2,8 +2,8 @@
 
 use super::name::{SegmentName, Timeline, time_text};
 use super::segment::{
-    ArchivedTxn, SEGMENT_BYTES_MAX, Segment, SegmentHeader, SegmentKey, append, is_record,
-    next_link,
+    ArchivedTxn, ChainLinks, SEGMENT_BYTES_MAX, Segment, SegmentHeader, SegmentKey, append,
+    is_record, next_link,
 };
 use crate::instance::Instance;
 use crate::probe;
@@ -25,8 +25,8 @@ const FULL_BYTES: usize = 2 * 1024 * 1024;
 
 const _: () = assert!(2 * FULL_BYTES + TXN_BYTES_MAX < SEGMENT_BYTES_MAX);
 
-/// Segments have no system rows, because `NextRootKeys` leads from retired root keys to new ones. A change of those that a
-/// snapshot contains or depends on therefore ends the chain.
+/// The system rows whose change ends a chain: those that a snapshot contains or depends on. Segments cannot carry
+/// system rows, because `NextRootKeys` leads from retired root keys to new ones.
 const ENDING_ROWS: [SystemKey; 8] = [
     SystemKey::SealConfig,
     SystemKey::Keyring,
@@ -42,7 +42,7 @@ const ENDING_ROWS: [SystemKey; 8] = [
 #[derive(Clone)]
 pub struct ArchiveChain {
     id: u64,
-    /// The rows that end a chain were unchanged from its start to this index.
+    /// An index up to which none of [`ENDING_ROWS`] has changed since the chain began.
     valid_at: u64,
     cluster: ClusterId,
     timeline: Timeline,
@@ -72,10 +72,13 @@ pub enum LogProgress {
 pub struct SegmentCollector {
     chain: ArchiveChain,
     predecessor: Option<SegmentName>,
+    /// The index at which the previous segment ended.
     after: u64,
+    /// How far the log has been read.
     position: Position,
-    links: [[u8; 32]; 2],
+    links: ChainLinks,
     last_txn: Option<(TxnId, u64)>,
+    /// The encoded transactions since the previous segment.
     transactions: Vec<u8>,
     changed_ms: Option<u64>,
     probe_key: Key,
@@ -120,7 +123,7 @@ impl Txn {
             predecessor: None,
             after: position.index,
             position,
-            links: [[0; 32]; 2],
+            links: ChainLinks::at([0; 32]),
             last_txn: None,
             transactions: Vec::new(),
             changed_ms: None,
@@ -177,10 +180,13 @@ impl ArchiveChain {
     pub fn anchor(&self, base: &Snapshot) -> NewSegment {
         let (index, time_ms) = (base.header.index, base.header.time_ms);
         assert!(index >= self.valid_at, "a base is not older than its chain");
-        self.sign(self.header(index, Position { index, time_ms }, [base.end.digest; 2]), &[])
+        self.sign(
+            self.header(index, Position { index, time_ms }, ChainLinks::at(base.end.digest)),
+            &[],
+        )
     }
 
-    fn header(&self, after: u64, end: Position, links: [[u8; 32]; 2]) -> SegmentHeader {
+    fn header(&self, after: u64, end: Position, links: ChainLinks) -> SegmentHeader {
         let name = SegmentName {
             time: time_text(end.time_ms),
             date_ms: self.calendar.date(end.time_ms).unix_ms(),
@@ -284,7 +290,7 @@ impl SegmentCollector {
         }
         self.transactions =
             append(&ArchivedTxn { index, time_ms, writes }, std::mem::take(&mut self.transactions));
-        self.links[1] = next_link(&self.links[1], &self.transactions[start..]);
+        self.links.end = next_link(&self.links.end, &self.transactions[start..]);
         self.last_txn = Some((txn.txn_id, index));
     }
 
@@ -308,6 +314,7 @@ impl SegmentCollector {
         self.predecessor = Some(last.name.clone());
         self.after = last.name.upto;
         self.position = Position { index: self.after, time_ms: last.time_ms };
-        (self.links, self.last_txn, self.changed_ms) = ([last.links[1]; 2], last.last_txn, None);
+        self.links = ChainLinks::at(last.links.end);
+        (self.last_txn, self.changed_ms) = (last.last_txn, None);
     }
 }

@@ -53,7 +53,7 @@ pub fn fold_bundle(
     }
     drop(rows);
     let mut snapshot = base.into_snapshot(keys)?;
-    if chain.accepted[0].header.links[0] != snapshot.end.digest {
+    if chain.accepted[0].header.links.start != snapshot.end.digest {
         return Err(SnapshotError::Damaged("it is not the base that its anchor names"));
     }
     let digest = hasher.finalize().into();

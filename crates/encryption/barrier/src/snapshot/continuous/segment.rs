@@ -41,6 +41,22 @@ pub enum SegmentFault {
     Missing,
 }
 
+/// The values of the hash chain at both ends of a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ChainLinks {
+    /// The value before the segment's first transaction.
+    pub(super) start: [u8; 32],
+    /// The value after its last transaction.
+    pub(super) end: [u8; 32],
+}
+
+impl ChainLinks {
+    /// The links of a segment without transactions.
+    pub(super) const fn at(link: [u8; 32]) -> Self {
+        Self { start: link, end: link }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SegmentHeader {
     pub(super) name: SegmentName,
@@ -49,7 +65,7 @@ pub(super) struct SegmentHeader {
     pub(super) time_ms: u64,
     pub(super) predecessor: Option<SegmentName>,
     /// The hash chain before and after its transactions. In an anchor, both are the digest of the base snapshot.
-    pub(super) links: [[u8; 32]; 2],
+    pub(super) links: ChainLinks,
     /// The last transaction of the chain and its index, by which a leader recognizes its own history.
     pub(super) last_txn: Option<(TxnId, u64)>,
 }
@@ -72,7 +88,7 @@ pub(super) struct ArchivedTxn<'a> {
     pub(super) writes: Vec<(&'a Bytes, Option<&'a Bytes>)>,
 }
 
-/// Derived from the root key, which every rekey replaces.
+/// The key for the MACs of segments. It is derived from the root key, which every rekey replaces.
 #[derive(Clone)]
 pub(super) struct SegmentKey(Zeroizing<[u8; 32]>);
 
@@ -90,7 +106,7 @@ impl SegmentKey {
         self.mac(&signed.header) == signed.mac
     }
 
-    /// A whole segment.
+    /// Returns the file of a segment: its header with the MAC, and its transactions.
     pub(super) fn sign(&self, header: SegmentHeader, transactions: &[u8]) -> Vec<u8> {
         let mac = self.mac(&header).into();
         let head = append(&SignedHeader { header, mac }, [MAGIC, &[LAYOUT]].concat());
@@ -110,11 +126,13 @@ pub(super) fn next_link(link: &[u8; 32], transaction: &[u8]) -> [u8; 32] {
 #[derive(Debug)]
 pub struct Segment<'a> {
     pub(super) signed: SignedHeader,
-    /// Each with the hash chain after it.
+    /// Its transactions, each with the value of the hash chain after it.
     pub(super) transactions: Vec<(ArchivedTxn<'a>, [u8; 32])>,
 }
 
 impl<'a> Segment<'a> {
+    /// Decodes and checks the file of a segment.
+    ///
     /// # Errors
     /// When any byte is not as it was written.
     pub fn parse(file: &'a [u8]) -> Result<Self, SegmentFault> {
@@ -131,7 +149,8 @@ impl<'a> Segment<'a> {
         let checksum = blake3::hash(&file[..file.len() - rest.len()]);
         let mut rest =
             rest.strip_prefix(checksum.as_bytes()).ok_or(damaged("its checksum is wrong"))?;
-        let (name, [mut link, last_link]) = (&signed.header.name, signed.header.links);
+        let name = &signed.header.name;
+        let ChainLinks { start: mut link, end: last_link } = signed.header.links;
         if SegmentName::parse(&name.to_string()).as_ref() != Some(name) {
             return Err(damaged("its name is malformed"));
         }
@@ -150,8 +169,10 @@ impl<'a> Segment<'a> {
         Ok(Self { signed, transactions })
     }
 
+    /// Like [`Self::parse`], for the file with this name.
+    ///
     /// # Errors
-    /// Also when it was written under another name.
+    /// When it is damaged, or was written under another name.
     pub fn parse_named(name: &SegmentName, file: &'a [u8]) -> Result<Self, SegmentFault> {
         match Self::parse(file)? {
             found if found.name().chain != name.chain => Err(SegmentFault::Foreign),
@@ -169,7 +190,7 @@ impl<'a> Segment<'a> {
     /// Whether it is the anchor of a snapshot whose file ends in these bytes: its digest and its tag.
     #[must_use]
     pub fn is_anchor_of(&self, end: &[u8]) -> bool {
-        end.last_chunk::<64>().is_some_and(|end| end.starts_with(&self.signed.header.links[0]))
+        end.last_chunk::<64>().is_some_and(|end| end.starts_with(&self.signed.header.links.start))
     }
 
     /// The segment that it continues; `None` at the start of a chain.
@@ -180,7 +201,8 @@ impl<'a> Segment<'a> {
 }
 
 impl<'a> ArchivedTxn<'a> {
-    /// Checks the number of writes first, because an empty one takes 16 times its size in memory.
+    /// Decodes the first transaction, and returns it with the remaining bytes. The number of writes is checked first,
+    /// because an empty one takes 16 times its size in memory.
     fn take(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let (_index, _time, writes): (u64, u64, usize) = postcard::from_bytes(bytes).ok()?;
         (writes <= TXN_WRITES_MAX).then(|| postcard::take_from_bytes(bytes).ok())?
@@ -211,9 +233,9 @@ pub fn forge_segment(file: &[u8], change: impl FnOnce(&mut Vec<u8>)) -> Option<V
     let mut transactions = rest.get(64..)?.to_vec();
     change(&mut transactions);
     let mut rest = &transactions[..];
-    header.links[1] = header.links[0];
+    header.links.end = header.links.start;
     while let Some((_, after)) = ArchivedTxn::take(rest) {
-        header.links[1] = next_link(&header.links[1], &rest[..rest.len() - after.len()]);
+        header.links.end = next_link(&header.links.end, &rest[..rest.len() - after.len()]);
         rest = after;
     }
     Some(SegmentKey([0; 32].into()).sign(header, &transactions))

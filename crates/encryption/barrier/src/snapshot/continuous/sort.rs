@@ -107,7 +107,7 @@ impl ChangeSorter {
     }
 }
 
-/// Of equal keys, only that of the last source remains.
+/// Merges sorted sources into one. Of equal keys, only that of the last source remains.
 fn merge(mut sources: Vec<SortedRows<'_>>) -> SortedRows<'_> {
     if sources.len() == 1 {
         return sources.remove(0);
