@@ -8,6 +8,7 @@
 //! 0 ‖ "format"      1
 //! ```
 
+use super::cache::Lookup;
 use super::generation::Generation;
 use crate::disk::{Edits, StateMode, StateTable};
 use crate::failpoint::step;
@@ -59,14 +60,14 @@ impl Table for Latest<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageFault> {
         let Self(generation, index) = self;
         match generation.cache.read(key, *index, <[u8]>::to_vec) {
-            Some(row) => Ok(row),
-            None => generation.table.get(key),
+            Lookup::Hit(row) => Ok(row),
+            Lookup::Miss => generation.table.get(key),
         }
     }
 
     fn written_at(&self, key: &[u8]) -> Result<u64, StorageFault> {
         let Self(generation, index) = self;
-        if let Some(written_at) = generation.cache.read(key, *index, Row::written_at) {
+        if let Lookup::Hit(written_at) = generation.cache.read(key, *index, Row::written_at) {
             return written_at.unwrap_or(Ok(0));
         }
         let row = generation.table.get(key)?;

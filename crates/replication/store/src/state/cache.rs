@@ -52,6 +52,14 @@ pub(crate) struct RowCache {
     written: AtomicU64,
 }
 
+/// What the cache knows of a key.
+pub(crate) enum Lookup<T> {
+    /// The row, or `None` if the key has none.
+    Hit(Option<T>),
+    /// The table must be asked.
+    Miss,
+}
+
 impl RowCache {
     pub(crate) fn new() -> Self {
         let bytes = BYTES_MAX / PARTS;
@@ -67,16 +75,18 @@ impl RowCache {
         &self.parts[usize::from(key.last().copied().unwrap_or(0)) % PARTS]
     }
 
-    /// Decodes the row as a view at `index` shows it. The outer `None` means that it is not known.
+    /// Decodes the row as a view at `index` shows it.
     pub(crate) fn read<T>(
         &self,
         key: &[u8],
         index: u64,
         decode: impl FnOnce(&[u8]) -> T,
-    ) -> Option<Option<T>> {
+    ) -> Lookup<T> {
         let part = self.part(key).read();
-        let entry = part.get(key)?;
-        (entry.since <= index).then(|| entry.row.as_deref().map(decode))
+        match part.get(key).filter(|entry| entry.since <= index) {
+            Some(entry) => Lookup::Hit(entry.row.as_deref().map(decode)),
+            None => Lookup::Miss,
+        }
     }
 
     /// Adds a row that was read from a view at `index`.
@@ -134,7 +144,10 @@ mod tests {
 
     impl RowCache {
         fn get(&self, key: &[u8], index: u64) -> Option<Option<Vec<u8>>> {
-            self.read(key, index, <[u8]>::to_vec)
+            match self.read(key, index, <[u8]>::to_vec) {
+                Lookup::Hit(row) => Some(row),
+                Lookup::Miss => None,
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! A read-only view: rows and the applied position they belong to.
 
 use super::apply::Applied;
+use super::cache::Lookup;
 use super::generation::Pinned;
 use crate::disk::StateMode;
 use crate::fault::Faults;
@@ -39,7 +40,7 @@ impl StateView {
         decode: impl Fn(&[u8]) -> Result<T, StorageFault>,
     ) -> Result<Option<T>, StorageFault> {
         let (cache, index) = (&self.pinned.generation.cache, self.applied.position.index);
-        let decoded = if let Some(row) = cache.read(key, index, &decode) {
+        let decoded = if let Lookup::Hit(row) = cache.read(key, index, &decode) {
             row.transpose()
         } else {
             self.pinned.rows.get(key).and_then(|row| {
@@ -74,18 +75,7 @@ impl View for StateView {
         from: &[u8],
         limit: usize,
     ) -> Result<Vec<(Key, Row)>, StorageFault> {
-        let mut found = Vec::new();
-        if limit == 0 {
-            return Ok(found);
-        }
-        self.pinned
-            .rows
-            .walk(prefix, from, &mut |key, row| {
-                found.push((key.to_vec(), Row::decode(row)?));
-                Ok(found.len() < limit)
-            })
-            .map_err(|fault| self.report(fault))?;
-        Ok(found)
+        self.scan_bytes(prefix, from, limit, usize::MAX)
     }
 
     fn scan_bytes(
