@@ -9,7 +9,7 @@ use std::time::Duration;
 #[derive(Clone)]
 pub struct Http {
     client: reqwest::Client,
-    base: String,
+    base_url: String,
     headers: HeaderMap,
 }
 
@@ -29,8 +29,8 @@ pub struct Response {
 impl Http {
     /// Creates a client for a base address such as `http://127.0.0.1:8200`.
     #[must_use]
-    pub fn new(base: &str) -> Self {
-        Self::trusting(base, None)
+    pub fn new(base_url: &str) -> Self {
+        Self::trusting(base_url, None)
     }
 
     /// Creates a client that trusts only this CA certificate (PEM).
@@ -38,18 +38,18 @@ impl Http {
     /// # Panics
     /// If the certificate is invalid.
     #[must_use]
-    pub fn trusting(base: &str, ca: Option<&str>) -> Self {
-        Self::with_timeouts(base, ca, Duration::from_secs(2), Duration::from_secs(30))
+    pub fn trusting(base_url: &str, ca: Option<&str>) -> Self {
+        Self::with_timeouts(base_url, ca, Duration::from_secs(2), Duration::from_secs(30))
     }
 
     /// Like [`Http::trusting`], with the timeout of Vault's client, for servers under heavy load.
     #[must_use]
-    pub fn patient(base: &str, ca: &str) -> Self {
+    pub fn patient(base_url: &str, ca: &str) -> Self {
         let time = Duration::from_secs(60);
-        Self::with_timeouts(base, Some(ca), time, time)
+        Self::with_timeouts(base_url, Some(ca), time, time)
     }
 
-    fn with_timeouts(base: &str, ca: Option<&str>, connect: Duration, total: Duration) -> Self {
+    fn with_timeouts(base_url: &str, ca: Option<&str>, connect: Duration, total: Duration) -> Self {
         let _first_wins = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let ca =
             ca.map(|pem| reqwest::Certificate::from_pem(pem.as_bytes()).expect("a certificate"));
@@ -61,7 +61,7 @@ impl Http {
             .tls_certs_only(ca);
         Self {
             client: builder.build().expect("an HTTP client"),
-            base: base.to_owned(),
+            base_url: base_url.to_owned(),
             headers: HeaderMap::new(),
         }
     }
@@ -95,7 +95,7 @@ impl Http {
         let kind =
             if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
-        let url = format!("{}/v1/{path}", self.base);
+        let url = format!("{}/v1/{path}", self.base_url);
         let mut request = self.client.request(method, url);
         request = request.headers(self.headers.clone());
         if let Some(body) = body {
@@ -127,7 +127,7 @@ impl Http {
         path: &str,
         body: Option<String>,
     ) -> Result<reqwest::Response, reqwest::Error> {
-        let url = format!("{}/v1/{path}", self.base);
+        let url = format!("{}/v1/{path}", self.base_url);
         let request = match body {
             Some(body) => {
                 self.client.post(url).header("content-type", "application/json").body(body)

@@ -64,11 +64,11 @@ pub(crate) fn schedule(scenario: &Scenario, seed: u64) -> Vec<Step> {
     let cycle = scenario.cycle.map_or(u64::MAX, HumanDuration::as_millis);
     for (place, phase) in scenario.phases.iter().enumerate() {
         let mut rng = Rng::part(seed, &format!("phase {place}"));
-        let mut base = 0_u64;
-        while base < end && steps.len() < STEPS_MAX {
-            let until = end.min(base.saturating_add(cycle));
-            add_steps(phase, base, until, &mut rng, &mut steps);
-            base = base.saturating_add(cycle);
+        let mut cycle_start = 0_u64;
+        while cycle_start < end && steps.len() < STEPS_MAX {
+            let until = end.min(cycle_start.saturating_add(cycle));
+            add_steps(phase, cycle_start, until, &mut rng, &mut steps);
+            cycle_start = cycle_start.saturating_add(cycle);
         }
     }
     // A stable sort: steps at the same time keep the order of the file.
@@ -77,11 +77,11 @@ pub(crate) fn schedule(scenario: &Scenario, seed: u64) -> Vec<Step> {
 }
 
 /// Adds the steps of one phase between two times.
-fn add_steps(phase: &Phase, base: u64, until: u64, rng: &mut Rng, steps: &mut Vec<Step>) {
+fn add_steps(phase: &Phase, cycle_start: u64, until: u64, rng: &mut Rng, steps: &mut Vec<Step>) {
     let every = phase.every.map(HumanDuration::as_millis);
     let times = every.map_or(1, |_| phase.repeat.unwrap_or(u32::MAX));
     for round in 0..times {
-        let due = base + phase.at.as_millis() + u64::from(round) * every.unwrap_or(0);
+        let due = cycle_start + phase.at.as_millis() + u64::from(round) * every.unwrap_or(0);
         let at = due + rng.below(phase.jitter.as_millis() + 1);
         // Repetitions that cannot be healed in time are left out; the first one never is.
         let fits = due + phase.lasts.as_millis() <= until;

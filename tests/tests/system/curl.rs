@@ -6,13 +6,13 @@ use std::process::Stdio;
 use tokio::process::Command;
 
 struct Curl {
-    base: String,
+    base_url: String,
     token: String,
 }
 
 impl Curl {
     fn of(cluster: &Cluster, id: usize) -> Self {
-        Self { base: cluster.nodes[id - 1].api.clone(), token: String::new() }
+        Self { base_url: cluster.nodes[id - 1].api.clone(), token: String::new() }
     }
 
     /// Runs curl and returns status and body.
@@ -22,7 +22,7 @@ impl Curl {
             .args(["--silent", "--show-error", "--max-time", "30"])
             .args(["--noproxy", "*", "--write-out", "\n%{http_code}"])
             .args(arguments)
-            .arg(format!("{}/v1/{path}", self.base))
+            .arg(format!("{}/v1/{path}", self.base_url))
             .stdin(Stdio::null());
         if !self.token.is_empty() {
             command.arg("--header").arg(format!("X-Vault-Token: {}", self.token));

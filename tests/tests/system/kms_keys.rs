@@ -37,10 +37,10 @@ async fn changed_key_is_followed_or_reported() {
     let node = cluster.node(1);
     let credentials = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
     node.variables.extend(credentials.map(|name| (name.into(), "test".into())));
-    let (file, base) = (node.config.clone(), fs::read_to_string(&node.config).unwrap());
+    let (file, original) = (node.config.clone(), fs::read_to_string(&node.config).unwrap());
     let configure = |key: &str| {
         let seal = "[[seal]]\nname = 'aws'\ntype = 'awskms'\nregion = 'eu-west-1'";
-        let text = format!("{base}\n{seal}\nendpoint = '{url}'\nkms_key_id = '{key}'");
+        let text = format!("{original}\n{seal}\nendpoint = '{url}'\nkms_key_id = '{key}'");
         fs::write(&file, text).unwrap();
     };
     configure("key1");

@@ -203,8 +203,9 @@ async fn real_prometheus_reads_metrics_and_alerts() {
     for query in &queries {
         for name in names(query) {
             let histogram = ["_bucket", "_count"];
-            let base = histogram.iter().find_map(|end| name.strip_suffix(end));
-            let is_known = known.contains(name) || base.is_some_and(|base| known.contains(base));
+            let family = histogram.iter().find_map(|end| name.strip_suffix(end));
+            let is_known =
+                known.contains(name) || family.is_some_and(|family| known.contains(family));
             assert!(is_known, "{name} does not exist: {query}");
         }
     }

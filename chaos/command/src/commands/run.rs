@@ -48,10 +48,11 @@ impl Options {
         if let Some(given) = &self.out {
             return Ok(given.clone());
         }
-        let base = std::env::var_os("HOLDFAST_CHAOS_REPORTS")
+        let parent = std::env::var_os("HOLDFAST_CHAOS_REPORTS")
             .map_or_else(|| "chaos-reports".into(), PathBuf::from);
-        std::fs::create_dir_all(&base).with_context(|| format!("creating {}", base.display()))?;
-        let mut dir = base.join(name);
+        std::fs::create_dir_all(&parent)
+            .with_context(|| format!("creating {}", parent.display()))?;
+        let mut dir = parent.join(name);
         for number in 2_u32.. {
             match std::fs::create_dir(&dir) {
                 Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
@@ -60,7 +61,7 @@ impl Options {
                     break;
                 }
             }
-            dir = base.join(format!("{name}-{number}"));
+            dir = parent.join(format!("{name}-{number}"));
         }
         Ok(dir)
     }

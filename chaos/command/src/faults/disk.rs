@@ -31,7 +31,7 @@ pub(crate) struct NodeDisk {
 impl NodeDisk {
     /// Creates and mounts a sparse ext4 image of this size.
     pub(crate) fn create(mount_point: &Path, bytes: u64) -> anyhow::Result<Self> {
-        let named = |base: &PathBuf| base.join(Process::unique_name());
+        let named = |parent: &PathBuf| parent.join(Process::unique_name());
         let candidates: Vec<PathBuf> = image_dirs().iter().map(named).collect();
         // Others must not read the data of the node.
         let mut private = DirBuilder::new();

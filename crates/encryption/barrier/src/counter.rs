@@ -1,13 +1,13 @@
 //! A count with an exact limit, which concurrent transactions can change (the escrow method).
 //!
 //! ```text
-//! <owner>              the owner's record, which contains the base; every user of the count reads it
+//! <owner>              the owner's record, which contains the settled count; every user of the count reads it
 //! <owner>/shards       empty; touched with every shard, so that one row stands for all in a read set
 //! <owner>/shards/<n>   Shard; absent if it is zero
 //! ```
-//! The count is the base plus all shards. The room between the base and the limit is divided evenly among the shards.
+//! The count is the settled count plus all shards. The room between the settled count and the limit is divided evenly among the shards.
 //!
-//! Invariant: unless the base is above the limit, no shard exceeds its part. So an increase verifies only one shard, and the
+//! Invariant: unless the settled count is above the limit, no shard exceeds its part. So an increase verifies only one shard, and the
 //! limit is reached exactly when all are full. Before format 9 there are no shards.
 
 use crate::name::Name;
@@ -28,8 +28,8 @@ impl Stored for Shard {
 /// A count in one transaction.
 pub struct ShardedCounter {
     shards: Name,
-    /// The owner must store it if it has changed.
-    pub base: u64,
+    /// The part of the count that is in no shard. The owner must store it if it has changed.
+    pub settled: u64,
     /// The first shard to try, and the distance to the next.
     seed: [u8; 2],
 }
@@ -37,9 +37,9 @@ pub struct ShardedCounter {
 impl ShardedCounter {
     /// The count of a record that the transaction has read. `seed` must be random.
     #[must_use]
-    pub fn new(owner: &Name, base: u64, seed: [u8; 2]) -> Self {
+    pub fn new(owner: &Name, settled: u64, seed: [u8; 2]) -> Self {
         let shards = owner.clone().with("shards");
-        Self { shards, base, seed }
+        Self { shards, settled, seed }
     }
 
     /// The count, which the commit does not verify.
@@ -48,40 +48,40 @@ impl ShardedCounter {
         for shard in 0..=u8::MAX {
             sum = sum.saturating_add(self.read(txn, shard)?);
         }
-        Ok(self.base.saturating_add_signed(sum))
+        Ok(self.settled.saturating_add_signed(sum))
     }
 
     /// Adds one, unless the count has reached `max`. Returns whether it did.
     pub fn take(&mut self, txn: &mut Txn, max: u64) -> Result<bool, TxnError> {
         if txn.has_unshared_rows()? {
-            if let Some(room) = max.checked_sub(self.base) {
+            if let Some(room) = max.checked_sub(self.settled) {
                 return self.take_from_shard(txn, room);
             }
             if self.total(txn)? < max {
                 self.fold(txn)?;
             }
         }
-        let has_room = self.base < max;
-        self.base += u64::from(has_room);
+        let has_room = self.settled < max;
+        self.settled += u64::from(has_room);
         Ok(has_room)
     }
 
     /// Adds one, also beyond `max`.
     pub fn force(&mut self, txn: &mut Txn, max: u64) -> Result<(), TxnError> {
-        if self.base <= max {
+        if self.settled <= max {
             if self.take(txn, max)? {
                 return Ok(());
             }
             self.fold(txn)?;
         }
-        self.base += 1;
+        self.settled += 1;
         Ok(())
     }
 
     /// Lowers the count.
     pub fn subtract(&mut self, txn: &mut Txn, amount: u64) -> Result<(), TxnError> {
         if !txn.has_unshared_rows()? {
-            self.base = self.base.saturating_sub(amount);
+            self.settled = self.settled.saturating_sub(amount);
             return Ok(());
         }
         let shard = self.first(txn)?;
@@ -89,10 +89,10 @@ impl ShardedCounter {
         self.write(txn, shard, value)
     }
 
-    /// Moves all shards into the base, which conflicts with every concurrent change. The limit may then change.
+    /// Moves all shards into the settled count, which conflicts with every concurrent change. The limit may then change.
     pub fn fold(&mut self, txn: &mut Txn) -> Result<(), TxnError> {
         if txn.contains(&self.shards)? {
-            self.base = self.total(txn)?;
+            self.settled = self.total(txn)?;
             for shard in 0..=u8::MAX {
                 if self.read(txn, shard)? != 0 {
                     txn.delete(&self.name(shard))?;

@@ -37,12 +37,12 @@ fn reserve_between_guards() -> Option<NonNull<u8>> {
     // A guard area as large as a run consists of whole pages for every page size.
     let bytes = RUN_BYTES * 3;
     // SAFETY: the kernel chooses the address, so the new mapping overlaps no other.
-    let base = unsafe { libc::mmap(ptr::null_mut(), bytes, libc::PROT_NONE, flags, -1, 0) };
-    if base == libc::MAP_FAILED {
+    let mapping = unsafe { libc::mmap(ptr::null_mut(), bytes, libc::PROT_NONE, flags, -1, 0) };
+    if mapping == libc::MAP_FAILED {
         return None;
     }
     // SAFETY: the reservation is three runs long, so its second run is inside it.
-    NonNull::new(unsafe { base.cast::<u8>().add(RUN_BYTES) })
+    NonNull::new(unsafe { mapping.cast::<u8>().add(RUN_BYTES) })
 }
 
 /// Maps pages at `start` that the kernel cannot read. Returns false if that is not possible.

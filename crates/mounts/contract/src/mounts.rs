@@ -502,8 +502,8 @@ fn change_count<T>(
     };
     let mut counter = ShardedCounter::new(&name, base, [first, second]);
     let result = change(&mut counter, txn)?;
-    if stored != Some(counter.base) && txn.has_unshared_rows()? {
-        txn.store(&name, &MountCount(counter.base))?;
+    if stored != Some(counter.settled) && txn.has_unshared_rows()? {
+        txn.store(&name, &MountCount(counter.settled))?;
     }
     Ok(result)
 }

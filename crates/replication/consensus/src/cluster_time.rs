@@ -44,7 +44,7 @@ impl RunningClock {
     }
 
     /// The last known time and the time since then, unless the applied time is further.
-    fn base(&self, now: Duration, applied_ms: u64) -> (Duration, Duration) {
+    fn last_known(&self, now: Duration, applied_ms: u64) -> (Duration, Duration) {
         let applied = Duration::from_millis(applied_ms);
         self.last
             .map(|(time, at)| (time, now.saturating_sub(at)))
@@ -53,12 +53,12 @@ impl RunningClock {
     }
 
     fn time_ms(&self, now: Duration, applied_ms: u64) -> u64 {
-        let (time, elapsed) = self.base(now, applied_ms);
+        let (time, elapsed) = self.last_known(now, applied_ms);
         millis(time + elapsed)
     }
 
     fn stamp(&mut self, sample: &TimeSample, tolerance: Duration) -> u64 {
-        let (time, elapsed) = self.base(sample.now, sample.applied_ms);
+        let (time, elapsed) = self.last_known(sample.now, sample.applied_ms);
         let indicated = Duration::from_millis(sample.indicated_ms());
         let slowest = time + elapsed - elapsed / SLEW_PARTS;
         let next = if indicated.abs_diff(time + elapsed) <= tolerance {

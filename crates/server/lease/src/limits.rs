@@ -79,7 +79,7 @@ pub struct LeaseLimit {
 struct LeaseLimits {
     /// By the namespace in which the limit was set: a tenant cannot change the operator's.
     limits: Vec<(NamespaceId, u64)>,
-    /// See [`ShardedCounter::base`].
+    /// See [`ShardedCounter::settled`].
     used: u64,
 }
 
@@ -101,7 +101,7 @@ impl LeaseLimits {
     fn store_limits(mut self, txn: &mut Txn, name: &Name) -> Result<(), TxnError> {
         let mut counter = self.counter(txn, name);
         counter.fold(txn)?;
-        self.used = counter.base;
+        self.used = counter.settled;
         txn.store(name, &self)
     }
 }
@@ -316,7 +316,7 @@ fn increase(
             } else if !counter.take(txn, max)? {
                 return Ok(false);
             }
-            known.store_base(txn, &name, counter.base)?;
+            known.store_base(txn, &name, counter.settled)?;
         }
     }
     Ok(true)
@@ -353,5 +353,5 @@ fn subtract(txn: &mut Txn, name: &Name, leases: u64) -> Result<(), TxnError> {
     };
     let mut counter = known.counter(txn, name);
     counter.subtract(txn, leases)?;
-    known.store_base(txn, name, counter.base)
+    known.store_base(txn, name, counter.settled)
 }

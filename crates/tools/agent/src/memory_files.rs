@@ -25,16 +25,16 @@ impl MemoryFiles {
     pub(crate) fn create() -> Result<Self, Error> {
         let runtime = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
         let mut candidates = runtime.into_iter().chain([PathBuf::from("/dev/shm")]);
-        let base = candidates.find(|dir| is_in_memory(dir)).ok_or_else(|| {
+        let parent = candidates.find(|dir| is_in_memory(dir)).ok_or_else(|| {
             Error::invalid("there is no directory in memory for --files: mount a tmpfs at /dev/shm, or set XDG_RUNTIME_DIR")
         })?;
-        remove_abandoned(&base);
-        Self::create_in(&base)
+        remove_abandoned(&parent);
+        Self::create_in(&parent)
     }
 
-    fn create_in(base: &Path) -> Result<Self, Error> {
+    fn create_in(parent: &Path) -> Result<Self, Error> {
         let failed = Error::io("create a directory for secrets");
-        let dir = runtime_dir(base, PREFIX).map_err(&failed)?;
+        let dir = runtime_dir(parent, PREFIX).map_err(&failed)?;
         let lock = File::open(dir.path()).map_err(&failed)?;
         lock.lock().map_err(&failed)?;
         let files = dir.path().join(FILES);
@@ -71,8 +71,8 @@ impl MemoryFiles {
     }
 }
 
-fn remove_abandoned(base: &Path) {
-    let Ok(entries) = std::fs::read_dir(base) else {
+fn remove_abandoned(parent: &Path) {
+    let Ok(entries) = std::fs::read_dir(parent) else {
         return;
     };
     for entry in entries.flatten() {
@@ -96,8 +96,8 @@ mod tests {
 
     #[test]
     fn files_are_private_and_removed() {
-        let base = tempfile::tempdir().unwrap();
-        let files = MemoryFiles::create_in(base.path()).unwrap();
+        let parent = tempfile::tempdir().unwrap();
+        let files = MemoryFiles::create_in(parent.path()).unwrap();
         let path = files.write("password", "one").unwrap();
         assert_eq!(files.write("password", "two").unwrap(), path);
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "two");
@@ -109,14 +109,14 @@ mod tests {
 
     #[test]
     fn abandoned_directories_are_removed() {
-        let base = tempfile::tempdir().unwrap();
-        let used = MemoryFiles::create_in(base.path()).unwrap();
-        let abandoned = base.path().join(format!("{PREFIX}x"));
+        let parent = tempfile::tempdir().unwrap();
+        let used = MemoryFiles::create_in(parent.path()).unwrap();
+        let abandoned = parent.path().join(format!("{PREFIX}x"));
         std::fs::create_dir(&abandoned).unwrap();
-        remove_abandoned(base.path());
+        remove_abandoned(parent.path());
         assert!(abandoned.exists(), "its name alone proves nothing");
         std::fs::create_dir(abandoned.join(FILES)).unwrap();
-        remove_abandoned(base.path());
+        remove_abandoned(parent.path());
         assert!(used.path().exists() && !abandoned.exists());
     }
 }

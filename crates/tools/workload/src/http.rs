@@ -73,8 +73,8 @@ impl HttpNodes {
 
 impl Request {
     /// The request for the server at this URL.
-    pub fn to_http(&self, base: &str) -> Result<http::Request<String>, http::Error> {
-        let mut url = format!("{}/v1/{}", base.trim_end_matches('/'), self.path);
+    pub fn to_http(&self, base_url: &str) -> Result<http::Request<String>, http::Error> {
+        let mut url = format!("{}/v1/{}", base_url.trim_end_matches('/'), self.path);
         if let Some(version) = self.version {
             url += &format!("?version={version}");
         }
@@ -187,7 +187,7 @@ mod tests {
         hold: bool,
     ) -> (String, tokio::task::JoinHandle<usize>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let base = format!("http://{}", listener.local_addr().unwrap());
+        let base_url = format!("http://{}", listener.local_addr().unwrap());
         let served = tokio::spawn(async move {
             let mut connections = 0;
             while let Ok(Ok((mut socket, _))) =
@@ -205,7 +205,7 @@ mod tests {
             }
             connections
         });
-        (base, served)
+        (base_url, served)
     }
 
     #[tokio::test]
@@ -221,20 +221,20 @@ mod tests {
             (None, true),
             (Some("HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nhalf"), false),
         ] {
-            let (base, served) = server(reply, hold).await;
-            assert!(matches!(request(&base).await, Exchange::Lost), "{reply:?} {hold}");
+            let (base_url, served) = server(reply, hold).await;
+            assert!(matches!(request(&base_url).await, Exchange::Lost), "{reply:?} {hold}");
             assert_eq!(served.await.unwrap(), 1, "there is no retry");
         }
     }
 
     #[tokio::test]
     async fn redirects_are_returned_with_their_headers() {
-        let (base, _served) = server(
+        let (base_url, _served) = server(
             Some("HTTP/1.1 307 T\r\nlocation: /v1/y\r\nx-holdfast-age-ms: 7\r\ncontent-length: 0\r\n\r\n"),
             false,
         )
         .await;
-        let Exchange::Answered(response) = request(&base).await else {
+        let Exchange::Answered(response) = request(&base_url).await else {
             panic!("it was answered");
         };
         assert_eq!((response.status, response.seen().age_ms), (307, Some(7)));

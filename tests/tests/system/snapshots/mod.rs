@@ -205,17 +205,17 @@ async fn bad_destination_is_named() {
 
 /// Waits until the node's API is verified with this CA alone, by rustls and by OpenSSL.
 async fn await_trust(machine: &Machine, ca_file: &Path) {
-    let base = format!("https://{}", machine.address);
+    let base_url = format!("https://{}", machine.address);
     let ca = std::fs::read_to_string(ca_file).expect("a CA");
     until("the CA to verify the node", Duration::from_secs(20), || async {
-        let http = Http::trusting(&base, Some(&ca));
+        let http = Http::trusting(&base_url, Some(&ca));
         http.try_send("GET", "sys/seal-status", None).await
     })
     .await;
     if are_installed(&[CURL]) {
         let output = Command::new(CURL)
             .args(["-sS", "--noproxy", "*", "--cacert", text(ca_file)])
-            .arg(format!("{base}/v1/sys/seal-status"))
+            .arg(format!("{base_url}/v1/sys/seal-status"))
             .output()
             .expect("curl");
         assert!(output.status.success(), "{output:?}");

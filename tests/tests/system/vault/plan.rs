@@ -138,7 +138,7 @@ impl Plan {
     /// Every method of the route, and a write of each field. What can be read is read after each
     /// change, also after an update that omits the field.
     pub(super) fn steps(&self, route: &Route, setup: &[Step]) -> Vec<Step> {
-        let base = self.rules("body", route).next().unwrap_or("{}");
+        let minimal = self.rules("body", route).next().unwrap_or("{}");
         let is_resource = route.has("GET") && route.has("POST") && route.has("DELETE");
         let path = self.path(route, if is_resource { "new" } else { "main" });
         let requests = |field: &str, requests: &[(&str, &str)]| -> Vec<Step> {
@@ -150,11 +150,11 @@ impl Plan {
             };
             declared.map(step).collect()
         };
-        let (read, write, delete) = (("GET", ""), ("POST", base), ("DELETE", ""));
-        let mut steps = requests("", &[read, ("LIST", ""), write, read, ("PATCH", base)]);
+        let (read, write, delete) = (("GET", ""), ("POST", minimal), ("DELETE", ""));
+        let mut steps = requests("", &[read, ("LIST", ""), write, read, ("PATCH", minimal)]);
         for (name, sample) in &route.fields {
             let given = self.named("value", route, name).map(serde_json::from_str);
-            let mut body: Value = serde_json::from_str(base).expect(base);
+            let mut body: Value = serde_json::from_str(minimal).expect(minimal);
             match given {
                 Some(value) => body[name] = value.expect(name),
                 None if body[name].is_null() => body[name] = sample.clone(),

@@ -256,9 +256,9 @@ impl Chain {
     }
 
     fn metadata_url(&self, path: &str) -> String {
-        let base = self.variable("AZURE_POD_IDENTITY_AUTHORITY_HOST");
-        let base = first_of(base, METADATA_SERVICE).trim_end_matches('/');
-        format!("{base}/metadata/{path}")
+        let base_url = self.variable("AZURE_POD_IDENTITY_AUTHORITY_HOST");
+        let base_url = first_of(base_url, METADATA_SERVICE).trim_end_matches('/');
+        format!("{base_url}/metadata/{path}")
     }
 }
 

@@ -38,7 +38,7 @@ impl Chain {
         }
         let failed = |why: &str| Error(format!("cannot sign a JWT as {account:?}: {why}"));
         let token = self.token().await?;
-        let base = match self.variable(ENDPOINT) {
+        let base_url = match self.variable(ENDPOINT) {
             Some(url) => url.trim_end_matches('/').to_owned(),
             None => format!("https://iamcredentials.{}", token.domain),
         };
@@ -49,7 +49,7 @@ impl Chain {
         let body = json!({ "payload": claims.to_string() }).to_string();
         let call = Call {
             method: Method::POST,
-            url: format!("{base}/v1/projects/-/serviceAccounts/{}:signJwt", escape(account)),
+            url: format!("{base_url}/v1/projects/-/serviceAccounts/{}:signJwt", escape(account)),
             headers,
             body: body.into_bytes(),
         };

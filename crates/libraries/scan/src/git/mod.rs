@@ -64,20 +64,20 @@ pub fn scan_staged(scanner: &Scanner, repository: &Path, report: &Report) -> Res
         .stdin(Stdio::null())
         .output()
         .map_err(not_started)?;
-    let mut base = head.stdout;
+    let mut revision = head.stdout;
     if !head.status.success() {
         // There is no commit yet. This prints the id of the empty tree.
         let empty = git(repository)
             .args(["hash-object", "-t", "tree", "--stdin"])
             .stdin(Stdio::null())
             .output();
-        base = empty.map_err(not_started)?.stdout;
+        revision = empty.map_err(not_started)?.stdout;
     }
-    let base = String::from_utf8_lossy(&base);
+    let revision = String::from_utf8_lossy(&revision);
     let changes = git(repository)
         .args(["diff-index", "--cached"])
         .args(RAW)
-        .args([base.trim(), "--"])
+        .args([revision.trim(), "--"])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()

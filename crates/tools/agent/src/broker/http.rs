@@ -49,7 +49,7 @@ pub enum Credential {
 pub(super) struct Api {
     http: reqwest::Client,
     /// Ends with a slash.
-    base: Url,
+    base_url: Url,
     credential: Credential,
     sources: Arc<Sources>,
     /// Password that applications need.
@@ -90,11 +90,11 @@ impl Api {
         listener: &Listener,
     ) -> Result<Self, Error> {
         let invalid = || Error::invalid("--to is not an address such as https://api.example.com");
-        let mut base: Url = options.to.parse().map_err(|_| invalid())?;
-        let is_plain = base.scheme() == "http";
-        let has_more = base.query().is_some() || base.fragment().is_some();
-        let has_user = !base.username().is_empty() || base.password().is_some();
-        if !(is_plain || base.scheme() == "https") || has_more || has_user {
+        let mut base_url: Url = options.to.parse().map_err(|_| invalid())?;
+        let is_plain = base_url.scheme() == "http";
+        let has_more = base_url.query().is_some() || base_url.fragment().is_some();
+        let has_user = !base_url.username().is_empty() || base_url.password().is_some();
+        if !(is_plain || base_url.scheme() == "https") || has_more || has_user {
             return Err(invalid());
         }
         // Other users of this machine can listen at the port of a local API while it is down.
@@ -104,12 +104,12 @@ impl Api {
                  trust them",
             ));
         }
-        if !base.path().ends_with('/') {
-            base.set_path(&format!("{}/", base.path()));
+        if !base_url.path().ends_with('/') {
+            base_url.set_path(&format!("{}/", base_url.path()));
         }
         Ok(Self {
             http: api_client(options)?,
-            base,
+            base_url,
             credential,
             sources,
             password: listener.password.clone(),
@@ -218,7 +218,7 @@ impl Api {
             .target(&parts.uri)
             .filter(|_| ![Method::CONNECT, Method::TRACE].contains(&parts.method))
         else {
-            let text = format!("this proxy serves only {}", self.base);
+            let text = format!("this proxy serves only {}", self.base_url);
             return refusal(StatusCode::FORBIDDEN, &text);
         };
         let secret = match self.secret().await {
@@ -243,10 +243,10 @@ impl Api {
             Err(error) => {
                 tracing::warn!(
                     error = chain(&error.without_url()),
-                    address = %self.base,
+                    address = %self.base_url,
                     "upstream API is unreachable"
                 );
-                let text = format!("the API cannot be reached at {}", self.base);
+                let text = format!("the API cannot be reached at {}", self.base_url);
                 refusal(StatusCode::BAD_GATEWAY, &text)
             }
         }
@@ -270,8 +270,9 @@ impl Api {
     fn target(&self, uri: &Uri) -> Option<Url> {
         let path = uri.path().strip_prefix('/')?;
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-        let target: Url = format!("{}{path}{query}", self.base).parse().ok()?;
-        let is_inside = uri.authority().is_none() && target.path().starts_with(self.base.path());
+        let target: Url = format!("{}{path}{query}", self.base_url).parse().ok()?;
+        let is_inside =
+            uri.authority().is_none() && target.path().starts_with(self.base_url.path());
         (is_inside && !has_hidden_parent(target.path())).then_some(target)
     }
 
@@ -310,7 +311,7 @@ impl Api {
 
     /// Where a redirection leads, as the application has to see it.
     fn location(&self, to: &Url) -> Option<HeaderValue> {
-        let inside = to.as_str().strip_prefix(self.base.as_str());
+        let inside = to.as_str().strip_prefix(self.base_url.as_str());
         // A path with two slashes at its beginning is another server.
         let inside = inside.filter(|path| !path.starts_with('/'));
         let shown = inside.map_or_else(|| to.to_string(), |path| format!("/{path}"));
