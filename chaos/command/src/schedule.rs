@@ -5,40 +5,15 @@
 use crate::catalogue::Params;
 use crate::human_duration::HumanDuration;
 use crate::scenario::{Phase, Scenario, Target};
+use holdfast_types::SplitMix64;
 
 /// Maximum number of steps in a run.
 const STEPS_MAX: usize = 100_000;
 
-/// Random numbers from a seed (SplitMix64), the same on every machine and in every version.
-pub(crate) struct Rng(u64);
-
-impl Rng {
-    pub(crate) const fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    /// An independent generator for one part of a run, so that a change there does not affect the others.
-    fn part(seed: u64, part: &str) -> Self {
-        let mut mixed = Self::new(seed);
-        for byte in part.bytes() {
-            mixed.0 ^= u64::from(byte);
-            mixed.0 = mixed.next_u64();
-        }
-        mixed
-    }
-
-    const fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    /// A number below `bound`, which must not be 0.
-    pub(crate) const fn below(&mut self, bound: u64) -> u64 {
-        self.next_u64() % bound
-    }
+/// An independent generator for one part of a run, so that a change there does not affect the others.
+fn generator(seed: u64, part: &str) -> SplitMix64 {
+    let mix = |state: u64, byte| SplitMix64(state ^ u64::from(byte)).next_u64();
+    SplitMix64(part.bytes().fold(seed, mix))
 }
 
 /// A scheduled fault.
@@ -63,7 +38,7 @@ pub(crate) fn schedule(scenario: &Scenario, seed: u64) -> Vec<Step> {
     let end = scenario.duration.as_millis();
     let cycle = scenario.cycle.map_or(u64::MAX, HumanDuration::as_millis);
     for (place, phase) in scenario.phases.iter().enumerate() {
-        let mut rng = Rng::part(seed, &format!("phase {place}"));
+        let mut rng = generator(seed, &format!("phase {place}"));
         let mut cycle_start = 0_u64;
         while cycle_start < end && steps.len() < STEPS_MAX {
             let until = end.min(cycle_start.saturating_add(cycle));
@@ -77,7 +52,13 @@ pub(crate) fn schedule(scenario: &Scenario, seed: u64) -> Vec<Step> {
 }
 
 /// Adds the steps of one phase between two times.
-fn add_steps(phase: &Phase, cycle_start: u64, until: u64, rng: &mut Rng, steps: &mut Vec<Step>) {
+fn add_steps(
+    phase: &Phase,
+    cycle_start: u64,
+    until: u64,
+    rng: &mut SplitMix64,
+    steps: &mut Vec<Step>,
+) {
     let every = phase.every.map(HumanDuration::as_millis);
     let times = every.map_or(1, |_| phase.repeat.unwrap_or(u32::MAX));
     for round in 0..times {

@@ -1,10 +1,10 @@
 //! Starts the agent and its clients, and chooses their operations.
 
 use super::driver::{Call, Driver};
-use crate::schedule::Rng;
 use anyhow::{Context, ensure};
 use holdfast_check::{Action, Consistency};
 use holdfast_tests::{Cluster, Http, Process};
+use holdfast_types::SplitMix64;
 use holdfast_workload::Recorder;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -120,8 +120,8 @@ const fn read(key: u64) -> Action {
     Action::Get { key, consistency }
 }
 
-const fn action(seed: u64, id: u64) -> Action {
-    let mut rng = Rng::new(seed.rotate_left(32) ^ id);
+fn action(seed: u64, id: u64) -> Action {
+    let mut rng = SplitMix64(seed.rotate_left(32) ^ id);
     let key = id / OPERATIONS_PER_PAIR * 2 + rng.below(2);
     match rng.below(10) {
         0..5 => Action::Put { key, value: id, cas: None },

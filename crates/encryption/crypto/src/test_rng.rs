@@ -1,21 +1,14 @@
 //! A deterministic random number generator for tests.
 
+use holdfast_types::SplitMix64;
 use rand_core::{Infallible, TryCryptoRng, TryRng};
 
-/// SplitMix64. Not secure.
-pub(crate) struct TestRng(u64);
+/// Passes for a secure generator, which it is not.
+pub(crate) struct TestRng(SplitMix64);
 
 impl TestRng {
     pub(crate) const fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    const fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        Self(SplitMix64(seed))
     }
 }
 
@@ -27,12 +20,12 @@ impl TryRng for TestRng {
     }
 
     fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        Ok(self.next())
+        Ok(self.0.next_u64())
     }
 
     fn try_fill_bytes(&mut self, buffer: &mut [u8]) -> Result<(), Infallible> {
         for chunk in buffer.chunks_mut(8) {
-            let bytes = self.next().to_le_bytes();
+            let bytes = self.0.next_u64().to_le_bytes();
             chunk.copy_from_slice(&bytes[..chunk.len()]);
         }
         Ok(())

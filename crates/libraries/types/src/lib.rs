@@ -1,4 +1,4 @@
-//! Identifiers, canonical paths, durations, timestamps, limits and the record header.
+//! Identifiers, canonical paths, durations, timestamps, limits, the record header, and seeded numbers for tests.
 //!
 //! These types are used both with and without access to keys. They only parse and print. A value proves that its text
 //! was valid.
@@ -10,6 +10,7 @@ mod duration;
 mod ids;
 pub mod limits;
 mod record;
+mod split_mix;
 mod timestamp;
 
 pub use canon_path::{CanonPath, PathError};
@@ -22,4 +23,5 @@ pub use ids::{
 pub use record::{
     Class, RECORD_HEADER_LEN, RECORD_OVERHEAD, RecordHeader, RecordHeaderError, Suite, TxnHash,
 };
+pub use split_mix::SplitMix64;
 pub use timestamp::{rfc3339, rfc3339_sortable};

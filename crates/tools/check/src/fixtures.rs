@@ -1,5 +1,6 @@
 //! Test histories: random ones from a seed, produced by a model of a correct store, and hand-written ones.
 
+use crate::split_mix::{STEP, mix};
 use crate::{
     Action, Consistency, History, LogRecord, NodeLog, NodeSample, NodeState, Operation, Outcome,
     Payload, Ruling, Seen, SingleUse, Verdict,
@@ -10,11 +11,8 @@ pub(crate) struct Rng(pub(crate) u64);
 
 impl Rng {
     pub(crate) fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % limit.max(1)
+        self.0 = self.0.wrapping_add(STEP);
+        mix(self.0) % limit.max(1)
     }
 
     pub(crate) fn pick<T: Copy>(&mut self, all: &[T]) -> Option<T> {

@@ -29,6 +29,7 @@ mod raft;
 mod restore;
 mod revocation;
 mod sealed_nodes;
+pub mod split_mix;
 mod stale_reads;
 #[cfg(test)]
 mod tests;

@@ -5,6 +5,7 @@
 //! only looks at a sample and stops after a number of steps.
 
 use crate::keys::{Key, by_key};
+use crate::split_mix::{STEP, mix};
 use crate::verdict::{VerdictBuilder, by_nodes};
 use crate::{History, Operation, Ruling, Verdict};
 use std::collections::HashSet;
@@ -176,11 +177,6 @@ fn search(key: &Key<'_>, steps_max: u64) -> Ruling {
 
 /// A Zobrist hash: the XOR of the hashes of a set of tasks identifies the set.
 fn task_hash(task: u64) -> u128 {
-    let half = |salt: u64| {
-        let mut z = (task + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(salt);
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    };
+    let half = |salt: u64| mix((task + 1).wrapping_mul(STEP).wrapping_add(salt));
     u128::from(half(0)) << 64 | u128::from(half(0x5851_f42d_4c95_7f2d))
 }

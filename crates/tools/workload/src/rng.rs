@@ -1,19 +1,12 @@
 //! Random numbers (SplitMix64). Written here so that no update changes the sequence of a seed.
 
+use holdfast_check::split_mix::{STEP, mix};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
-
-const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// A random number generator for one purpose.
 #[derive(Debug)]
 pub struct Rng(AtomicU64);
-
-const fn mix(mut state: u64) -> u64 {
-    state = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    state = (state ^ (state >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    state ^ (state >> 31)
-}
 
 impl Rng {
     /// The generator for a purpose, independent of those for others. So a change in one place does not affect the

@@ -1,5 +1,7 @@
 //! What a simulated crash loses.
 
+use holdfast_types::SplitMix64;
+
 /// The kind of crash.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum CrashKind {
@@ -22,13 +24,11 @@ impl CrashSeed {
         if self.0 == 0 {
             return 0;
         }
-        // SplitMix64. The state must not become 0, which means "nothing survives".
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15).max(1);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^= z >> 31;
-        usize::try_from(z % (most as u64 + 1)).expect("the result is at most `most`")
+        let mut random = SplitMix64(self.0);
+        let drawn = random.below(most as u64 + 1);
+        // The state must not become 0, which means "nothing survives".
+        self.0 = random.0.max(1);
+        usize::try_from(drawn).expect("the result is at most `most`")
     }
 }
 

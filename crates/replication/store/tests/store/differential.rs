@@ -4,8 +4,8 @@
 //! A killed process loses only unflushed state. On RocksDB it is simulated by continuing with a copy of the files.
 
 use crate::support::node::TestNode;
-use crate::support::random::Random;
 use crate::support::script::{Action, Script};
+use holdfast_types::SplitMix64;
 
 const STEPS: u64 = 70;
 
@@ -17,7 +17,7 @@ fn step(nodes: &mut [TestNode; 2], script: &mut Script, action: &Action, place: 
     let results = nodes.each_mut().map(|node| node.perform(action, script));
     assert_eq!(results[0], results[1], "{place}: {action:?}");
     let seed = place.bytes().fold(0u64, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
-    let seen = nodes.each_ref().map(|node| node.observe(&mut Random(seed)));
+    let seen = nodes.each_ref().map(|node| node.observe(&mut SplitMix64(seed)));
     assert_eq!(seen[0], seen[1], "{place}: {action:?}");
     !nodes[0].is_quarantined()
 }

@@ -1,10 +1,10 @@
 //! Uses a store on a simulated disk at random, crashes it, and checks that acknowledged data survives.
 
-use super::random::Random;
 use super::simulation::{Answers, Simulated, append_later, vote_later};
 use super::{applied, options, purged, put};
 use bytes::Bytes;
 use holdfast_store::{LogBounds, Payload, Stores};
+use holdfast_types::SplitMix64;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -37,7 +37,7 @@ impl Model {
 /// A store under test and the history of its log.
 struct CrashTest {
     simulated: Simulated,
-    random: Random,
+    random: SplitMix64,
     stores: Stores,
     /// The log after each operation since the disk was opened.
     history: Vec<Model>,
@@ -49,7 +49,7 @@ struct CrashTest {
 impl CrashTest {
     fn new(seed: u64) -> Self {
         let simulated = Simulated::new(1);
-        let times = Mutex::new(Random(seed));
+        let times = Mutex::new(SplitMix64(seed));
         simulated
             .disk
             .set_latency(move |_| Duration::from_micros(times.lock().unwrap().below(3000)));
@@ -58,7 +58,7 @@ impl CrashTest {
             history: vec![Model::of(&stores)],
             stores,
             simulated,
-            random: Random(seed),
+            random: SplitMix64(seed),
             pending: Vec::new(),
             flushed: 0,
         }
@@ -74,14 +74,14 @@ impl CrashTest {
         match self.random.below(10) {
             0..4 => {
                 let count = 1 + self.random.below(3);
-                let stamp = self.random.next().to_be_bytes().to_vec();
+                let stamp = self.random.next_u64().to_be_bytes().to_vec();
                 let new: Vec<(u64, Bytes)> =
                     (now.end()..now.end() + count).map(|i| (i, stamp.clone().into())).collect();
                 now.entries.extend(new.clone());
                 self.pending.push((self.history.len(), append_later(log, new)));
             }
             4 => {
-                let vote = Bytes::copy_from_slice(&self.random.next().to_be_bytes());
+                let vote = Bytes::copy_from_slice(&self.random.next_u64().to_be_bytes());
                 now.vote = Some(vote.clone());
                 self.pending.push((self.history.len(), vote_later(log, vote)));
             }
@@ -126,7 +126,7 @@ impl CrashTest {
         });
         let acknowledged = answered.map(|(position, _)| *position).max().unwrap_or(0);
         let durable = self.stores.log.batches().durable;
-        crash(&self.simulated, self.random.next());
+        crash(&self.simulated, self.random.next_u64());
         self.simulated.settle();
         let late = self.pending.iter().any(|(_, answer)| answer.try_recv().is_ok());
         assert!(!late, "answered after the crash");

@@ -2,7 +2,6 @@
 
 pub(crate) mod crash_test;
 pub(crate) mod node;
-pub(crate) mod random;
 pub(crate) mod script;
 pub(crate) mod simulation;
 

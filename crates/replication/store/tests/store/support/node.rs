@@ -1,13 +1,13 @@
 //! A node and a peer on one kind of disk. Everything observable is formatted as text, so that two kinds can be
 //! compared.
 
-use super::random::Random;
 use super::script::{Action, Bounds, Script};
 use super::simulation::{Answers, Simulated, append_later, vote_later};
 use super::{options, send};
 use bytes::Bytes;
 use holdfast_machine::View as _;
 use holdfast_store::{Options, SnapshotHandle, StateStore, StateView, Stores, open};
+use holdfast_types::SplitMix64;
 use std::fs;
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -187,7 +187,7 @@ impl TestNode {
     }
 
     /// Everything observable from outside.
-    pub(crate) fn observe(&self, random: &mut Random) -> String {
+    pub(crate) fn observe(&self, random: &mut SplitMix64) -> String {
         let Stores { log, state, .. } = self.stores();
         let from = random.below(60);
         let max_bytes = usize::try_from(random.below(2000)).unwrap();

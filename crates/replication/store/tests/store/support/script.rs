@@ -1,10 +1,10 @@
 //! Generates actions from a seed. They are the same for every disk.
 
-use super::random::Random;
 use super::{applied, entry, purged};
 use bytes::Bytes;
 use holdfast_machine::{Command, Delete, Put, SystemKey, Transaction, Write};
 use holdfast_store::{ApplyEntry, Payload, Purged};
+use holdfast_types::SplitMix64;
 use holdfast_types::TxnId;
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ pub(crate) struct Bounds {
 
 /// The generated actions, and the entry at each index.
 pub(crate) struct Script {
-    random: Random,
+    random: SplitMix64,
     entries: Vec<Payload>,
     /// The rows after all entries: node id and the index at which its row was written.
     rows: BTreeMap<u64, u64>,
@@ -48,7 +48,7 @@ pub(crate) struct Script {
 impl Script {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            random: Random(seed),
+            random: SplitMix64(seed),
             entries: vec![Payload::Membership("m0".into())],
             rows: BTreeMap::new(),
         }
@@ -62,7 +62,7 @@ impl Script {
                 let len = usize::try_from(len).unwrap();
                 Action::Append((at.end..at.end + count).map(|i| entry(i, len)).collect())
             }
-            25..33 => Action::Vote(Bytes::copy_from_slice(&random.next().to_be_bytes())),
+            25..33 => Action::Vote(Bytes::copy_from_slice(&random.next_u64().to_be_bytes())),
             33..40 => {
                 let keep = at.first + random.below(at.end - at.first + 1);
                 Action::Truncate(keep.checked_sub(1))
@@ -76,7 +76,7 @@ impl Script {
             48..54 => {
                 let some = random.chance(80);
                 Action::Committed(
-                    some.then(|| Bytes::copy_from_slice(&random.next().to_be_bytes())),
+                    some.then(|| Bytes::copy_from_slice(&random.next_u64().to_be_bytes())),
                 )
             }
             54..77 => Action::Apply(at.next + random.below(6)),
@@ -139,7 +139,7 @@ impl Script {
             Write::Put(Put {
                 key,
                 replaces: replaces + u64::from(conflicts),
-                value: self.random.next().to_be_bytes().to_vec(),
+                value: self.random.next_u64().to_be_bytes().to_vec(),
             })
         };
         Transaction {
