@@ -108,10 +108,7 @@ async fn wiped_node_is_quarantined() {
     cluster.stop(victim).await;
     cluster.wipe(victim);
     cluster.start(victim).await;
-    eventually("the wiped node is quarantined", async || {
-        cluster.node(victim).status().role == Role::Quarantined
-    })
-    .await;
+    cluster.wait_for_role(victim, Role::Quarantined).await;
     let trouble = cluster.node(victim).status().trouble().unwrap();
     assert!(trouble.contains("another data directory"), "{trouble}");
     assert!(cluster.node(victim).view().is_err());
@@ -161,10 +158,7 @@ async fn wiped_nodes_wait_for_replaying_node() {
     drop((starting, transport));
     cluster.start(3).await;
     for id in [1, 2] {
-        eventually("the wiped node is quarantined", async || {
-            cluster.node(id).status().role == Role::Quarantined
-        })
-        .await;
+        cluster.wait_for_role(id, Role::Quarantined).await;
     }
     cluster.down().await;
 }

@@ -12,13 +12,14 @@ use holdfast_machine::{
 };
 use holdfast_store::memory::{Image, MemoryDisk};
 use holdfast_transport::{
-    ClusterAuthority, Identity, MemoryNetwork, QuicTransport, Settings, Transport,
+    Channel, ClusterAuthority, Identity, MemoryNetwork, QuicTransport, Settings, Transport, Verdict,
 };
 use holdfast_types::{NodeId, TxnId};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::Instant;
@@ -249,6 +250,24 @@ impl Cluster {
         })
         .await;
         leader.unwrap()
+    }
+
+    pub(super) async fn wait_for_role(&self, id: u64, role: Role) {
+        let what = format!("node {id} has the role {role:?}");
+        eventually(&what, async || self.node(id).status().role == role).await;
+    }
+
+    /// Counts the bytes that are sent to a node on the channel of the log from now on.
+    pub(super) fn count_log_bytes(&self, to: u64) -> Arc<AtomicUsize> {
+        let bytes = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&bytes);
+        self.memory_net().filter(move |packet| {
+            if packet.channel == Some(Channel::Log) && packet.to == NodeId(to) {
+                counter.fetch_add(packet.size, Ordering::Relaxed);
+            }
+            Verdict::Deliver
+        });
+        bytes
     }
 
     pub(super) fn dir(&self, id: u64) -> &Path {

@@ -216,10 +216,7 @@ async fn sealed_leader_hands_over_to_an_unsealed_voter_once() {
     let sealed = cluster.leader().await;
     let unsealed = 1 + sealed % 3;
     cluster.node(unsealed).set_unsealed(true);
-    eventually("the unsealed node leads", async || {
-        cluster.node(unsealed).status().role == Role::Leader
-    })
-    .await;
+    cluster.wait_for_role(unsealed, Role::Leader).await;
     assert_eq!(cluster.leader().await, unsealed);
 
     // The others are unsealed too: none of them suits better than the present leader.
@@ -259,10 +256,7 @@ async fn sealed_leader_keeps_leadership_if_the_unsealed_voter_lags() {
     .await;
     assert_eq!(leader_rank::higher_ranked(inner, &raft), None);
     cluster.memory_net().heal();
-    eventually("the node has caught up and leads", async || {
-        cluster.node(lagging).status().role == Role::Leader
-    })
-    .await;
+    cluster.wait_for_role(lagging, Role::Leader).await;
     cluster.down().await;
 }
 

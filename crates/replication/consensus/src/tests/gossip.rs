@@ -155,10 +155,7 @@ async fn node_with_a_different_state_is_quarantined() {
     stores.state.build_snapshot().unwrap();
     drop(stores);
     cluster.start(odd).await;
-    eventually("the different node is quarantined", async || {
-        cluster.node(odd).status().role == Role::Quarantined
-    })
-    .await;
+    cluster.wait_for_role(odd, Role::Quarantined).await;
     let trouble = cluster.node(odd).status().trouble().unwrap();
     assert!(trouble.contains("digest"), "{trouble}");
     assert!(cluster.node(odd).view().is_err());

@@ -60,14 +60,7 @@ async fn new_leader_does_not_send_old_entries_again() {
     let cluster = Cluster::memory(3).stable().up().await;
     let old = cluster.leader().await;
     let (new, other) = (1 + old % 3, 1 + (old + 1) % 3);
-    let bytes = Arc::new(AtomicUsize::new(0));
-    let counter = Arc::clone(&bytes);
-    cluster.memory_net().filter(move |packet| {
-        if packet.channel == Some(Channel::Log) && packet.to == NodeId(other) {
-            counter.fetch_add(packet.size, Ordering::Relaxed);
-        }
-        Verdict::Deliver
-    });
+    let bytes = cluster.count_log_bytes(other);
     let is_everywhere = async |value| {
         let has_it = async || (1..=3).all(|id| cluster.local(id, "a") == Some(value));
         eventually("all nodes have the value", has_it).await;
@@ -98,14 +91,7 @@ async fn new_leader_does_not_bisect_its_log_for_a_peer_that_lacks_only_uncommitt
     let write = cluster.try_put(1, "a", 2, Duration::from_millis(200));
     assert!(write.await.is_err());
     cluster.crash(1).await;
-    let bytes = Arc::new(AtomicUsize::new(0));
-    let counter = Arc::clone(&bytes);
-    cluster.memory_net().filter(move |packet| {
-        if packet.channel == Some(Channel::Log) && packet.to == NodeId(3) {
-            counter.fetch_add(packet.size, Ordering::Relaxed);
-        }
-        Verdict::Deliver
-    });
+    let bytes = cluster.count_log_bytes(3);
     eventually("the entry", async || cluster.local(3, "a") == Some(2)).await;
     let sent = bytes.load(Ordering::Relaxed);
     assert!(sent < 1_500, "{sent} bytes");

@@ -132,10 +132,7 @@ async fn node_with_another_store_in_its_record_is_quarantined() {
         ..records::get(inner, follower).unwrap().unwrap()
     };
     records::put(inner, follower, written_at, &of_another).await;
-    eventually("the node is quarantined", async || {
-        cluster.node(follower).status().role == Role::Quarantined
-    })
-    .await;
+    cluster.wait_for_role(follower, Role::Quarantined).await;
     let trouble = cluster.node(follower).status().trouble().unwrap();
     assert!(trouble.contains("another data directory"), "{trouble}");
     cluster.put(leader, "a", 1).await;

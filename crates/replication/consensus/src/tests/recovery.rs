@@ -54,10 +54,7 @@ async fn survivors_form_a_new_cluster_and_shut_out_the_others() {
         cluster.start(id).await;
     }
     for id in [1, 2, 3] {
-        eventually("the lost node to be shut out", async || {
-            cluster.node(id).status().role == Role::Quarantined
-        })
-        .await;
+        cluster.wait_for_role(id, Role::Quarantined).await;
     }
     cluster.put(4, "new", 2).await;
     assert_eq!(cluster.get(5, "new").await, Ok(Some(2)));
@@ -91,10 +88,7 @@ async fn restart_completes_an_interrupted_recovery() {
     assert_eq!(cluster.get(3, "a").await, Ok(Some(1)));
     cluster.put(3, "a", 2).await;
     cluster.start(1).await;
-    eventually("the lost node to be shut out", async || {
-        cluster.node(1).status().role == Role::Quarantined
-    })
-    .await;
+    cluster.wait_for_role(1, Role::Quarantined).await;
     cluster.down().await;
 }
 

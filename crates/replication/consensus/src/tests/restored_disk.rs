@@ -74,10 +74,7 @@ async fn has_report(cluster: &Cluster, id: u64, (of, store, reported): (u64, Sto
 
 /// Waits until a node is quarantined because it lost entries.
 async fn is_quarantined(cluster: &Cluster, id: u64) {
-    eventually("the node is quarantined", async || {
-        cluster.node(id).status().role == Role::Quarantined
-    })
-    .await;
+    cluster.wait_for_role(id, Role::Quarantined).await;
     let trouble = cluster.node(id).status().trouble().unwrap();
     assert!(trouble.contains("lost entries"), "{trouble}");
 }
