@@ -68,8 +68,7 @@ async fn killed_leader_loses_no_acknowledged_write() {
         }
     }
     // The restarted node must serve linearizable reads with the latest state.
-    cluster.start(leader).await;
-    cluster.unseal(leader).await;
+    cluster.start_unsealed(leader).await;
     let here = cluster.root(leader).get("secret/data/counter/0").await.expect(200);
     let there = clients[0].get("secret/data/counter/0").await.expect(200);
     assert_eq!(here.body["data"], there.body["data"]);
@@ -139,9 +138,8 @@ async fn sealed_follower_replicates_and_serves_after_unseal() {
         .as_u64()
         .expect("an index");
     let sealed = cluster.root(follower);
-    eventually("the sealed follower to apply it", || {
-        let sealed = sealed.clone();
-        async move { sealed.get("sys/leader").await.body["raft_applied_index"].as_u64() >= Some(index) }
+    eventually("the sealed follower to apply it", async || {
+        sealed.get("sys/leader").await.body["raft_applied_index"].as_u64() >= Some(index)
     })
     .await;
     sealed.get("secret/data/while-sealed").await.expect(503);
@@ -153,7 +151,7 @@ async fn sealed_follower_replicates_and_serves_after_unseal() {
 async fn without_quorum_only_stale_reads_succeed() {
     let mut cluster = Cluster::ready(3).await;
     let kept = cluster.followers().await[0];
-    cluster.root(kept).post("secret/data/a", json!({ "data": { "a": "b" } })).await.expect(200);
+    cluster.root(kept).put_secret("a", json!({ "a": "b" })).await;
     let root = cluster.root(kept);
     let old = root.with_header("X-Holdfast-Consistency", "stale");
     eventually("the node to learn how old its state is", || async {
@@ -165,9 +163,8 @@ async fn without_quorum_only_stale_reads_succeed() {
             cluster.node(id).kill();
         }
     }
-    eventually("the remaining node to detect the loss of quorum", || {
-        let root = root.clone();
-        async move { root.get("secret/data/a").await.status == 503 }
+    eventually("the remaining node to detect the loss of quorum", async || {
+        root.get("secret/data/a").await.status == 503
     })
     .await;
     root.post("secret/data/a", json!({ "data": { "a": "c" } })).await.expect(503);
@@ -177,9 +174,6 @@ async fn without_quorum_only_stale_reads_succeed() {
     let back = if kept == 1 { 2 } else { 1 };
     cluster.start(back).await;
     cluster.leader().await;
-    eventually("reads to succeed again", || {
-        let root = root.clone();
-        async move { root.get("secret/data/a").await.status == 200 }
-    })
-    .await;
+    eventually("reads to succeed again", async || root.get("secret/data/a").await.status == 200)
+        .await;
 }

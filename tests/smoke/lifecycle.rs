@@ -18,9 +18,8 @@ async fn cluster_is_initialised_once_and_unsealed_per_node() {
         .expect(400);
 
     let two = cluster.http(2);
-    eventually("node 2 to learn of the initialisation", || {
-        let two = two.clone();
-        async move { two.get("sys/init").await.body["initialized"] == json!(true) }
+    eventually("node 2 to learn of the initialisation", async || {
+        two.get("sys/init").await.body["initialized"] == json!(true)
     })
     .await;
     two.get("sys/health").await.expect(503);
@@ -98,14 +97,13 @@ async fn unseal_attempt_can_be_reset() {
 #[tokio::test]
 async fn seal_applies_to_all_nodes_and_survives_restart() {
     let mut cluster = Cluster::ready(3).await;
-    cluster.root(1).post("secret/data/kept", json!({ "data": { "a": "1" } })).await.expect(200);
+    cluster.root(1).put_secret("kept", json!({ "a": "1" })).await;
     cluster.http(2).with_token("nonsense").send("PUT", "sys/seal", None).await.expect(403);
     cluster.root(2).send("PUT", "sys/seal", None).await.expect(204);
     for id in 1..=3 {
         let http = cluster.root(id);
-        eventually("every node to be sealed", || {
-            let http = http.clone();
-            async move { http.get("sys/seal-status").await.body["sealed"] == json!(true) }
+        eventually("every node to be sealed", async || {
+            http.get("sys/seal-status").await.body["sealed"] == json!(true)
         })
         .await;
         http.get("secret/data/kept").await.expect(503);

@@ -1,9 +1,8 @@
 //! Key holders use different nodes of a real cluster.
 
-use holdfast_tests::{Cluster, Http, binary, eventually};
+use holdfast_tests::{Cluster, Http, eventually, start_with_input};
 use serde_json::{Value as Json, json};
-use std::io::Write;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Output};
 
 async fn submit(http: &Http, path: &str, body: Json) -> Json {
     http.send("PUT", path, Some(body)).await.expect(200).body
@@ -38,20 +37,9 @@ async fn shares_given_to_different_nodes_count_together() {
 
 /// Starts a command of a key holder who uses one node and enters a share.
 fn start(cluster: &Cluster, id: usize, args: &[&str], share: &str) -> Child {
-    let mut child = Command::new(binary())
-        .args(args)
-        .env("HOLDFAST_ADDR", &cluster.nodes[id - 1].api)
-        .env_remove("HOLDFAST_TOKEN")
-        .env("HOME", cluster.dir())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("a command that starts");
-    let mut stdin = child.stdin.take().expect("an input");
-    // Some commands do not read it.
-    let _ended = stdin.write_all(share.as_bytes());
-    child
+    let mut command = cluster.cli(id);
+    command.args(args).env_remove("HOLDFAST_TOKEN").env("HOME", cluster.dir());
+    start_with_input(&mut command, share)
 }
 
 fn text(output: &Output) -> String {

@@ -105,12 +105,7 @@ async fn operator_waits_until_a_restarted_node_serves() {
 #[tokio::test]
 async fn members_show_the_commit_and_the_format_of_each_node() {
     let cluster = Cluster::ready(3).await;
-    let run = |args: &[&str]| {
-        let mut command = Command::new(binary());
-        command.args(args).env("HOLDFAST_ADDR", &cluster.nodes[0].api);
-        let output = command.env("HOLDFAST_TOKEN", &cluster.keys.root_token).output();
-        String::from_utf8(output.expect("holdfast starts").stdout).expect("text")
-    };
+    let run = |args: &[&str]| String::from_utf8(cluster.run(args).stdout).expect("text");
     let (version, table) = (run(&["--version"]), run(&["operator", "members", "--wait"]));
     let after = |label: &str| version.split_once(label)?.1.split([',', ')']).next();
     let (commit, format) = (after("(commit "), after("data format ").expect(&version));

@@ -353,6 +353,22 @@ impl Cluster {
         self.require(responds);
     }
 
+    /// Starts a node's process, and unseals it.
+    pub async fn start_unsealed(&mut self, id: usize) {
+        self.start(id).await;
+        self.unseal(id).await;
+    }
+
+    /// Waits until a node responds, and says that it is sealed or that it is not.
+    pub async fn wait_until_sealed_is(&self, id: usize, sealed: bool) {
+        let http = self.http(id);
+        eventually(&format!("node {id} to have sealed = {sealed}"), async || {
+            let status = http.try_send("GET", "sys/seal-status", None).await;
+            status.is_ok_and(|status| status.body["sealed"] == sealed)
+        })
+        .await;
+    }
+
     /// Waits until a node knows that the cluster is initialised.
     pub async fn wait_until_initialized(&self, id: usize) {
         let http = self.http(id);

@@ -122,6 +122,12 @@ impl Node {
         self.try_start().expect("the process must start");
     }
 
+    /// Appends sections to the configuration.
+    pub fn configure(&self, sections: &str) {
+        let text = std::fs::read_to_string(&self.config).expect("a configuration");
+        std::fs::write(&self.config, format!("{text}\n{sections}")).expect("a configuration");
+    }
+
     /// Kills the process (SIGKILL) and waits for its end.
     pub fn kill(&mut self) {
         self.process = None;

@@ -80,13 +80,11 @@ async fn node_with_a_name_serves_both_families() {
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
     move_to(&mut one, "localhost");
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     for host in ["127.0.0.1", "[::1]"] {
         assert!(answers_at(&one, host).await, "{host}");
     }
-    two.start(&invite(&one, &keys, &["cluster", "invite"]));
-    await_voters(&one, &keys, &[&two]).await;
+    two.join(&one, &keys).await;
 }
 
 #[tokio::test]
@@ -98,10 +96,8 @@ async fn cluster_forms_with_only_ipv6() {
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
     move_to(&mut one, "[::1]");
     move_to(&mut two, "[::1]");
-    one.start(&[]);
-    let keys = initialize(&one).await;
-    two.start(&invite(&one, &keys, &["cluster", "invite"]));
-    await_voters(&one, &keys, &[&two]).await;
+    let keys = one.found_cluster().await;
+    two.join(&one, &keys).await;
     two.await_log("joined; next").await;
     two.unseal(&keys.share).await;
 }
@@ -111,8 +107,7 @@ async fn node_with_an_ip_address_can_listen_on_loopback_too() {
     let parent = tempfile::tempdir().unwrap();
     let mut node = Machine::new(&parent, "node");
     move_to(&mut node, "127.0.0.2");
-    node.start(&[]);
-    let keys = initialize(&node).await;
+    let keys = node.found_cluster().await;
     assert!(!answers_at(&node, "127.0.0.1").await);
     node.kill();
     // A node at an address of another interface sets this itself.
@@ -131,8 +126,7 @@ async fn join_without_udp_says_what_it_waits_for() {
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
     move_to(&mut two, "[::1]");
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     two.start(&invite(&one, &keys, &["cluster", "invite"]));
     let line = two.await_log("no member answers over UDP").await;
     for address in [format!("127.0.0.1:{}", port(&one) + 1), format!("[::1]:{}", port(&two) + 1)] {

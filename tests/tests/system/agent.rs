@@ -9,15 +9,14 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 async fn put(root: &Http, password: &str) {
-    let secret = json!({ "data": { "user": "app", "password": password } });
-    root.post("secret/data/app", secret).await.expect(200);
+    root.put_secret("app", json!({ "user": "app", "password": password })).await;
 }
 
 /// Creates an AppRole that can read the secret, and files with its credentials.
 pub(crate) async fn create_role(root: &Http, dir: &Path) {
     let rules = r#"path "secret/data/app" { capabilities = ["read"] }"#;
-    root.post("sys/policies/acl/app", json!({ "policy": rules })).await.expect(204);
-    root.post("sys/auth/approle", json!({ "type": "approle" })).await.expect(204);
+    root.write_policy("app", rules).await;
+    root.enable_auth("approle").await;
     let role = json!({ "token_policies": "app", "token_ttl": "1h" });
     root.post("auth/approle/role/app", role).await;
     let role_id = root.get("auth/approle/role/app/role-id").await.expect(200);
@@ -123,8 +122,7 @@ async fn agent_writes_templates_and_serves_clients() {
     let answer = get("secret/data/app").await;
     assert!(answer.contains("second") && answer.contains("x-cache: STALE"), "{answer}");
     let restart = async {
-        cluster.start(1).await;
-        cluster.unseal(1).await;
+        cluster.start_unsealed(1).await;
     };
     let (answer, ()) = tokio::join!(get("secret/data/other"), restart);
     assert!(answer.contains("403"), "{answer}");
@@ -203,7 +201,7 @@ async fn change_is_written_without_waiting_for_the_interval() {
     let rules = r#"
         path "secret/data/app" { capabilities = ["read", "subscribe"] }
         path "sys/events/subscribe/kv*" { capabilities = ["read"] }"#;
-    root.post("sys/policies/acl/app", json!({ "policy": rules })).await.expect(204);
+    root.write_policy("app", rules).await;
     let config = r#"
         template_config { static_secret_render_interval = "24h" }
         template {
@@ -267,10 +265,8 @@ async fn commands_use_the_socket_of_an_agent() {
 }
 
 fn run(cluster: &Cluster, flags: &[&str], script: &str) -> Output {
-    let mut command = Command::new(binary());
+    let mut command = cluster.cli(1);
     command.arg("run").args(flags).args(["--", "sh", "-c", script]);
-    command.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
-    command.env("HOLDFAST_TOKEN", &cluster.keys.root_token);
     command.env("VAULT_TOKEN", "other").stdin(Stdio::null());
     command.output().expect("holdfast run")
 }

@@ -16,17 +16,11 @@ const RULES: &str = r#"
     path "ssh/issue/app" { capabilities = ["update"] }
     path "pki/issue/*" { capabilities = ["update"] }"#;
 
-async fn post(root: &Http, path: &str, body: Json) -> Json {
-    let response = root.post(path, body).await;
-    assert!(response.status.is_success(), "{path}: {}", response.text);
-    response.body["data"].clone()
-}
-
 async fn cluster_with_role() -> Cluster {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
     create_role(&root, cluster.dir()).await;
-    post(&root, "sys/policies/acl/app", json!({ "policy": RULES })).await;
+    root.write("sys/policies/acl/app", json!({ "policy": RULES })).await;
     cluster
 }
 
@@ -46,7 +40,7 @@ async fn next(file: &Path, before: &str) -> String {
 
 async fn revoke_agents_token(root: &Http, dir: &Path) {
     let token = read_to_string(dir.join("token")).expect("a sink");
-    post(root, "auth/token/revoke", json!({ "token": token })).await;
+    root.write("auth/token/revoke", json!({ "token": token })).await;
     next(&dir.join("token"), &token).await;
 }
 
@@ -69,10 +63,10 @@ async fn templates_replace_revoked_accounts_but_keep_them_through_an_outage() {
     let create = r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'"#;
     let role = json!({ "db_name": "pg", "default_ttl": "24h", "creation_statements": create });
     let billing = json!({ "db_name": "pg", "username": "billing", "rotation_period": "24h" });
-    post(&root, "sys/mounts/db", json!({ "type": "database" })).await;
-    post(&root, "db/config/pg", connection).await;
-    post(&root, "db/roles/app", role).await;
-    post(&root, "db/static-roles/billing", billing).await;
+    root.write("sys/mounts/db", json!({ "type": "database" })).await;
+    root.write("db/config/pg", connection).await;
+    root.write("db/roles/app", role).await;
+    root.write("db/static-roles/billing", billing).await;
     let account = "{{ .Data.username }} {{ .Data.password }}";
     let config = template("dynamic", "secret `db/creds/app`", account)
         + &template("static", "secret `db/static-creds/billing`", account);
@@ -86,8 +80,8 @@ async fn templates_replace_revoked_accounts_but_keep_them_through_an_outage() {
     let (dynamic, fixed) = (working("dynamic", "").await, working("static", "").await);
     revoke_agents_token(&root, &dir).await;
     let dynamic = working("dynamic", &dynamic).await;
-    post(&root, "sys/leases/revoke-prefix/db", json!({})).await;
-    post(&root, "db/rotate-role/billing", json!({})).await;
+    root.write("sys/leases/revoke-prefix/db", json!({})).await;
+    root.write("db/rotate-role/billing", json!({})).await;
     let dynamic = working("dynamic", &dynamic).await;
     let mut fixed = working("static", &fixed).await;
 
@@ -101,7 +95,7 @@ async fn templates_replace_revoked_accounts_but_keep_them_through_an_outage() {
     cluster.unseal(1).await;
     // Two rotations take at least one more check of the lease.
     for _ in 0..2 {
-        post(&root, "db/rotate-role/billing", json!({})).await;
+        root.write("db/rotate-role/billing", json!({})).await;
         fixed = working("static", &fixed).await;
     }
     assert_eq!(read_to_string(dir.join("dynamic")).unwrap(), dynamic);
@@ -110,7 +104,7 @@ async fn templates_replace_revoked_accounts_but_keep_them_through_an_outage() {
 /// Creates a root CA. All have the same subject.
 async fn new_issuer(root: &Http, name: &str) -> String {
     let body = json!({ "common_name": "CA", "issuer_name": name, "key_type": "ec", "ttl": "720h" });
-    let issuer = post(root, "pki/issuers/generate/root/internal", body).await;
+    let issuer = root.write("pki/issuers/generate/root/internal", body).await["data"].take();
     issuer["certificate"].as_str().expect("a CA").trim().to_owned()
 }
 
@@ -118,18 +112,18 @@ async fn use_issuer(root: &Http, role: &str, issuer: &str) {
     let settings = json!({
         "allow_any_name": true, "key_type": "ec", "ttl": "24h", "issuer_ref": issuer, "no_store": role == "pinned",
     });
-    post(root, &format!("pki/roles/{role}"), settings).await;
+    root.write(&format!("pki/roles/{role}"), settings).await;
 }
 
 #[tokio::test]
 async fn templates_replace_certificates_that_the_mount_has_given_up() {
     let cluster = cluster_with_role().await;
     let (root, dir) = (cluster.root(1), cluster.dir());
-    post(&root, "sys/mounts/pki", json!({ "type": "pki" })).await;
+    root.write("sys/mounts/pki", json!({ "type": "pki" })).await;
     for name in ["a", "b", "c", "d"] {
         new_issuer(&root, name).await;
     }
-    let default = async |name| post(&root, "pki/config/issuers", json!({ "default": name })).await;
+    let default = async |name| root.write("pki/config/issuers", json!({ "default": name })).await;
     default("a").await;
     use_issuer(&root, "web", "default").await;
     use_issuer(&root, "pinned", "b").await;
@@ -145,7 +139,7 @@ async fn templates_replace_certificates_that_the_mount_has_given_up() {
     let (web_file, pinned_file) = (dir.join("web"), dir.join("pinned"));
     let (web, pinned) = (next(&web_file, "").await, next(&pinned_file, "").await);
     revoke_agents_token(&root, dir).await;
-    post(&root, "pki/revoke", json!({ "certificate": pinned })).await;
+    root.write("pki/revoke", json!({ "certificate": pinned })).await;
     let ca = new_issuer(&root, "e").await;
     default("e").await;
     let (web, pinned) = (next(&web_file, &web).await, next(&pinned_file, &pinned).await);
@@ -161,7 +155,7 @@ async fn templates_replace_certificates_that_the_mount_has_given_up() {
     assert_eq!(read_to_string(&pinned_file).unwrap(), pinned);
 
     use_issuer(&root, "pinned", "c").await;
-    post(&root, "pki/issuer/b/revoke", json!({})).await;
+    root.write("pki/issuer/b/revoke", json!({})).await;
     let pinned = next(&pinned_file, &pinned).await;
     drop(second);
     use_issuer(&root, "pinned", "d").await;
@@ -177,21 +171,21 @@ async fn templates_replace_ssh_certificates_of_a_replaced_ca() {
     let (root, file) = (cluster.root(1), cluster.dir().join("ssh"));
     let ca = json!({ "key_type": "ed25519" });
     let role = json!({ "key_type": "ca", "allow_user_certificates": true, "allowed_users": "*", "default_user": "a", "ttl": "24h" });
-    post(&root, "sys/mounts/ssh", json!({ "type": "ssh" })).await;
-    post(&root, "ssh/config/ca", ca.clone()).await;
-    post(&root, "ssh/roles/app", role).await;
+    root.write("sys/mounts/ssh", json!({ "type": "ssh" })).await;
+    root.write("ssh/config/ca", ca.clone()).await;
+    root.write("ssh/roles/app", role).await;
     let config =
         template("ssh", "secret `ssh/issue/app` `key_type=ed25519`", "{{ .Data.signed_key }}");
     let _agent = agent(&cluster, "agent", &config);
     let first = next(&file, "").await;
     assert!(root.delete("ssh/config/ca").await.status.is_success());
-    post(&root, "ssh/config/ca", ca).await;
+    root.write("ssh/config/ca", ca).await;
     assert!(next(&file, &first).await.starts_with("ssh-ed25519-cert"));
 }
 
 async fn audit_log(cluster: &Cluster) -> std::path::PathBuf {
     let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    post(&cluster.root(1), "sys/audit/file", device).await;
+    cluster.root(1).write("sys/audit/file", device).await;
     cluster.nodes[0].data.join("audit/audit.log")
 }
 
@@ -215,16 +209,16 @@ async fn template_keeps_a_lease_of_a_namespace_in_its_path_and_of_a_revoked_issu
     let cluster = cluster_with_role().await;
     let (root, dir) = (cluster.root(1), cluster.dir());
     let rules = r#"path "team/pki/issue/*" { capabilities = ["update"] }"#;
-    post(&root, "sys/policies/acl/app", json!({ "policy": rules })).await;
-    post(&root, "sys/namespaces/team", json!({})).await;
-    post(&root, "team/sys/mounts/pki", json!({ "type": "pki" })).await;
+    root.write("sys/policies/acl/app", json!({ "policy": rules })).await;
+    root.write("sys/namespaces/team", json!({})).await;
+    root.write("team/sys/mounts/pki", json!({ "type": "pki" })).await;
     let first = json!({ "common_name": "CA", "issuer_name": "a", "key_name": "k", "key_type": "ec", "ttl": "720h" });
-    post(&root, "team/pki/root/generate/internal", first).await;
+    root.write("team/pki/root/generate/internal", first).await;
     let twin = json!({ "common_name": "CA", "issuer_name": "b", "key_ref": "k", "ttl": "720h" });
-    post(&root, "team/pki/issuers/generate/root/existing", twin).await;
-    post(&root, "team/pki/issuer/a/revoke", json!({})).await;
+    root.write("team/pki/issuers/generate/root/existing", twin).await;
+    root.write("team/pki/issuer/a/revoke", json!({})).await;
     let role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "24h", "issuer_ref": "b", "generate_lease": true });
-    post(&root, "team/pki/roles/web", role).await;
+    root.write("team/pki/roles/web", role).await;
     let log = audit_log(&cluster).await;
 
     let source = "secret `team/pki/issue/web` `common_name=a.test`";
@@ -232,7 +226,7 @@ async fn template_keeps_a_lease_of_a_namespace_in_its_path_and_of_a_revoked_issu
     let web = next(&dir.join("web"), "").await;
     let paths = audited_requests(&log, "sys/leases/lookup", 2).await;
     assert_eq!(paths.iter().filter(|path| *path == "pki/issue/web").count(), 1);
-    post(&root, "team/sys/leases/revoke-prefix/pki", json!({})).await;
+    root.write("team/sys/leases/revoke-prefix/pki", json!({})).await;
     next(&dir.join("web"), &web).await;
 }
 
@@ -241,21 +235,22 @@ async fn checks_of_certificates_spend_no_uses_of_the_token() {
     let cluster = cluster_with_role().await;
     let (root, dir) = (cluster.root(1), cluster.dir());
     let rules = r#"path "team/pki/issue/*" { capabilities = ["update"] }"#;
-    post(&root, "sys/policies/acl/app", json!({ "policy": rules })).await;
-    post(&root, "auth/approle/role/app", json!({ "token_num_uses": 50 })).await;
-    post(&root, "sys/namespaces/team", json!({})).await;
-    post(&root, "team/sys/mounts/pki", json!({ "type": "pki" })).await;
+    root.write("sys/policies/acl/app", json!({ "policy": rules })).await;
+    root.write("auth/approle/role/app", json!({ "token_num_uses": 50 })).await;
+    root.write("sys/namespaces/team", json!({})).await;
+    root.write("team/sys/mounts/pki", json!({ "type": "pki" })).await;
     let ca = json!({ "common_name": "CA", "key_type": "ec", "ttl": "720h" });
-    post(&root, "team/pki/root/generate/internal", ca).await;
+    root.write("team/pki/root/generate/internal", ca).await;
     let role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "24h", "no_store": true });
-    post(&root, "team/pki/roles/web", role).await;
+    root.write("team/pki/roles/web", role).await;
     let log = audit_log(&cluster).await;
 
     let source = "pkiCert `team/pki/issue/web` `common_name=a.test`";
     let _agent = agent(&cluster, "agent", &template("web", source, "{{ .Cert }}"));
     next(&dir.join("web"), "").await;
     let token = json!({ "token": next(&dir.join("token"), "").await });
-    let uses = async || post(&root, "auth/token/lookup", token.clone()).await["num_uses"].clone();
+    let uses =
+        async || root.write("auth/token/lookup", token.clone()).await["data"]["num_uses"].clone();
     let before = uses().await;
     audited_requests(&log, "issuer/default/json", 3).await;
     assert_eq!(uses().await, before);

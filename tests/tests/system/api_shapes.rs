@@ -119,8 +119,7 @@ async fn seal_status_and_leader_have_all_fields() {
 async fn response_envelopes_have_all_fields() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    let secret = json!({ "data": { "a": "b" } });
-    root.post("secret/data/x", secret).await.expect(200);
+    root.put_secret("x", json!({ "a": "b" })).await;
     for (path, mount_type) in
         [("secret/data/x", "kv"), ("sys/mounts", "system"), ("auth/token/lookup-self", "token")]
     {
@@ -187,14 +186,13 @@ async fn mount_lists_have_all_fields_at_both_levels() {
 async fn token_lookups_have_all_fields() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    let own = root.get("auth/token/lookup-self").await.expect(200).body["data"].clone();
+    let own = root.data("auth/token/lookup-self").await;
     assert_eq!((&own["expire_time"], &own["ttl"]), (&Value::Null, &json!(0)));
     assert_eq!(own["policies"], json!(["root"]));
     let wanted = json!({ "ttl": "1h", "policies": ["default"], "meta": { "k": "v" } });
     let made = root.post("auth/token/create", wanted).await.expect(200).body;
     let child = cluster.http(1).with_token(made["auth"]["client_token"].as_str().expect("a token"));
-    let mut looked =
-        vec![own, child.get("auth/token/lookup-self").await.expect(200).body["data"].clone()];
+    let mut looked = vec![own, child.data("auth/token/lookup-self").await];
     for path in ["auth/token/lookup", "auth/token/lookup-accessor"] {
         let asked = json!({
             "token": made["auth"]["client_token"], "accessor": made["auth"]["accessor"],
@@ -227,7 +225,7 @@ async fn kv_metadata_has_all_fields() {
         numbers(version, &["version"]);
         assert_eq!(version["custom_metadata"], Value::Null);
     }
-    let metadata = root.get("secret/metadata/a/b").await.expect(200).body["data"].clone();
+    let metadata = root.data("secret/metadata/a/b").await;
     texts(&metadata, &["created_time", "updated_time", "delete_version_after"]);
     flags(&metadata, &["cas_required", "metadata_cas_required"]);
     numbers(
@@ -237,11 +235,11 @@ async fn kv_metadata_has_all_fields() {
     has(&metadata, &["custom_metadata"]);
     texts(&metadata["versions"]["1"], &["created_time", "deletion_time"]);
     flags(&metadata["versions"]["1"], &["destroyed"]);
-    let config = root.get("secret/config").await.expect(200).body["data"].clone();
+    let config = root.data("secret/config").await;
     texts(&config, &["delete_version_after"]);
     flags(&config, &["cas_required"]);
     numbers(&config, &["max_versions"]);
-    let subkeys = root.get("secret/subkeys/a/b").await.expect(200).body["data"].clone();
+    let subkeys = root.data("secret/subkeys/a/b").await;
     assert_eq!(subkeys["subkeys"], json!({ "k": null }));
 }
 
@@ -351,19 +349,18 @@ async fn tokens_see_only_their_mounts_and_capabilities() {
     let root = cluster.root(1);
     let plain = json!({ "type": "kv" });
     root.post("sys/mounts/plain", plain).await.expect(204);
-    let rules =
-        json!({ "policy": "path \"secret/data/app/*\" { capabilities = [\"read\", \"create\"] }" });
-    root.post("sys/policies/acl/app", rules).await.expect(204);
+    let rules = "path \"secret/data/app/*\" { capabilities = [\"read\", \"create\"] }";
+    root.write_policy("app", rules).await;
     let made =
         root.post("auth/token/create", json!({ "policies": ["app"] })).await.expect(200).body;
     let app = cluster.http(1).with_token(made["auth"]["client_token"].as_str().expect("a token"));
 
-    let seen = app.get("sys/internal/ui/mounts").await.expect(200).body["data"].clone();
+    let seen = app.data("sys/internal/ui/mounts").await;
     assert_eq!(seen["secret"]["secret/"]["options"]["version"], json!("2"));
     assert!(seen["secret"].get("plain/").is_none(), "{seen}");
     for path in ["secret", "secret/", "secret/app/db"] {
         let path = format!("sys/internal/ui/mounts/{path}");
-        let one = app.get(&path).await.expect(200).body["data"].clone();
+        let one = app.data(&path).await;
         assert_eq!((&one["path"], &one["type"]), (&json!("secret/"), &json!("kv")));
         assert_eq!(one["options"]["version"], json!("2"));
     }

@@ -1,9 +1,9 @@
 //! `holdfast apply` and `holdfast diff`: the configuration of a cluster as files.
 
-use holdfast_tests::{Cluster, binary};
+use holdfast_tests::{Cluster, printed};
 use serde_json::{Value as Json, json};
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 const MAIN: &str = r#"
     auth "approle" { max_lease_ttl = "24h" }
@@ -42,21 +42,13 @@ path:
 ";
 
 fn run(cluster: &Cluster, args: &[&str], dir: &Path) -> Output {
-    Command::new(binary())
-        .args(args)
-        .arg(dir)
-        .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
-        .env("HOLDFAST_TOKEN", &cluster.keys.root_token)
-        .env("LDAP_PASSWORD", "canary")
-        .output()
-        .expect("holdfast")
+    cluster.cli(1).args(args).arg(dir).env("LDAP_PASSWORD", "canary").output().expect("holdfast")
 }
 
 /// Runs a command, checks its exit code and that it prints no secret, and returns what it prints.
 fn text(cluster: &Cluster, args: &[&str], dir: &Path, code: i32) -> String {
     let done = run(cluster, args, dir);
-    let text = [done.stdout, done.stderr].concat();
-    let text = String::from_utf8(text).expect("text");
+    let text = printed(&done);
     assert_eq!(done.status.code(), Some(code), "{args:?}: {text}");
     assert!(!text.contains("canary"), "{text}");
     text

@@ -1,8 +1,7 @@
 //! Approvals and elevated tokens, with the client program and the loss of a node.
 
-use holdfast_tests::{Cluster, binary};
+use holdfast_tests::{Cluster, printed};
 use serde_json::{Value as Json, json};
-use std::process::Command;
 
 const STAFF: &str = r#"
     path "auth/token/create/oncall" {
@@ -13,14 +12,9 @@ const STAFF: &str = r#"
 
 /// Runs a command as a user, at one node. Returns what it prints.
 fn run(cluster: &Cluster, node: usize, token: &str, args: &[&str], code: i32) -> String {
-    let done = Command::new(binary())
-        .args(args)
-        .env("HOLDFAST_ADDR", &cluster.nodes[node - 1].api)
-        .env("HOLDFAST_TOKEN", token)
-        .output()
-        .expect("holdfast");
-    let text = [done.stdout, done.stderr].concat();
-    let text = String::from_utf8(text).expect("text");
+    let done =
+        cluster.cli(node).args(args).env("HOLDFAST_TOKEN", token).output().expect("holdfast");
+    let text = printed(&done);
     assert_eq!(done.status.code(), Some(code), "{args:?}: {text}");
     text
 }
@@ -56,8 +50,7 @@ async fn colleague_approves_an_elevated_token() {
     let mut cluster = Cluster::ready(3).await;
     let [ann, bob] = people(&cluster).await;
     let root = cluster.root(1);
-    let policy = json!({ "policy": "path \"secret/data/prod\" { policy = \"write\" }" });
-    root.post("sys/policies/acl/prod", policy).await.expect(204);
+    root.write_policy("prod", "path \"secret/data/prod\" { policy = \"write\" }").await;
     let role = json!({ "allowed_policies": "prod" });
     root.post("auth/token/roles/oncall", role).await.expect(204);
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);

@@ -1,9 +1,8 @@
 //! Audit devices of a cluster of processes, and the verification of their files.
 
-use holdfast_tests::{Cluster, binary, eventually};
+use holdfast_tests::{Cluster, eventually};
 use serde_json::{Value as Json, json};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
 
 fn file(cluster: &Cluster, id: usize) -> PathBuf {
     cluster.nodes[id - 1].data.join("audit/audit.log")
@@ -14,22 +13,10 @@ fn records(path: &Path) -> Vec<Json> {
     text.lines().map(serde_json::from_str).map(|record| record.expect("a record")).collect()
 }
 
-/// Runs `holdfast audit` with these arguments.
-fn audit(cluster: &Cluster, arguments: &[&str]) -> Output {
-    Command::new(binary())
-        .arg("audit")
-        .args(arguments)
-        .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
-        .env("HOLDFAST_TOKEN", &cluster.keys.root_token)
-        .output()
-        .expect("holdfast audit")
-}
-
 #[tokio::test]
 async fn every_node_records_its_requests() {
     let mut cluster = Cluster::ready(3).await;
-    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    cluster.root(2).post("sys/audit/file", device).await.expect(204);
+    cluster.root(2).enable_audit("audit.log").await;
     for id in 1..=3 {
         let secret = json!({ "data": { "password": "canary" } });
         let path = format!("secret/data/by-{id}");
@@ -45,8 +32,7 @@ async fn every_node_records_its_requests() {
 
     // Sealing and unsealing are recorded, also after a restart.
     cluster.node(3).stop();
-    cluster.start(3).await;
-    cluster.unseal(3).await;
+    cluster.start_unsealed(3).await;
     let unseals = |record: &Json| record["request"]["path"] == "sys/unseal";
     let found = records(&file(&cluster, 3));
     assert!(found.iter().any(unseals));
@@ -62,12 +48,12 @@ async fn every_node_records_its_requests() {
     })
     .await;
     let path = file(&cluster, 3);
-    let done = audit(&cluster, &["verify", &path.to_string_lossy()]);
+    let done = cluster.run(&["audit", "verify", &path.to_string_lossy()]);
     assert!(done.status.success(), "{done:?}");
     let text = std::fs::read_to_string(&path).expect("an audit file");
     let copy = cluster.dir().join("copy.log");
     std::fs::write(&copy, text.replacen("by-3", "by-4", 1)).expect("a file");
-    let done = audit(&cluster, &["verify", &copy.to_string_lossy()]);
+    let done = cluster.run(&["audit", "verify", &copy.to_string_lossy()]);
     let error = String::from_utf8_lossy(&done.stderr);
     assert!(error.contains("was altered"), "{error}");
 }
@@ -84,7 +70,7 @@ async fn search_asks_all_nodes_and_names_missing_ones() {
         cluster.root(id).post(&path, secret).await.expect(200);
     }
     let search = |cluster: &Cluster| {
-        let found = audit(cluster, &["search", "secret/data/by-", "--since", "1h"]);
+        let found = cluster.run(&["audit", "search", "secret/data/by-", "--since", "1h"]);
         assert!(found.status.success(), "{found:?}");
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
         (text(found.stdout), text(found.stderr))
@@ -103,11 +89,10 @@ async fn search_asks_all_nodes_and_names_missing_ones() {
 #[tokio::test]
 async fn chain_continues_after_a_rotation_while_the_node_is_stopped() {
     use crate::cluster_settings::run;
-    use crate::members::{Machine, initialize};
+    use crate::members::Machine;
     let parent = tempfile::tempdir().unwrap();
     let mut one = Machine::new(&parent, "one");
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     run(&one, &keys, "audit enable file file_path=audit.log");
     run(&one, &keys, "secrets list");
     one.kill();

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Command;
 use std::time::Duration;
 
 /// Writes a file that only its owner can read.
@@ -25,43 +25,18 @@ pub(crate) fn write_secret(path: &Path, text: &str) {
 /// Adds sections to the configuration of all nodes.
 pub(crate) fn configure(cluster: &Cluster, sections: &str) {
     for node in &cluster.nodes {
-        let text = std::fs::read_to_string(&node.config).expect("a configuration");
-        std::fs::write(&node.config, format!("{text}\n{sections}")).expect("a configuration");
+        node.configure(sections);
     }
-}
-
-async fn wait_until_sealed_is(cluster: &Cluster, id: usize, sealed: bool) -> Value {
-    let http = cluster.http(id);
-    eventually(&format!("node {id} to have sealed = {sealed}"), || {
-        let http = http.clone();
-        async move {
-            let status = http.try_send("GET", "sys/seal-status", None).await;
-            status.is_ok_and(|status| status.body["sealed"] == json!(sealed))
-        }
-    })
-    .await;
-    http.get("sys/seal-status").await.body
-}
-
-/// Runs `holdfast operator auto-unseal` with the root token.
-fn auto_unseal(cluster: &Cluster, args: &[&str]) -> Output {
-    let mut command = Command::new(binary());
-    command.args(["operator", "auto-unseal"]).args(args);
-    command.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
-    command.env("HOLDFAST_TOKEN", &cluster.keys.root_token);
-    command.output().expect("holdfast operator auto-unseal")
 }
 
 /// Creates a transit key, and a token that can only use it.
 pub(crate) async fn token_for_key(root: &Http) -> String {
-    root.post("sys/mounts/transit", json!({ "type": "transit" })).await.expect(204);
-    let created = root.post("transit/keys/unseal", json!({})).await;
-    assert!(created.status.is_success(), "{}", created.text);
+    root.mount("transit").await;
+    root.write("transit/keys/unseal", json!({})).await;
     let rules = r#"path "transit/+/unseal" { capabilities = ["update"] }"#;
-    root.post("sys/policies/acl/unseal", json!({ "policy": rules })).await.expect(204);
+    root.write_policy("unseal", rules).await;
     let token = json!({ "policies": ["unseal"], "period": "24h", "no_parent": true });
-    let token = root.post("auth/token/create", token).await.expect(200);
-    token.body["auth"]["client_token"].as_str().expect("a token").to_owned()
+    root.create_token(token).await
 }
 
 pub(crate) fn transit(name: &str, hub: &Cluster) -> String {
@@ -98,13 +73,14 @@ async fn cluster_unseals_itself_through_another_cluster() {
     cluster.keys.threshold = 2;
     cluster.keys.root_token = text(&made["root_token"]);
     for id in [1, 2] {
-        let status = wait_until_sealed_is(&cluster, id, false).await;
+        cluster.wait_until_sealed_is(id, false).await;
+        let status = cluster.http(id).get("sys/seal-status").await.body;
         assert_eq!((&status["type"], &status["n"]), (&json!("transit"), &json!(3)));
     }
 
     // It does not unseal itself after a manual seal, not even when restarted.
     cluster.root(1).post("sys/seal", json!({})).await.expect(204);
-    wait_until_sealed_is(&cluster, 2, true).await;
+    cluster.wait_until_sealed_is(2, true).await;
     cluster.node(2).kill();
     cluster.start(2).await;
     let restarted = cluster.http(2);
@@ -114,7 +90,7 @@ async fn cluster_unseals_itself_through_another_cluster() {
     })
     .await;
     cluster.unseal(1).await;
-    wait_until_sealed_is(&cluster, 2, false).await;
+    cluster.wait_until_sealed_is(2, false).await;
 
     // Without the other cluster, shares still work.
     hub.node(1).kill();
@@ -158,7 +134,7 @@ async fn transit_seal_follows_the_version_of_its_key() {
     root.post(path, body).await.expect(200);
     cluster.node(1).kill();
     cluster.start(1).await;
-    wait_until_sealed_is(&cluster, 1, false).await;
+    cluster.wait_until_sealed_is(1, false).await;
 }
 
 #[tokio::test]
@@ -170,24 +146,23 @@ async fn automatic_seal_is_replaced_while_the_cluster_runs() {
     let token = token_for_key(&cluster.root(1)).await;
     write_secret(&cluster.dir().join("own.token"), &token);
     cluster.node(1).kill();
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    cluster.start_unsealed(1).await;
 
-    let refused = auto_unseal(&cluster, &["add", "own"]);
+    let refused = cluster.run(&["operator", "auto-unseal", "add", "own"]);
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(text.contains("cannot unseal itself"), "{text}");
-    let added = auto_unseal(&cluster, &["add", "disk"]);
+    let added = cluster.run(&["operator", "auto-unseal", "add", "disk"]);
     assert!(added.status.success(), "{}", String::from_utf8_lossy(&added.stderr));
-    let list = auto_unseal(&cluster, &["list"]);
+    let list = cluster.run(&["operator", "auto-unseal", "list"]);
     let list = String::from_utf8_lossy(&list.stdout).into_owned();
     assert!(list.contains("works") && list.contains("not added"), "{list}");
 
     cluster.node(1).kill();
     cluster.start(1).await;
-    wait_until_sealed_is(&cluster, 1, false).await;
+    cluster.wait_until_sealed_is(1, false).await;
     let path = "sys/auto-unseal?name=disk";
     cluster.http(1).delete(path).await.expect(403);
-    assert!(auto_unseal(&cluster, &["remove", "disk"]).status.success());
+    assert!(cluster.run(&["operator", "auto-unseal", "remove", "disk"]).status.success());
     cluster.node(1).kill();
     cluster.start(1).await;
     let status = cluster.http(1).get("sys/seal-status").await.body;
@@ -309,9 +284,9 @@ async fn modules_and_clouds_unseal_a_node() {
     ];
     cluster.start(1).await;
     cluster.initialize(3, 2).await;
-    wait_until_sealed_is(&cluster, 1, false).await;
+    cluster.wait_until_sealed_is(1, false).await;
     let works = || {
-        let list = auto_unseal(&cluster, &["list", "--json"]);
+        let list = cluster.run(&["operator", "auto-unseal", "list", "--json"]);
         let list: Value = serde_json::from_slice(&list.stdout).unwrap_or_default();
         let seals = list["data"]["seals"].as_array().cloned().unwrap_or_default();
         let works = seals.iter().filter(|seal| seal["state"] == json!("works"));
@@ -327,7 +302,7 @@ async fn modules_and_clouds_unseal_a_node() {
     assert_eq!(names, ["hsm"], "{list:#}");
     cluster.node(1).kill();
     cluster.start(1).await;
-    wait_until_sealed_is(&cluster, 1, false).await;
+    cluster.wait_until_sealed_is(1, false).await;
 }
 
 #[tokio::test]
@@ -350,5 +325,5 @@ async fn init_does_not_ask_to_unseal_a_node_that_unseals_itself() {
     .await;
     assert!(shown.ends_with("Next: holdfast login\n"));
     assert!(!shown.contains("operator unseal"));
-    wait_until_sealed_is(&cluster, 1, false).await;
+    cluster.wait_until_sealed_is(1, false).await;
 }

@@ -1,12 +1,7 @@
 //! Tests of API guarantees across nodes: reads after writes, token expiry and revocation, and mounts.
 
-use holdfast_tests::{Cluster, Http, eventually};
-use serde_json::{Value, json};
-
-async fn token(by: &Http, wanted: Value) -> String {
-    let made = by.post("auth/token/create", wanted).await.expect(200).body;
-    made["auth"]["client_token"].as_str().expect("a token").to_owned()
-}
+use holdfast_tests::{Cluster, eventually};
+use serde_json::json;
 
 #[tokio::test]
 async fn write_is_read_on_another_node_by_index() {
@@ -29,27 +24,23 @@ async fn write_is_read_on_another_node_by_index() {
 #[tokio::test]
 async fn expired_token_is_rejected_on_every_node() {
     let cluster = Cluster::ready(3).await;
-    let short = token(&cluster.root(1), json!({ "ttl": "2s", "policies": ["default"] })).await;
+    let short = cluster.root(1).create_token(json!({ "ttl": "2s", "policies": ["default"] })).await;
     for id in 1..=3 {
         let holder = cluster.http(id).with_token(&short);
         holder.get("auth/token/lookup-self").await.expect(200);
     }
     for id in 1..=3 {
         let holder = cluster.http(id).with_token(&short);
-        eventually("the token to expire", || {
-            let holder = holder.clone();
-            async move { holder.get("auth/token/lookup-self").await.status == 403 }
+        eventually("the token to expire", async || {
+            holder.get("auth/token/lookup-self").await.status == 403
         })
         .await;
     }
     // Its record is deleted as well.
     let root = cluster.root(2);
-    eventually("only the root token to remain", || {
-        let root = root.clone();
-        async move {
-            let listed = root.list("auth/token/accessors").await.expect(200);
-            listed.body["data"]["keys"].as_array().map(Vec::len) == Some(1)
-        }
+    eventually("only the root token to remain", async || {
+        let listed = root.list("auth/token/accessors").await.expect(200);
+        listed.body["data"]["keys"].as_array().map(Vec::len) == Some(1)
     })
     .await;
 }
@@ -57,12 +48,14 @@ async fn expired_token_is_rejected_on_every_node() {
 #[tokio::test]
 async fn revoked_token_tree_is_rejected_on_every_node() {
     let cluster = Cluster::ready(3).await;
-    let parent = token(&cluster.root(1), json!({ "ttl": "1h" })).await;
-    let child = token(&cluster.http(2).with_token(&parent), json!({ "ttl": "30m" })).await;
-    let grandchild = token(&cluster.http(3).with_token(&child), json!({ "ttl": "20m" })).await;
-    let orphan =
-        token(&cluster.http(3).with_token(&child), json!({ "no_parent": true, "ttl": "20m" }))
-            .await;
+    let parent = cluster.root(1).create_token(json!({ "ttl": "1h" })).await;
+    let child = cluster.http(2).with_token(&parent).create_token(json!({ "ttl": "30m" })).await;
+    let grandchild = cluster.http(3).with_token(&child).create_token(json!({ "ttl": "20m" })).await;
+    let orphan = cluster
+        .http(3)
+        .with_token(&child)
+        .create_token(json!({ "no_parent": true, "ttl": "20m" }))
+        .await;
     let family = [&parent, &child, &grandchild];
     for id in 1..=3 {
         for token in family {
@@ -85,7 +78,7 @@ async fn revoked_token_tree_is_rejected_on_every_node() {
 #[tokio::test]
 async fn token_use_limit_counts_all_nodes() {
     let cluster = Cluster::ready(3).await;
-    let counted = token(&cluster.root(1), json!({ "num_uses": 3 })).await;
+    let counted = cluster.root(1).create_token(json!({ "num_uses": 3 })).await;
     for id in [3, 1, 2] {
         let holder = cluster.http(id).with_token(&counted);
         holder.get("auth/token/lookup-self").await.expect(200);
@@ -98,8 +91,8 @@ async fn token_use_limit_counts_all_nodes() {
 async fn cubbyhole_is_private_to_its_token() {
     let cluster = Cluster::ready(3).await;
     let wanted = json!({ "policies": ["default"] });
-    let mine = token(&cluster.root(1), wanted.clone()).await;
-    let other = token(&cluster.root(1), wanted).await;
+    let mine = cluster.root(1).create_token(wanted.clone()).await;
+    let other = cluster.root(1).create_token(wanted).await;
     let here = cluster.http(2).with_token(&mine);
     here.post("cubbyhole/a/b", json!({ "k": "v" })).await.expect(204);
     let there = cluster.http(3).with_token(&mine);

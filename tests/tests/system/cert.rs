@@ -1,18 +1,22 @@
 //! Logins with client certificates over real TLS connections.
 
-use crate::members::{Machine, initialize, invite};
+use crate::members::{Machine, invite};
 use holdfast_client::Client;
 use holdfast_tests::{Cluster, binary, eventually};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
 use std::process::Command;
 
-/// An authority and a client with a certificate from it, as PEM with the key.
-fn authority_and_client(name: &str) -> (String, String) {
+/// A CA that Holdfast does not know.
+pub(crate) fn new_ca() -> CertifiedIssuer<'static, KeyPair> {
     let mut params = CertificateParams::new(Vec::new()).expect("no names");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key"))
-        .expect("an authority");
+    CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("a CA")
+}
+
+/// An authority and a client with a certificate from it, as PEM with the key.
+fn authority_and_client(name: &str) -> (String, String) {
+    let authority = new_ca();
     let mut client = CertificateParams::new(Vec::new()).expect("no names");
     client.distinguished_name.push(DnType::CommonName, name);
     let key = KeyPair::generate().expect("a key");
@@ -88,8 +92,7 @@ async fn mutual_tls_admits_only_clients_and_nodes_of_the_current_ca() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = |name: &str| dir.path().join(name).display().to_string();
     let [mut one, mut two, mut blank] = ["1", "2", "3"].map(|name| Machine::new(&dir, name));
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     let invitation = invite(&one, &keys, &["cluster", "invite"]);
     one.kill();
     let address = format!("https://{}", one.address);

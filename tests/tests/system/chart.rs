@@ -1,9 +1,7 @@
 //! The Helm chart in `cluster-config/helm`: its values, the manifests that are generated from it, and what it installs into a
 //! real API server.
 
-use holdfast_tests::{
-    Cluster, Kubernetes, binary, client_program, eventually, must_succeed, until,
-};
+use holdfast_tests::{Cluster, Kubernetes, client_program, eventually, must_succeed, until};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
@@ -169,8 +167,7 @@ async fn rights_suffice_for_engine_and_sync(kubernetes: &Kubernetes) {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
     let write = async |path: &str, body: Value| {
-        let answer = root.post(path, body).await;
-        assert!(answer.status.is_success(), "{path}: {}", answer.text);
+        root.write(path, body).await;
     };
     let (host, ca) = (kubernetes.url(), &kubernetes.ca_pem);
     let token = kubernetes.token("holdfast", "holdfast").await;
@@ -209,11 +206,9 @@ async fn rights_suffice_for_engine_and_sync(kubernetes: &Kubernetes) {
     // In base64 it is larger than 1 MiB, and a name in Kubernetes cannot end in a hyphen.
     let large = json!({ "data": { "value": "x".repeat(800 * 1024) } });
     write("secret/data/app/y_", large).await;
-    let mut sync = tokio::process::Command::new(binary());
+    let mut sync = cluster.cli(1);
     sync.args(["sync", "add", "k8s/team", "secret/app/y_"]);
-    sync.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
-    sync.env("HOLDFAST_TOKEN", &cluster.keys.root_token);
-    must_succeed(sync).await;
+    must_succeed(sync.into()).await;
     let copy = kubernetes.get("/api/v1/namespaces/team/secrets/app-y").await;
     assert!(copy["data"]["value"].is_string());
 }

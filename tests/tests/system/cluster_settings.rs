@@ -2,13 +2,13 @@
 
 use crate::addresses::{await_name, is_valid_for};
 use crate::members::{Keys, Machine, await_voters, await_write, holdfast, initialize, invite};
-use holdfast_tests::{Cluster, are_installed, eventually, until};
+use holdfast_tests::{Cluster, are_installed, eventually, printed, until};
 use serde_json::{Value, json};
 use std::time::Duration;
 
 pub(crate) fn run(machine: &Machine, keys: &Keys, line: &str) -> String {
     let output = holdfast(machine, keys, &line.split(' ').collect::<Vec<_>>());
-    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    printed(&output)
 }
 
 pub(crate) async fn await_output(machine: &Machine, keys: &Keys, line: &str, text: &str) {
@@ -65,8 +65,7 @@ async fn settings_reach_running_joined_and_restarted_nodes() {
 async fn check_and_reload_report_the_state_of_the_file() {
     let parent = tempfile::tempdir().unwrap();
     let mut one = Machine::new(&parent, "one");
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     // As in the systemd unit, with the flags of the service.
     let flags = ["--check", "--join=127.0.0.1:1", "--token-file=none"].map(str::to_owned);
     let is_valid = || one.command(&flags).output().unwrap().status.success();
@@ -138,8 +137,7 @@ async fn wrong_clock_renews_no_certificate_unless_unknown_and_then_the_node_heal
     }
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     two.start(&invite(&one, &keys, &["cluster", "invite", "--standby"]));
     two.await_log("joined; next").await;
     await_output(&two, &keys, "status", "holdfast-").await;

@@ -1,63 +1,39 @@
 //! Whatever happens while keys change, the holders can open the data with shares that they have in hand. The server is killed
 //! before each sync of a file.
 
-use holdfast_shim_layout::{self as layout, calls, effect, rule};
+use crate::verdicts::faults::Shim;
+use holdfast_shim_layout::{calls, effect, rule};
 use holdfast_tests::{Cluster, Http};
 use serde_json::{Value as Json, json};
-use std::fs::File;
-use std::os::unix::fs::FileExt;
-use std::path::Path;
 
 /// Shares that the holders have, by set.
 type Hand = Vec<Vec<String>>;
 
 /// Makes the server kill itself.
-struct Killer(File);
+struct Killer(Shim);
 
 impl Killer {
-    fn new(control: &Path) -> Self {
-        let mut options = File::options();
-        let control = options.read(true).write(true).create_new(true).open(control);
-        let killer = Self(control.expect("a control file"));
-        killer.0.set_len(layout::PAGE_BYTES as u64).expect("a control file");
-        killer.set(layout::MAGIC_AT, layout::MAGIC);
-        killer
-    }
-
-    fn set(&self, word: usize, value: u64) {
-        let bytes = value.to_ne_bytes();
-        self.0.write_all_at(&bytes, word as u64 * 8).expect("a control file");
-    }
-
     /// Counts the syncs from now on, and kills the server before the one after `skip`.
     fn arm(&self, skip: u64) {
-        for (word, value) in [
+        self.0.set(&[
             (rule::ACTIVE, 0),
             (rule::CALLS, calls::SYNC),
             (rule::EFFECT, effect::KILL),
             (rule::SEEN, 0),
             (rule::SKIP, skip),
             (rule::ACTIVE, 1),
-        ] {
-            self.set(word, value);
-        }
+        ]);
     }
 
     /// Returns the number of syncs since [`Self::arm`].
     fn disarm(&self) -> u64 {
-        self.set(rule::ACTIVE, 0);
-        self.get(rule::SEEN)
+        self.0.set(&[(rule::ACTIVE, 0)]);
+        self.0.get(rule::SEEN)
     }
 
     /// How often it has killed the server.
     fn kills(&self) -> u64 {
-        self.get(rule::HITS)
-    }
-
-    fn get(&self, word: usize) -> u64 {
-        let mut bytes = [0; 8];
-        self.0.read_exact_at(&mut bytes, word as u64 * 8).expect("a control file");
-        u64::from_ne_bytes(bytes)
+        self.0.get(rule::HITS)
     }
 }
 
@@ -122,12 +98,8 @@ async fn check_data(cluster: &Cluster) {
 /// A server that can be killed at a sync.
 async fn server() -> (Cluster, Killer) {
     let mut cluster = Cluster::configured(1);
-    let control = cluster.dir().join("control");
-    let killer = Killer::new(&control);
-    let library = holdfast_tests::shim_library();
-    cluster.node(1).variables = [("LD_PRELOAD", &library), (layout::CONTROL_ENV, &control)]
-        .map(|(name, path)| (name.into(), path.into()))
-        .to_vec();
+    let killer = Killer(Shim::new());
+    cluster.node(1).variables = killer.0.variables();
     cluster.start(1).await;
     (cluster, killer)
 }
@@ -164,8 +136,7 @@ async fn shares_in_hand_open_the_data_after_any_crash() {
     let mount = json!({ "type": "kv", "options": { "version": "2" } });
     let root = cluster.root(1);
     root.post("sys/mounts/secret", mount).await.expect(204);
-    let secret = json!({ "data": { "a": "1" } });
-    root.post("secret/data/kept", secret).await.expect(200);
+    root.put_secret("kept", json!({ "a": "1" })).await;
 
     killer.arm(NEVER);
     rekey(&cluster.http(1), &mut hand).await.expect("new shares");

@@ -1,9 +1,10 @@
 //! `holdfast device` and what logs in with a device's key, on real connections.
 
 use crate::auto_unseal::{run, trusted_platform_module};
-use crate::members::{Keys, Machine, await_voters, holdfast, initialize, invite};
+use crate::cert::new_ca;
+use crate::members::{Keys, Machine, await_voters, holdfast, invite};
 use holdfast_tests::{Http, are_installed, binary};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{CertificateParams, DnType, KeyPair};
 use serde_json::{Value as Json, json};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -66,10 +67,8 @@ fn invited(via: &Machine, keys: &Keys, name: &str) -> Json {
 async fn create_secret(root: &Http) {
     let engine = json!({ "type": "kv", "options": { "version": "2" } });
     root.post("sys/mounts/secret", engine).await.expect(204);
-    let secret = json!({ "data": { "password": "canary" } });
-    root.post("secret/data/app", secret).await.expect(200);
-    let policy = json!({ "policy": "path \"secret/data/app\" { capabilities = [\"read\"] }" });
-    root.post("sys/policies/acl/dev", policy).await.expect(204);
+    root.put_secret("app", json!({ "password": "canary" })).await;
+    root.write_policy("dev", "path \"secret/data/app\" { capabilities = [\"read\"] }").await;
 }
 
 #[track_caller]
@@ -115,8 +114,7 @@ async fn device_revoked_on_one_node_is_refused_by_another() {
     let parent = tempfile::tempdir().expect("a directory");
     let mut first = Machine::new(&parent, "first");
     let mut second = Machine::new(&parent, "second");
-    first.start(&[]);
-    let keys = initialize(&first).await;
+    let keys = first.found_cluster().await;
     second.start(&invite(&first, &keys, &["cluster", "invite"]));
     second.unseal(&keys.share).await;
     await_voters(&first, &keys, &[&second]).await;
@@ -177,10 +175,7 @@ fn certify(tcti: &str, dir: &Path) -> String {
     tool("tpm2_createek", &key);
     let key = std::fs::read_to_string(&public).expect("a key");
     let key = rcgen::SubjectPublicKeyInfo::from_pem(&key).expect("a key");
-    let mut params = CertificateParams::new(Vec::new()).expect("no names");
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let maker = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key"))
-        .expect("an authority");
+    let maker = new_ca();
     let certificate = CertificateParams::new(Vec::new()).expect("no names");
     let certificate = certificate.signed_by(&key, &maker).expect("a certificate");
     let file = path("endorsement.der");
@@ -201,8 +196,7 @@ async fn certificate_names_tpm_only_if_verified() {
     }
     let parent = tempfile::tempdir().expect("a directory");
     let mut node = Machine::new(&parent, "node");
-    node.start(&[]);
-    let keys = initialize(&node).await;
+    let keys = node.found_cluster().await;
     let root = node.http().with_token(&keys.root);
     create_secret(&root).await;
     let (_tpm, tcti) = trusted_platform_module(parent.path()).await;

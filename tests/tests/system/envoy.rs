@@ -65,8 +65,7 @@ async fn create_authority(root: &Http) {
     });
     root.post("pki/roles/mesh", role).await.expect(200);
     let rules = r#"path "pki/issue/mesh" { capabilities = ["update"] }"#;
-    let body = json!({ "policy": rules });
-    root.post("sys/policies/acl/app", body).await.expect(204);
+    root.write_policy("app", rules).await;
 }
 
 fn request(names: &[&str], response: Option<&DiscoveryResponse>) -> DiscoveryRequest {

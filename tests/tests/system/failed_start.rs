@@ -58,8 +58,7 @@ async fn fail_each_call(part: usize) {
         for verdict in ["is corrupt", "quarantined", "panicked"] {
             assert!(!log.contains(verdict), "{log}");
         }
-        cluster.start(1).await;
-        cluster.unseal(1).await;
+        cluster.start_unsealed(1).await;
         for path in SECRETS {
             assert_eq!(cluster.root(1).get(path).await.status, 200, "{path} {case}");
         }
@@ -75,8 +74,7 @@ async fn after_a_power_cut() -> Cluster {
     let body = json!({ "data": { "a": "b" } });
     cluster.root(1).post(SECRETS[0], body.clone()).await.expect(200);
     cluster.node(1).stop();
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    cluster.start_unsealed(1).await;
     let files =
         fs::read_dir(cluster.node(1).data.join("log")).unwrap().map(|file| file.unwrap().path());
     let wal = files.filter(|file| file.extension().is_some_and(|it| it == "log")).max();

@@ -1,12 +1,11 @@
 //! `holdfast operator migrate-data` on data directories of format 0; see `tests/releases/format-0`.
 
-use holdfast_tests::{Cluster, Keys, Member, Settings, binary, eventually};
+use holdfast_tests::{Cluster, Keys, Member, Settings, binary, eventually, start_with_input};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 
 /// Fields of responses that depend on the time or the version, and constants of built-in mounts.
 const MAY_DIFFER: [&str; 9] = [
@@ -59,19 +58,10 @@ fn one_node(archive: &str) -> (Cluster, Value) {
 }
 
 fn run(dir: &Path, shares: &[String], flags: &[&str]) -> Output {
-    let mut process = Command::new(binary())
-        .args(["operator", "migrate-data", "-", "--data-dir"])
-        .arg(dir)
-        .args(flags)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the command starts");
-    let mut stdin = process.stdin.take().expect("a pipe");
-    let _may_fail_before_reading = writeln!(stdin, "{}", shares.join("\r\n"));
-    drop(stdin);
-    process.wait_with_output().expect("the command ends")
+    let mut command = Command::new(binary());
+    command.args(["operator", "migrate-data", "-", "--data-dir"]).arg(dir).args(flags);
+    let input = shares.join("\r\n") + "\n";
+    start_with_input(&mut command, &input).wait_with_output().expect("the command ends")
 }
 
 /// Migrates with other shares than those that unseal afterwards. Returns the report.
@@ -151,11 +141,6 @@ async fn assert_same_answers(cluster: &Cluster, id: usize, known: &Value) {
     assert!(differences.is_empty(), "{differences:#?}");
 }
 
-async fn start_and_unseal(cluster: &mut Cluster, id: usize) {
-    cluster.start(id).await;
-    cluster.unseal(id).await;
-}
-
 #[tokio::test]
 async fn migrated_node_answers_as_before() {
     for archive in ["killed", "opened-by-1ebc6f6b"] {
@@ -174,7 +159,7 @@ async fn migrated_node_answers_as_before() {
             assert!(!secrets.iter().any(is_found), "{}", name.display());
         }
         fs::remove_dir_all(text(&report["old_files"])).unwrap();
-        start_and_unseal(&mut cluster, 1).await;
+        cluster.start_unsealed(1).await;
         assert_same_answers(&cluster, 1, &known).await;
 
         // Two secrets in each mount have the same path after normalization.
@@ -191,7 +176,7 @@ async fn migrated_node_answers_as_before() {
 async fn migrated_data_can_be_changed_and_survives_a_restart() {
     let (mut cluster, known) = one_node("killed");
     migrate(&cluster, 1);
-    start_and_unseal(&mut cluster, 1).await;
+    cluster.start_unsealed(1).await;
     let (root, http) = (cluster.root(1), cluster.http(1));
     let token = |name: &str| http.with_token(text(&known["tokens"][name]));
     for status in [200, 200, 403] {
@@ -216,7 +201,7 @@ async fn migrated_data_can_be_changed_and_survives_a_restart() {
     root.delete("sys/mounts/late").await.expect(204);
 
     cluster.node(1).kill();
-    start_and_unseal(&mut cluster, 1).await;
+    cluster.start_unsealed(1).await;
     let (root, http) = (cluster.root(1), cluster.http(1));
     let latest = root.get("secret/data/app/db").await.expect(200);
     assert_eq!(latest.body["data"]["metadata"]["version"], 7);
@@ -247,7 +232,7 @@ async fn migration_that_is_killed_at_any_step_is_completed_by_the_next() {
         migrate(&cluster, 1);
         assert!(files(&data.join("format-0")) == before, "step {step}");
         assert!(!data.join("migration.tmp").exists());
-        start_and_unseal(&mut cluster, 1).await;
+        cluster.start_unsealed(1).await;
         assert_same_answers(&cluster, 1, &known).await;
     }
 }
@@ -300,13 +285,13 @@ async fn migrated_cluster_has_every_acknowledged_write() {
         let known = unpack(&mut cluster, &["cluster-1", "cluster-2", "cluster-3"], "cluster.json");
         for id in [3, first] {
             migrate(&cluster, id);
-            start_and_unseal(&mut cluster, id).await;
+            cluster.start_unsealed(id).await;
         }
         assert_same_answers(&cluster, 3, &known).await;
         cluster.root(3).post("kv/new", json!({ "a": 1 })).await.expect(204);
 
         migrate(&cluster, last);
-        start_and_unseal(&mut cluster, last).await;
+        cluster.start_unsealed(last).await;
         assert_same_answers(&cluster, last, &known).await;
         cluster.node(first).kill();
         let root = cluster.root(last);

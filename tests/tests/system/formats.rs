@@ -36,8 +36,7 @@ async fn open(fixture: &Path, known: &Known) -> Cluster {
         threshold: known.shares.len(),
         root_token: known.root_token.clone(),
     };
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    cluster.start_unsealed(1).await;
     cluster
 }
 

@@ -67,8 +67,7 @@ async fn health_and_seal_status_report_node_state() {
     let status = seal.status(SealStatusRequest {}).await.expect("an answer");
     assert!(!status.into_inner().sealed);
 
-    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    cluster.root(1).post("sys/audit/file", device).await.expect(204);
+    cluster.root(1).enable_audit("audit.log").await;
     cluster.root(1).get("sys/mounts").await.expect(200);
     let file = cluster.nodes[0].data.join("audit/audit.log");
     std::fs::remove_file(&file).unwrap();
@@ -129,8 +128,7 @@ async fn grpc_and_http_share_data_and_access_rules() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
     let mut kv = KvV2Client::with_origin(channel(), origin(&cluster, 1));
-    let body = json!({ "data": { "from": "http" } });
-    root.post("secret/data/shared", body).await.expect(200);
+    root.put_secret("shared", json!({ "from": "http" })).await;
     let read = kv.get(with_token(&cluster.keys.root_token, get("shared", None))).await;
     let text = read.expect("get").into_inner().data_json.expect("a secret");
     let read: Value = serde_json::from_str(&text).expect("JSON");

@@ -2,7 +2,7 @@
 
 use crate::members::Machine;
 use holdfast_tests::{Cluster, Http, binary, until};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::process::{Command, Output};
 use std::time::Duration;
 
@@ -29,17 +29,11 @@ fn errors(done: &Output) -> String {
     String::from_utf8_lossy(&done.stderr).into_owned()
 }
 
-async fn write(root: &Http, path: &str, body: Json) -> Json {
-    let answer = root.post(path, body).await;
-    assert!(answer.status.is_success(), "{path}: {}", answer.text);
-    answer.body
-}
-
 #[tokio::test]
 async fn refused_command_names_one_cause() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    let made = write(&root, "auth/token/create", json!({ "policies": ["default"] })).await;
+    let made = root.write("auth/token/create", json!({ "policies": ["default"] })).await;
     let token = made["auth"]["client_token"].as_str().expect("a token");
     let denied = |token: &str, cause: &str| {
         let text = errors(&run(&cluster, token, &["kv", "get", "secret/app"]));
@@ -48,27 +42,27 @@ async fn refused_command_names_one_cause() {
     };
     denied("", "You are not logged in: `holdfast login`.");
     denied(token, "your policies do not allow this");
-    write(&root, "auth/token/revoke", json!({ "token": token })).await;
+    root.write("auth/token/revoke", json!({ "token": token })).await;
     denied(token, "Your token has expired or was revoked");
     let missing = |args: &[&str], text: &str| {
         let shown = errors(&run(&cluster, &cluster.keys.root_token, args));
         assert!(shown.contains(text), "{shown}");
     };
     missing(&["kv", "get", "secret/app/nope"], "no secret at secret/app/nope");
-    write(&root, "secret/data/app/db", json!({ "data": { "a": 1 } })).await;
+    root.write("secret/data/app/db", json!({ "data": { "a": 1 } })).await;
     let version = ["kv", "get", "--version", "7", "secret/app/db"];
     missing(&version, "secret/app/db, or it has no version 7");
     let mistyped = ["kv", "get", "--namespace", "tema", "secret/app/db"];
     missing(&mistyped, "Check the namespace tema");
-    write(&root, "sys/namespaces/tema", json!({})).await;
+    root.write("sys/namespaces/tema", json!({})).await;
     missing(&mistyped, "holdfast secrets enable");
     missing(&["kv", "get", "nowhere/app"], "holdfast secrets enable");
     let user = ["write", "auth/userpass/users/a", "password=b"];
     missing(&user, "holdfast auth enable userpass");
     let method = json!({ "type": "kubernetes" });
-    write(&root, "sys/auth/kubernetes", method).await;
+    root.write("sys/auth/kubernetes", method).await;
     let config = json!({ "kubernetes_host": "https://a.invalid", "disable_local_ca_jwt": true });
-    write(&root, "auth/kubernetes/config", config).await;
+    root.write("auth/kubernetes/config", config).await;
     let pod = ["write", "auth/kubernetes/login", "role=a", "jwt=b"];
     missing(&pod, "The login was refused");
     let login = errors(&run(&cluster, "", &["login", token]));
@@ -146,7 +140,7 @@ async fn administrator_enrolls_user_who_cannot_log_in() {
         ("identity/mfa/method/totp", method),
         ("identity/mfa/login-enforcement/people", rule),
     ] {
-        write(&root, path, body).await;
+        root.write(path, body).await;
     }
     let login = ["login", "--method", "userpass", "alice", "password=correct"];
     let needed = errors(&run(&cluster, "", &login));
@@ -174,9 +168,9 @@ async fn administrator_enrolls_user_who_cannot_log_in() {
 async fn alice(root: &Http) -> String {
     let password = json!({ "password": "correct" });
     let method = json!({ "type": "userpass" });
-    write(root, "sys/auth/userpass", method).await;
-    write(root, "auth/userpass/users/alice", password.clone()).await;
-    let login = write(root, "auth/userpass/login/alice", password).await;
+    root.write("sys/auth/userpass", method).await;
+    root.write("auth/userpass/users/alice", password.clone()).await;
+    let login = root.write("auth/userpass/login/alice", password).await;
     login["auth"]["entity_id"].as_str().expect("an id").to_owned()
 }
 
@@ -192,7 +186,7 @@ async fn ambiguous_name_of_leaked_entity_is_refused() {
     let plan = shown(&revoke("alice"));
     let found = "Login names: alice\nTokens to revoke: 1\n";
     assert!(plan.contains(found), "{plan}");
-    let named = write(&root, "identity/entity/name/alice", json!({})).await;
+    let named = root.write("identity/entity/name/alice", json!({})).await;
     let named = named["data"]["id"].as_str().expect("an id");
     let text = errors(&revoke("alice"));
     assert!(text.contains(&user) && text.contains(named), "{text}");

@@ -1,17 +1,13 @@
 //! Keys of PKI and transit in a hardware security module (`SoftHSM`), through the command line. OpenSSL checks what they sign.
 
 use crate::auto_unseal::{hardware_module, write_secret};
-use holdfast_tests::{Cluster, are_installed, binary};
+use holdfast_tests::{Cluster, are_installed};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::{Command, Output};
 
 fn holdfast(cluster: &Cluster, node: usize, args: &[&str]) -> Output {
-    let mut command = Command::new(binary());
-    command.args(args).arg("--json");
-    command.env("HOLDFAST_ADDR", &cluster.nodes[node - 1].api);
-    command.env("HOLDFAST_TOKEN", &cluster.keys.root_token);
-    command.output().expect("holdfast")
+    cluster.cli(node).args(args).arg("--json").output().expect("holdfast")
 }
 
 /// Runs a command that must succeed. Returns the data of its output.
@@ -45,8 +41,7 @@ pub(crate) fn add_module(cluster: &mut Cluster, ids: &[usize]) {
     let settings = cluster.dir().join("hsm/softhsm2.conf");
     for id in ids {
         let node = cluster.node(*id);
-        let text = std::fs::read_to_string(&node.config).expect("a configuration");
-        std::fs::write(&node.config, format!("{text}\n{section}")).expect("a configuration");
+        node.configure(&section);
         node.variables = vec![("SOFTHSM2_CONF".into(), settings.clone().into())];
     }
 }

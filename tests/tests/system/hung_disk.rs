@@ -18,8 +18,7 @@ async fn leader_that_cannot_read_reports_it_and_is_replaced() {
     cluster.node(1).variables = shim.variables();
     // A restart moves the rows into a file and empties the caches.
     cluster.node(1).stop();
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    cluster.start_unsealed(1).await;
     eventually("node 1 to lead", || async {
         healthy.post("sys/step-down", json!({ "node_id": 1 })).await;
         sick.get("sys/health").await.status == 200

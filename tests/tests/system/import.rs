@@ -1,9 +1,8 @@
 //! `holdfast import`: secrets of other systems are copied and compared.
 
-use holdfast_tests::{Cluster, Process, binary, client_program, free_port, until};
+use holdfast_tests::{Cluster, Process, client_program, free_port, printed, run_with_input, until};
 use rcgen::{KeyPair, PKCS_RSA_SHA256};
 use serde_json::{Value as Json, json};
-use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -11,22 +10,10 @@ use tokio::net::TcpListener;
 
 /// Runs an import, checks its exit code and that it prints no secret, and returns its summary.
 fn import(target: &Cluster, args: &[&str], env: &[(&str, &str)], stdin: &str, code: i32) -> Json {
-    let mut child = Command::new(binary())
-        .args(["import", "--json"])
-        .args(args)
-        .env("HOLDFAST_ADDR", &target.nodes[0].api)
-        .env("HOLDFAST_TOKEN", &target.keys.root_token)
-        .envs(env.iter().copied())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("holdfast");
-    let mut input = child.stdin.take().expect("standard input");
-    input.write_all(stdin.as_bytes()).expect("standard input");
-    drop(input);
-    let done = child.wait_with_output().expect("holdfast");
-    let text = String::from_utf8([done.stdout.as_slice(), &done.stderr].concat()).expect("text");
+    let mut command = target.cli(1);
+    command.args(["import", "--json"]).args(args).envs(env.iter().copied());
+    let done = run_with_input(&mut command, stdin.as_bytes());
+    let text = printed(&done);
     assert_eq!(done.status.code(), Some(code), "{args:?}: {text}");
     assert!(!text.contains("canary"), "{text}");
     serde_json::from_slice(&done.stdout).expect("JSON")
@@ -43,13 +30,11 @@ async fn vault_secrets_are_copied_with_versions() {
     let (source, target) = (Cluster::ready(1).await, Cluster::ready(1).await);
     let (old, new) = (source.root(1), target.root(1));
     for version in 1..=12 {
-        let secret = json!({ "data": { "n": version, "password": "canary" } });
-        old.post("secret/data/app/db", secret).await.expect(200);
+        old.put_secret("app/db", json!({ "n": version, "password": "canary" })).await;
     }
     let settings = json!({ "max_versions": 12, "custom_metadata": { "owner": "web" } });
     old.post("secret/metadata/app/db", settings).await.expect(204);
-    let secret = json!({ "data": { "password": "canary" } });
-    old.post("secret/data/top", secret).await.expect(200);
+    old.put_secret("top", json!({ "password": "canary" })).await;
 
     let env = [("VAULT_TOKEN", source.keys.root_token.as_str())];
     let from = &source.nodes[0].api;
@@ -69,8 +54,7 @@ async fn vault_secrets_are_copied_with_versions() {
         assert_eq!(copy.body["data"]["data"]["n"], json!(version));
     }
 
-    let other = json!({ "data": { "password": "another canary" } });
-    new.post("secret/data/old/top", other).await.expect(200);
+    new.put_secret("old/top", json!({ "password": "another canary" })).await;
     let refused = import(&target, &args, &env, "", 1);
     assert_eq!(refused["different"], json!(["secret/old/top"]));
     let replaced = import(&target, &[&args[..], &["--overwrite"]].concat(), &env, "", 4);
@@ -159,7 +143,7 @@ async fn binary_values_are_marked_until_they_are_replaced() {
 async fn files_are_imported_into_both_kv_versions() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    root.post("sys/mounts/kv", json!({ "type": "kv" })).await.expect(204);
+    root.mount("kv").await;
     let env = "A=canary\nB='x y'\n";
     let secret = json!({
         "kind": "Secret", "metadata": { "name": "db", "namespace": "prod" }, "data": { "password": "Y2FuYXJ5" }
@@ -342,14 +326,8 @@ async fn secrets_of_google_and_azure_are_imported() {
         (&["azure", &url, "app-", "--to", "secret/azure"], json!({ "value": "canary" })),
     ] {
         let limited = [args, &["--max-size", "0"]].concat();
-        let done = Command::new(binary())
-            .arg("import")
-            .args(&limited)
-            .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
-            .env("HOLDFAST_TOKEN", &cluster.keys.root_token)
-            .envs(env)
-            .output()
-            .expect("holdfast");
+        let done =
+            cluster.cli(1).arg("import").args(&limited).envs(env).output().expect("holdfast");
         let text = String::from_utf8_lossy(&done.stderr).into_owned();
         assert!(text.contains("--max-size") && !done.status.success(), "{text}");
         assert_eq!(counts(&import(&cluster, args, &env, "", 0)), (2, 0, 0));

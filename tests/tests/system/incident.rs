@@ -1,29 +1,17 @@
 //! The answer to a leaked token, with the client program: revoke it, and report what it did.
 
-use holdfast_tests::{Cluster, Http, binary, eventually};
+use holdfast_tests::{Cluster, Http, eventually};
 use serde_json::{Value as Json, json};
-use std::process::{Command, Output};
-
-fn incident(cluster: &Cluster, args: &[&str]) -> Output {
-    Command::new(binary())
-        .arg("incident")
-        .args(args)
-        .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
-        .env("HOLDFAST_TOKEN", &cluster.keys.root_token)
-        .output()
-        .expect("holdfast incident")
-}
 
 fn revoke(cluster: &Cluster, accessor: &str) -> Json {
-    let done = incident(cluster, &["revoke", "--accessor", accessor, "--yes", "--json"]);
+    let done = cluster.run(&["incident", "revoke", "--accessor", accessor, "--yes", "--json"]);
     assert!(done.status.success(), "{done:?}");
     serde_json::from_slice(&done.stdout).expect("a JSON object")
 }
 
 /// A token that may read everything.
 async fn leaked_token(root: &Http) -> (String, String) {
-    let policy = json!({ "policy": "path \"*\" { policy = \"read\" }" });
-    root.post("sys/policies/acl/all", policy).await.expect(204);
+    root.write_policy("all", "path \"*\" { policy = \"read\" }").await;
     let request = json!({ "policies": ["all"] });
     let made = root.post("auth/token/create", request).await.expect(200);
     let text = |name: &str| made.body["auth"][name].as_str().expect("a text").to_owned();
@@ -34,8 +22,7 @@ async fn leaked_token(root: &Http) -> (String, String) {
 async fn leaked_token_is_revoked_and_its_requests_reported() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    root.post("sys/audit/file", device).await.expect(204);
+    root.enable_audit("audit.log").await;
     let secret = json!({ "data": { "password": "canary" } });
     root.post("secret/data/app", secret.clone()).await.expect(200);
     let (token, accessor) = leaked_token(&root).await;
@@ -48,8 +35,7 @@ async fn leaked_token_is_revoked_and_its_requests_reported() {
     thief.get("secret/data/app").await.expect(403);
     root.post("secret/data/app", secret).await.expect(200);
     assert_eq!(revoke(&cluster, &accessor)["by_hand"], done["by_hand"]);
-    let rotated = json!({ "data": { "password": "new" } });
-    root.post("secret/data/app", rotated).await.expect(200);
+    root.put_secret("app", json!({ "password": "new" })).await;
     assert_eq!(revoke(&cluster, &accessor)["by_hand"], json!([]));
 
     eventually("a checkpoint", || async {
@@ -59,7 +45,7 @@ async fn leaked_token_is_revoked_and_its_requests_reported() {
     .await;
     let log = cluster.nodes[0].data.join("audit/audit.log");
     let log = log.to_str().expect("a path");
-    let report = incident(&cluster, &["report", "--accessor", &accessor, log]);
+    let report = cluster.run(&["incident", "report", "--accessor", &accessor, log]);
     assert!(report.status.success(), "{report:?}");
     let text = String::from_utf8(report.stdout).expect("a text");
     let read = |line: &&str| line.contains("secret/data/app  127.0.0.1  ok");
@@ -69,17 +55,17 @@ async fn leaked_token_is_revoked_and_its_requests_reported() {
     root.post("sys/namespaces/team", json!({})).await;
     let entity = json!({ "name": "ci" });
     root.post("team/identity/entity", entity).await.expect(200);
-    let args = ["report", "--namespace", "team", "--entity", "ci", log];
-    let report = incident(&cluster, &args);
+    let args = ["incident", "report", "--namespace", "team", "--entity", "ci", log];
+    let report = cluster.run(&args);
     assert!(report.status.success(), "{report:?}");
 
-    let key = incident(&cluster, &["key"]).stdout;
+    let key = cluster.run(&["incident", "key"]).stdout;
     let key = String::from_utf8(key).expect("a text");
     let path = cluster.dir().join("report.txt");
     let file = path.to_str().expect("a path");
     let verify = |text: &str| {
         std::fs::write(&path, text).expect("a file");
-        let done = incident(&cluster, &["verify", file, "--key", key.trim()]);
+        let done = cluster.run(&["incident", "verify", file, "--key", key.trim()]);
         done.status.success()
     };
     assert!(verify(&text));
@@ -90,23 +76,23 @@ async fn leaked_token_is_revoked_and_its_requests_reported() {
 async fn incident_with_an_incomplete_plan_stays_open() {
     let mut cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    root.post("secret/data/app", json!({ "data": { "k": 1 } })).await.expect(200);
+    root.put_secret("app", json!({ "k": 1 })).await;
     let (_, filtered) = leaked_token(&root).await;
     for (since, code) in [("2999-01-01T00:00:00Z", 1), ("1h", 0)] {
-        let done =
-            incident(&cluster, &["revoke", "--accessor", &filtered, "--yes", "--since", since]);
+        let args = ["incident", "revoke", "--accessor", &filtered, "--yes", "--since", since];
+        let done = cluster.run(&args);
         assert_eq!(done.status.code(), Some(code), "{done:?}");
     }
     root.get(&format!("sys/incident/open/{filtered}")).await.expect(200);
 
     let (token, accessor) = leaked_token(&root).await;
     let policy = "path \"*\" { policy = \"sudo\" } path \"secret/*\" { policy = \"deny\" }";
-    root.post("sys/policies/acl/responder", json!({ "policy": policy })).await.expect(204);
+    root.write_policy("responder", policy).await;
     let made = root.post("auth/token/create", json!({ "policies": ["responder"] })).await;
     cluster.keys.root_token = made.body["auth"]["client_token"].as_str().unwrap().to_owned();
     // The last run has only the stored plan.
     for (flag, code) in [("--dry-run", 0), ("--yes", 4), ("--yes", 4)] {
-        let done = incident(&cluster, &["revoke", "--accessor", &accessor, "--json", flag]);
+        let done = cluster.run(&["incident", "revoke", "--accessor", &accessor, "--json", flag]);
         assert_eq!(done.status.code(), Some(code), "{done:?}");
         let shown: Json = serde_json::from_slice(&done.stdout).unwrap();
         assert_eq!(shown["complete"], false, "{shown}");

@@ -2,7 +2,7 @@
 //! with the rights that its manifest gives it.
 
 use crate::envoy::over_socket;
-use crate::members::{Machine, initialize};
+use crate::members::Machine;
 use holdfast_proto::secrets_store::csi_driver_provider_client::CsiDriverProviderClient;
 use holdfast_proto::secrets_store::{MountRequest, MountResponse, VersionRequest};
 use holdfast_tests::{
@@ -72,8 +72,7 @@ impl Fixture {
     /// What `docs/guides/kubernetes.md` tells operators to do.
     async fn configure(&self) {
         let (root, kubernetes) = (&self.root, &self.kubernetes);
-        let body = json!({ "type": "kubernetes" });
-        root.post("sys/auth/kubernetes", body).await.expect(204);
+        root.enable_auth("kubernetes").await;
         let config = json!({
             "kubernetes_host": kubernetes.url(), "kubernetes_ca_cert": kubernetes.ca_pem,
             "token_reviewer_jwt": kubernetes.token("holdfast", "holdfast").await,
@@ -82,7 +81,7 @@ impl Fixture {
         let policy = r#"
             path "secret/data/app/*" { capabilities = ["read", "subscribe"] }
             path "sys/events/subscribe/kv*" { capabilities = ["read"] }"#;
-        root.post("sys/policies/acl/app", json!({ "policy": policy })).await.expect(204);
+        root.write_policy("app", policy).await;
         let role = json!({
             "bound_service_account_names": "app", "bound_service_account_namespaces": "default",
             "token_policies": "app", "token_ttl": "1h",
@@ -92,8 +91,7 @@ impl Fixture {
     }
 
     async fn write_secret(&self, password: &str) {
-        let body = json!({ "data": { "password": password, "port": 5432 } });
-        self.root.post("secret/data/app/db", body).await.expect(200);
+        self.root.put_secret("app/db", json!({ "password": password, "port": 5432 })).await;
     }
 
     /// Starts a component as its pod would.
@@ -418,8 +416,7 @@ async fn secrets_reach_kubernetes() {
 async fn node_starts_after_kubelet_made_its_files_group_writable() {
     let parent = tempfile::tempdir().expect("a temporary directory");
     let mut first = Machine::new(&parent, "node");
-    first.start(&[]);
-    let keys = initialize(&first).await;
+    let keys = first.found_cluster().await;
     let mut restarted = Machine::new(&parent, "node");
     restarted.address.clone_from(&first.address);
     drop(first);

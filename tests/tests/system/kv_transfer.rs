@@ -57,11 +57,7 @@ async fn folder_is_checked_before_any_secret_moves() {
         path "secret/*" { capabilities = ["create", "read", "update", "delete", "list"] }
         path "secret/data/app/private" { capabilities = ["deny"] }
         path "secret/metadata/app/private" { capabilities = ["deny"] }"#;
-    let policy = json!({ "policy": policy });
-    root.post("sys/policies/acl/dev", policy).await.expect(204);
-    let made =
-        root.post("auth/token/create", json!({ "policies": ["dev"] })).await.expect(200).body;
-    let dev = made["auth"]["client_token"].as_str().expect("a token");
+    let dev = &root.token_with_policy("dev", policy).await;
 
     let (_, errors) = run(&cluster, dev, "mv secret/app/ secret/new/", 2);
     assert!(errors.contains("refused: secret/app/private"), "{errors}");
@@ -115,8 +111,7 @@ async fn same_command_finishes_a_folder_after_the_node_was_killed() {
     let errors = std::fs::read_to_string(&log).expect("a log");
     assert!(errors.contains("same command again"), "{errors}");
 
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    cluster.start_unsealed(1).await;
     let root = cluster.root(1);
     eventually("the node to serve reads", || async {
         root.list("secret/metadata/new").await.status == 200

@@ -85,16 +85,14 @@ async fn cluster_for(example: &str) -> Cluster {
         })
         .await;
     }
-    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    cluster.root(1).post("sys/audit/file", device).await.expect(204);
+    cluster.root(1).enable_audit("audit.log").await;
     cluster
 }
 
 /// Creates a role whose logins and tokens are bound to [`CLIENT`]. Returns the body of a login.
 async fn bound_role(cluster: &Cluster) -> Json {
     let (root, cidr) = (cluster.root(1), format!("{CLIENT}/32"));
-    let method = json!({ "type": "approle" });
-    root.post("sys/auth/approle", method).await.expect(204);
+    root.enable_auth("approle").await;
     let role =
         json!({ "role_id": "app", "secret_id_bound_cidrs": cidr, "token_bound_cidrs": cidr });
     root.post("auth/approle/role/app", role).await.expect(204);
@@ -180,8 +178,7 @@ async fn check_grpc_and_events(cluster: &Cluster, url: &str) {
         Client::builder().addr(url).ca_cert(ca).token(Token::new(token)).build().expect("a client");
     let mut watch = sdk.watch("secret/");
     watch.connect().await.expect("a subscription");
-    let secret = json!({ "data": { "a": "b" } });
-    cluster.root(1).post("secret/data/a", secret).await.expect(200);
+    cluster.root(1).put_secret("a", json!({ "a": "b" })).await;
     let event = timeout(STEP_TIME, watch.next()).await;
     assert!(matches!(event, Ok(Ok(Event::Changed(_)))), "{event:?}");
     let addresses = audited_addresses(cluster, "sys/events/subscribe");
@@ -213,9 +210,7 @@ async fn check_partial_restore(cluster: &Cluster, url: &str) {
     let policy = r#"path "sys/storage/*" { policy = "sudo" }
         path "secret/*" { capabilities = ["read", "update", "list", "scan"] }
         path "secret/data/app/b" { policy = "read" }"#;
-    root.post("sys/policies/acl/p", json!({ "policy": policy })).await.expect(204);
-    let created = root.post("auth/token/create", json!({ "policies": ["p"] })).await;
-    let token = created.body["auth"]["client_token"].as_str().expect("a token");
+    let token = &root.token_with_policy("p", policy).await;
     let ca = cluster.dir().join("cli-ca.pem");
     fs::write(&ca, cluster.api_ca.as_ref().expect("a CA")).expect("a file");
     let write_and_run = async |value: &str, args: &[&str]| {

@@ -1,15 +1,14 @@
 //! Follows `docs/operations/lockouts.md` and the runbook of a failed audit device.
 
 use crate::cluster_settings::{await_output, run};
-use crate::members::{Machine, initialize};
+use crate::members::Machine;
 use serde_json::json;
 
 #[tokio::test]
 async fn proxy_rules_need_confirmation_and_a_shell_undoes_them() {
     let parent = tempfile::tempdir().unwrap();
     let mut one = Machine::new(&parent, "one");
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     let tcp =
         "--proxy-protocol-authorized-addrs 127.0.0.50 --proxy-protocol-behavior deny_unauthorized";
     let http = "--x-forwarded-for-authorized-addrs 127.0.0.50 --x-forwarded-for-reject-not-present true --x-forwarded-for-reject-not-authorized true";
@@ -37,8 +36,7 @@ async fn proxy_rules_need_confirmation_and_a_shell_undoes_them() {
 async fn key_holders_replace_a_failed_audit_device() {
     let parent = tempfile::tempdir().unwrap();
     let mut one = Machine::new(&parent, "one");
-    one.start(&[]);
-    let mut keys = initialize(&one).await;
+    let mut keys = one.found_cluster().await;
     run(&one, &keys, "audit enable file file_path=old.log");
     let root = one.http().with_token(&keys.root);
     root.post("auth/token/revoke-self", json!({})).await.expect(204);

@@ -1,7 +1,8 @@
 //! A cluster that grows from one machine by invitations, without prepared files. Certificates renew while it runs.
 
-use holdfast_tests::{Http, Process, binary, eventually, free_port, until};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use crate::cert::new_ca;
+use holdfast_tests::{Http, Process, binary, eventually, files_containing, free_port, until};
+use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -52,6 +53,18 @@ impl Machine {
         let log = OpenOptions::new().create(true).append(true).open(log);
         let child = self.command(args).stdin(Stdio::null()).stderr(log.unwrap()).spawn();
         self.process = Some(Process(child.unwrap()));
+    }
+
+    /// Starts it as the first node of a new cluster, which is then initialized and unsealed.
+    pub(crate) async fn found_cluster(&mut self) -> Keys {
+        self.start(&[]);
+        initialize(self).await
+    }
+
+    /// Starts it with an invitation from the only node, and waits until both have a vote.
+    pub(crate) async fn join(&mut self, first: &Self, keys: &Keys) {
+        self.start(&invite(first, keys, &["cluster", "invite"]));
+        await_voters(first, keys, &[self]).await;
     }
 
     pub(crate) fn kill(&mut self) {
@@ -131,11 +144,7 @@ pub(crate) async fn initialize(first: &Machine) -> Keys {
     let keys = Keys { share: text(&made["keys"][0]), root: text(&made["root_token"]) };
     first.unseal(&keys.share).await;
     let ca_key = first.dir.join("ca.key");
-    eventually("the authority's key to leave the disk", || {
-        let gone = !ca_key.exists();
-        async move { gone }
-    })
-    .await;
+    eventually("the authority's key to leave the disk", async || !ca_key.exists()).await;
     keys
 }
 
@@ -184,26 +193,12 @@ pub(crate) async fn await_voters(via: &Machine, keys: &Keys, machines: &[&Machin
 
 pub(crate) async fn await_write(machine: &Machine, keys: &Keys) {
     let http = machine.http().with_token(&keys.root);
-    eventually("a write", || {
-        let http = http.clone();
-        async move {
-            let body = Some(json!({ "b": 1 }));
-            let answer = http.try_send("POST", "cubbyhole/a", body).await;
-            answer.is_ok_and(|answer| answer.status == 204)
-        }
+    eventually("a write", async || {
+        let body = Some(json!({ "b": 1 }));
+        let answer = http.try_send("POST", "cubbyhole/a", body).await;
+        answer.is_ok_and(|answer| answer.status == 204)
     })
     .await;
-}
-
-fn contains(dir: &Path, secret: &[u8]) -> bool {
-    let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    entries.into_iter().any(|path| {
-        if path.is_dir() {
-            return contains(&path, secret);
-        }
-        let bytes = std::fs::read(&path).unwrap_or_default();
-        bytes.windows(secret.len()).any(|window| window == secret)
-    })
 }
 
 /// The node id in a machine's configuration.
@@ -217,11 +212,7 @@ fn node_id(machine: &Machine) -> String {
 async fn join_with_a_crash(machine: &mut Machine, flags: &[String]) {
     machine.start(flags);
     let began = machine.dir.join("joining.json");
-    eventually("the machine to begin joining", || {
-        let began = began.exists();
-        async move { began }
-    })
-    .await;
+    eventually("the machine to begin joining", async || began.exists()).await;
     machine.kill();
     machine.start(flags);
 }
@@ -239,7 +230,8 @@ async fn cluster_grows_from_one_machine() {
     .await;
     let keys = initialize(&one).await;
     let secret = key.lines().nth(1).unwrap();
-    assert!(!contains(&one.dir, secret.as_bytes()), "the key is still on the disk");
+    let holders = files_containing(&one.dir, secret.as_bytes());
+    assert!(holders.is_empty(), "the key is still on the disk");
 
     let used = invite(&one, &keys, &["cluster", "invite"]);
     join_with_a_crash(&mut two, &used).await;
@@ -275,8 +267,7 @@ async fn replacement_of_a_permanent_non_voter_gets_no_vote() {
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two, mut three] =
         ["one", "two", "three"].map(|name| Machine::new(&parent, name));
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     let http = one.http().with_token(&keys.root);
     let members = || async {
         let answer = http.get("sys/storage/raft/configuration").await;
@@ -303,10 +294,8 @@ async fn replacement_of_a_permanent_non_voter_gets_no_vote() {
 async fn certificates_are_renewed_while_nodes_run() {
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
-    one.start(&[]);
-    let keys = initialize(&one).await;
-    two.start(&invite(&one, &keys, &["cluster", "invite"]));
-    await_voters(&one, &keys, &[&two]).await;
+    let keys = one.found_cluster().await;
+    two.join(&one, &keys).await;
     for machine in [&mut one, &mut two] {
         machine.kill();
         machine.configure("\"800d\"", "\"12s\"");
@@ -367,10 +356,8 @@ async fn copied_certificate_is_refused_while_the_node_runs() {
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two, mut three] =
         ["one", "two", "three"].map(|name| Machine::new(&parent, name));
-    one.start(&[]);
-    let keys = initialize(&one).await;
-    two.start(&invite(&one, &keys, &["cluster", "invite"]));
-    await_voters(&one, &keys, &[&two]).await;
+    let keys = one.found_cluster().await;
+    two.join(&one, &keys).await;
     let mut copy = copy_of(&two, &parent);
     copy.start(&[]);
     let http = one.http().with_token(&keys.root);
@@ -390,11 +377,7 @@ async fn copied_certificate_is_refused_while_the_node_runs() {
     three.address = format!("nowhere.invalid:{port}");
     three.start(&invite(&one, &keys, &["cluster", "invite"]));
     let (config, joining) = (three.dir.join("holdfast.toml"), three.dir.join("joining.json"));
-    eventually("the machine to have an identity", || {
-        let has = config.exists();
-        async move { has }
-    })
-    .await;
+    eventually("the machine to have an identity", async || config.exists()).await;
     three.kill();
     let mut text: Value = serde_json::from_slice(&std::fs::read(&joining).unwrap()).unwrap();
     let token = text["token"].as_str().unwrap().to_owned();
@@ -414,10 +397,8 @@ async fn copied_certificate_is_refused_while_the_node_runs() {
 async fn joined_and_removed_node_says_what_is_next() {
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
-    one.start(&[]);
-    let keys = initialize(&one).await;
-    two.start(&invite(&one, &keys, &["cluster", "invite"]));
-    await_voters(&one, &keys, &[&two]).await;
+    let keys = one.found_cluster().await;
+    two.join(&one, &keys).await;
     eventually("the next step", || {
         let is_named = two.log().contains("joined; next: `holdfast operator unseal`");
         async move { is_named }
@@ -470,14 +451,12 @@ async fn new_node_inherits_changed_settings_and_check_reports_a_difference() {
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
     let (lan, wan) =
         ("timing = \"lan\"", "timing = \"wan\"\nhome_region = \"north\"\nread_leases = true");
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     one.kill();
     one.configure(lan, wan);
     one.start(&[]);
     one.unseal(&keys.share).await;
-    two.start(&invite(&one, &keys, &["cluster", "invite"]));
-    await_voters(&one, &keys, &[&two]).await;
+    two.join(&one, &keys).await;
     two.unseal(&keys.share).await;
     let report = || {
         let output = holdfast(&one, &keys, &["operator", "check", "--json"]);
@@ -510,8 +489,7 @@ async fn root_does_not_touch_node_of_another_user() {
     }
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     let refused = |machine: &Machine, flags: &[String]| {
         let output = machine.command(flags).output().unwrap();
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -538,8 +516,7 @@ async fn root_does_not_touch_node_of_another_user() {
 async fn later_start_changes_region_and_refuses_other_address() {
     let parent = tempfile::tempdir().unwrap();
     let mut node = Machine::new(&parent, "node");
-    node.start(&[]);
-    let keys = initialize(&node).await;
+    let keys = node.found_cluster().await;
     node.kill();
     let own = std::mem::replace(&mut node.address, "127.0.0.1:9".to_owned());
     let refused = node.command(&[]).output().unwrap();
@@ -556,14 +533,11 @@ async fn later_start_changes_region_and_refuses_other_address() {
 async fn machine_joins_through_node_with_own_certificate() {
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     let invitation = invite(&one, &keys, &["cluster", "invite"]);
     one.kill();
 
-    let mut params = CertificateParams::new(Vec::new()).unwrap();
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let company = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let company = new_ca();
     let key = KeyPair::generate().unwrap();
     let params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
     let certificate = params.signed_by(&key, &company).unwrap();
@@ -638,11 +612,8 @@ async fn nodes_with_the_same_flags_form_a_cluster() {
     one.kill();
     std::fs::remove_dir_all(&one.dir).unwrap();
     one.start(&flags_one);
-    eventually("the first node to wait", || {
-        let waits = one.log().contains("Waiting for an invitation");
-        async move { waits }
-    })
-    .await;
+    eventually("the first node to wait", async || one.log().contains("Waiting for an invitation"))
+        .await;
     assert!(!one.dir.join("holdfast.toml").exists());
 }
 
@@ -650,8 +621,7 @@ async fn nodes_with_the_same_flags_form_a_cluster() {
 async fn node_waits_until_its_file_has_a_valid_invitation() {
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     let token = invite(&one, &keys, &["cluster", "invite"]).remove(3);
     let file = two.dir.with_added_extension("token");
     std::fs::write(&file, "none").unwrap();
@@ -672,14 +642,12 @@ async fn waiting_service_leaves_a_join_by_hand_alone() {
     let [mut one, mut service, mut by_hand] =
         ["one", "two", "two"].map(|name| Machine::new(&parent, name));
     by_hand.address.clone_from(&service.address);
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     let file = service.dir.with_added_extension("token");
     let flags = ["--join", &one.address, "--token-file", file.to_str().unwrap()];
     service.start(&flags.map(str::to_owned));
     service.await_log("Waiting for an invitation").await;
-    by_hand.start(&invite(&one, &keys, &["cluster", "invite"]));
-    await_voters(&one, &keys, &[&by_hand]).await;
+    by_hand.join(&one, &keys).await;
     let id = node_id(&by_hand);
     service.await_log("waiting for another process").await;
     by_hand.kill();

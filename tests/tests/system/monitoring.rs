@@ -177,11 +177,9 @@ async fn real_prometheus_reads_metrics_and_alerts() {
     let mut cluster = Cluster::ready_with_tls(3).await;
     let root = cluster.root(1);
     let policy = r#"path "sys/metrics" { capabilities = ["read"] }"#;
-    let policy = json!({ "policy": policy });
-    root.post("sys/policies/acl/metrics", policy).await.expect(204);
+    root.write_policy("metrics", policy).await;
     let token = json!({ "policies": ["metrics"], "no_default_policy": true });
-    let token = root.post("auth/token/create", token).await.expect(200);
-    let token = token.body["auth"]["client_token"].as_str().unwrap();
+    let token = &root.create_token(token).await;
     let prometheus = Prometheus::start(&cluster, token);
     until("all nodes to be scraped", Duration::from_secs(30), || async {
         let up = prometheus.values("up == 1", "instance").await;

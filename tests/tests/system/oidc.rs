@@ -85,7 +85,7 @@ async fn browser_login_works_with_a_real_provider() {
     let callback = format!("http://localhost:{port}/oidc/callback");
     let _provider = provider(&modules, issuer_port, &callback).await;
     let root = cluster.root(follower);
-    root.post("sys/auth/oidc", json!({ "type": "oidc" })).await.expect(204);
+    root.enable_auth("oidc").await;
     let config = json!({
         "oidc_discovery_url": format!("http://127.0.0.1:{issuer_port}"),
         "oidc_client_id": "holdfast", "oidc_client_secret": "a secret of the client",
@@ -136,7 +136,7 @@ async fn create_application(root: &Http, callback: &str) -> Json {
         ("identity/oidc/scope/email", json!({ "template": email })),
         ("identity/oidc/provider/default", json!({ "scopes_supported": "email" })),
     ] {
-        assert!(root.post(path, body).await.status.is_success(), "{path}");
+        root.write(path, body).await;
     }
     let password = json!({ "password": "a long password" });
     let login = root.post("auth/userpass/login/ann", password).await;
@@ -144,7 +144,7 @@ async fn create_application(root: &Http, callback: &str) -> Json {
     let entity = format!("identity/entity/id/{}", entity.as_str().expect("an id"));
     let named = json!({ "name": "ann", "metadata": { "email": "ann@example.com" } });
     root.post(&entity, named).await.expect(200);
-    root.get(client).await.expect(200).body["data"].clone()
+    root.data(client).await
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! The recipe for GitHub Actions, run as GitHub runs it. Holdfast itself signs the identity of the job in place of GitHub.
 
-use holdfast_tests::{Cluster, Http, Response, are_installed, client_program, must_succeed};
+use holdfast_tests::{Cluster, Http, are_installed, client_program, must_succeed};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -13,26 +13,19 @@ fn recipe(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../cluster-config/pipelines").join(name)
 }
 
-/// Some of these writes are answered with a warning, others with nothing.
-async fn write(root: &Http, path: &str, body: Value) -> Response {
-    let answer = root.post(path, body).await;
-    assert!(answer.status.is_success(), "{path}: {}", answer.text);
-    answer
-}
-
 /// An identity token that says what GitHub says about a job.
 async fn identity(root: &Http, claims: &Value) -> String {
     let role = json!({ "key": "ci", "client_id": AUDIENCE, "template": claims.to_string() });
-    write(root, "identity/oidc/role/ci", role).await;
+    root.write("identity/oidc/role/ci", role).await;
     // Only tokens of users have an identity.
     root.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
     let policy =
         json!({ "policy": r#"path "identity/oidc/token/ci" { capabilities = ["read"] }"# });
-    write(root, "sys/policies/acl/ci", policy).await;
+    root.write("sys/policies/acl/ci", policy).await;
     let user = json!({ "password": "pw", "token_policies": "ci" });
-    write(root, "auth/userpass/users/ci", user).await;
-    let login = write(root, "auth/userpass/login/ci", json!({ "password": "pw" })).await;
-    let user = root.with_token(login.body["auth"]["client_token"].as_str().expect("a token"));
+    root.write("auth/userpass/users/ci", user).await;
+    let login = root.write("auth/userpass/login/ci", json!({ "password": "pw" })).await;
+    let user = root.with_token(login["auth"]["client_token"].as_str().expect("a token"));
     let made = user.get("identity/oidc/token/ci").await.expect(200);
     made.body["data"]["token"].as_str().expect("a token").to_owned()
 }
@@ -60,18 +53,18 @@ async fn github(identity: String) -> String {
 /// A secret, and the role that `cluster-config/pipelines` has for it.
 async fn configure(root: &Http, address: &str) -> Value {
     let secret = json!({ "data": { "password": "canary" } });
-    write(root, "secret/data/app/deploy", secret).await;
+    root.write("secret/data/app/deploy", secret).await;
     let policy =
         json!({ "policy": r#"path "secret/data/app/deploy" { capabilities = ["read"] }"# });
-    write(root, "sys/policies/acl/deploy", policy).await;
+    root.write("sys/policies/acl/deploy", policy).await;
     let key = json!({ "allowed_client_ids": "*" });
-    write(root, "identity/oidc/key/ci", key).await;
-    write(root, "sys/auth/github", json!({ "type": "jwt" })).await;
+    root.write("identity/oidc/key/ci", key).await;
+    root.write("sys/auth/github", json!({ "type": "jwt" })).await;
     let keys = json!({ "jwks_url": format!("{address}/v1/identity/oidc/.well-known/keys") });
-    write(root, "auth/github/config", keys).await;
+    root.write("auth/github/config", keys).await;
     let role = std::fs::read(recipe("github-role.json")).expect("a role");
     let role: Value = serde_json::from_slice(&role).expect("JSON");
-    write(root, "auth/github/role/deploy", role.clone()).await;
+    root.write("auth/github/role/deploy", role.clone()).await;
     role
 }
 

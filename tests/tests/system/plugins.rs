@@ -1,7 +1,7 @@
 //! Tests of external database plugins, with the one in `plugins/database`. Its database is a
 //! directory with a file for each account.
 
-use holdfast_tests::{Cluster, Http, binary, client_program, eventually, must_succeed};
+use holdfast_tests::{Cluster, Http, client_program, eventually, must_succeed};
 use serde_json::{Value as Json, json};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -48,7 +48,7 @@ impl Setup {
         };
         setup.add_account("admin", ROOT_PASSWORD);
         let mount = json!({ "type": "database" });
-        setup.post("sys/mounts/db", mount).await;
+        setup.root().write("sys/mounts/db", mount).await;
         Some(setup)
     }
 
@@ -56,20 +56,9 @@ impl Setup {
         self.cluster.root(1)
     }
 
-    async fn post(&self, path: &str, body: Json) {
-        let response = self.root().post(path, body).await;
-        assert!(response.status.is_success(), "{path}: {}", response.text);
-    }
-
     /// Runs `holdfast plugin`.
     fn command(&self, line: &str) -> Output {
-        let mut command = Command::new(binary());
-        command
-            .arg("plugin")
-            .args(line.split_whitespace())
-            .env("HOLDFAST_ADDR", &self.cluster.nodes[0].api)
-            .env("HOLDFAST_TOKEN", &self.cluster.keys.root_token);
-        command.output().expect("the command runs")
+        self.cluster.cli(1).arg("plugin").args(line.split_whitespace()).output().expect("holdfast")
     }
 
     fn succeed(&self, line: &str) -> String {
@@ -98,7 +87,7 @@ impl Setup {
     async fn connect(&self, name: &str, flags: &str) {
         self.register(name, flags);
         let path = format!("db/config/{name}");
-        self.post(&path, self.settings(name)).await;
+        self.root().write(&path, self.settings(name)).await;
         self.role(name, name, "CREATE").await;
     }
 
@@ -107,7 +96,7 @@ impl Setup {
             "db_name": connection, "default_ttl": 600, "creation_statements": statement,
             "renew_statements": "RENEW",
         });
-        self.post(&format!("db/roles/{name}"), role).await;
+        self.root().write(&format!("db/roles/{name}"), role).await;
     }
 
     /// Returns the response, and the new account.
@@ -183,11 +172,11 @@ async fn plugin_creates_renews_and_revokes_accounts() {
         assert!(variables.contains("OWN=1") && !variables.contains("OF_THE_NODE"));
 
         let lease = json!({ "lease_id": issued["lease_id"], "increment": 7200 });
-        setup.post("sys/leases/renew", lease.clone()).await;
+        setup.root().write("sys/leases/renew", lease.clone()).await;
         let renewed = setup.account(username);
         assert_eq!(renewed["statements"], json!(["RENEW"]));
         assert!(renewed["expires"].as_u64() > account["expires"].as_u64().map(|at| at + 6000));
-        setup.post("sys/leases/revoke", lease).await;
+        setup.root().write("sys/leases/revoke", lease).await;
         assert!(!setup.file(username).exists(), "{name}");
         setup.assert_not_logged(&["canary", text(&account["password"])]);
     }
@@ -237,22 +226,22 @@ async fn plugin_rotates_static_and_root_passwords() {
     setup.connect("files", "").await;
     setup.add_account("app", "first");
     let role = json!({ "db_name": "files", "username": "app", "rotation_period": "1h" });
-    setup.post("db/static-roles/app", role).await;
+    setup.root().write("db/static-roles/app", role).await;
     let first = setup.account("app")["password"].clone();
     assert_ne!(first, "first");
 
     // After a failed rotation the connection has two passwords, of which the second is valid.
     let crash = json!({ "root_rotation_statements": "CRASH" });
-    setup.post("db/config/files", crash).await;
+    setup.root().write("db/config/files", crash).await;
     let root = setup.root();
     root.post("db/rotate-root/files", json!({})).await.expect(502);
     assert_ne!(setup.account("admin")["password"], ROOT_PASSWORD);
     setup.credentials("files").await;
     let usual = json!({ "root_rotation_statements": [] });
-    setup.post("db/config/files", usual).await;
-    setup.post("db/rotate-root/files", json!({})).await;
+    setup.root().write("db/config/files", usual).await;
+    setup.root().write("db/rotate-root/files", json!({})).await;
 
-    setup.post("db/rotate-role/app", json!({})).await;
+    setup.root().write("db/rotate-role/app", json!({})).await;
     let current = root.get("db/static-creds/app").await.expect(200).body;
     let password = &current["data"]["password"];
     assert_eq!(*password, setup.account("app")["password"]);
@@ -289,7 +278,7 @@ async fn plugin_is_restarted_and_ends_with_a_seal_and_with_the_node() {
     assert_ne!(reloaded["pid"], sealed["pid"]);
     wait_for_exit(&reloaded).await;
 
-    setup.post("sys/seal", json!({})).await;
+    setup.root().write("sys/seal", json!({})).await;
     wait_for_exit(&sealed).await;
     setup.cluster.unseal(1).await;
 
@@ -330,7 +319,7 @@ async fn plugin_runs_only_with_its_checksum_and_in_the_root_namespace() {
     let info = setup.succeed("info database files --version v1.9.0 --field sha256");
     assert_eq!(info.trim(), setup.sha256);
 
-    setup.post("sys/namespaces/team", json!({})).await;
+    setup.root().write("sys/namespaces/team", json!({})).await;
     let tenant = setup.root().with_header("X-Vault-Namespace", "team");
     let mount = json!({ "type": "database" });
     tenant.post("sys/mounts/db", mount).await.expect(204);

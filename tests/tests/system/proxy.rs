@@ -16,12 +16,9 @@ const ACCOUNTS: &str = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'";
 async fn open(settings: Json, role: Json) -> Cluster {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    let mount = json!({ "type": "database" });
-    root.post("sys/mounts/database", mount).await.expect(204);
-    let configured = root.post("database/config/main", settings).await;
-    assert!(configured.status.is_success(), "{}", configured.text);
-    let created = root.post("database/roles/app", role).await;
-    assert!(created.status.is_success(), "{}", created.text);
+    root.mount("database").await;
+    root.write("database/config/main", settings).await;
+    root.write("database/roles/app", role).await;
     cluster
 }
 
@@ -42,11 +39,8 @@ async fn open_postgres(server: &DatabaseServer, mut role: Json) -> Cluster {
 }
 
 fn proxy(cluster: &Cluster, arguments: &[&str]) -> Command {
-    let mut command = Command::new(binary());
-    command.arg("proxy").args(arguments).stdin(Stdio::null());
-    command.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
-    command.env("HOLDFAST_TOKEN", &cluster.keys.root_token);
-    command.env("PGDATABASE", "postgres");
+    let mut command = cluster.cli(1);
+    command.arg("proxy").args(arguments).stdin(Stdio::null()).env("PGDATABASE", "postgres");
     command
 }
 
@@ -140,8 +134,7 @@ async fn next_connection_uses_changed_credentials() {
     let create = "CREATE ROLE app LOGIN PASSWORD 'canary-app'";
     server.sql("admin", "canary-admin", create).expect("an account");
     let role = json!({ "db_name": "main", "username": "app", "rotation_period": "24h" });
-    let created = root.post("database/static-roles/app", role).await;
-    assert!(created.status.is_success(), "{}", created.text);
+    root.write("database/static-roles/app", role).await;
     let to = format!("127.0.0.1:{}", server.port);
     for (path, change, user) in [
         ("database/static-creds/app", "database/rotate-role/app", "app"),
@@ -154,8 +147,7 @@ async fn next_connection_uses_changed_credentials() {
         let mut process = Process::start(proxy(&cluster, &arguments), &log);
         let own = format!("SELECT current_user LIKE '{user}%'");
         until_psql(port, &own, "t").await;
-        let changed = root.post(change, json!({})).await;
-        assert!(changed.status.is_success(), "{}", changed.text);
+        root.write(change, json!({})).await;
         until_psql(port, &own, "t").await;
         process.signal("TERM");
         assert_eq!(process.exit_code().await, Some(0));
@@ -312,8 +304,7 @@ async fn api_gets_the_credential_and_the_application_does_not() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
     let put = async |token: &str| {
-        let secret = json!({ "data": { "token": token } });
-        root.post("secret/data/api", secret).await.expect(200);
+        root.put_secret("api", json!({ "token": token })).await;
     };
     put("canary-token-one").await;
     let to = format!("http://127.0.0.1:{}/v1", echo());
@@ -359,8 +350,7 @@ async fn api_gets_the_credential_and_the_application_does_not() {
 #[tokio::test]
 async fn command_gets_an_address_with_a_password() {
     let cluster = Cluster::ready(1).await;
-    let secret = json!({ "data": { "token": "canary" } });
-    cluster.root(1).post("secret/data/api", secret).await.expect(200);
+    cluster.root(1).put_secret("api", json!({ "token": "canary" })).await;
     let to = format!("http://127.0.0.1:{}/v1", echo());
     let bearer = ["http", "--bearer", "secret/api#token", "--no-tls", "--to"];
     let arguments = [&bearer[..], &[&to]].concat();

@@ -1,8 +1,7 @@
 //! Read leases with real processes.
 
-use holdfast_tests::{Cluster, Http, Response, binary, eventually, until};
+use holdfast_tests::{Cluster, Http, Response, eventually, until};
 use serde_json::{Value, json};
-use std::process::Command;
 use std::time::Duration;
 
 const ALL: [usize; 3] = [1, 2, 3];
@@ -59,14 +58,7 @@ async fn await_read(http: &Http, name: &str) {
 
 /// The output of `holdfast operator`.
 fn operator(cluster: &Cluster, args: &[&str]) -> String {
-    let done = Command::new(binary())
-        .arg("operator")
-        .args(args)
-        .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
-        .env("HOLDFAST_TOKEN", &cluster.keys.root_token)
-        .output()
-        .unwrap();
-    String::from_utf8(done.stdout).unwrap()
+    String::from_utf8(cluster.run(&[&["operator"], args].concat()).stdout).unwrap()
 }
 
 #[tokio::test]

@@ -2,29 +2,17 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_tests::{Cluster, are_installed, binary};
+use holdfast_tests::{Cluster, are_installed, binary, run_with_input};
 use serde_json::{Value as Json, json};
 use std::ffi::OsStr;
-use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// Runs a program with input in a directory, and returns its output.
 pub(crate) fn run(program: impl AsRef<OsStr>, dir: &Path, args: &[&str], input: &[u8]) -> Vec<u8> {
-    let mut child = Command::new(program)
-        .args(args)
-        .current_dir(dir)
-        .env("GNUPGHOME", dir)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("a program that starts");
-    let mut stdin = child.stdin.take().expect("an input");
-    stdin.write_all(input).expect("a program that reads");
-    drop(stdin);
-    let output = child.wait_with_output().expect("an output");
+    let mut command = Command::new(program);
+    let output = run_with_input(command.args(args).current_dir(dir).env("GNUPGHOME", dir), input);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{args:?}: {errors}");
     output.stdout

@@ -1,9 +1,8 @@
 //! Recovery from the loss of a majority, with the client program.
 
-use holdfast_tests::{Cluster, Http, binary, eventually, until};
+use holdfast_tests::{Cluster, Http, binary, eventually, start_with_input, until};
 use serde_json::{Value as Json, json};
-use std::io::Write;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::Duration;
 
 /// Runs `holdfast operator recover` with a share, for the nodes that are left.
@@ -14,19 +13,10 @@ pub(crate) fn recover(cluster: &Cluster, left: &[usize], share: &str, args: &[&s
 
 fn run(cluster: &Cluster, left: &[usize], share: &str, args: &[&str]) -> Output {
     let addresses: Vec<&str> = left.iter().map(|id| cluster.nodes[id - 1].api.as_str()).collect();
-    let mut child = Command::new(binary())
-        .args(args)
-        .env("HOLDFAST_ADDR", addresses.join(","))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("holdfast operator recover");
-    let mut stdin = child.stdin.take().expect("a pipe");
-    // The command does not read it with --dry-run.
-    let _ended = stdin.write_all(share.as_bytes());
-    drop(stdin);
-    child.wait_with_output().expect("it ends")
+    let mut command = Command::new(binary());
+    command.args(args).env("HOLDFAST_ADDR", addresses.join(","));
+    // The command does not read the share with --dry-run.
+    start_with_input(&mut command, share).wait_with_output().expect("it ends")
 }
 
 fn answer(done: &Output) -> Json {
@@ -117,8 +107,7 @@ async fn two_of_five_nodes_go_on_without_the_others() {
     }
     lost_uses_are_assumed(&cluster, login).await;
     old_majority_is_shut_out(&mut cluster).await;
-    let secret = json!({ "data": { "n": 1 } });
-    cluster.root(5).post("secret/data/new", secret).await.expect(200);
+    cluster.root(5).put_secret("new", json!({ "n": 1 })).await;
     cluster.root(4).get("secret/data/new").await.expect(200);
 }
 

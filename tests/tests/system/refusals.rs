@@ -43,7 +43,7 @@ async fn invalid_fields_are_named_but_not_echoed() {
     assert!(!ignored.text.contains("secret"), "{}", ignored.text);
 
     // The node still works.
-    root.post("secret/data/x", json!({ "data": { "a": "b" } })).await.expect(200);
+    root.put_secret("x", json!({ "a": "b" })).await;
 }
 
 #[tokio::test]
@@ -68,7 +68,7 @@ async fn invalid_paths_and_methods_are_rejected() {
     root.get("secret/data/x?list=maybe").await.expect(400);
     root.get("nowhere/at/all").await.expect(404);
     // The node still works.
-    root.post("secret/data/x", json!({ "data": { "a": "b" } })).await.expect(200);
+    root.put_secret("x", json!({ "a": "b" })).await;
 }
 
 /// Sends a path without normalisation and returns the whole response.

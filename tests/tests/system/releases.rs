@@ -35,8 +35,7 @@ async fn read(http: &Http, root: &Http, ciphertext: &Value) {
     let ciphertext = json!({ "ciphertext": ciphertext });
     let answer = root.post("transit/decrypt/app", ciphertext).await;
     assert_eq!(answer.expect(200).body["data"]["plaintext"], "aG9sZGZhc3Q=");
-    let data = json!({ "data": { "value": "third" } });
-    root.post("secret/data/app", data).await.expect(200);
+    root.put_secret("app", json!({ "value": "third" })).await;
 }
 
 #[tokio::test]
@@ -56,7 +55,6 @@ async fn data_of_format_1_can_be_opened() {
         threshold: usize::try_from(known["threshold"].as_u64().unwrap()).unwrap(),
         root_token: text(&known["root_token"]),
     };
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    cluster.start_unsealed(1).await;
     read(&cluster.http(1), &cluster.root(1), &known["ciphertext"]).await;
 }

@@ -80,8 +80,7 @@ async fn upgrade(cluster: &mut Cluster, id: usize, writers: &[Writer]) {
     writers[id - 1].makes_progress().await;
     cluster.node(id).stop();
     cluster.node(id).binary = binary();
-    cluster.start(id).await;
-    cluster.unseal(id).await;
+    cluster.start_unsealed(id).await;
     for writer in writers {
         writer.makes_progress().await;
         writer.is_busy.store(false, Ordering::Relaxed);
@@ -115,8 +114,8 @@ async fn previous_release_reads_what_an_upgraded_node_stores() {
 async fn token_for_load(root: &Http) -> String {
     let kv = json!({ "type": "kv-v2" });
     root.post("sys/mounts/load", kv).await.expect(204);
-    let policy = json!({ "policy": r#"path "load/data/*" { capabilities = ["create", "read", "update"] }"# });
-    root.post("sys/policies/acl/load", policy).await.expect(204);
+    let rules = r#"path "load/data/*" { capabilities = ["create", "read", "update"] }"#;
+    root.write_policy("load", rules).await;
     let created = root.post("auth/token/create", json!({ "policies": ["load"] })).await;
     let token = &created.expect(200).body["auth"]["client_token"];
     token.as_str().expect("a token").to_owned()

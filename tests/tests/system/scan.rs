@@ -1,33 +1,17 @@
 //! The program recognises the secrets of a cluster in files and logs.
 
-use holdfast_tests::{Cluster, binary};
+use holdfast_tests::{Cluster, binary, run_with_input};
 use serde_json::{Value as Json, json};
-use std::io::Write as _;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 
 const PASSWORD: &str = "Zk3vQ9xTLm2wRt8yPqH7nB4c";
 const CHOSEN: &str = "hunter2";
 
 fn holdfast(directory: &Path, cluster: Option<&Cluster>, args: &[&str], input: &str) -> Output {
-    let mut command = Command::new(binary());
-    command
-        .current_dir(directory)
-        .env_remove("HOLDFAST_SCAN_INDEX")
-        .args(args)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    if let Some(cluster) = cluster {
-        command
-            .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
-            .env("HOLDFAST_TOKEN", &cluster.keys.root_token);
-    }
-    let mut process = command.spawn().expect("holdfast");
-    let mut stdin = process.stdin.take().expect("its input");
-    stdin.write_all(input.as_bytes()).expect("it reads");
-    drop(stdin);
-    process.wait_with_output().expect("its end")
+    let mut command = cluster.map_or_else(|| Command::new(binary()), |cluster| cluster.cli(1));
+    command.current_dir(directory).env_remove("HOLDFAST_SCAN_INDEX").args(args);
+    run_with_input(&mut command, input.as_bytes())
 }
 
 fn text(output: &Output) -> String {
@@ -38,8 +22,7 @@ fn text(output: &Output) -> String {
 async fn secrets_of_the_cluster_are_recognised_without_it() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    let secret = json!({ "data": { "password": PASSWORD, "user": CHOSEN } });
-    root.post("secret/data/team/db", secret).await.expect(200);
+    root.put_secret("team/db", json!({ "password": PASSWORD, "user": CHOSEN })).await;
     let metadata = json!({ "custom_metadata": { "owner": "team-a" } });
     root.post("secret/metadata/team/db", metadata).await.expect(204);
     let directory = tempfile::tempdir().expect("a directory");

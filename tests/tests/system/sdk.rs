@@ -330,8 +330,7 @@ async fn application_notices_no_fault() {
     let mut shop = Shop::start(&application, &root, &postgres, &addresses, ca.as_ref()).await;
     cluster.node(leader).kill();
     shop.sees_new_secret(&root, "after the kill").await;
-    cluster.start(leader).await;
-    cluster.unseal(leader).await;
+    cluster.start_unsealed(leader).await;
     // The shop uses one of them.
     for id in 1..=3 {
         cluster.node(id).signal("STOP");

@@ -1,12 +1,11 @@
 //! SIGHUP and the standard streams of a node.
 
 use crate::members::Machine;
-use holdfast_tests::{Cluster, binary, eventually};
+use holdfast_tests::{Cluster, eventually};
 use serde_json::json;
 use std::fs;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::process::{Command, Output};
 
 fn log(cluster: &Cluster) -> String {
     fs::read_to_string(&cluster.nodes[0].log).expect("the log")
@@ -17,16 +16,6 @@ async fn signal(cluster: &Cluster, name: &str, text: &str) {
     let before = log(cluster).matches(text).count();
     cluster.nodes[0].signal(name);
     eventually(text, async || log(cluster).matches(text).count() > before).await;
-}
-
-fn audit(cluster: &Cluster, arguments: &[&str]) -> Output {
-    Command::new(binary())
-        .arg("audit")
-        .args(arguments)
-        .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
-        .env("HOLDFAST_TOKEN", &cluster.keys.root_token)
-        .output()
-        .expect("holdfast audit")
 }
 
 async fn enable(cluster: &Cluster, path: &str, file_path: &str) {
@@ -70,8 +59,7 @@ async fn audit_records_on_stdout_verify_across_a_restart() {
     enable(&cluster, "out", "stdout").await;
     cluster.root(1).get("secret/data/before").await.expect(404);
     cluster.node(1).kill();
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    cluster.start_unsealed(1).await;
     eventually("an answer", async || cluster.root(1).get("secret/data/after").await.status == 404)
         .await;
     let text = log(&cluster);
@@ -80,7 +68,7 @@ async fn audit_records_on_stdout_verify_across_a_restart() {
     assert!(!cluster.nodes[0].data.join("audit/stdout").exists());
     let captured = cluster.dir().join("captured");
     fs::write(&captured, records).expect("a file");
-    let verified = audit(&cluster, &["verify", "--offline", captured.to_str().expect("text")]);
+    let verified = cluster.run(&["audit", "verify", "--offline", captured.to_str().expect("text")]);
     assert!(verified.status.success(), "{verified:?}");
     let search = cluster.root(1).get("sys/audit-search").await.expect(200);
     assert_eq!(search.body["data"]["complete"], false, "{}", search.text);

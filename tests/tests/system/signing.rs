@@ -10,8 +10,7 @@ use std::time::Duration;
 /// A cluster with a transit engine.
 async fn with_transit() -> Cluster {
     let cluster = Cluster::ready(1).await;
-    let engine = json!({ "type": "transit" });
-    cluster.root(1).post("sys/mounts/transit", engine).await.expect(204);
+    cluster.root(1).mount("transit").await;
     cluster
 }
 

@@ -1,28 +1,21 @@
 //! `holdfast sync`: copies of secrets in AWS and Kubernetes.
 
 use crate::import::Moto;
-use holdfast_tests::{Cluster, Kubernetes, binary, until};
+use holdfast_tests::{Cluster, Kubernetes, printed, until};
 use serde_json::{Value as Json, json};
-use std::process::Command;
 use std::time::Duration;
 
 /// Runs a command, checks its exit code and that it prints no secret, and returns what it prints.
 fn run(cluster: &Cluster, line: &str, code: i32) -> String {
-    let done = Command::new(binary())
-        .args(line.split(' '))
-        .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
-        .env("HOLDFAST_TOKEN", &cluster.keys.root_token)
-        .output()
-        .expect("holdfast");
-    let text = String::from_utf8([done.stdout, done.stderr].concat()).expect("text");
+    let done = cluster.cli(1).args(line.split(' ')).output().expect("holdfast");
+    let text = printed(&done);
     assert_eq!(done.status.code(), Some(code), "{line}: {text}");
     assert!(!text.contains("canary"), "{line}: {text}");
     text
 }
 
 async fn put(cluster: &Cluster, password: &str) {
-    let secret = json!({ "data": { "password": password } });
-    cluster.root(1).post("secret/data/app/db", secret).await.expect(200);
+    cluster.root(1).put_secret("app/db", json!({ "password": password })).await;
 }
 
 /// AWS, and a cluster that copies `secret/app/db` there.

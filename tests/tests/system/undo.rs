@@ -3,7 +3,7 @@
 use crate::everything;
 use crate::verdicts::assert_rule_fails;
 use holdfast_databases::DatabaseServer;
-use holdfast_tests::{Cluster, Http, binary, eventually};
+use holdfast_tests::{Cluster, Http, binary, eventually, printed};
 use serde_json::{Value as Json, json};
 use std::process::Stdio;
 use tokio::process::Command;
@@ -23,20 +23,13 @@ fn command(cluster: &Cluster, line: &str) -> Command {
 /// Runs a command that must succeed and print a text.
 async fn run(cluster: &Cluster, line: &str, expected: &str) {
     let done = command(cluster, line).output().await.unwrap();
-    let text = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
+    let text = printed(&done);
     assert!(done.status.success() && text.contains(expected), "{line}: {text}");
-}
-
-async fn post(root: &Http, path: &str, body: Json) -> Json {
-    let mut answer = root.post(path, body).await;
-    assert!(answer.status.is_success(), "{path}: {}", answer.text);
-    answer.body["data"].take()
 }
 
 async fn rekey(cluster: &Cluster) {
     let root = cluster.root(1);
-    post(
-        &root,
+    root.write(
         "sys/rekey/init",
         json!({ "secret_shares": 1, "secret_threshold": 1, "require_verification": true }),
     )
@@ -45,8 +38,7 @@ async fn rekey(cluster: &Cluster) {
     for share in &cluster.keys.shares[..cluster.keys.threshold] {
         made = root.post("sys/rekey/update", json!({ "key": share })).await.body;
     }
-    post(
-        &root,
+    root.write(
         "sys/rekey/verify",
         json!({ "key": made["keys"][0], "nonce": made["verification_nonce"] }),
     )
@@ -70,7 +62,7 @@ async fn engines(root: &Http) -> serde_json::Map<String, Json> {
 
 /// Requests that only a resumed mount serves.
 async fn assert_served(root: &Http, is_paused: bool) {
-    let code = root.get("totp/code/shop").await.expect(200).body["data"].take();
+    let code = root.data("totp/code/shop").await;
     for (path, body) in [
         ("totp/code/shop", Some(code)),
         ("pki/issue/web", Some(json!({ "common_name": "c.example.com" }))),
@@ -113,9 +105,9 @@ async fn every_engine_returns_from_a_snapshot_before_a_rekey() {
             .map(|path| format!("-uuid -accessor GET sys/mounts/{}", path.trim_end_matches('/'))),
     );
     let checks = everything::record(&root, requests).await;
-    let otp = post(&root, "ssh/creds/otp", json!({ "ip": "10.0.0.1" })).await;
+    let otp = root.write("ssh/creds/otp", json!({ "ip": "10.0.0.1" })).await["data"].take();
     run(&cluster, "operator snapshot save old.snap", "").await;
-    post(&root, "database/rotate-role/app", json!({})).await;
+    root.write("database/rotate-role/app", json!({})).await;
     rekey(&cluster).await;
     for path in mounts.keys() {
         run(&cluster, &format!("secrets disable {path} --yes"), "can be undone until").await;
@@ -154,22 +146,18 @@ async fn crl_number(root: &Http, mount: &str) -> u64 {
 async fn commands_say_what_a_restore_would_lose() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    post(&root, "sys/namespaces/t", json!({})).await;
-    post(&root, "t/sys/mounts/pki", json!({ "type": "pki" })).await;
-    post(&root, "t/pki/root/generate/internal", json!({ "common_name": "ca", "key_type": "ec" }))
+    root.write("sys/namespaces/t", json!({})).await;
+    root.write("t/sys/mounts/pki", json!({ "type": "pki" })).await;
+    root.write("t/pki/root/generate/internal", json!({ "common_name": "ca", "key_type": "ec" }))
         .await;
-    post(
-        &root,
-        "t/pki/roles/any",
-        json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }),
-    )
-    .await;
-    post(&root, "t/sys/policies/acl/deploy", json!({ "policy": "# old" })).await;
-    let issued = post(&root, "t/pki/issue/any", json!({ "common_name": "a" })).await;
+    root.write("t/pki/roles/any", json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }))
+        .await;
+    root.write("t/sys/policies/acl/deploy", json!({ "policy": "# old" })).await;
+    let issued = root.write("t/pki/issue/any", json!({ "common_name": "a" })).await["data"].take();
     let serial = issued["serial_number"].as_str().unwrap();
     run(&cluster, "operator snapshot save old.snap", "").await;
-    post(&root, "t/pki/revoke", json!({ "serial_number": serial })).await;
-    post(&root, "t/sys/policies/acl/deploy", json!({ "policy": "# new" })).await;
+    root.write("t/pki/revoke", json!({ "serial_number": serial })).await;
+    root.write("t/sys/policies/acl/deploy", json!({ "policy": "# new" })).await;
     for (line, expected) in [
         ("operator snapshot inspect old.snap --contents", "t/deploy"),
         ("operator snapshot restore old.snap --dry-run", serial),
@@ -199,8 +187,7 @@ async fn crl_numbers_only_grow(root: Http) {
 
 async fn failed_preview_does_not_prevent_a_restore(cluster: &Cluster) {
     let root = cluster.root(1);
-    post(
-        &root,
+    root.write(
         "sys/policies/acl/backup",
         json!({ "policy": r#"path "sys/storage/*" { policy = "sudo" }"# }),
     )
@@ -222,11 +209,10 @@ async fn restore_of_a_mount_survives_the_loss_of_its_node_and_leader() {
         (cluster.root(leader % 3 + 1), json!({ "data": { "v": "a".repeat(530_000) } }));
     // Each takes a step of its own.
     for number in 0..40 {
-        post(&root, &format!("secret/data/{number}"), value.clone()).await;
+        root.write(&format!("secret/data/{number}"), value.clone()).await;
     }
     run(&cluster, "operator snapshot save old.snap", "").await;
-    post(
-        &root,
+    root.write(
         "sys/audit/file",
         json!({ "type": "file", "options": { "file_path": "audit.log" } }),
     )
@@ -261,11 +247,11 @@ async fn one_of_many_undeletes_and_purges_wins_after_a_seal() {
     let cluster = Cluster::ready(3).await;
     let root = cluster.root(1);
     for mount in 0..8 {
-        post(&root, &format!("sys/mounts/m{mount}"), json!({ "type": "kv" })).await;
-        post(&root, &format!("m{mount}/a"), json!({ "v": mount })).await;
+        root.write(&format!("sys/mounts/m{mount}"), json!({ "type": "kv" })).await;
+        root.write(&format!("m{mount}/a"), json!({ "v": mount })).await;
         root.delete(&format!("sys/mounts/m{mount}")).await.expect(204);
     }
-    post(&root, "sys/seal", json!({})).await;
+    root.write("sys/seal", json!({})).await;
     cluster.wait_for_sealed_nodes(&[1, 2, 3]).await;
     for id in 1..=3 {
         cluster.unseal(id).await;
@@ -296,7 +282,7 @@ async fn one_of_many_undeletes_and_purges_wins_after_a_seal() {
 /// Runs a command. Returns its exit code and all that it printed.
 async fn outcome(cluster: &Cluster, line: &str) -> (Option<i32>, String) {
     let done = command(cluster, line).output().await.unwrap();
-    let text = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
+    let text = printed(&done);
     (done.status.code(), text)
 }
 
@@ -304,7 +290,7 @@ async fn outcome(cluster: &Cluster, line: &str) -> (Option<i32>, String) {
 async fn suggested_undo_acts_in_the_namespace_of_the_mistake() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    post(&root, "sys/namespaces/t", json!({})).await;
+    root.write("sys/namespaces/t", json!({})).await;
     for flag in ["", " --namespace t"] {
         for line in
             ["secrets enable --path app --version 2 kv", "kv put app/db a=1", "kv delete app/db"]
@@ -331,7 +317,7 @@ async fn skipped_versions_are_not_reported_as_changed() {
         run(&cluster, "kv put app/db a=1", "").await;
     }
     let policy = r#"path "app/undelete/*" { capabilities = ["update"] }"#;
-    post(&root, "sys/policies/acl/undo", json!({ "policy": policy })).await;
+    root.write("sys/policies/acl/undo", json!({ "policy": policy })).await;
     let mut created = root.post("auth/token/create", json!({ "policies": ["undo"] })).await;
     let token = created.body["auth"]["client_token"].take();
     let restricted = format!("undelete --versions 9 app/db --token {}", token.as_str().unwrap());

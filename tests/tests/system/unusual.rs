@@ -1,41 +1,29 @@
 //! Unusual access on real nodes: found by one, listed and marked as expected through others.
 
-use holdfast_tests::{Cluster, binary, until};
+use holdfast_tests::{Cluster, until};
 use serde_json::{Value, json};
-use std::process::Command;
 use std::time::Duration;
 
 /// Nodes compare every ten seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn holdfast(cluster: &Cluster, node: usize, arguments: &[&str]) -> String {
-    let done = Command::new(binary())
-        .args(arguments)
-        .env("HOLDFAST_ADDR", &cluster.nodes[node - 1].api)
-        .env("HOLDFAST_TOKEN", &cluster.keys.root_token)
-        .output()
-        .expect("holdfast");
+    let done = cluster.cli(node).args(arguments).output().expect("holdfast");
     let errors = String::from_utf8_lossy(&done.stderr);
     assert!(done.status.success(), "{arguments:?}: {errors}");
     String::from_utf8_lossy(&done.stdout).into_owned()
 }
 
 async fn token(cluster: &Cluster, name: &str) -> String {
-    let root = cluster.root(1);
-    let policy = json!({ "policy": "path \"secret/*\" { capabilities = [\"read\"] }" });
-    let path = format!("sys/policies/acl/{name}");
-    root.post(&path, policy).await.expect(204);
-    let wanted = json!({ "policies": [name] });
-    let made = root.post("auth/token/create", wanted).await.expect(200);
-    made.body["auth"]["client_token"].as_str().expect("a token").to_owned()
+    let rules = r#"path "secret/*" { capabilities = ["read"] }"#;
+    cluster.root(1).token_with_policy(name, rules).await
 }
 
 #[tokio::test]
 async fn unusual_access_is_found_and_marked_as_expected() {
     let cluster = Cluster::ready(3).await;
     let root = cluster.root(1);
-    let secret = json!({ "data": { "password": "x" } });
-    root.post("secret/data/payments/db", secret).await.expect(200);
+    root.put_secret("payments/db", json!({ "password": "x" })).await;
     let (payments, web) = (token(&cluster, "payments").await, token(&cluster, "web").await);
     let config = "sys/unusual-access/config";
     holdfast(&cluster, 1, &["write", config, "learning_time=0"]);

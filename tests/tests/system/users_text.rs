@@ -1,28 +1,20 @@
 //! What one user writes cannot control the terminal or the programs of another.
 
-use holdfast_tests::{Cluster, binary};
+use holdfast_tests::{Cluster, printed};
 use serde_json::json;
-use std::process::Command;
 
 const TEXT: &str = "a\u{1b}[2J\u{9b}\u{202e}\nforged";
 
 /// The exit code and all output of a command.
 fn holdfast(cluster: &Cluster, args: &[&str]) -> (Option<i32>, String) {
-    let done = Command::new(binary())
-        .args(args)
-        .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
-        .env("HOLDFAST_TOKEN", &cluster.keys.root_token)
-        .output()
-        .expect("holdfast");
-    let text = String::from_utf8([done.stdout, done.stderr].concat());
-    (done.status.code(), text.expect("text"))
+    let done = cluster.run(args);
+    (done.status.code(), printed(&done))
 }
 
 #[tokio::test]
 async fn text_for_people_is_escaped_and_data_is_exact() {
     let cluster = Cluster::ready(1).await;
-    let secret = json!({ "data": { TEXT: "1", "value": TEXT } });
-    cluster.root(1).post("secret/data/a", secret).await.expect(200);
+    cluster.root(1).put_secret("a", json!({ TEXT: "1", "value": TEXT })).await;
     for args in [&["kv", "get", "secret/a"][..], &["kv", "get", "--field", "none", "secret/a"]] {
         let (_, shown) = holdfast(&cluster, args);
         assert!(shown.contains(r"a\u{1b}[2J"), "{shown:?}");
@@ -36,8 +28,7 @@ async fn text_for_people_is_escaped_and_data_is_exact() {
 #[tokio::test]
 async fn secret_sets_a_proxy_only_if_the_caller_allows_it() {
     let cluster = Cluster::ready(1).await;
-    let secret = json!({ "data": { "https_proxy": "chosen" } });
-    cluster.root(1).post("secret/data/a", secret).await.expect(200);
+    cluster.root(1).put_secret("a", json!({ "https_proxy": "chosen" })).await;
     let run = |flags: &[&str]| {
         let start = ["run", "--no-mask", "--secret", "secret/a"];
         holdfast(&cluster, &[&start, flags, &["--", "printenv", "https_proxy"]].concat())

@@ -29,19 +29,10 @@ fn client(cluster: &Cluster, first: usize, token: &str) -> ClientBuilder {
         .patience(DEADLINE)
 }
 
-async fn token(cluster: &Cluster, policy: &str) -> String {
-    let root = cluster.root(1);
-    let body = json!({ "policy": policy });
-    root.post("sys/policies/acl/test", body).await.expect(204);
-    let wanted = json!({ "policies": ["test"] });
-    let made = root.post("auth/token/create", wanted).await.expect(200);
-    made.body["auth"]["client_token"].as_str().expect("a token").to_owned()
-}
-
 #[tokio::test]
 async fn leader_loss_costs_no_write_and_no_event() {
     let mut cluster = Cluster::ready(3).await;
-    let token = token(&cluster, WATCHER).await;
+    let token = cluster.root(1).token_with_policy("test", WATCHER).await;
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);
     let mut watches = [leader, followers[0]].map(|id| {
         let client = client(&cluster, id, &token).build().expect("a client");
@@ -107,8 +98,7 @@ async fn changes_are_printed_and_examples_work() {
     // The command says nothing when it is connected, so this writes until it has printed something.
     let printed = async {
         loop {
-            let body = json!({ "data": { "user": "ada" } });
-            root.post("secret/data/app/db", body).await.expect(200);
+            root.put_secret("app/db", json!({ "user": "ada" })).await;
             let line = timeout(Duration::from_millis(200), lines.next_line()).await;
             if let Ok(line) = line {
                 return line.expect("output").expect("a line");
@@ -125,8 +115,7 @@ async fn changes_are_printed_and_examples_work() {
         must_succeed(run(&program, &cluster)).await;
     }
     if let Some(program) = example("reload") {
-        let body = json!({ "data": { "level": "info" } });
-        root.post("secret/data/example/settings", body).await.expect(200);
+        root.put_secret("example/settings", json!({ "level": "info" })).await;
         let mut reloading = run(&program, &cluster).spawn().expect("a process");
         let mut lines = BufReader::new(reloading.stdout.take().expect("output")).lines();
         for level in ["info", "stop"] {
@@ -135,8 +124,7 @@ async fn changes_are_printed_and_examples_work() {
                 .expect("a line in time")
                 .expect("output");
             assert_eq!(line, Some(format!("level: \"{level}\"")));
-            let body = json!({ "data": { "level": "stop" } });
-            root.post("secret/data/example/settings", body).await.expect(200);
+            root.put_secret("example/settings", json!({ "level": "stop" })).await;
         }
         assert!(reloading.wait().await.expect("an end").success());
     }
@@ -145,9 +133,8 @@ async fn changes_are_printed_and_examples_work() {
 /// One request that logs in and reads, and stores no token.
 async fn log_in_and_read(cluster: &Cluster) {
     let root = cluster.root(1);
-    let approle = json!({ "type": "approle" });
-    root.post("sys/auth/approle", approle).await.expect(204);
-    token(cluster, WATCHER).await;
+    root.enable_auth("approle").await;
+    cluster.root(1).token_with_policy("test", WATCHER).await;
     let role = json!({ "token_policies": "test" });
     root.post("auth/approle/role/app", role).await.expect(204);
     let id = root.get("auth/approle/role/app/role-id").await.expect(200);
@@ -178,9 +165,8 @@ async fn log_in_and_read(cluster: &Cluster) {
     if let Some(program) = example("function") {
         let mut command = run(&program, cluster);
         command.env("ROLE_ID", &role_id).env("SECRET_ID", &secret_id);
-        root.post("secret/data/example/db", json!({ "data": { "user": "b" } })).await.expect(200);
-        let policy = json!({ "policy": "path \"secret/*\" { capabilities = [\"read\"] }" });
-        root.post("sys/policies/acl/test", policy).await.expect(204);
+        root.put_secret("example/db", json!({ "user": "b" })).await;
+        root.write_policy("test", "path \"secret/*\" { capabilities = [\"read\"] }").await;
         must_succeed(command).await;
     }
 }

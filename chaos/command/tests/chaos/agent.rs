@@ -1,6 +1,6 @@
 //! The first fault of `agent-failover`. The whole scenario takes too long for CI.
 
-use holdfast_tests::{binary, client_program};
+use holdfast_tests::{binary, client_program, printed};
 use std::process::Command;
 
 #[test]
@@ -18,7 +18,7 @@ fn clients_behind_the_agent_survive_a_pause_of_its_node() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast-chaos"));
     command.args(["run", "short.toml", "--out", ".", "--binary"]);
     let done = command.arg(binary()).current_dir(&dir).output().unwrap();
-    let printed = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
+    let printed = printed(&done);
     let run = std::fs::read_to_string(dir.path().join("run.json")).expect(&printed);
     // Not the exit code: `liveness` compares throughput, which tests beside this one disturb.
     let mut verdicts = holdfast_report::read(&run).unwrap().verdicts;

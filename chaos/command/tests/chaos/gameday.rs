@@ -20,8 +20,7 @@ async fn cluster(count: usize) -> Cluster {
 }
 
 async fn audited(cluster: Cluster) -> Cluster {
-    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    cluster.root(1).post("sys/audit/file", device).await.expect(204);
+    cluster.root(1).enable_audit("audit.log").await;
     cluster
 }
 
@@ -116,8 +115,7 @@ async fn token(cluster: &Cluster) -> String {
     let policy = json!({ "policy": policy.split("```").next() });
     root.post("sys/policies/acl/gameday", policy).await.expect(204);
     let request = json!({ "policies": ["gameday"], "display_name": "ops" });
-    let made = root.post("auth/token/create", request).await.expect(200);
-    made.body["auth"]["client_token"].as_str().unwrap().to_owned()
+    root.create_token(request).await
 }
 
 #[tokio::test]
@@ -137,8 +135,7 @@ async fn rehearsal_needs_audit_and_confirmation_and_is_recorded() {
     assert_eq!(unready.status.code(), Some(2), "{unready:?}");
     assert!(text(&unready).contains("NOT READY  there is no audit device"));
 
-    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    cluster.root(1).post("sys/audit/file", device).await.expect(204);
+    cluster.root(1).enable_audit("audit.log").await;
     let wrong = run(&["--confirm", "prod"]);
     assert_eq!(wrong.status.code(), Some(3), "{wrong:?}");
     let dry = run(&[]);

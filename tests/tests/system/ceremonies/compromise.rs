@@ -1,7 +1,7 @@
 //! `docs/operations/compromise.md`, and the rotation of an operator's own CA.
 
 use super::terminal::Terminal;
-use crate::members::{Keys, Machine, await_voters, initialize, invite};
+use crate::members::{Keys, Machine, await_voters, invite};
 use holdfast_client::{Client, Token};
 use holdfast_tests::{Cluster, Http, eventually};
 use serde_json::json;
@@ -77,8 +77,7 @@ async fn what_a_thief_kept_is_useless_after_the_runbook() {
     let home = parent.path();
     let [mut one, mut two, mut three, mut thief] =
         ["one", "two", "three", "thief"].map(|name| Machine::new(&parent, name));
-    one.start(&[]);
-    let keys = initialize(&one).await;
+    let keys = one.found_cluster().await;
     for machine in [&mut two, &mut three] {
         machine.start(&invite(&one, &keys, &["cluster", "invite"]));
     }

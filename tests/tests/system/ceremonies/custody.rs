@@ -12,9 +12,7 @@ async fn damaged_or_replaced_backup_fails_the_check() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
     let operator = Terminal::new(cluster.dir(), &cluster.nodes[0].api, &cluster.keys.root_token);
-    let read = async |path: String| {
-        root.get(&format!("{SCHEDULES}/{path}")).await.expect(200).body["data"].take()
-    };
+    let read = async |path: String| root.data(&format!("{SCHEDULES}/{path}")).await;
     let mut older = Vec::new();
     // The large one is not read whole.
     for (name, secrets) in [("small", 0), ("large", 20)] {

@@ -8,8 +8,7 @@ use serde_json::json;
 async fn stolen_password_leaves_no_token() {
     let cluster = Cluster::ready(1).await;
     let operator = Terminal::new(cluster.dir(), &cluster.nodes[0].api, &cluster.keys.root_token);
-    let policy = json!({ "policy": r#"path "*" { policy = "sudo" }"# });
-    cluster.root(1).post("sys/policies/acl/admin", policy).await.expect(204);
+    cluster.root(1).write_policy("admin", r#"path "*" { policy = "sudo" }"#).await;
     operator.run("auth enable userpass").await;
     operator.run("write auth/userpass/users/a password=stolen token_policies=admin").await;
     let obtain = async |by: &Terminal, path: &str| Terminal {

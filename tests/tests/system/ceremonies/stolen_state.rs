@@ -59,8 +59,7 @@ async fn set_up(cluster: &Cluster, postgres: &DatabaseServer) {
         ("team/transit/keys/k", json!({})),
         ("team/identity/oidc/key/k", json!({ "algorithm": "ES256" })),
     ] {
-        let answer = root.post(path, body).await;
-        assert!(answer.status.is_success(), "{path}: {}", answer.body);
+        root.write(path, body).await;
     }
 }
 

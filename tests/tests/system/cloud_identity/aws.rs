@@ -2,7 +2,7 @@
 
 use holdfast_doubles::aws::{self, Aws};
 use holdfast_tests::{Cluster, Http, binary, eventually};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::fs;
 use std::future::ready;
 use tokio::process::Command;
@@ -27,18 +27,13 @@ async fn pod(aws: &Aws, token: &str, outbound: &str) -> Cluster {
 
 const LISTED: &str = r#"cloud_identity_hosts = ["127.0.0.1"]"#;
 
-async fn write(http: &Http, path: &str, body: Json) {
-    let answer = http.post(path, body).await;
-    assert!(answer.status.is_success(), "{path}: {}", answer.text);
-}
-
 /// Mounts an engine without a key, and returns the response to a request for credentials.
 async fn credentials(http: &Http, aws: &Aws) -> String {
-    write(http, "sys/mounts/aws", json!({ "type": "aws" })).await;
+    http.write("sys/mounts/aws", json!({ "type": "aws" })).await;
     let root = json!({ "iam_endpoint": aws.url, "sts_endpoint": aws.url });
-    write(http, "aws/config/root", root).await;
+    http.write("aws/config/root", root).await;
     let role = json!({ "credential_type": "assumed_role", "role_arns": "arn:aws:iam::123456789012:role/app" });
-    write(http, "aws/roles/app", role).await;
+    http.write("aws/roles/app", role).await;
     http.get("aws/creds/app").await.text
 }
 
@@ -49,12 +44,12 @@ async fn engine_sync_and_backups_share_the_identity_of_the_pod() {
     let root = cluster.root(1);
     let issued = credentials(&root, &aws).await;
     assert!(issued.contains("ASIAASSUMED"), "{issued}");
-    write(&root, "secret/data/db", json!({ "data": { "a": "b" } })).await;
+    root.write("secret/data/db", json!({ "data": { "a": "b" } })).await;
     let destination =
         json!({ "region": "eu-west-1", "endpoint": aws.url, "secrets": ["secret/db"] });
-    write(&root, "sys/sync/destinations/aws-sm/prod", destination).await;
+    root.write("sys/sync/destinations/aws-sm/prod", destination).await;
     let schedule = json!({ "interval": "1h", "storage_type": "aws-s3", "aws_s3_bucket": "b", "aws_s3_endpoint": aws.url });
-    write(&root, "sys/storage/raft/snapshot-auto/config/s3", schedule).await;
+    root.write("sys/storage/raft/snapshot-auto/config/s3", schedule).await;
     for service in ["sts", "secretsmanager", "s3"] {
         let signer = format!("{service} by ASIAWEB with {}", aws::SESSION_TOKEN);
         eventually(&signer, || ready(aws.count(&signer) > 0)).await;
@@ -78,7 +73,7 @@ async fn nothing_is_signed_for_tenants_unlisted_hosts_or_a_broken_role() {
         let cluster = pod(&aws, token, outbound).await;
         let mut http = cluster.root(1);
         if is_tenant {
-            write(&http, "sys/namespaces/team", json!({})).await;
+            http.write("sys/namespaces/team", json!({})).await;
             http = http.with_header("X-Vault-Namespace", "team");
         }
         let refusal = credentials(&http, &aws).await;
@@ -92,8 +87,8 @@ async fn commands_use_the_role_of_the_machine() {
     let aws = aws::start().await;
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    write(&root, "sys/auth/aws", json!({ "type": "aws" })).await;
-    write(&root, "auth/aws/config/client", json!({ "sts_endpoint": aws.url })).await;
+    root.write("sys/auth/aws", json!({ "type": "aws" })).await;
+    root.write("auth/aws/config/client", json!({ "sts_endpoint": aws.url })).await;
     for (line, service) in [
         ("login --method aws role=app region=auto", "sts"),
         ("import aws --to secret/", "secretsmanager"),

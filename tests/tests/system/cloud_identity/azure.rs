@@ -3,7 +3,7 @@
 use crate::auto_unseal::write_secret;
 use holdfast_doubles::azure::{self, Azure};
 use holdfast_doubles::{entra, microsoft, secret_stores};
-use holdfast_tests::{Cluster, Http, binary, eventually};
+use holdfast_tests::{Cluster, Http, binary};
 use serde_json::{Value as Json, json};
 use std::fs;
 use tokio::process::Command;
@@ -17,8 +17,7 @@ fn node(azure: &Azure, token: Option<&str>, sections: &str) -> Cluster {
     let mut cluster = Cluster::configured(1);
     let file = cluster.dir().join("token");
     let node = cluster.node(1);
-    let config = fs::read_to_string(&node.config).expect("a configuration");
-    fs::write(&node.config, format!("{config}\n{sections}\n")).expect("a file");
+    node.configure(sections);
     let mut variables = vec![
         ("AZURE_TOKEN_CREDENTIALS", "prod"),
         ("AZURE_AUTHORITY_HOST", azure.url.as_str()),
@@ -37,11 +36,6 @@ fn node(azure: &Azure, token: Option<&str>, sections: &str) -> Cluster {
     cluster
 }
 
-async fn write(http: &Http, path: &str, body: Json) {
-    let answer = http.post(path, body).await;
-    assert!(answer.status.is_success(), "{path}: {}", answer.text);
-}
-
 /// The address and the CA of a double, without its credentials.
 fn address_of(config: &Json) -> Json {
     json!({ "endpoint": config["endpoint"], "ca_cert": config["ca_cert"] })
@@ -49,8 +43,8 @@ fn address_of(config: &Json) -> Json {
 
 /// Mounts an engine without a secret, and returns the response to the write of a role.
 async fn engine(http: &Http, config: &Json) -> String {
-    write(http, "sys/mounts/azure", json!({ "type": "azure" })).await;
-    write(http, "azure/config", address_of(config)).await;
+    http.write("sys/mounts/azure", json!({ "type": "azure" })).await;
+    http.write("azure/config", address_of(config)).await;
     let role = json!({ "application_object_id": "app" });
     http.post("azure/roles/app", role).await.text
 }
@@ -65,12 +59,12 @@ async fn engine_and_sync_use_the_identity_of_the_pod() {
     assert_eq!(engine(&root, &config).await, "");
     root.get("azure/creds/app").await.expect(200);
     assert_eq!(microsoft.lock().expect("a lock").created(), 1);
-    write(&root, "secret/data/db", json!({ "data": { "a": "b" } })).await;
+    root.write("secret/data/db", json!({ "data": { "a": "b" } })).await;
     let destination = json!({ "key_vault_uri": vault.url, "ca_cert": vault.ca_pem, "secret_name_template": "{{ .SecretPath }}" });
     let path = "sys/sync/destinations/azure-kv/prod";
-    write(&root, path, destination).await;
+    root.write(path, destination).await;
     let secret = json!({ "mount": "secret", "secret_name": "db" });
-    write(&root, &format!("{path}/associations/set"), secret).await;
+    root.write(&format!("{path}/associations/set"), secret).await;
     assert!(stores.lock().expect("a lock").get("db").is_some());
     // The pod's token went only to Entra ID, once for each API.
     assert_eq!((azure.count("/v2.0/token"), azure.count("/metadata/")), (2, 0));
@@ -94,25 +88,13 @@ async fn no_token_is_used_for_tenants_unlisted_hosts_or_a_broken_identity() {
         let cluster = node(&azure, token, sections).made_ready().await;
         let mut http = cluster.root(1);
         if is_tenant {
-            write(&http, "sys/namespaces/team", json!({})).await;
+            http.write("sys/namespaces/team", json!({})).await;
             http = http.with_header("X-Vault-Namespace", "team");
         }
         let refusal = engine(&http, &config).await;
         assert!(refusal.contains(expected), "{refusal}");
     }
     assert_eq!(azure.count("/metadata/"), 0);
-}
-
-async fn wait_until_unsealed(cluster: &Cluster) {
-    let http = cluster.http(1);
-    eventually("the node to unseal itself", || {
-        let http = http.clone();
-        async move {
-            let status = http.try_send("GET", "sys/seal-status", None).await;
-            status.is_ok_and(|status| status.body["sealed"] == json!(false))
-        }
-    })
-    .await;
 }
 
 #[tokio::test]
@@ -132,13 +114,13 @@ async fn key_vault_unseals_a_node_after_its_key_is_rotated() {
         write_secret(&cluster.dir().join("secret"), azure::CLIENT_SECRET);
         cluster.start(1).await;
         cluster.initialize(3, 2).await;
-        wait_until_unsealed(&cluster).await;
+        cluster.wait_until_sealed_is(1, false).await;
         cluster.node(1).kill();
         azure.rotate_key();
         let unwrap = format!("/v0/unwrapkey Bearer granted-canary-{token}");
         let before = azure.count(&unwrap);
         cluster.start(1).await;
-        wait_until_unsealed(&cluster).await;
+        cluster.wait_until_sealed_is(1, false).await;
         assert!(azure.count(&unwrap) > before, "{kind}");
         crate::auto_unseal::wait_for_renewal(&cluster).await;
         assert!(azure.count("/v1/unwrapkey") > 0, "{kind}");
@@ -154,13 +136,13 @@ async fn agent_logs_in_as_its_machine_which_the_node_reads_with_its_own_identity
     microsoft.lock().expect("a lock").resources = [(MACHINE.to_owned(), machine)].into();
     let cluster = node(&of_node, None, LISTED).made_ready().await;
     let root = cluster.root(1);
-    write(&root, "sys/auth/azure", json!({ "type": "azure" })).await;
+    root.write("sys/auth/azure", json!({ "type": "azure" })).await;
     let mut config = address_of(&config);
     config["tenant_id"] = json!("tenant");
     config["resource"] = json!(entra::AUDIENCE);
-    write(&root, "auth/azure/config", config).await;
+    root.write("auth/azure/config", config).await;
     let role = json!({ "bound_service_principal_ids": "web", "bound_locations": "westeurope" });
-    write(&root, "auth/azure/role/web", role).await;
+    root.write("auth/azure/role/web", role).await;
 
     let (file, sink) = (cluster.dir().join("agent.hcl"), cluster.dir().join("sink"));
     let text = format!(

@@ -2,7 +2,7 @@
 
 use holdfast_doubles::google::{self, APP, Plain, SUBJECT_TOKEN};
 use holdfast_tests::{Cluster, Http, binary, eventually};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::fs;
 use tokio::process::Command;
 
@@ -12,8 +12,7 @@ const LISTED: &str = "[outbound]\ncloud_identity_hosts = [\"127.0.0.1\"]\n";
 fn instance(double: &Plain, sections: &str) -> Cluster {
     let mut cluster = Cluster::configured(1);
     let node = cluster.node(1);
-    let config = fs::read_to_string(&node.config).expect("a configuration");
-    fs::write(&node.config, format!("{config}\n{sections}")).expect("a file");
+    node.configure(sections);
     node.variables = vec![
         ("GCE_METADATA_HOST".into(), double.host().into()),
         ("NO_GCE_CHECK".into(), "false".into()),
@@ -21,15 +20,10 @@ fn instance(double: &Plain, sections: &str) -> Cluster {
     cluster
 }
 
-async fn write(http: &Http, path: &str, body: Json) {
-    let answer = http.post(path, body).await;
-    assert!(answer.status.is_success(), "{path}: {}", answer.text);
-}
-
 /// Mounts an engine without a key, and returns the response to the creation of a roleset.
 async fn roleset(http: &Http, double: &Plain) -> String {
-    write(http, "sys/mounts/gcp", json!({ "type": "gcp" })).await;
-    write(http, "gcp/config", json!({ "endpoint": double.url })).await;
+    http.write("sys/mounts/gcp", json!({ "type": "gcp" })).await;
+    http.write("gcp/config", json!({ "endpoint": double.url })).await;
     let roleset = json!({
         "project": "proj", "token_scopes": "https://www.googleapis.com/auth/pubsub",
         "bindings": "resource \"projects/proj\" { roles = [\"roles/viewer\"] }",
@@ -58,10 +52,10 @@ async fn engine_and_sync_share_the_token_of_the_instance() {
     assert_eq!(roleset(&root, &double).await, "");
     let token = root.get("gcp/roleset/app/token").await.expect(200);
     assert_eq!(token.body["data"]["token"], "3600s");
-    write(&root, "secret/data/db", json!({ "data": { "a": "b" } })).await;
+    root.write("secret/data/db", json!({ "data": { "a": "b" } })).await;
     let destination =
         json!({ "project_id": "proj", "endpoint": double.url, "secrets": ["secret/db"] });
-    write(&root, "sys/sync/destinations/gcp-sm/prod", destination).await;
+    root.write("sys/sync/destinations/gcp-sm/prod", destination).await;
     // The secret is created only after an authenticated read has not found it.
     eventually("sync", || async { double.count("secrets?secretId=") > 0 }).await;
     assert_eq!(double.count("/default/token"), 1);
@@ -123,13 +117,13 @@ async fn agent_and_cli_log_in_as_the_instance_and_as_its_account() {
     let double = google::start_plain().await;
     let cluster = instance(&double, LISTED).made_ready().await;
     let (root, url) = (cluster.root(1), &double.url);
-    write(&root, "sys/auth/gcp", json!({ "type": "gcp" })).await;
+    root.write("sys/auth/gcp", json!({ "type": "gcp" })).await;
     let endpoints = json!({ "api": url, "iam": url, "compute": url });
-    write(&root, "auth/gcp/config", json!({ "custom_endpoint": endpoints })).await;
+    root.write("auth/gcp/config", json!({ "custom_endpoint": endpoints })).await;
     let account = format!("service_account={APP}");
     for (kind, more) in [("gce", None), ("iam", Some(account.as_str()))] {
         let role = json!({ "type": kind, "bound_service_accounts": APP });
-        write(&root, &format!("auth/gcp/role/{kind}"), role).await;
+        root.write(&format!("auth/gcp/role/{kind}"), role).await;
         let role = format!("role={kind}");
         let mut args = vec!["login", "--method", "gcp", "--token-only", role.as_str()];
         args.extend(more);

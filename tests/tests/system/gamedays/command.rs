@@ -31,14 +31,11 @@ impl Stage {
         }
         let cluster = cluster.made_ready().await;
         let root = cluster.root(1);
-        let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-        root.post("sys/audit/file", device).await.expect(204);
+        root.enable_audit("audit.log").await;
         let policy = MANUAL.split("```").find_map(|block| block.strip_prefix("hcl"));
-        root.post("sys/policies/acl/gameday", json!({ "policy": policy })).await.expect(204);
-        let made = root
-            .post("auth/token/create", json!({ "policies": ["gameday"], "display_name": "ops" }))
-            .await;
-        let token = made.body["auth"]["client_token"].as_str().expect("a token").to_owned();
+        root.write_policy("gameday", policy.unwrap()).await;
+        let wanted = json!({ "policies": ["gameday"], "display_name": "ops" });
+        let token = root.create_token(wanted).await;
         Self { cluster, token }
     }
 

@@ -87,8 +87,7 @@ async fn restore_opens_the_backup_in_isolation_and_finds_damage() {
     });
     let mut bytes = fs::read(saved.await).unwrap();
     // From here on, only the backup knows the mock.
-    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    root.post("sys/audit/file", device).await.expect(204);
+    root.enable_audit("audit.log").await;
     root.delete("sys/audit/mock").await.expect(204);
     let status = root.get("sys/seal-status").await;
     let name = status.body["cluster_name"].as_str().unwrap();
@@ -201,8 +200,7 @@ async fn restore_uses_the_continuous_backup_of_another_node() {
     let cluster = Cluster::ready(2).await;
     cluster.back_up_continuously(json!({})).await.unwrap();
     let (dir, follower) = (cluster.dir(), cluster.followers().await[0]);
-    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    cluster.root(1).post("sys/audit/file", device).await.expect(204);
+    cluster.root(1).enable_audit("audit.log").await;
     cluster.wait_for_archive(follower).await.unwrap();
     let (api, token) = (&cluster.nodes[follower - 1].api, &cluster.keys.root_token);
     let (run, shares) = (

@@ -79,8 +79,7 @@ async fn isolation_keeps_the_quorum_and_ends_in_every_way() {
 
     begin(&peer, isolate(id, "1h")).await;
     cluster.node(id).kill();
-    cluster.start(id).await;
-    cluster.unseal(id).await;
+    cluster.start_unsealed(id).await;
     until_serving(&cluster, id).await;
     assert_eq!(own.get(PATH).await.body["data"]["faults"], json!([]));
     cluster.node(id).kill();
@@ -97,8 +96,7 @@ async fn block_needs_the_setting_and_cuts_off_a_seal() {
     write_secret(&cluster.dir().join("hub.token"), &token_for_key(&hub.root(1)).await);
     configure(&cluster, &transit("hub", &hub));
     cluster.node(1).kill();
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    cluster.start_unsealed(1).await;
     let (root, seals) = (cluster.root(1), "sys/auto-unseal");
     root.post(seals, json!({ "name": "hub" })).await.expect(204);
     let block = |target: &Cluster| {

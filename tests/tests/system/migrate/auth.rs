@@ -110,7 +110,7 @@ async fn every_record_moves_while_other_systems_are_unreachable() {
     let mut expected = Vec::new();
     for (path, body) in writes(&pair.address) {
         pair.write(&path, body).await;
-        let data = pair.old.get(&path).await.expect(200).body["data"].take();
+        let data = pair.old.data(&path).await;
         expected.push((path, data));
     }
     let file = pair.snapshot();
@@ -119,7 +119,7 @@ async fn every_record_moves_while_other_systems_are_unreachable() {
     let ran = pair.run(&[file.as_str()], &pair.shares[..2].join("\n"));
     assert_eq!(ran.code, 0, "{}", ran.text);
     for (path, old) in expected {
-        let new = pair.new.get(&path).await.expect(200).body["data"].take();
+        let new = pair.new.data(&path).await;
         for (name, value) in old.as_object().expect("data") {
             assert_eq!(&new[name], value, "{path}: {name}");
         }

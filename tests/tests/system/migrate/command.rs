@@ -165,7 +165,7 @@ async fn policy_that_stays_behind_denies_access_until_it_is_written() {
         assert_eq!(run.migrate(&[], 4)["omitted"].as_array().map(Vec::len), Some(1));
         client.get("kv/prod").await.expect(403);
     }
-    run.new.post("sys/policies/acl/block", json!({ "policy": block })).await.expect(204);
+    run.new.write_policy("block", block).await;
     run.migrate(&[], 4);
     client.get("kv/prod").await.expect(403);
     client.get("kv/test").await.expect(200);

@@ -22,12 +22,8 @@ async fn userpass(it: &Move, path: &str, local: bool) -> String {
     for user in ["ann", "bob"] {
         it.write(&format!("auth/{path}/users/{user}"), json!({ "password": "canary" })).await;
     }
-    let mount = data(&it.old, &format!("sys/auth/{path}")).await;
+    let mount = it.old.data(&format!("sys/auth/{path}")).await;
     mount["accessor"].as_str().expect("an accessor").to_owned()
-}
-
-async fn data(server: &Http, path: &str) -> Json {
-    server.get(path).await.expect(200).body["data"].take()
 }
 
 async fn login(server: &Http, mount: &str, user: &str) -> Json {
@@ -98,7 +94,7 @@ async fn change_entities(it: &Move, [ann, other, twin, moving, team, all]: [Stri
     let auth = login(&it.new, "more", "bob").await;
     assert_eq!((&auth["entity_id"], &auth["identity_policies"]), (&json!(other), &json!(["team"])));
     assert_eq!(login(&it.new, "people", "bob").await["entity_id"], bob);
-    let renamed = data(&it.new, "identity/entity/name/other").await;
+    let renamed = it.new.data("identity/entity/name/other").await;
     assert_eq!((&renamed["id"], &renamed["merged_entity_ids"]), (&json!(ann), &json!([twin])));
     it.new.get(&format!("identity/entity/id/{twin}")).await.expect(404);
     it.new.get("identity/group/name/all").await.expect(404);
@@ -113,9 +109,9 @@ async fn name_of_another_entity_is_taken_only_with_overwrite() {
     let own = it.new.post("identity/entity", json!({ "name": "Ann" })).await.expect(200).body;
     let report = it.migrate(&[], 4);
     assert!(report["conflicts"].to_string().contains(&theirs), "{report}");
-    assert_eq!(data(&it.new, "identity/entity/name/ann").await["id"], own["data"]["id"]);
+    assert_eq!(it.new.data("identity/entity/name/ann").await["id"], own["data"]["id"]);
     it.migrate(&["--overwrite"], 0);
-    assert_eq!(data(&it.new, "identity/entity/name/ann").await["id"], theirs);
+    assert_eq!(it.new.data("identity/entity/name/ann").await["id"], theirs);
 }
 
 async fn is_active(server: &Http, token: &Json) -> bool {
@@ -149,7 +145,7 @@ async fn identity_tokens_of_each_server_verify_on_the_other() {
             json!({ "key": name, "template": template, "ttl": "1h" }),
         )
         .await;
-        tokens.push(data(&user, &format!("identity/oidc/token/{name}")).await["token"].take());
+        tokens.push(user.data(&format!("identity/oidc/token/{name}")).await["token"].take());
         it.write(&format!("{key}/rotate"), json!({})).await;
     }
     fill_provider(&it, template, &auth).await;
@@ -161,7 +157,7 @@ async fn identity_tokens_of_each_server_verify_on_the_other() {
     let user = it.new.with_token(auth["client_token"].as_str().expect("a token"));
     for (name, old) in algorithms.iter().zip(&tokens) {
         assert!(is_active(&it.new, old).await, "{name}");
-        let new = data(&user, &format!("identity/oidc/token/{name}")).await;
+        let new = user.data(&format!("identity/oidc/token/{name}")).await;
         assert!(is_active(&it.old, &new["token"]).await, "{name}");
     }
     change_oidc(&it).await;
@@ -219,7 +215,7 @@ async fn totp_keys_move_and_other_methods_refuse_logins() {
     // Vault plays the authenticator app.
     it.write("sys/mounts/totp", json!({ "type": "totp" })).await;
     it.write("totp/keys/phone", json!({ "url": key["data"]["url"] })).await;
-    let code = data(&it.old, "totp/code/phone").await;
+    let code = it.old.data("totp/code/phone").await;
     let header = format!("{totp}:{}", code["code"].as_str().expect("a code"));
     let auth = login(&it.new.with_header("X-Vault-MFA", &header), "people", "ann").await;
     assert_eq!(auth["entity_id"], ann);

@@ -86,7 +86,7 @@ async fn same_totp_keys(both: &Move) {
     for name in ["generated", "provided"] {
         alike(both, &format!("totp/keys/{name}")).await;
         let path = format!("totp/code/{name}");
-        let code = both.old.get(&path).await.expect(200).body["data"].take();
+        let code = both.old.data(&path).await;
         assert_eq!(both.new.post(&path, code).await.body["data"]["valid"], true);
     }
 }

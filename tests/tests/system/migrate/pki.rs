@@ -201,7 +201,7 @@ async fn deletions_move_and_lease_revokes(both: &Move, leased: &Json) {
     let lease = json!({ "lease_id": leased["lease_id"] });
     both.new.post("sys/leases/lookup", lease).await.expect(200);
     let lease = json!({ "lease_id": leased["lease_id"], "sync": true });
-    assert!(both.new.post("sys/leases/revoke", lease).await.status.is_success());
+    both.new.write("sys/leases/revoke", lease).await;
     both.new.get("pki/crl/rotate").await.expect(200);
     crl_has(both, leased).await;
 }

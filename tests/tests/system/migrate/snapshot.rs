@@ -121,7 +121,7 @@ async fn own_mount_keeps_its_secrets_when_it_is_overwritten() {
         return;
     };
     for (server, path) in [(&moving.old, "kv/theirs"), (&moving.new, "kv/ours")] {
-        server.post("sys/mounts/kv", json!({ "type": "kv" })).await.expect(204);
+        server.mount("kv").await;
         server.post(path, json!({ "a": "canary" })).await.expect(204);
     }
     assert!(!names(&moving.migrate(&[], 4), "conflicts").is_empty());

@@ -1,11 +1,12 @@
 //! A real Vault with Raft storage, and the cluster that it moves to.
 
 use crate::vault::server::{is_isolated, program};
-use holdfast_tests::{Cluster, Http, Process, binary, client_program, eventually, free_port};
+use holdfast_tests::{
+    Cluster, Http, Process, client_program, eventually, free_port, start_with_input,
+};
 use serde_json::{Value as Json, json};
-use std::io::Write as _;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use tempfile::TempDir;
 
 pub(super) struct Move {
@@ -77,9 +78,7 @@ impl Move {
 
     /// Writes to Vault, which must succeed, and returns the body of the response.
     pub(super) async fn write(&self, path: &str, body: Json) -> Json {
-        let answer = self.old.post(path, body).await;
-        assert!(answer.status.is_success(), "{path}: {}", answer.body);
-        answer.body
+        self.old.write(path, body).await
     }
 
     /// Saves a snapshot of Vault, and returns its path.
@@ -94,22 +93,10 @@ impl Move {
 
     /// Starts `holdfast migrate ARGS --json`.
     pub(super) fn spawn(&self, args: &[&str], stdin: &str) -> Child {
-        let mut child = Command::new(binary())
-            .arg("migrate")
-            .args(args)
-            .arg("--json")
-            .env("HOLDFAST_ADDR", &self.cluster.nodes[0].api)
-            .env("HOLDFAST_TOKEN", &self.cluster.keys.root_token)
-            .env("VAULT_TOKEN", &self.root_token)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("holdfast");
-        let mut input = child.stdin.take().expect("standard input");
+        let mut command = self.cluster.cli(1);
+        command.arg("migrate").args(args).arg("--json").env("VAULT_TOKEN", &self.root_token);
         // A command that refuses the file does not read the shares.
-        let _unread = input.write_all(stdin.as_bytes());
-        child
+        start_with_input(&mut command, stdin)
     }
 
     /// Runs that command, which must print neither a share nor the word `canary`.
@@ -137,8 +124,8 @@ impl Move {
 
     /// Checks that both servers return the same data for a path, apart from some fields.
     pub(super) async fn same(&self, path: &str, except: &[&str]) {
-        let mut old = self.old.get(path).await.expect(200).body["data"].take();
-        let new = self.new.get(path).await.expect(200).body["data"].take();
+        let mut old = self.old.data(path).await;
+        let new = self.new.data(path).await;
         let fields = old.as_object_mut().expect("data");
         fields.retain(|name, _| !except.contains(&name.as_str()));
         for (name, value) in fields {

@@ -90,8 +90,7 @@ async fn mount_database(server: &Http, mount: &str, postgres: &DatabaseServer, t
         (format!("{mount}/config/main"), config),
         (format!("{mount}/roles/app"), role),
     ] {
-        let done = server.post(&path, body).await;
-        assert!(done.status.is_success(), "{path}: {}", done.text);
+        server.write(&path, body).await;
     }
 }
 

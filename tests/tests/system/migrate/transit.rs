@@ -11,9 +11,7 @@ use serde_json::{Value as Json, json};
 const TEXT: &str = "Y2FuYXJ5";
 
 async fn post(server: &Http, path: &str, body: Json) -> Json {
-    let mut answer = server.post(&format!("transit/{path}"), body).await;
-    assert!(answer.status.is_success(), "{path}: {}", answer.text);
-    answer.body["data"].take()
+    server.write(&format!("transit/{path}"), body).await["data"].take()
 }
 
 /// What either server makes with each usable version, the other one accepts.

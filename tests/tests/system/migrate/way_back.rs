@@ -32,7 +32,7 @@ async fn secrets_policies_and_keys_return_to_vault() {
         ("sys/policies/acl/guarded", json!({ "policy": guarded })),
         ("transit/keys/app/rotate", json!({})),
     ] {
-        assert!(both.new.post(path, body).await.status.is_success(), "{path}");
+        both.new.write(path, body).await;
     }
     let encrypted = both.new.post("transit/encrypt/app", json!({ "plaintext": "YQ==" })).await;
 

@@ -51,11 +51,8 @@ async fn monitor(program: &Path, cluster: &Cluster, token: &str, name: &str) -> 
 
 async fn token(cluster: &Cluster, name: &str, policy: &str, ttl: &str) -> String {
     let root = cluster.root(1);
-    let path = format!("sys/policies/acl/{name}");
-    root.post(&path, json!({ "policy": policy })).await.expect(204);
-    let wanted = json!({ "policies": [name], "ttl": ttl });
-    let made = root.post("auth/token/create", wanted).await.expect(200);
-    made.body["auth"]["client_token"].as_str().unwrap().to_owned()
+    root.write_policy(name, policy).await;
+    root.create_token(json!({ "policies": [name], "ttl": ttl })).await
 }
 
 fn report(output: &Output) -> Value {
@@ -98,8 +95,7 @@ async fn elections_and_a_lost_quorum_are_logged_with_term_and_reason() {
 async fn log_stream_ends_with_its_token_its_permission_and_the_seal() {
     let cluster = Cluster::ready(1).await;
     let (root, program) = (cluster.root(1), binary());
-    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    root.post("sys/audit/file", device).await.expect(204);
+    root.enable_audit("audit.log").await;
     let mut streams = Vec::new();
     for (name, ttl) in [("expired", "8s"), ("revoked", "1h"), ("denied", "1h"), ("sealed", "1h")] {
         let token = token(&cluster, name, READS_LOG, ttl).await;

@@ -59,8 +59,7 @@ pub(super) async fn recovered(lost: &Cluster, source: &[&str]) -> Cluster {
 }
 
 async fn post(cluster: &Cluster, path: &str) {
-    let response = cluster.root(1).post(path, json!({ "k": "v" })).await;
-    assert!(response.status.is_success(), "{}", response.text);
+    cluster.root(1).write(path, json!({ "k": "v" })).await;
 }
 
 /// Changes the MAC of a segment, and corrects the checksum after it.

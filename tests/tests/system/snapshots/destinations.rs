@@ -273,7 +273,7 @@ async fn two_clusters_in_one_folder_always_need_a_choice() {
     first.node(1).kill();
     let second = recovered(&first, &["s3://backups/prod", "--endpoint", &s3.url]).await;
     for path in ["sys/outbound/resume".to_owned(), format!("{SCHEDULE}/config/main")] {
-        assert!(second.root(1).post(&path, json!({})).await.status.is_success());
+        second.root(1).write(&path, json!({})).await;
     }
     eventually("the successor's base", async || s3.state().names(".anchor").len() > 1).await;
     let listed =
@@ -345,8 +345,7 @@ async fn archive_of_the_last_release_is_continued_and_restored() {
 
     cluster.node(1).kill();
     cluster.node(1).binary = binary();
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    cluster.start_unsealed(1).await;
     eventually("the new format", async || {
         cluster.root(1).get("sys/cluster/status").await.body["data"]["answered_by"]["data_format"]
             != 18

@@ -4,8 +4,8 @@ pub(crate) mod continuous;
 mod destinations;
 
 use crate::import::Moto;
-use crate::members::{Keys, Machine, await_voters, holdfast, initialize, invite};
-use holdfast_tests::{Cluster, Http, are_installed, binary, eventually, until};
+use crate::members::{Keys, Machine, holdfast};
+use holdfast_tests::{Cluster, Http, are_installed, binary, eventually, printed, until};
 use serde_json::{Value as Json, json};
 use std::path::Path;
 use std::process::{Command, Output};
@@ -52,9 +52,8 @@ async fn value(client: &Http, path: &str) -> Json {
 
 /// Creates a user who may do everything, because all tokens end with a restore.
 async fn create_operator(root: &Http) {
-    root.post("sys/auth/userpass", json!({ "type": "userpass" })).await.expect(204);
-    let policy = json!({ "policy": "path \"*\" { policy = \"sudo\" }" });
-    root.post("sys/policies/acl/operator", policy).await.expect(204);
+    root.enable_auth("userpass").await;
+    root.write_policy("operator", "path \"*\" { policy = \"sudo\" }").await;
     let user = json!({ "password": "a long password", "token_policies": "operator" });
     root.post("auth/userpass/users/op", user).await.expect(204);
 }
@@ -132,14 +131,9 @@ async fn state_is_restored_into_running_and_new_clusters() {
 /// Checks that a new cluster reports its pause, and ends it.
 async fn resume(cluster: &Cluster, operator: &Http) {
     let own = operator.get("auth/token/lookup-self").await.body;
+    let token = own["data"]["id"].as_str().expect("a token");
     let run = |args: &[&str]| {
-        let output = Command::new(binary())
-            .args(args)
-            .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
-            .env("HOLDFAST_TOKEN", own["data"]["id"].as_str().expect("a token"))
-            .output()
-            .expect("holdfast");
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+        printed(&cluster.cli(1).args(args).env("HOLDFAST_TOKEN", token).output().expect("holdfast"))
     };
     assert!(run(&["status"]).contains("holdfast operator resume"));
     assert!(run(&["operator", "check"]).contains("holdfast operator resume"));
@@ -227,8 +221,7 @@ async fn clients_of_a_lost_cluster_verify_its_successors() {
     let parent = tempfile::tempdir().expect("a directory");
     let [mut lost, mut second, mut third, mut joined] =
         ["lost", "second", "third", "joined"].map(|name| Machine::new(&parent, name));
-    lost.start(&[]);
-    let mut keys = initialize(&lost).await;
+    let mut keys = lost.found_cluster().await;
     create_operator(&lost.http().with_token(&keys.root)).await;
     let cas = [&lost, &second, &third].map(|machine| machine.dir.join("ca.pem"));
     keys = recover(&mut lost, &mut second, keys).await;
@@ -237,8 +230,7 @@ async fn clients_of_a_lost_cluster_verify_its_successors() {
     }
     keys = recover(&mut second, &mut third, keys).await;
     await_trust(&third, &cas[0]).await;
-    joined.start(&invite(&third, &keys, &["cluster", "invite"]));
-    await_voters(&third, &keys, &[&joined]).await;
+    joined.join(&third, &keys).await;
     joined.unseal(&keys.share).await;
     // Key holders reach a node that is sealed after a restart, too.
     third.kill();
@@ -443,8 +435,7 @@ async fn save_that_meets_damage_leaves_no_file_and_says_where_to_look() {
     bytes[200_000] ^= 1;
     std::fs::write(&table, bytes).unwrap();
     std::fs::write(data.join("suspect"), "").unwrap();
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    cluster.start_unsealed(1).await;
 
     let (file, token) = (cluster.dir().join("saved"), &cluster.keys.root_token);
     let failed = snapshot(&cluster, 1, token, &["save", text(&file)]);

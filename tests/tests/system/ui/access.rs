@@ -1,49 +1,34 @@
 //! The web UI's pages for policies, people, tokens, leases, namespaces and approvals, in a real browser.
 
-use holdfast_tests::{Browser, CHROMEDRIVER, Cluster, Http, are_installed};
+use super::deploy::ADMIN;
+use super::site::Site;
+use holdfast_tests::{Browser, CHROMEDRIVER, Cluster, are_installed};
 use serde_json::{Value, json};
 
 /// A name with markup, and with what has a meaning in an address.
 const NAME: &str = "<b>a & b?#%";
 const NAME_IN_PATH: &str = "%3Cb%3Ea%20%26%20b%3F%23%25";
 const READS: &str = "path \"secret/data/app/*\" {\n  capabilities = [\"read\"]\n}\n";
-/// The policy of the production guide.
-const ADMIN: &str = r#"path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "subscribe", "sudo"] }"#;
-
-/// A node, and a browser in which an administrator without a root token is signed in.
-struct Site {
-    browser: Browser,
-    root: Http,
-    cluster: Cluster,
-}
 
 impl Site {
-    async fn start() -> Self {
-        let cluster = Cluster::ready(1).await;
-        let site = Self { browser: Browser::start().await, root: cluster.root(1), cluster };
-        let userpass = json!({ "type": "userpass" });
-        site.post("sys/auth/userpass", userpass).await;
-        let admin = site.user("admin", ADMIN).await;
-        site.sign_in(&admin).await;
+    /// An administrator without a root token is signed in.
+    async fn for_administrator() -> Self {
+        let site = Self::start().await;
+        site.write("sys/auth/userpass", json!({ "type": "userpass" })).await;
+        site.sign_in_as(&site.user("admin", ADMIN).await).await;
         site
     }
 
-    async fn post(&self, path: &str, body: Value) -> Value {
-        let response = self.root.post(path, body).await;
-        assert!(response.status.is_success(), "{path}: {}", response.text);
-        response.body
-    }
-
-    async fn data(&self, path: &str) -> Value {
-        self.root.get(path).await.expect(200).body["data"].take()
+    async fn sign_in_as(&self, auth: &Value) {
+        self.sign_in(auth["client_token"].as_str().expect("a token")).await;
     }
 
     /// Creates a user with a policy of the same name, and returns `auth` of a login.
     async fn user(&self, name: &str, policy: &str) -> Value {
         let path = format!("sys/policies/acl/{name}");
-        self.post(&path, json!({ "policy": policy })).await;
+        self.write(&path, json!({ "policy": policy })).await;
         let user = json!({ "password": "long enough", "token_policies": [name] });
-        self.post(&format!("auth/userpass/users/{name}"), user).await;
+        self.write(&format!("auth/userpass/users/{name}"), user).await;
         self.login(name, "long enough").await.expect("a login")
     }
 
@@ -51,17 +36,6 @@ impl Site {
         let (path, http) = (format!("auth/userpass/login/{name}"), self.cluster.http(1));
         let mut response = http.post(&path, json!({ "password": password })).await;
         response.status.is_success().then(|| response.body["auth"].take())
-    }
-
-    async fn sign_in(&self, auth: &Value) {
-        let token = auth["client_token"].as_str().expect("a token");
-        let api = &self.cluster.nodes[0].api;
-        self.browser.sign_in(api, token, "").await;
-    }
-
-    async fn open(&self, page: &str) {
-        let api = &self.cluster.nodes[0].api;
-        self.browser.open(&format!("{api}/ui/{page}")).await;
     }
 
     async fn expect(&self, selector: &str, text: &str) {
@@ -85,7 +59,7 @@ async fn policies_and_people_are_managed_in_browser() {
     if !are_installed(&[CHROMEDRIVER]) {
         return;
     }
-    let site = Site::start().await;
+    let site = Site::for_administrator().await;
     policy_is_linted_and_tested_before_it_is_saved(&site).await;
     user_gets_policies_through_nested_groups(&site).await;
     edit_shows_who_loses_access_and_keeps_other_changes(&site).await;
@@ -180,7 +154,7 @@ async fn edit_shows_who_loses_access_and_keeps_other_changes(site: &Site) {
     browser.screenshot("policy-review").await;
 
     let theirs = json!({ "policy": format!("# Theirs.\n{READS}"), "ttl": "1h" });
-    site.post(&path, theirs).await;
+    site.write(&path, theirs).await;
     let theirs = site.data(&path).await;
     browser.follow("[value=save]").await;
     site.expect("[data-fact=Text]", "# Theirs.").await;
@@ -205,7 +179,7 @@ async fn entity_is_edited_and_keeps_foreign_aliases(site: &Site) {
     browser.submit("create", &[("name", "robot")]).await;
     browser.screenshot("entity-empty").await;
     let theirs = json!({ "policies": ["theirs"] });
-    site.post("identity/entity/name/robot", theirs).await;
+    site.write("identity/entity/name/robot", theirs).await;
     browser.submit("edit", &[("name", "<b>robot")]).await;
     let path = "identity/entity/name/%3Cb%3Erobot";
     assert_eq!(site.data(path).await["policies"], json!(["theirs"]));
@@ -247,7 +221,7 @@ async fn reader_is_offered_no_changes(site: &Site) {
     let browser = &site.browser;
     let policy = r#"path "sys/policies/acl/*" { capabilities = ["read"] }
         path "auth/userpass/users/*" { capabilities = ["read"] }"#;
-    site.sign_in(&site.user("reader", policy).await).await;
+    site.sign_in_as(&site.user("reader", policy).await).await;
     for page in ["policies", "people", "people/groups", "tokens", "leases", "namespaces"] {
         site.open(&format!("admin/{page}")).await;
         assert!(browser.has("[data-denied]").await, "{page}");
@@ -268,7 +242,7 @@ async fn tokens_namespaces_and_approvals_are_managed_in_browser() {
     if !are_installed(&[CHROMEDRIVER]) {
         return;
     }
-    let site = Site::start().await;
+    let site = Site::for_administrator().await;
     token_is_created_renewed_and_revoked(&site).await;
     leases_are_revoked_singly_and_by_prefix(&site).await;
     namespace_is_entered_locked_and_deleted(&site).await;
@@ -288,7 +262,7 @@ async fn token_is_created_renewed_and_revoked(site: &Site) {
     browser.screenshot("token-created").await;
     let token = browser.text("[data-fact=Token] code").await;
     let lookup = json!({ "token": token });
-    let found = site.post("auth/token/lookup", lookup.clone()).await;
+    let found = site.write("auth/token/lookup", lookup.clone()).await;
     assert_eq!(found["data"]["policies"], json!([NAME, "default"]));
     assert_eq!(found["data"]["orphan"], true);
 
@@ -302,7 +276,7 @@ async fn token_is_created_renewed_and_revoked(site: &Site) {
     site.expect("[data-field=increment] .problem", "duration").await;
     browser.submit("renew", &[("increment", "5h")]).await;
     browser.screenshot("token").await;
-    let found = site.post("auth/token/lookup", lookup).await;
+    let found = site.write("auth/token/lookup", lookup).await;
     assert!(found["data"]["ttl"].as_u64() > Some(4 * 3600));
     browser.submit("revoke", &[("confirm", "token-ci")]).await;
     assert!(!site.is_valid(&token).await);
@@ -370,7 +344,7 @@ async fn namespace_is_entered_locked_and_deleted(site: &Site) {
 /// The policy `default` allows a token to revoke itself only in its own namespace.
 async fn signing_out_in_another_namespace_revokes_the_token(site: &Site) {
     let browser = &site.browser;
-    site.post("sys/namespaces/team", json!({})).await;
+    site.write("sys/namespaces/team", json!({})).await;
     site.user("guest", r#"path "team/secret/*" { policy = "read" }"#).await;
     browser.follow("[action='/ui/sign-out'] button").await;
     site.open("sign-in?method=userpass").await;
@@ -396,9 +370,9 @@ async fn request_is_carried_out_after_its_approval(site: &Site) {
     }"#;
     let (requester, lead) = (site.user("bob", policy).await, site.user("lead", READS).await);
     let group = json!({ "name": "leads", "member_entity_ids": [lead["entity_id"]] });
-    site.post("identity/group", group).await;
+    site.write("identity/group", group).await;
     let request = [("policies", "bob"), ("display_name", NAME)];
-    site.sign_in(&requester).await;
+    site.sign_in_as(&requester).await;
     site.open("admin/tokens/new").await;
     browser.submit("create", &request).await;
     browser.screenshot("approval-needed").await;
@@ -407,7 +381,7 @@ async fn request_is_carried_out_after_its_approval(site: &Site) {
     browser.follow("[data-fact=Status] a").await;
     assert!(!browser.has("[data-do=approve]").await);
 
-    site.sign_in(&lead).await;
+    site.sign_in_as(&lead).await;
     site.open("admin/approvals").await;
     browser.screenshot("approvals").await;
     let waiting = row("update auth/token/create");
@@ -418,7 +392,7 @@ async fn request_is_carried_out_after_its_approval(site: &Site) {
     assert!(browser.has("[data-empty]").await);
     browser.screenshot("approvals-empty").await;
 
-    site.sign_in(&requester).await;
+    site.sign_in_as(&requester).await;
     site.open("admin/tokens/new").await;
     browser.submit("create", &request).await;
     browser.submit("result", &[]).await;
@@ -434,12 +408,9 @@ async fn current_version_is_shown_if_a_policy_denies_the_version_parameter() {
     }
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);
-    let secret = json!({ "data": { "password": "canary" } });
-    root.post("secret/data/a", secret).await.expect(200);
+    root.put_secret("a", json!({ "password": "canary" })).await;
     let rule = r#"path "secret/data/a" { policy = "read" denied_parameters = { version = [] } }"#;
-    root.post("sys/policies/acl/p", json!({ "policy": rule })).await.expect(204);
-    let made = root.post("auth/token/create", json!({ "policies": ["p"] })).await;
-    let token = made.body["auth"]["client_token"].as_str().unwrap();
+    let token = &root.token_with_policy("p", rule).await;
     let browser = Browser::start().await;
     browser.open(&format!("{}/ui/secrets/secret/a", cluster.nodes[0].api)).await;
     browser.fill("[name=token]", token).await;

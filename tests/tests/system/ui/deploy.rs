@@ -73,7 +73,7 @@ impl Guide {
     }
 
     async fn data(&self, path: &str) -> Json {
-        self.http.get(path).await.expect(200).body["data"].take()
+        self.http.data(path).await
     }
 
     /// Returns two shares and the root token.

@@ -5,6 +5,7 @@ mod deploy;
 mod forms;
 mod holders;
 mod operate;
+mod site;
 mod transfer;
 
 use holdfast_tests::{Browser, CHROMEDRIVER, Cluster, are_installed};

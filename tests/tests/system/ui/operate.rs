@@ -1,10 +1,11 @@
 //! The web UI's pages for certificates, transit, credentials, rotation, sync and restores, in a real browser.
 
 use super::deploy::{ADMIN, download, unseal};
+use super::site::Site;
 use holdfast_databases::DatabaseServer;
 use holdfast_doubles::https::{Double, serve_plain};
 use holdfast_doubles::secret_stores;
-use holdfast_tests::{Browser, CHROMEDRIVER, Cluster, Http, are_installed, eventually};
+use holdfast_tests::{CHROMEDRIVER, are_installed, eventually};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,48 +14,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const MARKUP: &str = "<b>x&y";
 const ENCODED: &str = "%3Cb%3Ex%26y";
 
-struct Site {
-    cluster: Cluster,
-    browser: Browser,
-    root: Http,
-}
-
 impl Site {
-    /// One node, and a browser in which the guide's administrator is signed in.
-    async fn start() -> Option<Self> {
+    /// The guide's administrator is signed in.
+    async fn with_admin_token() -> Option<Self> {
         if !are_installed(&[CHROMEDRIVER]) {
             return None;
         }
-        let cluster = Cluster::ready(1).await;
-        let site = Self { root: cluster.root(1), browser: Browser::start().await, cluster };
-        site.sign_in("admin", ADMIN).await;
+        let site = Self::start().await;
+        site.sign_in_with("admin", ADMIN).await;
         Some(site)
-    }
-
-    async fn sign_in(&self, name: &str, policy: &str) {
-        self.write(&format!("sys/policies/acl/{name}"), json!({ "policy": policy })).await;
-        let made = self.write("auth/token/create", json!({ "policies": [name] })).await;
-        let token = made["auth"]["client_token"].as_str().expect("a token");
-        self.browser.sign_in(&self.cluster.nodes[0].api, token, "").await;
-    }
-
-    async fn write(&self, path: &str, body: Json) -> Json {
-        let answer = self.root.post(path, body).await;
-        assert!(answer.status.is_success(), "{path}: {}", answer.text);
-        answer.body
-    }
-
-    async fn data(&self, path: &str) -> Json {
-        self.root.get(path).await.expect(200).body["data"].take()
     }
 
     async fn mount(&self, path: &str, kind: &str) {
         self.write(&format!("sys/mounts/{path}"), json!({ "type": kind })).await;
-    }
-
-    async fn open(&self, page: &str) {
-        let api = &self.cluster.nodes[0].api;
-        self.browser.open(&format!("{api}/ui/{page}")).await;
     }
 
     async fn fact(&self, label: &str) -> String {
@@ -79,7 +51,7 @@ impl Site {
 
 #[tokio::test]
 async fn certificates_and_ciphertexts_are_made_in_browser() {
-    let Some(site) = Site::start().await else {
+    let Some(site) = Site::with_admin_token().await else {
         return;
     };
     site.open("expiring").await;
@@ -189,7 +161,7 @@ async fn use_with_few_rights(site: &Site) {
     let policy = r#"path "transit/encrypt/orders" { capabilities = ["update"] }
         path "pki/issue/*" { capabilities = ["update"] }
         path "secret/data/*" { capabilities = ["read"] }"#;
-    site.sign_in("few", policy).await;
+    site.sign_in_with("few", policy).await;
     site.open("expiring").await;
     let gaps = browser.text("[data-denied]").await;
     for hidden in ["leases", "certificates of pki/", "secrets in secret/"] {
@@ -218,7 +190,7 @@ async fn administrator_gets_database_credentials_and_sees_their_lease() {
     let Some(server) = DatabaseServer::postgres() else {
         return;
     };
-    let Some(site) = Site::start().await else {
+    let Some(site) = Site::with_admin_token().await else {
         return;
     };
     let browser = &site.browser;
@@ -252,7 +224,7 @@ async fn administrator_gets_database_credentials_and_sees_their_lease() {
 
 #[tokio::test]
 async fn secret_is_rotated_synced_and_restored_in_browser() {
-    let Some(site) = Site::start().await else {
+    let Some(site) = Site::with_admin_token().await else {
         return;
     };
     site.put("canary-1").await;
@@ -265,7 +237,7 @@ async fn secret_is_rotated_synced_and_restored_in_browser() {
 
 #[tokio::test]
 async fn shorter_retention_is_confirmed_in_browser() {
-    let Some(site) = Site::start().await else {
+    let Some(site) = Site::with_admin_token().await else {
         return;
     };
     let (browser, path) = (&site.browser, "sys/storage/raft/snapshot-auto/config/daily");

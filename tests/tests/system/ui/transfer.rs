@@ -130,11 +130,7 @@ async fn move_secret_and_folder(desk: &Desk) {
 
 async fn copy_with_few_rights(desk: &Desk) {
     let (browser, root) = (&desk.browser, &desk.root);
-    let policy = json!({ "policy": DEVELOPER });
-    root.post("sys/policies/acl/dev", policy).await.expect(204);
-    let made =
-        root.post("auth/token/create", json!({ "policies": ["dev"] })).await.expect(200).body;
-    let token = made["auth"]["client_token"].as_str().expect("a token");
+    let token = &root.token_with_policy("dev", DEVELOPER).await;
     browser.sign_in(&desk.api, token, "").await;
 
     desk.open("team/").await;

@@ -29,26 +29,22 @@ output "secret" { value = terraform_data.secret.output }
 
 /// Creates the transit key `key`, and returns a periodic token that may use only these of its routes.
 async fn transit_token(root: &Http, routes: [&str; 2]) -> String {
-    let mount = json!({ "type": "transit" });
-    root.post("sys/mounts/transit", mount).await.expect(204);
-    assert!(root.post("transit/keys/key", json!({})).await.status.is_success());
+    root.mount("transit").await;
+    root.write("transit/keys/key", json!({})).await;
     let rule = |route| format!("path \"transit/{route}/key\" {{ capabilities = [\"update\"] }}\n");
     let policy = json!({ "policy": routes.map(rule).concat() });
     root.post("sys/policies/acl/key", policy).await.expect(204);
     let token = json!({ "policies": ["key"], "period": "1h", "no_parent": true });
-    let token = root.post("auth/token/create", token).await.expect(200).body;
-    token["auth"]["client_token"].as_str().expect("a token").to_owned()
+    root.create_token(token).await
 }
 
 async fn rotate(root: &Http) {
-    let rotated = root.post("transit/keys/key/rotate", json!({})).await;
-    assert!(rotated.status.is_success(), "{}", rotated.text);
+    root.write("transit/keys/key/rotate", json!({})).await;
 }
 
 async fn retire_first_version(root: &Http) {
     let config = json!({ "min_decryption_version": 2 });
-    let changed = root.post("transit/keys/key/config", config).await;
-    assert!(changed.status.is_success(), "{}", changed.text);
+    root.write("transit/keys/key/config", config).await;
 }
 
 #[tokio::test]

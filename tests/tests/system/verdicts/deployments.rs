@@ -28,12 +28,10 @@ pub(crate) async fn pass_checklist(address: &str, ca: &Path, root_token: &str) -
     let pem = fs::read_to_string(ca).unwrap();
     let root = Http::trusting(address, Some(&pem)).with_token(root_token);
     if root.get("sys/audit").await.body["data"]["file/"].is_null() {
-        let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-        root.post("sys/audit/file", device).await.expect(204);
+        root.enable_audit("audit.log").await;
     }
     let schedule = json!({ "interval": "1h", "storage_type": "local" });
-    let made = root.post("sys/storage/raft/snapshot-auto/config/hourly", schedule).await;
-    assert!(made.status.is_success(), "{}", made.text);
+    root.write("sys/storage/raft/snapshot-auto/config/hourly", schedule).await;
     let admin = token_with(&root, "admin", in_manual("write admin - <<'EOF'", "EOF")).await;
     let token = token_with(&root, "check", documented_policy()).await;
     root.post("auth/token/revoke-self", json!({})).await.expect(204);

@@ -25,7 +25,13 @@ impl Shim {
         vec![("LD_PRELOAD".into(), library), (layout::CONTROL_ENV.into(), self.0.path().into())]
     }
 
-    fn set(&self, words: &[(usize, u64)]) {
+    pub(crate) fn get(&self, word: usize) -> u64 {
+        let mut bytes = [0; 8];
+        self.0.as_file().read_exact_at(&mut bytes, word as u64 * 8).unwrap();
+        u64::from_ne_bytes(bytes)
+    }
+
+    pub(crate) fn set(&self, words: &[(usize, u64)]) {
         for (word, value) in words {
             self.0.as_file().write_all_at(&value.to_ne_bytes(), *word as u64 * 8).unwrap();
         }

@@ -8,11 +8,6 @@ use serde_json::json;
 
 const SCHEDULE: &str = "sys/storage/raft/snapshot-auto";
 
-async fn post(cluster: &Cluster, path: &str, body: Value) {
-    let answer = cluster.root(1).post(path, body).await;
-    assert!(answer.status.is_success(), "{path}: {}", answer.text);
-}
-
 /// Replaces the certificates with some that expire in five days.
 fn age_certificates(cluster: &Cluster) {
     let (shim, certs) = (Shim::new(), cluster.dir().join("certs"));
@@ -26,15 +21,11 @@ fn age_certificates(cluster: &Cluster) {
 async fn audit_and_backups_fail(cluster: &Cluster) {
     let before = scrape(cluster).await;
     assert_rule_fails("audit", "No audit device", cluster).await;
-    post(
-        cluster,
-        "sys/audit/none",
-        json!({ "type": "file", "options": { "file_path": "discard" } }),
-    )
-    .await;
+    let device = json!({ "type": "file", "options": { "file_path": "discard" } });
+    cluster.root(1).write("sys/audit/none", device).await;
     assert_rule_fails("audit", "discard their records", cluster).await;
     let options = json!({ "address": free_address().to_string(), "socket_type": "tcp" });
-    post(cluster, "sys/audit/gone", json!({ "type": "socket", "options": options })).await;
+    cluster.root(1).write("sys/audit/gone", json!({ "type": "socket", "options": options })).await;
     assert_rule_fails("audit", "gone/ fails on node 1", cluster).await;
     assert_fires("HoldfastAuditWaiting", &before, cluster).await;
 
@@ -45,7 +36,7 @@ async fn audit_and_backups_fail(cluster: &Cluster) {
         "aws_s3_endpoint": cluster.nodes[0].api, "aws_s3_force_path_style": true,
         "aws_access_key_id": "a", "aws_secret_access_key": "b",
     });
-    post(cluster, &format!("{SCHEDULE}/config/hourly"), bucket).await;
+    cluster.root(1).write(&format!("{SCHEDULE}/config/hourly"), bucket).await;
     assert_rule_fails("backups", "of schedule hourly failed", cluster).await;
     assert_fires("HoldfastBackupFailing", &before, cluster).await;
     assert_fires("HoldfastBackupOld", &before, cluster).await;
@@ -55,7 +46,7 @@ async fn last_passed_rehearsal_outlives_later_results(cluster: &Cluster) {
     assert_rule_fails("game days", "A restore was never rehearsed", cluster).await;
     for verdict in ["passed"].into_iter().chain(["failed"; 51]) {
         let result = json!({ "plan": "p", "rehearsed": "restore", "verdict": verdict, "report_sha256": "0".repeat(64) });
-        post(cluster, "sys/gameday/results", result).await;
+        cluster.root(1).write("sys/gameday/results", result).await;
     }
     let report = assert_rule_fails("game days", ", failed", cluster).await;
     assert!(report["last_rehearsed"]["restore"].is_string(), "{report}");
@@ -75,7 +66,8 @@ async fn each_omission_is_reported() {
     cluster.start(1).await;
     cluster.initialize(1, 1).await;
     cluster.unseal(1).await;
-    post(&cluster, "sys/cluster/settings", json!({ "read_lease_regions": ["nowhere"] })).await;
+    let settings = json!({ "read_lease_regions": ["nowhere"] });
+    cluster.root(1).write("sys/cluster/settings", settings).await;
     assert_rule_fails("voters", "Only 1", &cluster).await;
     assert_rule_fails("key shares", "One key share is enough", &cluster).await;
     assert_rule_fails("root tokens", "is a root token", &cluster).await;
@@ -93,8 +85,7 @@ async fn each_omission_is_reported() {
     cluster.node(1).stop();
     shim.shift_clock(2 * 86_400);
     std::fs::write(cluster.dir().join("seal-1.key"), "f".repeat(64)).unwrap();
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    cluster.start_unsealed(1).await;
     configure(&cluster, 1, "[mistyped]\n");
     let before = scrape(&cluster).await;
     assert_rule_fails("clocks", "jumped by +2.0 days", &cluster).await;
@@ -108,7 +99,7 @@ async fn each_omission_is_reported() {
     assert_fires("HoldfastCertificateExpires", &before, &cluster).await;
     assert_fires("HoldfastAutoUnsealFailing", &before, &cluster).await;
     assert_rule_fails("configuration files", "node 1 is invalid", &cluster).await;
-    post(&cluster, "sys/auth/userpass", json!({ "type": "userpass" })).await;
+    cluster.root(1).write("sys/auth/userpass", json!({ "type": "userpass" })).await;
     let root = cluster.root(1);
     let hash = |_| root.post("auth/userpass/users/a", json!({ "password": "correct horse" }));
     futures::future::join_all((0..16).map(hash)).await;
@@ -160,12 +151,12 @@ async fn faults_of_a_continuous_backup_are_reported() {
     let segment = files.pop().unwrap();
     std::fs::remove_file(&segment).unwrap();
     assert_rule_fails("backups", "continuous backup of schedule main", &cluster).await;
-    post(&cluster, "numbered/a", json!({ "k": 1 })).await;
+    cluster.root(1).write("numbered/a", json!({ "k": 1 })).await;
     assert_rule_fails("backups", "is missing", &cluster).await;
 
     std::fs::rename(&archive, cluster.dir().join("moved")).unwrap();
     std::fs::write(&archive, "").unwrap();
-    post(&cluster, "numbered/a", json!({ "k": 2 })).await;
+    cluster.root(1).write("numbered/a", json!({ "k": 2 })).await;
     let folder = segment.parent().unwrap().display();
     let failure = format!("main fails (file://node-1{folder}: Not a directory");
     assert_rule_fails("backups", &failure, &cluster).await;
@@ -188,7 +179,7 @@ async fn older_damage_and_a_missing_archiver_are_reported() {
     let mut paths = crate::snapshots::continuous::files(&archive).into_iter();
     let older = paths.find(|path| path.extension().unwrap() == "snap").unwrap();
     let auto = "sys/storage/raft/snapshot-auto";
-    post(&cluster, &format!("{auto}/run/main"), json!({})).await;
+    cluster.root(1).write(&format!("{auto}/run/main"), json!({})).await;
     holdfast_tests::eventually("the next base", async || {
         let status = cluster.root(1).get(&format!("{auto}/status/main")).await.body;
         !status["data"]["last_snapshot_url"].as_str().unwrap().ends_with(older.to_str().unwrap())
@@ -198,8 +189,7 @@ async fn older_damage_and_a_missing_archiver_are_reported() {
     std::fs::write(&older, &whole[..whole.len() - 1]).unwrap();
     // A new leader begins with a check.
     cluster.node(1).kill();
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    cluster.start_unsealed(1).await;
     assert_rule_fails("backups", "schedule main is damaged", &cluster).await;
     assert_fires("HoldfastContinuousBackupDamaged", &before, &cluster).await;
 

@@ -28,11 +28,10 @@ async fn prepare_for_production(cluster: &mut Cluster) {
         ("sys/namespaces/team", json!({})),
         ("secret/data/a", json!({ "data": {} })),
     ] {
-        assert!(root.post(path, body).await.status.is_success(), "{path}");
+        root.write(path, body).await;
     }
     for (id, share) in (1..).zip(&cluster.keys.shares) {
-        let proved = root.post("sys/ceremonies/prove", json!({ "key": share })).await;
-        assert!(proved.status.is_success(), "{}", proved.text);
+        root.write("sys/ceremonies/prove", json!({ "key": share })).await;
         let add = format!("auto-unseal add own-{id} --addr {}", cluster.nodes[id - 1].api);
         assert_eq!(operator(cluster, &cluster.keys.root_token, &add).0, 0);
     }
@@ -124,7 +123,7 @@ async fn lost_nodes_are_reported(cluster: &mut Cluster) {
     // A new leader probes soon.
     make_leader(cluster, 2).await;
     for _ in 0..10 {
-        cluster.root(1).post("secret/data/a", json!({ "data": {} })).await.expect(200);
+        cluster.root(1).put_secret("a", json!({})).await;
     }
     assert_fires("HoldfastNodeDown", &before, cluster).await;
     assert_fires("HoldfastNodeBehind", &before, cluster).await;
@@ -218,7 +217,7 @@ async fn differing_settings_and_a_stalled_disk_are_reported() {
     assert_rule_fails("cluster settings", "differ in cluster.home_region", &cluster).await;
     let before = scrape(&cluster).await;
     shim.break_disk(calls::SYNC, effect::HANG, 0);
-    cluster.root(1).post("secret/data/a", json!({ "data": {} })).await.expect(200);
+    cluster.root(1).put_secret("a", json!({})).await;
     assert_can_stop(&cluster, "2", FOUND, "node 3 has a stalled disk");
     // The stall counts for five more seconds, and requests to the node no longer wait.
     shim.repair_disk();

@@ -155,8 +155,7 @@ impl Applications {
     pub(super) async fn have_their_writes(&self) {
         let count = self.writes.borrow().len();
         for number in (0..count).filter(|number| !self.disaster.contains(number)) {
-            let secret =
-                self.proxy.get(&format!("app/data/{number}")).await.expect(200).body["data"].take();
+            let secret = self.proxy.data(&format!("app/data/{number}")).await;
             assert_eq!(secret["data"]["number"], number);
             assert_eq!(secret["metadata"]["version"], 1, "written once");
         }
