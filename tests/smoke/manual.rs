@@ -198,10 +198,8 @@ fn links_resolve_and_contents_list_every_page() {
     }
     let (docs, api) = (root.join("docs"), root.join("docs/reference/api"));
     for path in pages.keys().filter(|path| path.starts_with(&docs)) {
-        let contents = path
-            .starts_with(&api)
-            .then(|| api.with_extension("md"))
-            .unwrap_or_else(|| docs.join("README.md"));
+        let contents =
+            if path.starts_with(&api) { api.with_extension("md") } else { docs.join("README.md") };
         if *path != contents && !linked.contains(&(contents, path.clone())) {
             broken.push(format!("{}: not in the contents", path.display()));
         }

@@ -349,14 +349,7 @@ impl ClientBuilder {
         if socket.is_some() && (addresses.len() > 1 || cfg!(not(unix))) {
             return Err(BuildError::Socket);
         }
-        let mut inline_login = HeaderMap::new();
-        for (name, value) in self.inline_login {
-            let name = HeaderName::try_from(name).map_err(|_| BuildError::Login)?;
-            let mut value =
-                HeaderValue::from_bytes(value.as_bytes()).map_err(|_| BuildError::Login)?;
-            value.set_sensitive(true);
-            inline_login.insert(name, value);
-        }
+        let inline_login = sensitive_headers(self.inline_login).ok_or(BuildError::Login)?;
         let http = HttpSettings {
             socket: socket.map(Path::to_owned),
             ca_pem: self.ca_pem,
@@ -396,6 +389,18 @@ impl ClientBuilder {
             consistency: self.consistency,
         })
     }
+}
+
+/// Headers whose values are never printed. `None` if a name or a value is not valid.
+fn sensitive_headers(pairs: Vec<(String, String)>) -> Option<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    for (name, value) in pairs {
+        let name = HeaderName::try_from(name).ok()?;
+        let mut value = HeaderValue::from_bytes(value.as_bytes()).ok()?;
+        value.set_sensitive(true);
+        headers.insert(name, value);
+    }
+    Some(headers)
 }
 
 /// The path of the socket in an address of the form `unix:///PATH`.

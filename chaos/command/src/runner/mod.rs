@@ -253,12 +253,7 @@ async fn work(
         ended_ns: recorder.now_ns(),
     };
     if let Some(writers) = writers {
-        // Seeds lose the others before, during and after the election.
-        let delay = || tokio::time::sleep(Duration::from_millis(plan.seed % 8 * 400));
-        facts.before_loss = Some(writers.lose(&mut testbed.cluster.servers, delay).await);
-        // The digests need the states, which a start rebuilds from the logs. Sealed nodes add nothing to the archive.
-        testbed.cluster.servers.start_all().await?;
-        testbed.cluster.servers.leader().await;
+        facts.before_loss = Some(total_loss::lose(testbed, writers, plan.seed).await?);
     }
     Ok((history, facts, finished.canaries()))
 }

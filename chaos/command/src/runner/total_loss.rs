@@ -5,9 +5,10 @@ use crate::cluster::Cluster;
 use crate::scenario::{ClusterShape, Scenario};
 use anyhow::ensure;
 use holdfast_check::{Verdict, VerdictBuilder};
-use holdfast_tests::{Azurite, NumberedWriters, free_address};
+use holdfast_tests::{AcknowledgedWrites, Azurite, NumberedWriters, free_address};
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 const FOLDER: &str = "holdfast";
 
@@ -23,6 +24,22 @@ pub(super) async fn prepare(testbed: &Testbed) -> anyhow::Result<Option<Numbered
         .back_up_continuously(settings.unwrap_or_else(|| serde_json::json!({})))
         .await?;
     Ok(Some(NumberedWriters::start(&testbed.cluster.servers)))
+}
+
+/// Loses all nodes while the writers run. Returns the writes that were acknowledged until then.
+pub(super) async fn lose(
+    testbed: &mut Testbed,
+    writers: NumberedWriters,
+    seed: u64,
+) -> anyhow::Result<AcknowledgedWrites> {
+    let servers = &mut testbed.cluster.servers;
+    // Seeds lose the others before, during and after the election.
+    let delay = || tokio::time::sleep(Duration::from_millis(seed % 8 * 400));
+    let acknowledged = writers.lose(servers, delay).await;
+    // The digests need the states, which a start rebuilds from the logs. Sealed nodes add nothing to the archive.
+    servers.start_all().await?;
+    servers.leader().await;
+    Ok(acknowledged)
 }
 
 pub(super) async fn restore(

@@ -76,6 +76,11 @@ impl Handler for Server {
     }
 }
 
+/// The data directory that the sender of a message names.
+fn store_of(header: &pb::Header) -> Option<StoreId> {
+    <[u8; 16]>::try_from(&*header.store_id).ok().map(StoreId)
+}
+
 impl Server {
     async fn answer(&self, from: u64, request: pb::Request) -> Result<Answer, pb::Refusal> {
         let inner = &*self.inner;
@@ -87,11 +92,7 @@ impl Server {
             return Err(refusal(Reason::NotServing, text));
         }
         inner.link.check_term(term_of(&body)).map_err(malformed)?;
-        let store = request
-            .header
-            .map(|header| header.store_id)
-            .and_then(|id| <[u8; 16]>::try_from(&*id).ok())
-            .map(StoreId);
+        let store = request.header.as_ref().and_then(store_of);
         match &body {
             Ask::Ping(ping) => return Ok(Answer::Ping(pong(inner, (from, store), ping))),
             Ask::Vote(request) | Ask::PreVote(request) => {

@@ -32,6 +32,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::AbortHandle;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -228,13 +229,35 @@ fn draw_layout(rng: &Rng, options: Options) -> Layout {
     }
 }
 
+/// The checker of invariants and the operator of the members, which run beside the load and the faults.
+struct BackgroundTasks {
+    invariants: Arc<Mutex<InvariantChecker>>,
+    tasks: [AbortHandle; 2],
+}
+
+impl BackgroundTasks {
+    fn start(cluster: &Cluster) -> Self {
+        let invariants = Arc::new(Mutex::new(InvariantChecker::default()));
+        let checking = tokio::spawn(check_invariants(cluster.clone(), Arc::clone(&invariants)));
+        let members = tokio::spawn(members::run_operator(cluster.clone()));
+        Self { invariants, tasks: [checking.abort_handle(), members.abort_handle()] }
+    }
+
+    /// Ends the tasks, and checks the invariants a last time.
+    fn finish(self, cluster: &Cluster) -> InvariantChecker {
+        self.tasks.iter().for_each(AbortHandle::abort);
+        let mut invariants = std::mem::take(&mut *self.invariants.lock());
+        invariants.check(cluster);
+        relations::check(cluster);
+        invariants
+    }
+}
+
 async fn simulate(seed: u64, options: Options) -> Outcome {
     let trace = Trace::new(Instant::now(), options.detail);
     let rng = Rng::new(seed, "course");
     let cluster = Cluster::new(seed, draw_layout(&rng, options), trace.clone());
-    let invariants = Arc::new(Mutex::new(InvariantChecker::default()));
-    let checking = tokio::spawn(check_invariants(cluster.clone(), Arc::clone(&invariants)));
-    let members = tokio::spawn(members::run_operator(cluster.clone()));
+    let background = BackgroundTasks::start(&cluster);
     let mut faults = Faults::new(cluster.clone(), options);
     let (mut healed_ns, mut load_until_ns, mut canaries) = (None, None, Vec::new());
     let mut recovery = match start(&cluster, &rng, options).await {
@@ -249,11 +272,7 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
         }
         Err(why) => Err(why),
     };
-    checking.abort();
-    members.abort();
-    let mut invariants = std::mem::take(&mut *invariants.lock());
-    invariants.check(&cluster);
-    relations::check(&cluster);
+    let mut invariants = background.finish(&cluster);
     if !invariants.violations.is_empty() {
         // After a violation the cluster may not converge. That is not a separate finding.
         recovery = Ok(());

@@ -179,13 +179,7 @@ pub(super) async fn run(
     let file = node.data_dir.join("decrypted.json");
     let counts: RecordCounts = throwaway.await_file(&file).await?;
     evidence.rto_ms = Some(millis(timeline.started.elapsed()));
-    let summary = format!(
-        "{} decrypted, {} damaged, {} of deleted namespaces",
-        counts.decrypted, counts.damaged, counts.erased
-    );
-    timeline.event(format!("Records: {summary}"));
-    let is_whole = counts.damaged == 0 && counts.decrypted > 0;
-    evidence.verdicts = vec![verdict("records", Some(is_whole), summary)];
+    judge_records(&counts, evidence, timeline);
     tokio::time::sleep(LINGER).await;
     drop(throwaway);
     ensure!(
@@ -195,6 +189,16 @@ pub(super) async fn run(
     );
     reach_next(evidence, timeline);
     Ok(())
+}
+
+fn judge_records(counts: &RecordCounts, evidence: &mut Evidence, timeline: &LiveTimeline) {
+    let summary = format!(
+        "{} decrypted, {} damaged, {} of deleted namespaces",
+        counts.decrypted, counts.damaged, counts.erased
+    );
+    timeline.event(format!("Records: {summary}"));
+    let is_whole = counts.damaged == 0 && counts.decrypted > 0;
+    evidence.verdicts = vec![verdict("records", Some(is_whole), summary)];
 }
 
 async fn unseal(
