@@ -2,8 +2,8 @@
 
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
-use serde_json::Value as Json;
-use std::sync::Arc;
+use serde_json::{Value as Json, json};
+use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
@@ -63,6 +63,19 @@ pub async fn serve(
         }
     });
     Double { url, ca_pem: made.cert.pem() }
+}
+
+pub type Requests = Arc<Mutex<Vec<String>>>;
+
+/// A server that accepts everything, and the request lines that it has received.
+pub async fn recording() -> (Requests, Double) {
+    let requests = Requests::default();
+    let own = Arc::clone(&requests);
+    let double = serve(move |_, received| {
+        own.lock().unwrap().push(received.line.clone());
+        (200, json!({}))
+    });
+    (requests, double.await)
 }
 
 /// Like [`serve`] without TLS, for clients that cannot be given a CA. `answer` returns the status,

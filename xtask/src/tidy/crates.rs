@@ -24,7 +24,7 @@ const STATELESS_LAYERS: [&str; 2] = ["libraries", "holdfast-client"];
 /// All that engines and auth methods can use. `contract` is their only way to stored state.
 const CONFINED: &str = "connectors contract hcl keys template totp types";
 /// Crates with a list of their own. The chaos harness also reads the databases of stopped nodes.
-const LISTED: [(&str, &str); 15] = [
+const LISTED: [(&str, &str); 16] = [
     ("auth", CONFINED),
     ("engines", CONFINED),
     ("benches", "client doubles proto tests"),
@@ -34,7 +34,8 @@ const LISTED: [(&str, &str); 15] = [
     ),
     ("databases", "ports skip"),
     ("doubles", ""),
-    ("features", "audit databases doubles machine sim transport"),
+    ("features", "audit databases doubles fixture machine sim transport"),
+    ("fixture", "barrier contract core databases machine membership request transport types"),
     ("libfuzzer", "fuzz"),
     ("ports", ""),
     ("shim", "shim-layout"),

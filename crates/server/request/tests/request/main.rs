@@ -2,13 +2,9 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail the test that calls them")]
 
 mod auth;
-mod doubles;
 mod engines;
 mod features;
-mod fixture;
 mod pipeline;
 mod rewrites;
 mod sys;
 mod vault_fields;
-
-use holdfast_databases as database_servers;

@@ -2,8 +2,8 @@
 //!
 //! `rewrites.txt` has an object for each: its path, and the body that creates it.
 
-use crate::fixture::TestCluster;
 use holdfast_contract::{Class, FieldKind, Place, Rewrite, Route};
+use holdfast_fixture::TestCluster;
 use serde_json::{Value as Json, json};
 
 #[tokio::test]

@@ -2,10 +2,10 @@
 //!
 //! The files in `vault_fields/` list them, from Vault's OpenAPI document: a path and its fields on each line.
 
-use crate::fixture::TestCluster;
 use holdfast_contract::{
     Class, Field, Kind, Kinds, Operation, Place, Support, route_call, value_of,
 };
+use holdfast_fixture::{TestCluster, expect_refusal};
 use holdfast_types::CanonPath;
 use serde_json::json;
 
@@ -87,7 +87,7 @@ async fn sync_destination_refuses_restrictions_that_it_would_not_enforce() {
     let cluster = TestCluster::open().await;
     let body = json!({ "region": "eu-west-1", "allowed_ports": [443] });
     let answer = cluster.node.write(&cluster.root, "sys/sync/destinations/aws-sm/a", body).await;
-    let refusal = crate::fixture::expect_refusal(answer).to_string();
+    let refusal = expect_refusal(answer).to_string();
     assert!(refusal.contains("allowed_ports"), "{refusal}");
 }
 

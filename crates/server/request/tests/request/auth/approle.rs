@@ -1,13 +1,10 @@
 //! Tests of AppRole on two nodes.
 
-use crate::fixture::{Node, TestCluster, Write, expect_not_found, expect_ok, expect_refusal};
-use crate::sys::snapshots;
-use bytes::Bytes;
-use holdfast_contract::{Refusal, Reply, Upload};
-use holdfast_machine::testing::MemoryReplica;
+use holdfast_contract::{Refusal, Reply};
+use holdfast_fixture::snapshots::{OPERATOR, download, replacement, restore_and_unseal};
+use holdfast_fixture::{Node, TestCluster, expect_not_found, expect_ok, expect_refusal, snapshots};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
-use tokio::sync::{mpsc, oneshot};
 
 const ROLE: &str = "auth/approle/role/web";
 
@@ -219,44 +216,6 @@ async fn secret_ids_cannot_exceed_their_role() {
     expect_not_found(missing.await);
 }
 
-/// Replaces the state with a snapshot, and unseals the node.
-pub(crate) async fn restore(cluster: &TestCluster, node: &Node, snapshot: Vec<u8>) {
-    let (sender, parts) = mpsc::channel(2);
-    for part in [Bytes::from(snapshot), Bytes::new()] {
-        sender.send(part).await.unwrap();
-    }
-    let (wanted, is_wanted) = oneshot::channel();
-    let upload = Upload::new(parts, wanted);
-    let path = "sys/storage/raft/snapshot";
-    let answer = node.adjusted(&cluster.root, Write, path, json!({}), |incoming| {
-        incoming.client.upload = Some(upload);
-    });
-    expect_ok(answer.await.result);
-    drop(is_wanted);
-    node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
-}
-
-/// A new cluster from a snapshot.
-pub(crate) async fn replacement(cluster: &TestCluster, snapshot: &[u8]) -> Node {
-    let dir = tempfile::tempdir().unwrap();
-    let node = snapshots::node(&Arc::new(MemoryReplica::new()), &dir);
-    expect_ok(snapshots::restore(&node, "", "10.0.0.1", snapshot, true).await);
-    node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
-    node
-}
-
-pub(crate) async fn download(node: &Node, token: &str) -> Vec<u8> {
-    let reply = expect_ok(node.read(token, "sys/storage/raft/snapshot").await);
-    let (mut parts, mut file) = (reply.parts.unwrap(), Vec::new());
-    while let Some(part) = parts.recv().await {
-        file.extend(part);
-    }
-    file
-}
-
-pub(crate) const OPERATOR: &str =
-    r#"path "*" { capabilities = ["read", "update", "delete", "sudo"] }"#;
-
 #[tokio::test]
 async fn later_snapshots_keep_secret_ids_destroyed() {
     let cluster = cluster_with_role(json!({ "token_policies": "ops" })).await;
@@ -278,7 +237,7 @@ async fn later_snapshots_keep_secret_ids_destroyed() {
     let body = json!({ "secret_id": destroyed });
     cluster.post(&format!("{ROLE}/secret-id/destroy"), body).await;
     expect_ok(login(&node, &id, &used).await);
-    restore(&cluster, &node, first.clone()).await;
+    restore_and_unseal(&cluster, &node, first.clone()).await;
 
     let auth = expect_ok(login(&node, &id, &kept).await).auth.unwrap();
     let copy = replacement(&cluster, &download(&node, &auth.client_token).await).await;
@@ -319,7 +278,7 @@ path \"{END}\" {{ capabilities = [\"delete\", \"sudo\"] }}"
     let body = json!({ "secret_id_accessor": accessor });
     cluster.post(&path, body).await;
     cluster.set_time_ms(2_000_000).await;
-    restore(&cluster, &node, snapshot).await;
+    restore_and_unseal(&cluster, &node, snapshot).await;
 
     expect_refusal(login(&node, &id, &destroyed).await);
     let auth = expect_ok(login(&node, &id, &kept).await).auth.unwrap();

@@ -1,11 +1,11 @@
 //! Tests of logins with signed requests to AWS STS, with a double of STS that verifies the signatures.
 
-use crate::fixture::{TestCluster, expect_ok, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::https::serve_plain;
+use holdfast_fixture::{TestCluster, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;

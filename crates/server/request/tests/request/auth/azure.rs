@@ -1,10 +1,9 @@
 //! Tests of the auth method `azure` with a double of Entra ID and Resource Manager.
 
-use super::fields::alias_of;
-use crate::fixture::{TestCluster, Write, expect_not_found, expect_ok, expect_refusal};
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::entra::{self, AUDIENCE};
 use holdfast_doubles::microsoft::{self, Shared};
+use holdfast_fixture::{TestCluster, Write, alias_of, expect_not_found, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 
 const NOW_S: u64 = 1000;

@@ -1,10 +1,10 @@
 //! Tests of logins with TLS certificates. Each past vulnerability of this method in Vault and `OpenBao` has a test that
 //! names it.
 
-use crate::fixture::{Node, TestCluster, Write, expect_ok, expect_refusal};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{Incoming, Refusal, Reply};
+use holdfast_fixture::{Node, TestCluster, Write, alias_of, expect_ok, expect_refusal};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
     ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams,
@@ -383,7 +383,7 @@ async fn role_restricts_organizations_and_alias_metadata_can_be_turned_off() {
         cluster.post("auth/cert/config", config).await;
         let auth = expect_ok(login(&cluster, &of(Some("Acme Inc")), "").await).auth.unwrap();
         assert_eq!(auth.lease_duration_s, 600);
-        let alias = crate::auth::fields::alias_of(&cluster, &auth.entity_id).await;
+        let alias = alias_of(&cluster, &auth.entity_id).await;
         assert_eq!(alias["metadata"]["common_name"] == "web", enabled);
         assert_eq!(alias["custom_metadata"], json!({ "a": "b" }));
     }

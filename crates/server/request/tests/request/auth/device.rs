@@ -1,12 +1,11 @@
 //! Tests of devices on two nodes. `holdfast device` with real connections is in the tests of whole systems.
 
-use crate::auth::approle::{OPERATOR, download, replacement, restore};
-use crate::features::leases::{accounts, cluster_with_accounts};
-use crate::fixture::{
-    Node, TestCluster, Write, expect_denied, expect_not_found, expect_ok, expect_refusal,
-    expect_text,
-};
 use holdfast_contract::{Refusal, Reply};
+use holdfast_fixture::snapshots::{OPERATOR, download, replacement, restore_and_unseal};
+use holdfast_fixture::{
+    Node, TestCluster, Write, accounts, cluster_with_accounts, expect_denied, expect_not_found,
+    expect_ok, expect_refusal, expect_text,
+};
 use rcgen::{CertificateParams, DnType, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -303,7 +302,7 @@ async fn restore_keeps_devices_revoked() {
     let snapshot = node.0.barrier().snapshot().unwrap().flat_map(Result::unwrap).collect();
     expect_ok(cluster.delete(DEVICE).await);
     cluster.set_time_ms(NOW_MS + 60_000).await;
-    restore(&cluster, &node, snapshot).await;
+    restore_and_unseal(&cluster, &node, snapshot).await;
 
     expect_text(lost.log_in(&node).await, "it was revoked");
     let token = kept.log_in(&node).await.unwrap();

@@ -1,7 +1,7 @@
 //! Tests of fields of tokens, auth methods and identities: each is enforced, read back or refused.
 
-use crate::fixture::{TestCluster, expect_ok, expect_refusal};
 use holdfast_contract::AuthReply;
+use holdfast_fixture::{TestCluster, alias_of, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 
 const START_MS: u64 = 1_000_000;
@@ -24,12 +24,6 @@ async fn post(cluster: &TestCluster, path: &str, body: Json) -> Json {
 
 async fn auth(cluster: &TestCluster, token: &str, path: &str, body: Json) -> AuthReply {
     *cluster.node.post(token, path, body).await.auth.unwrap()
-}
-
-/// The first alias of an entity.
-pub(crate) async fn alias_of(cluster: &TestCluster, entity: &str) -> Json {
-    let path = format!("identity/entity/id/{entity}");
-    cluster.data(&path).await["aliases"][0].clone()
 }
 
 #[tokio::test]

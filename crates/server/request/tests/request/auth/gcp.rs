@@ -1,11 +1,10 @@
 //! Tests of the auth method `gcp` with a double of Google's APIs.
 
-use super::fields::alias_of;
-use crate::fixture::{TestCluster, expect_ok, expect_refusal};
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::google::{
     self, APP, Plain, ROOT, identity_claims, signed_by_app, signed_by_google,
 };
+use holdfast_fixture::{TestCluster, alias_of, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 
 const NOW_S: u64 = 1_000_000;

@@ -1,8 +1,8 @@
 //! Tests of the auth method `github` with a double of GitHub's API.
 
-use crate::fixture::{TestCluster, expect_ok, expect_refusal};
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::https::{Received, serve_plain};
+use holdfast_fixture::{TestCluster, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

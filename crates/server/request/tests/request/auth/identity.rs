@@ -1,41 +1,8 @@
 //! Tests of entities, aliases and groups on two nodes.
 
-use crate::fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal};
-use holdfast_contract::{
-    AuthReply, Call, Class, Context, Field, FieldKind, Guard, Kind, Login, Method, Refusal, Reply,
-    Route, TokenSettings,
-};
+use holdfast_contract::AuthReply;
+use holdfast_fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal};
 use serde_json::{Map, Value as Json, json};
-
-/// An auth method that believes the client. A renewed token's user has no groups any more.
-pub(crate) static DIRECTORY: Kind = Kind::new(
-    "directory",
-    Class::Auth,
-    "Users with groups.",
-    &[&[Route::new(
-        "login",
-        "Logs in.",
-        &[
-            Field::new("name", FieldKind::Text, "Name."),
-            Field::new("groups", FieldKind::TextList, "Groups."),
-        ],
-        &[Method::write(login)],
-    )
-    .guard(Guard::Open)]],
-)
-.renew_login(|ctx, issuer| {
-    ctx.host().update_groups(&issuer.alias, &[])?;
-    Ok(TokenSettings::default())
-});
-
-#[expect(clippy::unnecessary_wraps, reason = "the shape of every handler")]
-fn login(_: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    Ok(Reply::login(Login {
-        alias: call.fields.text("name").unwrap_or_default().to_owned(),
-        groups: call.fields.texts("groups").unwrap_or_default().to_vec(),
-        ..Login::default()
-    }))
-}
 
 async fn cluster() -> (TestCluster, String) {
     let cluster = TestCluster::open().await;
@@ -56,24 +23,22 @@ async fn log_in(node: &Node, name: &str, groups: &[&str]) -> AuthReply {
     *node.post("", "auth/directory/login", body).await.auth.unwrap()
 }
 
-impl TestCluster {
-    /// Writes below `identity/`.
-    async fn write_identity(&self, path: &str, body: Json) -> Map<String, Json> {
-        let path = format!("identity/{path}");
-        let reply = self.node.post(&self.root, &path, body).await;
-        reply.data.unwrap_or_default()
-    }
+/// Writes below `identity/`.
+async fn write_identity(cluster: &TestCluster, path: &str, body: Json) -> Map<String, Json> {
+    let path = format!("identity/{path}");
+    let reply = cluster.node.post(&cluster.root, &path, body).await;
+    reply.data.unwrap_or_default()
+}
 
-    async fn read_identity(&self, path: &str) -> Map<String, Json> {
-        let path = format!("identity/{path}");
-        self.other.data(&self.root, &path).await
-    }
+async fn read_identity(cluster: &TestCluster, path: &str) -> Map<String, Json> {
+    let path = format!("identity/{path}");
+    cluster.other.data(&cluster.root, &path).await
+}
 
-    async fn refused(&self, path: &str, body: Json) -> String {
-        let path = format!("identity/{path}");
-        let refused = self.node.write(&self.root, &path, body).await;
-        expect_refusal(refused).to_string()
-    }
+async fn refused(cluster: &TestCluster, path: &str, body: Json) -> String {
+    let path = format!("identity/{path}");
+    let refused = cluster.node.write(&cluster.root, &path, body).await;
+    expect_refusal(refused).to_string()
 }
 
 #[tokio::test]
@@ -87,10 +52,10 @@ async fn concurrent_first_logins_create_one_entity() {
     let entities = cluster.node.list(&cluster.root, "identity/entity/id").await;
     let keys = &expect_ok(entities).data.unwrap()["keys"];
     assert_eq!(*keys, json!([first.entity_id]));
-    let before = cluster.read_identity(&format!("entity/id/{}", first.entity_id)).await;
+    let before = read_identity(&cluster, &format!("entity/id/{}", first.entity_id)).await;
     cluster.set_time_ms(60_000).await;
     assert_eq!(log_in(&cluster.other, "ann", &[]).await.entity_id, first.entity_id);
-    let after = cluster.read_identity(&format!("entity/id/{}", first.entity_id)).await;
+    let after = read_identity(&cluster, &format!("entity/id/{}", first.entity_id)).await;
     assert_eq!(before, after, "a repeated login writes nothing");
     assert_ne!(log_in(&cluster.node, "Ann", &[]).await.entity_id, first.entity_id);
 }
@@ -101,11 +66,11 @@ async fn disabled_and_deleted_entities_are_refused() {
     let auth = log_in(&cluster.node, "ann", &[]).await;
     let path = format!("entity/id/{}", auth.entity_id);
     let own = "auth/token/lookup-self";
-    cluster.write_identity(&path, json!({ "disabled": true })).await;
+    write_identity(&cluster, &path, json!({ "disabled": true })).await;
     expect_denied(cluster.other.read(&auth.client_token, own).await);
     let body = json!({ "name": "ann" });
     expect_denied(cluster.other.write("", "auth/directory/login", body).await);
-    cluster.write_identity(&path, json!({ "disabled": false })).await;
+    write_identity(&cluster, &path, json!({ "disabled": false })).await;
     expect_ok(cluster.other.read(&auth.client_token, own).await);
     let path = format!("identity/{path}");
     expect_ok(cluster.delete(&path).await);
@@ -118,9 +83,9 @@ async fn members_get_policies_of_group_and_its_parents() {
     let auth = log_in(&cluster.node, "ann", &[]).await;
     let token = &auth.client_token;
     let body = json!({ "name": "Inner", "member_entity_ids": [auth.entity_id], "policies": "one" });
-    let inner = cluster.write_identity("group", body).await["id"].clone();
+    let inner = write_identity(&cluster, "group", body).await["id"].clone();
     let body = json!({ "member_group_ids": [inner], "policies": ["TWO "] });
-    let outer = cluster.write_identity("group/name/outer", body).await["id"].clone();
+    let outer = write_identity(&cluster, "group/name/outer", body).await["id"].clone();
     for path in ["kv/one", "kv/two"] {
         cluster.other.post(token, path, json!({ "v": 1 })).await;
     }
@@ -130,15 +95,15 @@ async fn members_get_policies_of_group_and_its_parents() {
     assert_eq!(own["policies"], json!(["default"]));
     let renewed = cluster.other.post(token, "auth/token/renew-self", json!({}));
     assert_eq!(renewed.await.auth.unwrap().identity_policies, ["one", "two"]);
-    let entity = cluster.read_identity(&format!("entity/id/{}", auth.entity_id)).await;
+    let entity = read_identity(&cluster, &format!("entity/id/{}", auth.entity_id)).await;
     assert_eq!(entity["direct_group_ids"], json!([inner]));
     assert_eq!(entity["inherited_group_ids"], json!([outer]));
 
     let cycle = json!({ "member_group_ids": [outer] });
-    let text = cluster.refused("group/name/inner", cycle).await;
+    let text = refused(&cluster, "group/name/inner", cycle).await;
     assert!(text.contains("cycle"), "{text}");
     let nobody = json!({ "member_entity_ids": [] });
-    cluster.write_identity("group/name/inner", nobody).await;
+    write_identity(&cluster, "group/name/inner", nobody).await;
     let denied = cluster.other.write(token, "kv/two", json!({ "v": 2 }));
     expect_denied(denied.await);
 }
@@ -147,14 +112,14 @@ async fn members_get_policies_of_group_and_its_parents() {
 async fn external_groups_follow_login_and_renewal() {
     let (cluster, accessor) = cluster().await;
     let body = json!({ "name": "staff", "type": "external", "policies": "one" });
-    let group = cluster.write_identity("group", body).await["id"].clone();
+    let group = write_identity(&cluster, "group", body).await["id"].clone();
     let alias = json!({ "name": "cn=staff", "mount_accessor": accessor, "canonical_id": group });
-    let alias = cluster.write_identity("group-alias", alias).await["id"].clone();
+    let alias = write_identity(&cluster, "group-alias", alias).await["id"].clone();
     let log_in = |groups| log_in(&cluster.node, "ann", groups);
 
     let auth = log_in(&["cn=staff", "cn=other"]).await;
     assert_eq!(auth.identity_policies, ["one"]);
-    let members = cluster.read_identity("group/name/staff").await;
+    let members = read_identity(&cluster, "group/name/staff").await;
     assert_eq!(members["member_entity_ids"], json!([auth.entity_id]));
     assert!(log_in(&[]).await.identity_policies.is_empty());
     assert_eq!(log_in(&["cn=staff"]).await.identity_policies, ["one"]);
@@ -168,7 +133,7 @@ async fn external_groups_follow_login_and_renewal() {
     // Who was in the old group of the directory is not in the new one.
     assert_eq!(log_in(&["cn=staff"]).await.identity_policies, ["one"]);
     let path = format!("group-alias/id/{}", alias.as_str().unwrap());
-    cluster.write_identity(&path, json!({ "name": "cn=admins" })).await;
+    write_identity(&cluster, &path, json!({ "name": "cn=admins" })).await;
     let own = cluster.other.data(&auth.client_token, "auth/token/lookup-self");
     assert_eq!(own.await["identity_policies"], json!([]));
 }
@@ -178,7 +143,7 @@ async fn identities_never_get_root_policy() {
     let (cluster, _) = cluster().await;
     for name in ["root", "ROOT", " Root ", "ro\u{2060}ot", "../root"] {
         for path in ["entity", "entity/name/ann", "group", "group/name/staff"] {
-            let text = cluster.refused(path, json!({ "policies": [name] })).await;
+            let text = refused(&cluster, path, json!({ "policies": [name] })).await;
             assert!(text.contains("policies"), "{path} {name:?}: {text}");
         }
     }
@@ -187,10 +152,10 @@ async fn identities_never_get_root_policy() {
 #[tokio::test]
 async fn names_that_differ_in_case_are_one_entity() {
     let (cluster, _) = cluster().await;
-    let id = cluster.write_identity("entity", json!({ "name": "Jos\u{e9}" })).await["id"].clone();
+    let id = write_identity(&cluster, "entity", json!({ "name": "Jos\u{e9}" })).await["id"].clone();
     let again = json!({ "name": " jose\u{301}", "policies": "one" });
-    assert!(cluster.write_identity("entity", again).await.is_empty());
-    let found = cluster.read_identity("entity/name/JOS\u{c9}").await;
+    assert!(write_identity(&cluster, "entity", again).await.is_empty());
+    let found = read_identity(&cluster, "entity/name/JOS\u{c9}").await;
     assert_eq!((&found["id"], &found["policies"]), (&id, &json!(["one"])));
 }
 
@@ -199,17 +164,17 @@ async fn alias_moves_and_ends_with_its_mount() {
     let (cluster, accessor) = cluster().await;
     let first = log_in(&cluster.node, "ann", &[]).await;
     let id =
-        cluster.write_identity("entity", json!({ "name": "a", "policies": "two" })).await["id"]
+        write_identity(&cluster, "entity", json!({ "name": "a", "policies": "two" })).await["id"]
             .clone();
     let alias = json!({ "name": "ann", "mount_accessor": accessor, "canonical_id": id });
-    cluster.write_identity("entity-alias", alias.clone()).await;
+    write_identity(&cluster, "entity-alias", alias.clone()).await;
     let auth = log_in(&cluster.other, "ann", &[]).await;
     assert_eq!(json!(auth.entity_id), id);
     assert_eq!(auth.identity_policies, ["two"]);
 
     // The token of a merged entity has the remaining one's identity.
     let body = json!({ "from_entity_ids": [first.entity_id], "to_entity_id": id });
-    cluster.write_identity("entity/merge", body).await;
+    write_identity(&cluster, "entity/merge", body).await;
     let own = "auth/token/lookup-self";
     let own = cluster.other.data(&first.client_token, own).await;
     assert_eq!(own["identity_policies"], json!(["two"]));
@@ -217,7 +182,7 @@ async fn alias_moves_and_ends_with_its_mount() {
     let path = "sys/auth/directory";
     expect_ok(cluster.delete(path).await);
     while cluster.other.0.leader_round().await.unwrap() {}
-    let entity = cluster.read_identity("entity/name/a").await;
+    let entity = read_identity(&cluster, "entity/name/a").await;
     assert_eq!(entity["aliases"], json!([]));
-    assert_eq!(cluster.refused("entity-alias", alias).await, "invalid mount accessor");
+    assert_eq!(refused(&cluster, "entity-alias", alias).await, "invalid mount accessor");
 }

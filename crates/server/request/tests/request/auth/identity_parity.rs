@@ -1,6 +1,6 @@
 //! The identity routes answer as Vault 2.0.1 does.
 
-use crate::fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
+use holdfast_fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 
 async fn keys(cluster: &TestCluster, path: &str) -> Json {

@@ -1,9 +1,9 @@
 //! Tests of identity tokens and the OIDC provider on two nodes.
 
-use crate::fixture::{Node, Read, TestCluster, Write, expect_ok, expect_refusal};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use holdfast_contract::{Incoming, Refusal};
+use holdfast_fixture::{Node, Read, TestCluster, Write, expect_ok, expect_refusal};
 use serde_json::{Map, Value as Json, json};
 
 /// A cluster with a user, a client and a provider.

@@ -1,10 +1,10 @@
 //! Tests of the auth methods `jwt` and `oidc` with a double of an identity provider.
 
-use crate::fixture::{Node, TestCluster, expect_ok, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::https::{Double, serve};
+use holdfast_fixture::{Node, TestCluster, alias_of, expect_ok, expect_refusal};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use rcgen::{KeyPair, PKCS_RSA_SHA256, PublicKeyData};
 use serde_json::{Value as Json, json};
@@ -454,7 +454,7 @@ async fn missing_groups_and_other_claim_types_need_a_setting_of_the_role() {
     let mut good = claims("alice");
     (good["text"], good["flag"], good["number"]) = (json!("true"), json!(true), json!(8));
     let auth = expect_ok(login(&cluster, "dev", &signer.sign(&good)).await).auth;
-    let alias = crate::auth::fields::alias_of(&cluster, &auth.unwrap().entity_id).await;
+    let alias = alias_of(&cluster, &auth.unwrap().entity_id).await;
     assert_eq!(alias["custom_metadata"], json!({ "a": "b" }));
     for (claim, value, setting) in [
         ("groups", None, "groups_claim_optional"),

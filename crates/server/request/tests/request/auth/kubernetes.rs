@@ -1,10 +1,10 @@
 //! Tests of the auth method `kubernetes` with a double of the API server.
 
-use crate::fixture::{TestCluster, expect_ok, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::https::{Received, serve};
+use holdfast_fixture::{TestCluster, alias_of, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 
 /// A service account's token. The API server's double accepts the signature `valid`.
@@ -127,7 +127,7 @@ async fn annotations_become_alias_metadata_but_replace_none() {
     let of = |account: &str| token(&format!("system:serviceaccount:test:{account}"), "x", "valid");
     let auth = expect_ok(login(&cluster, "staged", &of("team")).await).auth.unwrap();
     assert!(auth.metadata.unwrap().iter().all(|(key, _)| key != "team"));
-    let metadata = &crate::auth::fields::alias_of(&cluster, &auth.entity_id).await["metadata"];
+    let metadata = &alias_of(&cluster, &auth.entity_id).await["metadata"];
     assert_eq!((&metadata["team"], &metadata["other"]), (&json!("x"), &Json::Null));
     let refusal = expect_refusal(login(&cluster, "staged", &of("role")).await);
     assert!(refusal.to_string().contains("reserved"), "{refusal}");

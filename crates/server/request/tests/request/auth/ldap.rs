@@ -1,10 +1,10 @@
 //! Tests of LDAP with OpenLDAP's server.
 
-use crate::database_servers::{Directory, certificates};
-use crate::fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
 use holdfast_connectors::ldap::{Attribute, Change, Connection, Server};
 use holdfast_connectors::outbound::Asker;
 use holdfast_contract::{Refusal, Reply};
+use holdfast_databases::{Directory, certificates};
+use holdfast_fixture::{TestCluster, expect_denied, expect_ok, expect_refusal, expect_text};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 
@@ -296,7 +296,7 @@ async fn groups_are_found_by_the_directorys_spelling() {
     cluster.other.post(&auth.client_token, "auth/token/renew-self", json!({})).await;
     let broken = cluster.post("auth/ldap/config", json!({ "groupfilter": "(cn=a" })).await;
     assert!(broken.warnings.is_empty());
-    crate::fixture::expect_text(login(&cluster, "J.Doe", "correct").await, "groupfilter");
+    expect_text(login(&cluster, "J.Doe", "correct").await, "groupfilter");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,9 +1,9 @@
 //! Tests of multi-factor login on two nodes.
 
-use crate::fixture::{
+use holdfast_contract::{AuthReply, Client, Incoming, Operation, Refusal, Reply};
+use holdfast_fixture::{
     Node, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok, expect_refusal,
 };
-use holdfast_contract::{AuthReply, Client, Incoming, Operation, Refusal, Reply};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 

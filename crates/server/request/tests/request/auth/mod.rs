@@ -1,14 +1,14 @@
 //! Auth methods, tokens and identities.
 
-pub(crate) mod approle;
+mod approle;
 mod aws;
 mod azure;
 mod cert;
 mod device;
-pub(crate) mod fields;
+mod fields;
 mod gcp;
 mod github;
-pub(crate) mod identity;
+mod identity;
 mod identity_parity;
 mod identity_tokens;
 mod jwt;

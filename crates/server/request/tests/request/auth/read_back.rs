@@ -1,8 +1,8 @@
 //! What auth methods read back after writes, with the values of Vault 2.0.1.
 
-use crate::fixture::{TestCluster, expect_not_found, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_fixture::{TestCluster, expect_not_found, expect_refusal};
 use serde_json::{Value as Json, json};
 
 /// Stands for a member that the response does not have.

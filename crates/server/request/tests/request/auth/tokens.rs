@@ -1,6 +1,8 @@
 //! Tests of batch tokens and token roles.
 
-use crate::fixture::*;
+use holdfast_fixture::{
+    Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal, expect_text,
+};
 use serde_json::json;
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Tests of userpass on two nodes.
 
-use crate::fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
 use holdfast_contract::{Refusal, Reply};
+use holdfast_fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
 use serde_json::json;
 
 async fn cluster_with_userpass() -> TestCluster {

@@ -1,10 +1,10 @@
 //! A test client for ACME. Each of its requests reaches the other node.
 
-use crate::fixture::{Node, Read, TestCluster, Write, expect_ok};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_contract::{Incoming, Reply};
+use holdfast_fixture::{Node, Read, TestCluster, Write, expect_ok};
 use rcgen::{KeyPair, PublicKeyData, SigningKey};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};

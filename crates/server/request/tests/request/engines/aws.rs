@@ -1,9 +1,10 @@
 //! Tests of the secrets engine for AWS with moto, which verifies signatures and policies like AWS.
 
-use crate::database_servers::free_port;
-use crate::features::leases::{MINUTE_MS, hours_pass};
-use crate::fixture::{Read, TestCluster, Write, expect_ok, expect_refusal};
 use holdfast_contract::Reply;
+use holdfast_databases::free_port;
+use holdfast_fixture::{
+    MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+};
 use serde_json::{Map, Value as Json, json};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

@@ -1,9 +1,10 @@
 //! Tests of the secrets engine `azure` with a double of Microsoft's APIs.
 
-use crate::features::leases::{MINUTE_MS, hours_pass};
-use crate::fixture::{Read, TestCluster, Write, expect_ok, expect_refusal};
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::microsoft::{self, SCOPE, Shared};
+use holdfast_fixture::{
+    MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+};
 use serde_json::{Value as Json, json};
 
 /// A cluster with the roles `existing` and `new`.

@@ -1,8 +1,9 @@
 //! Settings and roles of the AWS, Azure, Google Cloud, Kubernetes and RabbitMQ engines, with
 //! Vault's results.
 
-use super::pki_vault::set_format;
-use crate::fixture::{Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal};
+use holdfast_fixture::{
+    Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal, set_format,
+};
 use serde_json::json;
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

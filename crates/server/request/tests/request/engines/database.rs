@@ -1,63 +1,21 @@
 //! Tests of the secrets engine for databases with real servers.
 
-use crate::database_servers::DatabaseServer;
-use crate::features::leases::{MINUTE_MS, hours_pass};
-use crate::fixture::{Delete, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal};
-use crate::sys::snapshots::Saved;
-use holdfast_contract::{Refusal, Reply};
+use holdfast_contract::Refusal;
+use holdfast_databases::DatabaseServer;
+use holdfast_fixture::database::{
+    CREATE, account, credentials, open, open_postgres, postgres_settings, static_account,
+};
+use holdfast_fixture::snapshots::Saved;
+use holdfast_fixture::{
+    Delete, MINUTE_MS, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
+    hours_pass,
+};
 use serde_json::{Value as Json, json};
 use std::time::{Duration, Instant};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 
-const CREATE: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'; \
-    GRANT SELECT, INSERT ON secrets TO \"{{name}}\"; GRANT CREATE ON SCHEMA public TO \"{{name}}\"";
 const ACCOUNTS: &str = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'";
-
-/// A cluster with a connection `main` and a role `dev`.
-pub(crate) async fn open(settings: Json, creation: &str) -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
-    cluster.set_clocks(cluster.real_ms() - 10_000);
-    cluster.replica.correct_offset();
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/db", json!({ "type": "database" })).await;
-    node.post(root, "db/config/main", settings).await;
-    let role = json!({ "db_name": "main", "creation_statements": creation, "default_ttl": "1h" });
-    node.post(root, "db/roles/dev", role).await;
-    cluster
-}
-
-pub(crate) async fn open_postgres(server: &DatabaseServer) -> TestCluster {
-    let table = "CREATE TABLE secrets (id int); CREATE ROLE app LOGIN PASSWORD 'canary-app'";
-    server.sql("admin", "canary-admin", table).unwrap();
-    open(postgres_settings(server), CREATE).await
-}
-
-pub(crate) fn postgres_settings(server: &DatabaseServer) -> Json {
-    json!({
-        "plugin_name": "postgresql-database-plugin", "allowed_roles": ["d*", "app"],
-        "connection_url": format!(
-            "postgresql://{{{{username}}}}:{{{{password}}}}@localhost:{}/postgres?sslmode=verify-full", server.port),
-        "username": "admin", "password": "canary-admin", "tls_ca": server.ca,
-    })
-}
-
-pub(crate) async fn credentials(cluster: &TestCluster) -> Result<Reply, Refusal> {
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.call(root, Read, "db/creds/dev", json!({})).await
-}
-
-/// Name and password in a response.
-pub(crate) fn account(data: &serde_json::Map<String, Json>) -> (String, String) {
-    let text = |field: &str| data[field].as_str().unwrap().to_owned();
-    (text("username"), text("password"))
-}
-
-pub(crate) async fn static_account(cluster: &TestCluster) -> (String, String) {
-    let path = "db/static-creds/app";
-    account(&cluster.other.data(&cluster.root, path).await)
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_account_exists_as_long_as_its_lease() {

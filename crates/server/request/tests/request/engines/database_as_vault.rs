@@ -1,12 +1,11 @@
 //! Statements, URL options, names and errors of the database engine, with Vault's results.
 
-use crate::database_servers::DatabaseServer;
-use crate::engines::database::{account, credentials, open, open_postgres, postgres_settings};
-use crate::features::leases::{MINUTE_MS, hours_pass};
-use crate::fixture::{expect_ok, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::Refusal;
+use holdfast_databases::DatabaseServer;
+use holdfast_fixture::database::{account, credentials, open, open_postgres, postgres_settings};
+use holdfast_fixture::{MINUTE_MS, expect_ok, expect_refusal, hours_pass};
 use serde_json::json;
 
 const CREATE: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";

@@ -1,9 +1,10 @@
 //! The fields of the database engine are enforced, read back or refused.
 
-use crate::database_servers::DatabaseServer;
-use crate::engines::database::{account, credentials, open, open_postgres, static_account};
-use crate::features::leases::{MINUTE_MS, hours_pass};
-use crate::fixture::{Delete, TestCluster, Write, expect_ok, expect_refusal};
+use holdfast_databases::DatabaseServer;
+use holdfast_fixture::database::{account, credentials, open, open_postgres, static_account};
+use holdfast_fixture::{
+    Delete, MINUTE_MS, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+};
 use serde_json::{Value as Json, json};
 
 async fn rotations(cluster: &TestCluster) -> Json {

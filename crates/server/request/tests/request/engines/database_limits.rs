@@ -1,8 +1,8 @@
 //! A database's response cannot use up a node's memory.
 
-use crate::database_servers::DatabaseServer;
-use crate::engines::database::{credentials, open, postgres_settings};
-use crate::fixture::{Write, expect_refusal};
+use holdfast_databases::DatabaseServer;
+use holdfast_fixture::database::{credentials, open, postgres_settings};
+use holdfast_fixture::{Write, expect_refusal};
 use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpListener;

@@ -1,11 +1,13 @@
 //! What revocation leaves behind in real PostgreSQL, MariaDB and Redis servers.
 
-use crate::database_servers::DatabaseServer;
-use crate::engines::database::{
+use holdfast_databases::DatabaseServer;
+use holdfast_fixture::database::{
     account, credentials, open, open_postgres, postgres_settings, static_account,
 };
-use crate::features::leases::{MINUTE_MS, hours_pass};
-use crate::fixture::{TestCluster, Write, expect_denied, expect_ok, expect_refusal, expect_text};
+use holdfast_fixture::{
+    MINUTE_MS, TestCluster, Write, expect_denied, expect_ok, expect_refusal, expect_text,
+    hours_pass,
+};
 use serde_json::{Value as Json, json};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

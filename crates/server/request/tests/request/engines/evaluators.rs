@@ -1,14 +1,8 @@
 //! Tests of templates, filters and YAML that would grow without bound: each gets an error that names its field.
 
-use crate::fixture::{TestCluster, Write, expect_refusal};
 use holdfast_contract::Refusal;
+use holdfast_fixture::{TestCluster, Write, expect_refusal, growing};
 use serde_json::{Value as Json, json};
-
-/// A template that replaces each `letter` of `value` by 10^12 of them.
-pub(crate) fn growing(value: &str, letter: &str) -> String {
-    let step = format!(" | replace {letter:?} {:?}", letter.repeat(10));
-    format!("{{{{ {value}{} }}}}", step.repeat(12))
-}
 
 async fn expect_invalid(cluster: &TestCluster, path: &str, body: Json, words: [&str; 2]) {
     let refusal = expect_refusal(cluster.node.call(&cluster.root, Write, path, body).await);

@@ -1,6 +1,6 @@
 //! Tests that fields of Vault's secrets engines are enforced, read back or refused.
 
-use crate::fixture::{Delete, List, TestCluster, Write, expect_ok, expect_refusal};
+use holdfast_fixture::{Delete, List, TestCluster, Write, expect_ok, expect_refusal};
 use serde_json::{Map, Value as Json, json};
 
 /// `holdfast` in base64.

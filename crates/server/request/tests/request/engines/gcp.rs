@@ -1,11 +1,12 @@
 //! Tests of the secrets engine `gcp` with a double of Google's APIs.
 
-use crate::features::leases::{MINUTE_MS, hours_pass};
-use crate::fixture::{Delete, Read, TestCluster, Write, expect_ok, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::google::{self, APP, ROOT, Shared};
+use holdfast_fixture::{
+    Delete, MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+};
 use rcgen::{KeyPair, PKCS_RSA_SHA256, PublicKeyData};
 use serde_json::{Value as Json, json};
 

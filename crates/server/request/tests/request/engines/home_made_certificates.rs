@@ -1,7 +1,7 @@
 //! Tests of real databases and directories whose certificates `openssl` has made.
 
-use crate::database_servers::{DatabaseServer, Directory, HomeMade};
-use crate::fixture::TestCluster;
+use holdfast_databases::{DatabaseServer, Directory, HomeMade};
+use holdfast_fixture::TestCluster;
 use serde_json::{Value as Json, json};
 
 async fn open() -> Option<TestCluster> {

@@ -1,9 +1,10 @@
 //! Tests of the secrets engine `kubernetes` with a double of the API server that stores objects.
 
-use crate::features::leases::{MINUTE_MS, hours_pass};
-use crate::fixture::{Delete, TestCluster, Write, expect_ok, expect_refusal};
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::https::{Received, serve};
+use holdfast_fixture::{
+    Delete, MINUTE_MS, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, mpsc};

@@ -1,7 +1,7 @@
 //! Moves and copies of KV secrets.
 
-use crate::fixture::{TestCluster, Write, expect_not_found, expect_ok, expect_refusal};
 use holdfast_contract::{News, Refusal, Reply};
+use holdfast_fixture::{TestCluster, Write, expect_not_found, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,12 +1,13 @@
 //! Tests of the secrets engine for LDAP with OpenLDAP's server.
 
-use crate::database_servers::Directory;
-use crate::features::leases::{MINUTE_MS, hours_pass};
-use crate::fixture::{Delete, List, Read, TestCluster, Write, expect_ok, expect_refusal};
-use crate::sys::snapshots::Saved;
 use holdfast_connectors::ldap::{Connection, Search, Server};
 use holdfast_connectors::outbound::Asker;
 use holdfast_contract::{Refusal, Reply};
+use holdfast_databases::Directory;
+use holdfast_fixture::snapshots::Saved;
+use holdfast_fixture::{
+    Delete, List, MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+};
 use serde_json::{Map, Value as Json, json};
 use std::time::Duration;
 

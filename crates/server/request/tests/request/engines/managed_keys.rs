@@ -1,8 +1,8 @@
 //! Tests of keys in hardware security modules. Only the first of the two nodes has a module.
 
 use crate::engines::pki::{accepts, lists, text};
-use crate::fixture::{Node, TestCluster, Write, expect_ok, expect_refusal};
 use holdfast_contract::Refusal;
+use holdfast_fixture::{Delete, Node, TestCluster, Write, expect_ok, expect_refusal};
 use holdfast_keys::{KeyModules, ModuleAnswer, ModuleError, ModuleRequest, ModuleTask, PrivateKey};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
@@ -186,7 +186,7 @@ async fn transit_uses_keys_in_a_module() {
     assert!(shown.contains("[[seal]]"), "{shown}");
     // Nobody could decrypt what a forgotten key encrypts.
     let forgotten = "sys/managed-keys/pkcs11/box";
-    expect_ok(node.call(token, crate::fixture::Delete, forgotten, json!({})).await);
+    expect_ok(node.call(token, Delete, forgotten, json!({})).await);
     let body = json!({ "plaintext": "c2VjcmV0" });
     refusal(other, token, "transit/encrypt/box", body).await;
 }

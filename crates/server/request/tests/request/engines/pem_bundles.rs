@@ -1,7 +1,7 @@
 //! Tests that routes read every block of a PEM bundle, or name the one that they refuse.
 
 use crate::engines::pki::{text, with_root};
-use crate::fixture::{TestCluster, Write, expect_refusal};
+use holdfast_fixture::{TestCluster, Write, expect_refusal};
 use serde_json::json;
 
 /// A cluster, and the key and certificate of a CA, each without a final line break.

@@ -1,10 +1,10 @@
 //! Tests of PKI on two nodes. Certificates, revocation lists and OCSP responses are checked by webpki and, if it is
 //! installed, by OpenSSL.
 
-use crate::fixture::{Delete, List, Read, TestCluster, Write, expect_ok, expect_refusal};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{Refusal, Reply};
+use holdfast_fixture::{Delete, List, Read, TestCluster, Write, expect_ok, expect_refusal};
 use holdfast_keys::ocsp::CertificateId;
 use rustls::RootCertStore;
 use rustls::client::WebPkiServerVerifier;

@@ -1,9 +1,9 @@
 //! A CRL lists every revocation, or clients and operators are told that it does not.
 
 use super::pki::{text, with_root};
-use crate::fixture::TestCluster;
 use holdfast_barrier::Name;
 use holdfast_contract::mounts;
+use holdfast_fixture::TestCluster;
 use holdfast_types::{Class, NamespaceId};
 use serde_json::json;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Tests of the PKI fields that restrict certificates and CRLs. OpenSSL judges the name constraints.
 
 use crate::engines::pki::{file, openssl_status, text, with_root};
-use crate::fixture::{TestCluster, Write, expect_refusal};
+use holdfast_fixture::{TestCluster, Write, expect_refusal};
 use rcgen::{CertificateParams, CustomExtension, DnType, KeyPair};
 use serde_json::{Map, Value as Json, json};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};

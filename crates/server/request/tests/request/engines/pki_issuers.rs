@@ -1,11 +1,10 @@
 //! A PKI mount holds thousands of issuers and keys, also beside those that earlier versions have stored.
 
 use super::pki::{text, with_root};
-use super::pki_vault::set_format;
-use crate::fixture::{TestCluster, expect_ok, expect_text};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::FormatGate;
+use holdfast_fixture::{TestCluster, expect_ok, expect_text, set_format};
 use holdfast_keys::ocsp::CertificateId;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Map, Value as Json, json};

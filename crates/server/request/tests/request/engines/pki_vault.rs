@@ -2,12 +2,9 @@
 
 use crate::engines::pki::{text, with_root};
 use crate::engines::pki_fields::{Data, csr, inspect, post, refusal};
-use crate::fixture::{TestCluster, expect_ok};
-use holdfast_machine::{Command, Put, SystemKey, Transaction};
-use holdfast_types::TxnId;
+use holdfast_fixture::{expect_ok, set_format};
 use rcgen::{DnType, DnValue};
 use serde_json::{Value as Json, json};
-use std::time::Duration;
 use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 const VAULT_ORDER: &str = "C=DE, ST=Land, L=Town, O=Org, OU=a + OU=b, CN=x";
@@ -44,23 +41,6 @@ fn crl(data: &Data) -> (String, bool, Vec<String>) {
         serials.push(entry.raw_serial_as_string());
     }
     (list.crl_number().unwrap().to_string(), is_delta, serials)
-}
-
-pub(crate) async fn set_format(cluster: &TestCluster, format: u32) {
-    let key = SystemKey::Format.to_bytes();
-    let replica = cluster.node.0.barrier().replica();
-    let row = replica.view().unwrap().get(&key).unwrap();
-    let command = Command::Transaction(Transaction {
-        txn_id: TxnId::new(0, u64::from(format).to_be_bytes()),
-        proposed_at_ms: 0,
-        asserts: Vec::new(),
-        writes: vec![holdfast_machine::Write::Put(Put {
-            key,
-            replaces: row.map_or(0, |row| row.written_at),
-            value: format.to_be_bytes().to_vec(),
-        })],
-    });
-    replica.propose(command, Duration::from_secs(5)).await.unwrap();
 }
 
 #[tokio::test]

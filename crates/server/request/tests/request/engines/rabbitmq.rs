@@ -1,10 +1,11 @@
 //! Test of the secrets engine for RabbitMQ with a real server. It takes seconds to start, so there is one test.
 
-use crate::database_servers::{free_port, is_installed};
-use crate::features::leases::{MINUTE_MS, hours_pass};
-use crate::fixture::{Read, TestCluster, Write, expect_ok, expect_refusal};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_databases::{free_port, is_installed};
+use holdfast_fixture::{
+    MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+};
 use serde_json::{Value as Json, json};
 use std::fs::File;
 use std::io::{Read as _, Write as _};

@@ -1,9 +1,8 @@
 //! Tests of secrets that are changed regularly: webhooks, checks, canaries and the grace period.
 
-use crate::database_servers::DatabaseServer;
-use crate::features::leases::{MINUTE_MS, hours_pass};
-use crate::fixture::{TestCluster, Write, expect_ok, expect_refusal};
+use holdfast_databases::DatabaseServer;
 use holdfast_doubles::https::{self, Double};
+use holdfast_fixture::{MINUTE_MS, TestCluster, Write, expect_ok, expect_refusal, hours_pass};
 use serde_json::{Value as Json, json};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};

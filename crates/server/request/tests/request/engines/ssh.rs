@@ -1,11 +1,10 @@
 //! Tests of the SSH engine with OpenSSH's server and client.
 
-use crate::database_servers::{is_installed, is_root};
-use crate::features::leases::MINUTE_MS;
-use crate::fixture::{
-    Delete, List, Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal,
-};
 use holdfast_contract::Refusal;
+use holdfast_databases::{is_installed, is_root};
+use holdfast_fixture::{
+    Delete, List, MINUTE_MS, Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal,
+};
 use serde_json::{Value as Json, json};
 use std::fs::{File, Permissions};
 use std::net::TcpStream;

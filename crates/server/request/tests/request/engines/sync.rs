@@ -1,13 +1,11 @@
 //! Tests of copies of secrets in other systems.
 
-use crate::engines::evaluators::growing;
-use crate::features::leases::MINUTE_MS;
-use crate::fixture::{
-    Delete, List, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
-};
-use crate::sys::background::failures;
 use holdfast_contract::Reply;
 use holdfast_doubles::secret_stores::{self, Shared};
+use holdfast_fixture::{
+    Delete, List, MINUTE_MS, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok,
+    expect_refusal, failures, growing,
+};
 use rcgen::{KeyPair, PKCS_RSA_SHA256};
 use serde_json::{Value as Json, json};
 
@@ -411,7 +409,7 @@ async fn denied_secrets_stay_unknown() {
     let shown = node.data(&token, &associations).await;
     assert_eq!(shown["associated_secrets"], json!({}));
     let all = node.call(&token, List, "sys/sync/associations", json!({}));
-    crate::fixture::expect_not_found(all.await);
+    expect_not_found(all.await);
     // A list without them does not end their copying.
     node.post(&token, path, json!({ "secrets": [] })).await;
     assert_eq!(copies.status("gitlab").await, "SYNCED");
@@ -475,7 +473,7 @@ async fn destination_can_declare_its_secrets() {
     expect_ok(node.call(root, Delete, &format!("{path}?purge=true"), json!({})).await);
     assert_eq!(copies.stored("app-db"), None);
     let missing = node.call(root, Read, path, json!({})).await;
-    crate::fixture::expect_not_found(missing);
+    expect_not_found(missing);
 }
 
 impl Copies {
@@ -501,7 +499,7 @@ async fn synced_secret_is_not_moved() {
 async fn copy_is_compared_again_after_a_restore() {
     let copies = Copies::open().await;
     assert_eq!(copies.set("gitlab", false).await, "SYNCED");
-    let saved = crate::sys::snapshots::Saved::of(&copies.cluster).await;
+    let saved = holdfast_fixture::snapshots::Saved::of(&copies.cluster).await;
     copies.put("canary-2").await;
     copies.leader().await;
     let token = saved.restore(&copies.cluster).await;

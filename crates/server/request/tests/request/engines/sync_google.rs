@@ -1,7 +1,7 @@
 //! Tests of what only Google Secret Manager has: states of versions, and replication.
 
-use crate::fixture::{TestCluster, expect_refusal};
 use holdfast_doubles::secret_stores::{self, Shared};
+use holdfast_fixture::{TestCluster, expect_refusal};
 use rcgen::{KeyPair, PKCS_RSA_SHA256};
 use serde_json::{Value as Json, json};
 

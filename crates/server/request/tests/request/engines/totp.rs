@@ -1,7 +1,7 @@
 //! Tests of TOTP on two nodes.
 
-use crate::fixture::{Read, TestCluster, Write, expect_ok, expect_refusal};
 use holdfast_contract::Refusal;
+use holdfast_fixture::{Read, TestCluster, Write, expect_ok, expect_refusal};
 use serde_json::json;
 
 #[tokio::test]

@@ -3,8 +3,10 @@
 //! `data/vault_transit.jsonl` contains backups as Vault writes them, with ciphertexts and signatures of their keys. They
 //! were calculated with Python's `cryptography`.
 
-use crate::fixture::{Delete, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal};
 use holdfast_contract::Refusal;
+use holdfast_fixture::{
+    Delete, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
+};
 use serde_json::{Map, Value as Json, json};
 
 /// `holdfast` in base 64.
@@ -20,18 +22,16 @@ async fn open() -> TestCluster {
     cluster
 }
 
-impl TestCluster {
-    async fn transit(&self, path: &str, body: Json) -> Map<String, Json> {
-        let path = format!("transit/{path}");
-        let reply = self.node.post(&self.root, &path, body).await;
-        reply.data.unwrap_or_default()
-    }
+async fn transit(cluster: &TestCluster, path: &str, body: Json) -> Map<String, Json> {
+    let path = format!("transit/{path}");
+    let reply = cluster.node.post(&cluster.root, &path, body).await;
+    reply.data.unwrap_or_default()
+}
 
-    async fn transit_refuses(&self, path: &str, body: Json) -> String {
-        let path = format!("transit/{path}");
-        let result = self.other.call(&self.root, Write, &path, body).await;
-        expect_refusal(result).to_string()
-    }
+async fn transit_refuses(cluster: &TestCluster, path: &str, body: Json) -> String {
+    let path = format!("transit/{path}");
+    let result = cluster.other.call(&cluster.root, Write, &path, body).await;
+    expect_refusal(result).to_string()
 }
 
 #[tokio::test]
@@ -40,34 +40,34 @@ async fn keys_of_vault_decrypt_and_verify() {
     for line in include_str!("data/vault_transit.jsonl").lines() {
         let known: Json = serde_json::from_str(line).unwrap();
         let name = known["name"].as_str().unwrap();
-        cluster.transit("restore", json!({ "backup": known["backup"] })).await;
+        transit(&cluster, "restore", json!({ "backup": known["backup"] })).await;
         let own = cluster.node.data(&cluster.root, &format!("transit/backup/{name}")).await;
         let copy = format!("{name}-copy");
-        cluster.transit(&format!("restore/{copy}"), json!({ "backup": own["backup"] })).await;
+        transit(&cluster, &format!("restore/{copy}"), json!({ "backup": own["backup"] })).await;
         for name in [name, &copy] {
             if let Some(ciphertext) = known.get("ciphertext") {
                 let body = json!({ "ciphertext": ciphertext, "context": CONTEXT });
-                let data = cluster.transit(&format!("decrypt/{name}"), body).await;
+                let data = transit(&cluster, &format!("decrypt/{name}"), body).await;
                 assert_eq!(data["plaintext"], TEXT, "{name}");
             }
             if let Some(signature) = known.get("signature") {
                 let body = json!({ "input": TEXT, "signature": signature, "context": CONTEXT });
-                let data = cluster.transit(&format!("verify/{name}"), body).await;
+                let data = transit(&cluster, &format!("verify/{name}"), body).await;
                 assert_eq!(data["valid"], true, "{name}");
             }
             if known.get("convergent").is_some() {
                 let body = json!({ "plaintext": TEXT, "context": CONTEXT });
-                let data = cluster.transit(&format!("encrypt/{name}"), body).await;
+                let data = transit(&cluster, &format!("encrypt/{name}"), body).await;
                 assert_eq!(data["ciphertext"], known["ciphertext"]);
             }
             if let Some(old) = known.get("old") {
                 let body = json!({ "ciphertext": old });
                 let path = format!("decrypt/{name}");
-                let text = cluster.transit_refuses(&path, body.clone()).await;
+                let text = transit_refuses(&cluster, &path, body.clone()).await;
                 assert!(text.contains("too old"), "{text}");
                 let config = json!({ "min_decryption_version": 1 });
-                cluster.transit(&format!("keys/{name}/config"), config).await;
-                assert_eq!(cluster.transit(&path, body).await["plaintext"], TEXT);
+                transit(&cluster, &format!("keys/{name}/config"), config).await;
+                assert_eq!(transit(&cluster, &path, body).await["plaintext"], TEXT);
             }
         }
     }
@@ -88,38 +88,38 @@ async fn encryption_creates_a_key_only_with_create() {
     let denied = cluster.other.call(&token, Write, "transit/encrypt/a", body.clone()).await;
     expect_denied(denied);
 
-    cluster.transit("config/keys", json!({ "disable_upsert": true })).await;
-    let text = cluster.transit_refuses("encrypt/b", body.clone()).await;
+    transit(&cluster, "config/keys", json!({ "disable_upsert": true })).await;
+    let text = transit_refuses(&cluster, "encrypt/b", body.clone()).await;
     assert!(text.contains("not found"), "{text}");
     let records = cluster.records();
-    cluster.transit("encrypt/a", body).await;
+    transit(&cluster, "encrypt/a", body).await;
     assert_eq!(cluster.records(), records);
 }
 
 #[tokio::test]
 async fn old_versions_decrypt_until_they_are_trimmed() {
     let cluster = open().await;
-    let first = cluster.transit("encrypt/a", json!({ "plaintext": TEXT })).await;
+    let first = transit(&cluster, "encrypt/a", json!({ "plaintext": TEXT })).await;
     for _ in 0..2 {
-        cluster.transit("keys/a/rotate", json!({})).await;
+        transit(&cluster, "keys/a/rotate", json!({})).await;
     }
     let body = json!({ "ciphertext": first["ciphertext"] });
-    let new = cluster.transit("rewrap/a", body.clone()).await;
+    let new = transit(&cluster, "rewrap/a", body.clone()).await;
     assert_eq!(new["key_version"], 3);
-    assert_eq!(cluster.transit("decrypt/a", body.clone()).await["plaintext"], TEXT);
+    assert_eq!(transit(&cluster, "decrypt/a", body.clone()).await["plaintext"], TEXT);
     let versions = json!({ "min_decryption_version": 2, "min_encryption_version": 2 });
-    cluster.transit("keys/a/config", versions).await;
+    transit(&cluster, "keys/a/config", versions).await;
     let records = cluster.records();
-    let trimmed = cluster.transit("keys/a/trim", json!({ "min_available_version": 2 })).await;
+    let trimmed = transit(&cluster, "keys/a/trim", json!({ "min_available_version": 2 })).await;
     assert_eq!(trimmed["keys"].as_object().unwrap().len(), 2);
     assert_eq!(cluster.records(), records - 1);
     let lower = json!({ "min_decryption_version": 1 });
-    assert!(cluster.transit_refuses("keys/a/config", lower).await.contains("min_available"));
-    cluster.transit_refuses("decrypt/a", body).await;
+    assert!(transit_refuses(&cluster, "keys/a/config", lower).await.contains("min_available"));
+    transit_refuses(&cluster, "decrypt/a", body).await;
     let body = json!({ "ciphertext": new["ciphertext"] });
-    assert_eq!(cluster.transit("decrypt/a", body).await["plaintext"], TEXT);
+    assert_eq!(transit(&cluster, "decrypt/a", body).await["plaintext"], TEXT);
     let old = json!({ "plaintext": TEXT, "key_version": 1 });
-    cluster.transit_refuses("encrypt/a", old).await;
+    transit_refuses(&cluster, "encrypt/a", old).await;
 }
 
 #[tokio::test]
@@ -161,7 +161,7 @@ async fn failed_items_do_not_affect_others() {
     assert!(results[0]["error"].is_string());
     assert_eq!(results[1]["plaintext"], TEXT);
     for wrong in [json!([]), json!("x"), json!([1])] {
-        cluster.transit_refuses("encrypt/a", json!({ "batch_input": wrong })).await;
+        transit_refuses(&cluster, "encrypt/a", json!({ "batch_input": wrong })).await;
     }
 }
 
@@ -169,13 +169,13 @@ async fn failed_items_do_not_affect_others() {
 async fn associated_data_cannot_be_combined_with_convergent_encryption() {
     let cluster = open().await;
     let mut body = json!({ "plaintext": TEXT, "context": CONTEXT, "associated_data": TEXT });
-    let encrypted = cluster.transit("encrypt/derived", body.clone()).await;
+    let encrypted = transit(&cluster, "encrypt/derived", body.clone()).await;
     let mut request = json!({ "ciphertext": encrypted["ciphertext"], "context": CONTEXT });
-    cluster.transit_refuses("decrypt/derived", request.clone()).await;
+    transit_refuses(&cluster, "decrypt/derived", request.clone()).await;
     request["associated_data"] = TEXT.into();
-    assert_eq!(cluster.transit("decrypt/derived", request).await["plaintext"], TEXT);
+    assert_eq!(transit(&cluster, "decrypt/derived", request).await["plaintext"], TEXT);
     body["convergent_encryption"] = true.into();
-    let text = cluster.transit_refuses("encrypt/convergent", body).await;
+    let text = transit_refuses(&cluster, "encrypt/convergent", body).await;
     assert!(text.contains("associated_data"), "{text}");
 }
 
@@ -183,16 +183,16 @@ async fn associated_data_cannot_be_combined_with_convergent_encryption() {
 async fn deletion_must_be_allowed() {
     let cluster = open().await;
     let records = cluster.records();
-    cluster.transit("keys/a", json!({ "auto_rotate_period": "1h" })).await;
+    transit(&cluster, "keys/a", json!({ "auto_rotate_period": "1h" })).await;
     let path = "transit/keys/a";
     let delete = || cluster.node.call(&cluster.root, Delete, path, json!({}));
     expect_refusal(delete().await);
     let soft = "transit/keys/a/soft-delete";
     expect_ok(cluster.node.call(&cluster.root, Delete, soft, json!({})).await);
-    cluster.transit_refuses("encrypt/a", json!({ "plaintext": TEXT })).await;
-    cluster.transit("keys/a/soft-delete-restore", json!({})).await;
-    cluster.transit("encrypt/a", json!({ "plaintext": TEXT })).await;
-    cluster.transit("keys/a/config", json!({ "deletion_allowed": true })).await;
+    transit_refuses(&cluster, "encrypt/a", json!({ "plaintext": TEXT })).await;
+    transit(&cluster, "keys/a/soft-delete-restore", json!({})).await;
+    transit(&cluster, "encrypt/a", json!({ "plaintext": TEXT })).await;
+    transit(&cluster, "keys/a/config", json!({ "deletion_allowed": true })).await;
     expect_ok(delete().await);
     assert_eq!(cluster.records(), records);
     let gone = cluster.other.call(&cluster.root, Read, path, json!({})).await;
@@ -203,8 +203,8 @@ async fn deletion_must_be_allowed() {
 async fn keys_that_are_due_are_rotated() {
     let cluster = open().await;
     let body = json!({ "auto_rotate_period": "2h" });
-    let made = cluster.transit("keys/a", body).await;
-    cluster.transit("keys/b", json!({})).await;
+    let made = transit(&cluster, "keys/a", body).await;
+    transit(&cluster, "keys/b", json!({})).await;
     let listed = cluster.node.data(&cluster.root, "sys/rotations").await;
     assert_eq!(listed["rotations"].as_array().unwrap().len(), 1);
     assert_eq!(listed["rotations"][0]["path"], "transit/keys/a");
@@ -229,25 +229,25 @@ async fn signatures_of_every_type_verify() {
         ("rsa-2048", json!({ "signature_algorithm": "pkcs1v15" })),
         ("ml-dsa", json!({})),
     ] {
-        cluster.transit(&format!("keys/{key_type}"), json!({ "type": key_type })).await;
+        transit(&cluster, &format!("keys/{key_type}"), json!({ "type": key_type })).await;
         // So many that RSA signatures are calculated in a lookup.
         let items = vec![json!({ "input": TEXT }); 20];
         let mut body = options.clone();
         body["batch_input"] = items.into();
-        let signed = cluster.transit(&format!("sign/{key_type}"), body).await;
+        let signed = transit(&cluster, &format!("sign/{key_type}"), body).await;
         let signature = signed["batch_results"][19]["signature"].clone();
         let mut body = options;
         body["signature"] = signature;
         for (input, valid) in [(TEXT, true), (CONTEXT, false)] {
             body["input"] = input.into();
-            let verified = cluster.transit(&format!("verify/{key_type}"), body.clone()).await;
+            let verified = transit(&cluster, &format!("verify/{key_type}"), body.clone()).await;
             assert_eq!(verified["valid"], valid, "{key_type}");
         }
     }
-    let mac = cluster.transit("hmac/ed25519/sha2-512", json!({ "input": TEXT })).await;
+    let mac = transit(&cluster, "hmac/ed25519/sha2-512", json!({ "input": TEXT })).await;
     let body = json!({ "input": TEXT, "hmac": mac["hmac"] });
-    assert_eq!(cluster.transit("verify/ed25519/sha2-512", body.clone()).await["valid"], true);
-    assert_eq!(cluster.transit("verify/ed25519", body).await["valid"], false);
+    assert_eq!(transit(&cluster, "verify/ed25519/sha2-512", body.clone()).await["valid"], true);
+    assert_eq!(transit(&cluster, "verify/ed25519", body).await["valid"], false);
 }
 
 #[tokio::test]
@@ -259,17 +259,17 @@ async fn key_moves_to_another_mount_without_being_shown() {
     let again = cluster.other.data(root, "there/wrapping_key").await;
     assert_eq!(wrapping, again);
     let body = json!({ "public_key": wrapping["public_key"], "type": "rsa-4096" });
-    cluster.transit("keys/there/import", body).await;
+    transit(&cluster, "keys/there/import", body).await;
     for (name, key_type) in [("a", "aes256-gcm96"), ("b", "ecdsa-p256")] {
-        cluster.transit(&format!("keys/{name}"), json!({ "type": key_type })).await;
+        transit(&cluster, &format!("keys/{name}"), json!({ "type": key_type })).await;
         let path = format!("transit/byok-export/there/{name}/latest");
         expect_refusal(cluster.node.call(root, Read, &path, json!({})).await);
-        cluster.transit(&format!("keys/{name}/config"), json!({ "exportable": true })).await;
+        transit(&cluster, &format!("keys/{name}/config"), json!({ "exportable": true })).await;
         let exported = cluster.node.data(root, &path).await;
         let body = json!({ "ciphertext": exported["keys"]["1"], "type": key_type });
         cluster.node.post(root, &format!("there/keys/{name}/import"), body).await;
     }
-    let encrypted = cluster.transit("encrypt/a", json!({ "plaintext": TEXT })).await;
+    let encrypted = transit(&cluster, "encrypt/a", json!({ "plaintext": TEXT })).await;
     let body = json!({ "ciphertext": encrypted["ciphertext"] });
     let decrypted = cluster.node.post(root, "there/decrypt/a", body).await.data.unwrap();
     assert_eq!(decrypted["plaintext"], TEXT);
@@ -285,7 +285,7 @@ async fn tools_work_without_a_mount() {
     let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
     let body = json!({ "input": TEXT });
     let hash = cluster.node.post(&token, "sys/tools/hash/sha2-256", body.clone()).await;
-    assert_eq!(cluster.transit("hash", body).await, hash.data.unwrap());
+    assert_eq!(transit(&cluster, "hash", body).await, hash.data.unwrap());
     let body = json!({ "format": "hex" });
     let random = cluster.node.post(&token, "sys/tools/random/16", body).await;
     assert_eq!(random.data.unwrap()["random_bytes"].as_str().unwrap().len(), 32);

@@ -1,8 +1,8 @@
 //! The transit, SSH and TOTP engines answer as Vault 2.0.1 does.
 
-use crate::fixture::{TestCluster, expect_ok, expect_refusal};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_fixture::{TestCluster, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 
 async fn mounted(kinds: &[&str]) -> TestCluster {

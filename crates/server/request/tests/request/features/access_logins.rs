@@ -1,6 +1,6 @@
 //! Tests of the users and roles in `sys/access`, which need no live token.
 
-use crate::fixture::TestCluster;
+use holdfast_fixture::TestCluster;
 use serde_json::{Map, Value as Json, json};
 
 const ACCESS: &str = "sys/access/kv/db";

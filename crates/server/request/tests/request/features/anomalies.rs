@@ -1,7 +1,7 @@
 //! Tests of unusual access to secrets.
 
-use crate::fixture::{Node, Read, TestCluster, Write, expect_denied, expect_ok};
 use holdfast_contract::{Incoming, News, Operation};
+use holdfast_fixture::{Node, Read, TestCluster, Write, expect_denied, expect_ok};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 use tokio::time::timeout;

@@ -1,9 +1,11 @@
 //! Tests of requests that wait for approval, and of elevated tokens.
 
-use crate::fixture::*;
-use crate::sys::snapshots;
 use holdfast_contract::{Incoming, Operation, Refusal, Reply};
 use holdfast_doubles::https;
+use holdfast_fixture::{
+    Node, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok, expect_refusal,
+    snapshots,
+};
 use serde_json::{Value as Json, json};
 use std::sync::{Arc, Mutex};
 

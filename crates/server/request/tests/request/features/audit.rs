@@ -1,11 +1,11 @@
 //! Audit devices: what their records contain, and what happens when they fail.
 
-use crate::fixture::{Node, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal};
 use holdfast_audit::testing::{Fault, set};
 use holdfast_barrier::{CommitError, Freshness};
 use holdfast_contract::{
     Body, Client, Field, FieldKind, Incoming, Place, Refusal, Route, Sensitivity,
 };
+use holdfast_fixture::{Node, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal};
 use holdfast_types::CanonPath;
 use serde_json::{Map, Value as Json, json};
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! Tests of subscriptions to changes.
 
-use crate::fixture::*;
 use holdfast_contract::{News, Notices, Refusal};
+use holdfast_fixture::{Delete, Node, Patch, TestCluster, Write, expect_denied, expect_ok};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 use tokio::time::timeout;

@@ -1,8 +1,8 @@
 //! Tests of `sys/incident/`: what a leaked credential could reach.
 
-use crate::database_servers::DatabaseServer;
-use crate::engines::database::{open_postgres, static_account};
-use crate::fixture::{Delete, List, Patch, Read, TestCluster, Write, expect_denied, expect_ok};
+use holdfast_databases::DatabaseServer;
+use holdfast_fixture::database::{open_postgres, static_account};
+use holdfast_fixture::{Delete, List, Patch, Read, TestCluster, Write, expect_denied, expect_ok};
 use serde_json::{Map, Value as Json, json};
 
 async fn ask(cluster: &TestCluster, route: &str, body: Json) -> Map<String, Json> {

@@ -1,64 +1,17 @@
 //! Tests of leases for accounts in another system. No account outlives its lease or is created twice, even if a node
 //! crashes.
 
-use crate::doubles::external::with_system;
-use crate::fixture::{Read, TestCluster, expect_denied, expect_ok, expect_refusal};
-use crate::pipeline::consistency::metrics;
 use holdfast_contract::{Incoming, Refusal, Reply};
+use holdfast_fixture::{
+    MINUTE_MS, Read, TestCluster, accounts, cluster_with_accounts, expect_denied, expect_ok,
+    expect_refusal, hours_pass, lead_until, metrics, mount_accounts, with_system,
+};
 use serde_json::json;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 use tokio::sync::mpsc;
-
-pub(crate) const MINUTE_MS: u64 = 60_000;
-
-/// A cluster in which the engine is mounted for a separate system.
-pub(crate) async fn cluster_with_accounts(system: &str) -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
-    mount_accounts(&cluster, "db", system).await;
-    cluster
-}
-
-/// Mounts the engine for a system.
-pub(crate) async fn mount_accounts(cluster: &TestCluster, path: &str, system: &str) {
-    let path = format!("sys/mounts/{path}");
-    let body = json!({ "type": "accounts", "options": { "system": system } });
-    cluster.post(&path, body).await;
-}
 
 async fn credentials(cluster: &TestCluster, token: &str) -> Result<Reply, Refusal> {
     cluster.node.read(token, "db/creds/dev").await
-}
-
-pub(crate) fn accounts(system: &str) -> usize {
-    with_system(system, |system| system.accounts.len())
-}
-
-/// Simulates four hours of the leader's work on the other node.
-pub(crate) async fn hours_pass(cluster: &TestCluster, from_ms: u64) {
-    for step in 1..=8 {
-        cluster.set_time_ms(from_ms + step * 30 * MINUTE_MS).await;
-        while cluster.other.0.leader_round().await.unwrap() {}
-    }
-}
-
-/// Lets the other node lead until the condition holds, for less time than a request to a system that does not answer takes.
-/// The clock of the tasks is paused: only waits move it, however slow the machine is.
-pub(crate) async fn lead_until(cluster: &TestCluster, is_done: impl Fn() -> bool) {
-    tokio::time::pause();
-    let leader = Box::pin(cluster.other.0.run_leader(|| true));
-    let mut ticks = tokio::time::interval(Duration::from_millis(10));
-    let done = async {
-        while !is_done() {
-            ticks.tick().await;
-        }
-    };
-    tokio::select! {
-        () = leader => panic!("the leader stopped"),
-        done = tokio::time::timeout(Duration::from_secs(20), done) => done.unwrap(),
-    }
-    tokio::time::resume();
 }
 
 #[tokio::test]

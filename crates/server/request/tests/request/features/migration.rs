@@ -1,9 +1,10 @@
 //! Tests of `sys/migration`: who may import, the ledger, and the work that waits until the end.
 
-use crate::doubles::external::with_system;
-use crate::features::leases::{MINUTE_MS, accounts, hours_pass};
-use crate::fixture::{TestCluster, expect_denied, expect_not_found, expect_ok, expect_refusal};
 use holdfast_contract::{Operation, Refusal, Reply};
+use holdfast_fixture::{
+    MINUTE_MS, TestCluster, accounts, expect_denied, expect_not_found, expect_ok, expect_refusal,
+    hours_pass, with_system,
+};
 use serde_json::{Value as Json, json};
 
 const IMPORT: &str = "sys/migration/import";

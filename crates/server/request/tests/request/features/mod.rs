@@ -6,7 +6,7 @@ mod approvals;
 mod audit;
 mod events;
 mod incident;
-pub(crate) mod leases;
+mod leases;
 mod migration;
 mod policies;
 mod policy_preview;

@@ -1,9 +1,9 @@
 //! Tests of what the policy routes say about access: it must agree with what requests get.
 
-use crate::fixture::{
+use holdfast_contract::{Form, Operation, Refusal};
+use holdfast_fixture::{
     Delete, List, Node, Patch, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
 };
-use holdfast_contract::{Form, Operation, Refusal};
 use serde_json::{Map, Value as Json, json};
 
 async fn ask(node: &Node, token: &str, body: Json) -> Map<String, Json> {

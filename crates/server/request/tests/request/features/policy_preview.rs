@@ -1,6 +1,6 @@
 //! Tests of `sys/policies/preview`.
 
-use crate::fixture::{TestCluster, Write, expect_denied, expect_refusal};
+use holdfast_fixture::{TestCluster, Write, expect_denied, expect_refusal};
 use serde_json::{Map, Value as Json, json};
 
 const PREVIEW: &str = "sys/policies/preview/app";

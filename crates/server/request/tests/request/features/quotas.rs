@@ -1,10 +1,10 @@
 //! Tests of quotas on two nodes.
 
-use crate::fixture::{
-    Delete, Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal,
-};
 use holdfast_barrier::Freshness;
 use holdfast_contract::Refusal;
+use holdfast_fixture::{
+    Delete, Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal,
+};
 use serde_json::json;
 use std::time::{Duration, Instant};
 

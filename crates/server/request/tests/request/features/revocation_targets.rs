@@ -1,8 +1,9 @@
 //! A revocation whose target has another name, is in another namespace or has failed before does not report a success.
 
-use super::leases::{accounts, cluster_with_accounts, mount_accounts};
-use crate::doubles::external::with_system;
-use crate::fixture::{TestCluster, expect_denied, expect_ok, expect_text};
+use holdfast_fixture::{
+    TestCluster, accounts, cluster_with_accounts, expect_denied, expect_ok, expect_text,
+    mount_accounts, with_system,
+};
 use serde_json::{Value as Json, json};
 
 async fn lease(cluster: &TestCluster, mount: &str) -> String {

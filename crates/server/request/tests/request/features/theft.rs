@@ -1,7 +1,9 @@
 //! Tests of `sys/incident/theft`.
 
-use super::leases::{MINUTE_MS, accounts, cluster_with_accounts};
-use crate::fixture::{Delete, TestCluster, Write, expect_denied, expect_ok, expect_text};
+use holdfast_fixture::{
+    Delete, MINUTE_MS, TestCluster, Write, accounts, cluster_with_accounts, expect_denied,
+    expect_ok, expect_text,
+};
 use holdfast_wire::theft::{StolenKind as Kind, TheftStatus};
 use serde_json::{Value as Json, json};
 

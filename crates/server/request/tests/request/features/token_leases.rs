@@ -1,7 +1,7 @@
 //! Tests of tokens as leases below `auth/`, and of the older lease paths.
 
-use crate::fixture::*;
 use holdfast_access::token_leases::PAGE;
+use holdfast_fixture::{TestCluster, expect_denied, expect_not_found, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 
 async fn keys(cluster: &TestCluster, prefix: &str) -> Json {

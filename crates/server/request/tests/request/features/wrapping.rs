@@ -1,8 +1,9 @@
 //! Tests of response wrapping.
 
-use crate::doubles::external::with_system;
-use crate::fixture::*;
 use holdfast_contract::Refusal;
+use holdfast_fixture::{
+    Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal, with_system,
+};
 use serde_json::json;
 
 #[tokio::test]

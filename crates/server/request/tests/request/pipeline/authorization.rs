@@ -1,10 +1,10 @@
 //! Tests of authentication and authorisation.
 
-use crate::fixture::{
+use holdfast_contract::{Operation, Refusal};
+use holdfast_fixture::{
     Delete, List, Patch, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok,
     expect_refusal,
 };
-use holdfast_contract::{Operation, Refusal};
 use serde_json::{Value as Json, json};
 
 /// All routes that need no token.

@@ -1,39 +1,12 @@
 //! Tests of the limits of an engine that the compiler cannot check. `Context`'s documentation tests the others.
 
-use crate::fixture::{TestCluster, expect_refusal};
 use holdfast_barrier::HmacPurpose;
 use holdfast_contract::{
-    AuthReply, Call, Class, Context, FollowUp, Kind, Kinds, Login, Method, MountHmac, MountName,
-    MountTxn, Refusal, Reply, Route, SysMethod, mounts,
+    Class, Kind, Kinds, Method, MountHmac, MountTxn, Reply, Route, SysMethod, mounts,
 };
+use holdfast_fixture::{TestCluster, expect_refusal};
 use holdfast_types::{MountId, NamespaceId};
 use serde_json::json;
-use std::sync::OnceLock;
-
-pub(crate) static ROGUE: Kind = Kind::new("rogue", Class::Secret, "Leaves its mount.", &[ROUTES]);
-static ROUTES: &[Route] = &[Route::new("{how}", "Tries.", &[], &[Method::write(leave)])];
-
-fn leave(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    static KEPT: OnceLock<MountName> = OnceLock::new();
-    let mut reply = Reply::none();
-    match call.param("how") {
-        "name" => ctx.txn.delete(KEPT.get_or_init(|| ctx.root()))?,
-        "credential" => ctx.txn.end_credential("foreign", 1, 0)?,
-        "discard" => ctx.txn.discard_writes()?,
-        "login" => reply = Reply::login(Login::default()),
-        "token" => reply.auth = Some(Box::<AuthReply>::default()),
-        "lease" => reply.follow_up = Some(FollowUp::Revoke(vec![(mounts::TOKEN, "a".into())])),
-        "approval" => reply.follow_up = Some(FollowUp::CarryOut(String::new().into())),
-        "mfa" => {
-            return Err(Refusal::WrongCode { entity: None });
-        }
-        "accessor" => drop(ctx.host().token_key("a")?),
-        "anchor" => ctx.host().create_user_anchor("a")?,
-        "user" => ctx.host().revoke_user_tokens("a")?,
-        _ => ctx.host().update_groups("a", &[])?,
-    }
-    Ok(reply)
-}
 
 #[tokio::test]
 async fn engine_that_leaves_its_mount_is_refused() {

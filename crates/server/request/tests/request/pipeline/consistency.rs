@@ -1,11 +1,11 @@
 //! Tests of freshness, conflicts, unknown outcomes and outages.
 
-use crate::fixture::{
-    Delete, List, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok,
-    expect_refusal,
-};
 use holdfast_barrier::{CommitError, Environment, Freshness, SystemEnvironment};
 use holdfast_contract::Refusal;
+use holdfast_fixture::{
+    Delete, List, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok,
+    expect_refusal, metrics,
+};
 use holdfast_machine::testing::Step;
 use serde_json::json;
 use std::sync::Arc;
@@ -323,11 +323,6 @@ async fn conflict_consumes_only_one_token_use() {
     expect_ok(cluster.node.write(&token, "kv/a", json!({ "by": "node" })).await);
     assert_eq!(cluster.node.data(&token, "kv/a").await["by"], json!("node"));
     expect_denied(cluster.node.read(&token, "kv/a").await);
-}
-
-pub(crate) async fn metrics(cluster: &TestCluster) -> String {
-    let data = cluster.data("sys/metrics").await;
-    data["text"].as_str().unwrap().to_owned()
 }
 
 /// Every request allocates, moves and wipes its future. Box a new branch that is large and rare.

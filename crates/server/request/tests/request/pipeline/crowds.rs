@@ -1,11 +1,12 @@
 //! Many requests at once: for contended keys, and for slow work. The clock is paused, and a commit takes [`COMMIT`].
 
-use crate::doubles::external::with_system;
-use crate::features::leases::{cluster_with_accounts, mount_accounts};
-use crate::fixture::{Node, Read, TestCluster, Write, expect_ok, expect_refusal};
 use futures::future::join_all;
 use holdfast_contract::{Incoming, Refusal, Reply, RequestSlot};
 use holdfast_core::wait_lanes::WaitLimits;
+use holdfast_fixture::{
+    Node, Read, TestCluster, Write, cluster_with_accounts, expect_ok, expect_refusal,
+    mount_accounts, with_system,
+};
 use serde_json::json;
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Full disks: nothing new can be stored, but everything that an operator needs works.
 
-use crate::fixture::{Delete, Read, TestCluster, Write, expect_ok, expect_refusal};
 use holdfast_contract::{Incoming, Refusal};
+use holdfast_fixture::{Delete, Read, TestCluster, Write, expect_ok, expect_refusal};
 use serde_json::json;
 use std::time::Duration;
 

@@ -1,10 +1,11 @@
 //! Tests of writes that clients repeat with `Idempotency-Key`.
 
-use crate::doubles::external::with_system;
-use crate::features::leases::cluster_with_accounts;
-use crate::fixture::*;
 use holdfast_contract::{Incoming, InlineAuth, Operation, Refusal, Reply};
 use holdfast_core::index;
+use holdfast_fixture::{
+    Delete, Node, Read, TestCluster, Write, cluster_with_accounts, expect_denied, expect_ok,
+    expect_text, with_system,
+};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 

@@ -1,12 +1,11 @@
 //! Tests of lists and counts of more records than one scan or one read set holds.
 
-use crate::features::leases::{MINUTE_MS, cluster_with_accounts};
-use crate::fixture::TestCluster;
 use holdfast_access::{TokenRecord, tokens};
 use holdfast_audit::Checkpoint;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{LastRead, Lockout, mounts};
 use holdfast_doubles::https;
+use holdfast_fixture::{MINUTE_MS, TestCluster, cluster_with_accounts};
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde_json::{Value as Json, json};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Reads under a lease: they are local unless a pending entry changes one of their inputs.
 
-use crate::fixture::{List, Node, Read, TestCluster, expect_denied, expect_ok};
 use holdfast_contract::Operation;
+use holdfast_fixture::{List, Node, Read, TestCluster, expect_denied, expect_ok};
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_machine::{
     AppliedLog, BoxFuture, Command, Outcome, ProposeError, ReadSet, Replica, ReplicaStatus,

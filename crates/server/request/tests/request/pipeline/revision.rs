@@ -1,6 +1,6 @@
 //! The cache of callers' policies, and the revision that a write asserts in place of them.
 
-use crate::fixture::{TestCluster, expect_denied, expect_ok};
+use holdfast_fixture::{TestCluster, expect_denied, expect_ok};
 use holdfast_machine::{Command, REVISION, Replica as _, Transaction};
 use serde_json::json;
 use std::sync::Arc;

@@ -1,12 +1,14 @@
 //! Tests of writes that scan: on a lagging node, and with a row that is added between the scan and the commit.
 
-use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts, lead_until};
-use crate::fixture::{Delete, TestCluster, Write, expect_denied, expect_ok, expect_refusal};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_access::tokens;
 use holdfast_barrier::{CommitError, Name, ScanGuard, TxnError};
 use holdfast_contract::{Lease, LeaseState, mounts};
+use holdfast_fixture::{
+    Delete, MINUTE_MS, TestCluster, Write, accounts, cluster_with_accounts, expect_denied,
+    expect_ok, expect_refusal, lead_until,
+};
 use holdfast_lease::{LeaseId, leases};
 use holdfast_types::{Class, NamespaceId};
 use serde_json::json;

@@ -1,15 +1,15 @@
 //! Tests of what a tenant cannot do: reach the node, lift the operator's lock, probe token IDs, use up namespaces.
 
-use crate::doubles::external::with_system;
-use crate::features::leases::{MINUTE_MS, accounts, hours_pass};
-use crate::fixture::*;
 use holdfast_barrier::{Freshness, Name};
 use holdfast_contract::{NodeSettings, Refusal, Reply, mounts, namespaces};
-use holdfast_doubles::https;
+use holdfast_doubles::https::{Requests, recording};
+use holdfast_fixture::{
+    Delete, MINUTE_MS, Node, Read, TestCluster, Write, accounts, expect_ok, expect_refusal,
+    hours_pass, with_system,
+};
 use holdfast_types::Class;
 use serde_json::{Value as Json, json};
 use std::os::unix::net::UnixListener;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// A cluster with the namespace `team` and an administrator of it.
@@ -73,19 +73,6 @@ impl Tenant {
         self.post("secret/rotation/db", rule).await;
         requests
     }
-}
-
-pub(crate) type Requests = Arc<Mutex<Vec<String>>>;
-
-/// A server that accepts everything, and the request lines that it has received.
-pub(crate) async fn recording() -> (Requests, https::Double) {
-    let requests = Requests::default();
-    let own = Arc::clone(&requests);
-    let double = https::serve(move |_, received| {
-        own.lock().unwrap().push(received.line.clone());
-        (200, json!({}))
-    });
-    (requests, double.await)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,11 +1,10 @@
 //! Tests that unrelated requests on the same state both commit, and that related ones still conflict.
 
-use crate::engines::pki_vault::set_format;
-use crate::fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::{CommitError, Txn};
 use holdfast_contract::{Refusal, mounts};
+use holdfast_fixture::{TestCluster, expect_denied, expect_ok, expect_refusal, set_format};
 use holdfast_lease::jobs;
 use holdfast_lease::limits::{self, Counted, Scope};
 use holdfast_types::NamespaceId;

@@ -1,7 +1,9 @@
 //! Error texts, names, limits and token roles, with the values that Vault 2.0 gives.
 
-use crate::fixture::*;
 use holdfast_contract::{Incoming, Refusal};
+use holdfast_fixture::{
+    Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok, expect_refusal,
+};
 use serde_json::json;
 use std::fmt::Write as _;
 use std::time::Duration;

@@ -1,64 +1,11 @@
 //! Tests of background work that fails or panics: it is parked, visible, delays nothing, and recovers.
 
-use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts, hours_pass};
-use crate::fixture::{TestCluster, expect_denied, expect_ok};
-use holdfast_contract::{
-    BoxFuture, Call, Class, Context, Job, JobFn, Kind, Lease, LeaseHandlers, Lookup, LookupError,
-    Method, NewLease, Object, Refusal, Reply, Route, Work,
+use holdfast_fixture::{
+    DAY_MS, MINUTE_MS, REPAIRED_MS, TestCluster, accounts, cluster_with_accounts, expect_denied,
+    expect_ok, failures, hours_pass,
 };
 use serde_json::{Value as Json, json};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
-
-const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
-/// When the faults end.
-const REPAIRED_MS: u64 = 50 * DAY_MS;
-
-/// An engine whose job and revocations fail in the way that the mount option `fault` names.
-pub(crate) static FAULTY: Kind = Kind::new(
-    "faulty",
-    Class::Secret,
-    "Fails in the background.",
-    &[&[Route::new("creds", "Creates a lease.", &[], &[Method::generate(credentials)])]],
-)
-.jobs(&[Job {
-    name: "work",
-    every: Duration::from_millis(DAY_MS),
-    run: JobFn::Confined(|ctx| fail(ctx).map(|()| None)),
-}])
-.leases(&LeaseHandlers { create: Some(|_, _| Ok(Object::new())), renew: |_, _, _| Ok(()), revoke });
-
-#[derive(Clone, PartialEq)]
-struct Panics;
-
-impl Lookup for Panics {
-    type Answer = ();
-    const WORK: Work = Work::Change;
-
-    fn run(&self) -> BoxFuture<'_, Result<(), LookupError>> {
-        Box::pin(async { panic!("canary") })
-    }
-}
-
-fn credentials(_: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    Ok(Reply::leased(Object::new(), NewLease::new(&"account")))
-}
-
-fn revoke(ctx: &mut Context<'_>, _: &Lease) -> Result<(), Refusal> {
-    fail(ctx)
-}
-
-fn fail(ctx: &mut Context<'_>) -> Result<(), Refusal> {
-    match ctx.mount.option("fault").filter(|_| ctx.now_ms() < REPAIRED_MS) {
-        Some("panic") => panic!("canary"),
-        Some("lookup") => ctx.lookup(&Panics).map(drop),
-        Some("size") => {
-            let name = ctx.root().with("large");
-            Ok(ctx.txn.put(&name, vec![0; 2 << 20].into())?)
-        }
-        _ => Ok(()),
-    }
-}
 
 async fn mount(cluster: &TestCluster, fault: &str) {
     let body = json!({ "type": "faulty", "options": { "fault": fault } });
@@ -79,14 +26,6 @@ async fn work_at(cluster: &TestCluster, now_ms: u64) {
 async fn parked(cluster: &TestCluster) -> Vec<Json> {
     let data = cluster.other.data(&cluster.root, "sys/jobs").await;
     data["parked"].as_array().unwrap().clone()
-}
-
-/// The leader's count of failures.
-pub(crate) async fn failures(cluster: &TestCluster, task: &str) -> u64 {
-    let data = cluster.other.data(&cluster.root, "sys/metrics").await;
-    let name = format!("holdfast_background_failures_total{{task=\"{task}\"}} ");
-    let mut lines = data["text"].as_str().unwrap().lines();
-    lines.find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
 }
 
 #[tokio::test]

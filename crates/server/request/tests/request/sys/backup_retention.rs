@@ -1,9 +1,8 @@
 //! Which files a schedule deletes, and what the leader notices of the others, in virtual time.
 
-use crate::features::leases::MINUTE_MS;
-use crate::fixture::{TestCluster, expect_ok, expect_text};
-use crate::sys::snapshots::Saved;
 use holdfast_barrier::snapshot::continuous::{ArchiveCatalog, RestorePoint};
+use holdfast_fixture::snapshots::Saved;
+use holdfast_fixture::{MINUTE_MS, TestCluster, expect_ok, expect_text};
 use serde_json::{Value as Json, json};
 use std::cell::RefCell;
 use std::fs;
@@ -209,7 +208,7 @@ async fn restore_keeps_the_live_schedules_and_all_files_for_a_period() {
         let (node, other) = (&leader.saved.node, format!("{AUTO}/config/other"));
         node.post(&leader.token(), &other, json!({ "interval": "100h", "path_prefix": "x" })).await;
         leader.write("config", json!({ "interval": "1h", "retain": 1, "continuous": true })).await;
-        let state = crate::sys::snapshots::save(node);
+        let state = holdfast_fixture::snapshots::save(node);
         expect_ok(node.delete(&leader.token(), &other).await);
         leader.write("config", json!({ "retain": 3 })).await;
         leader.save_at(2).await;

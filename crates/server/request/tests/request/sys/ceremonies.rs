@@ -1,8 +1,8 @@
 //! Tests of root tokens created by key holders, and of replacing their shares.
 
-use crate::fixture::{Delete, Node, expect_denied, expect_ok, expect_refusal};
 use holdfast_audit::SignedTranscripts;
 use holdfast_contract::Form;
+use holdfast_fixture::{Delete, Node, expect_denied, expect_ok, expect_refusal};
 use holdfast_machine::Replica;
 use holdfast_machine::testing::{MemoryReplica, Step};
 use holdfast_recipients::HolderKey;

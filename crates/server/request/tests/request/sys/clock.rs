@@ -1,9 +1,9 @@
 //! Dates, revocations and tidy around a correction of the clocks.
 
-use super::snapshots::{restore, save};
-use crate::fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal};
 use holdfast_barrier::TxnError;
 use holdfast_contract::Refusal;
+use holdfast_fixture::snapshots::{restore, save};
+use holdfast_fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal};
 use holdfast_machine::testing::MemoryReplica;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;

@@ -1,9 +1,8 @@
 //! Tests of `sys/cluster/settings`.
 
-use crate::engines::pki_vault::set_format;
-use crate::fixture::{TestCluster, expect_denied, expect_refusal};
-use crate::sys::members::cluster;
-use crate::sys::snapshots::Saved;
+use holdfast_fixture::members::cluster;
+use holdfast_fixture::snapshots::Saved;
+use holdfast_fixture::{TestCluster, expect_denied, expect_refusal, set_format};
 use holdfast_membership::settings::SettingsRevision;
 use serde_json::json;
 

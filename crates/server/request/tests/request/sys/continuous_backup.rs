@@ -1,7 +1,7 @@
 //! The limits of a continuous backup, in virtual time.
 
-use crate::fixture::{Node, TestCluster, expect_refusal};
 use holdfast_barrier::snapshot::continuous::SegmentName;
+use holdfast_fixture::{Node, TestCluster, expect_refusal};
 use serde_json::json;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,9 @@
 //! Tests of undeleting and purging disabled mounts.
 
-use crate::doubles::external::with_system;
-use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts, hours_pass};
-use crate::fixture::{TestCluster, expect_denied, expect_not_found, expect_ok, expect_text};
+use holdfast_fixture::{
+    MINUTE_MS, TestCluster, accounts, cluster_with_accounts, expect_denied, expect_not_found,
+    expect_ok, expect_text, hours_pass, with_system,
+};
 use serde_json::{Value as Json, json};
 
 async fn lead(cluster: &TestCluster) {

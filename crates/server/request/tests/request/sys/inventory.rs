@@ -1,6 +1,6 @@
 //! Tests of the metrics about old and unused secrets.
 
-use crate::fixture::{TestCluster, expect_ok};
+use holdfast_fixture::{TestCluster, expect_ok};
 use serde_json::json;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;

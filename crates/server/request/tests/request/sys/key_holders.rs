@@ -1,11 +1,11 @@
 //! Named key holders and proofs of custody, mostly with bad input.
 
 use super::ceremonies::Holders;
-use crate::fixture::{Node, expect_denied, expect_refusal};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use getrandom::{SysRng, rand_core::UnwrapErr};
 use holdfast_crypto::{HolderContext, Share};
+use holdfast_fixture::{Node, expect_denied, expect_refusal};
 use holdfast_machine::{Command, Put, Replica, SystemKey, Transaction, Write};
 use holdfast_recipients::HolderKey;
 use serde_json::{Value as Json, json};

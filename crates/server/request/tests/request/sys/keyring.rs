@@ -1,10 +1,10 @@
 //! Tests of the rotation of keys through the API.
 
-use crate::auth::approle::restore;
-use crate::fixture::{TestCluster, Write, expect_ok};
-use crate::sys::snapshots::save;
 use holdfast_barrier::Name;
 use holdfast_contract::Refusal;
+use holdfast_fixture::snapshots::restore_and_unseal;
+use holdfast_fixture::snapshots::save;
+use holdfast_fixture::{TestCluster, Write, expect_ok};
 use holdfast_types::{Class, NamespaceId};
 use serde_json::json;
 use std::sync::Arc;
@@ -81,7 +81,7 @@ async fn restore_during_reencryption_loses_no_record() {
     });
     let operator = async {
         paused.await.unwrap();
-        restore(&cluster, &restorer, snapshot).await;
+        restore_and_unseal(&cluster, &restorer, snapshot).await;
         assert!(barrier.begin_local().is_err());
         leader.post("", "sys/unseal", json!({ "key": cluster.share })).await;
         rotate().await;

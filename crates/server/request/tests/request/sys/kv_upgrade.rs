@@ -1,7 +1,7 @@
 //! Upgrades of KV mounts from version 1 to 2, and the authors in the metadata of version 2.
 
-use crate::fixture::{Patch, TestCluster, expect_denied, expect_not_found, expect_ok};
 use holdfast_contract::Operation::Scan;
+use holdfast_fixture::{Patch, TestCluster, expect_denied, expect_not_found, expect_ok};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 

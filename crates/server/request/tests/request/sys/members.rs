@@ -1,8 +1,8 @@
 //! Tests of invitations and of the settings for members.
 
-use crate::fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal, expect_text};
+use holdfast_fixture::members::{cluster, new_authority, request};
+use holdfast_fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal, expect_text};
 use holdfast_machine::testing::MemoryReplica;
-use holdfast_membership::ca::authority::Authority;
 use holdfast_membership::own_state::{SettingsReport, StartSettings};
 use holdfast_membership::settings::ClusterSettings;
 use holdfast_transport::{ClusterAuthority, Invitation, NodeKey};
@@ -11,40 +11,9 @@ use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use x509_parser::extensions::GeneralName;
 
-pub(crate) fn new_authority() -> Authority {
-    let made = ClusterAuthority::generate("tests").unwrap();
-    Authority {
-        cluster: "tests".to_owned(),
-        timing: "lan".to_owned(),
-        cert_pem: made.cert_pem().to_owned(),
-        key_pem: made.key_pem().to_string(),
-    }
-}
-
-/// A cluster that can issue certificates.
-pub(crate) async fn cluster() -> TestCluster {
-    let cluster = TestCluster::open().await;
-    let authority = new_authority();
-    let refusal = expect_refusal(cluster.write("sys/cluster/invite", json!({})).await);
-    assert!(refusal.to_string().contains("ca_key_file"), "{refusal}");
-    for _ in 0..2 {
-        cluster.node.0.store_authority(&authority).await.ok().unwrap();
-    }
-    cluster
-}
-
 async fn invite(cluster: &TestCluster) -> String {
     let made = cluster.post("sys/cluster/invite", json!({})).await;
     made.data.unwrap()["token"].as_str().unwrap().to_owned()
-}
-
-pub(crate) fn request(token: &str, key: &NodeKey) -> Json {
-    json!({
-        "token": token,
-        "certificate_request": key.request().unwrap(),
-        "peer_address": "10.0.0.2:8201",
-        "api_address": "https://10.0.0.2:8200",
-    })
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Administration, the seal, the cluster and background work.
 
-pub(crate) mod background;
+mod background;
 mod backup_retention;
 mod ceremonies;
 mod clock;
@@ -11,7 +11,7 @@ mod inventory;
 mod key_holders;
 mod keyring;
 mod kv_upgrade;
-pub(crate) mod members;
+mod members;
 mod mount_fields;
 mod mounts;
 mod namespaces;
@@ -25,6 +25,6 @@ mod restore_pause;
 mod restore_preview;
 mod retired_keys;
 mod rotations;
-pub(crate) mod snapshots;
+mod snapshots;
 mod vault_answers;
 mod verdicts;

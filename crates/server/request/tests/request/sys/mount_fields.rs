@@ -1,6 +1,6 @@
 //! Mounts read back as they were written. Terraform replaces one that does not, which deletes its secrets.
 
-use crate::fixture::{TestCluster, expect_ok, expect_refusal};
+use holdfast_fixture::{TestCluster, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 
 async fn enabled(cluster: &TestCluster, path: &str, body: Json) -> Json {

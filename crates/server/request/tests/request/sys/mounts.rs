@@ -1,9 +1,10 @@
 //! Tests of the mount table and of the removal of mounts.
 
-use crate::doubles::external::with_system;
-use crate::features::leases::{cluster_with_accounts, lead_until, mount_accounts};
-use crate::fixture::{TestCluster, expect_not_found, expect_ok, expect_refusal};
 use holdfast_contract::Refusal;
+use holdfast_fixture::{
+    TestCluster, cluster_with_accounts, expect_not_found, expect_ok, expect_refusal, lead_until,
+    mount_accounts, with_system,
+};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 

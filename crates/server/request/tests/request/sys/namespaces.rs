@@ -1,9 +1,10 @@
 //! Tests of namespaces.
 
-use crate::doubles::external::with_system;
-use crate::features::leases::{MINUTE_MS, accounts, hours_pass, lead_until};
-use crate::fixture::*;
 use holdfast_contract::{Refusal, Reply};
+use holdfast_fixture::{
+    Delete, List, MINUTE_MS, Read, TestCluster, Write, accounts, expect_denied, expect_not_found,
+    expect_ok, expect_refusal, expect_text, hours_pass, lead_until, with_system,
+};
 use serde_json::json;
 
 /// Creates a namespace below another one.

@@ -1,8 +1,7 @@
 //! Tests of node actions: initialisation, unsealing, health, metrics and the OpenAPI document.
 
-use crate::fixture::{Node, TestCluster, expect_ok, expect_refusal};
-use crate::pipeline::consistency::metrics;
 use holdfast_contract::Refusal;
+use holdfast_fixture::{Node, TestCluster, expect_ok, expect_refusal, metrics};
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
 use holdfast_types::NodeId;

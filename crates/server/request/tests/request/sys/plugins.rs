@@ -1,6 +1,6 @@
 //! Tests of what the plugin catalog refuses. The system tests run a real plugin.
 
-use crate::fixture::{Node, TestCluster, Write, expect_denied, expect_not_found, expect_refusal};
+use holdfast_fixture::{Node, TestCluster, Write, expect_denied, expect_not_found, expect_refusal};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 use std::fs;

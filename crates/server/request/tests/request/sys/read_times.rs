@@ -1,6 +1,6 @@
 //! Tests of the recorded times of reads.
 
-use crate::fixture::{TestCluster, expect_ok};
+use holdfast_fixture::{TestCluster, expect_ok};
 use serde_json::json;
 
 #[tokio::test]

@@ -1,9 +1,9 @@
 //! A node's memory does not outlive a restore, even if nothing on the node has noticed the seal.
 
-use crate::auth::approle::restore;
-use crate::fixture::{Node, TestCluster, expect_refusal};
-use crate::sys::snapshots::save;
 use holdfast_contract::Refusal;
+use holdfast_fixture::snapshots::restore_and_unseal;
+use holdfast_fixture::snapshots::save;
+use holdfast_fixture::{Node, TestCluster, expect_refusal};
 use holdfast_machine::testing::Step;
 use serde_json::json;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 /// Restores on a third node. The others learn of it only from the resulting state, as from a Raft snapshot.
 async fn restore_elsewhere(cluster: &TestCluster, node: &Node, snapshot: Vec<u8>) {
     let dir = tempfile::tempdir().unwrap();
-    restore(cluster, &cluster.node_in(&dir).await, snapshot).await;
+    restore_and_unseal(cluster, &cluster.node_in(&dir).await, snapshot).await;
     assert!(node.0.barrier().begin_local().is_err());
     node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
 }

@@ -1,9 +1,11 @@
 //! Tests of restoring one mount from a snapshot. The system tests go through all engines.
 
-use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts, hours_pass};
-use crate::fixture::{Node, TestCluster, expect_denied, expect_not_found, expect_ok, expect_text};
-use crate::sys::snapshots::{Saved, send};
 use holdfast_contract::Refusal;
+use holdfast_fixture::snapshots::{Saved, send};
+use holdfast_fixture::{
+    MINUTE_MS, Node, TestCluster, accounts, cluster_with_accounts, expect_denied, expect_not_found,
+    expect_ok, expect_text, hours_pass,
+};
 use serde_json::{Value as Json, json};
 
 const RESUME: &str = "sys/restore/resume";

@@ -1,10 +1,11 @@
 //! A restore rolls back secrets, but not what other systems have seen.
 
-use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts, mount_accounts};
-use crate::fixture::{TestCluster, expect_ok, expect_text};
 use crate::sys::restore_mount::restore_mount;
 use crate::sys::restore_preview::preview;
-use crate::sys::snapshots::{Saved, send};
+use holdfast_fixture::snapshots::{Saved, send};
+use holdfast_fixture::{
+    MINUTE_MS, TestCluster, accounts, cluster_with_accounts, expect_ok, expect_text, mount_accounts,
+};
 use serde_json::{Value as Json, json};
 
 async fn lead_at(cluster: &TestCluster, saved: &Saved, token: &str, minute: u64) {

@@ -1,10 +1,12 @@
 //! Tests of restoring the snapshot of another cluster: outgoing work waits for an operator.
 
-use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts};
-use crate::fixture::{Node, Read, TestCluster, Write, expect_ok, expect_refusal};
-use crate::pipeline::tenants::recording;
-use crate::sys::snapshots::{Saved, node, restore, save};
 use holdfast_contract::NodeSettings;
+use holdfast_doubles::https::recording;
+use holdfast_fixture::snapshots::{Saved, node, restore, save};
+use holdfast_fixture::{
+    MINUTE_MS, Node, Read, TestCluster, Write, accounts, cluster_with_accounts, expect_ok,
+    expect_refusal,
+};
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_machine::{Command, Put, Replica, SystemKey, Transaction};
 use holdfast_types::TxnId;

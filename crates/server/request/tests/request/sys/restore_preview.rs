@@ -1,8 +1,7 @@
 //! Tests of what a full restore says before and afterward.
 
-use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts};
-use crate::fixture::{TestCluster, expect_ok};
-use crate::sys::snapshots::{Saved, send};
+use holdfast_fixture::snapshots::{Saved, send};
+use holdfast_fixture::{MINUTE_MS, TestCluster, accounts, cluster_with_accounts, expect_ok};
 use holdfast_wire::undo::{RecoveryStatus, RestoreDifference, RestorePreview};
 use serde_json::{from_value, json};
 

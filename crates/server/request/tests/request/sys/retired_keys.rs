@@ -1,12 +1,12 @@
 //! Tests of the keys that a rekey replaces, and of those that it keeps for a time.
 
 use super::ceremonies::{Holders, texts};
-use super::snapshots::save;
-use crate::fixture::{Delete, expect_denied, expect_ok, expect_text};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::snapshot::OpenSnapshot;
 use holdfast_barrier::testing::opens_newer_snapshot;
+use holdfast_fixture::snapshots::save;
+use holdfast_fixture::{Delete, expect_denied, expect_ok, expect_text};
 use holdfast_machine::Command;
 use serde_json::json;
 use std::io::{Seek as _, Write as _};

@@ -1,9 +1,10 @@
 //! Rotations of the CA and the audit key, and restores across them.
 
-use super::members;
-use super::snapshots::{restore, save, send};
-use crate::fixture::{Node, Read, Write, expect_denied, expect_ok, expect_refusal, expect_text};
 use holdfast_barrier::snapshot::{Keep, Restorer, Snapshot};
+use holdfast_fixture::snapshots::{restore, save, send};
+use holdfast_fixture::{
+    Node, Read, Write, expect_denied, expect_ok, expect_refusal, expect_text, members,
+};
 use holdfast_membership::ca::follower::NodeTrust;
 use serde_json::{Value as Json, json};
 

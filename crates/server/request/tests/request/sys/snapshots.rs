@@ -1,80 +1,15 @@
 //! Tests of restoring snapshots of the whole state.
 
-use crate::features::leases::MINUTE_MS;
-use crate::fixture::{Node, TestCluster, Write, expect_ok, expect_refusal};
-use crate::sys::members;
-use bytes::Bytes;
 use futures::future::{join_all, pending};
 use holdfast_barrier::snapshot::{Keep, Restorer, Snapshot};
-use holdfast_contract::{Refusal, Reply, Upload};
+use holdfast_fixture::snapshots::{create_operator, node, restore, save};
+use holdfast_fixture::{MINUTE_MS, TestCluster, expect_ok, expect_refusal, members};
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_membership::own_state::StartSettings;
 use holdfast_transport::NodeKey;
 use serde_json::json;
 use std::io::{Error, Read};
 use std::sync::Arc;
-use tempfile::TempDir;
-use tokio::sync::{mpsc, oneshot};
-
-/// A node that can store snapshots.
-pub(crate) fn node(replica: &Arc<MemoryReplica>, dir: &TempDir) -> Node {
-    Node::auditing(Arc::clone(replica) as _, Some(dir.path().to_owned()))
-}
-
-pub(crate) fn save(node: &Node) -> Vec<u8> {
-    node.0.barrier().snapshot().unwrap().flat_map(Result::unwrap).collect()
-}
-
-/// The body of a request that goes on until the sender is dropped.
-fn upload(bytes: &[u8]) -> (Upload, mpsc::Sender<Bytes>) {
-    let (sender, parts) = mpsc::channel(4);
-    sender.try_send(Bytes::copy_from_slice(bytes)).unwrap();
-    let (wanted, is_wanted) = oneshot::channel();
-    tokio::spawn(is_wanted);
-    (Upload::new(parts, wanted), sender)
-}
-
-/// Uploads a snapshot to a route.
-pub(crate) async fn send(
-    node: &Node,
-    token: &str,
-    path: &str,
-    file: &[u8],
-) -> Result<Reply, Refusal> {
-    let (upload, sender) = upload(file);
-    sender.try_send(Bytes::new()).unwrap();
-    node.adjusted(token, Write, path, json!({}), |incoming| incoming.client.upload = Some(upload))
-        .await
-        .result
-}
-
-/// Loads a snapshot of the present state, and returns its ID.
-pub(crate) async fn load(node: &Node, token: &str) -> String {
-    let data = expect_ok(send(node, token, "sys/storage/raft/snapshot-load", &save(node)).await)
-        .data
-        .unwrap();
-    data["snapshot_id"].as_str().unwrap().to_owned()
-}
-
-/// Restores a snapshot, or a part of it that never ends.
-pub(crate) async fn restore(
-    node: &Node,
-    token: &str,
-    from: &str,
-    bytes: &[u8],
-    ends: bool,
-) -> Result<Reply, Refusal> {
-    let (upload, sender) = upload(bytes);
-    if ends {
-        sender.try_send(Bytes::new()).unwrap();
-    }
-    let path = "sys/storage/raft/snapshot-force";
-    let answer = node.adjusted(token, Write, path, json!({}), |incoming| {
-        incoming.client.upload = Some(upload);
-        incoming.client.address = Some(format!("{from}:1").parse().unwrap());
-    });
-    answer.await.result
-}
 
 #[tokio::test]
 async fn slow_client_without_token_does_not_prevent_a_restore() {
@@ -139,74 +74,6 @@ async fn only_the_same_snapshot_is_received_after_an_interrupted_restore() {
     let refusal = expect_refusal(restore(&empty, "", "10.0.0.1", part, false).await);
     assert!(refusal.to_string().contains("another snapshot"), "{refusal}");
     expect_ok(restore(&empty, "", "10.0.0.1", &file, true).await);
-}
-
-/// Creates a user who may do everything, because all tokens end with a restore.
-async fn create_operator(cluster: &TestCluster) {
-    let post = async |path: &str, body| drop(cluster.post(path, body).await);
-    post("sys/auth/userpass", json!({ "type": "userpass" })).await;
-    let policy = json!({ "policy": "path \"*\" { policy = \"sudo\" }" });
-    post("sys/policies/acl/operator", policy).await;
-    let user = json!({ "password": "a long password", "token_policies": "operator" });
-    post("auth/userpass/users/op", user).await;
-}
-
-/// A saved state, with a node that can restore it.
-pub(crate) struct Saved {
-    pub(crate) node: Node,
-    pub(crate) state: Vec<u8>,
-    pub(crate) dir: TempDir,
-}
-
-impl Saved {
-    pub(crate) async fn of(cluster: &TestCluster) -> Self {
-        create_operator(cluster).await;
-        let dir = tempfile::tempdir().unwrap();
-        let node = cluster.node_in(&dir).await;
-        Self { state: save(&node), node, dir }
-    }
-
-    /// Restores the state. Returns the token of a user who may do everything.
-    pub(crate) async fn restore(&self, cluster: &TestCluster) -> String {
-        self.restore_file(cluster, &self.state).await
-    }
-
-    pub(crate) async fn restore_file(&self, cluster: &TestCluster, file: &[u8]) -> String {
-        self.replace_state(cluster, file).await;
-        self.node.0.restore_members("").await.unwrap();
-        self.log_in().await
-    }
-
-    /// Leaves the carried data where it is.
-    pub(crate) async fn restore_without_upkeep(
-        &self,
-        cluster: &TestCluster,
-        file: &[u8],
-    ) -> String {
-        self.replace_state(cluster, file).await;
-        self.log_in().await
-    }
-
-    async fn replace_state(&self, cluster: &TestCluster, file: &[u8]) {
-        expect_ok(restore(&self.node, &cluster.root, "10.0.0.1", file, true).await);
-        self.node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
-    }
-
-    async fn log_in(&self) -> String {
-        let body = json!({ "password": "a long password" });
-        let login = self.node.post("", "auth/userpass/login/op", body).await;
-        login.auth.unwrap().client_token
-    }
-
-    /// Simulates some minutes of the leader's work after the restore.
-    pub(crate) async fn minutes_pass(&self, cluster: &TestCluster, token: &str) {
-        for minute in 10..15 {
-            cluster.replica.set_time_ms(minute * MINUTE_MS);
-            self.node.post(token, "kv/clock", json!({ "minute": minute })).await;
-            self.node.0.run_jobs_after_restore().await.unwrap();
-            while self.node.0.leader_round().await.unwrap() {}
-        }
-    }
 }
 
 #[tokio::test]

@@ -1,9 +1,9 @@
 //! Values and error texts below `sys/` that Vault's clients depend on.
 
-use crate::fixture::{
+use holdfast_contract::Refusal;
+use holdfast_fixture::{
     Delete, List, Node, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
 };
-use holdfast_contract::Refusal;
 use serde_json::{Value as Json, json};
 use std::os::unix::fs::PermissionsExt as _;
 

@@ -1,11 +1,12 @@
 //! Sees rules of `operator check` and alerts fail in states that take hours to arise.
 
-use crate::doubles::external::with_system;
-use crate::features::leases::{MINUTE_MS, cluster_with_accounts, hours_pass};
-use crate::fixture::{Read, TestCluster, expect_denied, expect_refusal};
 use holdfast_contract::Incoming;
 use holdfast_doubles::https;
 use holdfast_doubles::prometheus::{PROMTOOL, assert_fires};
+use holdfast_fixture::{
+    MINUTE_MS, Read, TestCluster, cluster_with_accounts, expect_denied, expect_refusal, hours_pass,
+    with_system,
+};
 use holdfast_readiness::{FactSource, Facts, Report, Weight};
 use holdfast_skip::are_installed;
 use serde_json::{Value as Json, json};
