@@ -19,10 +19,12 @@ const LEFT_NAMES: [&str; 3] = ["instructions", "proto", "system"];
 /// The other targets that `cargo xtask test` does not compile. Each has only the smaller share of its crate's tests, and
 /// a library's unit tests take as long to compile as the library.
 const LEFT_TARGETS: &[&str] = &[
+    "auth --lib ",
     "barrier --lib ",
     "chaos --integration ",
     "cli --integration ",
     "client --lib ",
+    "engines --lib ",
     "machine --lib ",
     "node --integration ",
     "request --lib ",
@@ -36,12 +38,12 @@ const LEFT_TARGETS: &[&str] = &[
 const SLOW: &[&str] = &[
     "barrier --integration schema::comparison::stored_types_have_the_pinned_layout",
     "consensus --lib tests::gossip::time_runs_on_when_non_voters_outvote",
-    "engines --integration kv_v2_model::engine_agrees_with_model",
+    "engines --integration kv_v2::model::engine_agrees_with_model",
+    "engines --integration pki::crl::expired_revocations_hide_no_others",
+    "engines --integration pki::issuers::five_thousand_issuers",
     "gameday --lib steps::tests::every_built_in_step_fails_in_its_bad_state",
     "holdfast --integration vault_link::scripts_for_vault_run_unchanged",
     "node --lib config::descriptors::tests::all_listeners_fit_below_the_ceiling",
-    "request --integration engines::pki_crl::expired_revocations_hide_no_others",
-    "request --integration engines::pki_issuers::five_thousand_issuers",
     "request --integration features::audit::canaries_are_in_no_record",
     "request --integration pipeline::long_lists::anomalies_and_incidents_cover",
     "request --integration pipeline::long_lists::incident_covers_all_mounts",

@@ -1,8 +1,20 @@
-//! Tests of the engines through their routes, on an in-memory replica.
+//! Tests of the engines through their routes. Each module has the name of its engine in `src/`.
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail the test that calls them")]
 
+mod across_engines;
+mod aws;
+mod azure;
 mod cubbyhole;
-mod fixture;
+mod database;
+mod gcp;
+mod kubernetes;
 mod kv_v1;
 mod kv_v2;
-mod kv_v2_metadata;
-mod kv_v2_model;
+mod ldap;
+mod pki;
+mod rabbitmq;
+mod rotation;
+mod single_mount;
+mod ssh;
+mod totp;
+mod transit;

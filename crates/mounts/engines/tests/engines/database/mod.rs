@@ -1,5 +1,11 @@
 //! Tests of the secrets engine for databases with real servers.
 
+mod fields;
+mod home_made_certificates;
+mod limits;
+mod revocation;
+mod vault_parity;
+
 use holdfast_contract::Refusal;
 use holdfast_databases::DatabaseServer;
 use holdfast_fixture::database::{

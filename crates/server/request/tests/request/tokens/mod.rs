@@ -1,5 +1,7 @@
 //! Tests of batch tokens and token roles.
 
+mod leases;
+
 use holdfast_fixture::{
     Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal, expect_text,
 };

@@ -1,5 +1,8 @@
 //! Tests of the mount table and of the removal of mounts.
 
+mod deletion;
+mod fields;
+
 use holdfast_contract::Refusal;
 use holdfast_fixture::{
     TestCluster, cluster_with_accounts, expect_not_found, expect_ok, expect_refusal, lead_until,

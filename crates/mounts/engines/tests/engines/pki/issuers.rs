@@ -1,6 +1,6 @@
 //! A PKI mount holds thousands of issuers and keys, also beside those that earlier versions have stored.
 
-use super::pki::{text, with_root};
+use super::{text, with_root};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::FormatGate;

@@ -1,5 +1,7 @@
 //! Tests of copies of secrets in other systems.
 
+mod google;
+
 use holdfast_contract::Reply;
 use holdfast_doubles::secret_stores::{self, Shared};
 use holdfast_fixture::{

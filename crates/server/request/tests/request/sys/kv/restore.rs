@@ -1,6 +1,6 @@
 //! Restores of single KV secrets from a loaded snapshot.
 
-use super::kv_transfer::{put, value, with_history};
+use super::transfer::{put, value, with_history};
 use holdfast_fixture::{Delete, Node, Read, TestCluster, Write, expect_ok, snapshots};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;

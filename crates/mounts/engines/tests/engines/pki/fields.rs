@@ -1,6 +1,6 @@
 //! Tests of the PKI fields that restrict certificates and CRLs. OpenSSL judges the name constraints.
 
-use crate::engines::pki::{file, openssl_status, text, with_root};
+use super::{file, openssl_status, text, with_root};
 use holdfast_fixture::{TestCluster, Write, expect_refusal};
 use rcgen::{CertificateParams, CustomExtension, DnType, KeyPair};
 use serde_json::{Map, Value as Json, json};

@@ -1,5 +1,9 @@
 //! Tests of entities, aliases and groups on two nodes.
 
+mod mfa;
+mod oidc;
+mod vault_parity;
+
 use holdfast_contract::AuthReply;
 use holdfast_fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal};
 use serde_json::{Map, Value as Json, json};

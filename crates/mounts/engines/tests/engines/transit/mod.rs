@@ -1,7 +1,9 @@
 //! Tests of the transit engine on two nodes.
 //!
-//! `data/vault_transit.jsonl` contains backups as Vault writes them, with ciphertexts and signatures of their keys. They
+//! `vault_backups.jsonl` contains backups as Vault writes them, with ciphertexts and signatures of their keys. They
 //! were calculated with Python's `cryptography`.
+
+mod vault_parity;
 
 use holdfast_contract::Refusal;
 use holdfast_fixture::{
@@ -37,7 +39,7 @@ async fn transit_refuses(cluster: &TestCluster, path: &str, body: Json) -> Strin
 #[tokio::test]
 async fn keys_of_vault_decrypt_and_verify() {
     let cluster = open().await;
-    for line in include_str!("data/vault_transit.jsonl").lines() {
+    for line in include_str!("vault_backups.jsonl").lines() {
         let known: Json = serde_json::from_str(line).unwrap();
         let name = known["name"].as_str().unwrap();
         transit(&cluster, "restore", json!({ "backup": known["backup"] })).await;

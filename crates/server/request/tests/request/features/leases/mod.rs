@@ -1,6 +1,8 @@
 //! Tests of leases for accounts in another system. No account outlives its lease or is created twice, even if a node
 //! crashes.
 
+mod revocation_targets;
+
 use holdfast_contract::{Incoming, Refusal, Reply};
 use holdfast_fixture::{
     MINUTE_MS, Read, TestCluster, accounts, cluster_with_accounts, expect_denied, expect_ok,

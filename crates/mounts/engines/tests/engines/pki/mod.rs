@@ -1,6 +1,13 @@
 //! Tests of PKI on two nodes. Certificates, revocation lists and OCSP responses are checked by webpki and, if it is
 //! installed, by OpenSSL.
 
+mod acme;
+mod crl;
+mod fields;
+mod issuers;
+mod pem_bundles;
+mod vault_parity;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{Refusal, Reply};
@@ -29,10 +36,7 @@ fn openssl(directory: &tempfile::TempDir, arguments: &str) -> Option<String> {
 }
 
 /// Runs OpenSSL in a directory. `None` if it is not installed.
-pub(crate) fn openssl_status(
-    directory: &tempfile::TempDir,
-    arguments: &str,
-) -> Option<(bool, String)> {
+fn openssl_status(directory: &tempfile::TempDir, arguments: &str) -> Option<(bool, String)> {
     let mut command = Command::new("openssl");
     command.args(arguments.split(' ')).current_dir(directory);
     let output =
@@ -42,11 +46,7 @@ pub(crate) fn openssl_status(
     Some((output.status.success(), shown))
 }
 
-pub(crate) fn file(
-    directory: &tempfile::TempDir,
-    name: &str,
-    content: impl AsRef<[u8]>,
-) -> PathBuf {
+fn file(directory: &tempfile::TempDir, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
     let path = directory.path().join(name);
     std::fs::write(&path, content).unwrap();
     path
@@ -66,7 +66,7 @@ pub(crate) fn accepts(root: &str, leaf: &str, chain: &str, name: &'static str) -
 }
 
 /// A cluster with a root CA in the mount `pki`, and the root's response.
-pub(crate) async fn with_root(kind: &str, bits: u64) -> (TestCluster, Map<String, Json>) {
+async fn with_root(kind: &str, bits: u64) -> (TestCluster, Map<String, Json>) {
     let cluster = TestCluster::open().await;
     // Others compare the times in certificates with the real one.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();

@@ -1,6 +1,6 @@
 //! A CRL lists every revocation, or clients and operators are told that it does not.
 
-use super::pki::{text, with_root};
+use super::{text, with_root};
 use holdfast_barrier::Name;
 use holdfast_contract::mounts;
 use holdfast_fixture::TestCluster;

@@ -1,6 +1,9 @@
 //! Tests of KV v2: values and versions.
 
-use crate::fixture::{Delete, List, Mounted, Patch, START_MS, Write};
+mod metadata;
+mod model;
+
+use crate::single_mount::{Delete, List, Mounted, Patch, START_MS, Write};
 use holdfast_barrier::CommitError;
 use holdfast_contract::Refusal;
 use serde_json::{Value as Json, json};

@@ -1,6 +1,6 @@
 //! Tests that routes read every block of a PEM bundle, or name the one that they refuse.
 
-use crate::engines::pki::{text, with_root};
+use super::{text, with_root};
 use holdfast_fixture::{TestCluster, Write, expect_refusal};
 use serde_json::json;
 

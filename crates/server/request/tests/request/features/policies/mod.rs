@@ -1,5 +1,8 @@
 //! Tests of what the policy routes say about access: it must agree with what requests get.
 
+mod access_logins;
+mod preview;
+
 use holdfast_contract::{Form, Operation, Refusal};
 use holdfast_fixture::{
     Delete, List, Node, Patch, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,

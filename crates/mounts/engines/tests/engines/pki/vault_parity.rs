@@ -1,7 +1,7 @@
 //! Tests that PKI responses, certificates and CRLs have the values that Vault 2.0 gives.
 
-use crate::engines::pki::{text, with_root};
-use crate::engines::pki_fields::{Data, csr, inspect, post, refusal};
+use super::fields::{Data, csr, inspect, post, refusal};
+use super::{text, with_root};
 use holdfast_fixture::{expect_ok, set_format};
 use rcgen::{DnType, DnValue};
 use serde_json::{Value as Json, json};

@@ -1,5 +1,7 @@
 //! Tests of `sys/incident/`: what a leaked credential could reach.
 
+mod theft;
+
 use holdfast_databases::DatabaseServer;
 use holdfast_fixture::database::{open_postgres, static_account};
 use holdfast_fixture::{Delete, List, Patch, Read, TestCluster, Write, expect_denied, expect_ok};

@@ -1,6 +1,6 @@
 //! Tests of keys in hardware security modules. Only the first of the two nodes has a module.
 
-use crate::engines::pki::{accepts, lists, text};
+use crate::pki::{accepts, lists, text};
 use holdfast_contract::Refusal;
 use holdfast_fixture::{Delete, Node, TestCluster, Write, expect_ok, expect_refusal};
 use holdfast_keys::{KeyModules, ModuleAnswer, ModuleError, ModuleRequest, ModuleTask, PrivateKey};

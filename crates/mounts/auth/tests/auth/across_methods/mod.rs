@@ -1,0 +1,4 @@
+//! Tests that cover several auth methods.
+
+mod fields;
+mod read_back;

@@ -1,0 +1,5 @@
+//! Routes that move, copy, restore and upgrade KV secrets.
+
+mod restore;
+mod transfer;
+mod upgrade;
