@@ -2,12 +2,13 @@
 //!
 //! As Google, it checks the bearer token and requires `Content-Length`. It checks no signature of S3.
 
+use crate::loopback;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use url::Url;
 
 const TOKEN: &str = "token-of-the-bucket";
@@ -74,8 +75,8 @@ impl BucketDouble {
     }
 
     async fn listen(state: Arc<Mutex<BucketState>>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let double = Self { url: format!("http://{}", listener.local_addr().unwrap()), state };
+        let (listener, address) = loopback::listen().await;
+        let double = Self { url: format!("http://{address}"), state };
         let own = double.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {

@@ -1,12 +1,10 @@
 //! A small HTTPS server, as a double of another system.
 
-use rustls::ServerConfig;
-use rustls::pki_types::PrivateKeyDer;
+use crate::certificates::acceptor;
+use crate::loopback::listen;
 use serde_json::{Value as Json, json};
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
-use tokio_rustls::TlsAcceptor;
 
 /// The address of a double, and the certificate that its clients must trust.
 pub struct Double {
@@ -28,17 +26,9 @@ pub async fn serve(
     answer: impl Fn(&str, &Received) -> (u16, Json) + Send + Sync + 'static,
 ) -> Double {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(vec![made.cert.der().clone()], key)
-        .unwrap();
-    let acceptor = TlsAcceptor::from(Arc::new(config));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("https://{}", listener.local_addr().unwrap());
+    let acceptor = acceptor(&made.cert, &made.signing_key);
+    let (listener, address) = listen().await;
+    let url = format!("https://{address}");
     let own_url = url.clone();
     let answer = Arc::new(answer);
     tokio::spawn(async move {
@@ -52,12 +42,7 @@ pub async fn serve(
                     return;
                 };
                 let (status, body) = answer(&url, &received);
-                let body = body.to_string();
-                let length = body.len();
-                let text = format!(
-                    "HTTP/1.1 {status} x\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
-                );
-                let _client_left = stream.write_all(text.as_bytes()).await;
+                respond(&mut stream, status, "", body.to_string().as_bytes()).await;
                 stream.shutdown().await.ok();
             });
         }
@@ -83,44 +68,57 @@ pub async fn recording() -> (Requests, Double) {
 pub async fn serve_plain(
     answer: impl Fn(&Received) -> (u16, &'static str, String) + Send + 'static,
 ) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (listener, address) = listen().await;
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let Some(received) = receive(&mut stream).await else {
                 continue;
             };
             let (status, headers, body) = answer(&received);
-            let length = body.len();
-            let text = format!(
-                "HTTP/1.1 {status} x\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
-            );
-            let _client_left = stream.write_all(text.as_bytes()).await;
+            respond(&mut stream, status, headers, body.as_bytes()).await;
         }
     });
-    url
+    format!("http://{address}")
 }
 
-/// `None` if the client leaves first, as a node that a test kills does.
+/// Sends the only response of a connection. `headers` are whole lines.
+pub async fn respond(
+    stream: &mut (impl AsyncWriteExt + Unpin),
+    status: u16,
+    headers: &str,
+    body: &[u8],
+) {
+    let length = body.len();
+    let head = format!(
+        "HTTP/1.1 {status} x\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n"
+    );
+    let _client_left = stream.write_all(&[head.as_bytes(), body].concat()).await;
+}
+
 async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> Option<Received> {
-    let mut text = String::new();
+    let (head, body) = receive_bytes(stream).await?;
+    let (line, headers) = head.split_once("\r\n").unwrap();
+    Some(Received {
+        line: line.trim_end_matches(" HTTP/1.1").to_owned(),
+        headers: headers.to_owned(),
+        body: String::from_utf8(body).unwrap(),
+    })
+}
+
+/// The head and the body of a request. `None` if the client leaves first, as a node that a test kills does.
+pub async fn receive_bytes(stream: &mut (impl AsyncReadExt + Unpin)) -> Option<(String, Vec<u8>)> {
+    let mut bytes = Vec::new();
     loop {
-        if let Some((head, body)) = text.split_once("\r\n\r\n") {
-            let (line, headers) = head.split_once("\r\n").unwrap();
-            let length = headers.lines().find_map(|header| {
+        if let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") {
+            let (head, body) = (str::from_utf8(&bytes[..end]).unwrap(), &bytes[end + 4..]);
+            let length = head.lines().find_map(|header| {
                 let (name, value) = header.split_once(": ")?;
                 name.eq_ignore_ascii_case("content-length").then(|| value.parse::<usize>().unwrap())
             });
             if body.len() >= length.unwrap_or(0) {
-                return Some(Received {
-                    line: line.trim_end_matches(" HTTP/1.1").to_owned(),
-                    headers: headers.to_owned(),
-                    body: body.to_owned(),
-                });
+                return Some((head.to_owned(), body.to_vec()));
             }
         }
-        let mut buffer = [0; 4096];
-        let count = stream.read(&mut buffer).await.ok().filter(|count| *count > 0)?;
-        text.push_str(std::str::from_utf8(&buffer[..count]).unwrap());
+        stream.read_buf(&mut bytes).await.ok().filter(|count| *count > 0)?;
     }
 }

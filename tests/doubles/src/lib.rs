@@ -3,9 +3,11 @@
 pub mod aws;
 pub mod azure;
 pub mod buckets;
+pub mod certificates;
 pub mod entra;
 pub mod google;
 pub mod https;
+pub mod loopback;
 pub mod microsoft;
 pub mod prometheus;
 pub mod secret_stores;

@@ -5,6 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crypto_box::SecretKey;
 use crypto_box::aead::OsRng;
+use rcgen::{KeyPair, PKCS_RSA_SHA256};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -243,4 +244,15 @@ pub async fn start() -> (Shared, Double) {
     let shared = Arc::clone(&stores);
     let double = serve(move |_, received| shared.lock().unwrap().answer(received)).await;
     (stores, double)
+}
+
+/// The JSON key of a Google service account whose tokens come from the double.
+#[must_use]
+pub fn google_key_file(double: &Double) -> String {
+    let key = KeyPair::generate_for(&PKCS_RSA_SHA256).unwrap();
+    let file = json!({
+        "type": "service_account", "project_id": "proj", "private_key_id": "first", "private_key": key.serialize_pem(),
+        "client_email": "sync@proj.iam.gserviceaccount.com", "token_uri": format!("{}/token", double.url),
+    });
+    file.to_string()
 }

@@ -4,12 +4,11 @@
 
 use holdfast_connectors::http::{Error, Request, Response};
 use holdfast_connectors::outbound::{self, Asker, Rules, Trust};
-use rustls::ServerConfig;
-use rustls::pki_types::PrivateKeyDer;
+use holdfast_doubles::{certificates, loopback};
 use serde_json::json;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
 /// `me:canary`.
@@ -59,22 +58,9 @@ async fn start() -> (String, String) {
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let key = rcgen::KeyPair::generate().unwrap();
     let cert = params.self_signed(&key).unwrap();
-    let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(vec![cert.der().clone()], key);
-    let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(serve(stream, acceptor.clone()));
-        }
-    });
-    (url, cert.pem())
+    let acceptor = certificates::acceptor(&cert, &key);
+    let address = loopback::serve(move |stream| serve(stream, acceptor.clone())).await;
+    (format!("http://{address}"), cert.pem())
 }
 
 fn body(answer: Result<Response, Error>) -> String {

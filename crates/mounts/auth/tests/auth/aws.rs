@@ -4,15 +4,13 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_contract::{Refusal, Reply};
-use holdfast_doubles::https::serve_plain;
+use holdfast_doubles::https::{Received, serve_plain};
 use holdfast_fixture::{TestCluster, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
 
 const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 const ID: &str = "X-Vault-AWS-IAM-Server-ID";
@@ -49,16 +47,9 @@ fn signature(key: &str, headers: &BTreeMap<String, String>, signed: &str, body: 
 }
 
 /// Answers a request as STS does.
-async fn answer(mut stream: TcpStream) {
-    let mut text = String::new();
-    while !text.ends_with("2011-06-15") {
-        let mut buffer = [0; 4096];
-        let length = stream.read(&mut buffer).await.unwrap();
-        assert!(length > 0, "the request must be complete");
-        text += str::from_utf8(&buffer[..length]).unwrap();
-    }
-    let (head, body) = text.split_once("\r\n\r\n").unwrap();
-    let lines = head.lines().skip(1).map(|line| line.split_once(": ").unwrap());
+fn answer(received: &Received) -> (u16, Json) {
+    let body = received.body.as_str();
+    let lines = received.headers.lines().map(|line| line.split_once(": ").unwrap());
     let headers: BTreeMap<String, String> =
         lines.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
     assert_eq!((body, headers["accept"].as_str()), (BODY, "application/json"));
@@ -72,20 +63,14 @@ async fn answer(mut stream: TcpStream) {
     });
     let error =
         |code: &str| json!({ "Error": { "Code": code, "Message": "canary", "Type": "Sender" } });
-    let (status, answer) = match owner {
-        _ if given.contains("Credential=KEYBUSY/") => ("400 Bad Request", error("Throttling")),
+    match owner {
+        _ if given.contains("Credential=KEYBUSY/") => (400, error("Throttling")),
         Some((key, arn)) => {
             let found = json!({ "Account": "123456789012", "Arn": arn, "UserId": format!("AROA{key}:i-1") });
-            ("200 OK", json!({ "GetCallerIdentityResponse": { "GetCallerIdentityResult": found } }))
+            (200, json!({ "GetCallerIdentityResponse": { "GetCallerIdentityResult": found } }))
         }
-        None => ("403 Forbidden", error("InvalidClientTokenId")),
-    };
-    let answer = answer.to_string();
-    let length = answer.len();
-    let answer = format!(
-        "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{answer}"
-    );
-    stream.write_all(answer.as_bytes()).await.unwrap();
+        None => (403, error("InvalidClientTokenId")),
+    }
 }
 
 struct Aws {
@@ -96,20 +81,19 @@ struct Aws {
 
 impl Aws {
     async fn open() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let host = listener.local_addr().unwrap().to_string();
         let requests = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&requests);
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                count.fetch_add(1, Ordering::SeqCst);
-                answer(stream).await;
-            }
-        });
+        let url = serve_plain(move |received| {
+            count.fetch_add(1, Ordering::SeqCst);
+            let (status, body) = answer(received);
+            (status, "", body.to_string())
+        })
+        .await;
+        let host = url.trim_start_matches("http://").to_owned();
         let cluster = TestCluster::open().await;
         let post = async |path: &str, body: Json| cluster.post(path, body).await;
         post("sys/auth/aws", json!({ "type": "aws" })).await;
-        let config = json!({ "sts_endpoint": format!("http://{host}"), "iam_server_id_header_value": "here" });
+        let config = json!({ "sts_endpoint": url, "iam_server_id_header_value": "here" });
         post("auth/aws/config/client", config).await;
         let web = json!({ "bound_iam_principal_arn": "arn:aws:iam::123456789012:role/any/path/Web", "policies": "web" });
         post("auth/aws/role/web", web).await;

@@ -4,6 +4,9 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{Incoming, Refusal, Reply};
+use holdfast_doubles::certificates::leaf_params;
+use holdfast_doubles::https::{receive_bytes, respond};
+use holdfast_doubles::loopback;
 use holdfast_fixture::{Node, TestCluster, Write, alias_of, expect_ok, expect_refusal};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
@@ -15,8 +18,6 @@ use rustls::pki_types::pem::PemObject;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
 
 /// 2026-01-01.
 const NOW_MS: u64 = 1_767_225_600_000;
@@ -24,8 +25,7 @@ const NOW_MS: u64 = 1_767_225_600_000;
 type Authority = CertifiedIssuer<'static, KeyPair>;
 
 fn params(common_name: &str, serial: u64) -> CertificateParams {
-    let mut params = CertificateParams::new(Vec::new()).unwrap();
-    params.distinguished_name.push(DnType::CommonName, common_name);
+    let mut params = leaf_params(common_name);
     params.serial_number = Some(SerialNumber::from(serial));
     params.use_authority_key_identifier_extension = true;
     params
@@ -224,42 +224,22 @@ struct Responder {
 }
 
 async fn responder(node: Arc<Node>) -> Responder {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/ocsp", listener.local_addr().unwrap());
     let forges = Arc::new(AtomicBool::new(false));
     let forging = Arc::clone(&forges);
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let request = receive(&mut stream).await;
+    let address = loopback::serve(move |mut stream| {
+        let (node, forging) = (Arc::clone(&node), Arc::clone(&forging));
+        async move {
+            let (_, request) = receive_bytes(&mut stream).await.expect("the request ended early");
             let body = json!({ "body": STANDARD.encode(request) });
             let answer = node.post("", "pki/ocsp", body).await.data.unwrap();
             let mut answer = STANDARD.decode(answer["base64"].as_str().unwrap()).unwrap();
             if forging.load(Ordering::SeqCst) {
                 *answer.last_mut().unwrap() ^= 1;
             }
-            let head = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length:";
-            let head = format!("{head} {}\r\n\r\n", answer.len());
-            stream.write_all(head.as_bytes()).await.unwrap();
-            stream.write_all(&answer).await.unwrap();
+            respond(&mut stream, 200, "", &answer).await;
         }
     });
-    Responder { url, forges }
-}
-
-/// The body of an HTTP request.
-async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    loop {
-        if let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") {
-            let head = String::from_utf8_lossy(&bytes[..end]).to_lowercase();
-            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-            let whole = end + 4 + length.unwrap().parse::<usize>().unwrap();
-            if bytes.len() >= whole {
-                return bytes[end + 4..whole].to_vec();
-            }
-        }
-        assert!(stream.read_buf(&mut bytes).await.unwrap() > 0, "the request ended early");
-    }
+    Responder { url: format!("http://{}/ocsp", address.await), forges }
 }
 
 /// A certificate of the mount `pki`: its text, its serial number, and that of its authority.

@@ -1,12 +1,13 @@
 //! Tests of devices on two nodes. `holdfast device` with real connections is in the tests of whole systems.
 
 use holdfast_contract::{Refusal, Reply};
+use holdfast_doubles::certificates::leaf_params;
 use holdfast_fixture::snapshots::{OPERATOR, download, replacement, restore_and_unseal};
 use holdfast_fixture::{
     Node, TestCluster, Write, accounts, cluster_with_accounts, expect_denied, expect_not_found,
     expect_ok, expect_refusal, expect_text,
 };
-use rcgen::{CertificateParams, DnType, KeyPair};
+use rcgen::KeyPair;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::{Map, Value as Json, json};
@@ -23,9 +24,7 @@ struct Shown(Vec<u8>);
 impl Shown {
     /// A certificate that the device made for itself.
     fn by(key: &KeyPair, name: &str) -> Self {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
-        Self(params.self_signed(key).unwrap().der().to_vec())
+        Self(leaf_params(name).self_signed(key).unwrap().der().to_vec())
     }
 
     fn new() -> Self {

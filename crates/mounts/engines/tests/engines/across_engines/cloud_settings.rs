@@ -1,13 +1,12 @@
 //! Settings and roles of the AWS, Azure, Google Cloud, Kubernetes and RabbitMQ engines, with
 //! Vault's results.
 
+use holdfast_doubles::https::{Requests, serve_plain};
 use holdfast_fixture::{
     Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal, set_format,
 };
 use serde_json::json;
-use std::sync::{Arc, Mutex};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+use std::sync::Arc;
 
 async fn open() -> TestCluster {
     let cluster = TestCluster::open().await;
@@ -119,27 +118,14 @@ async fn tenant_does_not_see_the_environment_of_the_pod() {
 
 /// A double of IAM and STS that gives one response to all requests. Returns its URL and the
 /// requests.
-async fn serve(status: u16, body: &'static str) -> (String, Arc<Mutex<Vec<String>>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let requests = Arc::<Mutex<Vec<String>>>::default();
+async fn serve(status: u16, body: &'static str) -> (String, Requests) {
+    let requests = Requests::default();
     let seen = Arc::clone(&requests);
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let mut head = Vec::new();
-            while !head.ends_with(b"\r\n\r\n") {
-                head.push(stream.read_u8().await.unwrap());
-            }
-            let head = String::from_utf8(head).unwrap();
-            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-            let mut form = vec![0; length.unwrap().parse().unwrap()];
-            stream.read_exact(&mut form).await.unwrap();
-            seen.lock().unwrap().push(String::from_utf8(form).unwrap());
-            let response = format!("HTTP/1.1 {status} X\r\nconnection: close\r\n\r\n{body}");
-            stream.write_all(response.as_bytes()).await.unwrap();
-        }
+    let url = serve_plain(move |received| {
+        seen.lock().unwrap().push(received.body.clone());
+        (status, "", body.to_owned())
     });
-    (url, requests)
+    (url.await, requests)
 }
 
 #[tokio::test]

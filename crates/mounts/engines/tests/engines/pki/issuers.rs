@@ -4,9 +4,10 @@ use super::{text, with_root};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::FormatGate;
+use holdfast_doubles::certificates::ca_params;
 use holdfast_fixture::{TestCluster, expect_ok, expect_text, set_format};
 use holdfast_keys::ocsp::CertificateId;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{CertifiedIssuer, KeyPair};
 use serde_json::{Map, Value as Json, json};
 use sha2::{Digest, Sha384};
 use x509_parser::pem::parse_x509_pem;
@@ -165,9 +166,7 @@ fn made(
     parent: Option<&Made>,
     usages: &[rcgen::KeyUsagePurpose],
 ) -> Made {
-    let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, name);
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let mut params = ca_params(name);
     params.key_usages = usages.to_vec();
     let key = KeyPair::from_pem(&key.serialize_pem()).unwrap();
     match parent {

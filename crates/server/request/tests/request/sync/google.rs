@@ -2,7 +2,6 @@
 
 use holdfast_doubles::secret_stores::{self, Shared};
 use holdfast_fixture::{TestCluster, expect_refusal};
-use rcgen::{KeyPair, PKCS_RSA_SHA256};
 use serde_json::{Value as Json, json};
 
 const DESTINATION: &str = "sys/sync/destinations/gcp-sm/prod";
@@ -14,14 +13,9 @@ async fn open() -> (TestCluster, Shared) {
     cluster.set_time_ms(60_000).await;
     cluster.mount("secret", "2").await;
     put(&cluster, "first").await;
-    let key = KeyPair::generate_for(&PKCS_RSA_SHA256).unwrap();
-    let credentials = json!({
-        "type": "service_account", "project_id": "proj", "private_key_id": "first",
-        "private_key": key.serialize_pem(), "client_email": "sync@proj.iam.gserviceaccount.com",
-        "token_uri": format!("{}/token", double.url),
-    });
+    let credentials = secret_stores::google_key_file(&double);
     let settings = json!({
-        "credentials": credentials.to_string(), "endpoint": double.url, "ca_cert": double.ca_pem,
+        "credentials": credentials, "endpoint": double.url, "ca_cert": double.ca_pem,
         "secret_name_template": "{{ .SecretPath }}",
     });
     cluster.post(DESTINATION, settings).await;

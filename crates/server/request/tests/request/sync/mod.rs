@@ -8,7 +8,6 @@ use holdfast_fixture::{
     Delete, List, MINUTE_MS, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok,
     expect_refusal, failures, growing,
 };
-use rcgen::{KeyPair, PKCS_RSA_SHA256};
 use serde_json::{Value as Json, json};
 
 /// What a destination stores for a value.
@@ -39,17 +38,12 @@ impl Copies {
         let cluster = TestCluster::open().await;
         cluster.set_time_ms(MINUTE_MS).await;
         cluster.mount("secret", "2").await;
-        let key = KeyPair::generate_for(&PKCS_RSA_SHA256).unwrap();
-        let credentials = json!({
-            "type": "service_account", "project_id": "proj", "private_key_id": "first",
-            "private_key": key.serialize_pem(), "client_email": "sync@proj.iam.gserviceaccount.com",
-            "token_uri": format!("{}/token", double.url),
-        });
+        let credentials = secret_stores::google_key_file(&double);
         let (url, token) = (&double.url, "canary-token");
         let settings = [
             json!({ "enterprise_url": url, "repository_owner": "acme", "repository_name": "web", "access_token": token }),
             json!({ "url": url, "project": "acme/web", "access_token": token }),
-            json!({ "endpoint": url, "credentials": credentials.to_string() }),
+            json!({ "endpoint": url, "credentials": credentials }),
             json!({
                 "endpoint": url, "key_vault_uri": url, "tenant_id": "tenant", "client_id": "client",
                 "client_secret": token,
