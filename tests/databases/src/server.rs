@@ -267,6 +267,11 @@ impl DatabaseServer {
         answer(client.env("PGPASSWORD", password))
     }
 
+    /// [`Self::sql`] as the administrator.
+    pub fn admin_sql(&self, statement: &str) -> Result<String, String> {
+        self.sql("admin", "canary-admin", statement)
+    }
+
     /// Whether `psql` connects with this `sslmode`, trusting only `ca`.
     pub fn psql_connects(&self, host: &str, sslmode: &str) -> bool {
         let ca = self.files.path().join("ca.pem");

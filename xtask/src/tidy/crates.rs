@@ -35,7 +35,7 @@ const LISTED: [(&str, &str); 16] = [
     ("databases", "ports skip"),
     ("doubles", ""),
     ("features", "audit databases doubles fixture machine sim transport"),
-    ("fixture", "barrier contract core databases machine membership request transport types"),
+    ("fixture", "auth barrier contract core databases machine membership request transport types"),
     ("libfuzzer", "fuzz"),
     ("ports", ""),
     ("shim", "shim-layout"),

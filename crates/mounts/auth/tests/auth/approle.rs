@@ -120,7 +120,7 @@ async fn expired_secret_ids_fail_and_are_deleted() {
     let (first, _) = secret_id(&cluster, json!({})).await;
     expect_ok(login(&cluster.other, &id, &first).await);
     cluster.set_time_ms(4_000_000_000).await;
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
     let before = cluster.records();
     let (secret, accessor) = secret_id(&cluster, json!({})).await;
     expect_ok(login(&cluster.other, &id, &secret).await);
@@ -133,7 +133,7 @@ async fn expired_secret_ids_fail_and_are_deleted() {
     assert!(
         matches!(gone, Refusal::Gone(data) if data["error"].to_string().contains("failed to find accessor entry"))
     );
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
     assert_eq!(cluster.records(), before);
 }
 
@@ -153,7 +153,7 @@ async fn deleted_role_ends_secret_ids_and_renewals() {
     let settings = json!({ "role_id": "web-id" });
     cluster.post(ROLE, settings).await;
     expect_refusal(login(&cluster.other, "web-id", &secret).await);
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
     assert_eq!(cluster.records(), before - 1);
 }
 
@@ -219,7 +219,7 @@ async fn secret_ids_cannot_exceed_their_role() {
 #[tokio::test]
 async fn later_snapshots_keep_secret_ids_destroyed() {
     let cluster = cluster_with_role(json!({ "token_policies": "ops" })).await;
-    cluster.policy(&cluster.node, "ops", OPERATOR).await;
+    cluster.policy("ops", OPERATOR).await;
     let dir = tempfile::tempdir().unwrap();
     let (node, id) = (cluster.node_in(&dir).await, role_id(&cluster).await);
     let (kept, _) = secret_id(&cluster, json!({})).await;
@@ -266,7 +266,7 @@ async fn restore_keeps_secret_ids_destroyed() {
         "path \"{ROLE}/*\" {{ capabilities = [\"create\", \"update\"] }}
 path \"{END}\" {{ capabilities = [\"delete\", \"sudo\"] }}"
     );
-    cluster.policy(&cluster.node, "ops", &policy).await;
+    cluster.policy("ops", &policy).await;
     let dir = tempfile::tempdir().unwrap();
     let node = cluster.node_in(&dir).await;
     cluster.set_time_ms(1_000_000).await;

@@ -91,14 +91,14 @@ impl Aws {
         .await;
         let host = url.trim_start_matches("http://").to_owned();
         let cluster = TestCluster::open().await;
-        let post = async |path: &str, body: Json| cluster.post(path, body).await;
-        post("sys/auth/aws", json!({ "type": "aws" })).await;
+
+        cluster.post("sys/auth/aws", json!({ "type": "aws" })).await;
         let config = json!({ "sts_endpoint": url, "iam_server_id_header_value": "here" });
-        post("auth/aws/config/client", config).await;
+        cluster.post("auth/aws/config/client", config).await;
         let web = json!({ "bound_iam_principal_arn": "arn:aws:iam::123456789012:role/any/path/Web", "policies": "web" });
-        post("auth/aws/role/web", web).await;
+        cluster.post("auth/aws/role/web", web).await;
         let people = json!({ "bound_iam_principal_arn": "arn:aws:iam::123456789012:user/dev/*" });
-        post("auth/aws/role/people", people).await;
+        cluster.post("auth/aws/role/people", people).await;
         Self { cluster, host, requests }
     }
 

@@ -3,7 +3,9 @@
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::entra::{self, AUDIENCE};
 use holdfast_doubles::microsoft::{self, Shared};
-use holdfast_fixture::{TestCluster, Write, alias_of, expect_not_found, expect_ok, expect_refusal};
+use holdfast_fixture::{
+    TestCluster, Write, alias_of, expect_not_found, expect_ok, expect_refusal, merged,
+};
 use serde_json::{Value as Json, json};
 
 const NOW_S: u64 = 1000;
@@ -60,17 +62,10 @@ async fn open() -> (TestCluster, Shared) {
     microsoft.lock().unwrap().resources = known.collect();
     config.as_object_mut().unwrap().remove("subscription_id");
     config["resource"] = json!(AUDIENCE);
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(NOW_S * 1000).await;
+    let cluster = TestCluster::open_at(NOW_S * 1000).await;
     cluster.post("sys/auth/azure", json!({ "type": "azure" })).await;
     cluster.post(CONFIG, config).await;
     (cluster, microsoft)
-}
-
-fn merged(mut object: Json, more: &Json) -> Json {
-    let more = more.as_object().unwrap().clone();
-    object.as_object_mut().unwrap().extend(more);
-    object
 }
 
 /// Replaces the role. It is for the shared identity, unless the fields say otherwise.
@@ -300,11 +295,9 @@ async fn settings_are_read_back_as_in_vault_and_checked() {
 async fn client_secret_is_replaced_after_interrupted_rotation() {
     let (cluster, microsoft) = open().await;
     let rotate = "auth/azure/rotate-root";
-    let mut reached = cluster.replica.crash_at(1, false);
-    tokio::select! {
-        _ = cluster.node.call(&cluster.root, Write, rotate, json!({})) => panic!("no crash"),
-        crashed = &mut reached => crashed.unwrap(),
-    }
+    cluster
+        .crash_during(1, false, cluster.node.call(&cluster.root, Write, rotate, json!({})))
+        .await;
     assert_eq!(microsoft.lock().unwrap().secrets("root").len(), 3);
     cluster.other.post(&cluster.root, rotate, json!({})).await;
     let left = microsoft.lock().unwrap().secrets("root");

@@ -51,8 +51,7 @@ fn der(certificates: &[&rcgen::Certificate]) -> Vec<Vec<u8>> {
 }
 
 async fn open() -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(NOW_MS).await;
+    let cluster = TestCluster::open_at(NOW_MS).await;
     let body = json!({ "type": "cert" });
     cluster.post("sys/auth/cert", body).await;
     cluster

@@ -4,17 +4,16 @@ use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::certificates::leaf_params;
 use holdfast_fixture::snapshots::{OPERATOR, download, replacement, restore_and_unseal};
 use holdfast_fixture::{
-    Node, TestCluster, Write, accounts, cluster_with_accounts, expect_denied, expect_not_found,
-    expect_ok, expect_refusal, expect_text,
+    DAY_MS, Data, Node, TestCluster, Write, accounts, cluster_with_accounts, expect_denied,
+    expect_not_found, expect_ok, expect_refusal, expect_text,
 };
 use rcgen::KeyPair;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 
 /// 2026-01-01.
 const NOW_MS: u64 = 1_767_225_600_000;
-const DAY_MS: u64 = 24 * 3600 * 1000;
 const INVITE: &str = "auth/device/invite/laptop-anna";
 const DEVICE: &str = "auth/device/devices/laptop-anna";
 
@@ -48,7 +47,7 @@ impl Shown {
         node.adjusted(token, Write, path, body, show).await.result
     }
 
-    async fn enroll(&self, node: &Node, code: &str) -> Result<Map<String, Json>, Refusal> {
+    async fn enroll(&self, node: &Node, code: &str) -> Result<Data, Refusal> {
         let reply = self.send(node, "auth/device/enroll", json!({ "code": code }));
         Ok(reply.await?.data.unwrap())
     }
@@ -102,7 +101,7 @@ async fn revoked_device_loses_tokens_and_leases_everywhere() {
     let cluster = cluster_with_accounts("device").await;
     enable(&cluster).await;
     let rules = "path \"db/*\" { capabilities = [\"read\"] }";
-    cluster.policy(&cluster.node, "dev", rules).await;
+    cluster.policy("dev", rules).await;
     let settings = json!({ "token_policies": "dev", "owner": "anna" });
     let device = enrolled(&cluster, settings).await;
     let token = device.log_in(&cluster.other).await.unwrap();
@@ -125,7 +124,7 @@ async fn revoked_device_loses_tokens_and_leases_everywhere() {
     expect_text(device.log_in(&cluster.other).await, "it was revoked");
     let renewed = device.send(&cluster.other, "auth/device/renew", json!({}));
     expect_text(renewed.await, "it was revoked");
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
     assert_eq!(accounts("device"), 0);
     // A misspelt name is not reported as success.
     expect_not_found(cluster.delete(DEVICE).await);
@@ -293,7 +292,7 @@ async fn restore_keeps_devices_revoked() {
     let node = cluster.node_in(&dir).await;
     let lost = enrolled(&cluster, json!({})).await;
     let kept = Shown::by(&KeyPair::generate().unwrap(), "kept");
-    cluster.policy(&node, "ops", OPERATOR).await;
+    cluster.policy_on(&node, "ops", OPERATOR).await;
     let settings = json!({ "token_policies": "ops" });
     let made = cluster.post("auth/device/invite/kept", settings).await;
     let code = made.data.unwrap()["code"].as_str().unwrap().to_owned();

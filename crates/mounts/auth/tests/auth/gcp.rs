@@ -4,7 +4,7 @@ use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::google::{
     self, APP, Plain, ROOT, identity_claims, signed_by_app, signed_by_google,
 };
-use holdfast_fixture::{TestCluster, alias_of, expect_ok, expect_refusal};
+use holdfast_fixture::{TestCluster, alias_of, expect_ok, expect_refusal, merged};
 use serde_json::{Value as Json, json};
 
 const NOW_S: u64 = 1_000_000;
@@ -14,8 +14,7 @@ const AUDIENCE: &str = "http://vault/App";
 
 async fn open() -> (TestCluster, Plain) {
     let double = google::start_plain().await;
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(NOW_S * 1000).await;
+    let cluster = TestCluster::open_at(NOW_S * 1000).await;
     cluster.post("sys/auth/gcp", json!({ "type": "gcp" })).await;
     let url = &double.url;
     let endpoints =
@@ -26,10 +25,9 @@ async fn open() -> (TestCluster, Plain) {
 }
 
 /// An object with some members replaced. Null removes one.
-fn with(mut object: Json, changes: &Json) -> Json {
-    let members = object.as_object_mut().unwrap();
-    members.extend(changes.as_object().unwrap().clone());
-    members.retain(|_, value| !value.is_null());
+fn with(object: Json, changes: &Json) -> Json {
+    let mut object = merged(object, changes);
+    object.as_object_mut().unwrap().retain(|_, value| !value.is_null());
     object
 }
 
@@ -231,11 +229,7 @@ async fn settings_that_would_not_work_are_refused() {
 async fn key_is_replaced_after_interrupted_rotation() {
     let (cluster, double) = open().await;
     let rotate = "auth/gcp/config/rotate-root";
-    let mut reached = cluster.replica.crash_at(1, false);
-    tokio::select! {
-        _ = cluster.write(rotate, json!({})) => panic!("no crash"),
-        crashed = &mut reached => crashed.unwrap(),
-    }
+    cluster.crash_during(1, false, cluster.write(rotate, json!({}))).await;
     assert_eq!(double.google.lock().unwrap().keys.len(), 2);
     let reply = cluster.other.post(&cluster.root, rotate, json!({})).await;
     assert_eq!(reply.data.unwrap()["private_key_id"], "uploaded1");

@@ -51,8 +51,7 @@ fn claims(subject: &str) -> Json {
 }
 
 async fn cluster_with(kind: &str, config: Json, role: Json) -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(NOW_S * 1000).await;
+    let cluster = TestCluster::open_at(NOW_S * 1000).await;
     let (root, node) = (&cluster.root, &cluster.node);
     node.post(root, &format!("sys/auth/{kind}"), json!({ "type": kind })).await;
     node.post(root, &format!("auth/{kind}/config"), config).await;

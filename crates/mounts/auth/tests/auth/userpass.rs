@@ -12,7 +12,7 @@ async fn cluster_with_userpass() -> TestCluster {
     cluster.node.post(root, "auth/userpass/users/Alice", user).await;
     let policy = "path \"kv/*\" { capabilities = [\"read\", \"create\", \"update\"] }
         path \"auth/token/create\" { capabilities = [\"update\"] }";
-    cluster.policy(&cluster.node, "dev", policy).await;
+    cluster.policy("dev", policy).await;
     cluster
 }
 
@@ -72,7 +72,7 @@ async fn failed_logins_lock_user_out_on_all_nodes() {
     expect_denied(node.await);
     let before = cluster.records();
     cluster.set_time_ms(60_000 + 16 * 60_000).await;
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
     assert!(cluster.records() < before);
     expect_ok(login(&cluster, "alice", "correct").await);
 }
@@ -156,7 +156,7 @@ async fn disabling_auth_method_revokes_its_tokens() {
     for token in [&token, &child] {
         expect_denied(cluster.other.read(token, "auth/token/lookup-self").await);
     }
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
     assert!(cluster.records() < before);
     let all = cluster.data("sys/auth").await;
     assert!(all.contains_key("token/") && !all.contains_key("userpass/"));

@@ -3,9 +3,9 @@
 use holdfast_contract::Reply;
 use holdfast_databases::free_port;
 use holdfast_fixture::{
-    MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+    MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass, text,
 };
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
@@ -103,8 +103,7 @@ fn between<'a>(text: &'a str, element: &str) -> Option<&'a str> {
 
 /// A cluster that manages AWS, with a role `dev` for users.
 async fn open(aws: &Aws) -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
     node.post(root, "sys/mounts/aws", json!({ "type": "aws" })).await;
     let endpoint = format!("http://127.0.0.1:{}", aws.port);
@@ -121,10 +120,6 @@ async fn open(aws: &Aws) -> TestCluster {
     node.post(root, "aws/roles/dev", role).await;
     aws.iam("Action=CreateGroup&GroupName=staff");
     cluster
-}
-
-fn text<'a>(data: &'a Map<String, Json>, field: &str) -> &'a str {
-    data[field].as_str().unwrap_or_else(|| panic!("no {field}"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -161,11 +156,7 @@ async fn aws_user_exists_as_long_as_its_lease() {
 
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-        let mut reached = cluster.replica.crash_at(proposal, committed);
-        tokio::select! {
-            _ = creds() => panic!("the node did not crash"),
-            crashed = &mut reached => crashed.unwrap(),
-        }
+        cluster.crash_during(proposal, committed, creds()).await;
         assert_eq!(aws.users(), proposal);
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
@@ -288,11 +279,13 @@ async fn changed_access_keys_are_known_after_any_crash() {
     assert!(keys.len() == 2 && keys.contains(&before[0]) && keys.contains(&known));
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-        let mut reached = cluster.replica.crash_at(proposal, committed);
-        tokio::select! {
-            _ = node.call(root, Write, "aws/rotate-role/app", json!({})) => panic!("no crash"),
-            crashed = &mut reached => crashed.unwrap(),
-        }
+        cluster
+            .crash_during(
+                proposal,
+                committed,
+                node.call(root, Write, "aws/rotate-role/app", json!({})),
+            )
+            .await;
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
         let next = current().await;
@@ -305,11 +298,13 @@ async fn changed_access_keys_are_known_after_any_crash() {
     let mut admin = aws.admin.0.clone();
     for proposal in 0..=4 {
         if proposal < 4 {
-            let mut reached = cluster.replica.crash_at(proposal, proposal == 3);
-            tokio::select! {
-                _ = node.call(root, Write, "aws/config/rotate-root", json!({})) => panic!("no crash"),
-                crashed = &mut reached => crashed.unwrap(),
-            }
+            cluster
+                .crash_during(
+                    proposal,
+                    proposal == 3,
+                    node.call(root, Write, "aws/config/rotate-root", json!({})),
+                )
+                .await;
         }
         aws.verify(true);
         expect_ok(cluster.other.call(root, Read, "aws/creds/dev", json!({})).await);

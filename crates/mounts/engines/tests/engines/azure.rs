@@ -10,8 +10,7 @@ use serde_json::{Value as Json, json};
 /// A cluster with the roles `existing` and `new`.
 async fn open() -> (TestCluster, Shared) {
     let (microsoft, config) = microsoft::start().await;
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
     node.post(root, "sys/mounts/azure", json!({ "type": "azure" })).await;
     node.post(root, "azure/config", config).await;
@@ -73,11 +72,7 @@ async fn crash_at_any_step_leaves_nothing_in_azure() {
     let mut from_ms = 10 * MINUTE_MS;
     for role in ["existing", "new"] {
         for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-            let mut reached = cluster.replica.crash_at(proposal, committed);
-            tokio::select! {
-                _ = new_secret(&cluster, role) => panic!("the node did not crash"),
-                crashed = &mut reached => crashed.unwrap(),
-            }
+            cluster.crash_during(proposal, committed, new_secret(&cluster, role)).await;
             assert_eq!(microsoft.lock().unwrap().created() > 0, proposal == 1);
             hours_pass(&cluster, from_ms).await;
             from_ms += 300 * MINUTE_MS;
@@ -91,11 +86,9 @@ async fn crash_at_any_step_leaves_nothing_in_azure() {
 async fn root_secret_is_replaced_after_interrupted_rotation() {
     let (cluster, microsoft) = open().await;
     let rotate = "azure/rotate-root";
-    let mut reached = cluster.replica.crash_at(1, false);
-    tokio::select! {
-        _ = cluster.node.call(&cluster.root, Write, rotate, json!({})) => panic!("no crash"),
-        crashed = &mut reached => crashed.unwrap(),
-    }
+    cluster
+        .crash_during(1, false, cluster.node.call(&cluster.root, Write, rotate, json!({})))
+        .await;
     assert_eq!(microsoft.lock().unwrap().secrets("root").len(), 3);
     cluster.other.post(&cluster.root, rotate, json!({})).await;
     let left = microsoft.lock().unwrap().secrets("root");

@@ -19,8 +19,7 @@ fn uploaded(google: &Shared) -> usize {
 /// A cluster with the configured engine and the static account `keys`.
 async fn open() -> (TestCluster, Shared) {
     let (google, mut config) = google::start().await;
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
     node.post(root, "sys/mounts/gcp", json!({ "type": "gcp" })).await;
     config["ttl"] = json!("1h");
@@ -74,11 +73,7 @@ async fn crash_at_any_step_leaves_no_key() {
     let before = cluster.records();
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, false), (0, true), (1, false), (1, true)] {
-        let mut reached = cluster.replica.crash_at(proposal, committed);
-        tokio::select! {
-            _ = new_key(&cluster) => panic!("the node did not crash"),
-            crashed = &mut reached => crashed.unwrap(),
-        }
+        cluster.crash_during(proposal, committed, new_key(&cluster)).await;
         assert_eq!(uploaded(&google), proposal);
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
@@ -91,11 +86,9 @@ async fn crash_at_any_step_leaves_no_key() {
 async fn root_key_is_replaced_after_interrupted_rotation() {
     let (cluster, google) = open().await;
     let rotate = "gcp/config/rotate-root";
-    let mut reached = cluster.replica.crash_at(1, false);
-    tokio::select! {
-        _ = cluster.node.call(&cluster.root, Write, rotate, json!({})) => panic!("no crash"),
-        crashed = &mut reached => crashed.unwrap(),
-    }
+    cluster
+        .crash_during(1, false, cluster.node.call(&cluster.root, Write, rotate, json!({})))
+        .await;
     assert_eq!(google.lock().unwrap().keys.len(), 2);
     let reply = cluster.other.post(&cluster.root, rotate, json!({})).await;
     assert_eq!(reply.data.unwrap()["private_key_id"], "uploaded1");
@@ -199,23 +192,17 @@ async fn interrupted_rolesets_leave_no_unknown_account() {
     let before = cluster.records();
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-        let mut reached = cluster.replica.crash_at(proposal, committed);
-        tokio::select! {
-            _ = write_roleset(&cluster, "projects/proj") => panic!("the node did not crash"),
-            crashed = &mut reached => crashed.unwrap(),
-        }
+        cluster.crash_during(proposal, committed, write_roleset(&cluster, "projects/proj")).await;
         assert_eq!(google.lock().unwrap().accounts.len(), proposal);
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
         if proposal == 1 && committed {
             let first = only_account(&google);
             // The account is replaced, but the old one is not deleted yet.
-            let mut reached = cluster.replica.crash_at(1, true);
             let rotate = "gcp/roleset/My_Team/rotate";
-            tokio::select! {
-                _ = cluster.node.call(&cluster.root, Write, rotate, json!({})) => panic!("no crash"),
-                crashed = &mut reached => crashed.unwrap(),
-            }
+            cluster
+                .crash_during(1, true, cluster.node.call(&cluster.root, Write, rotate, json!({})))
+                .await;
             assert_eq!(google.lock().unwrap().accounts.len(), 2);
             hours_pass(&cluster, from_ms).await;
             from_ms += 300 * MINUTE_MS;

@@ -70,8 +70,7 @@ struct Kubernetes {
 impl Kubernetes {
     /// A cluster with the engine and the service account `existing`.
     async fn open() -> Self {
-        let cluster = TestCluster::open().await;
-        cluster.set_time_ms(MINUTE_MS).await;
+        let cluster = TestCluster::open_at(MINUTE_MS).await;
         let server = Arc::new(Mutex::new(Server::default()));
         let existing = "/api/v1/namespaces/prod/serviceaccounts/existing".to_owned();
         server.lock().unwrap().objects.insert(existing, json!({}));
@@ -87,16 +86,12 @@ impl Kubernetes {
         })
         .await;
         let made = Self { cluster, server };
-        made.post("sys/mounts/k8s", json!({ "type": "kubernetes" })).await;
+        made.cluster.post("sys/mounts/k8s", json!({ "type": "kubernetes" })).await;
         let config = json!({
             "kubernetes_host": api.url, "kubernetes_ca_cert": api.ca_pem, "service_account_jwt": "canary-engine",
         });
-        made.post("k8s/config", config).await;
+        made.cluster.post("k8s/config", config).await;
         made
-    }
-
-    async fn post(&self, path: &str, body: Json) -> Reply {
-        self.cluster.node.post(&self.cluster.root, path, body).await
     }
 
     async fn refused(&self, path: &str, body: Json) -> Refusal {
@@ -152,8 +147,8 @@ async fn accounts_and_rights_exist_as_long_as_their_lease() {
     ] {
         let mut role = role;
         role["allowed_kubernetes_namespaces"] = json!("prod");
-        kubernetes.post("k8s/roles/dev", role).await;
-        let reply = kubernetes.post("k8s/creds/dev", request.clone()).await;
+        kubernetes.cluster.post("k8s/roles/dev", role).await;
+        let reply = kubernetes.cluster.post("k8s/creds/dev", request.clone()).await;
         let mut made = kubernetes.objects();
         made.sort_unstable();
         let mut expected = expected.to_vec();
@@ -181,17 +176,13 @@ async fn accounts_and_rights_exist_as_long_as_their_lease() {
 async fn crash_at_any_step_leaves_no_kubernetes_object() {
     let kubernetes = Kubernetes::open().await;
     let role = json!({ "allowed_kubernetes_namespaces": "prod", "generated_role_rules": RULES });
-    kubernetes.post("k8s/roles/dev", role).await;
+    kubernetes.cluster.post("k8s/roles/dev", role).await;
     let (cluster, server) = (&kubernetes.cluster, &kubernetes.server);
     let before = cluster.records();
     let credentials = || cluster.node.call(&cluster.root, Write, "k8s/creds/dev", json!({}));
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed, made) in [(0, true, 0), (1, false, 3)] {
-        let mut reached = cluster.replica.crash_at(proposal, committed);
-        tokio::select! {
-            _ = credentials() => panic!("the node did not crash"),
-            crashed = &mut reached => crashed.unwrap(),
-        }
+        cluster.crash_during(proposal, committed, credentials()).await;
         assert_eq!(kubernetes.objects().len(), made);
         hours_pass(cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
@@ -239,13 +230,14 @@ async fn tokens_are_only_for_allowed_kubernetes_namespaces() {
         "service_account_name": "existing", "allowed_kubernetes_namespaces": "test",
         "allowed_kubernetes_namespace_selector": "matchLabels: {stage: prod}",
     });
-    kubernetes.post("k8s/roles/dev", role).await;
+    kubernetes.cluster.post("k8s/roles/dev", role).await;
     for namespace in ["", "dev", "../prod", "prod/x"] {
         let body = json!({ "kubernetes_namespace": namespace });
         let text = kubernetes.refused("k8s/creds/dev", body).await.to_string();
         assert!(text.contains("\"kubernetes_namespace\""), "{text}");
     }
-    let reply = kubernetes.post("k8s/creds/dev", json!({ "kubernetes_namespace": "prod" })).await;
+    let reply =
+        kubernetes.cluster.post("k8s/creds/dev", json!({ "kubernetes_namespace": "prod" })).await;
     let (node, root) = (&kubernetes.cluster.node, &kubernetes.cluster.root);
     let delete = || node.call(root, Delete, "k8s/config", json!({}));
     assert!(expect_refusal(delete().await).to_string().contains("leases"));

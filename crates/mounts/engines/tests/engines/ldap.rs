@@ -6,9 +6,9 @@ use holdfast_contract::{Refusal, Reply};
 use holdfast_databases::Directory;
 use holdfast_fixture::snapshots::Saved;
 use holdfast_fixture::{
-    Delete, List, MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+    Data, Delete, List, MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
 };
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 use std::time::Duration;
 
 const CREATE: &str = "dn: cn={{.Username}},ou=people,dc=example\n\
@@ -28,8 +28,7 @@ fn settings(directory: &Directory) -> Json {
 
 /// A cluster with the engine, and a role `team/dev`.
 async fn open(directory: &Directory) -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
     let mount = json!({ "type": "ldap" });
     node.post(root, "sys/mounts/ldap", mount).await;
@@ -45,7 +44,7 @@ async fn credentials(cluster: &TestCluster) -> Result<Reply, Refusal> {
     cluster.node.call(&cluster.root, Read, path, json!({})).await
 }
 
-fn text(data: &Map<String, Json>, field: &str) -> String {
+fn text(data: &Data, field: &str) -> String {
     data[field].as_str().unwrap().to_owned()
 }
 
@@ -125,11 +124,7 @@ async fn crash_at_any_step_leaves_no_directory_account() {
     let before = cluster.records();
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-        let mut reached = cluster.replica.crash_at(proposal, committed);
-        tokio::select! {
-            _ = credentials(&cluster) => panic!("the node did not crash"),
-            crashed = &mut reached => crashed.unwrap(),
-        }
+        cluster.crash_during(proposal, committed, credentials(&cluster)).await;
         let made = usize::from(proposal > 0);
         assert_eq!(accounts(&directory).await, (made, made));
         hours_pass(&cluster, from_ms).await;
@@ -164,12 +159,10 @@ async fn static_directory_password_is_known_after_any_crash() {
     let mut known = String::new();
     let mut from_ms = 2 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-        let mut reached = cluster.replica.crash_at(proposal, committed);
         let rotate = "ldap/rotate-role/team/alice";
-        tokio::select! {
-            _ = cluster.node.call(root, Write, rotate, json!({})) => panic!("no crash"),
-            crashed = &mut reached => crashed.unwrap(),
-        }
+        cluster
+            .crash_during(proposal, committed, cluster.node.call(root, Write, rotate, json!({})))
+            .await;
         // Until the change has ended, nobody gets a password that may be wrong.
         let path = "ldap/static-cred/team/alice";
         let shown = cluster.other.call(root, Read, path, json!({})).await;
@@ -187,11 +180,9 @@ async fn static_directory_password_is_known_after_any_crash() {
     assert!(!accepts(&directory, ALICE, &known).await);
 
     // The engine's own password.
-    let mut reached = cluster.replica.crash_at(1, false);
-    tokio::select! {
-        _ = cluster.node.call(root, Write, "ldap/rotate-root", json!({})) => panic!("no crash"),
-        crashed = &mut reached => crashed.unwrap(),
-    }
+    cluster
+        .crash_during(1, false, cluster.node.call(root, Write, "ldap/rotate-root", json!({})))
+        .await;
     assert!(!accepts(&directory, "cn=manager,dc=example", "canary-manager").await);
     expect_ok(credentials(&cluster).await);
     cluster.other.post(root, "ldap/rotate-root", json!({})).await;
@@ -291,11 +282,7 @@ async fn borrowed_account_comes_back_after_any_crash() {
         if path.ends_with("check-in") {
             other.post(root, out, json!({})).await;
         }
-        let mut reached = cluster.replica.crash_at(proposal, committed);
-        tokio::select! {
-            _ = cluster.node.call(root, Write, path, body) => panic!("no crash"),
-            crashed = &mut reached => crashed.unwrap(),
-        }
+        cluster.crash_during(proposal, committed, cluster.node.call(root, Write, path, body)).await;
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
         let status = other.data(root, "ldap/library/ops/status").await;
@@ -303,17 +290,13 @@ async fn borrowed_account_comes_back_after_any_crash() {
     }
     // An operator need not wait for the end of a check-out that was interrupted, and its end does not concern the next one.
     cluster.set_time_ms(from_ms).await;
-    let mut reached = cluster.replica.crash_at(0, true);
-    tokio::select! {
-        _ = cluster.node.call(root, Write, out, json!({})) => panic!("no crash"),
-        crashed = &mut reached => crashed.unwrap(),
-    }
+    cluster.crash_during(0, true, cluster.node.call(root, Write, out, json!({}))).await;
     let force = "ldap/library/manage/ops/check-in";
     other.post(root, force, json!({})).await;
-    while other.0.leader_round().await.unwrap() {}
+    other.lead().await;
     let data = other.post(root, out, json!({})).await.data.unwrap();
     cluster.set_time_ms(from_ms + 6 * MINUTE_MS).await;
-    while other.0.leader_round().await.unwrap() {}
+    other.lead().await;
     let status = other.data(root, "ldap/library/ops/status").await;
     assert_eq!(status["alice"]["available"], false);
     assert!(accepts(&directory, ALICE, &text(&data, "password")).await);

@@ -118,8 +118,7 @@ async fn rabbitmq_account_exists_as_long_as_its_lease() {
     let Some(server) = RabbitMq::start() else {
         return;
     };
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
     node.post(root, "sys/mounts/mq", json!({ "type": "rabbitmq" })).await;
     let refused = async |path: &str, body: Json| {
@@ -163,11 +162,7 @@ async fn rabbitmq_account_exists_as_long_as_its_lease() {
     cluster.other.post(root, "sys/leases/revoke", id).await;
     assert!(server.get(name, password, "whoami").is_none());
 
-    let mut reached = cluster.replica.crash_at(1, false);
-    tokio::select! {
-        _ = creds() => panic!("the node did not crash"),
-        crashed = &mut reached => crashed.unwrap(),
-    }
+    cluster.crash_during(1, false, creds()).await;
     assert_eq!(server.accounts(), 1);
     hours_pass(&cluster, 10 * MINUTE_MS).await;
     assert_eq!(server.accounts(), 0);

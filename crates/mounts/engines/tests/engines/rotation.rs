@@ -51,8 +51,7 @@ async fn status(cluster: &TestCluster) -> Json {
 #[tokio::test(flavor = "multi_thread")]
 async fn kv_value_is_changed_through_webhook() {
     let (service, double) = service().await;
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
     cluster.mount("secret", "2").await;
     let rule = json!({
@@ -105,8 +104,7 @@ async fn kv_value_is_changed_through_webhook() {
 #[tokio::test(flavor = "multi_thread")]
 async fn webhook_can_be_corrected_during_change() {
     let (service, double) = service().await;
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
     cluster.mount("secret", "2").await;
     let first = json!({ "data": { "password": "canary-old" } });
@@ -157,7 +155,7 @@ async fn kv_rotation_requires_plain_rights_on_the_secret() {
 async fn probe(cluster: &TestCluster) -> String {
     let (node, root) = (&cluster.node, &cluster.root);
     let rule = "path \"db/static-creds/app\" { capabilities = [\"read\"] }";
-    cluster.policy(node, "app", rule).await;
+    cluster.policy_on(node, "app", rule).await;
     let method = json!({ "type": "userpass" });
     node.post(root, "sys/auth/userpass", method).await;
     let user = json!({ "password": "canary-user", "token_policies": "app" });
@@ -176,11 +174,10 @@ async fn canary_gets_new_password_first() {
         return;
     };
     let (service, double) = service().await;
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
     let accounts = "CREATE ROLE blue LOGIN PASSWORD 'x'; CREATE ROLE green LOGIN PASSWORD 'x'";
-    server.sql("admin", "canary-admin", accounts).unwrap();
+    server.admin_sql(accounts).unwrap();
     let url = format!(
         "postgresql://{{{{username}}}}:{{{{password}}}}@localhost:{}/postgres",
         server.port

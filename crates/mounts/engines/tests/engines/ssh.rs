@@ -15,19 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-async fn open() -> TestCluster {
-    let cluster = TestCluster::open().await;
-    let body = json!({ "type": "ssh" });
-    cluster.node.post(&cluster.root, "sys/mounts/ssh", body).await;
-    cluster
-}
-
-/// Sends a POST and returns the data of the response.
-async fn post(cluster: &TestCluster, path: &str, body: Json) -> serde_json::Map<String, Json> {
-    let reply = cluster.node.post(&cluster.root, path, body).await;
-    reply.data.unwrap_or_default()
-}
-
 /// The error text of a POST.
 async fn refused(cluster: &TestCluster, path: &str, body: Json) -> String {
     let answer = cluster.node.call(&cluster.root, Write, path, body).await;
@@ -123,14 +110,14 @@ async fn openssh_accepts_user_and_host_certificates() {
     if !is_installed(Path::new("/usr/sbin/sshd")) {
         return;
     }
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["ssh"]).await;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let now_ms = u64::try_from(now.as_millis()).unwrap();
     cluster.set_time_ms(now_ms).await;
     let files = tempfile::tempdir().unwrap();
     let home = files.path();
     let user = run(home, "id -un").1.trim().to_owned();
-    let made = post(&cluster, "ssh/config/ca", json!({ "key_type": "ssh-ed25519" })).await;
+    let made = cluster.post_data("ssh/config/ca", json!({ "key_type": "ssh-ed25519" })).await;
     let open_text = cluster.other.data("", "ssh/public_key").await["text"].clone();
     assert_eq!(made["public_key"], open_text);
     let ca = open_text.as_str().unwrap();
@@ -141,9 +128,9 @@ async fn openssh_accepts_user_and_host_certificates() {
         "key_type": "ca", "allow_host_certificates": true, "allowed_domains": "localhost,example.com",
         "allow_bare_domains": true,
     });
-    post(&cluster, "ssh/roles/host", role).await;
+    cluster.post("ssh/roles/host", role).await;
     let body = json!({ "key_type": "ec", "cert_type": "host", "valid_principals": "localhost" });
-    let host = post(&cluster, "ssh/issue/host", body).await;
+    let host = cluster.post_data("ssh/issue/host", body).await;
     write(home, "host", host["private_key"].as_str().unwrap());
     write(home, "host-cert.pub", host["signed_key"].as_str().unwrap());
 
@@ -151,10 +138,10 @@ async fn openssh_accepts_user_and_host_certificates() {
         "key_type": "ca", "allow_user_certificates": true, "allowed_users": [user, "somebody"], "default_user": user,
         "default_extensions": { "permit-pty": "" }, "default_critical_options": { "source-address": "127.0.0.0/8" },
     });
-    post(&cluster, "ssh/roles/user", role).await;
+    cluster.post("ssh/roles/user", role).await;
     let key = keygen(home, "user", "-t rsa -b 2048");
     let sign = async |body: Json| {
-        let made = post(&cluster, "ssh/sign/user", body).await;
+        let made = cluster.post_data("ssh/sign/user", body).await;
         write(home, "user-cert.pub", made["signed_key"].as_str().unwrap());
         made["serial_number"].as_str().unwrap().to_owned()
     };
@@ -183,13 +170,13 @@ async fn imported_keys_of_all_types_sign() {
     if !is_installed(Path::new("/usr/bin/ssh-keygen")) {
         return;
     }
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["ssh"]).await;
     let files = tempfile::tempdir().unwrap();
     let home = files.path();
     let role = json!({
         "key_type": "ca", "allow_user_certificates": true, "allowed_users": "*", "algorithm_signer": "rsa-sha2-512",
     });
-    post(&cluster, "ssh/roles/any", role).await;
+    cluster.post("ssh/roles/any", role).await;
     for (name, options, algorithm) in [
         ("rsa", "-t rsa -b 2048", "rsa-sha2-512"),
         ("pem", "-t rsa -b 3072 -m PEM", "rsa-sha2-512"),
@@ -205,7 +192,7 @@ async fn imported_keys_of_all_types_sign() {
         let made = cluster.data("ssh/config/ca").await;
         assert_eq!(made["public_key"], public);
         let body = json!({ "key_type": "ed25519", "valid_principals": "a", "ttl": "5m" });
-        let issued = post(&cluster, "ssh/issue/any", body).await;
+        let issued = cluster.post_data("ssh/issue/any", body).await;
         write(home, "issued", issued["private_key"].as_str().unwrap());
         write(home, "issued-cert.pub", issued["signed_key"].as_str().unwrap());
         // This also verifies the signature.
@@ -222,15 +209,15 @@ async fn imported_keys_of_all_types_sign() {
 
 #[tokio::test]
 async fn unsafe_or_disallowed_certificates_are_refused() {
-    let cluster = open().await;
-    post(&cluster, "ssh/config/ca", json!({ "key_type": "ed25519" })).await;
+    let cluster = TestCluster::with_engines(&["ssh"]).await;
+    cluster.post("ssh/config/ca", json!({ "key_type": "ed25519" })).await;
     let text = refused(&cluster, "ssh/config/ca", json!({ "key_type": "ec" })).await;
     assert!(text.contains("already configured"), "{text}");
     let role = json!({
         "key_type": "ca", "allow_user_certificates": true, "allowed_users": "*", "max_ttl": "1h",
         "allowed_critical_options": "force-command", "allowed_user_key_lengths": { "ed25519": 0, "ec": [384] },
     });
-    post(&cluster, "ssh/roles/any", role).await;
+    cluster.post("ssh/roles/any", role).await;
     for (field, body) in [
         ("valid_principals", json!({})),
         ("valid_principals", json!({ "valid_principals": "" })),
@@ -258,13 +245,13 @@ async fn unsafe_or_disallowed_certificates_are_refused() {
 
 /// A cluster with the role `web` for one-time passwords.
 async fn open_with_passwords() -> TestCluster {
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["ssh"]).await;
     cluster.set_time_ms(MINUTE_MS).await;
     let role = json!({
         "key_type": "otp", "default_user": "deploy", "cidr_list": "10.0.0.0/8", "exclude_cidr_list": "10.9.0.0/16",
         "ttl": "5m",
     });
-    post(&cluster, "ssh/roles/web", role).await;
+    cluster.post("ssh/roles/web", role).await;
     cluster
 }
 
@@ -317,13 +304,14 @@ async fn one_time_passwords_need_a_listed_address() {
         let text = refused(&cluster, "ssh/creds/web", body).await;
         assert!(text.contains(&format!("\"{field}\"")) && !text.contains("canary"), "{text}");
     }
-    let roles =
-        async |ip: &str| post(&cluster, "ssh/lookup", json!({ "ip": ip })).await["roles"].clone();
+    let roles = async |ip: &str| {
+        cluster.post_data("ssh/lookup", json!({ "ip": ip })).await["roles"].clone()
+    };
     assert_eq!(roles("10.1.1.1").await, json!(["web"]));
     assert_eq!(roles("192.0.2.1").await, json!(null));
-    post(&cluster, "ssh/config/zeroaddress", json!({ "roles": "web" })).await;
+    cluster.post("ssh/config/zeroaddress", json!({ "roles": "web" })).await;
     assert_eq!(roles("192.0.2.1").await, json!(["web"]));
-    post(&cluster, "ssh/creds/web", json!({ "ip": "192.0.2.1" })).await;
+    cluster.post("ssh/creds/web", json!({ "ip": "192.0.2.1" })).await;
     let removed = cluster.node.call(&cluster.root, Delete, "ssh/roles/web", json!({}));
     expect_ok(removed.await);
     let listed = cluster.node.call(&cluster.root, List, "ssh/roles", json!({}));
@@ -353,4 +341,35 @@ async fn issue_accepts_the_names_of_openssh_for_key_types() {
         assert_eq!(data["private_key_type"], kind);
     }
     assert!(cluster.write("ssh/issue/r", json!({ "key_type": "ssh-dss" })).await.is_err());
+}
+
+/// The results are those of Vault 2.0.1.
+#[tokio::test]
+async fn ssh_settings_are_read_back_as_sent() {
+    let cluster = TestCluster::with_engines(&["ssh"]).await;
+    let key = holdfast_keys::PrivateKey::from_ed25519_seed(&[1; 32]).unwrap();
+    let mut ca = json!({ "private_key": key.pkcs8_pem().as_str() });
+    let public = cluster.post_data("ssh/config/ca", ca.clone()).await["public_key"].clone();
+    let public = format!("{} ca@example", public.as_str().unwrap().trim());
+    expect_ok(cluster.delete("ssh/config/ca").await);
+    ca["public_key"] = format!("{public}\n{public}").into();
+    expect_refusal(cluster.write("ssh/config/ca", ca.clone()).await);
+    ca["public_key"] = public.clone().into();
+    ca["generate_signing_key"] = false.into();
+    assert!(cluster.post("ssh/config/ca", ca).await.data.is_none());
+    assert_eq!(cluster.data("ssh/config/ca").await["public_key"], public);
+
+    let role =
+        json!({ "key_type": "CA", "allow_user_certificates": true, "allowed_users": "b, a" });
+    cluster.post("ssh/roles/ca", role).await;
+    let role = cluster.data("ssh/roles/ca").await;
+    let shown = json!([role["key_type"], role["allowed_users"], role["algorithm_signer"]]);
+    assert_eq!(shown, json!(["ca", "b, a", "default"]));
+    let bare = json!({ "public_key": public.split(' ').nth(1), "valid_principals": "a" });
+    cluster.post("ssh/sign/ca", bare).await;
+    for (port, shown) in [(0, 22), (99_999, 99_999), (-1, -1)] {
+        let role = json!({ "key_type": "otp", "default_user": "u", "port": port });
+        cluster.post("ssh/roles/otp", role).await;
+        assert_eq!(cluster.data("ssh/roles/otp").await["port"], shown);
+    }
 }

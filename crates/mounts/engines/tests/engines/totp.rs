@@ -36,3 +36,18 @@ async fn code_is_accepted_only_once_in_the_cluster() {
     let key = expect_ok(cluster.node.call(root, Read, "totp/keys/a", json!({})).await);
     assert_eq!(key.data.unwrap().get("key"), None);
 }
+
+/// The results are those of Vault 2.0.1.
+#[tokio::test]
+async fn totp_key_may_have_leftover_bits_and_its_url_takes_precedence() {
+    let cluster = TestCluster::with_engines(&["totp"]).await;
+    let url = "otpauth://totp/Shop:me?secret=KRUGKIDROVUWG2ZAMJZH&digits=8";
+    cluster.post("totp/keys/a", json!({ "url": url, "key": "", "digits": 6 })).await;
+    cluster
+        .post("totp/keys/b", json!({ "key": "krug kidr ovuw g2za mjza====", "digits": 8 }))
+        .await;
+    cluster.set_time_ms(60_000).await;
+    assert_eq!(cluster.data("totp/keys/a").await["digits"], 8);
+    let code = cluster.data("totp/code/a").await;
+    assert_eq!(cluster.post_data("totp/code/b", code.into()).await["valid"], true);
+}

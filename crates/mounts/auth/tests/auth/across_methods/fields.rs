@@ -7,8 +7,7 @@ use serde_json::{Value as Json, json};
 const START_MS: u64 = 1_000_000;
 
 async fn cluster_with(methods: &[&str]) -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(START_MS).await;
+    let cluster = TestCluster::open_at(START_MS).await;
     for kind in methods {
         post(&cluster, &format!("sys/auth/{kind}"), json!({ "type": kind })).await;
     }

@@ -8,15 +8,6 @@ use serde_json::{Value as Json, json};
 /// Stands for a member that the response does not have.
 const ABSENT: &str = "(absent)";
 
-async fn with_methods() -> TestCluster {
-    let cluster = TestCluster::open().await;
-    for kind in holdfast_auth::KINDS {
-        let path = format!("sys/auth/{}", kind.name);
-        cluster.post(&path, json!({ "type": kind.name })).await;
-    }
-    cluster
-}
-
 async fn check(cluster: &TestCluster, path: &str, body: &Json, expected: &Json) {
     let path = format!("auth/{path}");
     cluster.post(&path, body.clone()).await;
@@ -28,7 +19,7 @@ async fn check(cluster: &TestCluster, path: &str, body: &Json, expected: &Json) 
 
 #[tokio::test]
 async fn token_fields_keep_their_written_form_and_deprecated_names() {
-    let cluster = with_methods().await;
+    let cluster = TestCluster::with_all_methods().await;
     let ca = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap();
     let least = json!({
         "approle/role/r": {},
@@ -64,7 +55,7 @@ async fn token_fields_keep_their_written_form_and_deprecated_names() {
 
 #[tokio::test]
 async fn fields_are_read_back_as_in_vault() {
-    let cluster = with_methods().await;
+    let cluster = TestCluster::with_all_methods().await;
     expect_not_found(cluster.read("auth/aws/config/client").await);
     let ca = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap();
     let (pem, der) = (ca.cert.pem(), STANDARD.encode(ca.cert.der()));
@@ -106,7 +97,7 @@ async fn fields_are_read_back_as_in_vault() {
 
 #[tokio::test]
 async fn errors_contain_the_texts_that_clients_match() {
-    let cluster = with_methods().await;
+    let cluster = TestCluster::with_all_methods().await;
     cluster.post("auth/approle/role/r", json!({})).await;
     let cases = json!([
         ["approle/role/r", { "local_secret_ids": true }, "local_secret_ids can only be modified during role creation"],

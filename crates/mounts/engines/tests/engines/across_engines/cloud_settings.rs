@@ -9,11 +9,7 @@ use serde_json::json;
 use std::sync::Arc;
 
 async fn open() -> TestCluster {
-    let cluster = TestCluster::open().await;
-    for engine in ["aws", "azure", "gcp", "kubernetes", "rabbitmq"] {
-        cluster.post(&format!("sys/mounts/{engine}"), json!({ "type": engine })).await;
-    }
-    cluster
+    TestCluster::with_engines(&["aws", "azure", "gcp", "kubernetes", "rabbitmq"]).await
 }
 
 #[tokio::test]

@@ -11,18 +11,9 @@ async fn expect_invalid(cluster: &TestCluster, path: &str, body: Json, words: [&
     assert!(is_named, "{path}: {refusal}");
 }
 
-async fn with_engines(kinds: &[&str]) -> TestCluster {
-    let cluster = TestCluster::open().await;
-    for kind in kinds {
-        let path = format!("sys/mounts/{kind}");
-        cluster.node.post(&cluster.root, &path, json!({ "type": kind })).await;
-    }
-    cluster
-}
-
 #[tokio::test]
 async fn growing_templates_are_refused_when_written() {
-    let cluster = with_engines(&["aws", "ldap", "rabbitmq", "kubernetes"]).await;
+    let cluster = TestCluster::with_engines(&["aws", "ldap", "rabbitmq", "kubernetes"]).await;
     let ldap = json!({
         "creation_ldif": "dn: cn={{.Username}}\ncn: a",
         "deletion_ldif": "dn: cn={{.Username}}\nchangetype: delete",
@@ -55,7 +46,7 @@ async fn growing_templates_are_refused_when_written() {
 
 #[tokio::test]
 async fn wrong_sync_templates_are_refused_when_written() {
-    let cluster = with_engines(&[]).await;
+    let cluster = TestCluster::with_engines(&[]).await;
     for (template, granularity, expected) in [
         ("{{ .SecretPath", "secret-key", "}}"),
         ("{{ .Unknown }}", "secret-key", "unknown field"),
@@ -73,7 +64,7 @@ async fn wrong_sync_templates_are_refused_when_written() {
 
 #[tokio::test]
 async fn growing_filters_and_documents_are_refused_when_written() {
-    let cluster = with_engines(&["kubernetes"]).await;
+    let cluster = TestCluster::with_engines(&["kubernetes"]).await;
     let field = "list_scan_response_keys_filter_path";
     let filter = growing(".key", "a");
     let policy = format!("path \"a/*\" {{ capabilities = [\"list\"]\n{field} = {filter:?} }}");
@@ -94,7 +85,7 @@ async fn growing_filters_and_documents_are_refused_when_written() {
 
 #[tokio::test]
 async fn growing_certificate_urls_are_refused() {
-    let cluster = with_engines(&["pki"]).await;
+    let cluster = TestCluster::with_engines(&["pki"]).await;
     let (node, root) = (&cluster.node, &cluster.root);
     let address = format!("https://pki.invalid/{}", "a".repeat(2000));
     node.post(root, "pki/config/cluster", json!({ "path": address })).await;

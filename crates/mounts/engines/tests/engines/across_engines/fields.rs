@@ -1,7 +1,7 @@
 //! Tests that fields of Vault's secrets engines are enforced, read back or refused.
 
-use holdfast_fixture::{Delete, List, TestCluster, Write, expect_ok, expect_refusal};
-use serde_json::{Map, Value as Json, json};
+use holdfast_fixture::{Data, Delete, List, TestCluster, expect_ok};
+use serde_json::{Value as Json, json};
 
 /// `holdfast` in base64.
 const TEXT: &str = "aG9sZGZhc3Q=";
@@ -14,15 +14,11 @@ async fn open(engines: &[&str]) -> TestCluster {
     cluster
 }
 
-async fn post(cluster: &TestCluster, path: &str, body: Json) -> Map<String, Json> {
+async fn post(cluster: &TestCluster, path: &str, body: Json) -> Data {
     let reply = cluster.node.post(&cluster.root, path, body).await;
     let is_unknown = |warning: &String| warning.contains("unrecognized");
     assert!(!reply.warnings.iter().any(is_unknown), "{:?}", reply.warnings);
     reply.data.unwrap_or_default()
-}
-
-async fn refusal(cluster: &TestCluster, path: &str, body: Json) -> String {
-    expect_refusal(cluster.node.call(&cluster.root, Write, path, body).await).to_string()
 }
 
 #[tokio::test]
@@ -38,10 +34,10 @@ async fn promises_that_are_not_kept_are_refused() {
         ("transit/encrypt/k", "nonce", json!(TEXT)),
         ("transit/sign/k", "signature_context", json!(TEXT)),
     ] {
-        let why = refusal(&cluster, path, json!({ field: value })).await;
+        let why = cluster.refusal(path, json!({ field: value })).await;
         assert!(why.contains(field) && why.contains("not supported"), "{path}: {why}");
     }
-    let why = refusal(&cluster, "gcp/roleset/r/rotate-key", json!({})).await;
+    let why = cluster.refusal("gcp/roleset/r/rotate-key", json!({})).await;
     assert!(why.contains("no key to rotate"), "{why}");
 }
 
@@ -81,7 +77,7 @@ async fn deprecated_aws_fields_choose_the_credential_type() {
         assert_eq!((&shown["credential_type"], &shown[field]), (&json!(kind), &expected));
     }
     let both = json!({ "policy": "{}", "credential_type": "assumed_role" });
-    assert!(refusal(&cluster, "aws/roles/r", both).await.contains("cannot be combined"));
+    assert!(cluster.refusal("aws/roles/r", both).await.contains("cannot be combined"));
 }
 
 #[tokio::test]
@@ -93,12 +89,12 @@ async fn rsa_ciphertext_has_the_requested_padding() {
     let encrypt = json!({ "plaintext": TEXT, "padding_scheme": "pkcs1v15" });
     for (path, body) in [("transit/encrypt/rsa", encrypt.clone()), ("transit/rewrap/rsa", rewrap)] {
         let mut body = json!({ "ciphertext": post(&cluster, path, body).await["ciphertext"] });
-        let why = refusal(&cluster, "transit/decrypt/rsa", body.clone()).await;
+        let why = cluster.refusal("transit/decrypt/rsa", body.clone()).await;
         assert!(why.contains("cannot be decrypted"), "{why}");
         body["padding_scheme"] = "pkcs1v15".into();
         assert_eq!(post(&cluster, "transit/decrypt/rsa", body).await["plaintext"], TEXT);
     }
-    assert!(refusal(&cluster, "transit/encrypt/aes", encrypt).await.contains("padding_scheme"));
+    assert!(cluster.refusal("transit/encrypt/aes", encrypt).await.contains("padding_scheme"));
 }
 
 #[tokio::test]
@@ -117,7 +113,7 @@ async fn refused_transit_fields_are_refused_in_batch_items_too() {
         assert!(why.contains(field), "{why}");
     }
     let prehashed = json!({ "input": TEXT, "prehashed": true });
-    assert!(refusal(&cluster, "transit/sign/ed", prehashed).await.contains("prehashed"));
+    assert!(cluster.refusal("transit/sign/ed", prehashed).await.contains("prehashed"));
 }
 
 #[tokio::test]

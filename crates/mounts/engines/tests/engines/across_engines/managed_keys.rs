@@ -1,11 +1,11 @@
 //! Tests of keys in hardware security modules. Only the first of the two nodes has a module.
 
-use crate::pki::{accepts, lists, text};
+use crate::pki::{accepts, lists};
 use holdfast_contract::Refusal;
-use holdfast_fixture::{Delete, Node, TestCluster, Write, expect_ok, expect_refusal};
+use holdfast_fixture::{Delete, Node, TestCluster, Write, expect_ok, expect_refusal, text};
 use holdfast_keys::{KeyModules, ModuleAnswer, ModuleError, ModuleRequest, ModuleTask, PrivateKey};
 use parking_lot::Mutex;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -67,10 +67,6 @@ async fn with_module() -> (TestCluster, Arc<Memory>) {
     (cluster, module)
 }
 
-async fn refusal(node: &Node, token: &str, path: &str, body: Json) -> String {
-    expect_refusal(node.call(token, Write, path, body).await).to_string()
-}
-
 #[tokio::test]
 async fn authority_has_its_key_in_a_module() {
     let (cluster, module) = with_module().await;
@@ -83,13 +79,13 @@ async fn authority_has_its_key_in_a_module() {
 
     let managed = "sys/managed-keys/pkcs11/ca";
     let mut key = json!({ "library": "hsm", "key_label": "root", "curve": "P384" });
-    let text_of = refusal(node, token, managed, key.clone()).await;
+    let text_of = node.refusal(token, managed, key.clone()).await;
     assert!(text_of.contains("key_label"), "{text_of}");
     key["allow_generate_key"] = json!(true);
     node.post(token, managed, key).await;
     let body = json!({ "common_name": "Root", "managed_key_name": "ca", "ttl": "8760h" });
     let create = "pki/root/generate/kms";
-    let text_of = refusal(node, token, create, body.clone()).await;
+    let text_of = node.refusal(token, create, body.clone()).await;
     assert!(text_of.contains("allowed_managed_keys"), "{text_of}");
     let tuned = json!({ "allowed_managed_keys": "ca" });
     node.post(token, "sys/mounts/pki/tune", tuned).await;
@@ -122,7 +118,7 @@ async fn authority_has_its_key_in_a_module() {
     assert!(!lists(&cluster, "pki/crl", serial).await);
     module.fails.store(false, Ordering::SeqCst);
     cluster.set_time_ms(now_ms + 11 * 60_000).await;
-    while node.0.leader_round().await.unwrap() {}
+    node.lead().await;
     assert!(lists(&cluster, "pki/crl", serial).await);
 }
 
@@ -145,7 +141,7 @@ async fn transit_uses_keys_in_a_module() {
     for field in ["derived", "exportable", "allow_plaintext_backup"] {
         let mut body = new.clone();
         body[field] = json!(true);
-        let shown = refusal(node, token, "transit/keys/doc", body).await;
+        let shown = node.refusal(token, "transit/keys/doc", body).await;
         assert!(shown.contains(field), "{shown}");
     }
     node.post(token, "transit/keys/doc", new).await;
@@ -154,7 +150,7 @@ async fn transit_uses_keys_in_a_module() {
         ("transit/keys/doc/config", json!({ "exportable": true })),
         ("transit/keys/doc/rotate", json!({ "managed_key_name": "box" })),
     ] {
-        refusal(node, token, path, body).await;
+        node.refusal(token, path, body).await;
     }
     expect_refusal(cluster.read("transit/export/signing-key/doc").await);
     let backup = cluster.read("transit/backup/doc").await;
@@ -182,11 +178,11 @@ async fn transit_uses_keys_in_a_module() {
     let decrypted = node.call(token, Write, "transit/decrypt/box", encrypted.clone());
     let decrypted = expect_ok(decrypted.await).data.unwrap();
     assert_eq!(decrypted["plaintext"], json!("c2VjcmV0"));
-    let shown = refusal(other, token, "transit/decrypt/box", encrypted).await;
+    let shown = other.refusal(token, "transit/decrypt/box", encrypted).await;
     assert!(shown.contains("[[seal]]"), "{shown}");
     // Nobody could decrypt what a forgotten key encrypts.
     let forgotten = "sys/managed-keys/pkcs11/box";
     expect_ok(node.call(token, Delete, forgotten, json!({})).await);
     let body = json!({ "plaintext": "c2VjcmV0" });
-    refusal(other, token, "transit/encrypt/box", body).await;
+    other.refusal(token, "transit/encrypt/box", body).await;
 }

@@ -33,7 +33,7 @@ async fn root_password_is_rotated_on_schedule_unless_disabled() {
     node.post(root, "db/static-roles/app", role).await;
     hours_pass(&cluster, 240 * MINUTE_MS).await;
     assert_eq!(changes(), 1);
-    assert!(server.sql("admin", "canary-admin", "SELECT 1").is_err());
+    assert!(server.admin_sql("SELECT 1").is_err());
     expect_ok(credentials(&cluster).await);
     let shown = rotations(&cluster).await;
     assert_eq!(shown[1]["rotate_path"], "db/rotate-root/main");

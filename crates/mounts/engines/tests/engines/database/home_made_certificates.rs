@@ -50,7 +50,7 @@ async fn postgres_connects_exactly_where_psql_does() {
         };
         // Waits until the server accepts logins.
         let started = std::time::Instant::now();
-        while let Err(why) = server.sql("admin", "canary-admin", "SELECT 1") {
+        while let Err(why) = server.admin_sql("SELECT 1") {
             assert!(started.elapsed().as_secs() < 60, "{why}");
         }
         let unverified = connect(&cluster, postgres(&server, "localhost", "require", "")).await;

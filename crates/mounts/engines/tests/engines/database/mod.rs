@@ -40,10 +40,10 @@ async fn postgres_account_exists_as_long_as_its_lease() {
     let left = format!(
         "SELECT rolvaliduntil > now() + interval '90 minutes' FROM pg_roles WHERE rolname = '{name}'"
     );
-    assert_eq!(server.sql("admin", "canary-admin", &left).as_deref(), Ok("f"));
+    assert_eq!(server.admin_sql(&left).as_deref(), Ok("f"));
     let id = json!({ "lease_id": lease.lease_id, "increment": "2h" });
     cluster.other.post(root, "sys/leases/renew", id.clone()).await;
-    assert_eq!(server.sql("admin", "canary-admin", &left).as_deref(), Ok("t"));
+    assert_eq!(server.admin_sql(&left).as_deref(), Ok("t"));
 
     let owner = json!({ "reassign_owned_to": "app" });
     cluster.node.post(root, "db/config/main", owner).await;
@@ -53,7 +53,7 @@ async fn postgres_account_exists_as_long_as_its_lease() {
     cluster.other.post(root, "sys/leases/revoke", id).await;
     assert!(server.sql(&name, &password, "SELECT 1").is_err());
     let owner = "SELECT tableowner FROM pg_tables WHERE tablename = 'made'";
-    assert_eq!(server.sql("admin", "canary-admin", owner).as_deref(), Ok("app"));
+    assert_eq!(server.admin_sql(owner).as_deref(), Ok("app"));
     let log = server.log();
     assert!(log.contains("SCRAM-SHA-256") && !log.contains(&password));
 }
@@ -67,16 +67,12 @@ async fn crash_at_any_step_leaves_no_postgres_account() {
     let before = cluster.records();
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, false), (0, true), (1, false), (1, true)] {
-        let mut reached = cluster.replica.crash_at(proposal, committed);
-        tokio::select! {
-            _ = credentials(&cluster) => panic!("the node did not crash"),
-            crashed = &mut reached => crashed.unwrap(),
-        }
-        let made = server.sql("admin", "canary-admin", ACCOUNTS);
+        cluster.crash_during(proposal, committed, credentials(&cluster)).await;
+        let made = server.admin_sql(ACCOUNTS);
         assert_eq!(made.as_deref(), Ok(if proposal == 0 { "0" } else { "1" }));
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
-        assert_eq!(server.sql("admin", "canary-admin", ACCOUNTS).as_deref(), Ok("0"));
+        assert_eq!(server.admin_sql(ACCOUNTS).as_deref(), Ok("0"));
         assert_eq!(cluster.records(), before, "{proposal} {committed}");
     }
     // A request that ends during the creation.
@@ -88,14 +84,14 @@ async fn crash_at_any_step_leaves_no_postgres_account() {
         () = until(&server, creating, "1") => {}
     }
     until(&server, creating, "0").await;
-    let made = server.sql("admin", "canary-admin", ACCOUNTS);
+    let made = server.admin_sql(ACCOUNTS);
     assert_eq!(made.as_deref(), Ok("0"));
 }
 
 /// Waits until a query has this result.
 async fn until(server: &DatabaseServer, query: &str, expected: &str) {
     let started = Instant::now();
-    while server.sql("admin", "canary-admin", query).as_deref() != Ok(expected) {
+    while server.admin_sql(query).as_deref() != Ok(expected) {
         assert!(started.elapsed() < Duration::from_secs(20), "{query}");
         tokio::task::yield_now().await;
     }
@@ -116,11 +112,13 @@ async fn static_password_is_known_after_any_crash() {
 
     let mut from_ms = 2 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-        let mut reached = cluster.replica.crash_at(proposal, committed);
-        tokio::select! {
-            _ = cluster.node.call(root, Write, "db/rotate-role/app", json!({})) => panic!("no crash"),
-            crashed = &mut reached => crashed.unwrap(),
-        }
+        cluster
+            .crash_during(
+                proposal,
+                committed,
+                cluster.node.call(root, Write, "db/rotate-role/app", json!({})),
+            )
+            .await;
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
         let (_, next) = static_account(&cluster).await;
@@ -156,14 +154,16 @@ async fn reader_waits_for_the_end_of_an_interrupted_change() {
     };
     // Before and after the password is set.
     for (proposal, committed, later_ms) in [(0, true, 2_000), (1, false, 4_000)] {
-        let mut reached = cluster.replica.crash_at(proposal, committed);
-        tokio::select! {
-            _ = cluster.node.call(root, Write, "db/rotate-role/app", json!({})) => panic!("no crash"),
-            crashed = &mut reached => crashed.unwrap(),
-        }
+        cluster
+            .crash_during(
+                proposal,
+                committed,
+                cluster.node.call(root, Write, "db/rotate-role/app", json!({})),
+            )
+            .await;
         let go_on = async {
             cluster.set_time_ms(MINUTE_MS + later_ms).await;
-            while cluster.other.0.leader_round().await.unwrap() {}
+            cluster.other.lead().await;
         };
         let ((name, password), ()) = tokio::join!(read(), go_on);
         let answer = server.sql(&name, &password, "SELECT 1");
@@ -178,7 +178,7 @@ async fn password_stays_readable_while_it_cannot_be_changed() {
     };
     let cluster = open_postgres(&server).await;
     let (node, root) = (&cluster.node, &cluster.root);
-    let sql = |statement: &str| server.sql("admin", "canary-admin", statement).unwrap();
+    let sql = |statement: &str| server.admin_sql(statement).unwrap();
     sql("CREATE ROLE manager SUPERUSER LOGIN PASSWORD 'canary-manager'");
     let mut settings = postgres_settings(&server);
     settings["username"] = json!("manager");
@@ -227,12 +227,8 @@ async fn connection_works_after_interrupted_root_rotation() {
     let cluster = open_postgres(&server).await;
     let root = &cluster.root;
     let rotate = "db/rotate-root/main";
-    let mut reached = cluster.replica.crash_at(1, false);
-    tokio::select! {
-        _ = cluster.node.call(root, Write, rotate, json!({})) => panic!("no crash"),
-        crashed = &mut reached => crashed.unwrap(),
-    }
-    assert!(server.sql("admin", "canary-admin", "SELECT 1").is_err());
+    cluster.crash_during(1, false, cluster.node.call(root, Write, rotate, json!({}))).await;
+    assert!(server.admin_sql("SELECT 1").is_err());
     expect_ok(credentials(&cluster).await);
     cluster.other.post(root, rotate, json!({})).await;
     cluster.other.post(root, rotate, json!({})).await;
@@ -299,7 +295,7 @@ async fn revoked_token_changes_nothing_after_a_slow_connection() {
         let request = node.call(&token, operation, path, json!({}));
         let (answer, ()) = tokio::join!(request, proxy);
         expect_denied(answer);
-        let accounts = server.sql("admin", "canary-admin", ACCOUNTS);
+        let accounts = server.admin_sql(ACCOUNTS);
         assert_eq!(accounts.as_deref(), Ok("0"), "{path}");
     }
 }

@@ -75,7 +75,7 @@ const MYSQL_SESSION: [&str; 2] = [
 ];
 
 fn admin_sql(server: &DatabaseServer, statement: &str) -> String {
-    server.sql("admin", "canary-admin", statement).unwrap()
+    server.admin_sql(statement).unwrap()
 }
 
 fn admin_mysql(server: &DatabaseServer, statement: &str) -> String {
@@ -406,7 +406,7 @@ async fn connection_of_a_disabled_mount_can_be_corrected() {
     let cluster = open_postgres(&server).await;
     cluster.retain_no_mounts().await;
     let user = User::new(&cluster).await;
-    server.sql("admin", "canary-admin", "ALTER ROLE admin PASSWORD 'changed'").unwrap();
+    server.admin_sql("ALTER ROLE admin PASSWORD 'changed'").unwrap();
     for _ in 0..2 {
         expect_text(cluster.delete("sys/mounts/db").await, "(1 left)");
     }
@@ -439,5 +439,5 @@ async fn account_has_the_clusters_date_and_not_that_of_its_node() {
         "SELECT extract(day FROM rolvaliduntil - now()) FROM pg_roles WHERE rolname = '{}'",
         user.name
     );
-    assert_eq!(server.sql("admin", "canary-admin", &days).as_deref(), Ok("10"));
+    assert_eq!(server.admin_sql(&days).as_deref(), Ok("10"));
 }

@@ -16,7 +16,7 @@ async fn postgres_gets_decoded_statements_and_session_settings() {
         return;
     };
     let cluster = open_postgres(&server).await;
-    let sql = |statement: &str| server.sql("admin", "canary-admin", statement).unwrap();
+    let sql = |statement: &str| server.admin_sql(statement).unwrap();
     let with = |options: &str| {
         let mut settings = postgres_settings(&server);
         let url = settings["connection_url"].as_str().unwrap().replace("localhost", "127.0.0.1");

@@ -1,9 +1,9 @@
 //! A CRL lists every revocation, or clients and operators are told that it does not.
 
-use super::{text, with_root};
+use super::with_root;
 use holdfast_barrier::Name;
 use holdfast_contract::mounts;
-use holdfast_fixture::TestCluster;
+use holdfast_fixture::{TestCluster, text};
 use holdfast_types::{Class, NamespaceId};
 use serde_json::json;
 use std::time::Duration;
@@ -64,7 +64,7 @@ async fn stuck_crl_is_reported_until_it_is_built() {
         for route in ["revoke/ID", "revoke-prefix/pki"] {
             assert!(revoke(route).await.contains(why), "{path} {route}");
             assert!(parked().await.contains(why));
-            while cluster.other.0.leader_round().await.unwrap() {}
+            cluster.other.lead().await;
         }
         assert!(parked().await.contains(why));
         assert_eq!(entries(&cluster).await, 1);
@@ -75,7 +75,7 @@ async fn stuck_crl_is_reported_until_it_is_built() {
 
         cluster.post(path, json!({ field: repaired })).await;
         assert_eq!(entries(&cluster).await, 3);
-        while cluster.other.0.leader_round().await.unwrap() {}
+        cluster.other.lead().await;
         assert_eq!(parked().await, "[]");
     }
 }

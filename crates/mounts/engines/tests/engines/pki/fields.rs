@@ -1,21 +1,10 @@
 //! Tests of the PKI fields that restrict certificates and CRLs. OpenSSL judges the name constraints.
 
-use super::{file, openssl_status, text, with_root};
-use holdfast_fixture::{TestCluster, Write, expect_refusal};
+use super::{file, openssl_status, with_root};
+use holdfast_fixture::{Data, TestCluster, text};
 use rcgen::{CertificateParams, CustomExtension, DnType, KeyPair};
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
-
-pub(super) type Data = Map<String, Json>;
-
-pub(super) async fn post(cluster: &TestCluster, path: &str, body: Json) -> Data {
-    let reply = cluster.node.post(&cluster.root, path, body).await;
-    reply.data.unwrap_or_default()
-}
-
-pub(super) async fn refusal(cluster: &TestCluster, path: &str, body: Json) -> String {
-    expect_refusal(cluster.node.call(&cluster.root, Write, path, body).await).to_string()
-}
 
 pub(super) fn inspect<T>(data: &Data, look: impl FnOnce(&X509Certificate<'_>) -> T) -> T {
     let (_, pem) = x509_parser::pem::parse_x509_pem(text(data, "certificate").as_bytes()).unwrap();
@@ -43,7 +32,7 @@ fn constrained_ca() -> Json {
 async fn assert_constrained(cluster: &TestCluster, root: &str) {
     let role =
         json!({ "allow_any_name": true, "allowed_uri_sans": "*", "key_type": "ec", "ttl": "1h" });
-    post(cluster, "sub/roles/any", role).await;
+    cluster.post("sub/roles/any", role).await;
     let directory = tempfile::tempdir().unwrap();
     file(&directory, "root.pem", root);
     for (field, name, expected) in [
@@ -62,13 +51,13 @@ async fn assert_constrained(cluster: &TestCluster, root: &str) {
         let body = json!({ "common_name": "a.example.com", field: name });
         let is_allowed = expected == "OK";
         let checks = |disable: bool| json!({ "disable_name_constraint_checks": disable });
-        post(cluster, "sub/issuer/default", checks(false)).await;
+        cluster.post("sub/issuer/default", checks(false)).await;
         if !is_allowed {
-            let why = refusal(cluster, "sub/issue/any", body.clone()).await;
+            let why = cluster.refusal("sub/issue/any", body.clone()).await;
             assert!(why.contains("not authorized to sign for this name"), "{name}: {why}");
-            post(cluster, "sub/issuer/default", checks(true)).await;
+            cluster.post("sub/issuer/default", checks(true)).await;
         }
-        let leaf = post(cluster, "sub/issue/any", body).await;
+        let leaf = cluster.post_data("sub/issue/any", body).await;
         file(&directory, "leaf.pem", text(&leaf, "certificate"));
         file(&directory, "sub.pem", text(&leaf, "issuing_ca"));
         let verify = "verify -CAfile root.pem -untrusted sub.pem leaf.pem";
@@ -81,15 +70,15 @@ async fn assert_constrained(cluster: &TestCluster, root: &str) {
 #[tokio::test]
 async fn default_issuer_that_cannot_issue_gets_a_warning() {
     let (cluster, _) = with_root("ec", 256).await;
-    post(&cluster, "sys/mounts/sub", json!({ "type": "pki" })).await;
+    cluster.post("sys/mounts/sub", json!({ "type": "pki" })).await;
     let bundle = json!({ "pem_bundle": cluster.data("pki/cert/ca").await["certificate"] });
-    let imported = post(&cluster, "sub/issuers/import/cert", bundle).await;
+    let imported = cluster.post_data("sub/issuers/import/cert", bundle).await;
     let choice = json!({ "default": imported["imported_issuers"][0] });
     let reply = cluster.node.post(&cluster.root, "sub/config/issuers", choice).await;
     assert!(reply.warnings[0].contains("has no key"));
 
     let retired = json!({ "issuer_name": "old", "usage": "crl-signing" });
-    post(&cluster, "pki/issuer/default", retired).await;
+    cluster.post("pki/issuer/default", retired).await;
     let choice = json!({ "default": "old" });
     let reply = (cluster.node).post(&cluster.root, "pki/config/issuers", choice);
     assert!(reply.await.warnings[0].contains("may not issue"));
@@ -99,9 +88,9 @@ async fn default_issuer_that_cannot_issue_gets_a_warning() {
 async fn name_constraints_of_roots_bind_their_certificates() {
     for route in ["root/generate", "issuers/generate/root", "root/rotate"] {
         let (cluster, _) = with_root("ec", 256).await;
-        post(&cluster, "sys/mounts/sub", json!({ "type": "pki" })).await;
-        let root = post(&cluster, &format!("sub/{route}/internal"), constrained_ca()).await;
-        post(&cluster, "sub/config/issuers", json!({ "default": root["issuer_id"] })).await;
+        cluster.post("sys/mounts/sub", json!({ "type": "pki" })).await;
+        let root = cluster.post_data(&format!("sub/{route}/internal"), constrained_ca()).await;
+        cluster.post("sub/config/issuers", json!({ "default": root["issuer_id"] })).await;
         assert_constrained(&cluster, text(&root, "certificate")).await;
     }
 }
@@ -110,14 +99,14 @@ async fn name_constraints_of_roots_bind_their_certificates() {
 async fn name_constraints_of_intermediates_bind_their_certificates() {
     for (route, use_csr) in [("root", false), ("root", true), ("issuer/default", false)] {
         let (cluster, root) = with_root("ec", 256).await;
-        post(&cluster, "sys/mounts/sub", json!({ "type": "pki" })).await;
-        let made = post(&cluster, "sub/intermediate/generate/internal", constrained_ca()).await;
+        cluster.post("sys/mounts/sub", json!({ "type": "pki" })).await;
+        let made = cluster.post_data("sub/intermediate/generate/internal", constrained_ca()).await;
         let mut body = constrained_ca();
         body["csr"] = made["csr"].clone();
         body["use_csr_values"] = use_csr.into();
-        let signed = post(&cluster, &format!("pki/{route}/sign-intermediate"), body).await;
+        let signed = cluster.post_data(&format!("pki/{route}/sign-intermediate"), body).await;
         let body = json!({ "certificate": signed["certificate"] });
-        post(&cluster, "sub/intermediate/set-signed", body).await;
+        cluster.post("sub/intermediate/set-signed", body).await;
         assert_constrained(&cluster, text(&root, "certificate")).await;
     }
 }
@@ -132,7 +121,7 @@ async fn constraint_that_would_match_nothing_is_refused() {
         ("excluded_uri_domains", "example.com/path"),
     ] {
         let body = json!({ "common_name": "CA", "key_type": "ec", field: value });
-        let why = refusal(&cluster, "pki/root/generate/internal", body).await;
+        let why = cluster.refusal("pki/root/generate/internal", body).await;
         assert!(why.contains(field), "{why}");
     }
 }
@@ -144,10 +133,10 @@ async fn use_csr_values_keeps_the_name_constraints_of_the_csr() {
     let constraints = CustomExtension::from_oid_content(&[2, 5, 29, 30], permits_com);
     let request = csr(|params| params.custom_extensions.push(constraints));
     let mut body = json!({ "csr": request, "use_csr_values": true });
-    let signed = post(&cluster, "pki/root/sign-intermediate", body.clone()).await;
+    let signed = cluster.post_data("pki/root/sign-intermediate", body.clone()).await;
     assert!(inspect(&signed, |made| made.name_constraints().unwrap().is_some()));
     body["excluded_dns_domains"] = "example.org".into();
-    let why = refusal(&cluster, "pki/root/sign-intermediate", body).await;
+    let why = cluster.refusal("pki/root/sign-intermediate", body).await;
     assert!(why.contains("constraints of its own"), "{why}");
 }
 
@@ -158,7 +147,7 @@ async fn intermediate_has_the_requested_usage_start_and_key_id() {
         "csr": csr(|_| ()), "common_name": "Sub", "ttl": "1h",
         "key_usage": "CertSign,CRLSign", "not_before_duration": "2h", "skid": "01:Ab",
     });
-    let signed = post(&cluster, "pki/root/sign-intermediate", body).await;
+    let signed = cluster.post_data("pki/root/sign-intermediate", body).await;
     inspect(&signed, |made| {
         let usage = made.key_usage().unwrap().unwrap().value;
         assert!(usage.key_cert_sign() && usage.crl_sign() && !usage.digital_signature());
@@ -174,20 +163,22 @@ async fn intermediate_outlives_its_issuer_only_if_both_allow_it() {
     let (cluster, root) = with_root("ec", 256).await;
     let path = "pki/root/sign-intermediate";
     let mut body = json!({ "csr": csr(|_| ()), "common_name": "Sub", "ttl": "20000h" });
-    assert_eq!(post(&cluster, path, body.clone()).await["expiration"], root["expiration"]);
+    assert_eq!(cluster.post_data(path, body.clone()).await["expiration"], root["expiration"]);
     body["enforce_leaf_not_after_behavior"] = true.into();
-    let why = refusal(&cluster, path, body.clone()).await;
+    let why = cluster.refusal(path, body.clone()).await;
     assert!(why.contains("longer than its issuer"), "{why}");
-    post(&cluster, "pki/issuer/default", json!({ "leaf_not_after_behavior": "permit" })).await;
-    assert!(post(&cluster, path, body).await["expiration"].as_u64() > root["expiration"].as_u64());
+    cluster.post("pki/issuer/default", json!({ "leaf_not_after_behavior": "permit" })).await;
+    assert!(
+        cluster.post_data(path, body).await["expiration"].as_u64() > root["expiration"].as_u64()
+    );
 }
 
 #[tokio::test]
 async fn issuer_ref_in_the_body_applies_only_without_a_role() {
     let (cluster, root) = with_root("ec", 256).await;
     let body = json!({ "common_name": "Other", "key_type": "ed25519", "issuer_name": "other" });
-    let other = post(&cluster, "pki/root/generate/internal", body).await;
-    post(&cluster, "pki/roles/any", json!({ "allow_any_name": true, "key_type": "ec" })).await;
+    let other = cluster.post_data("pki/root/generate/internal", body).await;
+    cluster.post("pki/roles/any", json!({ "allow_any_name": true, "key_type": "ec" })).await;
     for (route, issuer) in [
         ("sign-verbatim", &other),
         ("root/sign-intermediate", &other),
@@ -203,7 +194,7 @@ async fn issuer_ref_in_the_body_applies_only_without_a_role() {
         assert_eq!(reply.data.unwrap()["issuing_ca"], issuer["certificate"], "{route}");
     }
     let body = json!({ "certificate": other["certificate"], "require_matching_certificate_algorithms": true });
-    let why = refusal(&cluster, "pki/root/sign-self-issued", body).await;
+    let why = cluster.refusal("pki/root/sign-self-issued", body).await;
     assert!(why.contains("another key algorithm"), "{why}");
 }
 
@@ -214,45 +205,42 @@ async fn serial_number_source_decides_whether_the_csr_counts() {
     let body = json!({ "csr": csr(|params| params.distinguished_name.push(serial_number, "S1")) });
     let mut role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" });
     assert_eq!(
-        post(&cluster, "pki/roles/r", role.clone()).await["serial_number_source"],
+        cluster.post_data("pki/roles/r", role.clone()).await["serial_number_source"],
         "json-csr"
     );
-    let why = refusal(&cluster, "pki/sign/r", body.clone()).await;
+    let why = cluster.refusal("pki/sign/r", body.clone()).await;
     assert!(why.contains("serial_number_source=json"), "{why}");
     role["allowed_serial_numbers"] = "S*".into();
     for (source, expected) in [("json-csr", true), ("json", false)] {
         role["serial_number_source"] = source.into();
         assert_eq!(
-            post(&cluster, "pki/roles/r", role.clone()).await["serial_number_source"],
+            cluster.post_data("pki/roles/r", role.clone()).await["serial_number_source"],
             source
         );
-        let signed = post(&cluster, "pki/sign/r", body.clone()).await;
+        let signed = cluster.post_data("pki/sign/r", body.clone()).await;
         assert_eq!(inspect(&signed, |made| made.subject().to_string().contains("S1")), expected);
     }
 }
 
 #[tokio::test]
 async fn request_cannot_extend_the_not_after_of_its_role() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(1_800_000_000_000).await;
-    post(&cluster, "sys/mounts/pki", json!({ "type": "pki" })).await;
-    post(
-        &cluster,
-        "pki/root/generate/internal",
-        json!({ "common_name": "Root", "key_type": "ec" }),
-    )
-    .await;
+    let cluster = TestCluster::open_at(1_800_000_000_000).await;
+    cluster.post("sys/mounts/pki", json!({ "type": "pki" })).await;
+    cluster
+        .post("pki/root/generate/internal", json!({ "common_name": "Root", "key_type": "ec" }))
+        .await;
     let role =
         json!({ "allow_any_name": true, "key_type": "ec", "not_after": "2027-01-16T00:00:00Z" });
-    post(&cluster, "pki/roles/r", role).await;
+    cluster.post("pki/roles/r", role).await;
     let body = json!({ "common_name": "a", "not_after": "2027-01-23T00:00:00Z" });
-    assert_eq!(post(&cluster, "pki/issue/r", body).await["expiration"], 1_800_057_600);
+    assert_eq!(cluster.post_data("pki/issue/r", body).await["expiration"], 1_800_057_600);
 }
 
 #[tokio::test]
 async fn crl_is_not_built_beyond_max_crl_entries() {
     let (cluster, _) = with_root("ec", 256).await;
-    post(&cluster, "pki/roles/r", json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }))
+    cluster
+        .post("pki/roles/r", json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }))
         .await;
     let entries = async || {
         let shown = cluster.node.data(&cluster.root, "pki/cert/crl").await;
@@ -262,36 +250,36 @@ async fn crl_is_not_built_beyond_max_crl_entries() {
         crl.iter_revoked_certificates().count()
     };
     assert_eq!(
-        post(&cluster, "pki/config/crl", json!({ "max_crl_entries": 1 })).await["max_crl_entries"],
+        cluster.post_data("pki/config/crl", json!({ "max_crl_entries": 1 })).await["max_crl_entries"],
         1
     );
     for is_beyond in [false, true] {
-        let leaf = post(&cluster, "pki/issue/r", json!({ "common_name": "a" })).await;
+        let leaf = cluster.post_data("pki/issue/r", json!({ "common_name": "a" })).await;
         let body = json!({ "serial_number": leaf["serial_number"] });
         let reply = cluster.node.post(&cluster.root, "pki/revoke", body).await;
         assert_eq!(reply.warnings.concat().contains("max_crl_entries"), is_beyond);
         assert_eq!(entries().await, 1);
     }
-    post(&cluster, "pki/config/crl", json!({ "max_crl_entries": -1 })).await;
+    cluster.post("pki/config/crl", json!({ "max_crl_entries": -1 })).await;
     assert_eq!(entries().await, 2);
 }
 
 #[tokio::test]
 async fn certificate_that_is_revoked_without_its_issuer_is_on_the_crl_when_it_returns() {
     let cluster = TestCluster::open().await;
-    post(&cluster, "sys/mounts/ca", json!({ "type": "pki" })).await;
+    cluster.post("sys/mounts/ca", json!({ "type": "pki" })).await;
     let root = json!({ "common_name": "Root", "key_type": "ec", "ttl": "9h" });
-    let root = post(&cluster, "ca/root/generate/internal", root).await;
+    let root = cluster.post_data("ca/root/generate/internal", root).await;
     let request = json!({ "csr": csr(|_| {}), "ttl": "1h" });
-    let leaf = post(&cluster, "ca/sign-verbatim", request).await;
+    let leaf = cluster.post_data("ca/sign-verbatim", request).await;
     assert!(cluster.delete("ca/issuer/default").await.is_ok());
     let serial = text(&leaf, "serial_number");
-    let revoked = post(&cluster, "ca/revoke", json!({ "serial_number": serial })).await;
+    let revoked = cluster.post_data("ca/revoke", json!({ "serial_number": serial })).await;
     let shown = cluster.data(&format!("ca/cert/{serial}")).await;
     assert_eq!(shown["revocation_time"], revoked["revocation_time"]);
 
     let bundle = json!({ "pem_bundle": root["certificate"] });
-    let imported = post(&cluster, "ca/issuers/import/cert", bundle).await;
+    let imported = cluster.post_data("ca/issuers/import/cert", bundle).await;
     let issuer = imported["imported_issuers"][0].as_str().unwrap();
     let list = cluster.data(&format!("ca/issuer/{issuer}/crl")).await;
     let (_, pem) =

@@ -1,21 +1,20 @@
 //! A PKI mount holds thousands of issuers and keys, also beside those that earlier versions have stored.
 
-use super::{text, with_root};
+use super::with_root;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::FormatGate;
 use holdfast_doubles::certificates::ca_params;
-use holdfast_fixture::{TestCluster, expect_ok, expect_text, set_format};
+use holdfast_fixture::{Data, TestCluster, expect_ok, expect_text, set_format, text};
 use holdfast_keys::ocsp::CertificateId;
 use rcgen::{CertifiedIssuer, KeyPair};
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha384};
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 const GATE: FormatGate = FormatGate::PKI_ISSUER_RECORDS;
 
-type Data = Map<String, Json>;
 type Made = CertifiedIssuer<'static, KeyPair>;
 
 async fn post(cluster: &TestCluster, path: &str, body: Json) -> Data {
@@ -87,7 +86,7 @@ async fn run_jobs(cluster: &TestCluster, now_ms: &mut u64, runs: usize) {
     for _ in 0..runs {
         *now_ms += 1_100;
         cluster.set_time_ms(*now_ms).await;
-        while cluster.other.0.leader_round().await.unwrap() {}
+        cluster.other.lead().await;
     }
     assert_eq!(cluster.data("sys/jobs").await["parked"], json!([]));
 }
@@ -194,8 +193,7 @@ async fn fill_to_the_old_cap(cluster: &TestCluster, refused: &Made) {
 
 #[tokio::test]
 async fn issuers_of_an_earlier_format_keep_their_cap_until_the_upgrade_and_then_join_new_ones() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(1_767_225_600_000).await;
+    let cluster = TestCluster::open_at(1_767_225_600_000).await;
     set_format(&cluster, GATE.format() - 1).await;
     cluster.post("sys/mounts/pki", json!({ "type": "pki" })).await;
     let keys = [(); 3].map(|()| KeyPair::generate().unwrap());

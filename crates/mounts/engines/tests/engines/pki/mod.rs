@@ -11,22 +11,20 @@ mod vault_parity;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{Refusal, Reply};
-use holdfast_fixture::{Delete, List, Read, TestCluster, Write, expect_ok, expect_refusal};
+use holdfast_fixture::{
+    Data, Delete, List, Read, TestCluster, Write, expect_ok, expect_refusal, text,
+};
 use holdfast_keys::ocsp::CertificateId;
 use rustls::RootCertStore;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
-
-pub(crate) fn text<'a>(data: &'a Map<String, Json>, name: &str) -> &'a str {
-    data[name].as_str().unwrap()
-}
 
 /// Runs an OpenSSL command that must succeed.
 fn openssl(directory: &tempfile::TempDir, arguments: &str) -> Option<String> {
@@ -66,7 +64,7 @@ pub(crate) fn accepts(root: &str, leaf: &str, chain: &str, name: &'static str) -
 }
 
 /// A cluster with a root CA in the mount `pki`, and the root's response.
-async fn with_root(kind: &str, bits: u64) -> (TestCluster, Map<String, Json>) {
+async fn with_root(kind: &str, bits: u64) -> (TestCluster, Data) {
     let cluster = TestCluster::open().await;
     // Others compare the times in certificates with the real one.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
@@ -337,7 +335,7 @@ async fn jobs_renew_lists_and_tidy_deletes_expired_records() {
     let minutes_pass = async |minutes: u64| {
         for minute in (0..=minutes).step_by(5) {
             cluster.set_time_ms(start_ms + minute * 60_000).await;
-            while cluster.other.0.leader_round().await.unwrap() {}
+            cluster.other.lead().await;
         }
     };
     minutes_pass(30).await;

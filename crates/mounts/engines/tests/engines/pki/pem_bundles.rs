@@ -1,7 +1,7 @@
 //! Tests that routes read every block of a PEM bundle, or name the one that they refuse.
 
-use super::{text, with_root};
-use holdfast_fixture::{TestCluster, Write, expect_refusal};
+use super::with_root;
+use holdfast_fixture::{TestCluster, Write, expect_refusal, text};
 use serde_json::json;
 
 /// A cluster, and the key and certificate of a CA, each without a final line break.

@@ -1,8 +1,8 @@
 //! Tests that PKI responses, certificates and CRLs have the values that Vault 2.0 gives.
 
-use super::fields::{Data, csr, inspect, post, refusal};
-use super::{text, with_root};
-use holdfast_fixture::{expect_ok, set_format};
+use super::fields::{csr, inspect};
+use super::with_root;
+use holdfast_fixture::{Data, expect_ok, merged, set_format, text};
 use rcgen::{DnType, DnValue};
 use serde_json::{Value as Json, json};
 use x509_parser::prelude::{CertificateRevocationList, FromDer};
@@ -12,12 +12,11 @@ const LEGACY_ORDER: &str = "C=DE, O=Org, OU=a + OU=b, L=Town, ST=Land, CN=x";
 
 /// A request with a whole subject, for roles and for CAs.
 fn named(more: &Json) -> Json {
-    let mut body = json!({
+    let body = json!({
         "common_name": "x", "country": "DE", "province": "Land", "locality": "Town",
         "organization": "Org", "ou": "b,a", "key_type": "ec", "allow_any_name": true, "ttl": "1h",
     });
-    body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    body
+    merged(body, more)
 }
 
 fn subject(data: &Data) -> String {
@@ -46,10 +45,10 @@ fn crl(data: &Data) -> (String, bool, Vec<String>) {
 #[tokio::test]
 async fn pem_bundle_of_an_intermediate_imports_the_whole_chain() {
     let (cluster, root) = with_root("ec", 256).await;
-    post(&cluster, "sys/mounts/sub", json!({ "type": "pki" })).await;
-    let request = post(&cluster, "sub/intermediate/generate/internal", named(&json!({}))).await;
+    cluster.post("sys/mounts/sub", json!({ "type": "pki" })).await;
+    let request = cluster.post_data("sub/intermediate/generate/internal", named(&json!({}))).await;
     let body = json!({ "csr": request["csr"], "format": "pem_bundle" });
-    let signed = post(&cluster, "pki/root/sign-intermediate", body).await;
+    let signed = cluster.post_data("pki/root/sign-intermediate", body).await;
     assert_eq!(subject(&signed), "CN=x");
     let (own, root) = (signed["ca_chain"][0].as_str().unwrap(), text(&root, "certificate"));
     let both = format!("{own}\n{root}");
@@ -57,16 +56,17 @@ async fn pem_bundle_of_an_intermediate_imports_the_whole_chain() {
     assert_eq!(signed["certificate"], both);
 
     let imported =
-        post(&cluster, "sub/intermediate/set-signed", json!({ "certificate": both })).await;
+        cluster.post_data("sub/intermediate/set-signed", json!({ "certificate": both })).await;
     assert_eq!(imported["imported_keys"], Json::Null);
     assert_eq!(cluster.data("sub/ca_chain").await["text"], both);
     assert_eq!(cluster.data("sub/ca/pem").await["text"], own);
     let issuer = cluster.data("sub/issuer/default").await;
     assert_eq!(issuer["ca_chain"], json!([format!("{own}\n"), format!("{root}\n")]));
 
-    post(&cluster, "sub/roles/r", named(&json!({}))).await;
-    let leaf =
-        post(&cluster, "sub/issue/r", json!({ "common_name": "a", "format": "pem_bundle" })).await;
+    cluster.post("sub/roles/r", named(&json!({}))).await;
+    let leaf = cluster
+        .post_data("sub/issue/r", json!({ "common_name": "a", "format": "pem_bundle" }))
+        .await;
     let bundle = text(&leaf, "certificate");
     assert!(bundle.starts_with(text(&leaf, "private_key")) && bundle.ends_with(&both));
 }
@@ -76,17 +76,13 @@ async fn chain_includes_a_cross_signed_root() {
     let (cluster, _) = with_root("ec", 256).await;
     let body =
         json!({ "common_name": "New", "key_type": "ec", "issuer_name": "new", "key_name": "new" });
-    post(&cluster, "pki/root/generate/internal", body).await;
-    let request = post(
-        &cluster,
-        "pki/intermediate/cross-sign",
-        json!({ "common_name": "New", "key_ref": "new" }),
-    )
-    .await;
-    let crossed =
-        post(&cluster, "pki/root/sign-intermediate", json!({ "csr": request["csr"] })).await;
-    post(&cluster, "pki/issuers/import/cert", json!({ "pem_bundle": crossed["certificate"] }))
+    cluster.post("pki/root/generate/internal", body).await;
+    let request = cluster
+        .post_data("pki/intermediate/cross-sign", json!({ "common_name": "New", "key_ref": "new" }))
         .await;
+    let crossed =
+        cluster.post_data("pki/root/sign-intermediate", json!({ "csr": request["csr"] })).await;
+    cluster.post("pki/issuers/import/cert", json!({ "pem_bundle": crossed["certificate"] })).await;
     let chain = &cluster.data("pki/issuer/new").await["ca_chain"];
     assert_eq!(chain.as_array().unwrap().len(), 3);
     assert_eq!(chain[1].as_str().unwrap().trim(), crossed["certificate"]);
@@ -102,10 +98,10 @@ async fn existing_role_keeps_its_subject_order_until_it_is_switched() {
         (4, "old", json!({ "subject_order": "vault" }), "vault", VAULT_ORDER),
     ] {
         set_format(&cluster, format).await;
-        let shown = post(&cluster, &format!("pki/roles/{role}"), named(&more)).await;
+        let shown = cluster.post_data(&format!("pki/roles/{role}"), named(&more)).await;
         assert_eq!(shown["subject_order"], order);
         let leaf =
-            post(&cluster, &format!("pki/issue/{role}"), json!({ "common_name": "x" })).await;
+            cluster.post_data(&format!("pki/issue/{role}"), json!({ "common_name": "x" })).await;
         assert_eq!(subject(&leaf), expected);
     }
 }
@@ -114,21 +110,21 @@ async fn existing_role_keeps_its_subject_order_until_it_is_switched() {
 async fn reissued_ca_keeps_its_subject_order() {
     let (cluster, _) = with_root("ec", 256).await;
     for (mount, first, expected) in [("a", "", VAULT_ORDER), ("b", "legacy", LEGACY_ORDER)] {
-        post(&cluster, &format!("sys/mounts/{mount}"), json!({ "type": "pki" })).await;
+        cluster.post(&format!("sys/mounts/{mount}"), json!({ "type": "pki" })).await;
         for (kind, key_type, order) in [("internal", "ec", first), ("existing", "", "")] {
             let body = named(&json!({ "subject_order": order, "key_type": key_type }));
-            let root = post(&cluster, &format!("{mount}/root/generate/{kind}"), body).await;
+            let root = cluster.post_data(&format!("{mount}/root/generate/{kind}"), body).await;
             assert_eq!(subject(&root), expected);
         }
-        let request = post(
-            &cluster,
-            &format!("{mount}/intermediate/cross-sign"),
-            named(&json!({ "key_type": "" })),
-        )
-        .await;
-        let crossed =
-            post(&cluster, "pki/root/sign-intermediate", named(&json!({ "csr": request["csr"] })))
-                .await;
+        let request = cluster
+            .post_data(
+                &format!("{mount}/intermediate/cross-sign"),
+                named(&json!({ "key_type": "" })),
+            )
+            .await;
+        let crossed = cluster
+            .post_data("pki/root/sign-intermediate", named(&json!({ "csr": request["csr"] })))
+            .await;
         assert_eq!(subject(&crossed), expected);
     }
 }
@@ -136,9 +132,9 @@ async fn reissued_ca_keeps_its_subject_order() {
 #[tokio::test]
 async fn root_has_the_usage_urls_and_names_that_vault_gives_it() {
     let (cluster, _) = with_root("ec", 256).await;
-    post(&cluster, "pki/config/urls", json!({ "crl_distribution_points": "http://a/crl" })).await;
+    cluster.post("pki/config/urls", json!({ "crl_distribution_points": "http://a/crl" })).await;
     let body = json!({ "common_name": "Z.a", "alt_names": "B.a", "key_type": "ec", "not_after": "9999-12-31T23:59:59Z" });
-    let root = post(&cluster, "pki/root/generate/internal", body).await;
+    let root = cluster.post_data("pki/root/generate/internal", body).await;
     assert_eq!(root["expiration"], 253_402_300_799_u64);
     assert_eq!(extension(&root, "2.5.29.15").unwrap(), [3, 2, 1, 6]);
     assert_eq!(extension(&root, "2.5.29.17").unwrap(), b"\x30\x0a\x82\x03B.a\x82\x03Z.a");
@@ -153,7 +149,7 @@ async fn doubtful_requests_that_vault_accepts_get_a_warning() {
     assert!(root.warnings.concat().contains("matches no URI"));
     assert!(extension(&root.data.unwrap(), "2.5.29.30").unwrap().ends_with(b"ftp://example.com"));
 
-    post(&cluster, "pki/roles/r", named(&json!({ "max_ttl": "2h" }))).await;
+    cluster.post("pki/roles/r", named(&json!({ "max_ttl": "2h" }))).await;
     let body = json!({ "common_name": "a", "not_after": "9999-12-31T23:59:59Z" });
     let leaf = cluster.post("pki/issue/r", body).await;
     assert!(leaf.warnings.concat().contains("shortened"));
@@ -166,7 +162,7 @@ async fn doubtful_requests_that_vault_accepts_get_a_warning() {
 #[tokio::test]
 async fn csr_may_use_any_string_type() {
     let (cluster, _) = with_root("ec", 256).await;
-    post(&cluster, "pki/roles/r", json!({ "allow_any_name": true, "key_type": "ec" })).await;
+    cluster.post("pki/roles/r", json!({ "allow_any_name": true, "key_type": "ec" })).await;
     for name in [
         DnValue::BmpString("ann@example.com".try_into().unwrap()),
         DnValue::TeletexString("ann@example.com".try_into().unwrap()),
@@ -174,7 +170,10 @@ async fn csr_may_use_any_string_type() {
         let request = csr(|params| params.distinguished_name.push(DnType::CommonName, name));
         let body = json!({ "csr": request.replace("CERTIFICATE", "NEW CERTIFICATE") });
         for route in ["pki/sign/r", "pki/sign-verbatim"] {
-            assert_eq!(subject(&post(&cluster, route, body.clone()).await), "CN=ann@example.com");
+            assert_eq!(
+                subject(&cluster.post_data(route, body.clone()).await),
+                "CN=ann@example.com"
+            );
         }
     }
 }
@@ -183,10 +182,11 @@ async fn csr_may_use_any_string_type() {
 async fn policy_qualifiers_reach_the_certificate() {
     let (cluster, _) = with_root("ec", 256).await;
     let given = r#"[{"notice":"a, b","cps":"http://c","oid":"1.2.3"},{"oid":"1.2.4"}]"#;
-    let role = post(&cluster, "pki/roles/r", named(&json!({ "policy_identifiers": given }))).await;
+    let role =
+        cluster.post_data("pki/roles/r", named(&json!({ "policy_identifiers": given }))).await;
     let stored = [r#"{"oid":"1.2.3","cps":"http://c","notice":"a, b"}"#, r#"{"oid":"1.2.4"}"#];
     assert_eq!(role["policy_identifiers"], json!(stored));
-    let leaf = post(&cluster, "pki/issue/r", json!({ "common_name": "a" })).await;
+    let leaf = cluster.post_data("pki/issue/r", json!({ "common_name": "a" })).await;
     let expected = b"\x30\x38\x30\x30\x06\x02\x2a\x03\x30\x2a\
         \x30\x14\x06\x08\x2b\x06\x01\x05\x05\x07\x02\x01\x16\x08http://c\
         \x30\x12\x06\x08\x2b\x06\x01\x05\x05\x07\x02\x02\x30\x06\x0c\x04a, b\
@@ -210,7 +210,7 @@ async fn roles_are_read_back_as_in_vault() {
             json!(["1.2.3", "1.2.4"]),
         ),
     ] {
-        let shown = post(&cluster, "pki/roles/r", body).await;
+        let shown = cluster.post_data("pki/roles/r", body).await;
         assert_eq!(shown[field], expected, "{field}");
     }
 }
@@ -227,17 +227,17 @@ async fn settings_are_read_back_as_in_vault() {
         ("pki/config/crl", "delta_rebuild_interval", "0", "0"),
         ("pki/config/auto-tidy", "pause_duration", "60s", "1m0s"),
     ] {
-        let shown = post(&cluster, path, json!({ field: written })).await;
+        let shown = cluster.post_data(path, json!({ field: written })).await;
         assert_eq!(shown[field], expected, "{path} {field}");
     }
-    let revoked = post(&cluster, "pki/issuer/default/revoke", json!({})).await;
+    let revoked = cluster.post_data("pki/issuer/default/revoke", json!({})).await;
     assert_eq!(revoked["usage"], "crl-signing,ocsp-signing,read-only");
 }
 
 #[tokio::test]
 async fn errors_have_the_texts_that_clients_match() {
     let (cluster, _) = with_root("ec", 256).await;
-    post(&cluster, "pki/roles/r", json!({ "key_type": "ec" })).await;
+    cluster.post("pki/roles/r", json!({ "key_type": "ec" })).await;
     let both =
         json!({ "common_name": "localhost", "ttl": "1h", "not_after": "2040-01-01T00:00:00Z" });
     for (path, body, expected) in [
@@ -253,7 +253,7 @@ async fn errors_have_the_texts_that_clients_match() {
         ("config/auto-tidy", json!({ "enabled": true }), "no tidy operations"),
         ("tidy", json!({ "safety_buffer": 0 }), "greater than zero"),
     ] {
-        let why = refusal(&cluster, &format!("pki/{path}"), body).await;
+        let why = cluster.refusal(&format!("pki/{path}"), body).await;
         assert!(why.contains(expected), "{path}: {why}");
     }
     for path in ["pki/issuer/none", "pki/issuer/none/json", "pki/issuer/none/pem"] {
@@ -288,18 +288,18 @@ async fn issuer_signs_and_combines_crls() {
     let mut crls = Vec::new();
     for other in [json!("01:02"), json!(3)] {
         let body = json!({ "revoked_certs": [entry(json!("0a")), entry(other)] });
-        crls.push(post(&cluster, sign, body).await["crl"].clone());
+        crls.push(cluster.post_data(sign, body).await["crl"].clone());
     }
     let body = json!({ "crls": crls, "crl_number": 7 });
     let (number, is_delta, serials) =
-        crl(&post(&cluster, "pki/issuer/default/resign-crls", body.clone()).await);
+        crl(&cluster.post_data("pki/issuer/default/resign-crls", body.clone()).await);
     assert_eq!((number.as_str(), is_delta), ("7", false));
     assert_eq!(serials, ["01:02", "03", "0a"]);
 
     let reserved = json!({ "extensions": [{ "id": "2.5.29.20", "value": "AgEH" }] });
-    assert!(refusal(&cluster, sign, reserved).await.contains("reserved"));
-    post(&cluster, "pki/root/rotate/internal", named(&json!({}))).await;
-    let why = refusal(&cluster, "pki/issuer/next/resign-crls", body).await;
+    assert!(cluster.refusal(sign, reserved).await.contains("reserved"));
+    cluster.post("pki/root/rotate/internal", named(&json!({}))).await;
+    let why = cluster.refusal("pki/issuer/next/resign-crls", body).await;
     assert!(why.contains("not signed by requested issuer"), "{why}");
 }
 
@@ -309,7 +309,7 @@ async fn acme_can_be_enabled_before_the_cluster_path_is_set() {
     let enabled = cluster.post("pki/config/acme", json!({ "enabled": true })).await;
     assert!(enabled.warnings.concat().contains("config/cluster"));
     assert!(cluster.read("pki/acme/directory").await.is_err());
-    post(&cluster, "pki/config/cluster", json!({ "path": "http://a/v1/pki/" })).await;
+    cluster.post("pki/config/cluster", json!({ "path": "http://a/v1/pki/" })).await;
     let directory = cluster.data("pki/acme/directory").await;
     assert!(text(&directory, "text").contains("http://a/v1/pki/acme/new-order"));
 }

@@ -7,24 +7,16 @@ mod vault_parity;
 
 use holdfast_contract::Refusal;
 use holdfast_fixture::{
-    Delete, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
+    Data, Delete, HOUR_MS, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
 };
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 
 /// `holdfast` in base 64.
 const TEXT: &str = "aG9sZGZhc3Q=";
 /// `context` in base 64.
 const CONTEXT: &str = "Y29udGV4dA==";
-const HOUR_MS: u64 = 60 * 60 * 1000;
 
-async fn open() -> TestCluster {
-    let cluster = TestCluster::open().await;
-    let body = json!({ "type": "transit" });
-    cluster.node.post(&cluster.root, "sys/mounts/transit", body).await;
-    cluster
-}
-
-async fn transit(cluster: &TestCluster, path: &str, body: Json) -> Map<String, Json> {
+async fn transit(cluster: &TestCluster, path: &str, body: Json) -> Data {
     let path = format!("transit/{path}");
     let reply = cluster.node.post(&cluster.root, &path, body).await;
     reply.data.unwrap_or_default()
@@ -38,7 +30,7 @@ async fn transit_refuses(cluster: &TestCluster, path: &str, body: Json) -> Strin
 
 #[tokio::test]
 async fn keys_of_vault_decrypt_and_verify() {
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     for line in include_str!("vault_backups.jsonl").lines() {
         let known: Json = serde_json::from_str(line).unwrap();
         let name = known["name"].as_str().unwrap();
@@ -77,7 +69,7 @@ async fn keys_of_vault_decrypt_and_verify() {
 
 #[tokio::test]
 async fn encryption_creates_a_key_only_with_create() {
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     let may = |capability: &str| {
         format!(r#"path "transit/encrypt/*" {{ capabilities = ["{capability}"] }}"#)
     };
@@ -85,7 +77,7 @@ async fn encryption_creates_a_key_only_with_create() {
     let token = cluster.token_with(&may("update")).await;
     let denied = cluster.node.call(&token, Write, "transit/encrypt/a", body.clone()).await;
     expect_denied(denied);
-    cluster.policy(&cluster.node, "only", &may("create")).await;
+    cluster.policy("only", &may("create")).await;
     cluster.node.post(&token, "transit/encrypt/a", body.clone()).await;
     let denied = cluster.other.call(&token, Write, "transit/encrypt/a", body.clone()).await;
     expect_denied(denied);
@@ -100,7 +92,7 @@ async fn encryption_creates_a_key_only_with_create() {
 
 #[tokio::test]
 async fn old_versions_decrypt_until_they_are_trimmed() {
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     let first = transit(&cluster, "encrypt/a", json!({ "plaintext": TEXT })).await;
     for _ in 0..2 {
         transit(&cluster, "keys/a/rotate", json!({})).await;
@@ -126,7 +118,7 @@ async fn old_versions_decrypt_until_they_are_trimmed() {
 
 #[tokio::test]
 async fn fields_beside_a_batch_are_ignored_with_a_warning() {
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     let body = json!({ "batch_input": [{ "plaintext": TEXT }], "associated_data": TEXT, "key_version": 0 });
     let reply = cluster.node.post(&cluster.root, "transit/encrypt/a", body).await;
     assert_eq!(
@@ -143,7 +135,7 @@ async fn fields_beside_a_batch_are_ignored_with_a_warning() {
 
 #[tokio::test]
 async fn failed_items_do_not_affect_others() {
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     let body =
         json!({ "batch_input": [{ "plaintext": TEXT, "reference": "x" }, { "plaintext": "?" }] });
     let partly = cluster.node.post(&cluster.root, "transit/encrypt/a", body.clone()).await;
@@ -169,7 +161,7 @@ async fn failed_items_do_not_affect_others() {
 
 #[tokio::test]
 async fn associated_data_cannot_be_combined_with_convergent_encryption() {
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     let mut body = json!({ "plaintext": TEXT, "context": CONTEXT, "associated_data": TEXT });
     let encrypted = transit(&cluster, "encrypt/derived", body.clone()).await;
     let mut request = json!({ "ciphertext": encrypted["ciphertext"], "context": CONTEXT });
@@ -183,7 +175,7 @@ async fn associated_data_cannot_be_combined_with_convergent_encryption() {
 
 #[tokio::test]
 async fn deletion_must_be_allowed() {
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     let records = cluster.records();
     transit(&cluster, "keys/a", json!({ "auto_rotate_period": "1h" })).await;
     let path = "transit/keys/a";
@@ -203,7 +195,7 @@ async fn deletion_must_be_allowed() {
 
 #[tokio::test]
 async fn keys_that_are_due_are_rotated() {
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     let body = json!({ "auto_rotate_period": "2h" });
     let made = transit(&cluster, "keys/a", body).await;
     transit(&cluster, "keys/b", json!({})).await;
@@ -213,7 +205,7 @@ async fn keys_that_are_due_are_rotated() {
     let from_ms = made["keys"]["1"].as_u64().unwrap() * 1000;
     for (hours, version) in [(1, 1), (2, 1), (3, 2), (4, 2), (5, 2), (6, 3)] {
         cluster.set_time_ms(from_ms + hours * HOUR_MS + 10_000).await;
-        while cluster.node.0.leader_round().await.unwrap() {}
+        cluster.node.lead().await;
         let key = cluster.other.data(&cluster.root, "transit/keys/a").await;
         assert!(key["latest_version"].as_u64().unwrap() >= version, "after {hours} hours");
     }
@@ -223,7 +215,7 @@ async fn keys_that_are_due_are_rotated() {
 
 #[tokio::test]
 async fn signatures_of_every_type_verify() {
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     for (key_type, options) in [
         ("ed25519", json!({})),
         ("ecdsa-p256", json!({ "marshaling_algorithm": "jws" })),
@@ -254,7 +246,7 @@ async fn signatures_of_every_type_verify() {
 
 #[tokio::test]
 async fn key_moves_to_another_mount_without_being_shown() {
-    let cluster = open().await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     let root = &cluster.root;
     cluster.node.post(root, "sys/mounts/there", json!({ "type": "transit" })).await;
     let wrapping = cluster.node.data(root, "there/wrapping_key").await;
@@ -283,8 +275,8 @@ async fn key_moves_to_another_mount_without_being_shown() {
 
 #[tokio::test]
 async fn tools_work_without_a_mount() {
-    let cluster = open().await;
-    let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
+    let token = cluster.token(json!({ "policies": ["default"] })).await;
     let body = json!({ "input": TEXT });
     let hash = cluster.node.post(&token, "sys/tools/hash/sha2-256", body.clone()).await;
     assert_eq!(transit(&cluster, "hash", body).await, hash.data.unwrap());

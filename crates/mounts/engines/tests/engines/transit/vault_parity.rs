@@ -1,17 +1,9 @@
-//! The transit, SSH and TOTP engines answer as Vault 2.0.1 does.
+//! The transit engine answers as Vault 2.0.1 does.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_fixture::{TestCluster, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
-
-async fn mounted(kinds: &[&str]) -> TestCluster {
-    let cluster = TestCluster::open().await;
-    for kind in kinds {
-        cluster.post(&format!("sys/mounts/{kind}"), json!({ "type": kind })).await;
-    }
-    cluster
-}
 
 async fn post(cluster: &TestCluster, path: &str, body: Json) -> Json {
     cluster.post(path, body).await.data.unwrap_or_default().into()
@@ -19,7 +11,7 @@ async fn post(cluster: &TestCluster, path: &str, body: Json) -> Json {
 
 #[tokio::test]
 async fn key_gets_a_certificate_that_a_backup_keeps() {
-    let cluster = mounted(&["transit", "pki"]).await;
+    let cluster = TestCluster::with_engines(&["transit", "pki"]).await;
     let root = json!({ "common_name": "ca", "key_type": "ec", "ttl": "2h" });
     let root = post(&cluster, "pki/root/generate/internal", root).await["certificate"].clone();
     let key = json!({ "type": "ecdsa-p384", "exportable": true, "allow_plaintext_backup": true });
@@ -55,7 +47,7 @@ async fn key_gets_a_certificate_that_a_backup_keeps() {
 
 #[tokio::test]
 async fn digest_is_signed_without_a_hash_function() {
-    let cluster = mounted(&["transit"]).await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     for kind in ["rsa-2048", "ecdsa-p384"] {
         cluster.post(&format!("transit/keys/{kind}"), json!({ "type": kind })).await;
         let (sign, verify) = (format!("transit/sign/{kind}"), format!("transit/verify/{kind}"));
@@ -71,7 +63,7 @@ async fn digest_is_signed_without_a_hash_function() {
 
 #[tokio::test]
 async fn failed_items_and_errors_have_the_members_and_words_of_vault() {
-    let cluster = mounted(&["transit"]).await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     cluster.post("transit/keys/k", json!({})).await;
     cluster.post("transit/keys/e", json!({ "type": "ed25519" })).await;
     for (path, member, value) in [
@@ -97,48 +89,4 @@ async fn failed_items_and_errors_have_the_members_and_words_of_vault() {
         assert!(refusal.to_string().contains(text), "{refusal}");
     }
     expect_refusal(cluster.delete("transit/keys/absent").await);
-}
-
-#[tokio::test]
-async fn ssh_settings_are_read_back_as_sent() {
-    let cluster = mounted(&["ssh"]).await;
-    let key = holdfast_keys::PrivateKey::from_ed25519_seed(&[1; 32]).unwrap();
-    let mut ca = json!({ "private_key": key.pkcs8_pem().as_str() });
-    let public = post(&cluster, "ssh/config/ca", ca.clone()).await["public_key"].clone();
-    let public = format!("{} ca@example", public.as_str().unwrap().trim());
-    expect_ok(cluster.delete("ssh/config/ca").await);
-    ca["public_key"] = format!("{public}\n{public}").into();
-    expect_refusal(cluster.write("ssh/config/ca", ca.clone()).await);
-    ca["public_key"] = public.clone().into();
-    ca["generate_signing_key"] = false.into();
-    assert!(cluster.post("ssh/config/ca", ca).await.data.is_none());
-    assert_eq!(cluster.data("ssh/config/ca").await["public_key"], public);
-
-    let role =
-        json!({ "key_type": "CA", "allow_user_certificates": true, "allowed_users": "b, a" });
-    cluster.post("ssh/roles/ca", role).await;
-    let role = cluster.data("ssh/roles/ca").await;
-    let shown = json!([role["key_type"], role["allowed_users"], role["algorithm_signer"]]);
-    assert_eq!(shown, json!(["ca", "b, a", "default"]));
-    let bare = json!({ "public_key": public.split(' ').nth(1), "valid_principals": "a" });
-    cluster.post("ssh/sign/ca", bare).await;
-    for (port, shown) in [(0, 22), (99_999, 99_999), (-1, -1)] {
-        let role = json!({ "key_type": "otp", "default_user": "u", "port": port });
-        cluster.post("ssh/roles/otp", role).await;
-        assert_eq!(cluster.data("ssh/roles/otp").await["port"], shown);
-    }
-}
-
-#[tokio::test]
-async fn totp_key_may_have_leftover_bits_and_its_url_takes_precedence() {
-    let cluster = mounted(&["totp"]).await;
-    let url = "otpauth://totp/Shop:me?secret=KRUGKIDROVUWG2ZAMJZH&digits=8";
-    cluster.post("totp/keys/a", json!({ "url": url, "key": "", "digits": 6 })).await;
-    cluster
-        .post("totp/keys/b", json!({ "key": "krug kidr ovuw g2za mjza====", "digits": 8 }))
-        .await;
-    cluster.set_time_ms(60_000).await;
-    assert_eq!(cluster.data("totp/keys/a").await["digits"], 8);
-    let code = cluster.data("totp/code/a").await;
-    assert_eq!(post(&cluster, "totp/code/b", code.into()).await["valid"], true);
 }

@@ -1,19 +1,17 @@
 //! Tests of unusual access to secrets.
 
 use holdfast_contract::{Incoming, News, Operation};
-use holdfast_fixture::{Node, Read, TestCluster, Write, expect_denied, expect_ok};
+use holdfast_fixture::{DAY_MS, Node, Read, TestCluster, Write, expect_denied, expect_ok};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 use tokio::time::timeout;
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 const START_MS: u64 = 2_000_000_000_000;
 const OFFICE: &str = "10.1.2.3:1";
 
 /// A cluster with secrets in `secret/`, and a token that may read them.
 async fn open(secrets: usize) -> (TestCluster, String) {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(START_MS).await;
+    let cluster = TestCluster::open_at(START_MS).await;
     cluster.mount("secret", "2").await;
     for number in 0..secrets {
         let path = format!("secret/data/pay/{number}");
@@ -27,9 +25,9 @@ async fn open(secrets: usize) -> (TestCluster, String) {
 /// A token with a policy of this name.
 async fn token(cluster: &TestCluster, name: &str) -> String {
     let policy = "path \"secret/*\" { capabilities = [\"read\"] }";
-    cluster.policy(&cluster.node, name, policy).await;
+    cluster.policy(name, policy).await;
     let request = json!({ "policies": [name], "ttl": "700h" });
-    cluster.token(&cluster.node, request).await
+    cluster.token(request).await
 }
 
 async fn read(node: &Node, token: &str, from: &str, path: &str) {
@@ -110,7 +108,7 @@ async fn copy_from_kv_version_1_counts_as_a_read() {
     cluster.mount("flat", "1").await;
     cluster.post("flat/a", json!({ "k": 1 })).await;
     let policy = "path \"flat/*\" { capabilities = [\"read\"] }";
-    cluster.policy(node, "payments", policy).await;
+    cluster.policy_on(node, "payments", policy).await;
     read(node, &payments, OFFICE, "flat/a").await;
     assert!(findings(&cluster, root).await.is_empty());
     cluster.set_time_ms(START_MS + 20 * DAY_MS).await;

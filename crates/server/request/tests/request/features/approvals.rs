@@ -3,7 +3,7 @@
 use holdfast_contract::{Incoming, Operation, Refusal, Reply};
 use holdfast_doubles::https;
 use holdfast_fixture::{
-    Node, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok, expect_refusal,
+    Node, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok, expect_text,
     snapshots,
 };
 use serde_json::{Value as Json, json};
@@ -59,7 +59,7 @@ impl Office {
         let (node, root) = (&cluster.node, &cluster.root);
         let directory = json!({ "type": "directory" });
         node.post(root, "sys/auth/directory", directory).await;
-        cluster.policy(node, "staff", STAFF).await;
+        cluster.policy_on(node, "staff", STAFF).await;
         let (mut tokens, mut entities) = (Vec::new(), Vec::new());
         for name in ["ann", "bob", "cid", "dan"] {
             let body = json!({ "name": name });
@@ -122,18 +122,12 @@ fn waits(result: Result<Reply, Refusal>) -> Asked {
     Asked { token: wrap.token, accessor: wrap.accessor }
 }
 
-#[track_caller]
-fn refused(result: Result<Reply, Refusal>, reason: &str) {
-    let text = expect_refusal(result).to_string();
-    assert!(text.contains(reason), "{text}");
-}
-
 #[tokio::test]
 async fn request_is_carried_out_after_its_approval() {
     let office = Office::open().await;
     let (node, other) = (&office.cluster.node, &office.cluster.other);
     let asked = office.ask(ANN, Read, "kv/one", json!({})).await;
-    refused(
+    expect_text(
         office.unwrap(node, ANN, &asked).await,
         "further authorization: 1 approval by \"leads\"",
     );
@@ -157,7 +151,7 @@ async fn request_is_carried_out_after_its_approval() {
     let reply = expect_ok(office.unwrap(other, ANN, &asked).await);
     assert_eq!(reply.data.unwrap()["value"], "second");
     assert!(office.cluster.records() < records, "nothing is left of the request");
-    refused(office.unwrap(node, ANN, &asked).await, "not valid");
+    expect_text(office.unwrap(node, ANN, &asked).await, "not valid");
     // The next one needs its own approval.
     office.ask(ANN, Read, "kv/one", json!({})).await;
 }
@@ -174,12 +168,12 @@ async fn approver_counts_once_and_never_for_oneself() {
     for _ in 0..2 {
         assert!(!office.approve(CID, &asked.accessor).await.unwrap());
     }
-    refused(office.unwrap(node, BOB, &asked).await, "1 approval by \"leads\"");
+    expect_text(office.unwrap(node, BOB, &asked).await, "1 approval by \"leads\"");
     assert!(office.approve(DAN, &asked.accessor).await.unwrap());
 
     // Those who leave the group do not count any more, and two merged identities count as one.
     office.set_members("leads", &[BOB, CID]).await;
-    refused(office.unwrap(node, BOB, &asked).await, "1 approval by \"leads\"");
+    expect_text(office.unwrap(node, BOB, &asked).await, "1 approval by \"leads\"");
     office.set_members("leads", &[BOB, CID, DAN]).await;
     let dan = format!("identity/entity/id/{}", office.entities[DAN]);
     let dan = node.data(&office.cluster.root, &dan).await;
@@ -188,7 +182,7 @@ async fn approver_counts_once_and_never_for_oneself() {
         "conflicting_alias_ids_to_keep": [dan["aliases"][0]["id"]],
     });
     node.post(&office.cluster.root, "identity/entity/merge", merge).await;
-    refused(office.unwrap(node, BOB, &asked).await, "1 approval by \"leads\"");
+    expect_text(office.unwrap(node, BOB, &asked).await, "1 approval by \"leads\"");
 }
 
 #[tokio::test]
@@ -206,7 +200,7 @@ async fn approval_counts_for_all_factors_of_its_approver() {
         let staff = format!(
             "path \"kv/one\" {{ capabilities = [\"read\"] control_group = {{ {factors} }} }}"
         );
-        cluster.policy(node, "staff", &staff).await;
+        cluster.policy_on(node, "staff", &staff).await;
         let asked = office.ask(ANN, Read, "kv/one", json!({})).await;
         assert_eq!(office.approve(BOB, &asked.accessor).await.unwrap(), suffices);
         assert!(office.approve(CID, &asked.accessor).await.unwrap());
@@ -221,7 +215,7 @@ async fn rule_with_capital_letters_still_requires_approval() {
     // Names of token roles ignore case.
     let staff = STAFF.replace("create/prod", "create/Prod")
         + "\npath \"auth/token/create/*\" { capabilities = [\"update\"] }";
-    office.cluster.policy(node, "staff", &staff).await;
+    office.cluster.policy_on(node, "staff", &staff).await;
     let role = json!({ "allowed_policies": "default" });
     node.post(&office.cluster.root, "auth/token/roles/prod", role).await;
     let body = json!({ "meta": { "reason": "INC-7" } });
@@ -243,27 +237,24 @@ async fn changed_rights_end_the_request() {
         asked.push(one);
     }
     let stricter = STAFF.replace("[\"Leads\"] approvals = 1", "[\"Leads\"] approvals = 2");
-    cluster.policy(node, "staff", &stricter).await;
-    refused(office.unwrap(node, ANN, &asked[0]).await, "the policy has changed");
-    cluster.policy(node, "staff", "path \"kv/one\" { policy = \"read\" }").await;
-    refused(office.unwrap(node, ANN, &asked[0]).await, "the policy has changed");
-    cluster.policy(node, "staff", "path \"kv/x\" { policy = \"read\" }").await;
+    cluster.policy_on(node, "staff", &stricter).await;
+    expect_text(office.unwrap(node, ANN, &asked[0]).await, "the policy has changed");
+    cluster.policy_on(node, "staff", "path \"kv/one\" { policy = \"read\" }").await;
+    expect_text(office.unwrap(node, ANN, &asked[0]).await, "the policy has changed");
+    cluster.policy_on(node, "staff", "path \"kv/x\" { policy = \"read\" }").await;
     expect_denied(office.unwrap(node, ANN, &asked[0]).await);
-    cluster.policy(node, "staff", STAFF).await;
+    cluster.policy_on(node, "staff", STAFF).await;
 
     // The rights end while the request is carried out.
-    let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
     let weaker = json!({ "policy": "path \"kv/x\" { policy = \"read\" }" });
-    cluster.replica.before_next_proposal(async move {
-        other.post(&root, "sys/policies/acl/staff", weaker).await;
-    });
+    cluster.meanwhile("sys/policies/acl/staff", weaker);
     expect_denied(office.unwrap(node, ANN, &asked[0]).await);
-    cluster.policy(node, "staff", STAFF).await;
+    cluster.policy_on(node, "staff", STAFF).await;
 
     let own = json!({ "token": office.tokens[ANN] });
     node.post(&cluster.root, "auth/token/revoke", own).await;
     for person in [ANN, BOB] {
-        refused(office.unwrap(node, person, &asked[1]).await, "not valid");
+        expect_text(office.unwrap(node, person, &asked[1]).await, "not valid");
     }
     let gone = office.approve(CID, &asked[1].accessor).await.unwrap_err();
     assert!(gone.to_string().contains("invalid accessor"), "{gone}");
@@ -276,16 +267,16 @@ async fn wrapping_token_alone_gets_nothing() {
     let asked = office.ask(ANN, Read, "kv/one", json!({})).await;
     assert!(office.approve(BOB, &asked.accessor).await.unwrap());
     let reason = "unwrap it with the token that made the request";
-    refused(office.unwrap(node, CID, &asked).await, reason);
+    expect_text(office.unwrap(node, CID, &asked).await, reason);
     let alone = node.write(&asked.token, "sys/wrapping/unwrap", json!({}));
-    refused(alone.await, reason);
+    expect_text(alone.await, reason);
     let body = json!({ "token": asked.token });
     let rewrapped = node.write(&office.cluster.root, "sys/wrapping/rewrap", body);
-    refused(rewrapped.await, "no response yet");
+    expect_text(rewrapped.await, "no response yet");
     expect_denied(node.read(&asked.token, "cubbyhole/response").await);
     // A login without an identity could belong to an approver.
-    let nobody = office.cluster.token(node, json!({ "policies": ["staff"] })).await;
-    refused(node.read(&nobody, "kv/one").await, "no identity");
+    let nobody = office.cluster.token_on(node, json!({ "policies": ["staff"] })).await;
+    expect_text(node.read(&nobody, "kv/one").await, "no identity");
 }
 
 #[tokio::test]
@@ -301,7 +292,7 @@ async fn other_spellings_and_namespaces_need_approval_too() {
     expect_ok(node.call_in("team", root, Write, "sys/mounts/kv", kv).await);
     office.put("team/kv/one", "of the team").await;
     let below = STAFF.replace("\"kv/one\"", "\"team/kv/one\"");
-    cluster.policy(node, "staff", &below).await;
+    cluster.policy_on(node, "staff", &below).await;
     let token = &office.tokens[ANN];
     for (header, path) in [("team", "kv/one"), ("", "team/kv/one"), ("team/", "kv/one")] {
         let asked = waits(node.call_in(header, token, Read, path, json!({})).await);
@@ -335,7 +326,7 @@ async fn approver_or_requester_can_end_a_request() {
         assert!(office.cluster.records() < records);
         let late = office.approve(DAN, &asked.accessor).await.unwrap_err();
         assert!(late.to_string().contains("no such request"), "{late}");
-        refused(office.unwrap(node, BOB, &asked).await, "not valid");
+        expect_text(office.unwrap(node, BOB, &asked).await, "not valid");
     }
 }
 
@@ -411,11 +402,11 @@ async fn old_snapshot_brings_back_no_approval() {
     let restored = snapshots::restore(&node, &office.cluster.root, "10.0.0.1", &file, true);
     expect_ok(restored.await);
     node.post("", "sys/unseal", share).await;
-    refused(office.unwrap(&node, ANN, &asked).await, "not valid");
+    expect_text(office.unwrap(&node, ANN, &asked).await, "not valid");
     let login = node.post("", "auth/directory/login", json!({ "name": "ann" }));
     let token = login.await.auth.unwrap().client_token;
     let body = json!({ "token": asked.token });
-    refused(node.write(&token, "sys/wrapping/unwrap", body).await, "not valid");
+    expect_text(node.write(&token, "sys/wrapping/unwrap", body).await, "not valid");
 }
 
 #[tokio::test]
@@ -426,8 +417,8 @@ async fn waiting_requests_end_by_themselves() {
     let records = cluster.records();
     let asked = office.ask(ANN, Read, "kv/two", json!({})).await;
     cluster.set_time_ms(1_000_000 + 3_610_000).await;
-    refused(office.unwrap(&cluster.node, ANN, &asked).await, "not valid");
-    while cluster.node.0.leader_round().await.unwrap() {}
+    expect_text(office.unwrap(&cluster.node, ANN, &asked).await, "not valid");
+    cluster.node.lead().await;
     assert_eq!(cluster.records(), records);
 }
 
@@ -449,7 +440,7 @@ async fn head_cannot_ask() {
     let head = |incoming: &mut Incoming| incoming.client.is_head = true;
     let (node, token) = (&office.cluster.node, &office.tokens[ANN]);
     let answer = node.adjusted(token, Read, "kv/one", json!({}), head).await;
-    refused(answer.result, "use GET");
+    expect_text(answer.result, "use GET");
 }
 
 #[tokio::test]
@@ -461,7 +452,7 @@ async fn approvers_see_settings_that_decide_rights() {
     }"#;
     let (policy, config) = ("sys/policies/acl/new", "sys/config/control-group");
     let staff = format!("path \"{policy}\" {rule}\npath \"{config}\" {rule}");
-    office.cluster.policy(&office.cluster.node, "staff", &staff).await;
+    office.cluster.policy("staff", &staff).await;
     let text = "path \"kv/*\" { policy = \"read\" }";
     let url = "https://chat.example/canary";
     for (path, field, given, expected) in [
@@ -492,7 +483,7 @@ async fn revoked_requests_do_not_count_as_waiting() {
     }
     let token = &office.tokens[ANN];
     let more = node.read(token, "kv/one?number=50").await;
-    refused(more, "too many requests wait");
+    expect_text(more, "too many requests wait");
     let body = json!({ "token": first.token });
     node.post(&cluster.root, "auth/token/revoke", body).await;
     office.ask(ANN, Read, "kv/one", json!({})).await;
@@ -502,7 +493,7 @@ async fn revoked_requests_do_not_count_as_waiting() {
 async fn role_gives_more_rights_for_a_limited_time() {
     let office = Office::open().await;
     let (cluster, node) = (&office.cluster, &office.cluster.node);
-    cluster.policy(node, "prod", "path \"kv/prod\" { policy = \"write\" }").await;
+    cluster.policy_on(node, "prod", "path \"kv/prod\" { policy = \"write\" }").await;
     for role in ["prod", "break-glass"] {
         let body = json!({ "allowed_policies": "prod", "token_explicit_max_ttl": "1h", "renewable": false });
         node.post(&cluster.root, &format!("auth/token/roles/{role}"), body).await;
@@ -549,7 +540,7 @@ async fn webhook_learns_what_waits() {
         json!({ "webhook_url": format!("{}/canary", double.url), "webhook_ca": double.ca_pem });
     let path = "sys/config/control-group";
     let unsigned = cluster.write(path, settings.clone());
-    refused(unsigned.await, "\"webhook_key\"");
+    expect_text(unsigned.await, "\"webhook_key\"");
     settings["webhook_key"] = json!("canary-0123456789");
     cluster.post(path, settings).await;
     let shown = Json::from(cluster.other.data(&cluster.root, path).await);
@@ -561,7 +552,7 @@ async fn webhook_learns_what_waits() {
     let mut errors = Vec::new();
     for now_ms in [1_001_000, 1_040_000, 1_100_000] {
         cluster.set_time_ms(now_ms).await;
-        while cluster.node.0.leader_round().await.unwrap() {}
+        cluster.node.lead().await;
         let shown = cluster.other.data(&cluster.root, path).await;
         errors.push(shown["webhook_error"].to_string());
     }
@@ -602,7 +593,7 @@ async fn chat_that_refuses_unknown_members_gets_only_the_text() {
     cluster.set_time_ms(1_000_000).await;
     office.ask(ANN, Write, "kv/one", json!({ "a": 1 })).await;
     cluster.set_time_ms(1_001_000).await;
-    while cluster.node.0.leader_round().await.unwrap() {}
+    cluster.node.lead().await;
     let accepted = accepted.lock().unwrap();
     assert!(accepted.len() == 1 && accepted[0].contains("kv/one"), "{accepted:?}");
 }

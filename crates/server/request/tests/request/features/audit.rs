@@ -313,7 +313,7 @@ async fn withheld_response_revokes_its_token() {
     assert_eq!(audited.tokens().await, before + 1);
 
     // A token that the client had before stays valid.
-    let own = audited.cluster.token(node, json!({ "policies": ["default"] })).await;
+    let own = audited.cluster.token_on(node, json!({ "policies": ["default"] })).await;
     set(&audited.file, Some(Fault::FullAfterOne));
     expect_refusal(node.write(&own, "auth/token/renew-self", json!({})).await);
     set(&audited.file, None);
@@ -387,7 +387,7 @@ async fn search_by_time_survives_a_step_and_names_a_wrong_clock() {
     std::fs::write(dir.path().join("audit.log"), format!("{early}\n")).unwrap();
     let replica = cluster.replica.node(1);
     let node = Node::auditing(std::sync::Arc::clone(&replica) as _, Some(dir.path().to_owned()));
-    node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
+    node.unseal(&cluster.share).await;
     let body = json!({ "type": "file", "options": { "file_path": "audit.log" } });
     node.post(&cluster.root, "sys/audit/file", body).await;
     let search =
@@ -409,11 +409,11 @@ async fn search_needs_sudo_in_the_root_namespace() {
     let path = "sys/audit-search";
     let rule = |capabilities| format!("path \"{path}\" {{ capabilities = [{capabilities}] }}");
     let request = json!({ "policies": ["auditor"] });
-    let auditor = cluster.token(node, request.clone()).await;
-    cluster.policy(node, "auditor", &rule("\"read\"")).await;
+    let auditor = cluster.token_on(node, request.clone()).await;
+    cluster.policy_on(node, "auditor", &rule("\"read\"")).await;
     expect_denied(node.read(&auditor, path).await);
     let sudo = rule("\"read\", \"sudo\"");
-    cluster.policy(node, "auditor", &sudo).await;
+    cluster.policy_on(node, "auditor", &sudo).await;
     node.data(&auditor, path).await;
 
     node.post(root, "sys/namespaces/team", json!({})).await;
@@ -438,7 +438,7 @@ async fn approved_request_names_approvers_and_reason() {
         capabilities = ["update"]
         control_group = { factor "leads" { identity { group_names = ["leads"] approvals = 1 } } }
     }"#;
-    audited.cluster.policy(node, "default", text).await;
+    audited.cluster.policy_on(node, "default", text).await;
     let role = json!({ "allowed_policies": "prod" });
     node.post(root, "auth/token/roles/prod", role).await;
     let mut people = Vec::new();

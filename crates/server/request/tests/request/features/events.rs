@@ -228,7 +228,7 @@ async fn useless_subscriptions_are_refused() {
         assert!(text.contains(reason), "{text}");
     }
     let allowed: Json = json!({ "policies": ["default"] });
-    let other = cluster.token(node, allowed).await;
+    let other = cluster.token_on(node, allowed).await;
     let refused = try_subscribe(node, &other, "json=true").await.err();
     assert!(matches!(refused, Some(Refusal::Denied)));
 }

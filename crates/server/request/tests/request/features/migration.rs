@@ -1,8 +1,8 @@
 //! Tests of `sys/migration`: who may import, the ledger, and the work that waits until the end.
 
-use holdfast_contract::{Operation, Refusal, Reply};
+use holdfast_contract::Operation;
 use holdfast_fixture::{
-    MINUTE_MS, TestCluster, accounts, expect_denied, expect_not_found, expect_ok, expect_refusal,
+    MINUTE_MS, TestCluster, accounts, expect_denied, expect_not_found, expect_ok, expect_text,
     hours_pass, with_system,
 };
 use serde_json::{Value as Json, json};
@@ -61,12 +61,6 @@ async fn import(cluster: &TestCluster, items: &[Json], flag: &str) -> String {
     let data = cluster.post(IMPORT, body(items, flag)).await.data.unwrap();
     let verdicts = lines(&data["verdicts"]);
     verdicts.iter().map(|one| one["outcome"].as_str().unwrap()).collect::<Vec<_>>().join(" ")
-}
-
-#[track_caller]
-fn expect_text(result: Result<Reply, Refusal>, text: &str) {
-    let refusal = expect_refusal(result).to_string();
-    assert!(refusal.contains(text), "{refusal}");
 }
 
 #[tokio::test]
@@ -182,8 +176,7 @@ async fn ledger_has_pages_and_belongs_to_one_source_until_the_end() {
 #[tokio::test]
 async fn revocations_and_rotations_wait_until_the_end() {
     let system = "migrated";
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let mounts = [
         mount("db/", "accounts", &json!({ "system": system })),
         mount("transit/", "transit", &json!({})),
@@ -208,7 +201,7 @@ async fn revocations_and_rotations_wait_until_the_end() {
     assert_eq!(cluster.data("transit/keys/key").await["latest_version"], 1);
 
     cluster.post("sys/migration/finish", json!({})).await;
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
     assert_eq!(accounts(system), 0);
     assert_eq!(cluster.data("transit/keys/key").await["latest_version"], 2);
 }

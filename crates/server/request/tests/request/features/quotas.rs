@@ -80,8 +80,7 @@ async fn global_limit_never_affects_unseal_and_health() {
             "{path}"
         );
     }
-    let key = json!({ "key": cluster.share });
-    cluster.node.post("", "sys/unseal", key).await;
+    cluster.node.unseal(&cluster.share).await;
     let exempt = json!({ "rate_limit_exempt_paths": ["kv/a"] });
     cluster.post("sys/quotas/config", exempt).await;
     let listed = cluster.node.list(&cluster.root, "sys/quotas/rate-limit");

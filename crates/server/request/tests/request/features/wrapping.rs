@@ -43,7 +43,7 @@ async fn invalid_wrapping_tokens_all_give_the_same_error() {
     ];
     node.post(&used, path, json!({})).await;
     node.post(root, "auth/token/revoke", json!({ "token": revoked })).await;
-    let other = cluster.token(node, json!({ "policies": ["default"] })).await;
+    let other = cluster.token_on(node, json!({ "policies": ["default"] })).await;
     let texts = [used.as_str(), revoked.as_str(), other.as_str(), "x", ""];
     for invalid in texts {
         let body = json!({ "token": invalid });

@@ -20,8 +20,7 @@ struct Fixture {
 
 impl Fixture {
     async fn open() -> Self {
-        let cluster = TestCluster::open().await;
-        cluster.set_time_ms(START_MS).await;
+        let cluster = TestCluster::open_at(START_MS).await;
         let (node, root) = (&cluster.node, &cluster.root);
         for (path, kind) in [("sys/auth/userpass", "userpass"), ("sys/mounts/totp", "totp")] {
             node.post(root, path, json!({ "type": kind })).await;
@@ -31,7 +30,7 @@ impl Fixture {
         let text = "path \"identity/mfa/method/totp/generate\" { policy = \"write\" }
             path \"kv/open\" { policy = \"write\" }
             path \"kv/guarded\" { policy = \"write\" mfa_methods = [\"phone\"] }";
-        cluster.policy(node, "dev", text).await;
+        cluster.policy_on(node, "dev", text).await;
         let method = json!({ "issuer": "Acme", "method_name": "phone" });
         let made = node.post(root, "identity/mfa/method/totp", method).await;
         let method = made.data.unwrap()["method_id"].as_str().unwrap().to_owned();
@@ -201,7 +200,7 @@ async fn pending_login_ends_with_time_and_mount() {
     fixture.wait_until(11).await;
     let code = fixture.code().await;
     expect_wrong_code(fixture.validate(node, &id, &code).await);
-    while node.0.leader_round().await.unwrap() {}
+    node.lead().await;
     assert_eq!(fixture.cluster.records(), before);
 
     let id = fixture.pending(node).await;

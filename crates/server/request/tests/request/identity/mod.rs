@@ -5,8 +5,8 @@ mod oidc;
 mod vault_parity;
 
 use holdfast_contract::AuthReply;
-use holdfast_fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal};
-use serde_json::{Map, Value as Json, json};
+use holdfast_fixture::{Data, Node, TestCluster, expect_denied, expect_ok, expect_refusal};
+use serde_json::{Value as Json, json};
 
 async fn cluster() -> (TestCluster, String) {
     let cluster = TestCluster::open().await;
@@ -17,7 +17,7 @@ async fn cluster() -> (TestCluster, String) {
     let accessor = mounts["directory/"]["accessor"].as_str().unwrap().to_owned();
     for name in ["one", "two"] {
         let text = format!("path \"kv/{name}\" {{ capabilities = [\"create\", \"update\"] }}");
-        cluster.policy(&cluster.node, name, &text).await;
+        cluster.policy(name, &text).await;
     }
     (cluster, accessor)
 }
@@ -28,13 +28,13 @@ async fn log_in(node: &Node, name: &str, groups: &[&str]) -> AuthReply {
 }
 
 /// Writes below `identity/`.
-async fn write_identity(cluster: &TestCluster, path: &str, body: Json) -> Map<String, Json> {
+async fn write_identity(cluster: &TestCluster, path: &str, body: Json) -> Data {
     let path = format!("identity/{path}");
     let reply = cluster.node.post(&cluster.root, &path, body).await;
     reply.data.unwrap_or_default()
 }
 
-async fn read_identity(cluster: &TestCluster, path: &str) -> Map<String, Json> {
+async fn read_identity(cluster: &TestCluster, path: &str) -> Data {
     let path = format!("identity/{path}");
     cluster.other.data(&cluster.root, &path).await
 }
@@ -185,7 +185,7 @@ async fn alias_moves_and_ends_with_its_mount() {
 
     let path = "sys/auth/directory";
     expect_ok(cluster.delete(path).await);
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
     let entity = read_identity(&cluster, "entity/name/a").await;
     assert_eq!(entity["aliases"], json!([]));
     assert_eq!(refused(&cluster, "entity-alias", alias).await, "invalid mount accessor");

@@ -3,15 +3,15 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use holdfast_contract::{Incoming, Refusal};
-use holdfast_fixture::{Node, Read, TestCluster, Write, expect_ok, expect_refusal};
-use serde_json::{Map, Value as Json, json};
+use holdfast_fixture::{Data, Node, Read, TestCluster, Write, expect_ok, expect_refusal};
+use serde_json::{Value as Json, json};
 
 /// A cluster with a user, a client and a provider.
 struct Fixture {
     cluster: TestCluster,
     token: String,
     entity: String,
-    client: Map<String, Json>,
+    client: Data,
 }
 
 const PROVIDER: &str = "identity/oidc/provider/main";
@@ -25,7 +25,7 @@ async fn fixture() -> Fixture {
     let body = json!({ "type": "directory" });
     node.post(root, "sys/auth/directory", body).await;
     let policy = "path \"identity/oidc/*\" { capabilities = [\"read\", \"update\"] }";
-    cluster.policy(node, "default", policy).await;
+    cluster.policy_on(node, "default", policy).await;
     let body = json!({ "name": "ann" });
     let auth = node.post("", "auth/directory/login", body).await.auth.unwrap();
     let settings = [
@@ -51,7 +51,7 @@ async fn fixture() -> Fixture {
 }
 
 impl Fixture {
-    async fn authorize(&self, max_age: &str) -> Map<String, Json> {
+    async fn authorize(&self, max_age: &str) -> Data {
         let query = format!(
             "response_type=code&client_id={}&redirect_uri=https://app/back&scope=openid user&state=s&nonce=n\
              &code_challenge={CHALLENGE}&code_challenge_method=S256&max_age={max_age}",
@@ -69,7 +69,7 @@ impl Fixture {
     }
 
     /// The status and content of the response from the token endpoint.
-    async fn exchange(&self, node: &Node, code: &str, verifier: &str) -> (u16, Map<String, Json>) {
+    async fn exchange(&self, node: &Node, code: &str, verifier: &str) -> (u16, Data) {
         let text = |name: &str| self.client[name].as_str().unwrap();
         let pair = format!("{}:{}", text("client_id"), text("client_secret"));
         let path = format!("{PROVIDER}/token?:authorization=Basic {}", STANDARD.encode(pair));
@@ -81,7 +81,7 @@ impl Fixture {
         (reply.status.unwrap_or(200), reply.data.unwrap())
     }
 
-    async fn user_info(&self, token: &Json) -> (u16, Map<String, Json>) {
+    async fn user_info(&self, token: &Json) -> (u16, Data) {
         let token = token.as_str().unwrap();
         let path = format!("{PROVIDER}/userinfo");
         let reply =
@@ -188,7 +188,7 @@ async fn identity_token_verifies_until_its_key_is_retired() {
     let rotate = "identity/oidc/key/main/rotate";
     node.post(root, rotate, json!({ "verification_ttl": "1h" })).await;
     let keys = node.data("", "identity/oidc/.well-known/keys").await;
-    let ids = |keys: &Map<String, Json>| -> Vec<String> {
+    let ids = |keys: &Data| -> Vec<String> {
         keys["keys"].as_array().unwrap().iter().map(|key| key["kid"].to_string()).collect()
     };
     assert_eq!(ids(&keys)[0], ids(&published)[1], "the next key was published before");

@@ -3,11 +3,6 @@
 use holdfast_fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 
-async fn keys(cluster: &TestCluster, path: &str) -> Json {
-    let listed = cluster.node.list(&cluster.root, path).await;
-    expect_ok(listed).data.unwrap()["keys"].clone()
-}
-
 async fn create(cluster: &TestCluster, path: &str, body: Json) -> Json {
     let reply = cluster.post(&format!("identity/{path}"), body).await;
     reply.data.unwrap()["id"].clone()
@@ -28,9 +23,9 @@ async fn names_and_policies_are_read_back_as_written() {
         let found = cluster.data(&format!("identity/{}", path.to_lowercase())).await;
         assert_eq!(found["policies"], json!(["Admin", "b"]));
         let list = format!("identity/{kind}/name");
-        assert_eq!(keys(&cluster, &list).await, json!(["Acme/R&D: a@b", "Zoe"]));
+        assert_eq!(cluster.keys(&list).await, json!(["Acme/R&D: a@b", "Zoe"]));
         let rest = format!("{list}?after=B");
-        assert_eq!(keys(&cluster, &rest).await, json!(["Zoe"]));
+        assert_eq!(cluster.keys(&rest).await, json!(["Zoe"]));
     }
 }
 
@@ -68,7 +63,7 @@ async fn updates_have_the_responses_of_vault() {
     let taken = cluster.write("identity/group-alias", alias("old", &group)).await;
     assert!(expect_refusal(taken).to_string().contains("already in use"));
     let new = create(&cluster, "group-alias", alias("new", &group)).await;
-    assert_eq!(keys(&cluster, "identity/group-alias/id").await, json!([new]));
+    assert_eq!(cluster.keys("identity/group-alias/id").await, json!([new]));
 
     let path = "identity/group/name/staff";
     assert_eq!(cluster.data(path).await["policies"], Json::Null);
@@ -87,7 +82,7 @@ async fn group_takes_more_members_than_one_transaction() {
     let unknown = [&ids[..], &[json!("unknown")]].concat();
     expect_refusal(cluster.write("identity/group", json!({ "member_entity_ids": unknown })).await);
     let id = create(&cluster, "group", json!({ "member_entity_ids": ids })).await;
-    assert_eq!(keys(&cluster, "identity/group/id").await, json!([id]));
+    assert_eq!(cluster.keys("identity/group/id").await, json!([id]));
     let path = format!("identity/group/id/{}", id.as_str().unwrap());
     assert_eq!(cluster.data(&path).await["member_entity_ids"], json!(ids));
 
@@ -123,7 +118,7 @@ async fn built_in_oidc_objects_exist_in_every_namespace() {
             ("assignment", "allow_all", "entity_ids"),
         ] {
             let list = format!("{namespace}identity/oidc/{kind}");
-            assert_eq!(keys(&cluster, &list).await, json!([name]));
+            assert_eq!(cluster.keys(&list).await, json!([name]));
             let path = format!("{list}/{name}");
             assert_eq!(cluster.data(&path).await[field], json!(["*"]));
             let refusal = expect_refusal(cluster.delete(&path).await);

@@ -136,7 +136,7 @@ async fn only_open_routes_work_without_a_token() {
 #[tokio::test]
 async fn default_policy_grants_only_access_to_own_token() {
     let cluster = TestCluster::open().await;
-    let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
+    let token = cluster.token(json!({ "policies": ["default"] })).await;
     let own = cluster.node.data(&token, "auth/token/lookup-self").await;
     assert_eq!(own["policies"], json!(["default"]));
     expect_ok(cluster.node.write(&token, "cubbyhole/mine", json!({ "v": 1 })).await);
@@ -189,7 +189,7 @@ async fn each_operation_requires_its_capability() {
 async fn tokens_without_rights_cannot_detect_mounts() {
     let cluster = TestCluster::open().await;
     cluster.mount("versions", "2").await;
-    let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
+    let token = cluster.token(json!({ "policies": ["default"] })).await;
     let operations = [Read, List, Operation::Scan, Write, Patch, Delete];
     for mount in ["kv", "versions", "nothing"] {
         for tail in ["", "/a", "/data/a", "/config", "/no/such/route"] {
@@ -211,7 +211,7 @@ async fn tokens_without_rights_cannot_detect_mounts() {
 #[tokio::test]
 async fn invalid_input_is_reported_only_to_authorised_callers() {
     let cluster = TestCluster::open().await;
-    let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
+    let token = cluster.token(json!({ "policies": ["default"] })).await;
     let odd = json!({ "config": 7, "ttl": "canary", "policies": { "a": 1 } });
     expect_denied(cluster.node.write(&token, "sys/mounts/a", odd.clone()).await);
     expect_denied(cluster.node.write(&token, "auth/token/create", odd.clone()).await);
@@ -266,7 +266,7 @@ async fn tokens_see_only_mounts_with_rights() {
 #[tokio::test]
 async fn denied_policy_name_is_denied_in_any_case() {
     let cluster = TestCluster::open().await;
-    cluster.policy(&cluster.node, "admin", "path \"kv/*\" { capabilities = [\"read\"] }").await;
+    cluster.policy("admin", "path \"kv/*\" { capabilities = [\"read\"] }").await;
     let text = r#"path "sys/policies/acl/*" { capabilities = ["update"] }
         path "sys/policies/acl/admin" { capabilities = ["deny"] }
         path "sys/policy/*" { capabilities = ["update"] }
@@ -285,7 +285,7 @@ async fn denied_policy_name_is_denied_in_any_case() {
 #[tokio::test]
 async fn denied_parameters_are_denied_in_every_notation() {
     let cluster = TestCluster::open().await;
-    cluster.policy(&cluster.node, "admin", "path \"kv/*\" { capabilities = [\"read\"] }").await;
+    cluster.policy("admin", "path \"kv/*\" { capabilities = [\"read\"] }").await;
     let text = r#"path "auth/token/create" {
         capabilities = ["update", "sudo"]
         denied_parameters = { policies = ["admin"], no_parent = [true] }
@@ -365,7 +365,7 @@ async fn change_that_takes_its_authors_rights_is_refused_on_request() {
     const ADMIN: &str =
         r#"path "*" { capabilities = ["create", "read", "update", "delete", "sudo"] }"#;
     let cluster = TestCluster::open().await;
-    cluster.policy(&cluster.node, "admin", ADMIN).await;
+    cluster.policy("admin", ADMIN).await;
     cluster.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
     let user = json!({ "password": "p", "policies": "admin" });
     cluster.post("auth/userpass/users/u", user).await;

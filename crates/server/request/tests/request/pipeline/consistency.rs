@@ -4,7 +4,7 @@ use holdfast_barrier::{CommitError, Environment, Freshness, SystemEnvironment};
 use holdfast_contract::Refusal;
 use holdfast_fixture::{
     Delete, List, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok,
-    expect_refusal, metrics,
+    expect_refusal,
 };
 use holdfast_machine::testing::Step;
 use serde_json::json;
@@ -22,9 +22,9 @@ path "sys/key-status" { capabilities = ["read"] }"#;
 async fn lagging_node_accepts_newly_created_token() {
     let cluster = TestCluster::open().await;
     cluster.replica.set_lagging(true);
-    cluster.policy(&cluster.other, "kv", ALL_OF_KV).await;
+    cluster.policy_on(&cluster.other, "kv", ALL_OF_KV).await;
     let request = json!({ "policies": ["kv"] });
-    let token = cluster.token(&cluster.other, request).await;
+    let token = cluster.token_on(&cluster.other, request).await;
     expect_ok(cluster.node.write(&token, "kv/a", json!({ "v": 1 })).await);
     cluster.other.post(&cluster.root, "kv/b", json!({ "v": 2 })).await;
     assert_eq!(cluster.node.data(&token, "kv/b").await["v"], json!(2));
@@ -54,7 +54,7 @@ async fn lagging_node_applies_changed_policy_to_writes() {
     let token = cluster.token_with(ALL_OF_KV).await;
     cluster.replica.set_lagging(true);
     let nothing = r#"path "other/*" { capabilities = ["read"] }"#;
-    cluster.policy(&cluster.other, "only", nothing).await;
+    cluster.policy_on(&cluster.other, "only", nothing).await;
     expect_denied(cluster.node.write(&token, "kv/a", json!({ "v": 2 })).await);
 }
 
@@ -80,8 +80,7 @@ async fn lagging_node_rejects_revoked_token_for_node_actions() {
 
 #[tokio::test]
 async fn status_routes_work_without_a_leader() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(SystemEnvironment.wall_ms()).await;
+    let cluster = TestCluster::open_at(SystemEnvironment.wall_ms()).await;
     let token = cluster.token_with(ALL_OF_KV).await;
     cluster.replica.set_available(false);
     for path in ["sys/metrics", "sys/ha-status"] {
@@ -99,7 +98,7 @@ async fn status_routes_work_without_a_leader() {
 
     // The metrics count what failed before its mount was found.
     expect_refusal(cluster.node.read(&token, "kv/a").await);
-    let text = metrics(&cluster).await;
+    let text = cluster.node.metrics(&cluster.root).await;
     let failed = r#"class="unknown",mount_type="none",operation="read",outcome="unavailable""#;
     assert!(text.contains(failed), "{text}");
 }
@@ -108,15 +107,12 @@ async fn status_routes_work_without_a_leader() {
 async fn request_is_evaluated_again_after_a_conflict() {
     let cluster = TestCluster::open().await;
     cluster.mount("versions", "2").await;
-    let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-    cluster.replica.before_next_proposal(async move {
-        let body = json!({ "data": { "by": "other" } });
-        other.post(&root, "versions/data/a", body).await;
-    });
+    let body = json!({ "data": { "by": "other" } });
+    cluster.meanwhile("versions/data/a", body);
     let body = json!({ "data": { "by": "node" } });
     let reply = cluster.post("versions/data/a", body).await;
     assert_eq!(reply.data.unwrap()["version"], json!(2));
-    let text = metrics(&cluster).await;
+    let text = cluster.node.metrics(&cluster.root).await;
     assert!(text.contains("holdfast_conflicts_total 1"), "{text}");
 }
 
@@ -136,9 +132,9 @@ async fn token_revoked_before_commit_is_rejected() {
 #[tokio::test]
 async fn expired_token_cannot_write_on_a_lagging_node() {
     let cluster = TestCluster::open().await;
-    cluster.policy(&cluster.node, "kv", ALL_OF_KV).await;
+    cluster.policy("kv", ALL_OF_KV).await;
     let request = json!({ "policies": ["kv"], "ttl": "60s" });
-    let token = cluster.token(&cluster.node, request).await;
+    let token = cluster.token(request).await;
     cluster.replica.set_lagging(true);
     cluster.replica.set_age_ms(120_000);
     cluster.set_time_ms(120_000).await;
@@ -279,14 +275,14 @@ async fn sealed_nodes_reject_requests_until_unsealed() {
             assert!(matches!(refusal, Refusal::Sealed), "{refusal}");
         }
     }
-    cluster.node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
+    cluster.node.unseal(&cluster.share).await;
     expect_not_found(cluster.read("kv/a").await);
 }
 
 #[tokio::test]
 async fn failed_requests_consume_token_uses() {
     let cluster = TestCluster::open().await;
-    cluster.policy(&cluster.node, "kv", ALL_OF_KV).await;
+    cluster.policy("kv", ALL_OF_KV).await;
     for (operation, path) in [
         (Read, "kv/missing"),
         (Read, "elsewhere/denied"),
@@ -295,7 +291,7 @@ async fn failed_requests_consume_token_uses() {
         (List, "kv"),
     ] {
         let request = json!({ "policies": ["kv"], "num_uses": 2 });
-        let token = cluster.token(&cluster.node, request).await;
+        let token = cluster.token(request).await;
         for _ in 0..2 {
             let _answer = cluster.node.call(&token, operation, path, json!({})).await;
         }
@@ -313,13 +309,10 @@ async fn missing_token(cluster: &TestCluster, token: &str) {
 #[tokio::test]
 async fn conflict_consumes_only_one_token_use() {
     let cluster = TestCluster::open().await;
-    cluster.policy(&cluster.node, "kv", ALL_OF_KV).await;
+    cluster.policy("kv", ALL_OF_KV).await;
     let request = json!({ "policies": ["kv"], "num_uses": 2 });
-    let token = cluster.token(&cluster.node, request).await;
-    let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-    cluster.replica.before_next_proposal(async move {
-        other.post(&root, "kv/a", json!({ "by": "other" })).await;
-    });
+    let token = cluster.token(request).await;
+    cluster.meanwhile("kv/a", json!({ "by": "other" }));
     expect_ok(cluster.node.write(&token, "kv/a", json!({ "by": "node" })).await);
     assert_eq!(cluster.node.data(&token, "kv/a").await["by"], json!("node"));
     expect_denied(cluster.node.read(&token, "kv/a").await);

@@ -43,9 +43,8 @@ async fn writers_of_one_secret_take_turns_and_conflict_once_at_most() {
 #[tokio::test(start_paused = true)]
 async fn limited_token_writes_a_hot_secret_exactly_as_often_as_it_may() {
     let cluster = slow_cluster(WaitLimits::default()).await;
-    cluster.policy(&cluster.node, "writer", WRITER).await;
-    let token =
-        cluster.token(&cluster.node, json!({ "policies": ["writer"], "num_uses": 50 })).await;
+    cluster.policy("writer", WRITER).await;
+    let token = cluster.token(json!({ "policies": ["writer"], "num_uses": 50 })).await;
     let paths = ["kv/hot", "kv/other"].into_iter().cycle().take(60);
     let limited = join_all(paths.map(|path| cluster.node.write(&token, path, json!({ "v": 1 }))));
     let (limited, others) = tokio::join!(limited, write_hot(&cluster, 40));

@@ -17,7 +17,7 @@ async fn full_disks_stop_new_secrets_only() {
         let body = json!({ "data": small });
         node.post(root, "kv2/data/old", body).await;
     }
-    let user = cluster.token(node, json!({ "policies": ["default"] })).await;
+    let user = cluster.token_on(node, json!({ "policies": ["default"] })).await;
 
     cluster.replica.set_full_disk(true);
     for (path, body) in [

@@ -136,14 +136,14 @@ async fn abandoned_attempt_does_not_undo_a_later_write() {
 async fn refusal_of_a_repetition_is_final() {
     let cluster = TestCluster::open().await;
     let (node, key) = (&cluster.node, new_key(&cluster, "a"));
-    let token = cluster.token(node, json!({ "policies": ["w"] })).await;
+    let token = cluster.token_on(node, json!({ "policies": ["w"] })).await;
     let (first, repeated) = (format!("{key} first"), format!("{key} repeated"));
     let proposals = cluster.replica.proposals();
     expect_denied(send(node, &token, &first, policy(Write)).await);
     expect_text(send(node, "stranger", &repeated, policy(Write)).await, "cannot be repeated");
     assert_eq!(cluster.replica.proposals(), proposals);
     expect_denied(send(node, &token, &repeated, policy(Write)).await);
-    cluster.policy(node, "w", r#"path "sys/*" { capabilities = ["create", "update"] }"#).await;
+    cluster.policy_on(node, "w", r#"path "sys/*" { capabilities = ["create", "update"] }"#).await;
     expect_text(send(node, &token, &first, policy(Write)).await, "is used up");
 }
 

@@ -146,8 +146,7 @@ async fn all_audit_checkpoints_are_listed() {
 
 #[tokio::test]
 async fn all_rotations_and_their_consumers_are_listed() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     cluster.mount("app", "2").await;
     cluster.post("app/data/a", json!({ "data": { "password": "a" } })).await;
     let hook = https::serve(|_, _| (200, json!({}))).await;

@@ -1,18 +1,17 @@
 //! Reads under a lease: they are local unless a pending entry changes one of their inputs.
 
 use holdfast_contract::Operation;
-use holdfast_fixture::{List, Node, Read, TestCluster, expect_denied, expect_ok};
+use holdfast_fixture::{Data, List, MINUTE_MS, Node, Read, TestCluster, expect_denied, expect_ok};
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_machine::{
     AppliedLog, BoxFuture, Command, Outcome, ProposeError, ReadSet, Replica, ReplicaStatus,
     StorageFault, Unavailable, View,
 };
-use serde_json::{Map, Value as Json, json};
+use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-const MINUTE_MS: u64 = 60_000;
 const READ_ALL: &str = r#"path "*" { capabilities = ["read", "list"] }"#;
 
 /// A lease holder that applies entries only when it must. All others are pending.
@@ -100,22 +99,21 @@ struct Leased {
     now_ms: AtomicU64,
 }
 
-type Response = Result<Option<Map<String, Json>>, String>;
+type Response = Result<Option<Data>, String>;
 
 impl Leased {
     async fn open() -> Self {
         let cluster = TestCluster::open().await;
         cluster.mount("secret", "2").await;
-        cluster.policy(&cluster.node, "reader", READ_ALL).await;
+        cluster.policy("reader", READ_ALL).await;
         let settings = json!({ "policies": ["reader"], "ttl": "1h" });
-        let token = cluster.token(&cluster.node, settings).await;
+        let token = cluster.token(settings).await;
         let replica = cluster.replica.node(1);
         let holder = Node::over(Arc::new(Holder {
             own: Arc::clone(&replica),
             leader: Arc::clone(&cluster.replica),
         }));
-        let share = json!({ "key": cluster.share });
-        holder.post("", "sys/unseal", share).await;
+        holder.unseal(&cluster.share).await;
         let leased = Self { cluster, token, holder, replica, now_ms: AtomicU64::new(1) };
         leased.put("a", 1).await;
         leased
@@ -191,7 +189,7 @@ async fn local_read_sees_pending_changes_of_access() {
     let cluster = &leased.cluster;
     let other = r#"path "other" { capabilities = ["read"] }"#;
     for text in [other, READ_ALL] {
-        let change = cluster.policy(&cluster.node, "reader", text);
+        let change = cluster.policy("reader", text);
         leased.check(SECRET, change).await;
     }
     let body = json!({ "token": leased.token });
@@ -274,7 +272,7 @@ async fn request_with_more_than_a_response_uses_the_read_index() {
     let leased = Leased::open().await;
     let (cluster, holder) = (&leased.cluster, &leased.holder);
     let settings = json!({ "policies": ["reader"], "num_uses": 1 });
-    let once = cluster.token(&cluster.node, settings).await;
+    let once = cluster.token(settings).await;
     leased.catch_up();
     for (token, path) in [
         (&cluster.root, "sys/events/subscribe/kv*?json=true"),

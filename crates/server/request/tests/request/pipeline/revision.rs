@@ -33,11 +33,11 @@ async fn log_entry_is_small_with_any_number_of_policies() {
     cluster.mount("secret", "2").await;
     let names: Vec<String> = (0..20).map(|number| format!("p{number}")).collect();
     for name in &names {
-        cluster.policy(&cluster.node, name, GRANT).await;
+        cluster.policy(name, GRANT).await;
     }
     pass_entries(&cluster);
     for names in [&names[..1], &names] {
-        let token = cluster.token(&cluster.node, json!({ "policies": names })).await;
+        let token = cluster.token(json!({ "policies": names })).await;
         for _ in 0..11 {
             let body = json!({ "data": { "v": "x".repeat(256) } });
             cluster.node.post(&token, "secret/data/app/one", body).await;
@@ -55,16 +55,16 @@ async fn every_change_of_a_policy_reaches_a_caller_whose_policies_are_cached() {
     let cluster = TestCluster::open().await;
     cluster.post("kv/a", json!({ "v": 1 })).await;
     let request = json!({ "policies": ["first", "second"] });
-    let token = cluster.token(&cluster.node, request).await;
+    let token = cluster.token(request).await;
     let read = || cluster.node.read(&token, "kv/a");
     expect_denied(read().await);
-    cluster.policy(&cluster.other, "first", GRANT).await;
+    cluster.policy_on(&cluster.other, "first", GRANT).await;
     expect_ok(read().await);
-    cluster.policy(&cluster.other, "second", DENY).await;
+    cluster.policy_on(&cluster.other, "second", DENY).await;
     expect_denied(read().await);
     expect_ok(cluster.delete("sys/policies/acl/second").await);
     expect_ok(read().await);
-    cluster.policy(&cluster.other, "first", DENY).await;
+    cluster.policy_on(&cluster.other, "first", DENY).await;
     expect_denied(read().await);
 }
 
@@ -80,7 +80,7 @@ async fn node_that_is_behind_does_not_write_with_cached_policies() {
         cluster.node.post(&token, "kv/a", json!({ "v": 1 })).await;
         assert_eq!(asserts_revision(&last_transaction(&cluster)), is_quiet);
         cluster.replica.set_lagging(true);
-        cluster.policy(&cluster.other, "only", DENY).await;
+        cluster.policy_on(&cluster.other, "only", DENY).await;
         expect_denied(cluster.node.write(&token, "kv/a", json!({ "v": 2 })).await);
         assert_eq!(cluster.data("kv/a").await["v"], 1);
     }

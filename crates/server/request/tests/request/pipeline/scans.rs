@@ -20,10 +20,6 @@ const SOON: Duration = Duration::from_secs(5);
 const USER: &str = r#"path "db/creds/*" { capabilities = ["read"] }
 path "auth/token/create" { capabilities = ["update"] }"#;
 
-async fn finish_due_work(cluster: &TestCluster) {
-    while cluster.other.0.leader_round().await.unwrap() {}
-}
-
 async fn child_of(cluster: &TestCluster, token: &str) -> String {
     let reply = cluster.other.post(token, "auth/token/create", json!({})).await;
     reply.auth.unwrap().client_token.to_string()
@@ -55,7 +51,7 @@ async fn everyday_writes_need_no_read_index() {
         cluster.post("two/data/a", json!({ "data": { "v": 1 } })).await;
         cluster.node.post("", "auth/approle/login", login.clone()).await;
         expect_ok(cluster.delete("two/data/a").await);
-        let token = cluster.token(&cluster.node, json!({})).await;
+        let token = cluster.token(json!({})).await;
         cluster.post("auth/token/revoke", json!({ "token": token })).await;
     }
     assert_eq!(cluster.replica.read_rounds(), before);
@@ -76,7 +72,7 @@ async fn revocation_ends_what_a_token_got_just_before_its_commit() {
             assert_eq!(accounts(route), 2);
         });
         cluster.post(&format!("auth/token/{route}"), json!({ "token": token })).await;
-        finish_due_work(&cluster).await;
+        cluster.other.lead().await;
         assert_eq!(accounts(route), usize::from(route == "revoke-orphan"));
     }
 }
@@ -92,14 +88,14 @@ async fn leader_finishes_a_revocation_whose_node_crashed_after_the_mark() {
         reached = crashed => reached.unwrap(),
     }
     expect_denied(cluster.other.read(&token, "db/creds/dev").await);
-    finish_due_work(&cluster).await;
+    cluster.other.lead().await;
     assert_eq!(accounts("marked"), 0);
 }
 
 #[tokio::test]
 async fn expiry_ends_a_lease_that_was_evaluated_before_it() {
     let cluster = cluster_with_accounts("late").await;
-    let token = cluster.token(&cluster.node, json!({ "ttl": "10s" })).await;
+    let token = cluster.token(json!({ "ttl": "10s" })).await;
     let mut late = cluster.other.0.barrier().begin_local().unwrap();
     let key = tokens::key(&late, &token);
     assert!(tokens::is_valid(&mut late, &key).unwrap());
@@ -143,7 +139,7 @@ async fn leader_sweeps_only_the_leases_of_deleted_tokens() {
     }
     barrier.commit(txn, SOON).await.unwrap();
     lead_until(&cluster, || accounts("stranded") <= 1).await;
-    finish_due_work(&cluster).await;
+    cluster.other.lead().await;
     assert_eq!(accounts("stranded"), 1);
     for owner in without_token {
         assert_eq!(state_of(&cluster, owner), Some(LeaseState::Active));
@@ -154,10 +150,7 @@ async fn leader_sweeps_only_the_leases_of_deleted_tokens() {
 async fn namespace_is_not_deleted_above_a_concurrent_child() {
     let cluster = TestCluster::open().await;
     cluster.post("sys/namespaces/a", json!({})).await;
-    let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-    cluster.replica.before_next_proposal(async move {
-        expect_ok(other.call(&root, Write, "a/sys/namespaces/b", json!({})).await);
-    });
+    cluster.meanwhile("a/sys/namespaces/b", json!({}));
     let refusal = expect_refusal(cluster.delete("sys/namespaces/a").await);
     assert!(refusal.to_string().contains("contains other namespaces"));
 }

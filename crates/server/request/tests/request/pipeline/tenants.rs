@@ -213,7 +213,7 @@ async fn locked_namespace_only_revokes_leases_until_it_is_unlocked() {
     let lead = async |minutes: std::ops::Range<u64>| {
         for minute in minutes {
             tenant.cluster.set_time_ms(minute * MINUTE_MS).await;
-            while tenant.cluster.node.0.leader_round().await.unwrap() {}
+            tenant.cluster.node.lead().await;
         }
     };
     lead(180..185).await;
@@ -254,7 +254,7 @@ async fn sudo_lifts_no_lock_from_above() {
 async fn chosen_token_id_is_refused_whether_or_not_it_is_in_use() {
     let tenant = Tenant::usual().await;
     let cluster = &tenant.cluster;
-    cluster.token(&cluster.node, json!({ "id": "used" })).await;
+    cluster.token(json!({ "id": "used" })).await;
     let used = tenant.error("auth/token/create", json!({ "id": "used" })).await;
     let free = tenant.error("auth/token/create", json!({ "id": "free" })).await;
     assert_eq!(used, free);

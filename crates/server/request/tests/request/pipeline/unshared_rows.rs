@@ -4,24 +4,18 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::{CommitError, Txn};
 use holdfast_contract::{Refusal, mounts};
-use holdfast_fixture::{TestCluster, expect_denied, expect_ok, expect_refusal, set_format};
+use holdfast_fixture::{
+    TestCluster, alias_of, expect_denied, expect_ok, expect_refusal, set_format,
+};
 use holdfast_lease::jobs;
 use holdfast_lease::limits::{self, Counted, Scope};
 use holdfast_types::NamespaceId;
 use serde_json::{Value as Json, json};
-use std::sync::Arc;
 use std::time::Duration;
 
 const ROOT: NamespaceId = NamespaceId::ROOT;
 const LOGIN: &str = "auth/approle/login";
 const LEASE: Counted<'_> = Counted::Lease(mounts::SYSTEM, "a");
-
-/// Lets the other node process a request between the next evaluation and its commit.
-fn meanwhile(cluster: &TestCluster, path: &str, body: Json) {
-    let (other, root, path) = (Arc::clone(&cluster.other), cluster.root.clone(), path.to_owned());
-    let request = async move { drop(other.post(&root, &path, body).await) };
-    cluster.replica.before_next_proposal(request);
-}
 
 async fn proposals(cluster: &TestCluster, token: &str, path: &str, body: Json) -> u64 {
     let before = cluster.replica.proposals();
@@ -56,16 +50,12 @@ async fn with_logins() -> (TestCluster, impl Fn(usize) -> Json) {
     (cluster, login)
 }
 
-async fn alias_of(cluster: &TestCluster, entity: &str) -> Json {
-    cluster.data(&format!("identity/entity/id/{entity}")).await["aliases"][0].clone()
-}
-
 #[tokio::test]
 async fn login_metadata_conflicts_only_with_templates_that_read_it() {
     let (cluster, login) = with_logins().await;
     let auth = cluster.post(LOGIN, login(0)).await.auth.unwrap();
     let (token, body) = (&auth.client_token, json!({ "v": 1 }));
-    meanwhile(&cluster, LOGIN, login(1));
+    cluster.meanwhile(LOGIN, login(1));
     assert_eq!(proposals(&cluster, "", LOGIN, login(2)).await, 1);
     let alias = alias_of(&cluster, &auth.entity_id).await;
     assert_eq!(alias["metadata"]["job"], "2");
@@ -76,12 +66,12 @@ async fn login_metadata_conflicts_only_with_templates_that_read_it() {
             r#"path "kv/{{{{identity.entity.aliases.{accessor}.{part}}}}}" {{ policy = "write" }}"#
         )
     };
-    cluster.policy(&cluster.node, "ci", &policy("name")).await;
-    meanwhile(&cluster, LOGIN, login(1));
+    cluster.policy("ci", &policy("name")).await;
+    cluster.meanwhile(LOGIN, login(1));
     assert_eq!(proposals(&cluster, token, "kv/a", body.clone()).await, 1);
-    cluster.policy(&cluster.node, "ci", &policy("metadata.job")).await;
+    cluster.policy("ci", &policy("metadata.job")).await;
     cluster.node.post(token, "kv/1", body.clone()).await;
-    meanwhile(&cluster, LOGIN, login(0));
+    cluster.meanwhile(LOGIN, login(0));
     expect_denied(cluster.node.write(token, "kv/1", body.clone()).await);
 
     // The last login wins, also if it changes nothing in its node's stale state.
@@ -109,7 +99,7 @@ async fn login_metadata_follows_its_alias_until_it_is_renamed() {
         assert_eq!(alias["metadata"]["job"], job.to_string());
         owner = new;
     }
-    meanwhile(&cluster, LOGIN, login(0));
+    cluster.meanwhile(LOGIN, login(0));
     let renamed = json!({ "id": id, "name": "b" });
     cluster.post("identity/entity-alias", renamed).await;
     assert!(alias_of(&cluster, &owner).await["metadata"].is_null());
@@ -180,9 +170,9 @@ async fn logins_below_a_quota_and_unrelated_mounts_rarely_conflict() {
     cluster.post(LOGIN, login(0)).await;
     let (mut conflicts, kv) = (0, json!({ "type": "kv" }));
     for round in 0..6 {
-        meanwhile(&cluster, LOGIN, login(0));
+        cluster.meanwhile(LOGIN, login(0));
         conflicts += proposals(&cluster, "", LOGIN, login(0)).await - 1;
-        meanwhile(&cluster, &format!("sys/mounts/team/a{round}"), kv.clone());
+        cluster.meanwhile(&format!("sys/mounts/team/a{round}"), kv.clone());
         let path = format!("sys/mounts/team/b{round}");
         conflicts += proposals(&cluster, &cluster.root, &path, kv.clone()).await - 1;
     }
@@ -202,7 +192,7 @@ async fn overlapping_mounts_and_namespaces_exclude_each_other() {
         for pair in 0..15 {
             let path = |at: usize| format!("sys/{}", paths[at]).replace('#', &format!("p{pair}"));
             let (first, second) = (path(pair / 4), path(pair % 4));
-            meanwhile(&cluster, &first, body(&first));
+            cluster.meanwhile(&first, body(&first));
             let refusal = expect_refusal(cluster.write(&second, body(&second)).await);
             assert!(matches!(refusal, Refusal::Invalid(_)), "{first} {second}");
         }
@@ -264,7 +254,7 @@ async fn revocations_share_a_crl_that_has_them_also_after_a_crash() {
     let issued = cluster.post("pki/issue/b", json!({ "common_name": "a" })).await;
     let lease = json!({ "lease_id": issued.lease.unwrap().lease_id });
     cluster.replica.before_next_proposal(async {});
-    meanwhile(&cluster, "pki/crl/rotate", json!({}));
+    cluster.meanwhile("pki/crl/rotate", json!({}));
     let count = proposals(&cluster, &cluster.root, "sys/leases/revoke", lease.clone());
     assert_eq!(count.await, 2 + 3);
     assert!(is_listed(&issued.data.unwrap().into()).await);
@@ -282,7 +272,7 @@ async fn revocations_share_a_crl_that_has_them_also_after_a_crash() {
             cluster.other.post(&cluster.root, path, body.clone()).await;
         } else {
             cluster.set_time_ms(begin(&cluster).now_ms() + 601_000).await;
-            while cluster.other.0.leader_round().await.unwrap() {}
+            cluster.other.lead().await;
         }
         assert!(is_listed(&body).await);
     }

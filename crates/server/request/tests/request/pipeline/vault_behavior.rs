@@ -13,9 +13,9 @@ async fn only_invalid_tokens_are_called_invalid() {
     let cluster = TestCluster::open().await;
     let node = &cluster.node;
     cluster.post("sys/namespaces/team", json!({})).await;
-    let valid = cluster.token(node, json!({ "policies": ["default"] })).await;
-    let once = cluster.token(node, json!({ "policies": ["default"], "num_uses": 1 })).await;
-    let revoked = cluster.token(node, json!({})).await;
+    let valid = cluster.token_on(node, json!({ "policies": ["default"] })).await;
+    let once = cluster.token_on(node, json!({ "policies": ["default"], "num_uses": 1 })).await;
+    let revoked = cluster.token_on(node, json!({})).await;
     cluster.post("auth/token/revoke", json!({ "token": format!("{revoked}\n") })).await;
     let last_use = expect_refusal(node.read(&once, "kv/a").await);
     assert!(matches!(last_use, Refusal::Denied), "{last_use}");
@@ -63,7 +63,7 @@ async fn unusual_names_are_distinct_and_authorized_as_they_are_stored() {
         assert!(written.warnings.last().unwrap().starts_with("line 2: \"*\" is a wildcard only"));
         assert_eq!(cluster.data(&path).await["name"], name.to_lowercase());
     }
-    let token = cluster.token(node, json!({ "policies": ["team/WEB", ""] })).await;
+    let token = cluster.token_on(node, json!({ "policies": ["team/WEB", ""] })).await;
     expect_ok(node.read(&token, "sys/policies/acl/TEAM/web").await);
     expect_denied(node.read(&token, "sys/policies/acl/team/SECRET ").await);
     for (name, is_allowed) in

@@ -9,8 +9,7 @@ const DESTINATION: &str = "sys/sync/destinations/gcp-sm/prod";
 /// A cluster with the secret `secret/db`, and a destination in which its copy is called `db`.
 async fn open() -> (TestCluster, Shared) {
     let (stores, double) = secret_stores::start().await;
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(60_000).await;
+    let cluster = TestCluster::open_at(60_000).await;
     cluster.mount("secret", "2").await;
     put(&cluster, "first").await;
     let credentials = secret_stores::google_key_file(&double);

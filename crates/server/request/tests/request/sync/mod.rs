@@ -6,7 +6,7 @@ use holdfast_contract::Reply;
 use holdfast_doubles::secret_stores::{self, Shared};
 use holdfast_fixture::{
     Delete, List, MINUTE_MS, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok,
-    expect_refusal, failures, growing,
+    expect_refusal, failures, growing, merged,
 };
 use serde_json::{Value as Json, json};
 
@@ -35,8 +35,7 @@ impl Copies {
     /// A cluster with a secret, and destinations with the name `prod`.
     async fn open() -> Self {
         let (stores, double) = secret_stores::start().await;
-        let cluster = TestCluster::open().await;
-        cluster.set_time_ms(MINUTE_MS).await;
+        let cluster = TestCluster::open_at(MINUTE_MS).await;
         cluster.mount("secret", "2").await;
         let credentials = secret_stores::google_key_file(&double);
         let (url, token) = (&double.url, "canary-token");
@@ -58,32 +57,26 @@ impl Copies {
             let key = if is_by_key { "_{{ .SecretKey }}" } else { "" };
             settings["secret_name_template"] = json!(format!("{{{{ .SecretPath }}}}{key}"));
             let path = format!("sys/sync/destinations/{kind}/prod");
-            copies.post(&path, settings).await;
+            copies.cluster.post(&path, settings).await;
         }
         copies
     }
 
-    async fn post(&self, path: &str, body: Json) -> Reply {
-        self.cluster.node.post(&self.cluster.root, path, body).await
-    }
-
     async fn put(&self, password: &str) {
         let secret = json!({ "data": { "password": password } });
-        self.post("secret/data/app/db", secret).await;
+        self.cluster.post("secret/data/app/db", secret).await;
     }
 
     /// Associates the secret, or another command. Returns the status.
     async fn set(&self, kind: &str, force: bool) -> String {
         let path = format!("sys/sync/destinations/{kind}/prod/associations/set");
         let body = json!({ "mount": "secret", "secret_name": "app/db", "force": force });
-        status(&self.post(&path, body).await.data.unwrap().into())
+        status(&self.cluster.post(&path, body).await.data.unwrap().into())
     }
 
     async fn remove(&self, kind: &str, flags: Json) -> Result<Reply, holdfast_contract::Refusal> {
         let path = format!("sys/sync/destinations/{kind}/prod/associations/remove");
-        let mut body = json!({ "mount": "secret", "secret_name": "app/db" });
-        let flags = flags.as_object().unwrap().clone();
-        body.as_object_mut().unwrap().extend(flags);
+        let body = merged(json!({ "mount": "secret", "secret_name": "app/db" }), &flags);
         self.cluster.node.call(&self.cluster.root, Write, &path, body).await
     }
 
@@ -150,17 +143,17 @@ async fn changed_secrets_are_copied() {
 async fn template_that_grows_for_one_secret_parks_only_that_one() {
     let copies = Copies::open().await;
     let secret = json!({ "data": { "password": "canary-1" } });
-    copies.post("secret/data/a@b", secret).await;
+    copies.cluster.post("secret/data/a@b", secret).await;
     let path = "sys/sync/destinations/gcp-sm/prod";
     let template = growing(".SecretPath", "@");
     let body =
         json!({ "secret_name_template": template, "secrets": ["secret/a@b", "secret/app/db"] });
-    copies.post(path, body).await;
+    copies.cluster.post(path, body).await;
     copies.leader().await;
     assert_eq!(copies.status("gcp-sm").await, "CLIENT_SIDE_ERROR,SYNCED");
     assert_eq!(failures(&copies.cluster, "sync").await, 1);
     let body = json!({ "secret_name_template": "{{ .SecretPath }}" });
-    copies.post(path, body).await;
+    copies.cluster.post(path, body).await;
     copies.leader().await;
     assert_eq!(copies.status("gcp-sm").await, "SYNCED,SYNCED");
 }
@@ -174,7 +167,7 @@ async fn gitlab_gets_unmasked_and_file_variables_only_with_the_settings() {
     let refusal = expect_refusal(copies.cluster.write(path, wrong).await);
     assert!(refusal.to_string().contains("variable_type"), "{refusal}");
     let file = json!({ "variable_type": "file", "access_token": "canary-token" });
-    copies.post(path, file).await;
+    copies.cluster.post(path, file).await;
     assert_eq!(copies.set("gitlab", false).await, "SYNCED");
     // Eight bytes, but four characters.
     copies.put("äöüß").await;
@@ -182,7 +175,7 @@ async fn gitlab_gets_unmasked_and_file_variables_only_with_the_settings() {
     assert_eq!(copies.stored(NAME).as_deref(), Some("canary-1"));
     let shown = copies.cluster.data(&format!("{path}/associations")).await;
     assert!(Json::from(shown).to_string().contains("allow_unmasked"));
-    copies.post(path, json!({ "allow_unmasked": true })).await;
+    copies.cluster.post(path, json!({ "allow_unmasked": true })).await;
     for (value, is_masked) in [("app", false), ("a key\nin lines\n", false), ("canary-2", true)] {
         copies.put(value).await;
         assert_eq!(copies.set("gitlab", false).await, "SYNCED", "{value}");
@@ -199,13 +192,13 @@ async fn association_that_outgrows_its_record_is_parked() {
     let put = async |letter: &str| {
         let keys = (0..4).map(|at| (format!("{at}{}", letter.repeat(150_000)), json!("canary-1")));
         let data: serde_json::Map<_, _> = keys.collect();
-        copies.post("secret/data/a", json!({ "data": data })).await;
+        copies.cluster.post("secret/data/a", json!({ "data": data })).await;
     };
     put("a").await;
     let body = json!({
         "secret_name_template": "K{{ .SecretKey | sha256 }}", "secrets": ["secret/a", "secret/app/db"],
     });
-    copies.post("sys/sync/destinations/gitlab/prod", body).await;
+    copies.cluster.post("sys/sync/destinations/gitlab/prod", body).await;
     copies.leader().await;
     // The copies of former keys stay in the record.
     put("b").await;
@@ -324,7 +317,7 @@ async fn copies_of_deleted_secrets_stay() {
     assert_eq!(copies.status("gcp-sm").await, "ORPHANED");
     assert!(copies.stored("app-db").is_some());
     let versions = json!({ "versions": [1] });
-    copies.post("secret/undelete/app/db", versions).await;
+    copies.cluster.post("secret/undelete/app/db", versions).await;
     copies.leader().await;
     assert_eq!(copies.status("gcp-sm").await, "SYNCED");
 
@@ -377,11 +370,11 @@ async fn copy_of_another_secret_is_never_replaced() {
     for (kind, name, value) in KINDS {
         let copies = Copies::open().await;
         let body = json!({ "data": { "password": "other" } });
-        copies.post("secret/data/app-db", body).await;
+        copies.cluster.post("secret/data/app-db", body).await;
         assert_eq!(copies.set(kind, false).await, "SYNCED", "{kind}");
         let path = format!("sys/sync/destinations/{kind}/prod/associations/set");
         let body = json!({ "mount": "secret", "secret_name": "app-db", "force": true });
-        let answer = copies.post(&path, body).await.data.unwrap();
+        let answer = copies.cluster.post(&path, body).await.data.unwrap();
         assert_eq!(status(&answer.into()), "CONFLICT", "{kind}");
         copies.leader().await;
         assert_eq!(copies.stored(name), Some(value("canary-1")), "{kind}");
@@ -446,13 +439,13 @@ async fn destination_can_declare_its_secrets() {
     let (node, root) = (&copies.cluster.node, &copies.cluster.root);
     let path = "sys/sync/destinations/azure-kv/prod";
     let list = json!({ "secrets": ["secret/app/db"] });
-    copies.post(path, list.clone()).await;
+    copies.cluster.post(path, list.clone()).await;
     copies.leader().await;
     assert!(copies.stored("app-db").is_some());
     // The secret keeps its copies when its engine moves.
-    copies.post("sys/remount", json!({ "from": "secret", "to": "moved" })).await;
+    copies.cluster.post("sys/remount", json!({ "from": "secret", "to": "moved" })).await;
     let secret = json!({ "data": { "password": "canary-2" } });
-    copies.post("moved/data/app/db", secret).await;
+    copies.cluster.post("moved/data/app/db", secret).await;
     copies.leader().await;
     assert_eq!(copies.stored("app-db"), Some(in_object("canary-2")));
     assert_eq!(node.data(root, path).await["secrets"], json!(["moved/app/db"]));
@@ -463,7 +456,7 @@ async fn destination_can_declare_its_secrets() {
     assert_eq!(found["associated_destinations"]["azure-kv/prod"]["sync_status"], "SYNCED");
 
     expect_refusal(node.call(root, Delete, path, json!({})).await);
-    let emptied = copies.post(path, json!({ "secrets": [] })).await;
+    let emptied = copies.cluster.post(path, json!({ "secrets": [] })).await;
     assert!(emptied.warnings[0].contains("app-db"), "{:?}", emptied.warnings);
     copies.set_moved().await;
     expect_ok(node.call(root, Delete, &format!("{path}?purge=true"), json!({})).await);
@@ -476,7 +469,7 @@ impl Copies {
     async fn set_moved(&self) {
         let path = "sys/sync/destinations/azure-kv/prod/associations/set";
         let body = json!({ "mount": "moved", "secret_name": "app/db", "force": true });
-        self.post(path, body).await;
+        self.cluster.post(path, body).await;
     }
 }
 
@@ -488,7 +481,7 @@ async fn synced_secret_is_not_moved() {
     let refusal = expect_refusal(copies.cluster.write("sys/kv/move", paths()).await);
     assert!(refusal.to_string().contains("synced"), "{refusal}");
     expect_ok(copies.remove("gcp-sm", json!({})).await);
-    copies.post("sys/kv/move", paths()).await;
+    copies.cluster.post("sys/kv/move", paths()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -30,8 +30,7 @@ async fn parked(cluster: &TestCluster) -> Vec<Json> {
 
 #[tokio::test]
 async fn failing_jobs_are_parked_until_they_recover() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     for fault in ["panic", "lookup", "size", "none"] {
         mount(&cluster, fault).await;
     }
@@ -47,7 +46,7 @@ async fn failing_jobs_are_parked_until_they_recover() {
         }
         assert_eq!(failures(&cluster, "job").await, 3 * attempt);
     }
-    let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
+    let token = cluster.token(json!({ "policies": ["default"] })).await;
     expect_denied(cluster.node.read(&token, "sys/jobs").await);
     work_at(&cluster, REPAIRED_MS).await;
     assert!(parked(&cluster).await.is_empty());

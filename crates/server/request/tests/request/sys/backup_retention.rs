@@ -20,8 +20,7 @@ struct Leader<'a> {
 }
 
 async fn with_leader(test: impl AsyncFnOnce(&Leader<'_>)) {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let saved = Saved::of(&cluster).await;
     let leader = Leader { cluster: &cluster, saved: &saved, token: cluster.root.clone().into() };
     tokio::select! {
@@ -48,8 +47,7 @@ impl Leader<'_> {
     }
 
     async fn metrics(&self) -> String {
-        let data = self.saved.node.data(&self.token(), "sys/metrics").await;
-        data["text"].as_str().unwrap().to_owned()
+        self.saved.node.metrics(&self.token()).await
     }
 
     async fn until(&self, what: &str, is_done: impl Fn(&Json) -> bool) {

@@ -13,8 +13,7 @@ const DAY_MS: i64 = 86_400_000;
 const START_MS: u64 = 4_000_000_000_000;
 
 async fn cluster() -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(START_MS).await;
+    let cluster = TestCluster::open_at(START_MS).await;
     cluster.mount("v2", "2").await;
     for (path, body) in [
         ("sys/namespaces/t", json!({})),
@@ -38,11 +37,6 @@ async fn issue(cluster: &TestCluster) -> Json {
     cluster.post("t/pki/issue/r", json!({ "common_name": "a" })).await.data.unwrap().into()
 }
 
-async fn run_jobs(cluster: &TestCluster) {
-    cluster.node.0.run_jobs_after_restore().await.unwrap();
-    while cluster.node.0.leader_round().await.unwrap() {}
-}
-
 async fn crl(cluster: &TestCluster) -> Vec<u8> {
     let pem = cluster.data("t/pki/cert/crl").await;
     let lines = pem["certificate"].as_str().unwrap().lines();
@@ -54,7 +48,7 @@ async fn crl(cluster: &TestCluster) -> Vec<u8> {
 async fn no_date_is_issued_until_dates_follow_the_clocks() {
     for (days, day) in [(-30, "2096-09-02"), (30, "2096-11-01")] {
         let cluster = cluster().await;
-        let token = cluster.token(&cluster.node, json!({ "ttl": "1h" })).await;
+        let token = cluster.token(json!({ "ttl": "1h" })).await;
         let serial = json!({ "serial_number": issue(&cluster).await["serial_number"] });
         cluster.replica.step_clocks(days * DAY_MS);
         for refused in [
@@ -68,7 +62,7 @@ async fn no_date_is_issued_until_dates_follow_the_clocks() {
         }
         assert!(cluster.post("t/pki/revoke", serial).await.warnings[0].contains("not updated"));
         cluster.replica.correct_offset();
-        run_jobs(&cluster).await;
+        cluster.node.lead_after_restore().await;
 
         let end_ms = (START_MS + 3_601_000).saturating_add_signed(days * DAY_MS);
         assert_eq!(issue(&cluster).await["expiration"], end_ms / 1000);
@@ -112,7 +106,7 @@ async fn nothing_is_dropped_for_its_age_until_a_jump_is_confirmed() {
     for is_kept in [true, false] {
         let tidy = cluster.post("t/pki/tidy", json!({ "tidy_cert_store": true })).await;
         assert_eq!(tidy.warnings[0].contains("sys/clock/confirm"), is_kept);
-        run_jobs(&cluster).await;
+        cluster.node.lead_after_restore().await;
         cluster.post("t/pki/crl/rotate", json!({})).await;
         for serial in serials.iter().map(|serial| serial.as_str().unwrap()) {
             assert_eq!(
@@ -136,7 +130,7 @@ async fn restore_into_a_new_cluster_keeps_the_dates_of_its_records() {
     let new = Node::auditing(replica, Some(dir.path().to_owned()));
     let restored = expect_ok(restore(&new, "", "10.0.0.1", &save(&cluster.node), true).await);
     assert_eq!(restored.data.unwrap()["time"], "2096-09-02T07:06:41Z");
-    new.post("", "sys/unseal", json!({ "key": cluster.share })).await;
+    new.unseal(&cluster.share).await;
     let txn = new.0.barrier().begin_local().unwrap();
     assert_eq!([START_MS, txn.now_ms()].map(|ms| txn.date(ms).unix_ms()), [START_MS, today_ms]);
     assert!(txn.was_restored_since(START_MS + 1000) && txn.unconfirmed_jump().is_some());

@@ -1,9 +1,8 @@
 //! Tests of the metrics about old and unused secrets.
 
-use holdfast_fixture::{TestCluster, expect_ok};
+use holdfast_fixture::{DAY_MS, TestCluster, expect_ok};
 use serde_json::json;
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 const START_MS: u64 = 2_000_000_000_000;
 
 #[tokio::test]

@@ -83,7 +83,7 @@ async fn restore_during_reencryption_loses_no_record() {
         paused.await.unwrap();
         restore_and_unseal(&cluster, &restorer, snapshot).await;
         assert!(barrier.begin_local().is_err());
-        leader.post("", "sys/unseal", json!({ "key": cluster.share })).await;
+        leader.unseal(&cluster.share).await;
         rotate().await;
         resume.send(()).unwrap();
     };

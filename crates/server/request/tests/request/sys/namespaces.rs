@@ -34,7 +34,7 @@ async fn delete(cluster: &TestCluster, name: &str) {
     let path = format!("sys/namespaces/{name}");
     let deleted = cluster.delete(&path);
     expect_ok(deleted.await);
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
 }
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn deleting_a_namespace_revokes_tokens_and_erases_data() {
     expect_ok(node.call_in("team", &token, Read, "auth/token/lookup-self", json!({})).await);
     expect_ok(node.delete(root, "sys/namespaces/team").await);
     expect_denied(node.call_in("team", &token, Read, "auth/token/lookup-self", json!({})).await);
-    while node.0.leader_round().await.unwrap() {}
+    node.lead().await;
     assert_eq!(cluster.records(), before);
     // A new namespace at the same path is empty.
     create(&cluster, "", "team").await;
@@ -118,8 +118,7 @@ async fn deleting_a_namespace_revokes_tokens_and_erases_data() {
 
 #[tokio::test]
 async fn stuck_leases_delay_no_deletion_of_other_namespaces() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let stuck = ["a", "b", "c", "d", "e", "f"];
     for name in stuck {
         create_with_account(&cluster, name, "stuck namespaces").await;
@@ -140,8 +139,7 @@ async fn stuck_leases_delay_no_deletion_of_other_namespaces() {
 
 #[tokio::test]
 async fn deleted_namespace_never_gives_up_its_leases() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let before = cluster.records();
     create_with_account(&cluster, "team", "returns late").await;
     with_system("returns late", |system| system.down = true);
@@ -216,7 +214,7 @@ async fn callers_learn_only_names_of_permitted_namespaces() {
     let node = &cluster.node;
     let names =
         |token: String| async move { node.list(&token, "sys/internal/ui/namespaces").await };
-    let weak = cluster.token(node, json!({ "policies": ["default"] })).await;
+    let weak = cluster.token_on(node, json!({ "policies": ["default"] })).await;
     expect_not_found(names(weak).await);
     let policy = "path \"team/kv/*\" { capabilities = [\"read\"] }";
     let one = names(cluster.token_with(policy).await).await;
@@ -293,7 +291,7 @@ async fn strangers_cannot_detect_namespaces() {
     let made = node.call_in("other", root, Write, "auth/token/create", request);
     let tokens = [
         String::new(),
-        cluster.token(node, json!({ "policies": ["default"] })).await,
+        cluster.token_on(node, json!({ "policies": ["default"] })).await,
         node.wrapped(root, Read, "sys/mounts", json!({})).await,
         expect_ok(made.await).auth.unwrap().client_token,
     ];
@@ -342,7 +340,7 @@ async fn strangers_cannot_detect_namespaces() {
 async fn parent_token(cluster: &TestCluster) -> String {
     create(cluster, "", "team").await;
     mount_kv(cluster, "team").await;
-    cluster.policy(&cluster.node, "p", r#"path "team/kv/*" { capabilities = ["read"] }"#).await;
+    cluster.policy("p", r#"path "team/kv/*" { capabilities = ["read"] }"#).await;
     cluster.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
     cluster.post("auth/userpass/users/ann", json!({ "password": "p", "policies": "p" })).await;
     let login = cluster.node.post("", "auth/userpass/login/ann", json!({ "password": "p" }));
@@ -372,8 +370,9 @@ async fn parents_token_manages_itself_in_a_child_namespace() {
     expect_denied(in_team(Write, "auth/token/create", json!({})).await);
     expect_denied(in_team(Write, "sys/tools/random", json!({})).await);
 
-    let twice = cluster.token(node, json!({ "policies": ["p"], "num_uses": 2 })).await;
-    let bare = cluster.token(node, json!({ "policies": ["p"], "no_default_policy": true })).await;
+    let twice = cluster.token_on(node, json!({ "policies": ["p"], "num_uses": 2 })).await;
+    let bare =
+        cluster.token_on(node, json!({ "policies": ["p"], "no_default_policy": true })).await;
     for (token, is_allowed) in [(&twice, true), (&twice, true), (&twice, false), (&bare, false)] {
         let found = node.call_in("team", token, Read, "auth/token/lookup-self", json!({}));
         assert_eq!(found.await.is_ok(), is_allowed);

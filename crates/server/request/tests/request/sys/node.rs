@@ -1,7 +1,7 @@
 //! Tests of node actions: initialisation, unsealing, health, metrics and the OpenAPI document.
 
 use holdfast_contract::Refusal;
-use holdfast_fixture::{Node, TestCluster, expect_ok, expect_refusal, metrics};
+use holdfast_fixture::{Node, TestCluster, expect_ok, expect_refusal};
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
 use holdfast_types::NodeId;
@@ -117,7 +117,7 @@ async fn wrong_share_is_rejected_without_echoing_it() {
         assert!(key.is_empty() || !text.contains(key), "{text}");
     }
     assert_eq!(cluster.node.data("", "sys/seal-status").await["progress"], json!(0));
-    let opened = cluster.node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
+    let opened = cluster.node.unseal(&cluster.share).await;
     assert_eq!(opened.data.unwrap()["sealed"], json!(false));
 }
 
@@ -127,7 +127,7 @@ async fn metrics_contain_no_request_data() {
     cluster.post("kv/canary-path", json!({ "canary-key": "canary-value" })).await;
     let _denied = cluster.node.read("hfs.canary-token", "canary-mount/a").await;
     let _refused = cluster.write("sys/mounts/a", json!({ "type": "canary" })).await;
-    let text = metrics(&cluster).await;
+    let text = cluster.node.metrics(&cluster.root).await;
     assert!(text.contains("holdfast_requests_total{"), "{text}");
     assert!(text.contains("outcome=\"denied\""), "{text}");
     for secret in ["canary", &cluster.root, &cluster.share] {

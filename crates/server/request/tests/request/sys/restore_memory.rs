@@ -14,7 +14,7 @@ async fn restore_elsewhere(cluster: &TestCluster, node: &Node, snapshot: Vec<u8>
     let dir = tempfile::tempdir().unwrap();
     restore_and_unseal(cluster, &cluster.node_in(&dir).await, snapshot).await;
     assert!(node.0.barrier().begin_local().is_err());
-    node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
+    node.unseal(&cluster.share).await;
 }
 
 #[tokio::test]

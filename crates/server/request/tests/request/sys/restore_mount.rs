@@ -37,8 +37,7 @@ pub(super) async fn restore_mount(
 
 #[tokio::test]
 async fn interrupted_copy_is_invisible_and_purged() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     for number in 0..6 {
         cluster.post(&format!("kv/{number}"), json!({ "v": "a".repeat(300_000) })).await;
     }

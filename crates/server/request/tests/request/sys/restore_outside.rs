@@ -11,8 +11,7 @@ use serde_json::{Value as Json, json};
 async fn lead_at(cluster: &TestCluster, saved: &Saved, token: &str, minute: u64) {
     cluster.replica.set_time_ms(minute * MINUTE_MS);
     saved.node.post(token, "kv/clock", json!({ "minute": minute })).await;
-    saved.node.0.run_jobs_after_restore().await.unwrap();
-    while saved.node.0.leader_round().await.unwrap() {}
+    saved.node.lead_after_restore().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -22,8 +21,8 @@ async fn renewals_of_a_lease_and_of_its_token_outlive_a_restore() {
     let mount = json!({ "type": "accounts", "options": { "system": "renewed" } });
     cluster.post("t/sys/mounts/db", mount).await;
     mount_accounts(&cluster, "other", "not renewed").await;
-    cluster.policy(&cluster.node, "all", r#"path "*" { policy = "write" }"#).await;
-    let short = cluster.token(&cluster.node, json!({ "policies": ["all"], "ttl": "5m" })).await;
+    cluster.policy("all", r#"path "*" { policy = "write" }"#).await;
+    let short = cluster.token(json!({ "policies": ["all"], "ttl": "5m" })).await;
     let renew = async |namespace: &str, id: &str, increment: &str| {
         let body = json!({ "lease_id": id, "increment": increment });
         cluster.post(&format!("{namespace}sys/leases/renew"), body).await;

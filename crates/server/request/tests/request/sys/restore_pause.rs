@@ -36,8 +36,7 @@ impl Target {
         let is_paused = reply.data.unwrap()["outbound_paused"] == true;
         self.node = node(&self.replica, &self.dir);
         assert_eq!(self.is_paused().await, is_paused);
-        let key = json!({ "key": origin.share });
-        self.node.post("", "sys/unseal", key).await;
+        self.node.unseal(&origin.share).await;
         self.node.0.restore_members("").await.unwrap();
         let body = json!({ "password": "a long password" });
         let login = self.node.post("", "auth/userpass/login/op", body).await;
@@ -60,8 +59,7 @@ impl Target {
         self.replica.set_time_ms(hour * 60 * MINUTE_MS);
         let tick = json!({ "hour": hour });
         self.node.post(&self.token, "kv/clock", tick).await;
-        self.node.0.run_jobs_after_restore().await.unwrap();
-        while self.node.0.leader_round().await.unwrap() {}
+        self.node.lead_after_restore().await;
     }
 }
 

@@ -100,7 +100,7 @@ async fn cluster_with_one_login() -> TestCluster {
     let cluster = cluster_with_accounts("swept").await;
     cluster.post("sys/auth/a", json!({ "type": "approle" })).await;
     cluster.post("sys/quotas/lease-count/q", json!({ "path": "auth/a", "max_leases": 1 })).await;
-    cluster.policy(&cluster.node, "all", r#"path "*" { policy = "write" }"#).await;
+    cluster.policy("all", r#"path "*" { policy = "write" }"#).await;
     cluster.post("auth/a/role/app", json!({ "role_id": "app", "token_policies": "all", "secret_id_num_uses": 9, "token_ttl": "30m" })).await;
     cluster
 }
@@ -149,6 +149,6 @@ async fn accounts_end_as_before(disables: bool) {
         cluster.replica.set_time_ms(32 * MINUTE_MS);
     }
     node.post(token, "kv/clock", json!({ "a": 1 })).await;
-    while node.0.leader_round().await.unwrap() {}
+    node.lead().await;
     assert_eq!(accounts("swept"), 0);
 }

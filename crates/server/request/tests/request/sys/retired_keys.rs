@@ -6,12 +6,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::snapshot::OpenSnapshot;
 use holdfast_barrier::testing::opens_newer_snapshot;
 use holdfast_fixture::snapshots::save;
-use holdfast_fixture::{Delete, expect_denied, expect_ok, expect_text};
+use holdfast_fixture::{DAY_MS, Delete, expect_denied, expect_ok, expect_text};
 use holdfast_machine::Command;
 use serde_json::json;
 use std::io::{Seek as _, Write as _};
 
-const DAY_MS: u64 = 86_400_000;
 const LOOKUP: &str = "auth/token/lookup-self";
 
 /// Replaces the shares, and verifies the new ones.

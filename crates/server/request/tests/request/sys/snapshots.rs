@@ -126,7 +126,7 @@ async fn restored_authority_cross_signs_unless_an_operator_discards_or_replaces_
         assert_eq!(paused[0]["name"], "snapshot_schedules");
         assert_eq!(paused[1]["resume_command"], "holdfast operator resume");
         assert_eq!(restored.warnings.len(), 2);
-        new.post("", "sys/unseal", json!({ "key": lost.share })).await;
+        new.unseal(&lost.share).await;
         // New nodes never get a certificate from the lost cluster's CA.
         let now = new.data("", "sys/cluster/authority").await;
         assert_eq!(now["certificate"], own.cert_pem.as_str());

@@ -4,14 +4,12 @@ use holdfast_contract::Incoming;
 use holdfast_doubles::https;
 use holdfast_doubles::prometheus::{PROMTOOL, assert_fires};
 use holdfast_fixture::{
-    MINUTE_MS, Read, TestCluster, cluster_with_accounts, expect_denied, expect_refusal, hours_pass,
-    with_system,
+    HOUR_MS, MINUTE_MS, Read, TestCluster, cluster_with_accounts, expect_denied, expect_refusal,
+    hours_pass, with_system,
 };
 use holdfast_readiness::{FactSource, Facts, Report, Weight};
 use holdfast_skip::are_installed;
 use serde_json::{Value as Json, json};
-
-const HOUR_MS: u64 = 60 * MINUTE_MS;
 
 /// The API, with a field of all responses left out.
 struct ApiWithout<'a>(&'a TestCluster, &'a str);
@@ -48,8 +46,7 @@ async fn assert_rule_fails(rule: &str, weight: Weight, text: &str, cluster: &Tes
 /// The metrics of the node that does the leader's work.
 async fn scrape(cluster: &TestCluster) -> String {
     cluster.other.0.count_secrets().await.unwrap();
-    let data = cluster.other.data(&cluster.root, "sys/metrics").await;
-    data["text"].as_str().unwrap().to_owned()
+    cluster.other.metrics(&cluster.root).await
 }
 
 /// Lets the revocation of a new lease of the mount fail.
@@ -157,8 +154,8 @@ async fn alerts_fire_for_neglected_secrets() {
     }
     let before = scrape(&cluster).await;
     for name in ["usual", "new"] {
-        cluster.policy(&cluster.node, name, r#"path "secret/*" { capabilities = ["read"] }"#).await;
-        let token = cluster.token(&cluster.node, json!({ "policies": [name] })).await;
+        cluster.policy(name, r#"path "secret/*" { capabilities = ["read"] }"#).await;
+        let token = cluster.token(json!({ "policies": [name] })).await;
         cluster.other.data(&token, "secret/data/a").await;
         cluster.other.0.compare_accesses().await.unwrap();
     }
@@ -191,8 +188,7 @@ async fn rules_that_vaults_capabilities_would_widen_are_listed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failing_rotation_in_a_child_namespace_is_found() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     // A child namespace may not connect to loopback addresses.
     let rule =
         json!({ "webhook_url": "https://127.0.0.1:1/apply", "rotation_schedule": "0 0/6 * * *" });

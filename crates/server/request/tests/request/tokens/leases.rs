@@ -28,7 +28,7 @@ async fn login(cluster: &TestCluster, mount: &str) -> String {
 async fn tokens_are_listed_and_revoked_by_the_path_that_issued_them() {
     let cluster = TestCluster::open().await;
     let creates = r#"path "auth/token/create" { capabilities = ["update"] }"#;
-    cluster.policy(&cluster.node, "only", creates).await;
+    cluster.policy("only", creates).await;
     let (first, second) = (login(&cluster, "old").await, login(&cluster, "ci-2").await);
     let child = cluster.node.post(&first, "auth/token/create", json!({})).await;
     let child = child.auth.unwrap().client_token;
@@ -58,10 +58,10 @@ async fn tokens_are_listed_and_revoked_by_the_path_that_issued_them() {
 #[tokio::test]
 async fn revocation_of_many_tokens_ends_with_the_caller() {
     let cluster = TestCluster::open().await;
-    let caller = cluster.token(&cluster.node, json!({ "ttl": "1h" })).await;
+    let caller = cluster.token(json!({ "ttl": "1h" })).await;
     let count = 3 * PAGE + 10;
     for _ in 0..count {
-        cluster.token(&cluster.node, json!({ "ttl": "1h" })).await;
+        cluster.token(json!({ "ttl": "1h" })).await;
     }
     let (path, body) = ("sys/revoke-prefix/auth", json!({ "count": true }));
     let revoked = cluster.other.post(&caller, path, body).await;

@@ -10,7 +10,7 @@ use serde_json::json;
 #[tokio::test]
 async fn batch_tokens_end_with_their_parent() {
     let cluster = TestCluster::open().await;
-    let parent = cluster.token(&cluster.node, json!({ "policies": ["root"], "ttl": "2h" })).await;
+    let parent = cluster.token(json!({ "policies": ["root"], "ttl": "2h" })).await;
     let before = cluster.records();
     let request = json!({ "type": "batch", "policies": ["default"], "ttl": "1h" });
     let made = cluster.node.post(&parent, "auth/token/create", request).await.auth.unwrap();
@@ -38,14 +38,14 @@ async fn token_role_limits_policies_and_lifetime() {
     let cluster = TestCluster::open().await;
     let (node, root) = (&cluster.node, &cluster.root);
     cluster
-        .policy(node, "maker", "path \"auth/token/create/ci\" { capabilities = [\"update\"] }")
+        .policy_on(node, "maker", "path \"auth/token/create/ci\" { capabilities = [\"update\"] }")
         .await;
     let role = json!({
         "allowed_policies_glob": ["ci-*"], "disallowed_policies": ["ci-admin"], "orphan": true,
         "token_period": "10m", "token_num_uses": 3,
     });
     node.post(root, "auth/token/roles/ci", role).await;
-    let maker = cluster.token(node, json!({ "policies": ["maker"] })).await;
+    let maker = cluster.token_on(node, json!({ "policies": ["maker"] })).await;
     let create = |policy: &str| {
         let body = json!({ "policies": [policy], "ttl": "100h" });
         cluster.other.write(&maker, "auth/token/create/CI", body)
@@ -66,7 +66,7 @@ async fn role_creates_tokens_for_allowed_entities() {
     let cluster = TestCluster::open().await;
     let (node, root) = (&cluster.node, &cluster.root);
     cluster
-        .policy(node, "build", "path \"kv/build\" { capabilities = [\"create\", \"update\"] }")
+        .policy_on(node, "build", "path \"kv/build\" { capabilities = [\"create\", \"update\"] }")
         .await;
     let role =
         json!({ "allowed_policies": ["default"], "allowed_entity_aliases": ["Build-*", "deploy"] });
@@ -93,7 +93,7 @@ async fn role_creates_tokens_for_allowed_entities() {
 async fn refusals_that_vault_lacks_name_their_remedy() {
     let cluster = TestCluster::open().await;
     cluster.post("auth/token/roles/nomad", json!({ "disallowed_policies": "server" })).await;
-    let nothing = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
+    let nothing = cluster.token(json!({ "policies": ["default"] })).await;
     let token =
         cluster.token_with(r#"path "*" { capabilities = ["create", "read", "update"] }"#).await;
     let task =
@@ -141,7 +141,7 @@ async fn denial_names_an_unusable_template_value_or_a_parameter_constraint() {
             capabilities = ["create", "update"]
             allowed_parameters = { "k" = ["dev"] }
         }"#;
-    cluster.policy(&cluster.node, "p", rules).await;
+    cluster.policy("p", rules).await;
     cluster.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
     let user = json!({ "password": "p", "policies": "p" });
     cluster.post("auth/userpass/users/ann", user.clone()).await;

@@ -4,10 +4,12 @@ mod theft;
 
 use holdfast_databases::DatabaseServer;
 use holdfast_fixture::database::{open_postgres, static_account};
-use holdfast_fixture::{Delete, List, Patch, Read, TestCluster, Write, expect_denied, expect_ok};
-use serde_json::{Map, Value as Json, json};
+use holdfast_fixture::{
+    Data, Delete, List, Patch, Read, TestCluster, Write, expect_denied, expect_ok,
+};
+use serde_json::{Value as Json, json};
 
-async fn ask(cluster: &TestCluster, route: &str, body: Json) -> Map<String, Json> {
+async fn ask(cluster: &TestCluster, route: &str, body: Json) -> Data {
     let path = format!("sys/incident/{route}");
     let reply = cluster.other.post(&cluster.root, &path, body).await;
     reply.data.unwrap()
@@ -44,7 +46,7 @@ async fn reach_follows_the_policies_of_the_credential() {
     let of_child = tokens.iter().find(|one| one["accessor"] == child);
     assert!(tokens.len() == 2 && of_child.unwrap()["child"] == json!(true));
 
-    let paths = |page: &Map<String, Json>| {
+    let paths = |page: &Data| {
         let secrets = page["secrets"].as_array().unwrap().iter();
         let paths: Vec<_> = secrets.map(|one| one["path"].clone()).collect();
         (Json::from(paths), page["unread"].clone())
@@ -118,7 +120,7 @@ async fn password_in_grace_period_counts_as_unchanged() {
     let cluster = open_postgres(&server).await;
     let (node, root) = (&cluster.node, &cluster.root);
     let second = "CREATE ROLE second LOGIN";
-    server.sql("admin", "canary-admin", second).unwrap();
+    server.admin_sql(second).unwrap();
     let role = json!({
         "db_name": "main", "username": "app", "alternate_username": "second",
         "rotation_period": "10h", "grace_period": "1h",
@@ -193,7 +195,7 @@ async fn only_new_values_count_as_the_rotation_of_a_leaked_secret() {
 async fn entity_without_stored_tokens_has_the_rights_of_its_login() {
     let cluster = TestCluster::open().await;
     cluster.post("kv/app", json!({ "k": 1 })).await;
-    cluster.policy(&cluster.node, "app", "path \"kv/app\" { policy = \"read\" }").await;
+    cluster.policy("app", "path \"kv/app\" { policy = \"read\" }").await;
     let mut body = json!({
         "password": "a", "role_id": "r", "bind_secret_id": false,
         "token_policies": "App", "token_type": "batch",
@@ -219,8 +221,7 @@ async fn entity_without_stored_tokens_has_the_rights_of_its_login() {
 
 #[tokio::test]
 async fn second_plan_adds_to_the_first() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(60_000).await;
+    let cluster = TestCluster::open_at(60_000).await;
     let open = "sys/incident/open/x";
     cluster.post(open, json!({ "by_hand": ["kv/a", "kv/b"], "complete": false })).await;
     cluster.post(open, json!({ "contained": true })).await;

@@ -6,7 +6,7 @@ mod revocation_targets;
 use holdfast_contract::{Incoming, Refusal, Reply};
 use holdfast_fixture::{
     MINUTE_MS, Read, TestCluster, accounts, cluster_with_accounts, expect_denied, expect_ok,
-    expect_refusal, hours_pass, lead_until, metrics, mount_accounts, with_system,
+    expect_refusal, hours_pass, lead_until, mount_accounts, with_system,
 };
 use serde_json::json;
 use std::sync::{Arc, Weak};
@@ -68,7 +68,7 @@ async fn leases_are_revoked_with_token_mount_or_on_expiry() {
     let token = cluster.token_with("path \"db/*\" { capabilities = [\"read\"] }").await;
     expect_ok(credentials(&cluster, &token).await);
     cluster.post("auth/token/revoke", json!({ "token": token })).await;
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
     assert_eq!(accounts("ends"), 0);
 
     expect_ok(credentials(&cluster, &cluster.root).await);
@@ -110,9 +110,9 @@ async fn valid_token_may_retry_if_its_pending_lease_is_revoked() {
         let system = &format!("{route}-{kind}");
         let cluster = cluster_with_accounts(system).await;
         let rights = "path \"db/*\" { capabilities = [\"read\"] }";
-        cluster.policy(&cluster.node, "db", rights).await;
+        cluster.policy("db", rights).await;
         let wanted = json!({ "policies": ["db"], "type": kind, "no_parent": true });
-        let token = cluster.token(&cluster.node, wanted).await;
+        let token = cluster.token(wanted).await;
         let replica = Arc::clone(&cluster.replica);
         let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
         cluster.replica.before_next_proposal(async move {
@@ -137,16 +137,16 @@ async fn client_that_has_left_gets_no_lease() {
     let request = node.adjusted(root, Read, "db/creds/dev", json!({}), leave);
     let refusal = expect_refusal(request.await.result);
     assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
     assert_eq!(accounts("left"), 0);
 }
 
 #[tokio::test]
 async fn token_on_last_use_cannot_get_a_lease() {
     let cluster = cluster_with_accounts("last").await;
-    cluster.policy(&cluster.node, "db", "path \"db/*\" { capabilities = [\"read\"] }").await;
+    cluster.policy("db", "path \"db/*\" { capabilities = [\"read\"] }").await;
     let request = json!({ "policies": ["db"], "num_uses": 1 });
-    let token = cluster.token(&cluster.node, request).await;
+    let token = cluster.token(request).await;
     assert!(matches!(expect_refusal(credentials(&cluster, &token).await), Refusal::Invalid(_)));
     assert_eq!(accounts("last"), 0);
     expect_denied(credentials(&cluster, &token).await);
@@ -165,7 +165,7 @@ async fn failed_revocation_is_reported_and_retried() {
     let refusal = expect_refusal(cluster.write("sys/leases/revoke", id).await);
     assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
     assert_eq!(accounts("down"), 1);
-    let text = metrics(&cluster).await;
+    let text = cluster.node.metrics(&cluster.root).await;
     let failed = "holdfast_lease_revocations_total{outcome=\"failed\"} 1";
     assert!(text.contains(failed), "{text}");
     with_system("down", |system| system.down = false);
@@ -242,8 +242,7 @@ async fn remove_with_lost_system(cluster: &TestCluster, system: &str) {
 
 #[tokio::test]
 async fn leases_of_removed_mounts_are_counted() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
     let path = "sys/leases/count";
     remove_with_lost_system(&cluster, "counted").await;
@@ -326,7 +325,7 @@ async fn forced_revocation_completes_removal_of_mounts() {
     remove_with_lost_system(&cluster, "lost").await;
     let force = "sys/leases/revoke-force/db/creds";
     cluster.post(force, json!({})).await;
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
     assert_eq!(cluster.records(), before);
 }
 
@@ -346,7 +345,7 @@ async fn forced_revocation_can_spare_the_new_mount() {
     assert_eq!(count["counts"], json!({ "db/": 1 }));
 
     expect_ok(node.delete(root, "sys/mounts/db").await);
-    while cluster.other.0.leader_round().await.unwrap() {}
+    cluster.other.lead().await;
     assert_eq!(accounts("replacement"), 0);
     assert_eq!(cluster.records(), before);
 }
@@ -358,11 +357,7 @@ async fn crash_at_any_commit_leaves_no_account() {
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, false), (0, true), (1, false), (1, true)] {
         let created = with_system("crash", |system| system.created.len());
-        let mut reached = cluster.replica.crash_at(proposal, committed);
-        tokio::select! {
-            _ = credentials(&cluster, &cluster.root) => panic!("the node did not crash"),
-            crashed = &mut reached => crashed.unwrap(),
-        }
+        cluster.crash_during(proposal, committed, credentials(&cluster, &cluster.root)).await;
         hours_pass(&cluster, from_ms).await;
         from_ms += 2000 * 60 * MINUTE_MS;
         hours_pass(&cluster, from_ms).await;

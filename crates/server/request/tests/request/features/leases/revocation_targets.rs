@@ -222,8 +222,8 @@ async fn parents_token_looks_up_only_its_own_leases_in_a_child() {
             rule => format!(r#"path "team/sys/leases/lookup" {{ capabilities = {rule} }}"#),
         };
         let name = format!("p{number}");
-        cluster.policy(&cluster.node, &name, &format!("{reads}\n{more}")).await;
-        tokens.push(cluster.token(&cluster.node, json!({ "policies": [name] })).await);
+        cluster.policy(&name, &format!("{reads}\n{more}")).await;
+        tokens.push(cluster.token(json!({ "policies": [name] })).await);
     }
     let issue = async |token: &str| {
         let issued = expect_ok(cluster.node.read(token, "team/db/creds/dev").await);

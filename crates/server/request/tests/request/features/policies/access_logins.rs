@@ -1,27 +1,18 @@
 //! Tests of the users and roles in `sys/access`, which need no live token.
 
-use holdfast_fixture::TestCluster;
-use serde_json::{Map, Value as Json, json};
+use holdfast_fixture::{Data, TestCluster};
+use serde_json::{Value as Json, json};
 
 const ACCESS: &str = "sys/access/kv/db";
 
 /// A cluster with every auth method at the path of its type, and a policy `app` for `kv/`.
 async fn with_methods() -> TestCluster {
-    let cluster = TestCluster::open().await;
-    let text = r#"path "kv/*" { policy = "read" }"#;
-    cluster.policy(&cluster.node, "app", text).await;
-    for kind in holdfast_auth::KINDS {
-        let path = format!("sys/auth/{}", kind.name);
-        post(&cluster, &path, json!({ "type": kind.name })).await;
-    }
+    let cluster = TestCluster::with_all_methods().await;
+    cluster.policy("app", r#"path "kv/*" { policy = "read" }"#).await;
     cluster
 }
 
-async fn post(cluster: &TestCluster, path: &str, body: Json) {
-    cluster.post(path, body).await;
-}
-
-fn paths(data: &Map<String, Json>) -> Vec<&str> {
+fn paths(data: &Data) -> Vec<&str> {
     data["logins"].as_array().unwrap().iter().map(|login| login["path"].as_str().unwrap()).collect()
 }
 
@@ -44,7 +35,7 @@ async fn users_and_roles_of_all_methods_are_listed() {
         ("userpass/users/carol", json!({ "password": "long enough" })),
     ] {
         body["token_policies"] = json!(["app"]);
-        post(&cluster, &format!("auth/{path}"), body).await;
+        cluster.post(&format!("auth/{path}"), body).await;
     }
     for (path, body) in [
         ("approle/role/other", json!({ "token_policies": "other" })),
@@ -54,7 +45,7 @@ async fn users_and_roles_of_all_methods_are_listed() {
         ("token/roles/glob", json!({ "allowed_policies_glob": "a*" })),
         ("token/roles/not", json!({ "allowed_policies_glob": "*", "disallowed_policies": "app" })),
     ] {
-        post(&cluster, &format!("auth/{path}"), body).await;
+        cluster.post(&format!("auth/{path}"), body).await;
     }
     let data = cluster.other.data(&cluster.root, ACCESS).await;
     assert_eq!(
@@ -83,7 +74,7 @@ async fn roles_that_the_caller_cannot_read_are_a_gap() {
     let cluster = with_methods().await;
     for name in ["open", "hidden"] {
         let path = format!("auth/approle/role/{name}");
-        post(&cluster, &path, json!({ "token_policies": "app" })).await;
+        cluster.post(&path, json!({ "token_policies": "app" })).await;
     }
     let text = r#"
         path "sys/access/*" { policy = "sudo" }
@@ -101,7 +92,7 @@ async fn more_roles_than_the_read_set_holds_are_a_gap() {
     let cluster = with_methods().await;
     for number in 0..holdfast_types::limits::TXN_ASSERTS_MAX {
         let path = format!("auth/ldap/groups/g{number}");
-        post(&cluster, &path, json!({ "policies": "app" })).await;
+        cluster.post(&path, json!({ "policies": "app" })).await;
     }
     let data = cluster.data(ACCESS).await;
     assert!(paths(&data).len() > 1_000);

@@ -5,11 +5,12 @@ mod preview;
 
 use holdfast_contract::{Form, Operation, Refusal};
 use holdfast_fixture::{
-    Delete, List, Node, Patch, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
+    Data, Delete, List, Node, Patch, Read, TestCluster, Write, expect_denied, expect_ok,
+    expect_refusal,
 };
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 
-async fn ask(node: &Node, token: &str, body: Json) -> Map<String, Json> {
+async fn ask(node: &Node, token: &str, body: Json) -> Data {
     let reply = node.post(token, "sys/policies/test", body).await;
     reply.data.unwrap()
 }
@@ -84,7 +85,7 @@ async fn capabilities_are_reported_for_every_requested_path() {
     let cluster = TestCluster::open().await;
     let text = "path \"secret/*\" { capabilities = [\"update\", \"read\"] } path \"secret/x\" { policy = \"deny\" }
         path \"sys/capabilities*\" { policy = \"write\" }";
-    cluster.policy(&cluster.node, "p", text).await;
+    cluster.policy("p", text).await;
     let request = json!({ "policies": ["p"] });
     let made = cluster.post("auth/token/create", request).await;
     let made = made.auth.unwrap();
@@ -123,7 +124,7 @@ async fn capabilities_are_reported_for_every_requested_path() {
 async fn test_names_the_deciding_rule() {
     let cluster = TestCluster::open().await;
     let text = "path \"kv/*\" { policy = \"read\" }\npath \"kv/a\" { capabilities = [\"update\"] }";
-    cluster.policy(&cluster.node, "team", text).await;
+    cluster.policy("team", text).await;
     let node = &cluster.other;
     let question = json!({ "path": "kv/a", "policies": ["Team"] });
     let told = ask(node, &cluster.root, question.clone()).await;
@@ -140,7 +141,7 @@ async fn test_names_the_deciding_rule() {
     assert_eq!((&told["allowed"], &told["missing"]), (&json!(true), &Json::Null));
 
     // Everyone can ask about themselves, but about others only with sudo or the right to read their policies.
-    let token = cluster.token(&cluster.node, json!({ "policies": ["default"] })).await;
+    let token = cluster.token(json!({ "policies": ["default"] })).await;
     let told = ask(node, &token, json!({ "path": "kv/a" })).await;
     assert_eq!(told["missing"], "no rule matches the path");
     expect_denied(node.write(&token, "sys/policies/test", question).await);
@@ -152,10 +153,10 @@ async fn test_names_the_deciding_rule() {
 async fn access_shows_policies_and_tokens_of_a_path() {
     let cluster = TestCluster::open().await;
     let text = "path \"kv/{{identity.entity.id}}/*\" { policy = \"read\" }";
-    cluster.policy(&cluster.node, "own", text).await;
-    cluster.policy(&cluster.node, "no", "path \"other/*\" { policy = \"read\" }").await;
+    cluster.policy("own", text).await;
+    cluster.policy("no", "path \"other/*\" { policy = \"read\" }").await;
     let request = json!({ "policies": ["own", "no"], "display_name": "ann" });
-    cluster.token(&cluster.node, request).await;
+    cluster.token(request).await;
     let group = json!({ "name": "ops", "policies": ["own"] });
     cluster.post("identity/group", group).await;
     let data = cluster.other.data(&cluster.root, "sys/access/kv/x/y").await;
@@ -195,7 +196,7 @@ async fn templates_give_each_user_their_own_paths() {
         "path \"kv/{name}/*\" {{ policy = \"write\" }} path \"kv/{name}/locked\" {{ policy = \"deny\" }}
         path \"kv/shared\" {{ policy = \"write\" allowed_parameters = {{ owner = [\"{name}\"] }} }}"
     );
-    cluster.policy(node, "own", &text).await;
+    cluster.policy_on(node, "own", &text).await;
     for user in ["ann", "bob"] {
         let body = json!({ "password": "pw", "token_policies": "own" });
         node.post(root, &format!("auth/people/users/{user}"), body).await;

@@ -1,19 +1,19 @@
 //! Tests of `sys/policies/preview`.
 
-use holdfast_fixture::{TestCluster, Write, expect_denied, expect_refusal};
-use serde_json::{Map, Value as Json, json};
+use holdfast_fixture::{Data, TestCluster, Write, expect_denied, expect_refusal};
+use serde_json::{Value as Json, json};
 
 const PREVIEW: &str = "sys/policies/preview/app";
 const OLD: &str = r#"path "kv/app/*" { capabilities = ["read", "list"] }"#;
 const NEW: &str = r#"path "kv/app/*" { capabilities = ["read", "update"] }"#;
 
-async fn preview(cluster: &TestCluster, token: &str, text: &str) -> Map<String, Json> {
+async fn preview(cluster: &TestCluster, token: &str, text: &str) -> Data {
     let body = json!({ "policy": text });
     cluster.other.post(token, PREVIEW, body).await.data.unwrap()
 }
 
 /// Such as `user bob: +update -list on kv/app/*`, sorted.
-fn effects(data: &Map<String, Json>) -> Vec<String> {
+fn effects(data: &Data) -> Vec<String> {
     let mut lines = Vec::new();
     for holder in data["holders"].as_array().unwrap() {
         for change in holder["changes"].as_array().unwrap() {
@@ -34,10 +34,10 @@ fn effects(data: &Map<String, Json>) -> Vec<String> {
 /// `ann` has `app` through two groups, and `bob` as a user.
 async fn with_holders() -> TestCluster {
     let cluster = TestCluster::open().await;
-    cluster.policy(&cluster.node, "app", OLD).await;
+    cluster.policy("app", OLD).await;
     let other = r#"path "kv/app/*" { capabilities = ["list"] }
         path "kv/+/db" { capabilities = ["delete"] }"#;
-    cluster.policy(&cluster.node, "other", other).await;
+    cluster.policy("other", other).await;
     let ann = json!({ "name": "ann", "policies": ["other"] });
     let ann = cluster.post("identity/entity", ann).await.data.unwrap();
     let inner = json!({ "name": "inner", "member_entity_ids": [ann["id"]] });
@@ -175,7 +175,7 @@ async fn lint_names_only_engines_that_the_caller_may_see() {
 async fn right_to_look_up_some_accessors_does_not_cover_all() {
     let cluster = TestCluster::open().await;
     let node = &cluster.node;
-    let other = cluster.token(node, json!({ "policies": ["default"] })).await;
+    let other = cluster.token_on(node, json!({ "policies": ["default"] })).await;
     let other = node.data(&other, "auth/token/lookup-self").await;
     let only_one = r#"allowed_parameters = { "accessor" = ["one"] }"#;
     for (limit, is_allowed) in [("", true), (only_one, false)] {

@@ -18,7 +18,7 @@ impl Backup {
     async fn of(cluster: TestCluster) -> Self {
         let files = tempfile::tempdir().unwrap();
         let node = snapshots::node(&cluster.replica, &files);
-        node.post("", "sys/unseal", json!({ "key": cluster.share })).await;
+        node.unseal(&cluster.share).await;
         let id = snapshots::load(&node, &cluster.root).await;
         Self { cluster, node, id, _files: files }
     }

@@ -1,15 +1,15 @@
 //! Moves and copies of KV secrets.
 
-use holdfast_contract::{News, Refusal, Reply};
-use holdfast_fixture::{TestCluster, Write, expect_not_found, expect_ok, expect_refusal};
+use holdfast_contract::{News, Refusal};
+use holdfast_fixture::{
+    HOUR_MS, TestCluster, Write, expect_not_found, expect_ok, expect_refusal, expect_text,
+};
 use serde_json::{Value as Json, json};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
 const MOVE: &str = "sys/kv/move";
 const COPY: &str = "sys/kv/copy";
-const HOUR_MS: u64 = 3_600_000;
 
 fn paths(from: &str, to: &str) -> Json {
     json!({ "from": from, "to": to })
@@ -18,12 +18,6 @@ fn paths(from: &str, to: &str) -> Json {
 fn with(mut body: Json, flag: &str) -> Json {
     body[flag] = true.into();
     body
-}
-
-#[track_caller]
-fn expect_text(result: Result<Reply, Refusal>, text: &str) {
-    let refusal = expect_refusal(result).to_string();
-    assert!(refusal.contains(text), "{refusal}");
 }
 
 pub(super) async fn put(cluster: &TestCluster, path: &str, value: impl Into<Json>) {
@@ -165,14 +159,14 @@ async fn each_right_is_needed() {
     for (at, (path, capability, _)) in rules.iter().enumerate() {
         let name = format!("rule-{at}");
         let text = format!("path \"{path}\" {{ capabilities = [\"{capability}\"] }}");
-        cluster.policy(&cluster.node, &name, &text).await;
+        cluster.policy(&name, &text).await;
         names.push(name);
     }
     let (node, both) = (&cluster.node, || paths("one/a", "two/a"));
     for (at, (_, capability, text)) in rules.iter().enumerate() {
         let mut others = names.clone();
         others.remove(at);
-        let token = cluster.token(node, json!({ "policies": others })).await;
+        let token = cluster.token_on(node, json!({ "policies": others })).await;
         expect_text(node.write(&token, MOVE, both()).await, text);
         let copy = node.write(&token, COPY, with(both(), "dry_run")).await;
         assert_eq!(copy.is_ok(), *capability == "delete", "{text}");
@@ -187,7 +181,7 @@ async fn each_right_is_needed() {
         let refused = node.write(&stranger, COPY, paths(from, "kv/b")).await;
         expect_text(refused, "a policy must allow access");
     }
-    let token = cluster.token(node, json!({ "policies": names })).await;
+    let token = cluster.token_on(node, json!({ "policies": names })).await;
     node.post(&token, MOVE, both()).await;
 }
 
@@ -305,8 +299,7 @@ async fn subscribers_see_both_paths_also_of_an_upgraded_secret() {
 
 #[tokio::test]
 async fn settings_of_the_new_mount_apply_from_the_move() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(HOUR_MS).await;
+    let cluster = TestCluster::open_at(HOUR_MS).await;
     cluster.mount("one", "2").await;
     cluster.mount("two", "2").await;
     let config = json!({ "max_versions": 2, "cas_required": true, "delete_version_after": "2h" });
@@ -330,11 +323,8 @@ async fn concurrent_writes_are_not_lost() {
     let cluster = TestCluster::open().await;
     cluster.mount("one", "2").await;
     let write_first = |path: &'static str| {
-        let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-        cluster.replica.before_next_proposal(async move {
-            let body = json!({ "data": { "v": "raced" } });
-            other.post(&root, path, body).await;
-        });
+        let body = json!({ "data": { "v": "raced" } });
+        cluster.meanwhile(path, body);
     };
     put(&cluster, "one/data/a", "first").await;
     write_first("one/data/a");

@@ -3,7 +3,6 @@
 use holdfast_contract::Operation::Scan;
 use holdfast_fixture::{Patch, TestCluster, expect_denied, expect_not_found, expect_ok};
 use serde_json::{Value as Json, json};
-use std::sync::Arc;
 
 const TUNE: &str = "sys/mounts/kv/tune";
 
@@ -88,10 +87,7 @@ async fn changes_of_upgraded_secrets_keep_or_remove_the_old_value() {
 #[tokio::test]
 async fn write_of_version_1_cannot_commit_after_the_upgrade() {
     let cluster = TestCluster::open().await;
-    let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-    cluster.replica.before_next_proposal(async move {
-        other.post(&root, TUNE, version_2()).await;
-    });
+    cluster.meanwhile(TUNE, version_2());
     expect_not_found(cluster.write("kv/a", json!({ "v": 1 })).await);
     expect_not_found(cluster.read("kv/data/a").await);
 }

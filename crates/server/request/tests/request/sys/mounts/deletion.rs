@@ -6,14 +6,10 @@ use holdfast_fixture::{
 };
 use serde_json::{Value as Json, json};
 
-async fn lead(cluster: &TestCluster) {
-    while cluster.other.0.leader_round().await.unwrap() {}
-}
-
 async fn disable(cluster: &TestCluster, path: &str) {
     let reply = expect_ok(cluster.delete(path).await);
     assert!(reply.data.is_none() && reply.warnings.is_empty());
-    lead(cluster).await;
+    cluster.other.lead().await;
 }
 
 async fn deleted(cluster: &TestCluster) -> Vec<Json> {
@@ -49,15 +45,14 @@ async fn each_of_several_mounts_of_one_path_can_return() {
     }
     for (to, value) in [("b", 2), ("c", 1)] {
         cluster.post(route, json!({ "to": to })).await;
-        lead(&cluster).await;
+        cluster.other.lead().await;
         assert_eq!(cluster.data(&format!("{to}/x")).await["v"], value);
     }
 }
 
 #[tokio::test]
 async fn data_is_erased_by_time_purge_and_namespace_deletion() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(MINUTE_MS).await;
+    let cluster = TestCluster::open_at(MINUTE_MS).await;
     for time in ["500ms", "366d"] {
         expect_text(
             cluster.write("sys/cluster/settings", json!({ "deleted_mount_retention": time })).await,
@@ -82,7 +77,7 @@ async fn data_is_erased_by_time_purge_and_namespace_deletion() {
             Some(path) => drop(expect_ok(cluster.delete(path).await)),
             None => hours_pass(&cluster, 241 * MINUTE_MS).await,
         }
-        lead(&cluster).await;
+        cluster.other.lead().await;
         assert!(cluster.records() < before - 50, "{path:?}");
     }
     expect_text(cluster.write("sys/deleted-mounts/b", json!({})).await, "no deleted mount");
@@ -90,15 +85,14 @@ async fn data_is_erased_by_time_purge_and_namespace_deletion() {
 
 #[tokio::test]
 async fn purge_waits_until_a_jump_of_time_is_confirmed() {
-    let cluster = TestCluster::open().await;
-    cluster.set_time_ms(4_000_000_000_000).await;
+    let cluster = TestCluster::open_at(4_000_000_000_000).await;
     cluster.mount("a", "1").await;
     disable(&cluster, "sys/mounts/a").await;
     cluster.replica.step_clocks(30 * 86_400_000);
     cluster.set_time_ms(4_000_000_000_000 + 30 * 86_400_000).await;
     cluster.replica.correct_offset();
     for left in [1, 0] {
-        lead(&cluster).await;
+        cluster.other.lead().await;
         assert_eq!(deleted(&cluster).await.len(), left);
         cluster.post("sys/clock/confirm", json!({})).await;
     }
@@ -130,7 +124,7 @@ async fn undelete_waits_until_the_leases_are_revoked() {
     cluster.post("sys/deleted-mounts/db", json!({})).await;
     assert_eq!(accounts("undelete"), 0);
     cluster.data("db/creds/a").await;
-    lead(&cluster).await;
+    cluster.other.lead().await;
     assert_eq!(accounts("undelete"), 1);
 }
 

@@ -54,16 +54,10 @@ async fn nested_and_reserved_mount_paths_are_rejected() {
 #[tokio::test]
 async fn concurrent_nested_mounts_do_not_both_succeed() {
     let cluster = TestCluster::open().await;
-    let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-    cluster.replica.before_next_proposal(async move {
-        other.post(&root, "sys/mounts/x/y", kv()).await;
-    });
+    cluster.meanwhile("sys/mounts/x/y", kv());
     let text = enable(&cluster, "x", kv()).await.unwrap_err();
     assert!(text.contains("existing mount"), "{text}");
-    let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-    cluster.replica.before_next_proposal(async move {
-        other.post(&root, "sys/mounts/z", kv()).await;
-    });
+    cluster.meanwhile("sys/mounts/z", kv());
     let text = enable(&cluster, "z/y", kv()).await.unwrap_err();
     assert!(text.contains("in use"), "{text}");
 }
@@ -82,7 +76,7 @@ async fn disabling_a_mount_deletes_all_its_records() {
     assert!(cluster.records() > before + 18);
     expect_ok(cluster.delete("sys/mounts/gone").await);
     expect_not_found(cluster.read("gone/data/1/deep").await);
-    while cluster.node.0.leader_round().await.unwrap() {}
+    cluster.node.lead().await;
     assert_eq!(cluster.records(), before);
     // Disabling again succeeds, and a new mount at the path is empty.
     expect_ok(cluster.delete("sys/mounts/gone").await);
@@ -130,7 +124,7 @@ async fn concurrent_write_to_removed_mount_fails() {
     let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
     cluster.replica.before_next_proposal(async move {
         expect_ok(other.delete(&root, "sys/mounts/gone").await);
-        while other.0.leader_round().await.unwrap() {}
+        other.lead().await;
     });
     expect_not_found(cluster.write("gone/a", json!({ "v": 1 })).await);
     assert_eq!(cluster.records(), before);
