@@ -2,7 +2,9 @@
 
 use holdfast_contract::{Refusal, Reply};
 use holdfast_fixture::snapshots::{OPERATOR, download, replacement, restore_and_unseal};
-use holdfast_fixture::{Node, TestCluster, expect_not_found, expect_ok, expect_refusal, snapshots};
+use holdfast_fixture::{
+    Node, TestCluster, expect_not_found, expect_ok, expect_refusal, expect_text, snapshots,
+};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
@@ -10,23 +12,19 @@ const ROLE: &str = "auth/approle/role/web";
 
 async fn cluster_with_role(settings: Json) -> TestCluster {
     let cluster = TestCluster::open().await;
-    let method = json!({ "type": "approle" });
-    cluster.post("sys/auth/approle", method).await;
+    cluster.enable_method("approle").await;
     cluster.post(ROLE, settings).await;
     cluster
 }
 
 async fn role_id(cluster: &TestCluster) -> String {
-    let path = format!("{ROLE}/role-id");
-    let data = cluster.data(&path).await;
+    let data = cluster.data(&format!("{ROLE}/role-id")).await;
     data["role_id"].as_str().unwrap().to_owned()
 }
 
 /// Creates a secret ID. Returns it and its accessor.
 async fn secret_id(cluster: &TestCluster, settings: Json) -> (String, String) {
-    let path = format!("{ROLE}/secret-id");
-    let made = cluster.post(&path, settings).await;
-    let data = made.data.unwrap();
+    let data = cluster.post_data(&format!("{ROLE}/secret-id"), settings).await;
     let text = |name: &str| data[name].as_str().unwrap().to_owned();
     (text("secret_id"), text("secret_id_accessor"))
 }
@@ -53,8 +51,7 @@ async fn login_returns_token_with_role_and_metadata() {
     // Names of roles ignore case.
     let path = "auth/approle/role/WEB/secret-id-accessor/lookup";
     let body = json!({ "secret_id_accessor": accessor });
-    let shown = cluster.post(path, body).await;
-    assert_eq!(shown.data.unwrap()["secret_id_num_uses"], json!(1));
+    assert_eq!(cluster.post_data(path, body).await["secret_id_num_uses"], json!(1));
 }
 
 #[tokio::test]
@@ -107,8 +104,7 @@ async fn one_use_allows_one_of_two_concurrent_logins() {
     });
     let refusal = expect_refusal(login(&cluster.node, &id, &secret).await);
     assert!(matches!(refusal, Refusal::LoginFailed { .. }), "{refusal}");
-    let path = format!("{ROLE}/secret-id");
-    expect_not_found(cluster.node.list(&cluster.root, &path).await);
+    expect_not_found(cluster.list(&format!("{ROLE}/secret-id")).await);
 }
 
 #[tokio::test]
@@ -126,7 +122,7 @@ async fn expired_secret_ids_fail_and_are_deleted() {
     expect_ok(login(&cluster.other, &id, &secret).await);
     let path = format!("{ROLE}/secret-id-accessor/lookup");
     let body = json!({ "secret_id_accessor": accessor });
-    expect_ok(cluster.write(&path, body.clone()).await);
+    cluster.post(&path, body.clone()).await;
     cluster.set_time_ms(9_000_000_000).await;
     expect_refusal(login(&cluster.other, &id, &secret).await);
     let gone = expect_refusal(cluster.write(&path, body).await);
@@ -147,11 +143,9 @@ async fn deleted_role_ends_secret_ids_and_renewals() {
     expect_ok(renew().await);
     let before = cluster.records();
     expect_ok(cluster.delete(ROLE).await);
-    let refusal = expect_refusal(renew().await);
-    assert!(refusal.to_string().contains("no longer exists"));
+    expect_text(renew().await, "no longer exists");
     // The same name and role ID, but none of the old secret IDs.
-    let settings = json!({ "role_id": "web-id" });
-    cluster.post(ROLE, settings).await;
+    cluster.post(ROLE, json!({ "role_id": "web-id" })).await;
     expect_refusal(login(&cluster.other, "web-id", &secret).await);
     cluster.other.lead().await;
     assert_eq!(cluster.records(), before - 1);
@@ -173,14 +167,10 @@ async fn single_settings_are_shown_changed_and_reset() {
         ("bind-secret-id", "bind_secret_id", json!(true), json!(true)),
     ] {
         let path = format!("{ROLE}/{segment}");
-        let body = json!({ name: value });
-        cluster.post(&path, body).await;
-        let shown = cluster.data(&path).await;
-        assert_eq!(shown[name], value, "{segment}");
-        let reset = cluster.delete(&path);
-        expect_ok(reset.await);
-        let shown = cluster.data(&path).await;
-        assert_eq!(shown[name], fresh, "{segment}");
+        cluster.post(&path, json!({ name: value })).await;
+        assert_eq!(cluster.data(&path).await[name], value, "{segment}");
+        expect_ok(cluster.delete(&path).await);
+        assert_eq!(cluster.data(&path).await[name], fresh, "{segment}");
     }
 }
 
@@ -200,20 +190,16 @@ async fn secret_ids_cannot_exceed_their_role() {
         ("", json!({ "local_secret_ids": true }), "local_secret_ids"),
         ("", json!({ "bind_secret_id": false, "secret_id_bound_cidrs": [] }), "bind_secret_id"),
     ] {
-        let path = format!("{ROLE}{path}");
-        let refused = cluster.write(&path, body).await;
-        let text = expect_refusal(refused).to_string();
+        let text = cluster.refusal(&format!("{ROLE}{path}"), body).await;
         assert!(text.contains(field) && !text.contains("canary"), "{text}");
     }
     let custom = json!({ "secret_id": "chosen by the client" });
     let path = format!("{ROLE}/custom-secret-id");
     cluster.post(&path, custom.clone()).await;
-    let again = cluster.write(&path, custom).await;
-    assert!(expect_refusal(again).to_string().contains("exists"));
-    let roles = cluster.node.list(&cluster.root, "auth/approle/role");
+    expect_text(cluster.write(&path, custom).await, "exists");
+    let roles = cluster.list("auth/approle/role");
     assert_eq!(expect_ok(roles.await).data.unwrap()["keys"], json!(["web"]));
-    let missing = cluster.read("auth/approle/role/x");
-    expect_not_found(missing.await);
+    expect_not_found(cluster.read("auth/approle/role/x").await);
 }
 
 #[tokio::test]
@@ -254,8 +240,7 @@ async fn later_snapshots_keep_secret_ids_destroyed() {
     for body in logins {
         expect_refusal(undone.write("", "team/auth/approle/login", body).await);
     }
-    let body = json!({ "role_id": "r", "secret_id": "0" });
-    copy.post("", "team/auth/approle/login", body).await;
+    copy.post("", "team/auth/approle/login", json!({ "role_id": "r", "secret_id": "0" })).await;
 }
 
 #[tokio::test]
@@ -275,8 +260,7 @@ path \"{END}\" {{ capabilities = [\"delete\", \"sudo\"] }}"
     let (destroyed, accessor) = secret_id(&cluster, json!({})).await;
     let snapshot = node.0.barrier().snapshot().unwrap().flat_map(Result::unwrap).collect();
     let path = format!("{ROLE}/secret-id-accessor/destroy");
-    let body = json!({ "secret_id_accessor": accessor });
-    cluster.post(&path, body).await;
+    cluster.post(&path, json!({ "secret_id_accessor": accessor })).await;
     cluster.set_time_ms(2_000_000).await;
     restore_and_unseal(&cluster, &node, snapshot).await;
 
@@ -286,7 +270,6 @@ path \"{END}\" {{ capabilities = [\"delete\", \"sudo\"] }}"
     let operator = &auth.client_token;
     expect_ok(node.delete(operator, END).await);
     expect_refusal(login(&node, &id, &kept).await);
-    let path = format!("{ROLE}/secret-id");
-    let made = node.post(operator, &path, json!({})).await.data.unwrap();
+    let made = node.post_data(operator, &format!("{ROLE}/secret-id"), json!({})).await;
     expect_ok(login(&node, &id, made["secret_id"].as_str().unwrap()).await);
 }

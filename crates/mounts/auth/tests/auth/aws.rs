@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::https::{Received, serve_plain};
-use holdfast_fixture::{TestCluster, expect_ok, expect_refusal};
+use holdfast_fixture::{TestCluster, expect_ok, expect_refusal, expect_text};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -92,7 +92,7 @@ impl Aws {
         let host = url.trim_start_matches("http://").to_owned();
         let cluster = TestCluster::open().await;
 
-        cluster.post("sys/auth/aws", json!({ "type": "aws" })).await;
+        cluster.enable_method("aws").await;
         let config = json!({ "sts_endpoint": url, "iam_server_id_header_value": "here" });
         cluster.post("auth/aws/config/client", config).await;
         let web = json!({ "bound_iam_principal_arn": "arn:aws:iam::123456789012:role/any/path/Web", "policies": "web" });
@@ -179,8 +179,7 @@ async fn private_endpoint_gets_requests_that_are_signed_for_a_public_one() {
         expect_ok(aws.login(request).await);
     }
     let other = Aws::signed_for("https", "other.invalid", "KEYWEB");
-    let refusal = expect_refusal(aws.login(other).await).to_string();
-    assert!(refusal.contains("iam_request_url"), "{refusal}");
+    expect_text(aws.login(other).await, "iam_request_url");
     assert_eq!(aws.requests.load(Ordering::SeqCst), 2);
 }
 
@@ -279,8 +278,7 @@ async fn principal_that_was_created_again_is_refused_until_the_role_is_written()
     let aws = Aws::open().await;
     let write = |body: Json| aws.cluster.post("auth/aws/role/web", body);
     expect_ok(aws.login(aws.request("KEYWEB")).await);
-    let refusal = expect_refusal(aws.login(aws.request("KEYNEW")).await);
-    assert!(refusal.to_string().contains("resolve_aws_unique_ids"), "{refusal}");
+    expect_text(aws.login(aws.request("KEYNEW")).await, "resolve_aws_unique_ids");
     write(json!({ "bound_iam_principal_arn": "arn:aws:iam::123456789012:role/Web" })).await;
     expect_ok(aws.login(aws.request("KEYNEW")).await);
     expect_refusal(aws.login(aws.request("KEYWEB")).await);
@@ -296,8 +294,7 @@ async fn endpoint_with_plain_http_is_stored_but_not_asked() {
     assert!(stored.await.warnings[0].contains("logins will be refused"));
     let mut request = aws.request("KEYWEB");
     request["iam_request_url"] = json!(STANDARD.encode(endpoint));
-    let refusal = expect_refusal(aws.login(request).await).to_string();
-    assert!(refusal.contains("must use HTTPS"), "{refusal}");
+    expect_text(aws.login(request).await, "must use HTTPS");
 }
 
 #[tokio::test]
@@ -325,10 +322,9 @@ async fn rotate_root_replaces_the_only_key_of_the_user() {
     let config =
         json!({ "access_key": "OLD", "secret_key": "s", "iam_endpoint": url, "sts_endpoint": url });
     cluster.post(client, config).await;
-    let refusal = expect_refusal(cluster.write(rotate, json!({})).await).to_string();
-    assert!(refusal.contains("second access key"), "{refusal}");
+    expect_text(cluster.write(rotate, json!({})).await, "second access key");
     assert_eq!(keys.lock().unwrap().pop(), Some("OTHER"));
-    assert_eq!(cluster.post(rotate, json!({})).await.data.unwrap()["access_key"], "NEW");
+    assert_eq!(cluster.post_data(rotate, json!({})).await["access_key"], "NEW");
     assert_eq!(cluster.data(client).await["access_key"], "NEW");
     assert_eq!(*keys.lock().unwrap(), ["NEW"]);
 }

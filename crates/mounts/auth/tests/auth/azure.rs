@@ -3,9 +3,7 @@
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::entra::{self, AUDIENCE};
 use holdfast_doubles::microsoft::{self, Shared};
-use holdfast_fixture::{
-    TestCluster, Write, alias_of, expect_not_found, expect_ok, expect_refusal, merged,
-};
+use holdfast_fixture::{TestCluster, alias_of, expect_not_found, expect_ok, expect_text, merged};
 use serde_json::{Value as Json, json};
 
 const NOW_S: u64 = 1000;
@@ -63,7 +61,7 @@ async fn open() -> (TestCluster, Shared) {
     config.as_object_mut().unwrap().remove("subscription_id");
     config["resource"] = json!(AUDIENCE);
     let cluster = TestCluster::open_at(NOW_S * 1000).await;
-    cluster.post("sys/auth/azure", json!({ "type": "azure" })).await;
+    cluster.enable_method("azure").await;
     cluster.post(CONFIG, config).await;
     (cluster, microsoft)
 }
@@ -139,8 +137,7 @@ async fn role_without_specific_principals_or_groups_warns() {
     ] {
         let place = if principals.is_empty() { "sub" } else { "" };
         let role = json!({ "bound_service_principal_ids": principals, "bound_group_ids": groups, "bound_subscription_ids": place });
-        let reply = set_role(&cluster, &role).await;
-        assert!(reply.warnings[0].contains(warning), "{role}");
+        assert!(set_role(&cluster, &role).await.warnings[0].contains(warning), "{role}");
         let result = login(&cluster, &json!({}), &json!({})).await;
         check(result, expected, &role.to_string());
     }
@@ -248,7 +245,7 @@ async fn groups_of_the_token_are_group_aliases_and_renewal_needs_the_role() {
     set_role(&cluster, &json!({})).await;
     let accessor = cluster.data("sys/auth/azure").await["accessor"].clone();
     let group = json!({ "type": "external", "policies": "ops" });
-    let group = cluster.post("identity/group", group).await.data.unwrap();
+    let group = cluster.post_data("identity/group", group).await;
     let alias = json!({ "name": "ops", "canonical_id": group["id"], "mount_accessor": accessor });
     cluster.post("identity/group-alias", alias).await;
     let reply = expect_ok(login(&cluster, &json!({ "groups": ["ops"] }), &json!({})).await);
@@ -295,9 +292,7 @@ async fn settings_are_read_back_as_in_vault_and_checked() {
 async fn client_secret_is_replaced_after_interrupted_rotation() {
     let (cluster, microsoft) = open().await;
     let rotate = "auth/azure/rotate-root";
-    cluster
-        .crash_during(1, false, cluster.node.call(&cluster.root, Write, rotate, json!({})))
-        .await;
+    cluster.crash_during(1, false, cluster.write(rotate, json!({}))).await;
     assert_eq!(microsoft.lock().unwrap().secrets("root").len(), 3);
     cluster.other.post(&cluster.root, rotate, json!({})).await;
     let left = microsoft.lock().unwrap().secrets("root");
@@ -306,6 +301,5 @@ async fn client_secret_is_replaced_after_interrupted_rotation() {
     set_role(&cluster, &json!({ "bound_resource_groups": "ids" })).await;
     expect_ok(login(&cluster, &json!({}), &json!({})).await);
     cluster.post(CONFIG, json!({ "client_secret": "" })).await;
-    let text = expect_refusal(cluster.write(rotate, json!({})).await).to_string();
-    assert!(text.contains("to rotate"), "{text}");
+    expect_text(cluster.write(rotate, json!({})).await, "to rotate");
 }

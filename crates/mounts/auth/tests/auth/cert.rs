@@ -7,7 +7,9 @@ use holdfast_contract::{Incoming, Refusal, Reply};
 use holdfast_doubles::certificates::leaf_params;
 use holdfast_doubles::https::{receive_bytes, respond};
 use holdfast_doubles::loopback;
-use holdfast_fixture::{Node, TestCluster, Write, alias_of, expect_ok, expect_refusal};
+use holdfast_fixture::{
+    Node, TestCluster, Write, alias_of, expect_ok, expect_refusal, expect_text,
+};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
     ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams,
@@ -52,15 +54,13 @@ fn der(certificates: &[&rcgen::Certificate]) -> Vec<Vec<u8>> {
 
 async fn open() -> TestCluster {
     let cluster = TestCluster::open_at(NOW_MS).await;
-    let body = json!({ "type": "cert" });
-    cluster.post("sys/auth/cert", body).await;
+    cluster.enable_method("cert").await;
     cluster
 }
 
 async fn role(cluster: &TestCluster, name: &str, mut body: Json, trusted: &str) {
     body["certificate"] = json!(trusted);
-    let path = format!("auth/cert/certs/{name}");
-    cluster.post(&path, body).await;
+    cluster.post(&format!("auth/cert/certs/{name}"), body).await;
 }
 
 /// Sends a POST over a connection with client certificates.
@@ -80,8 +80,7 @@ async fn login(
     certificates: &[Vec<u8>],
     role: &str,
 ) -> Result<Reply, Refusal> {
-    let body = json!({ "name": role });
-    send(&cluster.other, certificates, "", "auth/cert/login", body).await
+    send(&cluster.other, certificates, "", "auth/cert/login", json!({ "name": role })).await
 }
 
 #[track_caller]
@@ -159,14 +158,14 @@ async fn renewal_requires_same_certificate() {
     let path = "auth/token/renew-self";
     expect_ok(send(&cluster.node, &first, token, path, json!({})).await);
     for other in [&second[..], &[]] {
-        let refusal = expect_refusal(send(&cluster.node, other, token, path, json!({})).await);
-        assert!(refusal.to_string().contains("only with the certificate"), "{refusal}");
+        expect_text(
+            send(&cluster.node, other, token, path, json!({})).await,
+            "only with the certificate",
+        );
     }
     revoke(&cluster, &root, 7).await;
-    let refusal = expect_refusal(send(&cluster.node, &first, token, path, json!({})).await);
-    assert!(refusal.to_string().contains("no longer accepts"), "{refusal}");
-    let body = json!({ "disable_binding": true });
-    cluster.post("auth/cert/config", body).await;
+    expect_text(send(&cluster.node, &first, token, path, json!({})).await, "no longer accepts");
+    cluster.post("auth/cert/config", json!({ "disable_binding": true })).await;
     expect_ok(send(&cluster.node, &[], token, path, json!({})).await);
 }
 
@@ -186,8 +185,7 @@ async fn revoke(cluster: &TestCluster, authority: &Authority, serial: u64) {
         key_identifier_method: KeyIdMethod::Sha256,
     };
     let list = list.signed_by(authority).unwrap().pem().unwrap();
-    let body = json!({ "crl": list });
-    cluster.post("auth/cert/crls/main", body).await;
+    cluster.post("auth/cert/crls/main", json!({ "crl": list })).await;
 }
 
 /// CVE-2022-41316: a node that had not loaded the list accepted revoked certificates.
@@ -230,7 +228,7 @@ async fn responder(node: Arc<Node>) -> Responder {
         async move {
             let (_, request) = receive_bytes(&mut stream).await.expect("the request ended early");
             let body = json!({ "body": STANDARD.encode(request) });
-            let answer = node.post("", "pki/ocsp", body).await.data.unwrap();
+            let answer = node.post_data("", "pki/ocsp", body).await;
             let mut answer = STANDARD.decode(answer["base64"].as_str().unwrap()).unwrap();
             if forging.load(Ordering::SeqCst) {
                 *answer.last_mut().unwrap() ^= 1;
@@ -243,15 +241,13 @@ async fn responder(node: Arc<Node>) -> Responder {
 
 /// A certificate of the mount `pki`: its text, its serial number, and that of its authority.
 async fn issued(cluster: &TestCluster) -> (Vec<u8>, Json, String) {
-    let (node, root) = (&cluster.node, &cluster.root);
     let text = |reply: &Reply, name: &str| reply.data.as_ref().unwrap()[name].clone();
-    node.post(root, "sys/mounts/pki", json!({ "type": "pki" })).await;
+    cluster.enable_engine("pki").await;
     let authority = json!({ "common_name": "Root", "key_type": "ec", "ttl": "700h" });
-    let authority = node.post(root, "pki/root/generate/internal", authority).await;
+    let authority = cluster.post("pki/root/generate/internal", authority).await;
     let role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" });
-    node.post(root, "pki/roles/any", role).await;
-    let body = json!({ "common_name": "client.example.com" });
-    let made = node.post(root, "pki/issue/any", body).await;
+    cluster.post("pki/roles/any", role).await;
+    let made = cluster.post("pki/issue/any", json!({ "common_name": "client.example.com" })).await;
     let pem = text(&made, "certificate");
     let der = CertificateDer::from_pem_slice(pem.as_str().unwrap().as_bytes()).unwrap();
     let authority = text(&authority, "certificate").as_str().unwrap().to_owned();
@@ -270,14 +266,12 @@ async fn ocsp_server_can_refuse_certificates() {
     expect_ok(login(&cluster, &chain, "").await);
 
     server.forges.store(true, Ordering::SeqCst);
-    let text = expect_refusal(login(&cluster, &chain, "").await).to_string();
-    assert!(text.contains("no OCSP server confirms"), "{text}");
+    expect_text(login(&cluster, &chain, "").await, "no OCSP server confirms");
     role(&cluster, "web", json!({ "ocsp_fail_open": true }), &authority).await;
     expect_ok(login(&cluster, &chain, "").await);
 
     server.forges.store(false, Ordering::SeqCst);
-    let body = json!({ "serial_number": serial });
-    cluster.post("pki/revoke", body).await;
+    cluster.post("pki/revoke", json!({ "serial_number": serial })).await;
     expect_rejected(login(&cluster, &chain, "").await);
     // Of several servers, one may be dead; unless all must agree.
     let servers = json!(["http://127.0.0.1:1/", server.url]);
@@ -286,8 +280,7 @@ async fn ocsp_server_can_refuse_certificates() {
         role(&cluster, "web", settings, &authority).await;
         expect_rejected(login(&cluster, &chain, "").await);
     }
-    let shown = cluster.data("auth/cert/certs/web").await;
-    assert_eq!(shown["ocsp_max_retries"], json!(4));
+    assert_eq!(cluster.data("auth/cert/certs/web").await["ocsp_max_retries"], json!(4));
 }
 
 #[tokio::test]

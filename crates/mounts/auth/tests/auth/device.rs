@@ -60,8 +60,7 @@ impl Shown {
 
 async fn enable(cluster: &TestCluster) {
     cluster.set_time_ms(NOW_MS).await;
-    let body = json!({ "type": "device" });
-    cluster.post("sys/auth/device", body).await;
+    cluster.enable_method("device").await;
 }
 
 async fn open() -> TestCluster {
@@ -71,8 +70,7 @@ async fn open() -> TestCluster {
 }
 
 async fn invite(cluster: &TestCluster, body: Json) -> String {
-    let made = cluster.post(INVITE, body).await;
-    made.data.unwrap()["code"].as_str().unwrap().to_owned()
+    cluster.post_data(INVITE, body).await["code"].as_str().unwrap().to_owned()
 }
 
 async fn enrolled(cluster: &TestCluster, body: Json) -> Shown {
@@ -102,24 +100,21 @@ async fn revoked_device_loses_tokens_and_leases_everywhere() {
     enable(&cluster).await;
     let rules = "path \"db/*\" { capabilities = [\"read\"] }";
     cluster.policy("dev", rules).await;
-    let settings = json!({ "token_policies": "dev", "owner": "anna" });
-    let device = enrolled(&cluster, settings).await;
+    let device = enrolled(&cluster, json!({ "token_policies": "dev", "owner": "anna" })).await;
     let token = device.log_in(&cluster.other).await.unwrap();
     let other = device.log_in(&cluster.node).await.unwrap();
     for token in [&token, &other] {
         expect_ok(cluster.node.read(token, "db/creds/a").await);
     }
     assert_eq!(accounts("device"), 2);
-    let listed = cluster.node.list(&cluster.root, "auth/device/devices");
-    let listed = expect_ok(listed.await).data.unwrap();
+    let listed = expect_ok(cluster.list("auth/device/devices").await).data.unwrap();
     let shown = &listed["key_info"]["laptop-anna"];
     assert_eq!((&shown["owner"], &shown["state"]), (&json!("anna"), &json!("enrolled")));
     assert!(shown["last_login"].as_str().unwrap().starts_with("2026-01-01T"));
 
     expect_ok(cluster.delete(DEVICE).await);
     for token in [&token, &other] {
-        let path = "auth/token/lookup-self";
-        expect_denied(cluster.other.read(token, path).await);
+        expect_denied(cluster.other.read(token, "auth/token/lookup-self").await);
     }
     expect_text(device.log_in(&cluster.other).await, "it was revoked");
     let renewed = device.send(&cluster.other, "auth/device/renew", json!({}));
@@ -155,8 +150,7 @@ async fn code_works_for_one_key_and_an_hour() {
     expect_text(second.enroll(&cluster.node, &code).await, "was used");
     // The answer may have been lost.
     first.enroll(&cluster.node, &code).await.unwrap();
-    let again = cluster.write(INVITE, json!({}));
-    expect_text(again.await, "revoke it first");
+    expect_text(cluster.write(INVITE, json!({})).await, "revoke it first");
     cluster.set_time_ms(NOW_MS + DAY_MS / 24 + 10_000).await;
     expect_text(first.enroll(&cluster.node, &code).await, "has expired");
     first.log_in(&cluster.node).await.unwrap();
@@ -181,17 +175,17 @@ async fn repeated_requests_write_nothing_that_delays_a_revocation() {
 #[tokio::test]
 async fn key_belongs_to_one_device() {
     let cluster = open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
+    let node = &cluster.node;
     let key = KeyPair::generate().unwrap();
     let device = Shown::by(&key, "laptop-anna");
     let code = invite(&cluster, json!({})).await;
     device.enroll(node, &code).await.unwrap();
-    let made = node.post(root, "auth/device/invite/other", json!({})).await;
+    let made = cluster.post("auth/device/invite/other", json!({})).await;
     let code = made.data.unwrap()["code"].as_str().unwrap().to_owned();
     let other = Shown::by(&key, "other");
     expect_text(other.enroll(node, &code).await, "another device");
     expect_text(other.log_in(node).await, "not enrolled");
-    expect_ok(node.delete(root, DEVICE).await);
+    expect_ok(cluster.delete(DEVICE).await);
     other.enroll(node, &code).await.unwrap();
 }
 
@@ -293,8 +287,7 @@ async fn restore_keeps_devices_revoked() {
     let lost = enrolled(&cluster, json!({})).await;
     let kept = Shown::by(&KeyPair::generate().unwrap(), "kept");
     cluster.policy_on(&node, "ops", OPERATOR).await;
-    let settings = json!({ "token_policies": "ops" });
-    let made = cluster.post("auth/device/invite/kept", settings).await;
+    let made = cluster.post("auth/device/invite/kept", json!({ "token_policies": "ops" })).await;
     let code = made.data.unwrap()["code"].as_str().unwrap().to_owned();
     kept.enroll(&cluster.node, &code).await.unwrap();
     let snapshot = node.0.barrier().snapshot().unwrap().flat_map(Result::unwrap).collect();

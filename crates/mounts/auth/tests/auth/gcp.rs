@@ -4,7 +4,7 @@ use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::google::{
     self, APP, Plain, ROOT, identity_claims, signed_by_app, signed_by_google,
 };
-use holdfast_fixture::{TestCluster, alias_of, expect_ok, expect_refusal, merged};
+use holdfast_fixture::{TestCluster, alias_of, expect_ok, expect_text, merged};
 use serde_json::{Value as Json, json};
 
 const NOW_S: u64 = 1_000_000;
@@ -15,7 +15,7 @@ const AUDIENCE: &str = "http://vault/App";
 async fn open() -> (TestCluster, Plain) {
     let double = google::start_plain().await;
     let cluster = TestCluster::open_at(NOW_S * 1000).await;
-    cluster.post("sys/auth/gcp", json!({ "type": "gcp" })).await;
+    cluster.enable_method("gcp").await;
     let url = &double.url;
     let endpoints =
         json!({ "api": url, "iam": url, "crm": url, "compute": format!("{url}/compute/v1/") });
@@ -46,8 +46,7 @@ fn of_instance() -> String {
 }
 
 async fn login(cluster: &TestCluster, jwt: &str) -> Result<Reply, Refusal> {
-    let body = json!({ "role": "App", "jwt": jwt });
-    cluster.other.write("", "auth/gcp/login", body).await
+    cluster.other.write("", "auth/gcp/login", json!({ "role": "App", "jwt": jwt })).await
 }
 
 /// `expected` is a part of the refusal, or empty for success.
@@ -139,7 +138,7 @@ async fn login_has_the_alias_metadata_and_groups_of_the_settings() {
     let (cluster, _double) = open().await;
     let accessor = cluster.data("sys/auth/gcp").await["accessor"].clone();
     let group = json!({ "type": "external", "policies": "of-folder" });
-    let group = cluster.post("identity/group", group).await.data.unwrap();
+    let group = cluster.post_data("identity/group", group).await;
     let alias =
         json!({ "name": "folder-5", "canonical_id": group["id"], "mount_accessor": accessor });
     cluster.post("identity/group-alias", alias).await;
@@ -237,6 +236,5 @@ async fn key_is_replaced_after_interrupted_rotation() {
     let shown = Json::from(cluster.data(CONFIG).await).to_string();
     assert!(shown.contains("uploaded1") && !shown.contains("PRIVATE"), "{shown}");
     cluster.post(CONFIG, json!({ "credentials": "" })).await;
-    let refusal = expect_refusal(cluster.write(rotate, json!({})).await);
-    assert!(refusal.to_string().contains("no key to rotate"), "{refusal}");
+    expect_text(cluster.write(rotate, json!({})).await, "no key to rotate");
 }

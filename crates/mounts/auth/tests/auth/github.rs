@@ -2,7 +2,7 @@
 
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::https::{Received, serve_plain};
-use holdfast_fixture::{TestCluster, expect_ok, expect_refusal};
+use holdfast_fixture::{TestCluster, expect_ok, expect_text};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -53,8 +53,7 @@ async fn cluster_with_github() -> (TestCluster, Arc<AtomicBool>) {
 }
 
 async fn login(cluster: &TestCluster, token: &str) -> Result<Reply, Refusal> {
-    let body = json!({ "token": token });
-    cluster.other.write("", "auth/github/login", body).await
+    cluster.other.write("", "auth/github/login", json!({ "token": token })).await
 }
 
 #[tokio::test]
@@ -63,7 +62,7 @@ async fn member_gets_the_policies_and_groups_of_teams_in_the_organization() {
     let accessor = cluster.data("sys/auth/github").await["accessor"].clone();
     for name in ["Dev Ops", "admins"] {
         let group = json!({ "type": "external", "policies": name.replace(' ', "") });
-        let group = cluster.post("identity/group", group).await.data.unwrap();
+        let group = cluster.post_data("identity/group", group).await;
         let alias =
             json!({ "name": name, "canonical_id": group["id"], "mount_accessor": accessor });
         cluster.post("identity/group-alias", alias).await;
@@ -75,8 +74,7 @@ async fn member_gets_the_policies_and_groups_of_teams_in_the_organization() {
     assert_eq!(own["meta"], json!({ "org": "acme", "username": "Ann" }));
     assert_eq!(own["display_name"], "github-Ann");
     assert!(!Json::from(own).to_string().contains("canary"));
-    let refusal = expect_refusal(login(&cluster, "wrong").await).to_string();
-    assert!(refusal.contains("Bad credentials"), "{refusal}");
+    expect_text(login(&cluster, "wrong").await, "Bad credentials");
 }
 
 #[tokio::test]
@@ -87,17 +85,14 @@ async fn renewal_requires_membership_and_the_same_policies() {
     expect_ok(renew().await);
     is_member.store(false, Ordering::SeqCst);
     for result in [renew().await, login(&cluster, "canary-pat").await] {
-        let text = expect_refusal(result).to_string();
-        assert!(text.contains("user is not part of required org"), "{text}");
+        expect_text(result, "user is not part of required org");
     }
     is_member.store(true, Ordering::SeqCst);
     expect_ok(cluster.delete("auth/github/map/users/ANN").await);
-    let text = expect_refusal(renew().await).to_string();
-    assert!(text.contains("policies do not match"), "{text}");
+    expect_text(renew().await, "policies do not match");
     let other = serve_plain(|_| (500, "", String::new())).await;
     cluster.post(CONFIG, json!({ "base_url": other })).await;
-    let text = expect_refusal(renew().await).to_string();
-    assert!(text.contains("base_url has changed"), "{text}");
+    expect_text(renew().await, "base_url has changed");
 }
 
 #[tokio::test]
@@ -121,7 +116,7 @@ async fn settings_are_read_back_as_in_vault_and_checked() {
         (CONFIG, json!({ "base_url": "http://github.invalid/" }), "base_url"),
         ("auth/github/map/users/ann", json!({ "value": "a, ROOT" }), "root"),
     ] {
-        let refusal = expect_refusal(cluster.write(path, body).await).to_string();
+        let refusal = cluster.refusal(path, body).await;
         assert!(refusal.contains(text), "{refusal}");
     }
     let renamed = cluster.post(CONFIG, json!({ "organization": "new" })).await;

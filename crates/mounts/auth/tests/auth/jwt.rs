@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::https::{Double, serve};
-use holdfast_fixture::{Node, TestCluster, alias_of, expect_ok, expect_refusal};
+use holdfast_fixture::{Node, TestCluster, alias_of, expect_ok, expect_refusal, expect_text};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use rcgen::{KeyPair, PKCS_RSA_SHA256, PublicKeyData};
 use serde_json::{Value as Json, json};
@@ -52,10 +52,9 @@ fn claims(subject: &str) -> Json {
 
 async fn cluster_with(kind: &str, config: Json, role: Json) -> TestCluster {
     let cluster = TestCluster::open_at(NOW_S * 1000).await;
-    let (root, node) = (&cluster.root, &cluster.node);
-    node.post(root, &format!("sys/auth/{kind}"), json!({ "type": kind })).await;
-    node.post(root, &format!("auth/{kind}/config"), config).await;
-    node.post(root, &format!("auth/{kind}/role/dev"), role).await;
+    cluster.post(&format!("sys/auth/{kind}"), json!({ "type": kind })).await;
+    cluster.post(&format!("auth/{kind}/config"), config).await;
+    cluster.post(&format!("auth/{kind}/role/dev"), role).await;
     cluster
 }
 
@@ -68,8 +67,7 @@ fn jwt_role() -> Json {
 }
 
 async fn login(cluster: &TestCluster, role: &str, token: &str) -> Result<Reply, Refusal> {
-    let body = json!({ "role": role, "jwt": token });
-    cluster.other.write("", "auth/jwt/login", body).await
+    cluster.other.write("", "auth/jwt/login", json!({ "role": role, "jwt": token })).await
 }
 
 #[tokio::test]
@@ -88,7 +86,7 @@ async fn signed_token_logs_in_until_the_role_is_deleted() {
     expect_ok(renew().await);
     let role = "auth/jwt/role/dev";
     expect_ok(cluster.delete(role).await);
-    assert!(expect_refusal(renew().await).to_string().contains("role"));
+    expect_text(renew().await, "role");
 }
 
 #[tokio::test]
@@ -158,9 +156,7 @@ async fn any_key_set_of_jwks_pairs_admits_a_token_with_many_groups() {
         expect_ok(login(&cluster, "dev", &with_groups(signer, 600, 36)).await);
     }
     expect_refusal(login(&cluster, "dev", &with_groups(&Signer::new(), 1, 1)).await);
-    let refusal =
-        expect_refusal(login(&cluster, "dev", &with_groups(&signers[0], 10_001, 1)).await);
-    assert!(refusal.to_string().contains("10000 groups"), "{refusal}");
+    expect_text(login(&cluster, "dev", &with_groups(&signers[0], 10_001, 1)).await, "10000 groups");
 }
 
 #[tokio::test]
@@ -174,7 +170,7 @@ async fn provider_config_finds_groups_that_are_joined_or_distributed() {
     let mut config = json!({ "jwt_validation_pubkeys": signer.0.public_key_pem(), "oidc_discovery_ca_pem": graph.ca_pem });
     let cluster = cluster_with("jwt", config.clone(), jwt_role()).await;
     let group = json!({ "type": "external", "policies": "of-group" });
-    let group = cluster.post("identity/group", group).await.data.unwrap();
+    let group = cluster.post_data("identity/group", group).await;
     let accessor = &cluster.data("sys/auth/jwt").await["accessor"];
     let alias = json!({ "name": "dev", "canonical_id": group["id"], "mount_accessor": accessor });
     cluster.post("identity/group-alias", alias).await;
@@ -300,8 +296,7 @@ async fn browser_login_works_once_and_only_for_its_client() {
     let late = start(&cluster.node).await;
     cluster.set_time_ms((NOW_S + 601) * 1000).await;
     let path = format!("auth/oidc/oidc/callback?{late}&client_nonce=own");
-    let expired = cluster.other.read("", &path).await;
-    assert_eq!(expect_refusal(expired).to_string(), again);
+    assert_eq!(expect_refusal(cluster.other.read("", &path).await).to_string(), again);
 }
 
 #[tokio::test]
@@ -313,8 +308,7 @@ async fn wrong_issuer_and_wrong_client_secret_name_their_fields() {
         "oidc_discovery_url": format!("{url}/"), "oidc_discovery_ca_pem": known["oidc_discovery_ca_pem"],
         "oidc_client_id": "id", "oidc_client_secret": "canary", "default_role": "dev",
     });
-    let text = expect_refusal(cluster.write("auth/oidc/config", config.clone()).await).to_string();
-    assert!(text.contains("without a slash"), "{text}");
+    expect_text(cluster.write("auth/oidc/config", config.clone()).await, "without a slash");
     config["oidc_discovery_url"] = json!(url);
     cluster.post("auth/oidc/config", config).await;
     let back = start(&cluster.node).await;
@@ -378,7 +372,7 @@ async fn google_workspace_adds_nested_groups_and_attributes() {
     let shown = Json::from(cluster.data("auth/jwt/config").await).to_string();
     assert!(shown.contains("admin@corp") && !shown.contains("canary"));
     let group = json!({ "type": "external", "policies": "of-group" });
-    let group = cluster.post("identity/group", group).await.data.unwrap();
+    let group = cluster.post_data("identity/group", group).await;
     let accessor = &cluster.data("sys/auth/jwt").await["accessor"];
     let alias = json!({ "name": "dev", "canonical_id": group["id"], "mount_accessor": accessor });
     cluster.post("identity/group-alias", alias).await;
@@ -430,8 +424,7 @@ async fn direct_login_needs_a_confirmation() {
 #[tokio::test]
 async fn device_login_waits_for_the_user() {
     let cluster = cluster_with_oidc("device").await;
-    let started = cluster.node.post("", "auth/oidc/oidc/auth_url", json!({})).await;
-    let started = started.data.unwrap();
+    let started = cluster.node.post_data("", "auth/oidc/oidc/auth_url", json!({})).await;
     assert_eq!(started["user_code"], json!("ABC"));
     assert!(started["auth_url"].as_str().unwrap().starts_with("https:"));
     let body = json!({ "state": started["state"] });

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::https::{Received, serve};
-use holdfast_fixture::{TestCluster, alias_of, expect_ok, expect_refusal};
+use holdfast_fixture::{TestCluster, alias_of, expect_ok, expect_refusal, expect_text};
 use serde_json::{Value as Json, json};
 
 /// A service account's token. The API server's double accepts the signature `valid`.
@@ -42,32 +42,29 @@ fn api(_: &str, received: &Received) -> (u16, Json) {
 /// A cluster with the roles `app` (accounts `app-*` in `prod`) and `staged` (namespaces with a label).
 async fn cluster_with_kubernetes() -> TestCluster {
     let cluster = TestCluster::open().await;
-    let (root, node) = (&cluster.root, &cluster.node);
     let api = serve(api).await;
-    node.post(root, "sys/auth/kubernetes", json!({ "type": "kubernetes" })).await;
+    cluster.enable_method("kubernetes").await;
     let config = json!({
         "kubernetes_host": api.url, "kubernetes_ca_cert": api.ca_pem, "token_reviewer_jwt": "reviewer",
         "use_annotations_as_alias_metadata": true,
     });
-    node.post(root, "auth/kubernetes/config", config).await;
+    cluster.post("auth/kubernetes/config", config).await;
     let app = json!({
         "bound_service_account_names": "app-*", "bound_service_account_namespaces": "prod",
         "audience": "vault", "token_policies": "app",
     });
-    node.post(root, "auth/kubernetes/role/app", app).await;
+    cluster.post("auth/kubernetes/role/app", app).await;
     let staged = json!({
         "bound_service_account_names": "*", "alias_name_source": "serviceaccount_name",
         "bound_service_account_namespace_selector":
             { "matchExpressions": [{ "key": "stage", "operator": "In", "values": ["test"] }] },
     });
-    node.post(root, "auth/kubernetes/role/staged", staged).await;
+    cluster.post("auth/kubernetes/role/staged", staged).await;
     cluster
 }
 
 async fn login(cluster: &TestCluster, role: &str, token: &str) -> Result<Reply, Refusal> {
-    let body = json!({ "role": role, "jwt": token });
-    let path = "auth/kubernetes/login";
-    cluster.other.write("", path, body).await
+    cluster.other.write("", "auth/kubernetes/login", json!({ "role": role, "jwt": token })).await
 }
 
 #[tokio::test]
@@ -90,7 +87,7 @@ async fn service_account_logs_in_until_its_role_is_deleted() {
     expect_ok(renew().await);
     let role = "auth/kubernetes/role/app";
     expect_ok(cluster.delete(role).await);
-    assert!(expect_refusal(renew().await).to_string().contains("role"));
+    expect_text(renew().await, "role");
 }
 
 #[tokio::test]
@@ -129,6 +126,5 @@ async fn annotations_become_alias_metadata_but_replace_none() {
     assert!(auth.metadata.unwrap().iter().all(|(key, _)| key != "team"));
     let metadata = &alias_of(&cluster, &auth.entity_id).await["metadata"];
     assert_eq!((&metadata["team"], &metadata["other"]), (&json!("x"), &Json::Null));
-    let refusal = expect_refusal(login(&cluster, "staged", &of("role")).await);
-    assert!(refusal.to_string().contains("reserved"), "{refusal}");
+    expect_text(login(&cluster, "staged", &of("role")).await, "reserved");
 }

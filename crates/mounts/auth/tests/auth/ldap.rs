@@ -19,37 +19,32 @@ fn searching(directory: &Directory) -> Json {
 
 async fn open(settings: Json) -> TestCluster {
     let cluster = TestCluster::open().await;
-    let root = &cluster.root;
-    cluster.node.post(root, "sys/auth/ldap", json!({ "type": "ldap" })).await;
-    cluster.node.post(root, "auth/ldap/config", settings).await;
+    cluster.enable_method("ldap").await;
+    cluster.post("auth/ldap/config", settings).await;
     let ops = json!({ "policies": "ops" });
-    cluster.node.post(root, "auth/ldap/groups/OPS", ops).await;
+    cluster.post("auth/ldap/groups/OPS", ops).await;
     cluster
 }
 
 async fn login(cluster: &TestCluster, user: &str, password: &str) -> Result<Reply, Refusal> {
     let path = format!("auth/ldap/login/{user}");
-    let body = json!({ "password": password });
-    cluster.other.write("", &path, body).await
+    cluster.other.write("", &path, json!({ "password": password })).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn login_returns_policies_of_directorys_groups() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let cluster = open(searching(&directory)).await;
-    let root = &cluster.root;
     let own = json!({ "policies": "own", "groups": "extra" });
-    cluster.node.post(root, "auth/ldap/users/alice", own).await;
+    cluster.post("auth/ldap/users/alice", own).await;
     let extra = json!({ "policies": "more" });
-    cluster.node.post(root, "auth/ldap/groups/extra", extra).await;
-    let mounts = cluster.node.data(root, "sys/auth").await;
+    cluster.post("auth/ldap/groups/extra", extra).await;
+    let mounts = cluster.data("sys/auth").await;
     let staff = json!({ "name": "staff", "type": "external", "policies": "staff" });
-    let staff = cluster.node.post(root, "identity/group", staff).await.data.unwrap();
+    let staff = cluster.post_data("identity/group", staff).await;
     let alias = json!({ "name": "Ops", "canonical_id": staff["id"],
         "mount_accessor": mounts["ldap/"]["accessor"] });
-    cluster.node.post(root, "identity/group-alias", alias).await;
+    cluster.post("identity/group-alias", alias).await;
 
     let auth = expect_ok(login(&cluster, "ALICE", "correct").await).auth.unwrap();
     assert_eq!(auth.token_policies, ["default", "more", "ops", "own"]);
@@ -58,20 +53,18 @@ async fn login_returns_policies_of_directorys_groups() {
     assert_eq!(auth.policies, ["default"]);
 
     let nested = json!({ "use_token_groups": true });
-    cluster.node.post(root, "auth/ldap/config", nested).await;
+    cluster.post("auth/ldap/config", nested).await;
     let nested = json!({ "policies": "nested" });
-    cluster.node.post(root, "auth/ldap/groups/nested", nested).await;
+    cluster.post("auth/ldap/groups/nested", nested).await;
     let auth = expect_ok(login(&cluster, "alice", "correct").await).auth.unwrap();
     assert_eq!(auth.token_policies, ["default", "more", "nested", "own"]);
-    let shown = Json::from(cluster.node.data(root, "auth/ldap/config").await).to_string();
+    let shown = Json::from(cluster.data("auth/ldap/config").await).to_string();
     assert!(shown.contains("cn=search") && !shown.contains("canary"), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_wrong_credentials_get_the_same_answer() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let account = searching(&directory);
     let mut direct = account.clone();
     direct["binddn"] = json!("");
@@ -103,43 +96,34 @@ async fn all_wrong_credentials_get_the_same_answer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn renewal_requires_user_and_same_policies() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let cluster = open(searching(&directory)).await;
     let token = expect_ok(login(&cluster, "alice", "correct").await).auth.unwrap().client_token;
     let renew = async |path: &str, change: Json| {
         cluster.post(path, change).await;
-        let path = "auth/token/renew-self";
-        cluster.other.write(&token, path, json!({})).await
+        cluster.other.write(&token, "auth/token/renew-self", json!({})).await
     };
     let config = "auth/ldap/config";
     expect_ok(renew(config, json!({})).await);
     let gone = renew(config, json!({ "userdn": "ou=groups,dc=example" })).await;
-    assert!(expect_refusal(gone).to_string().contains("does not have the user"));
+    expect_text(gone, "does not have the user");
     expect_ok(renew(config, json!({ "userdn": "ou=people,dc=example" })).await);
     let changed = renew("auth/ldap/groups/ops", json!({ "policies": "more" })).await;
-    assert!(expect_refusal(changed).to_string().contains("policies have changed"));
+    expect_text(changed, "policies have changed");
 }
 
 #[tokio::test]
 async fn password_of_the_account_stays_with_its_directory() {
     let account = json!({ "url": "ldaps://directory.example", "binddn": "cn=search", "bindpass": "canary-search" });
     let cluster = open(account).await;
-    let change = |body| {
-        let root = &cluster.root;
-        cluster.node.write(root, "auth/ldap/config", body)
-    };
-    let moved = change(json!({ "url": "ldaps://evil.example" })).await;
-    assert!(expect_refusal(moved).to_string().contains("given again"));
+    let change = |body| cluster.write("auth/ldap/config", body);
+    expect_text(change(json!({ "url": "ldaps://evil.example" })).await, "given again");
     expect_ok(change(json!({ "url": "ldaps://other.example", "bindpass": "x" })).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn untrusted_directory_gets_no_password() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let mut settings = searching(&directory);
     settings["certificate"] = json!(certificates(tempfile::tempdir().unwrap().path()));
     let cluster = open(settings).await;
@@ -152,15 +136,12 @@ async fn untrusted_directory_gets_no_password() {
 /// OpenLDAP binds only by DN, so the name and the domain are chosen to form one: `cn=ann@corp,ou=people,dc=example`.
 #[tokio::test(flavor = "multi_thread")]
 async fn user_of_upndomain_needs_an_entry_below_userdn() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let dn = "cn=ann@corp,ou=people,dc=example";
     let settings =
         json!({ "url": directory.url, "userdn": dn, "upndomain": "corp,ou=people,dc=example" });
     let cluster = open(settings).await;
-    let refusal = expect_refusal(login(&cluster, "cn=ann", "correct").await);
-    assert!(refusal.to_string().contains("allow_missing_user_entry"), "{refusal}");
+    expect_text(login(&cluster, "cn=ann", "correct").await, "allow_missing_user_entry");
     let refusal = expect_refusal(login(&cluster, "cn=ann", "wrong").await);
     assert_eq!(refusal.to_string(), "invalid credentials: invalid username or password");
     for setting in ["enable_samaccountname_login", "allow_missing_user_entry"] {
@@ -173,15 +154,12 @@ async fn user_of_upndomain_needs_an_entry_below_userdn() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn case_sensitive_names_match_only_their_own_spelling() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let mut settings = searching(&directory);
     settings["case_sensitive_names"] = json!(true);
     let cluster = open(settings).await;
     for (path, policy) in [("groups/Ops", "exact"), ("users/Alice", "own")] {
-        let path = format!("auth/ldap/{path}");
-        cluster.post(&path, json!({ "policies": policy })).await;
+        cluster.post(&format!("auth/ldap/{path}"), json!({ "policies": policy })).await;
     }
     for (user, expected) in
         [("Alice", &["default", "exact", "own"][..]), ("alice", &["default", "exact"])]
@@ -202,9 +180,7 @@ async fn case_sensitive_names_match_only_their_own_spelling() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rotate_root_replaces_the_password_or_keeps_one_that_works() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let (config, rotate) = ("auth/ldap/config", "auth/ldap/config/rotate-root");
     let cluster = open(searching(&directory)).await;
     // This account may not change its password.
@@ -217,11 +193,9 @@ async fn rotate_root_replaces_the_password_or_keeps_one_that_works() {
         expect_ok(login(&cluster, "alice", "correct").await);
     }
     cluster.post(config, json!({ "rotation_url": directory.url })).await;
-    let moved = expect_refusal(cluster.write(rotate, json!({})).await);
-    assert!(moved.to_string().contains("together with bindpass"), "{moved}");
+    expect_text(cluster.write(rotate, json!({})).await, "together with bindpass");
     cluster.post(config, manager).await;
-    let old = expect_refusal(login(&cluster, "alice", "correct").await);
-    assert!(old.to_string().contains("does not accept the account"), "{old}");
+    expect_text(login(&cluster, "alice", "correct").await, "does not accept the account");
 }
 
 async fn add_entry(directory: &Directory, dn: &str, attributes: &[(&str, &[&str])]) {
@@ -255,7 +229,7 @@ async fn add_person(directory: &Directory, name: &str, uids: &[&str]) {
 
 /// Creates an entity as the login of an earlier release did.
 async fn add_entity(cluster: &TestCluster, alias: &str) -> String {
-    let entity = cluster.post("identity/entity", json!({})).await.data.unwrap();
+    let entity = cluster.post_data("identity/entity", json!({})).await;
     let accessor = &cluster.data("sys/auth").await["ldap/"]["accessor"];
     let alias = json!({ "name": alias, "canonical_id": entity["id"], "mount_accessor": accessor });
     cluster.post("identity/entity-alias", alias).await;
@@ -264,9 +238,7 @@ async fn add_entity(cluster: &TestCluster, alias: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_are_found_by_the_directorys_spelling() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     add_person(&directory, "one", &["J.Doe", "J.Smith"]).await;
     for (group, member) in [("a", "J.Doe"), ("b", "j.doe"), ("c", "J.Smith"), ("d", "J.DOE")] {
         let attributes: [(&str, &[&str]); 4] = [
@@ -301,9 +273,7 @@ async fn groups_are_found_by_the_directorys_spelling() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn entry_with_several_names_is_one_user() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     for name in ["new", "old", "both"] {
         add_person(&directory, name, &[&format!("{name}1"), &format!("{name}2")]).await;
     }
@@ -347,9 +317,7 @@ async fn entry_with_several_names_is_one_user() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn token_of_an_entry_with_several_names_is_renewed_without_a_search_account() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let person: [(&str, &[&str]); 4] = [
         ("objectClass", &["inetOrgPerson"]),
         ("cn", &["first", "second"]),

@@ -1,15 +1,14 @@
 //! Tests of userpass on two nodes.
 
 use holdfast_contract::{Refusal, Reply};
-use holdfast_fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
+use holdfast_fixture::{TestCluster, expect_denied, expect_ok, expect_refusal, expect_text};
 use serde_json::json;
 
 async fn cluster_with_userpass() -> TestCluster {
     let cluster = TestCluster::open().await;
-    let root = &cluster.root;
-    cluster.node.post(root, "sys/auth/userpass", json!({ "type": "userpass" })).await;
+    cluster.enable_method("userpass").await;
     let user = json!({ "password": "correct", "token_policies": "Dev", "token_ttl": "1h" });
-    cluster.node.post(root, "auth/userpass/users/Alice", user).await;
+    cluster.post("auth/userpass/users/Alice", user).await;
     let policy = "path \"kv/*\" { capabilities = [\"read\", \"create\", \"update\"] }
         path \"auth/token/create\" { capabilities = [\"update\"] }";
     cluster.policy("dev", policy).await;
@@ -18,8 +17,7 @@ async fn cluster_with_userpass() -> TestCluster {
 
 async fn login(cluster: &TestCluster, user: &str, password: &str) -> Result<Reply, Refusal> {
     let path = format!("auth/userpass/login/{user}");
-    let body = json!({ "password": password });
-    cluster.other.write("", &path, body).await
+    cluster.other.write("", &path, json!({ "password": password })).await
 }
 
 #[tokio::test]
@@ -91,18 +89,16 @@ async fn successful_login_forgets_failures() {
 #[tokio::test]
 async fn locked_user_can_be_unlocked() {
     let cluster = cluster_with_userpass().await;
-    let root = &cluster.root;
     for _ in 0..5 {
         expect_refusal(login(&cluster, "alice", "wrong").await);
     }
     expect_denied(login(&cluster, "alice", "correct").await);
-    let locked = cluster.node.data(root, "sys/locked-users").await;
+    let locked = cluster.data("sys/locked-users").await;
     assert_eq!(locked["total"], json!(1));
     let of_mount = &locked["by_namespace"][0]["mount_accessors"][0];
     assert_eq!(of_mount["alias_identifiers"], json!(["alice"]));
     let accessor = of_mount["mount_accessor"].as_str().unwrap();
-    let path = format!("sys/locked-users/{accessor}/unlock/Alice");
-    cluster.node.post(root, &path, json!({})).await;
+    cluster.post(&format!("sys/locked-users/{accessor}/unlock/Alice"), json!({})).await;
     expect_ok(login(&cluster, "alice", "correct").await);
 }
 
@@ -111,13 +107,12 @@ async fn unlock_in_the_wrong_namespace_warns() {
     let cluster = cluster_with_userpass().await;
     cluster.post("sys/namespaces/team", json!({})).await;
     cluster.post("team/sys/auth/userpass", json!({ "type": "userpass" })).await;
-    let methods = cluster.node.data(&cluster.root, "team/sys/auth").await;
+    let methods = cluster.data("team/sys/auth").await;
     let accessor = methods["userpass/"]["accessor"].as_str().unwrap();
     cluster.post("sys/namespaces/other", json!({})).await;
     for (namespace, warnings) in [("", 1), ("other/", 1), ("team/", 0)] {
         let path = format!("{namespace}sys/locked-users/{accessor}/unlock/alice");
-        let reply = cluster.node.post(&cluster.root, &path, json!({})).await;
-        assert_eq!(reply.warnings.len(), warnings);
+        assert_eq!(cluster.post(&path, json!({})).await.warnings.len(), warnings);
     }
 }
 
@@ -125,10 +120,8 @@ async fn unlock_in_the_wrong_namespace_warns() {
 async fn policies_route_changes_only_policies() {
     let cluster = cluster_with_userpass().await;
     let path = "auth/userpass/users/alice/policies";
-    let body = json!({ "policies": ["ops", "dev", "ops"], "token_ttl": "9h" });
-    cluster.post(path, body).await;
-    let path = "auth/userpass/users/alice";
-    let user = cluster.data(path).await;
+    cluster.post(path, json!({ "policies": ["ops", "dev", "ops"], "token_ttl": "9h" })).await;
+    let user = cluster.data("auth/userpass/users/alice").await;
     assert_eq!(user["token_policies"], json!(["dev", "ops"]));
     assert_eq!(user["token_ttl"], json!(3600));
 }
@@ -139,9 +132,8 @@ async fn renewal_fails_after_policies_of_user_changed() {
     let token = expect_ok(login(&cluster, "alice", "correct").await).auth.unwrap().client_token;
     let renew = || cluster.node.write(&token, "auth/token/renew-self", json!({}));
     expect_ok(renew().await);
-    let path = "auth/userpass/users/alice/policies";
-    cluster.post(path, json!({ "token_policies": "ops" })).await;
-    assert!(expect_refusal(renew().await).to_string().contains("policies have changed"));
+    cluster.post("auth/userpass/users/alice/policies", json!({ "token_policies": "ops" })).await;
+    expect_text(renew().await, "policies have changed");
 }
 
 #[tokio::test]
@@ -165,14 +157,12 @@ async fn disabling_auth_method_revokes_its_tokens() {
 #[tokio::test]
 async fn bound_networks_apply_and_root_policy_is_rejected() {
     let cluster = cluster_with_userpass().await;
-    let root = &cluster.root;
     let bound = json!({ "password": "correct", "token_bound_cidrs": "10.0.0.0/8" });
-    cluster.node.post(root, "auth/userpass/users/bob", bound).await;
+    cluster.post("auth/userpass/users/bob", bound).await;
     let elsewhere = expect_refusal(login(&cluster, "bob", "correct").await);
     assert_eq!(elsewhere.to_string(), "invalid username or password");
     let body = json!({ "password": "x", "policies": ["ROOT"] });
-    let refusal = expect_refusal(cluster.node.write(root, "auth/userpass/users/eve", body).await);
-    assert!(refusal.to_string().contains("root"), "{refusal}");
-    let users = expect_ok(cluster.node.list(root, "auth/userpass/users").await);
+    expect_text(cluster.write("auth/userpass/users/eve", body).await, "root");
+    let users = expect_ok(cluster.list("auth/userpass/users").await);
     assert_eq!(users.data.unwrap()["keys"], json!(["alice", "bob"]));
 }

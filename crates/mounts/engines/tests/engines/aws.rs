@@ -3,7 +3,7 @@
 use holdfast_contract::Reply;
 use holdfast_databases::free_port;
 use holdfast_fixture::{
-    MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass, text,
+    MINUTE_MS, TestCluster, Write, expect_ok, expect_refusal, expect_text, hours_pass, text,
 };
 use serde_json::{Value as Json, json};
 use std::io::{Read as _, Write as _};
@@ -104,32 +104,27 @@ fn between<'a>(text: &'a str, element: &str) -> Option<&'a str> {
 /// A cluster that manages AWS, with a role `dev` for users.
 async fn open(aws: &Aws) -> TestCluster {
     let cluster = TestCluster::open_at(MINUTE_MS).await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/aws", json!({ "type": "aws" })).await;
+    cluster.enable_engine("aws").await;
     let endpoint = format!("http://127.0.0.1:{}", aws.port);
     let settings = json!({
         "access_key": aws.admin.0, "secret_key": aws.admin.1, "iam_endpoint": endpoint, "sts_endpoint": endpoint,
     });
-    node.post(root, "aws/config/root", settings).await;
-    let terms = json!({ "lease": "1h", "lease_max": "2h" });
-    node.post(root, "aws/config/lease", terms).await;
+    cluster.post("aws/config/root", settings).await;
+    cluster.post("aws/config/lease", json!({ "lease": "1h", "lease_max": "2h" })).await;
     let role = json!({
         "credential_type": "iam_user", "policy_arns": POLICY, "iam_groups": "staff", "iam_tags": { "team": "a" },
         "policy_document": "{\"Version\": \"2012-10-17\", \"Statement\": {\"Effect\": \"Deny\", \"Action\": \"s3:*\", \"Resource\": \"*\"}}", "user_path": "/dev/",
     });
-    node.post(root, "aws/roles/dev", role).await;
+    cluster.post("aws/roles/dev", role).await;
     aws.iam("Action=CreateGroup&GroupName=staff");
     cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn aws_user_exists_as_long_as_its_lease() {
-    let Some(aws) = Aws::start() else {
-        return;
-    };
+    let Some(aws) = Aws::start() else { return };
     let cluster = open(&aws).await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    let creds = async || node.call(root, Read, "aws/creds/dev", json!({})).await;
+    let creds = async || cluster.read("aws/creds/dev").await;
     aws.verify(true);
     let Reply { data, lease, .. } = expect_ok(creds().await);
     let (data, lease) = (data.unwrap(), lease.unwrap());
@@ -150,7 +145,7 @@ async fn aws_user_exists_as_long_as_its_lease() {
     }
     aws.verify(true);
     let id = json!({ "lease_id": lease.lease_id });
-    cluster.other.post(root, "sys/leases/revoke", id).await;
+    cluster.other.post(&cluster.root, "sys/leases/revoke", id).await;
     aws.verify(false);
     assert_eq!(aws.users(), 0);
 
@@ -166,11 +161,8 @@ async fn aws_user_exists_as_long_as_its_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn temporary_credentials_have_requested_kind_and_validity() {
-    let Some(aws) = Aws::start() else {
-        return;
-    };
+    let Some(aws) = Aws::start() else { return };
     let cluster = open(&aws).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     aws.iam(&format!("Action=CreateRole&RoleName=web&AssumeRolePolicyDocument={ALL}"));
     aws.verify(true);
     let arn = "arn:aws:iam::123456789012:role/web";
@@ -178,32 +170,31 @@ async fn temporary_credentials_have_requested_kind_and_validity() {
         "credential_type": "assumed_role", "role_arns": [arn, "arn:aws:iam::123456789012:role/x"],
         "external_id": "id", "session_tags": "a=b", "max_sts_ttl": "2h", "policy_arns": POLICY,
     });
-    node.post(root, "aws/roles/web", assumed).await;
-    let refusal = node.call(root, Read, "aws/creds/web", json!({})).await;
-    assert!(expect_refusal(refusal).to_string().contains("\"role_arn\""));
+    cluster.post("aws/roles/web", assumed).await;
+    expect_text(cluster.read("aws/creds/web").await, "\"role_arn\"");
     let request = json!({ "role_arn": arn, "role_session_name": "ci job/4+2", "ttl": "3h" });
-    let reply = node.post(root, "aws/sts/web", request).await;
+    let reply = cluster.post("aws/sts/web", request).await;
     let (data, lease) = (reply.data.unwrap(), reply.lease.unwrap());
     let session = "arn:aws:sts::123456789012:assumed-role/web/ci_job_4+2";
     assert_eq!(text(&data, "arn"), session);
     assert!(lease.duration_s == 7200 && !lease.renewable);
-    let reply = node.post(root, "aws/sts/web", json!({ "role_arn": arn })).await;
+    let reply = cluster.post("aws/sts/web", json!({ "role_arn": arn })).await;
     assert!(text(&reply.data.unwrap(), "arn").contains("/web/vault-root-web-"));
 
     // Only without its white space is the document short enough for STS.
     let document = format!(r#"{{"Statement":{}[]}}"#, " ".repeat(2048));
     let federation = json!({ "credential_type": "federation_token", "policy_arns": POLICY, "policy_document": document });
-    node.post(root, "aws/roles/federated", federation).await;
+    cluster.post("aws/roles/federated", federation).await;
     let session = json!({ "credential_type": "session_token", "default_sts_ttl": "15m" });
-    node.post(root, "aws/roles/session", session).await;
+    cluster.post("aws/roles/session", session).await;
     for (role, duration_s) in [("federated", 3600), ("session", 900)] {
-        let reply = expect_ok(node.call(root, Read, &format!("aws/creds/{role}"), json!({})).await);
+        let reply = expect_ok(cluster.read(&format!("aws/creds/{role}")).await);
         assert!(!text(&reply.data.unwrap(), "session_token").is_empty());
         assert_eq!(reply.lease.unwrap().duration_s, duration_s);
     }
     let deprecated = json!({ "policy": r#"{"Version": "2012-10-17", "Statement": []}"# });
-    node.post(root, "aws/roles/old", deprecated).await;
-    let reply = node.post(root, "aws/sts/old", json!({})).await;
+    cluster.post("aws/roles/old", deprecated).await;
+    let reply = cluster.post("aws/sts/old", json!({})).await;
     assert!(text(&reply.data.unwrap(), "arn").contains("federated-user"));
 }
 
@@ -219,8 +210,7 @@ async fn only_the_root_namespace_gets_as_far_as_the_identity_of_the_node() {
         ("team", "tenant", "", "\"access_key\""),
     ] {
         let write = async |path: String, body: Json| {
-            let node = &cluster.node;
-            node.call_in(namespace, &cluster.root, Write, &path, body).await
+            cluster.node.call_in(namespace, &cluster.root, Write, &path, body).await
         };
         expect_ok(write(format!("sys/mounts/{mount}"), json!({ "type": "aws" })).await);
         let root =
@@ -230,8 +220,7 @@ async fn only_the_root_namespace_gets_as_far_as_the_identity_of_the_node() {
         expect_ok(write(format!("{mount}/roles/r"), role).await);
         let refusal = expect_refusal(write(format!("{mount}/creds/r"), json!({})).await);
         assert!(refusal.to_string().contains(expected), "{mount}: {refusal}");
-        let refusal = expect_refusal(write(format!("{mount}/config/rotate-root"), json!({})).await);
-        assert!(refusal.to_string().contains("access_key"), "{refusal}");
+        expect_text(write(format!("{mount}/config/rotate-root"), json!({})).await, "access_key");
     }
     // No pending lease is left, which would have to be revoked first.
     expect_ok(cluster.delete("sys/mounts/none").await);
@@ -239,36 +228,31 @@ async fn only_the_root_namespace_gets_as_far_as_the_identity_of_the_node() {
 
 #[tokio::test]
 async fn incomplete_role_is_stored_but_issues_nothing() {
-    let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/aws", json!({ "type": "aws" })).await;
+    let cluster = TestCluster::with_engines(&["aws"]).await;
     for (kind, field) in [("iam_user", "policy_arns"), ("assumed_role", "role_arns")] {
-        let role = json!({ "credential_type": kind });
-        node.post(root, &format!("aws/roles/{kind}"), role).await;
-        let refusal = expect_refusal(node.read(root, &format!("aws/creds/{kind}")).await);
+        cluster.post(&format!("aws/roles/{kind}"), json!({ "credential_type": kind })).await;
+        let refusal = expect_refusal(cluster.read(&format!("aws/creds/{kind}")).await);
         assert!(refusal.to_string().contains(field), "{refusal}");
     }
     for (role, field) in [
         (json!({ "credential_type": "session_token", "iam_groups": "a" }), "iam_groups"),
         (json!({ "policy_arns": POLICY }), "credential_type"),
     ] {
-        let refusal = expect_refusal(node.call(root, Write, "aws/roles/x", role).await);
+        let refusal = expect_refusal(cluster.write("aws/roles/x", role).await);
         assert!(refusal.to_string().contains(&format!("\"{field}\"")), "{refusal}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_access_keys_are_known_after_any_crash() {
-    let Some(aws) = Aws::start() else {
-        return;
-    };
+    let Some(aws) = Aws::start() else { return };
     let cluster = open(&aws).await;
-    let (node, root) = (&cluster.node, &cluster.root);
+    let root = &cluster.root;
     aws.iam("Action=CreateUser&UserName=app");
     aws.iam("Action=CreateAccessKey&UserName=app");
     let before = aws.keys("app");
     let role = json!({ "username": "app", "rotation_period": "1000h" });
-    node.post(root, "aws/static-roles/app", role).await;
+    cluster.post("aws/static-roles/app", role).await;
     let current = async || {
         let data = cluster.other.data(root, "aws/static-creds/app").await;
         text(&data, "access_key").to_owned()
@@ -280,11 +264,7 @@ async fn changed_access_keys_are_known_after_any_crash() {
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
         cluster
-            .crash_during(
-                proposal,
-                committed,
-                node.call(root, Write, "aws/rotate-role/app", json!({})),
-            )
+            .crash_during(proposal, committed, cluster.write("aws/rotate-role/app", json!({})))
             .await;
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
@@ -302,12 +282,12 @@ async fn changed_access_keys_are_known_after_any_crash() {
                 .crash_during(
                     proposal,
                     proposal == 3,
-                    node.call(root, Write, "aws/config/rotate-root", json!({})),
+                    cluster.write("aws/config/rotate-root", json!({})),
                 )
                 .await;
         }
         aws.verify(true);
-        expect_ok(cluster.other.call(root, Read, "aws/creds/dev", json!({})).await);
+        expect_ok(cluster.other.read(root, "aws/creds/dev").await);
         let reply = cluster.other.post(root, "aws/config/rotate-root", json!({}));
         let next = reply.await.data.unwrap()["access_key"].clone();
         aws.verify(false);

@@ -3,7 +3,7 @@
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::microsoft::{self, SCOPE, Shared};
 use holdfast_fixture::{
-    MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+    MINUTE_MS, TestCluster, Write, expect_ok, expect_refusal, expect_text, hours_pass,
 };
 use serde_json::{Value as Json, json};
 
@@ -11,23 +11,21 @@ use serde_json::{Value as Json, json};
 async fn open() -> (TestCluster, Shared) {
     let (microsoft, config) = microsoft::start().await;
     let cluster = TestCluster::open_at(MINUTE_MS).await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/azure", json!({ "type": "azure" })).await;
-    node.post(root, "azure/config", config).await;
+    cluster.enable_engine("azure").await;
+    cluster.post("azure/config", config).await;
     let existing = json!({ "application_object_id": "app", "ttl": "1h" });
-    node.post(root, "azure/roles/existing", existing).await;
+    cluster.post("azure/roles/existing", existing).await;
     let roles = json!([{ "role_name": "Reader", "scope": SCOPE }]).to_string();
     let new = json!({
         "azure_roles": roles, "azure_groups": [{ "group_name": "staff" }], "ttl": "1h", "permanently_delete": true,
         "tags": "team:a", "sign_in_audience": "AzureADMultipleOrgs",
     });
-    node.post(root, "azure/roles/new", new).await;
+    cluster.post("azure/roles/new", new).await;
     (cluster, microsoft)
 }
 
 async fn new_secret(cluster: &TestCluster, role: &str) -> Result<Reply, Refusal> {
-    let path = format!("azure/creds/{role}");
-    cluster.node.call(&cluster.root, Read, &path, json!({})).await
+    cluster.read(&format!("azure/creds/{role}")).await
 }
 
 async fn revoke(cluster: &TestCluster, reply: &Reply) {
@@ -86,9 +84,7 @@ async fn crash_at_any_step_leaves_nothing_in_azure() {
 async fn root_secret_is_replaced_after_interrupted_rotation() {
     let (cluster, microsoft) = open().await;
     let rotate = "azure/rotate-root";
-    cluster
-        .crash_during(1, false, cluster.node.call(&cluster.root, Write, rotate, json!({})))
-        .await;
+    cluster.crash_during(1, false, cluster.write(rotate, json!({}))).await;
     assert_eq!(microsoft.lock().unwrap().secrets("root").len(), 3);
     cluster.other.post(&cluster.root, rotate, json!({})).await;
     let left = microsoft.lock().unwrap().secrets("root");
@@ -97,14 +93,13 @@ async fn root_secret_is_replaced_after_interrupted_rotation() {
         "{left:?}"
     );
     expect_ok(new_secret(&cluster, "existing").await);
-    let shown = Json::from(cluster.node.data(&cluster.root, "azure/config").await).to_string();
+    let shown = Json::from(cluster.data("azure/config").await).to_string();
     assert!(shown.contains("client-root") && !shown.contains("canary"), "{shown}");
 }
 
 #[tokio::test]
 async fn invalid_roles_and_secrets_are_refused() {
     let (cluster, _) = open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     for (path, body, expected) in [
         ("config", json!({ "environment": "canary" }), "environment"),
         ("config", json!({ "tenant_id": "canary/x" }), "tenant_id"),
@@ -113,12 +108,10 @@ async fn invalid_roles_and_secrets_are_refused() {
         ("roles/a", json!({ "azure_roles": [{ "scope": "/../canary" }] }), "scope"),
         ("roles/a", json!({ "application_object_id": "canary" }), "does not exist"),
     ] {
-        let refusal = node.call(root, Write, &format!("azure/{path}"), body).await;
-        let text = expect_refusal(refusal).to_string();
+        let text = cluster.refusal(&format!("azure/{path}"), body).await;
         assert!(text.contains(expected) && !text.contains("canary"), "{text}");
     }
-    let wrong = json!({ "client_secret": "canary-wrong" });
-    node.post(root, "azure/config", wrong).await;
+    cluster.post("azure/config", json!({ "client_secret": "canary-wrong" })).await;
     let text = expect_refusal(new_secret(&cluster, "existing").await).to_string();
     assert!(text.ends_with("AADSTS7000215: Invalid client secret provided."), "{text}");
 }
@@ -127,7 +120,7 @@ async fn invalid_roles_and_secrets_are_refused() {
 async fn explicit_max_ttl_limits_the_lease() {
     let (cluster, _) = open().await;
     let role = json!({ "ttl": 0, "explicit_max_ttl": "20m", "persist_app": false });
-    cluster.node.post(&cluster.root, "azure/roles/existing", role).await;
+    cluster.post("azure/roles/existing", role).await;
     let reply = expect_ok(new_secret(&cluster, "existing").await);
     assert_eq!(reply.lease.unwrap().duration_s, 1200);
 }
@@ -180,8 +173,7 @@ async fn only_the_root_namespace_gets_as_far_as_the_identity_of_the_node() {
         expect_ok(write("sys/mounts/azure", json!({ "type": "azure" })).await);
         expect_ok(write("azure/config", config.clone()).await);
         let role = json!({ "application_object_id": "app" });
-        let text = expect_refusal(write("azure/roles/a", role).await).to_string();
-        assert!(text.contains(expected), "{text}");
+        expect_text(write("azure/roles/a", role).await, expected);
     }
     assert_eq!(microsoft.lock().unwrap().tokens, 0);
 }

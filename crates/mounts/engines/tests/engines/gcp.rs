@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::google::{self, APP, ROOT, Shared};
 use holdfast_fixture::{
-    Delete, MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+    MINUTE_MS, TestCluster, Write, expect_ok, expect_refusal, expect_text, hours_pass,
 };
 use rcgen::{KeyPair, PKCS_RSA_SHA256, PublicKeyData};
 use serde_json::{Value as Json, json};
@@ -20,18 +20,16 @@ fn uploaded(google: &Shared) -> usize {
 async fn open() -> (TestCluster, Shared) {
     let (google, mut config) = google::start().await;
     let cluster = TestCluster::open_at(MINUTE_MS).await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/gcp", json!({ "type": "gcp" })).await;
+    cluster.enable_engine("gcp").await;
     config["ttl"] = json!("1h");
-    node.post(root, "gcp/config", config).await;
+    cluster.post("gcp/config", config).await;
     let account = json!({ "service_account_email": APP, "secret_type": "service_account_key" });
-    node.post(root, "gcp/static-account/keys", account).await;
+    cluster.post("gcp/static-account/keys", account).await;
     (cluster, google)
 }
 
 async fn new_key(cluster: &TestCluster) -> Result<Reply, Refusal> {
-    let path = "gcp/static-account/keys/key";
-    cluster.node.call(&cluster.root, Read, path, json!({})).await
+    cluster.read("gcp/static-account/keys/key").await
 }
 
 #[tokio::test]
@@ -50,11 +48,10 @@ async fn service_account_key_exists_as_long_as_its_lease() {
     assert_eq!(known, key.der_bytes());
 
     let other = expect_ok(new_key(&cluster).await).lease.unwrap();
-    let path = "gcp/static-account/keys";
-    expect_ok(cluster.node.call(&cluster.root, Delete, path, json!({})).await);
+    expect_ok(cluster.delete("gcp/static-account/keys").await);
     let revoke = |id: &str| {
         let body = json!({ "lease_id": id });
-        cluster.other.call(&cluster.root, Write, "sys/leases/revoke", body)
+        cluster.other.write(&cluster.root, "sys/leases/revoke", body)
     };
     expect_ok(revoke(&lease.lease_id).await);
     assert_eq!(uploaded(&google), 1);
@@ -86,30 +83,26 @@ async fn crash_at_any_step_leaves_no_key() {
 async fn root_key_is_replaced_after_interrupted_rotation() {
     let (cluster, google) = open().await;
     let rotate = "gcp/config/rotate-root";
-    cluster
-        .crash_during(1, false, cluster.node.call(&cluster.root, Write, rotate, json!({})))
-        .await;
+    cluster.crash_during(1, false, cluster.write(rotate, json!({}))).await;
     assert_eq!(google.lock().unwrap().keys.len(), 2);
     let reply = cluster.other.post(&cluster.root, rotate, json!({})).await;
     assert_eq!(reply.data.unwrap()["private_key_id"], "uploaded1");
     let left: Vec<String> = google.lock().unwrap().keys.keys().map(|(_, id)| id.clone()).collect();
     assert_eq!(left, ["uploaded1"]);
     expect_ok(new_key(&cluster).await);
-    let shown = Json::from(cluster.node.data(&cluster.root, "gcp/config").await).to_string();
+    let shown = Json::from(cluster.data("gcp/config").await).to_string();
     assert!(shown.contains(ROOT) && !shown.contains("PRIVATE"), "{shown}");
 }
 
 #[tokio::test]
 async fn access_tokens_have_scopes_and_no_lease() {
     let (cluster, _) = open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let account = json!({
         "service_account_email": APP, "ttl": "2h", "token_scopes": "https://www.googleapis.com/auth/pubsub",
     });
     for (path, lifetime) in [("static-account", "3600s"), ("impersonated-account", "7200s")] {
-        node.post(root, &format!("gcp/{path}/app"), account.clone()).await;
-        let path = format!("gcp/{path}/app/token");
-        let reply = expect_ok(node.call(root, Read, &path, json!({})).await);
+        cluster.post(&format!("gcp/{path}/app"), account.clone()).await;
+        let reply = expect_ok(cluster.read(&format!("gcp/{path}/app/token")).await);
         assert!(reply.lease.is_none());
         let data = reply.data.unwrap();
         assert_eq!(
@@ -122,7 +115,6 @@ async fn access_tokens_have_scopes_and_no_lease() {
 #[tokio::test]
 async fn invalid_accounts_are_refused() {
     let (cluster, _) = open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     for (path, body, expected) in [
         ("config", json!({ "credentials": "{\"canary\": 1}" }), "JSON file"),
         ("config", json!({ "endpoint": "http://canary.example" }), "https"),
@@ -139,9 +131,7 @@ async fn invalid_accounts_are_refused() {
             "Unknown service account",
         ),
     ] {
-        let path = format!("gcp/{path}");
-        let refusal = node.call(root, Write, &path, body).await;
-        let text = expect_refusal(refusal).to_string();
+        let text = cluster.refusal(&format!("gcp/{path}"), body).await;
         assert!(text.contains(expected) && !text.contains("canary"), "{text}");
     }
 }
@@ -152,8 +142,7 @@ async fn write_roleset(cluster: &TestCluster, resource: &str) -> Result<Reply, R
         "project": "proj", "token_scopes": "https://www.googleapis.com/auth/pubsub",
         "bindings": format!("resource \"{resource}\" {{ roles = [\"roles/viewer\"], }}"),
     });
-    let path = "gcp/roleset/My_Team";
-    cluster.node.call(&cluster.root, Write, path, body).await
+    cluster.write("gcp/roleset/My_Team", body).await
 }
 
 /// The only account of the roleset, which must have its role.
@@ -167,21 +156,20 @@ fn only_account(google: &Shared) -> String {
 #[tokio::test]
 async fn roleset_account_is_replaced_and_deleted() {
     let (cluster, google) = open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     expect_ok(write_roleset(&cluster, "projects/proj").await);
     let first = only_account(&google);
     assert!(first.starts_with("vaultmyteam-"), "{first}");
     expect_ok(write_roleset(&cluster, "projects/proj").await);
     assert_eq!(only_account(&google), first);
-    let token = node.data(root, "gcp/token/My_Team").await;
+    let token = cluster.data("gcp/token/My_Team").await;
     assert_eq!(token["token"], "3600s");
-    node.post(root, "gcp/roleset/My_Team/rotate", json!({})).await;
+    cluster.post("gcp/roleset/My_Team/rotate", json!({})).await;
     let second = only_account(&google);
     assert_ne!(first, second);
-    let shown = node.data(root, "gcp/roleset/My_Team").await;
+    let shown = cluster.data("gcp/roleset/My_Team").await;
     assert_eq!(shown["service_account_email"], json!(second));
     assert_eq!(shown["bindings"], json!({ "projects/proj": ["roles/viewer"] }));
-    expect_ok(node.call(root, Delete, "gcp/roleset/My_Team", json!({})).await);
+    expect_ok(cluster.delete("gcp/roleset/My_Team").await);
     let google = google.lock().unwrap();
     assert!(google.accounts.is_empty() && google.viewers.is_empty());
 }
@@ -200,15 +188,12 @@ async fn interrupted_rolesets_leave_no_unknown_account() {
             let first = only_account(&google);
             // The account is replaced, but the old one is not deleted yet.
             let rotate = "gcp/roleset/My_Team/rotate";
-            cluster
-                .crash_during(1, true, cluster.node.call(&cluster.root, Write, rotate, json!({})))
-                .await;
+            cluster.crash_during(1, true, cluster.write(rotate, json!({}))).await;
             assert_eq!(google.lock().unwrap().accounts.len(), 2);
             hours_pass(&cluster, from_ms).await;
             from_ms += 300 * MINUTE_MS;
             assert_ne!(only_account(&google), first);
-            let path = "gcp/roleset/My_Team";
-            expect_ok(cluster.other.call(&cluster.root, Delete, path, json!({})).await);
+            expect_ok(cluster.other.delete(&cluster.root, "gcp/roleset/My_Team").await);
         }
         assert_eq!(google.lock().unwrap().accounts.len(), 0, "{proposal} {committed}");
         assert_eq!(cluster.records(), before, "{proposal} {committed}");
@@ -220,8 +205,7 @@ async fn interrupted_rolesets_leave_no_unknown_account() {
     assert!(reply.status == Some(502) && text.contains("no right"), "{text}");
     hours_pass(&cluster, from_ms).await;
     assert_eq!(google.lock().unwrap().accounts.len(), 0);
-    let refusal = expect_refusal(write_roleset(&cluster, "//other.example/x").await);
-    assert!(refusal.to_string().contains("not supported"), "{refusal}");
+    expect_text(write_roleset(&cluster, "//other.example/x").await, "not supported");
 }
 
 #[tokio::test]
@@ -252,8 +236,7 @@ async fn key_of_a_replaced_account_is_revoked() {
     cluster.post("gcp/roleset/ci", roleset).await;
     let lease = expect_ok(cluster.read("gcp/roleset/ci/key").await).lease.unwrap();
     cluster.post("gcp/roleset/ci/rotate", json!({})).await;
-    let body = json!({ "lease_id": lease.lease_id });
-    cluster.post("sys/leases/revoke", body).await;
+    cluster.post("sys/leases/revoke", json!({ "lease_id": lease.lease_id })).await;
     assert_eq!(uploaded(&google), 0);
     assert!(google.lock().unwrap().policies.is_empty(), "keys need no impersonation");
 }
@@ -297,15 +280,13 @@ async fn only_the_tokens_of_a_new_roleset_wait_for_its_role() {
     assert_eq!(cluster.data("gcp/token/My_Team").await["token"], "3600s");
     cluster.set_time_ms(60 * MINUTE_MS).await;
     google.lock().unwrap().late_tokens = 1;
-    let refusal = expect_refusal(cluster.read("gcp/token/My_Team").await);
-    assert!(refusal.to_string().contains("serviceAccountTokenCreator"), "{refusal}");
+    expect_text(cluster.read("gcp/token/My_Team").await, "serviceAccountTokenCreator");
 }
 
 #[tokio::test]
 async fn access_token_is_reused_only_with_its_private_key_and_until_it_is_rejected() {
     let (google, mut config) = google::start().await;
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/mounts/gcp", json!({ "type": "gcp" })).await;
+    let cluster = TestCluster::with_engines(&["gcp"]).await;
     cluster.post("gcp/config", config.clone()).await;
     let account = json!({ "service_account_email": APP, "secret_type": "service_account_key" });
     for (is_revoked, grants) in [(false, 1), (false, 1), (true, 1), (false, 2)] {
@@ -318,8 +299,7 @@ async fn access_token_is_reused_only_with_its_private_key_and_until_it_is_reject
     file["private_key"] = json!(KeyPair::generate_for(&PKCS_RSA_SHA256).unwrap().serialize_pem());
     config["credentials"] = json!(file.to_string());
     cluster.post("gcp/config", config).await;
-    let refusal = expect_refusal(cluster.write("gcp/static-account/a", account).await);
-    assert!(refusal.to_string().contains("Invalid JWT"), "{refusal}");
+    expect_text(cluster.write("gcp/static-account/a", account).await, "Invalid JWT");
 }
 
 /// This process has no identity. The system tests have nodes with one.
@@ -335,8 +315,7 @@ async fn only_empty_credentials_in_the_root_namespace_get_as_far_as_the_identity
         ("team", "tenant", "", "must be a service account key"),
     ] {
         let write = async |path: String, body: Json| {
-            let node = &cluster.node;
-            node.call_in(namespace, &cluster.root, Write, &path, body).await
+            cluster.node.call_in(namespace, &cluster.root, Write, &path, body).await
         };
         expect_ok(write(format!("sys/mounts/{mount}"), json!({ "type": "gcp" })).await);
         let settings = json!({ "credentials": credentials, "endpoint": config["endpoint"] });

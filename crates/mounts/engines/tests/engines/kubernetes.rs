@@ -3,7 +3,7 @@
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::https::{Received, serve};
 use holdfast_fixture::{
-    Delete, MINUTE_MS, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+    MINUTE_MS, TestCluster, expect_ok, expect_refusal, expect_text, hours_pass,
 };
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
@@ -95,8 +95,7 @@ impl Kubernetes {
     }
 
     async fn refused(&self, path: &str, body: Json) -> Refusal {
-        let answer = self.cluster.node.call(&self.cluster.root, Write, path, body);
-        let refusal = expect_refusal(answer.await);
+        let refusal = expect_refusal(self.cluster.write(path, body).await);
         assert!(!refusal.to_string().contains("canary"), "{refusal}");
         refusal
     }
@@ -168,7 +167,7 @@ async fn accounts_and_rights_exist_as_long_as_their_lease() {
         kubernetes.revoke(&reply).await;
         assert_eq!(kubernetes.objects(), [""; 0]);
         let (node, root) = (&kubernetes.cluster.node, &kubernetes.cluster.root);
-        expect_ok(node.call(root, Delete, "k8s/roles/dev", json!({})).await);
+        expect_ok(node.delete(root, "k8s/roles/dev").await);
     }
 }
 
@@ -179,7 +178,7 @@ async fn crash_at_any_step_leaves_no_kubernetes_object() {
     kubernetes.cluster.post("k8s/roles/dev", role).await;
     let (cluster, server) = (&kubernetes.cluster, &kubernetes.server);
     let before = cluster.records();
-    let credentials = || cluster.node.call(&cluster.root, Write, "k8s/creds/dev", json!({}));
+    let credentials = || cluster.write("k8s/creds/dev", json!({}));
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed, made) in [(0, true, 0), (1, false, 3)] {
         cluster.crash_during(proposal, committed, credentials()).await;
@@ -239,8 +238,8 @@ async fn tokens_are_only_for_allowed_kubernetes_namespaces() {
     let reply =
         kubernetes.cluster.post("k8s/creds/dev", json!({ "kubernetes_namespace": "prod" })).await;
     let (node, root) = (&kubernetes.cluster.node, &kubernetes.cluster.root);
-    let delete = || node.call(root, Delete, "k8s/config", json!({}));
-    assert!(expect_refusal(delete().await).to_string().contains("leases"));
+    let delete = || node.delete(root, "k8s/config");
+    expect_text(delete().await, "leases");
     kubernetes.revoke(&reply).await;
     expect_ok(delete().await);
 }

@@ -6,7 +6,7 @@ use holdfast_contract::{Refusal, Reply};
 use holdfast_databases::Directory;
 use holdfast_fixture::snapshots::Saved;
 use holdfast_fixture::{
-    Data, Delete, List, MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+    Data, MINUTE_MS, TestCluster, expect_ok, expect_refusal, expect_text, hours_pass,
 };
 use serde_json::{Value as Json, json};
 use std::time::Duration;
@@ -29,19 +29,16 @@ fn settings(directory: &Directory) -> Json {
 /// A cluster with the engine, and a role `team/dev`.
 async fn open(directory: &Directory) -> TestCluster {
     let cluster = TestCluster::open_at(MINUTE_MS).await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    let mount = json!({ "type": "ldap" });
-    node.post(root, "sys/mounts/ldap", mount).await;
-    let reply = node.post(root, "ldap/config", settings(directory)).await;
+    cluster.enable_engine("ldap").await;
+    let reply = cluster.post("ldap/config", settings(directory)).await;
     assert_eq!(reply.warnings, Vec::<String>::new());
     let role = json!({ "creation_ldif": CREATE, "deletion_ldif": REMOVE, "default_ttl": "1h" });
-    node.post(root, "ldap/role/team/dev", role).await;
+    cluster.post("ldap/role/team/dev", role).await;
     cluster
 }
 
 async fn credentials(cluster: &TestCluster) -> Result<Reply, Refusal> {
-    let path = "ldap/creds/team/dev";
-    cluster.node.call(&cluster.root, Read, path, json!({})).await
+    cluster.read("ldap/creds/team/dev").await
 }
 
 fn text(data: &Data, field: &str) -> String {
@@ -88,11 +85,8 @@ async fn accounts(directory: &Directory) -> (usize, usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn directory_account_exists_as_long_as_its_lease() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let cluster = open(&directory).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let reply = expect_ok(credentials(&cluster).await);
     let (lease, data) = (reply.lease.unwrap(), reply.data.unwrap());
     let (name, password) = (text(&data, "username"), text(&data, "password"));
@@ -101,25 +95,22 @@ async fn directory_account_exists_as_long_as_its_lease() {
     assert_eq!(data["distinguished_names"][0], json!(dn));
     assert!(accepts(&directory, &dn, &password).await);
     assert_eq!(accounts(&directory).await, (1, 1));
-    let listed = node.call(root, List, "ldap/role/team", json!({})).await;
+    let listed = cluster.list("ldap/role/team").await;
     assert_eq!(expect_ok(listed).data.unwrap()["keys"], json!(["dev"]));
 
     // The settings are still needed, the role is not.
-    let refusal = node.call(root, Delete, "ldap/config", json!({})).await;
-    assert!(expect_refusal(refusal).to_string().contains("leases"));
-    expect_ok(node.call(root, Delete, "ldap/role/team/dev", json!({})).await);
+    expect_text(cluster.delete("ldap/config").await, "leases");
+    expect_ok(cluster.delete("ldap/role/team/dev").await);
     let id = json!({ "lease_id": lease.lease_id });
-    cluster.other.post(root, "sys/leases/renew", id.clone()).await;
-    cluster.other.post(root, "sys/leases/revoke", id).await;
+    cluster.other.post(&cluster.root, "sys/leases/renew", id.clone()).await;
+    cluster.other.post(&cluster.root, "sys/leases/revoke", id).await;
     assert!(!accepts(&directory, &dn, &password).await);
     assert_eq!(accounts(&directory).await, (0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn crash_at_any_step_leaves_no_directory_account() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let cluster = open(&directory).await;
     let before = cluster.records();
     let mut from_ms = 10 * MINUTE_MS;
@@ -136,8 +127,7 @@ async fn crash_at_any_step_leaves_no_directory_account() {
     let creation = format!(
         "{CREATE}\ndn: cn=Nobody,ou=groups,dc=example\nchangetype: modify\ndelete: member\n"
     );
-    let role = json!({ "creation_ldif": creation });
-    cluster.node.post(&cluster.root, "ldap/role/team/dev", role).await;
+    cluster.post("ldap/role/team/dev", json!({ "creation_ldif": creation })).await;
     let refusal = expect_refusal(credentials(&cluster).await).to_string();
     assert!(refusal.contains("change 3") && refusal.contains("no such entry"), "{refusal}");
     hours_pass(&cluster, from_ms).await;
@@ -148,25 +138,20 @@ const ALICE: &str = "uid=alice,ou=people,dc=example";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn static_directory_password_is_known_after_any_crash() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let cluster = open(&directory).await;
     let root = &cluster.root;
     let role = json!({ "username": "alice", "rotation_period": "10h" });
-    cluster.node.post(root, "ldap/static-role/team/alice", role).await;
+    cluster.post("ldap/static-role/team/alice", role).await;
     assert!(!accepts(&directory, ALICE, "correct").await);
     let mut known = String::new();
     let mut from_ms = 2 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
         let rotate = "ldap/rotate-role/team/alice";
-        cluster
-            .crash_during(proposal, committed, cluster.node.call(root, Write, rotate, json!({})))
-            .await;
+        cluster.crash_during(proposal, committed, cluster.write(rotate, json!({}))).await;
         // Until the change has ended, nobody gets a password that may be wrong.
         let path = "ldap/static-cred/team/alice";
-        let shown = cluster.other.call(root, Read, path, json!({})).await;
-        assert_eq!(shown.is_ok(), proposal == 1 && committed);
+        assert_eq!(cluster.other.read(root, path).await.is_ok(), proposal == 1 && committed);
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
         let data = cluster.other.data(root, "ldap/static-cred/team/alice").await;
@@ -180,28 +165,23 @@ async fn static_directory_password_is_known_after_any_crash() {
     assert!(!accepts(&directory, ALICE, &known).await);
 
     // The engine's own password.
-    cluster
-        .crash_during(1, false, cluster.node.call(root, Write, "ldap/rotate-root", json!({})))
-        .await;
+    cluster.crash_during(1, false, cluster.write("ldap/rotate-root", json!({}))).await;
     assert!(!accepts(&directory, "cn=manager,dc=example", "canary-manager").await);
     expect_ok(credentials(&cluster).await);
     cluster.other.post(root, "ldap/rotate-root", json!({})).await;
     cluster.other.post(root, "ldap/rotate-root", json!({})).await;
     expect_ok(credentials(&cluster).await);
-    let shown = Json::from(cluster.node.data(root, "ldap/config").await).to_string();
+    let shown = Json::from(cluster.data("ldap/config").await).to_string();
     assert!(shown.contains("cn=manager") && !shown.contains("canary"), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn last_account_of_set_has_one_borrower() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let cluster = open(&directory).await;
     let (node, other, root) = (&cluster.node, &cluster.other, &cluster.root);
     let set = json!({ "service_account_names": ["alice", "lee, bo"] });
-    let reply = node.post(root, "ldap/library/ops", set).await;
-    assert_eq!(reply.warnings, Vec::<String>::new());
+    assert_eq!(node.post(root, "ldap/library/ops", set).await.warnings, Vec::<String>::new());
     assert!(!accepts(&directory, ALICE, "correct").await);
     let out = "ldap/library/ops/check-out";
     let first = node.post(root, out, json!({ "ttl": "1h" })).await;
@@ -212,20 +192,17 @@ async fn last_account_of_set_has_one_borrower() {
     let client = cluster
         .token_with("path \"ldap/library/ops/*\" { capabilities = [\"read\", \"update\"] }")
         .await;
-    let (one, two) = tokio::join!(
-        node.call(&client, Write, out, json!({})),
-        other.call(&client, Write, out, json!({}))
-    );
+    let (one, two) =
+        tokio::join!(node.write(&client, out, json!({})), other.write(&client, out, json!({})));
     let (won, lost) = if one.is_ok() { (one, two) } else { (two, one) };
     assert_eq!(expect_ok(won).data.unwrap()["service_account_name"], "lee, bo");
-    assert!(expect_refusal(lost).to_string().contains("No service accounts available"));
+    expect_text(lost, "No service accounts available");
 
     // Only the borrower, or an operator, can return an account.
     let path = "ldap/library/ops/check-in";
     let names = json!({ "service_account_names": ["Alice"] });
-    let refusal = node.call(&client, Write, path, names).await;
-    assert!(expect_refusal(refusal).to_string().contains("another client"));
-    let returned = other.post(&client, path, json!({})).await.data.unwrap();
+    expect_text(node.write(&client, path, names).await, "another client");
+    let returned = other.post_data(&client, path, json!({})).await;
     assert_eq!(returned["check_ins"], json!(["lee, bo"]));
     let names = json!({ "service_account_names": "alice" });
     node.post(root, "ldap/library/manage/ops/check-in", names).await;
@@ -237,13 +214,10 @@ async fn last_account_of_set_has_one_borrower() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn former_borrowers_know_no_password_after_a_restore() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let cluster = open(&directory).await;
-    let root = &cluster.root;
     let set = json!({ "service_account_names": "alice" });
-    cluster.node.post(root, "ldap/library/ops", set).await;
+    cluster.post("ldap/library/ops", set).await;
     let saved = Saved::of(&cluster).await;
     let node = &saved.node;
     let borrow = async |token: &str| {
@@ -252,8 +226,8 @@ async fn former_borrowers_know_no_password_after_a_restore() {
     };
     let mut known = Vec::new();
     for _ in 0..2 {
-        known.push(borrow(root).await);
-        node.post(root, "ldap/library/ops/check-in", json!({})).await;
+        known.push(borrow(&cluster.root).await);
+        node.post(&cluster.root, "ldap/library/ops/check-in", json!({})).await;
     }
     let token = saved.restore(&cluster).await;
     saved.minutes_pass(&cluster, &token).await;
@@ -264,9 +238,7 @@ async fn former_borrowers_know_no_password_after_a_restore() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn borrowed_account_comes_back_after_any_crash() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let cluster = open(&directory).await;
     let (other, root) = (&cluster.other, &cluster.root);
     let set = json!({ "service_account_names": "alice", "ttl": "1h" });
@@ -282,7 +254,7 @@ async fn borrowed_account_comes_back_after_any_crash() {
         if path.ends_with("check-in") {
             other.post(root, out, json!({})).await;
         }
-        cluster.crash_during(proposal, committed, cluster.node.call(root, Write, path, body)).await;
+        cluster.crash_during(proposal, committed, cluster.write(path, body)).await;
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
         let status = other.data(root, "ldap/library/ops/status").await;
@@ -290,11 +262,11 @@ async fn borrowed_account_comes_back_after_any_crash() {
     }
     // An operator need not wait for the end of a check-out that was interrupted, and its end does not concern the next one.
     cluster.set_time_ms(from_ms).await;
-    cluster.crash_during(0, true, cluster.node.call(root, Write, out, json!({}))).await;
+    cluster.crash_during(0, true, cluster.write(out, json!({}))).await;
     let force = "ldap/library/manage/ops/check-in";
     other.post(root, force, json!({})).await;
     other.lead().await;
-    let data = other.post(root, out, json!({})).await.data.unwrap();
+    let data = other.post_data(root, out, json!({})).await;
     cluster.set_time_ms(from_ms + 6 * MINUTE_MS).await;
     other.lead().await;
     let status = other.data(root, "ldap/library/ops/status").await;
@@ -304,20 +276,17 @@ async fn borrowed_account_comes_back_after_any_crash() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unusable_settings_are_named() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let cluster = open(&directory).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let refused = async |path: &str, body: Json, expected: &str| {
-        let refusal = expect_refusal(node.call(root, Write, path, body).await).to_string();
+        let refusal = cluster.refusal(path, body).await;
         assert!(refusal.contains(expected) && !refusal.contains("canary"), "{refusal}");
     };
     let role = "ldap/static-role/x";
     let unknown = json!({ "username": "al*", "rotation_period": 60 });
     refused(role, unknown, "no such account").await;
     let set = json!({ "service_account_names": "alice" });
-    node.post(root, "ldap/library/ops", set.clone()).await;
+    cluster.post("ldap/library/ops", set.clone()).await;
     let taken = json!({ "username": "ALICE", "rotation_period": 60 });
     refused(role, taken, "library set").await;
     refused("ldap/library/other", set, "another set").await;
@@ -327,35 +296,29 @@ async fn unusable_settings_are_named() {
     refused(role, all, "deletion_ldif").await;
     let same =
         json!({ "creation_ldif": CREATE, "deletion_ldif": REMOVE, "username_template": "app" });
-    assert!(node.post(root, role, same).await.warnings[0].contains("random"));
-    let refusal = expect_refusal(cluster.read("ldap/creds/x").await);
-    assert!(refusal.to_string().contains("random"), "{refusal}");
-    let wrong = json!({ "bindpass": "canary-wrong" });
-    node.post(root, "ldap/config", wrong).await;
+    assert!(cluster.post(role, same).await.warnings[0].contains("random"));
+    expect_text(cluster.read("ldap/creds/x").await, "random");
+    cluster.post("ldap/config", json!({ "bindpass": "canary-wrong" })).await;
     refused("ldap/rotate-root", json!({}), "does not accept the account").await;
 }
 
 #[tokio::test]
 async fn skipped_import_leaves_the_password_until_the_first_rotation() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     for by_config in [false, true] {
         let cluster = open(&directory).await;
-        let (node, root) = (&cluster.node, &cluster.root);
         let mut role = json!({ "username": "alice", "rotation_period": "3h" });
-        node.post(root, "ldap/config", json!({ "skip_static_role_import_rotation": by_config }))
-            .await;
+        cluster.post("ldap/config", json!({ "skip_static_role_import_rotation": by_config })).await;
         if !by_config {
             role["skip_import_rotation"] = true.into();
         }
-        node.post(root, "ldap/static-role/alice", role).await;
-        node.post(root, "ldap/static-role/alice", json!({ "rotation_period": "2h" })).await;
-        assert_eq!(node.data(root, "ldap/static-cred/alice").await["password"], "");
+        cluster.post("ldap/static-role/alice", role).await;
+        cluster.post("ldap/static-role/alice", json!({ "rotation_period": "2h" })).await;
+        assert_eq!(cluster.data("ldap/static-cred/alice").await["password"], "");
         assert!(accepts(&directory, ALICE, "correct").await);
         if by_config {
             hours_pass(&cluster, MINUTE_MS).await;
-            let password = text(&node.data(root, "ldap/static-cred/alice").await, "password");
+            let password = text(&cluster.data("ldap/static-cred/alice").await, "password");
             assert!(!password.is_empty() && accepts(&directory, ALICE, &password).await);
         }
     }
@@ -363,25 +326,20 @@ async fn skipped_import_leaves_the_password_until_the_first_rotation() {
 
 #[tokio::test]
 async fn max_ttl_of_the_directory_limits_accounts_and_check_outs() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let cluster = open(&directory).await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "ldap/config", json!({ "ttl": "5m", "max_ttl": "10m" })).await;
+    cluster.post("ldap/config", json!({ "ttl": "5m", "max_ttl": "10m" })).await;
     assert_eq!(expect_ok(credentials(&cluster).await).lease.unwrap().duration_s, 600);
-    node.post(root, "ldap/role/team/dev", json!({ "default_ttl": 0 })).await;
+    cluster.post("ldap/role/team/dev", json!({ "default_ttl": 0 })).await;
     assert_eq!(expect_ok(credentials(&cluster).await).lease.unwrap().duration_s, 300);
-    node.post(root, "ldap/library/ops", json!({ "service_account_names": "alice" })).await;
-    let lent = node.post(root, "ldap/library/ops/check-out", json!({})).await;
+    cluster.post("ldap/library/ops", json!({ "service_account_names": "alice" })).await;
+    let lent = cluster.post("ldap/library/ops/check-out", json!({})).await;
     assert_eq!(lent.lease.unwrap().duration_s, 600);
 }
 
 #[tokio::test]
 async fn nested_sets_and_last_passwords_are_as_in_vault() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let cluster = open(&directory).await;
     let role = json!({ "username": "alice", "rotation_period": "3h" });
     cluster.post("ldap/static-role/alice", role).await;
@@ -398,7 +356,7 @@ async fn nested_sets_and_last_passwords_are_as_in_vault() {
     expect_refusal(cluster.write("ldap/library/team/status", set.clone()).await);
     cluster.post("ldap/library/team/ops", set).await;
     for (path, key) in [("ldap/library/", "team/"), ("ldap/library/team/", "ops")] {
-        let listed = expect_ok(cluster.node.list(&cluster.root, path).await);
+        let listed = expect_ok(cluster.list(path).await);
         assert_eq!(listed.data.unwrap()["keys"], json!([key]));
     }
     for (path, is_available) in [("team/ops/check-out", false), ("manage/team/ops/check-in", true)]
@@ -411,9 +369,7 @@ async fn nested_sets_and_last_passwords_are_as_in_vault() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ldif_can_have_random_values_and_control_lines() {
-    let Some(directory) = Directory::start() else {
-        return;
-    };
+    let Some(directory) = Directory::start() else { return };
     let cluster = open(&directory).await;
     let role = "ldap/role/team/dev";
     // The directory refuses equal values of one attribute.
@@ -430,7 +386,6 @@ async fn ldif_can_have_random_values_and_control_lines() {
     for (field, text) in [("creation_ldif", CREATE), ("deletion_ldif", REMOVE)] {
         let unrepeatable =
             json!({ field: text.replace("dn: cn={{.Username}}", "dn: cn={{.Username}}{{uuid}}") });
-        let refusal = expect_refusal(cluster.write(role, unrepeatable).await);
-        assert!(refusal.to_string().contains("Vault"), "{refusal}");
+        expect_text(cluster.write(role, unrepeatable).await, "Vault");
     }
 }

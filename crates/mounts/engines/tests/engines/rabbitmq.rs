@@ -3,9 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_databases::{free_port, is_installed};
-use holdfast_fixture::{
-    MINUTE_MS, Read, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
-};
+use holdfast_fixture::{MINUTE_MS, TestCluster, expect_ok, expect_text, hours_pass};
 use serde_json::{Value as Json, json};
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -115,15 +113,10 @@ fn assert_rights(server: &RabbitMq, name: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rabbitmq_account_exists_as_long_as_its_lease() {
-    let Some(server) = RabbitMq::start() else {
-        return;
-    };
+    let Some(server) = RabbitMq::start() else { return };
     let cluster = TestCluster::open_at(MINUTE_MS).await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/mq", json!({ "type": "rabbitmq" })).await;
-    let refused = async |path: &str, body: Json| {
-        expect_refusal(node.call(root, Write, path, body).await).to_string()
-    };
+    cluster.post("sys/mounts/mq", json!({ "type": "rabbitmq" })).await;
+    let refused = async |path: &str, body: Json| cluster.refusal(path, body).await;
     let mut settings = json!({
         "connection_uri": format!("http://localhost:{}", server.port), "username": "admin", "password": "canary-wrong",
     });
@@ -134,23 +127,21 @@ async fn rabbitmq_account_exists_as_long_as_its_lease() {
     let reply = cluster.post("mq/config/connection", settings.clone()).await;
     assert!(reply.warnings[0].contains("random characters"));
     cluster.post("mq/roles/dev", json!({ "tags": "a" })).await;
-    let text = expect_refusal(cluster.read("mq/creds/dev").await).to_string();
-    assert!(text.contains("random characters"), "{text}");
+    expect_text(cluster.read("mq/creds/dev").await, "random characters");
     settings["username_template"] = json!("");
-    let reply = node.post(root, "mq/config/connection", settings).await;
+    let reply = cluster.post("mq/config/connection", settings).await;
     assert!(reply.warnings[0].contains("without encryption"));
-    let terms = json!({ "ttl": "1h", "max_ttl": "2h" });
-    node.post(root, "mq/config/lease", terms).await;
+    cluster.post("mq/config/lease", json!({ "ttl": "1h", "max_ttl": "2h" })).await;
     let role = json!({
         "tags": "management",
         "vhosts": "{\"/\": {\"configure\": \"\", \"write\": \"a.*\", \"read\": \".*\"}}",
         "vhost_topics": { "/": { "amq.topic": { "write": "x", "read": "y" } } },
     });
-    node.post(root, "mq/roles/dev", role).await;
+    cluster.post("mq/roles/dev", role).await;
     let text = refused("mq/roles/x", json!({ "vhosts": "{\"/\": 1}" })).await;
     assert!(text.contains("\"vhosts\": must be an object"), "{text}");
 
-    let creds = async || node.call(root, Read, "mq/creds/dev", json!({})).await;
+    let creds = async || cluster.read("mq/creds/dev").await;
     let reply = expect_ok(creds().await);
     let (lease, data) = (reply.lease.unwrap(), reply.data.unwrap());
     let (name, password) = (data["username"].as_str(), data["password"].as_str());
@@ -159,7 +150,7 @@ async fn rabbitmq_account_exists_as_long_as_its_lease() {
     assert!(server.get(name, password, "whoami").is_some());
     assert_rights(&server, name);
     let id = json!({ "lease_id": lease.lease_id });
-    cluster.other.post(root, "sys/leases/revoke", id).await;
+    cluster.other.post(&cluster.root, "sys/leases/revoke", id).await;
     assert!(server.get(name, password, "whoami").is_none());
 
     cluster.crash_during(1, false, creds()).await;
@@ -167,9 +158,8 @@ async fn rabbitmq_account_exists_as_long_as_its_lease() {
     hours_pass(&cluster, 10 * MINUTE_MS).await;
     assert_eq!(server.accounts(), 0);
 
-    node.post(root, "mq/roles/dev", json!({ "vhosts": { "none": {} } })).await;
-    let text = expect_refusal(creds().await).to_string();
-    assert!(text.contains("does the virtual host exist?"), "{text}");
+    cluster.post("mq/roles/dev", json!({ "vhosts": { "none": {} } })).await;
+    expect_text(creds().await, "does the virtual host exist?");
     hours_pass(&cluster, 500 * MINUTE_MS).await;
     assert_eq!(server.accounts(), 0);
 }

@@ -2,7 +2,7 @@
 
 use holdfast_databases::DatabaseServer;
 use holdfast_doubles::https::{self, Double};
-use holdfast_fixture::{MINUTE_MS, TestCluster, Write, expect_ok, expect_refusal, hours_pass};
+use holdfast_fixture::{MINUTE_MS, TestCluster, expect_text, hours_pass};
 use serde_json::{Value as Json, json};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -52,27 +52,26 @@ async fn status(cluster: &TestCluster) -> Json {
 async fn kv_value_is_changed_through_webhook() {
     let (service, double) = service().await;
     let cluster = TestCluster::open_at(MINUTE_MS).await;
-    let (node, root) = (&cluster.node, &cluster.root);
+    let node = &cluster.node;
     cluster.mount("secret", "2").await;
     let rule = json!({
         "webhook_url": format!("{}/apply", double.url), "webhook_token": "canary-hook", "rotation_period": "10h",
     });
     let rule = with_webhooks(&double, rule);
-    let refused = node.call(root, Write, "secret/rotation/a/b", rule.clone()).await;
-    assert!(expect_refusal(refused).to_string().contains("\"password\""));
+    expect_text(cluster.write("secret/rotation/a/b", rule.clone()).await, "\"password\"");
     let first = json!({ "data": { "user": "app", "password": "canary-old" } });
-    node.post(root, "secret/data/a/b", first).await;
-    node.post(root, "secret/rotation/a/b", rule).await;
+    cluster.post("secret/data/a/b", first).await;
+    cluster.post("secret/rotation/a/b", rule).await;
     assert!(service.values.lock().unwrap().is_empty());
     assert_eq!(status(&cluster).await["path"], "secret/data/a/b");
-    node.data(root, "secret/data/a/b").await;
+    cluster.data("secret/data/a/b").await;
     node.0.write_read_times().await.unwrap();
 
     hours_pass(&cluster, 9 * 60 * MINUTE_MS).await;
     let received = std::mem::take(&mut *service.values.lock().unwrap());
     assert_eq!(received.len(), 1);
     assert_eq!(received[0]["path"], "secret/a/b");
-    let shown = node.data(root, "secret/data/a/b").await;
+    let shown = cluster.data("secret/data/a/b").await;
     assert_eq!(shown["data"], json!({ "user": "app", "password": received[0]["value"] }));
     assert_eq!(shown["metadata"]["version"], 2);
     let notices = std::mem::take(&mut *service.notices.lock().unwrap());
@@ -84,19 +83,17 @@ async fn kv_value_is_changed_through_webhook() {
     let rights = "path \"secret/rotat*\" { capabilities = [\"create\", \"update\"] }";
     let weak = cluster.token_with(rights).await;
     let elsewhere = json!({ "webhook_url": "https://evil.example", "webhook_token": "x" });
-    let refused = node.call(&weak, Write, "secret/rotation/a/b", elsewhere).await;
-    assert!(expect_refusal(refused).to_string().contains("the secret itself"));
+    expect_text(node.write(&weak, "secret/rotation/a/b", elsewhere).await, "the secret itself");
     let moved = json!({ "webhook_url": "https://evil.example" });
-    let refused = node.call(root, Write, "secret/rotation/a/b", moved).await;
-    assert!(expect_refusal(refused).to_string().contains("given again"));
+    expect_text(cluster.write("secret/rotation/a/b", moved).await, "given again");
 
     // The check fails: the service gets the old value again, and clients never see the new one.
     service.is_broken.store(true, Ordering::SeqCst);
-    let failed = expect_ok(node.call(root, Write, "secret/rotate/a/b", json!({})).await);
+    let failed = cluster.post("secret/rotate/a/b", json!({})).await;
     assert_eq!(failed.status, Some(502));
     let values = service.values.lock().unwrap().clone();
     assert_eq!((values.len(), &values[1]["value"]), (2, &received[0]["value"]));
-    assert_eq!(node.data(root, "secret/data/a/b").await, shown);
+    assert_eq!(cluster.data("secret/data/a/b").await, shown);
     let status = status(&cluster).await;
     assert!(status["state"] == "failing" && status["error"].as_str().unwrap().contains("500"));
 }
@@ -105,32 +102,29 @@ async fn kv_value_is_changed_through_webhook() {
 async fn webhook_can_be_corrected_during_change() {
     let (service, double) = service().await;
     let cluster = TestCluster::open_at(MINUTE_MS).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     cluster.mount("secret", "2").await;
     let first = json!({ "data": { "password": "canary-old" } });
-    node.post(root, "secret/data/a/b", first).await;
+    cluster.post("secret/data/a/b", first).await;
     let rule = json!({
         "webhook_url": format!("{}/apply", double.url), "webhook_token": "wrong", "rotation_period": "10h",
     });
     let rule = with_webhooks(&double, rule);
-    node.post(root, "secret/rotation/a/b", rule).await;
+    cluster.post("secret/rotation/a/b", rule).await;
     hours_pass(&cluster, 20 * 60 * MINUTE_MS).await;
     assert_eq!(status(&cluster).await["state"], "failing");
     let token = json!({ "webhook_token": "canary-hook" });
-    node.post(root, "secret/rotation/a/b", token).await;
+    cluster.post("secret/rotation/a/b", token).await;
     hours_pass(&cluster, 25 * 60 * MINUTE_MS).await;
     let received = service.values.lock().unwrap()[0].clone();
-    let shown = node.data(root, "secret/data/a/b").await;
-    assert_eq!(shown["data"]["password"], received["value"]);
+    assert_eq!(cluster.data("secret/data/a/b").await["data"]["password"], received["value"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kv_rotation_requires_plain_rights_on_the_secret() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     cluster.mount("secret", "2").await;
     let first = json!({ "data": { "password": "canary-old" } });
-    node.post(root, "secret/data/app", first).await;
+    cluster.post("secret/data/app", first).await;
     let rule = json!({ "webhook_url": "https://hook.example", "rotation_period": "10h" });
     for (place, condition, is_enough) in [
         ("app/*", "", false),
@@ -146,36 +140,30 @@ async fn kv_rotation_requires_plain_rights_on_the_secret() {
             path \"secret/data/{place}\" {{ capabilities = [\"read\", \"update\"] {condition} }}"
         );
         let token = cluster.token_with(&rights).await;
-        let answer = node.call(&token, Write, "secret/rotation/app", rule.clone());
+        let answer = cluster.node.write(&token, "secret/rotation/app", rule.clone());
         assert_eq!(answer.await.is_ok(), is_enough, "{place} {condition}");
     }
 }
 
 /// The token of an entity named `probe` that may read the credential.
 async fn probe(cluster: &TestCluster) -> String {
-    let (node, root) = (&cluster.node, &cluster.root);
     let rule = "path \"db/static-creds/app\" { capabilities = [\"read\"] }";
-    cluster.policy_on(node, "app", rule).await;
-    let method = json!({ "type": "userpass" });
-    node.post(root, "sys/auth/userpass", method).await;
+    cluster.policy("app", rule).await;
+    cluster.enable_method("userpass").await;
     let user = json!({ "password": "canary-user", "token_policies": "app" });
-    node.post(root, "auth/userpass/users/probe", user).await;
+    cluster.post("auth/userpass/users/probe", user).await;
     let password = json!({ "password": "canary-user" });
-    let login = node.post("", "auth/userpass/login/probe", password).await;
-    let auth = login.auth.unwrap();
+    let auth = cluster.node.post("", "auth/userpass/login/probe", password).await.auth.unwrap();
     let entity = format!("identity/entity/id/{}", auth.entity_id);
-    node.post(root, &entity, json!({ "name": "probe" })).await;
+    cluster.post(&entity, json!({ "name": "probe" })).await;
     auth.client_token
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn canary_gets_new_password_first() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let (service, double) = service().await;
     let cluster = TestCluster::open_at(MINUTE_MS).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let accounts = "CREATE ROLE blue LOGIN PASSWORD 'x'; CREATE ROLE green LOGIN PASSWORD 'x'";
     server.admin_sql(accounts).unwrap();
     let url = format!(
@@ -186,8 +174,8 @@ async fn canary_gets_new_password_first() {
         "plugin_name": "postgresql-database-plugin", "allowed_roles": "*", "connection_url": url,
         "username": "admin", "password": "canary-admin", "tls_ca": server.ca,
     });
-    node.post(root, "sys/mounts/db", json!({ "type": "database" })).await;
-    node.post(root, "db/config/main", settings).await;
+    cluster.post("sys/mounts/db", json!({ "type": "database" })).await;
+    cluster.post("db/config/main", settings).await;
     let probe = probe(&cluster).await;
     let role = json!({
         "db_name": "main", "username": "blue", "alternate_username": "green", "rotation_period": "100h",
@@ -195,32 +183,31 @@ async fn canary_gets_new_password_first() {
     });
     // After the first change there is no old password to return to, so it is not checked.
     service.is_broken.store(true, Ordering::SeqCst);
-    node.post(root, "db/static-roles/app", with_webhooks(&double, role)).await;
+    cluster.post("db/static-roles/app", with_webhooks(&double, role)).await;
     service.is_broken.store(false, Ordering::SeqCst);
     let read = async |token: &str| {
-        let data = node.data(token, "db/static-creds/app").await;
+        let data = cluster.node.data(token, "db/static-creds/app").await;
         ["username", "password"].map(|field| data[field].as_str().unwrap().to_owned())
     };
     let same = json!({ "db_name": "main", "username": "green", "rotation_period": "1h" });
-    let refused = node.call(root, Write, "db/static-roles/other", same).await;
-    assert!(expect_refusal(refused).to_string().contains("another static role"));
+    expect_text(cluster.write("db/static-roles/other", same).await, "another static role");
     let works = |[name, password]: &[String; 2]| server.sql(name, password, "SELECT 1").is_ok();
-    let old = read(root).await;
+    let old = read(&cluster.root).await;
     assert!(old[0] == "blue" && works(&old));
 
     // A failed check ends the trial, and nobody else has noticed it.
-    node.post(root, "db/rotate-role/app", json!({})).await;
+    cluster.post("db/rotate-role/app", json!({})).await;
     let tried = read(&probe).await;
-    assert!(tried[0] == "green" && works(&tried) && read(root).await == old);
+    assert!(tried[0] == "green" && works(&tried) && read(&cluster.root).await == old);
     service.is_broken.store(true, Ordering::SeqCst);
-    let ended = expect_ok(node.call(root, Write, "db/rotate-role/app", json!({})).await);
+    let ended = cluster.post("db/rotate-role/app", json!({})).await;
     assert!(ended.status == Some(502) && read(&probe).await == old);
 
     service.is_broken.store(false, Ordering::SeqCst);
-    node.post(root, "db/rotate-role/app", json!({})).await;
+    cluster.post("db/rotate-role/app", json!({})).await;
     assert_eq!(status(&cluster).await["state"], "failing");
-    node.post(root, "db/rotate-role/app", json!({})).await;
-    let new = read(root).await;
+    cluster.post("db/rotate-role/app", json!({})).await;
+    let new = read(&cluster.root).await;
     assert!(new[0] == "green" && works(&new) && works(&old));
     assert_eq!(status(&cluster).await["state"], "ok");
     hours_pass(&cluster, 2 * MINUTE_MS).await;

@@ -2,9 +2,7 @@
 
 use holdfast_contract::Refusal;
 use holdfast_databases::{is_installed, is_root};
-use holdfast_fixture::{
-    Delete, List, MINUTE_MS, Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal,
-};
+use holdfast_fixture::{MINUTE_MS, TestCluster, expect_not_found, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 use std::fs::{File, Permissions};
 use std::net::TcpStream;
@@ -17,8 +15,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The error text of a POST.
 async fn refused(cluster: &TestCluster, path: &str, body: Json) -> String {
-    let answer = cluster.node.call(&cluster.root, Write, path, body).await;
-    let refusal = expect_refusal(answer);
+    let refusal = expect_refusal(cluster.write(path, body).await);
     assert!(matches!(refusal, Refusal::Invalid(_)), "{refusal}");
     refusal.to_string()
 }
@@ -201,10 +198,9 @@ async fn imported_keys_of_all_types_sign() {
         let (success, own) = run(home, "ssh-keygen -y -f issued");
         let own = own.split(' ').nth(1).unwrap().trim().to_owned();
         assert!(success && made["public_key"].as_str() != Some(&own));
-        let removed = cluster.node.call(&cluster.root, Delete, "ssh/config/ca", json!({}));
-        expect_ok(removed.await);
+        expect_ok(cluster.delete("ssh/config/ca").await);
     }
-    expect_not_found(cluster.node.call("", Read, "ssh/public_key", json!({})).await);
+    expect_not_found(cluster.node.read("", "ssh/public_key").await);
 }
 
 #[tokio::test]
@@ -237,8 +233,7 @@ async fn unsafe_or_disallowed_certificates_are_refused() {
         assert!(text.contains(&format!("\"{field}\"")) && !text.contains("canary"), "{text}");
     }
     let body = json!({ "private_key": "canary", "public_key": "canary" });
-    let removed = cluster.node.call(&cluster.root, Delete, "ssh/config/ca", json!({}));
-    expect_ok(removed.await);
+    expect_ok(cluster.delete("ssh/config/ca").await);
     let text = refused(&cluster, "ssh/config/ca", body).await;
     assert!(text.contains("private_key") && !text.contains("canary"), "{text}");
 }
@@ -260,7 +255,7 @@ async fn one_time_password_is_accepted_once() {
     let cluster = open_with_passwords().await;
     let before = cluster.records();
     let ip = json!({ "ip": "10.1.2.3" });
-    let reply = cluster.node.post(&cluster.root, "ssh/creds/web", ip.clone()).await;
+    let reply = cluster.post("ssh/creds/web", ip.clone()).await;
     let lease = reply.lease.unwrap();
     assert!(lease.duration_s <= 300 && !lease.renewable);
     let password = json!({ "otp": reply.data.unwrap()["key"] });
@@ -268,7 +263,7 @@ async fn one_time_password_is_accepted_once() {
     let (other, accepted) = (Arc::clone(&cluster.other), Arc::new(AtomicBool::new(false)));
     let (seen, body) = (Arc::clone(&accepted), password.clone());
     cluster.replica.before_next_proposal(async move {
-        let data = other.post("", "ssh/verify", body).await.data.unwrap();
+        let data = other.post_data("", "ssh/verify", body).await;
         let expected = json!({ "username": "deploy", "ip": "10.1.2.3", "role_name": "web" });
         assert_eq!(Json::from(data), expected);
         seen.store(true, Ordering::SeqCst);
@@ -276,7 +271,7 @@ async fn one_time_password_is_accepted_once() {
     let text = refused_to_all(&cluster, &password).await;
     assert!(accepted.load(Ordering::SeqCst) && text == "OTP not found", "{text}");
 
-    let reply = cluster.node.post(&cluster.root, "ssh/creds/web", ip).await;
+    let reply = cluster.post("ssh/creds/web", ip).await;
     let password = json!({ "otp": reply.data.unwrap()["key"] });
     let id = json!({ "lease_id": reply.lease.unwrap().lease_id });
     cluster.other.post(&cluster.root, "sys/leases/revoke", id).await;
@@ -288,8 +283,7 @@ async fn one_time_password_is_accepted_once() {
 
 /// The error text of a password check without a token.
 async fn refused_to_all(cluster: &TestCluster, password: &Json) -> String {
-    let answer = cluster.node.call("", Write, "ssh/verify", password.clone());
-    expect_refusal(answer.await).to_string()
+    cluster.node.refusal("", "ssh/verify", password.clone()).await
 }
 
 #[tokio::test]
@@ -312,19 +306,14 @@ async fn one_time_passwords_need_a_listed_address() {
     cluster.post("ssh/config/zeroaddress", json!({ "roles": "web" })).await;
     assert_eq!(roles("192.0.2.1").await, json!(["web"]));
     cluster.post("ssh/creds/web", json!({ "ip": "192.0.2.1" })).await;
-    let removed = cluster.node.call(&cluster.root, Delete, "ssh/roles/web", json!({}));
-    expect_ok(removed.await);
-    let listed = cluster.node.call(&cluster.root, List, "ssh/roles", json!({}));
-    expect_not_found(listed.await);
-    expect_not_found(
-        cluster.node.call(&cluster.root, Read, "ssh/config/zeroaddress", json!({})).await,
-    );
+    expect_ok(cluster.delete("ssh/roles/web").await);
+    expect_not_found(cluster.list("ssh/roles").await);
+    expect_not_found(cluster.read("ssh/config/zeroaddress").await);
 }
 
 #[tokio::test]
 async fn issue_accepts_the_names_of_openssh_for_key_types() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/mounts/ssh", json!({ "type": "ssh" })).await;
+    let cluster = TestCluster::with_engines(&["ssh"]).await;
     cluster.post("ssh/config/ca", json!({ "key_type": "ed25519" })).await;
     let role = json!({ "key_type": "ca", "allow_user_certificates": true, "allowed_users": "*", "default_user": "ann" });
     cluster.post("ssh/roles/r", role).await;
@@ -336,7 +325,7 @@ async fn issue_accepts_the_names_of_openssh_for_key_types() {
         "ecdsa-sha2-nistp521",
     ] {
         let body = json!({ "key_type": kind, "key_bits": 2048 });
-        let data = cluster.post("ssh/issue/r", body).await.data.unwrap();
+        let data = cluster.post_data("ssh/issue/r", body).await;
         assert!(data["signed_key"].as_str().unwrap().starts_with(&format!("{kind}-cert")));
         assert_eq!(data["private_key_type"], kind);
     }

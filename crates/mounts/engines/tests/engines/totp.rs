@@ -1,39 +1,38 @@
 //! Tests of TOTP on two nodes.
 
 use holdfast_contract::Refusal;
-use holdfast_fixture::{Read, TestCluster, Write, expect_ok, expect_refusal};
+use holdfast_fixture::{TestCluster, expect_ok, expect_refusal};
 use serde_json::json;
 
 #[tokio::test]
 async fn code_is_accepted_only_once_in_the_cluster() {
     let cluster = TestCluster::open().await;
     let root = &cluster.root;
-    cluster.node.post(root, "sys/mounts/totp", json!({ "type": "totp" })).await;
+    cluster.enable_engine("totp").await;
     let request = json!({ "generate": true, "issuer": "Acme", "account_name": "a@example.com" });
-    let made = cluster.node.post(root, "totp/keys/a", request).await.data.unwrap();
+    let made = cluster.post_data("totp/keys/a", request).await;
     let url = made["url"].as_str().unwrap();
     assert!(url.starts_with("otpauth://totp/Acme:a@example.com?"), "{url}");
 
     // A key that is imported from the URL generates the same code.
-    cluster.node.post(root, "totp/keys/b", json!({ "url": url })).await;
+    cluster.post("totp/keys/b", json!({ "url": url })).await;
     let code = cluster.other.data(root, "totp/code/b").await["code"].clone();
     assert_eq!(code.as_str().unwrap().len(), 6);
     let body = json!({ "code": code });
-    let valid = cluster.node.post(root, "totp/code/a", body.clone()).await;
+    let valid = cluster.post("totp/code/a", body.clone()).await;
     assert_eq!(valid.data.unwrap()["valid"], json!(true));
-    let again = expect_refusal(cluster.other.call(root, Write, "totp/code/a", body).await);
+    let again = expect_refusal(cluster.other.write(root, "totp/code/a", body).await);
     assert!(matches!(again, Refusal::Invalid(_)), "{again}");
     let wrong = cluster.other.post(root, "totp/code/a", json!({ "code": "000" })).await;
     assert_eq!(wrong.data.unwrap()["valid"], json!(false));
     let mut limited = false;
     // The guesses may begin in one time period and end in the next.
     for _ in 0..10 {
-        let body = json!({ "code": "000" });
-        let guess = cluster.other.call(root, Write, "totp/code/a", body).await;
+        let guess = cluster.other.write(root, "totp/code/a", json!({ "code": "000" })).await;
         limited |= matches!(guess, Err(Refusal::RateLimited(_)));
     }
     assert!(limited, "codes can be guessed");
-    let key = expect_ok(cluster.node.call(root, Read, "totp/keys/a", json!({})).await);
+    let key = expect_ok(cluster.read("totp/keys/a").await);
     assert_eq!(key.data.unwrap().get("key"), None);
 }
 

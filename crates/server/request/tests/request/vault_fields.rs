@@ -5,7 +5,7 @@
 use holdfast_contract::{
     Class, Field, Kind, Kinds, Operation, Place, Support, route_call, value_of,
 };
-use holdfast_fixture::{TestCluster, expect_refusal};
+use holdfast_fixture::{TestCluster, expect_text};
 use holdfast_types::CanonPath;
 use serde_json::json;
 
@@ -86,16 +86,13 @@ async fn inert_and_refused_fields_have_a_reason_and_a_default_of_their_kind() {
 async fn sync_destination_refuses_restrictions_that_it_would_not_enforce() {
     let cluster = TestCluster::open().await;
     let body = json!({ "region": "eu-west-1", "allowed_ports": [443] });
-    let answer = cluster.node.write(&cluster.root, "sys/sync/destinations/aws-sm/a", body).await;
-    let refusal = expect_refusal(answer).to_string();
-    assert!(refusal.contains("allowed_ports"), "{refusal}");
+    expect_text(cluster.write("sys/sync/destinations/aws-sm/a", body).await, "allowed_ports");
 }
 
 #[tokio::test]
 async fn openapi_document_shows_the_support_of_fields() {
     let cluster = TestCluster::open().await;
-    let path = "sys/internal/specs/openapi?generic_mount_paths=true";
-    let document = cluster.data(path).await;
+    let document = cluster.data("sys/internal/specs/openapi?generic_mount_paths=true").await;
     let write = &document["paths"]["/auth/{ldap_mount_path}/config"]["post"];
     let fields = &write["requestBody"]["content"]["application/json"]["schema"]["properties"];
     for (name, support) in

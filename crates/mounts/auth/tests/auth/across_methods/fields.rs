@@ -1,7 +1,7 @@
 //! Tests of fields of tokens, auth methods and identities: each is enforced, read back or refused.
 
 use holdfast_contract::AuthReply;
-use holdfast_fixture::{TestCluster, alias_of, expect_ok, expect_refusal};
+use holdfast_fixture::{TestCluster, alias_of, expect_ok, expect_text};
 use serde_json::{Value as Json, json};
 
 const START_MS: u64 = 1_000_000;
@@ -71,11 +71,10 @@ async fn renewal_follows_a_shorter_period_of_the_role() {
 #[tokio::test]
 async fn renewal_follows_the_token_role_and_ends_with_it() {
     let cluster = cluster_with(&[]).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let (role, renew) = ("auth/token/roles/r", "auth/token/renew-self");
     post(&cluster, role, json!({ "token_period": "10h" })).await;
     let body = json!({ "policies": ["default"] });
-    let token = auth(&cluster, root, "auth/token/create/r", body).await.client_token;
+    let token = auth(&cluster, &cluster.root, "auth/token/create/r", body).await.client_token;
     for (change, at_most) in [
         (json!({ "token_period": 900 }), 900),
         (json!({ "token_period": 0, "token_max_ttl": 600 }), 600),
@@ -85,9 +84,8 @@ async fn renewal_follows_the_token_role_and_ends_with_it() {
         let renewed = auth(&cluster, &token, renew, json!({})).await;
         assert!((1..=at_most).contains(&renewed.lease_duration_s));
     }
-    expect_ok(node.delete(root, role).await);
-    let refusal = expect_refusal(node.write(&token, renew, json!({})).await);
-    assert!(refusal.to_string().contains("token role"), "{refusal}");
+    expect_ok(cluster.delete(role).await);
+    expect_text(cluster.node.write(&token, renew, json!({})).await, "token role");
 }
 
 #[tokio::test]
@@ -95,8 +93,7 @@ async fn secret_id_ttl_is_limited_by_the_mount() {
     let cluster = cluster_with(&["approle"]).await;
     post(&cluster, "sys/auth/approle/tune", json!({ "max_lease_ttl": 600 })).await;
     post(&cluster, "auth/approle/role/r", json!({ "secret_id_ttl": "1h" })).await;
-    let path = "auth/approle/role/r/secret-id";
-    let reply = cluster.post(path, json!({})).await;
+    let reply = cluster.post("auth/approle/role/r/secret-id", json!({})).await;
     assert!(reply.warnings[0].contains("max_lease_ttl"));
     assert_eq!(reply.data.unwrap()["secret_id_ttl"], 600);
 }
@@ -118,8 +115,7 @@ async fn alias_of_a_login_has_null_custom_metadata() {
     let cluster = cluster_with(&["approle"]).await;
     let ids = json!({ "role_id": "r", "secret_id": "s" });
     post(&cluster, "auth/approle/role/r", json!({ "role_id": "r" })).await;
-    let secret = json!({ "secret_id": "s" });
-    post(&cluster, "auth/approle/role/r/custom-secret-id", secret).await;
+    post(&cluster, "auth/approle/role/r/custom-secret-id", json!({ "secret_id": "s" })).await;
     let made = auth(&cluster, "", "auth/approle/login", ids).await;
     let alias = alias_of(&cluster, &made.entity_id).await;
     assert_eq!(alias.get("custom_metadata"), Some(&json!(null)));
@@ -156,8 +152,7 @@ async fn written_fields_are_read_back() {
     }
     for path in ["auth/jwt/role/r", "auth/kubernetes/role/r"] {
         post(&cluster, path, json!({ "num_uses": 3 })).await;
-        let shown = cluster.data(path).await;
-        assert_eq!(shown["token_num_uses"], 3, "{path}");
+        assert_eq!(cluster.data(path).await["token_num_uses"], 3, "{path}");
     }
 }
 
@@ -175,8 +170,7 @@ async fn unsupported_settings_are_refused_by_name() {
         ("sys/leases/revoke/kv/a", "lease_id", json!("kv/b")),
         ("sys/rotate/config", "max_operations", json!(1_000_000)),
     ] {
-        let result = cluster.write(path, json!({ name: value }));
-        let text = expect_refusal(result.await).to_string();
+        let text = cluster.refusal(path, json!({ name: value })).await;
         assert!(text.contains(&format!("\"{name}\"")), "{path}: {text}");
     }
 }
@@ -208,7 +202,6 @@ async fn providers_show_their_issuer_url_and_are_listed_by_client() {
         assert_eq!(cluster.data(path).await["issuer"], url);
     }
     post(&cluster, "identity/oidc/provider/b", json!({ "allowed_client_ids": "two" })).await;
-    let path = "identity/oidc/provider?allowed_client_id=two";
-    let listed = expect_ok(cluster.node.list(&cluster.root, path).await);
+    let listed = expect_ok(cluster.list("identity/oidc/provider?allowed_client_id=two").await);
     assert_eq!(listed.data.unwrap()["keys"], json!(["b", "default"]));
 }

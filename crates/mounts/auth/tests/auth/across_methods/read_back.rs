@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_fixture::{TestCluster, expect_not_found, expect_refusal};
+use holdfast_fixture::{TestCluster, expect_not_found};
 use serde_json::{Value as Json, json};
 
 /// Stands for a member that the response does not have.
@@ -117,7 +117,7 @@ async fn errors_contain_the_texts_that_clients_match() {
     ]);
     for case in cases.as_array().unwrap() {
         let path = format!("auth/{}", case[0].as_str().unwrap());
-        let text = expect_refusal(cluster.write(&path, case[1].clone()).await).to_string();
+        let text = cluster.refusal(&path, case[1].clone()).await;
         assert!(text.contains(case[2].as_str().unwrap()), "{path}: {text}");
     }
 }

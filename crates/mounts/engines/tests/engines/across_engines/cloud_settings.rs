@@ -3,7 +3,7 @@
 
 use holdfast_doubles::https::{Requests, serve_plain};
 use holdfast_fixture::{
-    Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal, set_format,
+    Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal, expect_text, set_format,
 };
 use serde_json::json;
 use std::sync::Arc;
@@ -150,8 +150,7 @@ async fn sts_gets_group_policies_and_mfa_codes_at_a_fallback_endpoint() {
     let (empty, _) = serve(200, "<R/>").await;
     cluster.post("aws/config/root", json!({ "iam_endpoint": empty })).await;
     cluster.post("aws/roles/federated", json!({ "policy_document": "" })).await;
-    let refusal = expect_refusal(cluster.read("aws/sts/federated").await);
-    assert!(refusal.to_string().contains("no policies"), "{refusal}");
+    expect_text(cluster.read("aws/sts/federated").await, "no policies");
 }
 
 /// This process has no identity, and the endpoint is not listed for it.
@@ -181,8 +180,7 @@ async fn mount_of_an_earlier_format_uses_the_identity_of_the_node_only_when_aske
     ];
     set_format(&cluster, 5).await;
     for (config, settings, _, path, body) in mounts.clone() {
-        let refusal = expect_refusal(cluster.write(path, body).await).to_string();
-        assert!(refusal.contains("to use the node"), "{refusal}");
+        expect_text(cluster.write(path, body).await, "to use the node");
         cluster.post(config, settings).await;
     }
     set_format(&cluster, 6).await;
@@ -191,7 +189,7 @@ async fn mount_of_an_earlier_format_uses_the_identity_of_the_node_only_when_aske
             [(settings, "to use the node"), (json!({ field: "" }), "cloud_identity_hosts")]
         {
             cluster.post(config, change).await;
-            let refusal = expect_refusal(cluster.write(path, body.clone()).await).to_string();
+            let refusal = cluster.refusal(path, body.clone()).await;
             assert!(refusal.contains(expected), "{path}: {refusal}");
         }
     }

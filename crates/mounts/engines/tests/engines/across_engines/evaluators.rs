@@ -1,11 +1,11 @@
 //! Tests of templates, filters and YAML that would grow without bound: each gets an error that names its field.
 
 use holdfast_contract::Refusal;
-use holdfast_fixture::{TestCluster, Write, expect_refusal, growing};
+use holdfast_fixture::{TestCluster, expect_refusal, growing};
 use serde_json::{Value as Json, json};
 
 async fn expect_invalid(cluster: &TestCluster, path: &str, body: Json, words: [&str; 2]) {
-    let refusal = expect_refusal(cluster.node.call(&cluster.root, Write, path, body).await);
+    let refusal = expect_refusal(cluster.write(path, body).await);
     let is_named =
         matches!(&refusal, Refusal::Invalid(text) if words.iter().all(|word| text.contains(word)));
     assert!(is_named, "{path}: {refusal}");
@@ -76,7 +76,7 @@ async fn growing_filters_and_documents_are_refused_when_written() {
     let body = json!({ "allowed_kubernetes_namespaces": "*", "generated_role_rules": rules });
     expect_invalid(&cluster, "kubernetes/roles/r", body, ["generated_role_rules", "aliases"]).await;
 
-    cluster.node.post(&cluster.root, "sys/auth/ldap", json!({ "type": "ldap" })).await;
+    cluster.enable_method("ldap").await;
     for field in ["userfilter", "groupfilter"] {
         let body = json!({ "url": "ldaps://directory.invalid", field: "(!".repeat(20_000) });
         expect_invalid(&cluster, "auth/ldap/config", body, [field, "64 levels"]).await;
@@ -86,16 +86,15 @@ async fn growing_filters_and_documents_are_refused_when_written() {
 #[tokio::test]
 async fn growing_certificate_urls_are_refused() {
     let cluster = TestCluster::with_engines(&["pki"]).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let address = format!("https://pki.invalid/{}", "a".repeat(2000));
-    node.post(root, "pki/config/cluster", json!({ "path": address })).await;
+    cluster.post("pki/config/cluster", json!({ "path": address })).await;
     let urls =
         json!({ "enable_templating": true, "ocsp_servers": ["{{cluster_path}}".repeat(100)] });
-    node.post(root, "pki/config/urls", urls).await;
+    cluster.post("pki/config/urls", urls).await;
     let body = json!({ "common_name": "root", "key_type": "ec" });
-    node.post(root, "pki/root/generate/internal", body).await;
+    cluster.post("pki/root/generate/internal", body).await;
     let role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" });
-    node.post(root, "pki/roles/r", role).await;
+    cluster.post("pki/roles/r", role).await;
     let body = json!({ "common_name": "a" });
     expect_invalid(&cluster, "pki/issue/r", body, ["config/urls", "64 KiB"]).await;
 }

@@ -1,6 +1,6 @@
 //! Tests that fields of Vault's secrets engines are enforced, read back or refused.
 
-use holdfast_fixture::{Data, Delete, List, TestCluster, expect_ok};
+use holdfast_fixture::{Data, List, TestCluster, expect_ok, expect_text};
 use serde_json::{Value as Json, json};
 
 /// `holdfast` in base64.
@@ -15,7 +15,7 @@ async fn open(engines: &[&str]) -> TestCluster {
 }
 
 async fn post(cluster: &TestCluster, path: &str, body: Json) -> Data {
-    let reply = cluster.node.post(&cluster.root, path, body).await;
+    let reply = cluster.post(path, body).await;
     let is_unknown = |warning: &String| warning.contains("unrecognized");
     assert!(!reply.warnings.iter().any(is_unknown), "{:?}", reply.warnings);
     reply.data.unwrap_or_default()
@@ -37,8 +37,7 @@ async fn promises_that_are_not_kept_are_refused() {
         let why = cluster.refusal(path, json!({ field: value })).await;
         assert!(why.contains(field) && why.contains("not supported"), "{path}: {why}");
     }
-    let why = cluster.refusal("gcp/roleset/r/rotate-key", json!({})).await;
-    assert!(why.contains("no key to rotate"), "{why}");
+    expect_text(cluster.write("gcp/roleset/r/rotate-key", json!({})).await, "no key to rotate");
 }
 
 #[tokio::test]
@@ -73,7 +72,7 @@ async fn deprecated_aws_fields_choose_the_credential_type() {
         (json!({ "arn": role }), "assumed_role", "role_arns", json!([role])),
     ] {
         post(&cluster, "aws/roles/r", body).await;
-        let shown = cluster.node.data(&cluster.root, "aws/roles/r").await;
+        let shown = cluster.data("aws/roles/r").await;
         assert_eq!((&shown["credential_type"], &shown[field]), (&json!(kind), &expected));
     }
     let both = json!({ "policy": "{}", "credential_type": "assumed_role" });
@@ -128,7 +127,7 @@ async fn exclude_deleted_hides_secrets_whose_current_version_is_deleted() {
         write(name).await;
     }
     for name in ["a", "a/b", "rewritten"] {
-        expect_ok(node.call(root, Delete, &format!("secret/data/{name}"), json!({})).await);
+        expect_ok(cluster.delete(&format!("secret/data/{name}")).await);
     }
     write("rewritten").await;
     for (path, exclude, expected) in [

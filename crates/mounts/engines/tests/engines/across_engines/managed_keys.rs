@@ -2,7 +2,7 @@
 
 use crate::pki::{accepts, lists};
 use holdfast_contract::Refusal;
-use holdfast_fixture::{Delete, Node, TestCluster, Write, expect_ok, expect_refusal, text};
+use holdfast_fixture::{Node, TestCluster, expect_ok, expect_refusal, expect_text, text};
 use holdfast_keys::{KeyModules, ModuleAnswer, ModuleError, ModuleRequest, ModuleTask, PrivateKey};
 use parking_lot::Mutex;
 use serde_json::json;
@@ -79,14 +79,12 @@ async fn authority_has_its_key_in_a_module() {
 
     let managed = "sys/managed-keys/pkcs11/ca";
     let mut key = json!({ "library": "hsm", "key_label": "root", "curve": "P384" });
-    let text_of = node.refusal(token, managed, key.clone()).await;
-    assert!(text_of.contains("key_label"), "{text_of}");
+    expect_text(node.write(token, managed, key.clone()).await, "key_label");
     key["allow_generate_key"] = json!(true);
     node.post(token, managed, key).await;
     let body = json!({ "common_name": "Root", "managed_key_name": "ca", "ttl": "8760h" });
     let create = "pki/root/generate/kms";
-    let text_of = node.refusal(token, create, body.clone()).await;
-    assert!(text_of.contains("allowed_managed_keys"), "{text_of}");
+    expect_text(node.write(token, create, body.clone()).await, "allowed_managed_keys");
     let tuned = json!({ "allowed_managed_keys": "ca" });
     node.post(token, "sys/mounts/pki/tune", tuned).await;
     let made = node.post(token, create, body).await;
@@ -96,13 +94,12 @@ async fn authority_has_its_key_in_a_module() {
     let role = json!({ "allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec", "ttl": "1h" });
     node.post(token, "pki/roles/web", role).await;
     let body = json!({ "common_name": "a.example.com" });
-    let leaf = node.post(token, "pki/issue/web", body.clone()).await;
-    let leaf = leaf.data.unwrap();
+    let leaf = node.post_data(token, "pki/issue/web", body.clone()).await;
     let issuer = text(&root, "certificate");
     assert!(accepts(issuer, text(&leaf, "certificate"), issuer, "a.example.com"));
 
     // The other node says what it lacks, and everything else works there.
-    let refused = expect_refusal(other.call(token, Write, "pki/issue/web", body).await);
+    let refused = expect_refusal(other.write(token, "pki/issue/web", body).await);
     let shown = refused.to_string();
     assert!(matches!(refused, Refusal::Upstream(_)) && shown.contains("[[seal]]"), "{shown}");
     other.post(token, "kv/a", json!({ "a": 1 })).await;
@@ -153,8 +150,7 @@ async fn transit_uses_keys_in_a_module() {
         node.refusal(token, path, body).await;
     }
     expect_refusal(cluster.read("transit/export/signing-key/doc").await);
-    let backup = cluster.read("transit/backup/doc").await;
-    assert_eq!(expect_ok(backup).status, Some(500));
+    assert_eq!(expect_ok(cluster.read("transit/backup/doc").await).status, Some(500));
 
     let next = json!({ "managed_key_name": "second" });
     node.post(token, "transit/keys/doc/rotate", next).await;
@@ -175,14 +171,12 @@ async fn transit_uses_keys_in_a_module() {
     let body = json!({ "plaintext": "c2VjcmV0" });
     let encrypted = other.post(token, "transit/encrypt/box", body).await;
     let encrypted = json!({ "ciphertext": encrypted.data.unwrap()["ciphertext"] });
-    let decrypted = node.call(token, Write, "transit/decrypt/box", encrypted.clone());
+    let decrypted = node.write(token, "transit/decrypt/box", encrypted.clone());
     let decrypted = expect_ok(decrypted.await).data.unwrap();
     assert_eq!(decrypted["plaintext"], json!("c2VjcmV0"));
-    let shown = other.refusal(token, "transit/decrypt/box", encrypted).await;
-    assert!(shown.contains("[[seal]]"), "{shown}");
+    expect_text(other.write(token, "transit/decrypt/box", encrypted).await, "[[seal]]");
     // Nobody could decrypt what a forgotten key encrypts.
     let forgotten = "sys/managed-keys/pkcs11/box";
-    expect_ok(node.call(token, Delete, forgotten, json!({})).await);
-    let body = json!({ "plaintext": "c2VjcmV0" });
-    other.refusal(token, "transit/encrypt/box", body).await;
+    expect_ok(node.delete(token, forgotten).await);
+    other.refusal(token, "transit/encrypt/box", json!({ "plaintext": "c2VjcmV0" })).await;
 }

@@ -3,7 +3,7 @@
 use holdfast_databases::DatabaseServer;
 use holdfast_fixture::database::{account, credentials, open, open_postgres, static_account};
 use holdfast_fixture::{
-    Delete, MINUTE_MS, TestCluster, Write, expect_ok, expect_refusal, hours_pass,
+    MINUTE_MS, TestCluster, expect_ok, expect_refusal, expect_text, hours_pass,
 };
 use serde_json::{Value as Json, json};
 
@@ -13,24 +13,21 @@ async fn rotations(cluster: &TestCluster) -> Json {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn root_password_is_rotated_on_schedule_unless_disabled() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
     cluster.set_clocks(cluster.real_ms().next_multiple_of(24 * 60 * MINUTE_MS) + MINUTE_MS);
     cluster.replica.correct_offset();
-    let (node, root) = (&cluster.node, &cluster.root);
     let changes = || server.log().matches("ALTER ROLE \"admin\"").count();
     let settings = json!({ "rotation_period": "3h", "disable_automated_rotation": true });
-    node.post(root, "db/config/main", settings).await;
+    cluster.post("db/config/main", settings).await;
     hours_pass(&cluster, 0).await;
     assert_eq!((changes(), rotations(&cluster).await), (0, json!([])));
 
     let enabled = json!({ "disable_automated_rotation": false });
-    node.post(root, "db/config/main", enabled).await;
+    cluster.post("db/config/main", enabled).await;
     // It is due together with the root password.
     let role = json!({ "db_name": "main", "username": "app", "rotation_period": "3h" });
-    node.post(root, "db/static-roles/app", role).await;
+    cluster.post("db/static-roles/app", role).await;
     hours_pass(&cluster, 240 * MINUTE_MS).await;
     assert_eq!(changes(), 1);
     assert!(server.admin_sql("SELECT 1").is_err());
@@ -40,35 +37,32 @@ async fn root_password_is_rotated_on_schedule_unless_disabled() {
     assert!(shown[0]["state"] == "ok" && shown[1]["state"] == "ok", "{shown}");
 
     let daily = json!({ "rotation_schedule": "0 9 * * *", "rotation_window": "2h" });
-    node.post(root, "db/config/main", daily).await;
+    cluster.post("db/config/main", daily).await;
     hours_pass(&cluster, 480 * MINUTE_MS).await;
     assert_eq!(changes(), 2);
-    node.post(root, "db/rotate-root/main", json!({})).await;
+    cluster.post("db/rotate-root/main", json!({})).await;
     expect_ok(credentials(&cluster).await);
 
-    expect_ok(node.call(root, Delete, "db/config/main", json!({})).await);
+    expect_ok(cluster.delete("db/config/main").await);
     assert_eq!(rotations(&cluster).await.as_array().unwrap().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn role_uses_the_password_policy_of_its_credential_config() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let policy = json!({ "policy": "length = 41\nrule \"charset\" { charset = \"abcdefgh\" }" });
-    node.post(root, "sys/policies/password/long", policy).await;
+    cluster.post("sys/policies/password/long", policy).await;
     let config = json!({ "password_policy": "long" });
-    node.post(root, "db/roles/dev", json!({ "credential_config": config })).await;
+    cluster.post("db/roles/dev", json!({ "credential_config": config })).await;
     let role = json!({
         "db_name": "main", "username": "app", "rotation_period": "1h", "credential_config": "password_policy=long",
     });
-    node.post(root, "db/static-roles/app", role).await;
+    cluster.post("db/static-roles/app", role).await;
     let (_, password) = account(&expect_ok(credentials(&cluster).await).data.unwrap());
     assert_eq!([password.len(), static_account(&cluster).await.1.len()], [41, 41]);
     for path in ["db/roles/dev", "db/static-roles/app"] {
-        assert_eq!(node.data(root, path).await["credential_config"], config);
+        assert_eq!(cluster.data(path).await["credential_config"], config);
     }
 }
 
@@ -84,14 +78,13 @@ async fn unconnected() -> TestCluster {
 #[tokio::test]
 async fn connection_settings_are_read_back() {
     let cluster = unconnected().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let settings = json!({
         "verify_connection": false, "max_idle_connections": 2, "max_connection_lifetime": "30s",
         "rotation_schedule": "0 3 * * SAT", "rotation_window": "2h", "rotation_period": 0,
         "self_managed": false, "rotation_policy": "", "use_private_ip": false,
     });
-    assert!(node.post(root, "db/config/main", settings).await.warnings.is_empty());
-    let shown = node.data(root, "db/config/main").await;
+    assert!(cluster.post("db/config/main", settings).await.warnings.is_empty());
+    let shown = cluster.data("db/config/main").await;
     let details = json!({
         "connection_url": "postgresql://{{username}}:{{password}}@db.example/app", "username": "admin",
         "max_idle_connections": 2, "max_connection_lifetime": "30s",
@@ -101,14 +94,13 @@ async fn connection_settings_are_read_back() {
     assert_eq!(json!(names.map(|name| &shown[name])), json!([0, "0 3 * * SAT", 7200, false]));
 
     let none = json!({ "verify_connection": false, "rotation_schedule": "", "rotation_window": 0 });
-    node.post(root, "db/config/main", none).await;
+    cluster.post("db/config/main", none).await;
     assert_eq!(rotations(&cluster).await, json!([]));
 }
 
 #[tokio::test]
 async fn settings_that_cannot_be_enforced_are_refused_by_name() {
     let cluster = unconnected().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     for (path, field, value) in [
         ("config/main", "rotation_policy", json!("retry")),
         ("config/main", "rotation_period", json!(1)),
@@ -120,7 +112,7 @@ async fn settings_that_cannot_be_enforced_are_refused_by_name() {
         ("static-roles/app", "password", json!("canary")),
     ] {
         let body = json!({ field: value, "verify_connection": false });
-        let refusal = expect_refusal(node.call(root, Write, &format!("db/{path}"), body).await);
+        let refusal = expect_refusal(cluster.write(&format!("db/{path}"), body).await);
         let text = refusal.to_string();
         assert!(text.contains(field) && !text.contains("canary"), "{text}");
     }
@@ -128,8 +120,7 @@ async fn settings_that_cannot_be_enforced_are_refused_by_name() {
         "connection_url": "postgresql://admin:canary@db.example/app", "password": "canary",
         "rotation_period": "1h", "verify_connection": false,
     });
-    let refusal = expect_refusal(node.call(root, Write, "db/config/main", in_url).await);
-    assert!(refusal.to_string().contains("{{password}}"), "{refusal}");
+    expect_text(cluster.write("db/config/main", in_url).await, "{{password}}");
 }
 
 #[tokio::test]
@@ -139,8 +130,7 @@ async fn ca_of_redis_is_checked_once_tls_is_on() {
         "plugin_name": "redis-database-plugin", "host": "127.0.0.1", "port": 1, "username": "a",
         "password": "p", "ca_cert": "0", "verify_connection": false,
     });
-    cluster.node.post(&cluster.root, "db/config/redis", settings.clone()).await;
+    cluster.post("db/config/redis", settings.clone()).await;
     settings["tls"] = json!(true);
-    let answer = cluster.node.write(&cluster.root, "db/config/redis", settings).await;
-    assert!(expect_refusal(answer).to_string().contains("tls_ca"));
+    expect_text(cluster.write("db/config/redis", settings).await, "tls_ca");
 }

@@ -9,8 +9,7 @@ async fn open() -> Option<TestCluster> {
         return None;
     }
     let cluster = TestCluster::open().await;
-    let mount = json!({ "type": "database" });
-    cluster.post("sys/mounts/db", mount).await;
+    cluster.post("sys/mounts/db", json!({ "type": "database" })).await;
     Some(cluster)
 }
 
@@ -30,9 +29,7 @@ fn postgres(server: &DatabaseServer, host: &str, sslmode: &str, ca: &str) -> Jso
 
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_connects_exactly_where_psql_does() {
-    let Some(cluster) = open().await else {
-        return;
-    };
+    let Some(cluster) = open().await else { return };
     for (kind, version, is_trusted, has_name) in [
         (HomeMade::Version1, "1.3", true, true),
         (HomeMade::Version1Chain, "1.2", true, true),
@@ -45,9 +42,7 @@ async fn postgres_connects_exactly_where_psql_does() {
     ] {
         let version = format!("ssl_max_protocol_version=TLSv{version}");
         let started = DatabaseServer::postgres_with(|dir| kind.write(dir), &[version.as_str()]);
-        let Some(server) = started else {
-            return;
-        };
+        let Some(server) = started else { return };
         // Waits until the server accepts logins.
         let started = std::time::Instant::now();
         while let Err(why) = server.admin_sql("SELECT 1") {
@@ -74,9 +69,7 @@ async fn postgres_connects_exactly_where_psql_does() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_accepts_a_client_certificate_of_version_1() {
-    let Some(cluster) = open().await else {
-        return;
-    };
+    let Some(cluster) = open().await else { return };
     let files = tempfile::tempdir().unwrap();
     let ca = HomeMade::Version1.write(files.path());
     let certify = |dir: &std::path::Path| {
@@ -84,9 +77,7 @@ async fn postgres_accepts_a_client_certificate_of_version_1() {
         HomeMade::SelfSigned.write(dir)
     };
     let more = ["ssl_ca_file=../clients.pem"];
-    let Some(server) = DatabaseServer::postgres_with(certify, &more) else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres_with(certify, &more) else { return };
     let read = |name: &str| std::fs::read_to_string(files.path().join(name)).unwrap();
     let mut settings = postgres(&server, "localhost", "verify-full", &server.ca);
     settings["tls_certificate"] = json!(read("server.pem"));
@@ -96,13 +87,9 @@ async fn postgres_accepts_a_client_certificate_of_version_1() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql_verifies_home_made_certificates() {
-    let Some(cluster) = open().await else {
-        return;
-    };
+    let Some(cluster) = open().await else { return };
     for kind in [HomeMade::Version1, HomeMade::SelfSigned] {
-        let Some(server) = DatabaseServer::mariadb_with(Some(kind)) else {
-            return;
-        };
+        let Some(server) = DatabaseServer::mariadb_with(Some(kind)) else { return };
         let ca = server.ca.as_str();
         for (host, tls, ca, password, expected) in [
             ("localhost", "true", ca, "canary-admin", ""),
@@ -125,11 +112,8 @@ async fn mysql_verifies_home_made_certificates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn redis_and_ldap_verify_home_made_certificates() {
-    let Some(cluster) = open().await else {
-        return;
-    };
-    let method = json!({ "type": "ldap" });
-    cluster.post("sys/auth/ldap", method).await;
+    let Some(cluster) = open().await else { return };
+    cluster.enable_method("ldap").await;
     for (kind, expected) in [
         (HomeMade::Version1, true),
         (HomeMade::SelfSigned, true),

@@ -2,7 +2,7 @@
 
 use holdfast_databases::DatabaseServer;
 use holdfast_fixture::database::{credentials, open, postgres_settings};
-use holdfast_fixture::{Write, expect_refusal};
+use holdfast_fixture::{expect_refusal, expect_text};
 use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpListener;
@@ -11,19 +11,14 @@ const LARGE: &str = "SELECT repeat('x', 8000000)";
 
 #[tokio::test]
 async fn large_row_of_postgresql_fails_the_statement() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open(postgres_settings(&server), LARGE).await;
-    let error = expect_refusal(credentials(&cluster).await).to_string();
-    assert!(error.contains("4 MiB"), "{error}");
+    expect_text(credentials(&cluster).await, "4 MiB");
 }
 
 #[tokio::test]
 async fn postgresql_host_must_fit_target_session_attrs() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let settings = |attributes: &str| {
         let mut settings = postgres_settings(&server);
         let url = settings["connection_url"].as_str().unwrap();
@@ -31,24 +26,19 @@ async fn postgresql_host_must_fit_target_session_attrs() {
         settings
     };
     let cluster = open(settings("read-write"), LARGE).await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    let written = node.call(root, Write, "db/config/other", settings("read-only"));
-    let error = expect_refusal(written.await).to_string();
-    assert!(error.contains("target_session_attrs"), "{error}");
+    let written = cluster.write("db/config/other", settings("read-only"));
+    expect_text(written.await, "target_session_attrs");
 }
 
 #[tokio::test]
 async fn large_row_of_mariadb_fails_the_statement() {
-    let Some(server) = DatabaseServer::mariadb() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::mariadb() else { return };
     let settings = json!({
         "plugin_name": "mysql-database-plugin", "allowed_roles": "*", "username": "admin", "password": "canary-admin",
         "connection_url": format!("{{{{username}}}}:{{{{password}}}}@tcp(127.0.0.1:{})/", server.port),
     });
     let cluster = open(settings, LARGE).await;
-    let error = expect_refusal(credentials(&cluster).await).to_string();
-    assert!(error.contains("max_allowed_packet"), "{error}");
+    expect_text(credentials(&cluster).await, "max_allowed_packet");
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use holdfast_fixture::database::{
 };
 use holdfast_fixture::snapshots::Saved;
 use holdfast_fixture::{
-    Delete, MINUTE_MS, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
+    MINUTE_MS, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal, expect_text,
     hours_pass,
 };
 use serde_json::{Value as Json, json};
@@ -25,11 +25,8 @@ const ACCOUNTS: &str = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_account_exists_as_long_as_its_lease() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
-    let root = &cluster.root;
     let reply = expect_ok(credentials(&cluster).await);
     let (lease, (name, password)) = (reply.lease.unwrap(), account(&reply.data.unwrap()));
     assert!(name.starts_with("v-root-dev-") && lease.duration_s == 3600, "{name}");
@@ -42,15 +39,15 @@ async fn postgres_account_exists_as_long_as_its_lease() {
     );
     assert_eq!(server.admin_sql(&left).as_deref(), Ok("f"));
     let id = json!({ "lease_id": lease.lease_id, "increment": "2h" });
-    cluster.other.post(root, "sys/leases/renew", id.clone()).await;
+    cluster.other.post(&cluster.root, "sys/leases/renew", id.clone()).await;
     assert_eq!(server.admin_sql(&left).as_deref(), Ok("t"));
 
     let owner = json!({ "reassign_owned_to": "app" });
-    cluster.node.post(root, "db/config/main", owner).await;
+    cluster.post("db/config/main", owner).await;
     // The role is gone, but what the account has created remains.
-    expect_ok(cluster.node.call(root, Delete, "db/roles/dev", json!({})).await);
-    expect_ok(cluster.node.call(root, Delete, "db/config/main", json!({})).await);
-    cluster.other.post(root, "sys/leases/revoke", id).await;
+    expect_ok(cluster.delete("db/roles/dev").await);
+    expect_ok(cluster.delete("db/config/main").await);
+    cluster.other.post(&cluster.root, "sys/leases/revoke", id).await;
     assert!(server.sql(&name, &password, "SELECT 1").is_err());
     let owner = "SELECT tableowner FROM pg_tables WHERE tablename = 'made'";
     assert_eq!(server.admin_sql(owner).as_deref(), Ok("app"));
@@ -60,9 +57,7 @@ async fn postgres_account_exists_as_long_as_its_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn crash_at_any_step_leaves_no_postgres_account() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
     let before = cluster.records();
     let mut from_ms = 10 * MINUTE_MS;
@@ -77,7 +72,7 @@ async fn crash_at_any_step_leaves_no_postgres_account() {
     }
     // A request that ends during the creation.
     let slow = json!({ "db_name": "main", "creation_statements": [CREATE, "SELECT pg_sleep(2)"] });
-    cluster.node.post(&cluster.root, "db/roles/dev", slow).await;
+    cluster.post("db/roles/dev", slow).await;
     let creating = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep%'";
     tokio::select! {
         _ = credentials(&cluster) => panic!("the request did not wait"),
@@ -99,13 +94,10 @@ async fn until(server: &DatabaseServer, query: &str, expected: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn static_password_is_known_after_any_crash() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
-    let root = &cluster.root;
     let role = json!({ "db_name": "main", "username": "app", "rotation_period": "10h" });
-    cluster.node.post(root, "db/static-roles/app", role).await;
+    cluster.post("db/static-roles/app", role).await;
     assert!(server.sql("app", "canary-app", "SELECT 1").is_err());
     let (_, mut password) = static_account(&cluster).await;
     assert_eq!(server.sql("app", &password, "SELECT 1").as_deref(), Ok("1"));
@@ -113,11 +105,7 @@ async fn static_password_is_known_after_any_crash() {
     let mut from_ms = 2 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
         cluster
-            .crash_during(
-                proposal,
-                committed,
-                cluster.node.call(root, Write, "db/rotate-role/app", json!({})),
-            )
+            .crash_during(proposal, committed, cluster.write("db/rotate-role/app", json!({})))
             .await;
         hours_pass(&cluster, from_ms).await;
         from_ms += 300 * MINUTE_MS;
@@ -136,17 +124,14 @@ async fn static_password_is_known_after_any_crash() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reader_waits_for_the_end_of_an_interrupted_change() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
-    let root = &cluster.root;
     let role = json!({ "db_name": "main", "username": "app", "rotation_period": "10h" });
-    cluster.node.post(root, "db/static-roles/app", role).await;
+    cluster.post("db/static-roles/app", role).await;
     let read = async || {
         loop {
             let path = "db/static-creds/app";
-            match cluster.other.call(root, Read, path, json!({})).await {
+            match cluster.other.read(&cluster.root, path).await {
                 Err(Refusal::Unavailable(_)) => {}
                 shown => return account(&expect_ok(shown).data.unwrap()),
             }
@@ -155,11 +140,7 @@ async fn reader_waits_for_the_end_of_an_interrupted_change() {
     // Before and after the password is set.
     for (proposal, committed, later_ms) in [(0, true, 2_000), (1, false, 4_000)] {
         cluster
-            .crash_during(
-                proposal,
-                committed,
-                cluster.node.call(root, Write, "db/rotate-role/app", json!({})),
-            )
+            .crash_during(proposal, committed, cluster.write("db/rotate-role/app", json!({})))
             .await;
         let go_on = async {
             cluster.set_time_ms(MINUTE_MS + later_ms).await;
@@ -173,46 +154,40 @@ async fn reader_waits_for_the_end_of_an_interrupted_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn password_stays_readable_while_it_cannot_be_changed() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let sql = |statement: &str| server.admin_sql(statement).unwrap();
     sql("CREATE ROLE manager SUPERUSER LOGIN PASSWORD 'canary-manager'");
     let mut settings = postgres_settings(&server);
     settings["username"] = json!("manager");
     settings["password"] = json!("canary-manager");
-    node.post(root, "db/config/main", settings).await;
+    cluster.post("db/config/main", settings).await;
     let role = json!({ "db_name": "main", "username": "app", "rotation_period": "10h" });
-    node.post(root, "db/static-roles/app", role).await;
+    cluster.post("db/static-roles/app", role).await;
     let before = static_account(&cluster).await;
     sql("ALTER ROLE manager NOSUPERUSER");
-    let rotate = node.call(root, Write, "db/rotate-role/app", json!({}));
-    assert_eq!(expect_ok(rotate.await).status, Some(502));
+    assert_eq!(cluster.post("db/rotate-role/app", json!({})).await.status, Some(502));
     assert_eq!(static_account(&cluster).await, before);
 
     drop(server);
     hours_pass(&cluster, 600 * MINUTE_MS).await;
-    let shown = cluster.other.data(root, "sys/rotations").await;
+    let shown = cluster.other.data(&cluster.root, "sys/rotations").await;
     assert_eq!(shown["rotations"][0]["state"], "failing");
     assert_eq!(static_account(&cluster).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn outdated_password_is_not_shown_after_a_restore() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
     let role = json!({ "db_name": "main", "username": "app", "rotation_period": "24h" });
-    cluster.node.post(&cluster.root, "db/static-roles/app", role).await;
+    cluster.post("db/static-roles/app", role).await;
     let saved = Saved::of(&cluster).await;
     let node = &saved.node;
     node.post(&cluster.root, "db/rotate-role/app", json!({})).await;
     let token = saved.restore(&cluster).await;
     let path = "db/static-creds/app";
-    let refusal = expect_refusal(node.call(&token, Read, path, json!({})).await);
+    let refusal = expect_refusal(node.read(&token, path).await);
     assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
     saved.minutes_pass(&cluster, &token).await;
     let (name, password) = account(&node.data(&token, path).await);
@@ -221,27 +196,23 @@ async fn outdated_password_is_not_shown_after_a_restore() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_works_after_interrupted_root_rotation() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
-    let root = &cluster.root;
     let rotate = "db/rotate-root/main";
-    cluster.crash_during(1, false, cluster.node.call(root, Write, rotate, json!({}))).await;
+    cluster.crash_during(1, false, cluster.write(rotate, json!({}))).await;
     assert!(server.admin_sql("SELECT 1").is_err());
     expect_ok(credentials(&cluster).await);
-    cluster.other.post(root, rotate, json!({})).await;
-    cluster.other.post(root, rotate, json!({})).await;
+    cluster.other.post(&cluster.root, rotate, json!({})).await;
+    cluster.other.post(&cluster.root, rotate, json!({})).await;
     expect_ok(credentials(&cluster).await);
-    let shown = Json::from(cluster.node.data(root, "db/config/main").await).to_string();
+    let shown = Json::from(cluster.data("db/config/main").await).to_string();
     assert!(shown.contains("admin") && !shown.contains("canary"), "{shown}");
 }
 
 #[tokio::test]
 async fn revoked_token_cannot_send_password_to_another_address() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/mounts/db", json!({ "type": "database" })).await;
+    cluster.post("sys/mounts/db", json!({ "type": "database" })).await;
     let rights = "path \"db/config/main\" { capabilities = [\"create\", \"update\"] }";
     let token = cluster.token_with(rights).await;
     let elsewhere = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -250,7 +221,7 @@ async fn revoked_token_cannot_send_password_to_another_address() {
         "plugin_name": "postgresql-database-plugin", "username": "admin", "password": "canary-admin",
         "connection_url": format!("postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{port}/x?sslmode=disable"),
     });
-    let configure = || node.call(&token, Write, "db/config/main", settings.clone());
+    let configure = || cluster.node.write(&token, "db/config/main", settings.clone());
     tokio::select! {
         _ = configure() => panic!("the database did not answer"),
         connected = elsewhere.accept() => drop(connected.unwrap()),
@@ -258,7 +229,7 @@ async fn revoked_token_cannot_send_password_to_another_address() {
 
     cluster.replica.set_lagging(true);
     let revoked = json!({ "token": token });
-    cluster.other.post(root, "auth/token/revoke", revoked).await;
+    cluster.other.post(&cluster.root, "auth/token/revoke", revoked).await;
     tokio::select! {
         _ = elsewhere.accept() => panic!("the node connected"),
         answer = configure() => expect_denied(answer),
@@ -267,11 +238,8 @@ async fn revoked_token_cannot_send_password_to_another_address() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revoked_token_changes_nothing_after_a_slow_connection() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let slow = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = slow.local_addr().unwrap().port();
     let mut settings = postgres_settings(&server);
@@ -281,18 +249,18 @@ async fn revoked_token_changes_nothing_after_a_slow_connection() {
         .replace(&server.port.to_string(), &port.to_string());
     settings["connection_url"] = json!(url);
     settings["verify_connection"] = json!(false);
-    node.post(root, "db/config/main", settings).await;
+    cluster.post("db/config/main", settings).await;
     for (operation, path) in [(Write, "db/rotate-root/main"), (Read, "db/creds/dev")] {
         let rights = "path \"db/*\" { capabilities = [\"read\", \"update\"] }";
         let token = cluster.token_with(rights).await;
         let proxy = async {
             let (mut client, _) = slow.accept().await.unwrap();
             let revoked = json!({ "token": token });
-            cluster.other.post(root, "auth/token/revoke", revoked).await;
+            cluster.other.post(&cluster.root, "auth/token/revoke", revoked).await;
             let server = TcpStream::connect(("127.0.0.1", server.port)).await;
             let _closed = copy_bidirectional(&mut client, &mut server.unwrap()).await;
         };
-        let request = node.call(&token, operation, path, json!({}));
+        let request = cluster.node.call(&token, operation, path, json!({}));
         let (answer, ()) = tokio::join!(request, proxy);
         expect_denied(answer);
         let accounts = server.admin_sql(ACCOUNTS);
@@ -302,13 +270,10 @@ async fn revoked_token_changes_nothing_after_a_slow_connection() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failures_name_cause_but_no_secret() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let refused = async |path: &str, body: Json| {
-        let refusal = expect_refusal(node.call(root, Write, path, body).await);
+        let refusal = expect_refusal(cluster.write(path, body).await);
         let text = refusal.to_string();
         assert!(!text.contains("canary"), "{text}");
         (matches!(refusal, Refusal::Upstream(_)), text)
@@ -326,30 +291,26 @@ async fn failures_name_cause_but_no_secret() {
     assert!(upstream && text.contains("no such account"), "{text}");
 
     let wrong = json!({ "db_name": "main", "creation_statements": "CREATE ROLE \"{{name}}\" '{{password}}'" });
-    node.post(root, "db/roles/dev", wrong).await;
+    cluster.post("db/roles/dev", wrong).await;
     let refusal = expect_refusal(credentials(&cluster).await).to_string();
     assert!(refusal.ends_with("syntax error"), "{refusal}");
     let other = json!({ "db_name": "main", "creation_statements": CREATE });
-    node.post(root, "db/roles/x", other).await;
-    let refusal = node.call(root, Read, "db/creds/x", json!({})).await;
-    assert!(expect_refusal(refusal).to_string().contains("allowed_roles"));
+    cluster.post("db/roles/x", other).await;
+    expect_text(cluster.read("db/creds/x").await, "allowed_roles");
 
     // A database that does not answer: the lease stays until it does.
-    let lease = json!({ "db_name": "main", "creation_statements": CREATE });
-    node.post(root, "db/roles/dev", lease).await;
+    cluster.post("db/roles/dev", json!({ "db_name": "main", "creation_statements": CREATE })).await;
     let lease = expect_ok(credentials(&cluster).await).lease.unwrap();
     drop(server);
     let id = json!({ "lease_id": lease.lease_id });
     let (upstream, text) = refused("sys/leases/revoke", id.clone()).await;
     assert!(upstream && text.contains("could not be removed yet"), "{text}");
-    node.post(root, "sys/leases/lookup", id).await;
+    cluster.post("sys/leases/lookup", id).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb_accounts_and_passwords_are_managed() {
-    let Some(server) = DatabaseServer::mariadb() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::mariadb() else { return };
     let settings = json!({
         "plugin_name": "mysql-database-plugin", "allowed_roles": "*", "username": "admin", "password": "canary-admin",
         "connection_url": format!("{{{{username}}}}:{{{{password}}}}@tcp(127.0.0.1:{})/?parseTime=true&tls=preferred&wait_timeout=77", server.port),
@@ -358,8 +319,7 @@ async fn mariadb_accounts_and_passwords_are_managed() {
     let creation = r#"["CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; GRANT SELECT, INSERT ON *.* TO '{{name}}'@'%';",
         "SET autocommit = @@wait_timeout - 76"]"#;
     let cluster = open(settings, creation).await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "db/rotate-root/main", json!({})).await;
+    cluster.post("db/rotate-root/main", json!({})).await;
     assert!(server.mysql("admin", "canary-admin", "SELECT 1").is_err());
     let reply = expect_ok(credentials(&cluster).await);
     let (name, password) = account(&reply.data.unwrap());
@@ -367,32 +327,28 @@ async fn mariadb_accounts_and_passwords_are_managed() {
     assert_eq!(server.mysql(&name, &password, count).as_deref(), Ok("1"));
 
     let unknown = json!({ "db_name": "main", "username": "x", "rotation_period": "1h" });
-    let refusal = node.call(root, Write, "db/static-roles/x", unknown).await;
-    assert!(expect_refusal(refusal).to_string().contains("no such account"));
+    expect_text(cluster.write("db/static-roles/x", unknown).await, "no such account");
     let role = json!({ "db_name": "main", "username": name, "rotation_schedule": "0 3 * * SAT" });
-    node.post(root, "db/static-roles/app", role).await;
+    cluster.post("db/static-roles/app", role).await;
     assert!(server.mysql(&name, &password, count).is_err());
     let (_, password) = static_account(&cluster).await;
     assert_eq!(server.mysql(&name, &password, count).as_deref(), Ok("1"));
 
     let lease = json!({ "lease_id": reply.lease.unwrap().lease_id });
-    node.post(root, "sys/leases/renew", lease.clone()).await;
-    node.post(root, "sys/leases/revoke", lease).await;
+    cluster.post("sys/leases/renew", lease.clone()).await;
+    cluster.post("sys/leases/revoke", lease).await;
     assert!(server.mysql(&name, &password, count).is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn redis_accounts_and_passwords_are_managed() {
-    let Some(server) = DatabaseServer::redis() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::redis() else { return };
     let settings = json!({
         "plugin_name": "redis-database-plugin", "allowed_roles": "*", "username": "default",
         "password": "canary-admin", "host": "127.0.0.1", "port": server.port,
     });
     let cluster = open(settings, "[\"~app:*\", \"+get\", \"+ping\"]").await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "db/rotate-root/main", json!({})).await;
+    cluster.post("db/rotate-root/main", json!({})).await;
     assert!(server.redis_command("default", "canary-admin", &["PING"]).is_err());
     let reply = expect_ok(credentials(&cluster).await);
     let (name, password) = account(&reply.data.unwrap());
@@ -401,10 +357,9 @@ async fn redis_accounts_and_passwords_are_managed() {
     assert!(server.redis_command(&name, &password, &["GET", "other"]).is_err());
 
     let role = json!({ "db_name": "main", "username": name, "rotation_period": "1h" });
-    node.post(root, "db/static-roles/app", role).await;
+    cluster.post("db/static-roles/app", role).await;
     let (_, password) = static_account(&cluster).await;
     assert_eq!(server.redis_command(&name, &password, &["PING"]).as_deref(), Ok("PONG"));
-    let lease = json!({ "lease_id": reply.lease.unwrap().lease_id });
-    node.post(root, "sys/leases/revoke", lease).await;
+    cluster.post("sys/leases/revoke", json!({ "lease_id": reply.lease.unwrap().lease_id })).await;
     assert!(server.redis_command(&name, &password, &["PING"]).is_err());
 }

@@ -5,8 +5,7 @@ use holdfast_fixture::database::{
     account, credentials, open, open_postgres, postgres_settings, static_account,
 };
 use holdfast_fixture::{
-    MINUTE_MS, TestCluster, Write, expect_denied, expect_ok, expect_refusal, expect_text,
-    hours_pass,
+    MINUTE_MS, TestCluster, expect_denied, expect_ok, expect_refusal, expect_text, hours_pass,
 };
 use serde_json::{Value as Json, json};
 use std::io::{Read as _, Write as _};
@@ -34,7 +33,7 @@ impl User {
 
     async fn revoke(&self, cluster: &TestCluster) -> Result<(), String> {
         let body = self.lease.clone();
-        let revoked = cluster.node.call(&cluster.root, Write, "sys/leases/revoke", body).await;
+        let revoked = cluster.write("sys/leases/revoke", body).await;
         revoked.map(drop).map_err(|why| why.to_string())
     }
 
@@ -84,9 +83,7 @@ fn admin_mysql(server: &DatabaseServer, statement: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_objects_keep_their_locked_owner_until_another_is_named() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
     let user = User::new(&cluster).await;
     let objects = "CREATE TABLE made AS SELECT 7 AS id;
@@ -105,19 +102,17 @@ async fn postgres_objects_keep_their_locked_owner_until_another_is_named() {
     assert_eq!(admin_sql(&server, planted), "0");
 
     let owner = json!({ "reassign_owned_to": "app" });
-    cluster.node.post(&cluster.root, "db/config/main", owner).await;
+    cluster.post("db/config/main", owner).await;
     user.revoke(&cluster).await.unwrap();
     assert_eq!(admin_sql(&server, "SELECT who(), id FROM made"), "app|7");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_postgres_revocation_ends_login_sessions_and_privileges() {
-    let Some(server) = DatabaseServer::postgres().map(Arc::new) else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres().map(Arc::new) else { return };
     let cluster = open_postgres(&server).await;
     let role = json!({ "revocation_statements": "DROP ROLE \"{{name}}\"" });
-    cluster.node.post(&cluster.root, "db/roles/dev", role).await;
+    cluster.post("db/roles/dev", role).await;
     let user = User::new(&cluster).await;
     let session = user.open_session(&server, DatabaseServer::sql, POSTGRES_SESSION);
     let error = user.revoke(&cluster).await.unwrap_err();
@@ -132,9 +127,7 @@ async fn failed_postgres_revocation_ends_login_sessions_and_privileges() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_revocation_needs_no_superuser() {
-    let Some(server) = DatabaseServer::postgres().map(Arc::new) else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres().map(Arc::new) else { return };
     admin_sql(
         &server,
         "CREATE ROLE manager LOGIN CREATEROLE PASSWORD 'canary-manager'; CREATE ROLE team IN ROLE manager;
@@ -155,8 +148,7 @@ async fn postgres_revocation_needs_no_superuser() {
             "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' ".to_owned() + membership,
             "GRANT SELECT ON secrets TO \"{{name}}\"".to_owned(),
         ];
-        let role = json!({ "creation_statements": creation });
-        cluster.node.post(&cluster.root, "db/roles/dev", role).await;
+        cluster.post("db/roles/dev", json!({ "creation_statements": creation })).await;
         let user = User::new(&cluster).await;
         let session = user.open_session(&server, DatabaseServer::sql, POSTGRES_SESSION);
         assert_eq!(user.revoke(&cluster).await, Ok(()), "{membership}");
@@ -179,13 +171,10 @@ const MYSQL_ACCOUNTS: &str = "SELECT count(*) FROM mysql.user WHERE User LIKE 'v
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb_revocation_covers_all_hosts_sessions_and_failures() {
-    let Some(server) = DatabaseServer::mariadb().map(Arc::new) else {
-        return;
-    };
+    let Some(server) = DatabaseServer::mariadb().map(Arc::new) else { return };
     admin_mysql(&server, "CREATE DATABASE app");
     let creation = ON_TWO_HOSTS.to_owned() + "; GRANT ALL ON app.* TO '{{name}}'@'localhost'";
     let cluster = open(mariadb_settings(&server, "admin"), &creation).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let user = User::new(&cluster).await;
     let objects =
         "CREATE TABLE app.made AS SELECT 7 AS id; CREATE VIEW app.seen AS SELECT id FROM app.made;
@@ -202,14 +191,14 @@ async fn mariadb_revocation_covers_all_hosts_sessions_and_failures() {
     }
 
     for wrong in ["DROP USER '{{name}}'@'%'", "CALL app.missing()"] {
-        node.post(root, "db/roles/dev", json!({ "revocation_statements": wrong })).await;
+        cluster.post("db/roles/dev", json!({ "revocation_statements": wrong })).await;
         let user = User::new(&cluster).await;
         let error = user.revoke(&cluster).await.unwrap_err();
         assert!(error.contains("is locked"), "{error}");
         assert!(user.mysql(&server, "SELECT 1").unwrap_err().contains("locked"));
         let grants = format!("SELECT count(*) FROM mysql.db WHERE User = '{}'", user.name);
         assert_eq!(admin_mysql(&server, &grants), "0");
-        node.post(root, "db/roles/dev", json!({ "revocation_statements": [] })).await;
+        cluster.post("db/roles/dev", json!({ "revocation_statements": [] })).await;
         user.revoke(&cluster).await.unwrap();
     }
 
@@ -218,9 +207,9 @@ async fn mariadb_revocation_covers_all_hosts_sessions_and_failures() {
         &server,
         "GRANT CREATE USER ON *.* TO 'least'@'localhost' IDENTIFIED BY 'canary-admin'",
     );
-    let written = node.post(root, "db/config/main", mariadb_settings(&server, "least")).await;
+    let written = cluster.post("db/config/main", mariadb_settings(&server, "least")).await;
     assert!(written.warnings[0].contains("PROCESS"));
-    node.post(root, "db/roles/dev", json!({ "creation_statements": ON_TWO_HOSTS })).await;
+    cluster.post("db/roles/dev", json!({ "creation_statements": ON_TWO_HOSTS })).await;
     let user = User::new(&cluster).await;
     set_role(&cluster, "creation", "CREATE USER '{{name}}'@'other'").await;
     user.revoke(&cluster).await.unwrap();
@@ -285,9 +274,7 @@ async fn statements_always_run(mut settings: Json, sql: impl Fn(&str) -> String,
 
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_always_runs_the_operators_statements() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let sql = |statement: &str| admin_sql(&server, statement);
     sql("CREATE SCHEMA app; CREATE USER weak PASSWORD 'canary-admin'");
     let block = "DO $$ BEGIN DROP USER {{name}}; DELETE FROM app.logins; END $$";
@@ -296,9 +283,7 @@ async fn postgres_always_runs_the_operators_statements() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb_always_runs_and_commits_the_operators_statements() {
-    let Some(server) = DatabaseServer::mariadb() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::mariadb() else { return };
     let sql = |statement: &str| admin_mysql(&server, statement);
     sql(
         "CREATE DATABASE app; GRANT SELECT ON mysql.* TO weak@localhost IDENTIFIED BY 'canary-admin'",
@@ -316,9 +301,7 @@ async fn systems_whose_accounts_cannot_be_revoked_are_refused() {
         "cluster-enabled yes\ncluster-port {bus}\nuser default on >canary-admin +acl +ping\n"
     );
     std::fs::write(dir.path().join("redis.conf"), configuration).unwrap();
-    let Some(server) = DatabaseServer::redis_in(dir.path()) else {
-        return;
-    };
+    let Some(server) = DatabaseServer::redis_in(dir.path()) else { return };
     let mut unverified = redis_settings(&server);
     unverified["verify_connection"] = json!(false);
     let cluster = open(unverified, "+ping").await;
@@ -329,8 +312,7 @@ async fn systems_whose_accounts_cannot_be_revoked_are_refused() {
         credentials(&cluster).await,
         cluster.write("db/config/other", redshift).await,
     ] {
-        let error = expect_refusal(refused).to_string();
-        assert!(error.contains("not supported"), "{error}");
+        expect_text(refused, "not supported");
     }
     let written = cluster.post("db/roles/dev", json!({ "revocation_statements": "off" })).await;
     assert!(written.warnings[0].contains("no effect"));
@@ -350,14 +332,11 @@ async fn redis_keeps_rotations_and_revocations_across_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("redis.conf"), configuration).unwrap();
         std::fs::write(dir.path().join("users.acl"), users).unwrap();
-        let Some(server) = DatabaseServer::redis_in(dir.path()) else {
-            return;
-        };
+        let Some(server) = DatabaseServer::redis_in(dir.path()) else { return };
         let cluster = open(redis_settings(&server), "+ping").await;
-        let (node, root) = (&cluster.node, &cluster.root);
-        let rotated = node.post(root, "db/rotate-root/main", json!({})).await;
+        let rotated = cluster.post("db/rotate-root/main", json!({})).await;
         let role = json!({ "db_name": "main", "username": "app", "rotation_period": "1h" });
-        let created = node.post(root, "db/static-roles/app", role).await;
+        let created = cluster.post("db/static-roles/app", role).await;
         assert_eq!([rotated.warnings, created.warnings].concat(), Vec::<String>::new());
         let (revoked, kept) = (User::new(&cluster).await, User::new(&cluster).await);
         revoked.revoke(&cluster).await.unwrap();
@@ -375,17 +354,14 @@ async fn redis_keeps_rotations_and_revocations_across_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn redis_without_a_file_gives_warnings_and_closes_revoked_connections() {
-    let Some(server) = DatabaseServer::redis() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::redis() else { return };
     let cluster = open(redis_settings(&server), "+ping").await;
-    let (node, root) = (&cluster.node, &cluster.root);
     for path in ["db/config/main", "db/rotate-root/main"] {
-        let warnings = node.post(root, path, json!({})).await.warnings;
+        let warnings = cluster.post(path, json!({})).await.warnings;
         assert!(warnings[0].contains("aclfile"), "{path}");
     }
     let accepted = json!({ "persistence_mode": "none" });
-    assert!(node.post(root, "db/config/main", accepted).await.warnings.is_empty());
+    assert!(cluster.post("db/config/main", accepted).await.warnings.is_empty());
 
     let user = User::new(&cluster).await;
     let mut connection = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
@@ -400,9 +376,7 @@ async fn redis_without_a_file_gives_warnings_and_closes_revoked_connections() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_of_a_disabled_mount_can_be_corrected() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
     cluster.retain_no_mounts().await;
     let user = User::new(&cluster).await;
@@ -425,9 +399,7 @@ async fn connection_of_a_disabled_mount_can_be_corrected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn account_has_the_clusters_date_and_not_that_of_its_node() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
     let earlier = User::new(&cluster).await;
     cluster.replica.step_clocks(10 * 24 * 60 * 60 * 1000);

@@ -5,16 +5,14 @@ use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::Refusal;
 use holdfast_databases::DatabaseServer;
 use holdfast_fixture::database::{account, credentials, open, open_postgres, postgres_settings};
-use holdfast_fixture::{MINUTE_MS, expect_ok, expect_refusal, hours_pass};
+use holdfast_fixture::{MINUTE_MS, expect_ok, expect_refusal, expect_text, hours_pass};
 use serde_json::json;
 
 const CREATE: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_gets_decoded_statements_and_session_settings() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
     let sql = |statement: &str| server.admin_sql(statement).unwrap();
     let with = |options: &str| {
@@ -46,9 +44,7 @@ async fn postgres_gets_decoded_statements_and_session_settings() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn existing_accounts_are_left_alone() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
     let role = json!({ "db_name": "main", "username": "app", "rotation_period": "900h", "skip_import_rotation": true });
     cluster.post("db/static-roles/app", role).await;
@@ -56,8 +52,7 @@ async fn existing_accounts_are_left_alone() {
 
     let template = r#"{{if eq .RoleName "dev"}}app{{else}}{{random 20}}{{end}}"#;
     cluster.post("db/config/main", json!({ "username_template": template })).await;
-    let refusal = expect_refusal(credentials(&cluster).await);
-    assert!(refusal.to_string().contains("already has an account"), "{refusal}");
+    expect_text(credentials(&cluster).await, "already has an account");
     cluster.post("db/config/main", json!({ "username_template": "x_{{.RoleName}}" })).await;
     let (name, password) = account(&expect_ok(credentials(&cluster).await).data.unwrap());
     expect_refusal(credentials(&cluster).await);
@@ -84,8 +79,7 @@ async fn connection_is_read_back_as_written() {
     for (path, expected) in
         [("db/creds/dev", "password_policy"), ("db/creds/no", "unknown role: no")]
     {
-        let refusal = expect_refusal(cluster.read(path).await);
-        assert!(refusal.to_string().contains(expected), "{refusal}");
+        expect_text(cluster.read(path).await, expected);
     }
     for (plugin, names) in [("postgresql", vec!["main"]), ("mysql", vec![])] {
         let reply = cluster.post(&format!("db/reload/{plugin}-database-plugin"), json!({})).await;

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_contract::{Incoming, Reply};
-use holdfast_fixture::{Node, Read, TestCluster, Write, expect_ok};
+use holdfast_fixture::{Node, TestCluster, Write, expect_ok};
 use rcgen::{KeyPair, PublicKeyData, SigningKey};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
@@ -39,8 +39,7 @@ fn body(reply: &Reply) -> Json {
 
 impl<'a> Client<'a> {
     async fn new(cluster: &'a TestCluster) -> Self {
-        let path = format!("{DIRECTORY}/new-nonce");
-        let reply = expect_ok(cluster.node.call("", Read, &path, json!({})).await);
+        let reply = expect_ok(cluster.node.read("", &format!("{DIRECTORY}/new-nonce")).await);
         Self {
             cluster,
             key: KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap(),
@@ -248,7 +247,7 @@ async fn web_server_found_by_chosen_resolver_proves_control() {
         ("127.0.0.0/8", "127.80.0.1", "invalid"),
     ] {
         let ranges = json!({ "challenge_permitted_ip_ranges": permitted, "challenge_excluded_ip_ranges": excluded });
-        cluster.node.post(&cluster.root, "pki/config/acme", ranges).await;
+        cluster.post("pki/config/acme", ranges).await;
         let wanted = r#"{"identifiers":[{"type":"dns","value":"a.example.com"}]}"#;
         let order = body(&client.post(&at("new-order"), wanted).await);
         let authorization = order["authorizations"][0].as_str().unwrap();
@@ -267,8 +266,7 @@ async fn account_stays_valid_when_the_cluster_moves() {
     let made = client.post(&at("new-account"), "{}").await;
     client.account = Some(header(&made, "location"));
     let moved = "https://new.example.com/v1/pki";
-    let settings = json!({ "path": moved });
-    cluster.node.post(&cluster.root, "pki/config/cluster", settings).await;
+    cluster.post("pki/config/cluster", json!({ "path": moved })).await;
 
     let shown = client.post(&format!("{moved}/roles/web/acme/orders"), "").await;
     assert_eq!(body(&shown), json!({ "orders": [] }));
@@ -286,8 +284,7 @@ async fn external_account_admits_one_client() {
     let cluster = cluster("", "always-required").await;
     let mut client = Client::new(&cluster).await;
     assert_eq!(client.post(&at("new-account"), "{}").await.status, Some(403));
-    let path = format!("{DIRECTORY}/new-eab");
-    let eab = cluster.node.post(&cluster.root, &path, json!({})).await.data.unwrap();
+    let eab = cluster.post_data(&format!("{DIRECTORY}/new-eab"), json!({})).await;
     let bind = |client: &Client<'_>| {
         let protected = json!({ "alg": "HS256", "kid": eab["id"], "url": at("new-account") });
         let protected = BASE64.encode(protected.to_string());
@@ -346,7 +343,7 @@ async fn flood_does_not_lock_other_clients_out() {
 async fn certificate_ends_within_max_ttl() {
     let record = Arc::new(Mutex::new(String::new()));
     let cluster = cluster(&dns_server(Arc::clone(&record)).await, "not-required").await;
-    cluster.node.post(&cluster.root, "pki/config/acme", json!({ "max_ttl": "2h" })).await;
+    cluster.post("pki/config/acme", json!({ "max_ttl": "2h" })).await;
     let mut client = Client::new(&cluster).await;
     client.account = Some(header(&client.post(&at("new-account"), "{}").await, "location"));
     let wanted = r#"{"identifiers":[{"type":"dns","value":"*.example.com"}]}"#;
@@ -367,12 +364,11 @@ async fn certificate_ends_within_max_ttl() {
 #[tokio::test]
 async fn allowed_issuers_also_restricts_the_issuer_of_a_role() {
     let cluster = cluster("", "not-required").await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let other = json!({ "common_name": "Other", "key_type": "ec", "issuer_name": "other" });
-    node.post(root, "pki/root/generate/internal", other).await;
+    cluster.post("pki/root/generate/internal", other).await;
     for (allowed, expected) in [("other", false), ("other,default", true)] {
-        node.post(root, "pki/config/acme", json!({ "allowed_issuers": allowed })).await;
-        let directory = node.call("", Read, &format!("{DIRECTORY}/directory"), json!({})).await;
+        cluster.post("pki/config/acme", json!({ "allowed_issuers": allowed })).await;
+        let directory = cluster.node.read("", &format!("{DIRECTORY}/directory")).await;
         assert_eq!(directory.is_ok(), expected);
     }
 }
@@ -387,7 +383,7 @@ async fn operator_reads_revokes_and_restores_an_account() {
     client.post(&at("new-order"), wanted).await;
 
     let accounts = "pki/acme/mgmt/account/keyid";
-    let listed = expect_ok(cluster.node.list(&cluster.root, accounts).await);
+    let listed = expect_ok(cluster.list(accounts).await);
     let path = format!("{accounts}/{}", listed.data.unwrap()["keys"][0].as_str().unwrap());
     let shown = cluster.data(&path).await;
     assert_eq!(shown["directory"], "roles/web/acme/");

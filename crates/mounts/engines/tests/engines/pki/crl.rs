@@ -38,7 +38,7 @@ async fn expired_revocations_hide_no_others() {
     tokio::time::pause();
     cluster.post("pki/crl/rotate", json!({})).await;
     assert_eq!(entries(&cluster).await, 26 * 20);
-    let listed = cluster.node.list(&cluster.root, "pki/certs/revoked").await.unwrap();
+    let listed = cluster.list("pki/certs/revoked").await.unwrap();
     assert!(listed.warnings.concat().contains("after"));
     assert_eq!(listed.data.unwrap()["keys"][99_999], "01:18:0f:9f");
 }

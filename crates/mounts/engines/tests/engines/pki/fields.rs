@@ -1,7 +1,7 @@
 //! Tests of the PKI fields that restrict certificates and CRLs. OpenSSL judges the name constraints.
 
 use super::{file, openssl_status, with_root};
-use holdfast_fixture::{Data, TestCluster, text};
+use holdfast_fixture::{Data, TestCluster, expect_text, text};
 use rcgen::{CertificateParams, CustomExtension, DnType, KeyPair};
 use serde_json::{Value as Json, json};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
@@ -74,8 +74,7 @@ async fn default_issuer_that_cannot_issue_gets_a_warning() {
     let bundle = json!({ "pem_bundle": cluster.data("pki/cert/ca").await["certificate"] });
     let imported = cluster.post_data("sub/issuers/import/cert", bundle).await;
     let choice = json!({ "default": imported["imported_issuers"][0] });
-    let reply = cluster.node.post(&cluster.root, "sub/config/issuers", choice).await;
-    assert!(reply.warnings[0].contains("has no key"));
+    assert!(cluster.post("sub/config/issuers", choice).await.warnings[0].contains("has no key"));
 
     let retired = json!({ "issuer_name": "old", "usage": "crl-signing" });
     cluster.post("pki/issuer/default", retired).await;
@@ -165,8 +164,7 @@ async fn intermediate_outlives_its_issuer_only_if_both_allow_it() {
     let mut body = json!({ "csr": csr(|_| ()), "common_name": "Sub", "ttl": "20000h" });
     assert_eq!(cluster.post_data(path, body.clone()).await["expiration"], root["expiration"]);
     body["enforce_leaf_not_after_behavior"] = true.into();
-    let why = cluster.refusal(path, body.clone()).await;
-    assert!(why.contains("longer than its issuer"), "{why}");
+    expect_text(cluster.write(path, body.clone()).await, "longer than its issuer");
     cluster.post("pki/issuer/default", json!({ "leaf_not_after_behavior": "permit" })).await;
     assert!(
         cluster.post_data(path, body).await["expiration"].as_u64() > root["expiration"].as_u64()
@@ -188,7 +186,7 @@ async fn issuer_ref_in_the_body_applies_only_without_a_role() {
     ] {
         let body =
             json!({ "csr": csr(|_| ()), "common_name": "a", "ttl": "1h", "issuer_ref": "other" });
-        let reply = cluster.node.post(&cluster.root, &format!("pki/{route}"), body).await;
+        let reply = cluster.post(&format!("pki/{route}"), body).await;
         let is_warned = reply.warnings.iter().any(|text| text.contains("issuer_ref"));
         assert_eq!(is_warned, route.ends_with("/any"), "{route}");
         assert_eq!(reply.data.unwrap()["issuing_ca"], issuer["certificate"], "{route}");
@@ -208,8 +206,7 @@ async fn serial_number_source_decides_whether_the_csr_counts() {
         cluster.post_data("pki/roles/r", role.clone()).await["serial_number_source"],
         "json-csr"
     );
-    let why = cluster.refusal("pki/sign/r", body.clone()).await;
-    assert!(why.contains("serial_number_source=json"), "{why}");
+    expect_text(cluster.write("pki/sign/r", body.clone()).await, "serial_number_source=json");
     role["allowed_serial_numbers"] = "S*".into();
     for (source, expected) in [("json-csr", true), ("json", false)] {
         role["serial_number_source"] = source.into();
@@ -225,7 +222,7 @@ async fn serial_number_source_decides_whether_the_csr_counts() {
 #[tokio::test]
 async fn request_cannot_extend_the_not_after_of_its_role() {
     let cluster = TestCluster::open_at(1_800_000_000_000).await;
-    cluster.post("sys/mounts/pki", json!({ "type": "pki" })).await;
+    cluster.enable_engine("pki").await;
     cluster
         .post("pki/root/generate/internal", json!({ "common_name": "Root", "key_type": "ec" }))
         .await;
@@ -243,7 +240,7 @@ async fn crl_is_not_built_beyond_max_crl_entries() {
         .post("pki/roles/r", json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }))
         .await;
     let entries = async || {
-        let shown = cluster.node.data(&cluster.root, "pki/cert/crl").await;
+        let shown = cluster.data("pki/cert/crl").await;
         let (_, pem) =
             x509_parser::pem::parse_x509_pem(text(&shown, "certificate").as_bytes()).unwrap();
         let (_, crl) = CertificateRevocationList::from_der(&pem.contents).unwrap();
@@ -256,7 +253,7 @@ async fn crl_is_not_built_beyond_max_crl_entries() {
     for is_beyond in [false, true] {
         let leaf = cluster.post_data("pki/issue/r", json!({ "common_name": "a" })).await;
         let body = json!({ "serial_number": leaf["serial_number"] });
-        let reply = cluster.node.post(&cluster.root, "pki/revoke", body).await;
+        let reply = cluster.post("pki/revoke", body).await;
         assert_eq!(reply.warnings.concat().contains("max_crl_entries"), is_beyond);
         assert_eq!(entries().await, 1);
     }

@@ -18,8 +18,7 @@ const GATE: FormatGate = FormatGate::PKI_ISSUER_RECORDS;
 type Made = CertifiedIssuer<'static, KeyPair>;
 
 async fn post(cluster: &TestCluster, path: &str, body: Json) -> Data {
-    let reply = cluster.post(&format!("pki/{path}"), body).await;
-    reply.data.unwrap_or_default()
+    cluster.post(&format!("pki/{path}"), body).await.data.unwrap_or_default()
 }
 
 fn root(name: &str) -> Json {
@@ -29,8 +28,7 @@ fn root(name: &str) -> Json {
 async fn issue(cluster: &TestCluster, issuer: &str) -> Data {
     let role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" });
     post(cluster, "roles/r", role).await;
-    let path = format!("issuer/{issuer}/issue/r");
-    post(cluster, &path, json!({ "common_name": "a" })).await
+    post(cluster, &format!("issuer/{issuer}/issue/r"), json!({ "common_name": "a" })).await
 }
 
 /// The records and bytes that issuing reads, and how often it asks the leader, which it would do after a scan.
@@ -60,7 +58,7 @@ async fn crl(cluster: &TestCluster, issuer: &str) -> (u64, usize, bool) {
 }
 
 async fn count(cluster: &TestCluster, what: &str) -> usize {
-    let listed = cluster.node.list(&cluster.root, &format!("pki/{what}")).await;
+    let listed = cluster.list(&format!("pki/{what}")).await;
     let info = listed.ok().and_then(|reply| reply.data);
     info.map_or(0, |data| data["key_info"].as_object().unwrap().len())
 }
@@ -195,7 +193,7 @@ async fn fill_to_the_old_cap(cluster: &TestCluster, refused: &Made) {
 async fn issuers_of_an_earlier_format_keep_their_cap_until_the_upgrade_and_then_join_new_ones() {
     let cluster = TestCluster::open_at(1_767_225_600_000).await;
     set_format(&cluster, GATE.format() - 1).await;
-    cluster.post("sys/mounts/pki", json!({ "type": "pki" })).await;
+    cluster.enable_engine("pki").await;
     let keys = [(); 3].map(|()| KeyPair::generate().unwrap());
     let top = made("top", &keys[0], None, &[]);
     let other = made("other", &keys[1], None, &[]);

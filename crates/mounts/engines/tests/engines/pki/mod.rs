@@ -11,9 +11,7 @@ mod vault_parity;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{Refusal, Reply};
-use holdfast_fixture::{
-    Data, Delete, List, Read, TestCluster, Write, expect_ok, expect_refusal, text,
-};
+use holdfast_fixture::{Data, TestCluster, expect_ok, expect_refusal, text};
 use holdfast_keys::ocsp::CertificateId;
 use rustls::RootCertStore;
 use rustls::client::WebPkiServerVerifier;
@@ -70,16 +68,15 @@ async fn with_root(kind: &str, bits: u64) -> (TestCluster, Data) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     cluster.set_time_ms(u64::try_from(now.as_millis()).unwrap()).await;
     let body = json!({ "type": "pki", "config": { "max_lease_ttl": "87600h" } });
-    cluster.node.post(&cluster.root, "sys/mounts/pki", body).await;
+    cluster.post("sys/mounts/pki", body).await;
     let body = json!({ "common_name": "Root", "key_type": kind, "key_bits": bits, "ttl": "8760h" });
-    let made = cluster.node.post(&cluster.root, "pki/root/generate/internal", body).await;
-    let data = made.data.unwrap();
+    let data = cluster.post_data("pki/root/generate/internal", body).await;
     assert!(!data.contains_key("private_key"));
     (cluster, data)
 }
 
 async fn role(cluster: &TestCluster, name: &str, settings: Json) {
-    cluster.node.post(&cluster.root, &format!("pki/roles/{name}"), settings).await;
+    cluster.post(&format!("pki/roles/{name}"), settings).await;
 }
 
 fn web() -> Json {
@@ -93,10 +90,10 @@ async fn chains_of_all_key_types_verify() {
         let (node, token) = (&cluster.node, &cluster.root);
         node.post(token, "sys/mounts/sub", json!({ "type": "pki" })).await;
         let body = json!({ "common_name": "Sub", "key_type": kind, "key_bits": bits });
-        let csr = node.post(token, "sub/intermediate/generate/internal", body).await.data.unwrap();
+        let csr = node.post_data(token, "sub/intermediate/generate/internal", body).await;
         let body =
             json!({ "common_name": "Sub", "csr": csr["csr"], "ttl": "700h", "max_path_length": 0 });
-        let signed = node.post(token, "pki/root/sign-intermediate", body).await.data.unwrap();
+        let signed = node.post_data(token, "pki/root/sign-intermediate", body).await;
         let body = json!({ "certificate": signed["certificate"] });
         let set = node.post(token, "sub/intermediate/set-signed", body).await;
         assert_eq!(set.warnings, Vec::<String>::new());
@@ -104,7 +101,7 @@ async fn chains_of_all_key_types_verify() {
         settings["key_type"] = json!(kind);
         node.post(token, "sub/roles/web", settings).await;
         let body = json!({ "common_name": "a.example.com", "ip_sans": "10.0.0.1" });
-        let leaf = cluster.other.post(token, "sub/issue/web", body).await.data.unwrap();
+        let leaf = cluster.other.post_data(token, "sub/issue/web", body).await;
         assert_eq!(text(&leaf, "private_key_type"), kind);
 
         let (root, sub) = (text(&root, "certificate"), text(&signed, "certificate"));
@@ -139,7 +136,7 @@ async fn role_limits_names_keys_and_times() {
         json!({ "common_name": "a.example.com", "not_after": "9999-12-31T23:59:59Z" }),
         json!({ "alt_names": "a.example.com" }),
     ] {
-        let refused = expect_refusal(node.call(token, Write, "pki/issue/web", body.clone()).await);
+        let refused = expect_refusal(node.write(token, "pki/issue/web", body.clone()).await);
         let shown = refused.to_string();
         assert!(matches!(refused, Refusal::Invalid(_)), "{body}: {shown}");
         let has_name = body.to_string().contains("evil.org");
@@ -155,18 +152,17 @@ async fn role_limits_names_keys_and_times() {
         params.serialize_request(&key).unwrap().pem().unwrap()
     };
     let good = json!({ "csr": csr(&["b.example.com"]), "common_name": "a.example.com" });
-    let signed = node.post(token, "pki/sign/web", good).await.data.unwrap();
+    let signed = node.post_data(token, "pki/sign/web", good).await;
     assert!(!signed.contains_key("private_key"));
     let settings = json!({ "allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec", "allow_ip_sans": false });
     role(&cluster, "strict", settings).await;
     for names in [&["evil.org"][..], &["b.example.com", "10.0.0.1"]] {
         let body = json!({ "csr": csr(names), "common_name": "a.example.com" });
-        expect_refusal(node.call(token, Write, "pki/sign/strict", body).await);
+        expect_refusal(node.write(token, "pki/sign/strict", body).await);
     }
-    let settings = json!({ "allow_any_name": true, "key_type": "rsa" });
-    role(&cluster, "rsa", settings).await;
+    role(&cluster, "rsa", json!({ "allow_any_name": true, "key_type": "rsa" })).await;
     let body = json!({ "csr": csr(&["b.example.com"]), "common_name": "a.example.com" });
-    expect_refusal(node.call(token, Write, "pki/sign/rsa", body).await);
+    expect_refusal(node.write(token, "pki/sign/rsa", body).await);
 }
 
 #[tokio::test]
@@ -175,8 +171,8 @@ async fn revocation_is_published_by_the_other_node() {
     role(&cluster, "web", web()).await;
     let (node, other, token) = (&cluster.node, &cluster.other, &cluster.root);
     let body = json!({ "common_name": "a.example.com" });
-    let revoked = node.post(token, "pki/issue/web", body.clone()).await.data.unwrap();
-    let good = node.post(token, "pki/issue/web", body).await.data.unwrap();
+    let revoked = node.post_data(token, "pki/issue/web", body.clone()).await;
+    let good = node.post_data(token, "pki/issue/web", body).await;
     let serial = text(&revoked, "serial_number");
     let first = node.post(token, "pki/revoke", json!({ "serial_number": serial })).await;
     let again =
@@ -201,8 +197,7 @@ async fn revocation_is_published_by_the_other_node() {
 
     openssl(&files, "ocsp -issuer root.pem -cert revoked.pem -cert good.pem -reqout request.der");
     let request = std::fs::read(files.path().join("request.der")).unwrap();
-    let body = json!({ "body": STANDARD.encode(request) });
-    let answer = expect_ok(other.call("", Write, "pki/ocsp", body).await).data.unwrap();
+    let answer = other.post_data("", "pki/ocsp", json!({ "body": STANDARD.encode(request) })).await;
     file(&files, "response.der", STANDARD.decode(text(&answer, "base64")).unwrap());
     let check = "ocsp -issuer root.pem -cert revoked.pem -cert good.pem -respin response.der -CAfile root.pem -no_nonce";
     let shown = openssl(&files, check).unwrap();
@@ -256,7 +251,7 @@ async fn concurrent_requests_do_not_conflict() {
     serials.dedup();
     assert_eq!(serials.len(), 20);
     assert_eq!(cluster.records(), before + 20);
-    cluster.node.post(&cluster.root, "pki/issue/unstored", body()).await;
+    cluster.post("pki/issue/unstored", body()).await;
     assert_eq!(cluster.records(), before + 20);
 }
 
@@ -266,13 +261,11 @@ async fn lease_revokes_its_certificate() {
     let mut settings = web();
     settings["generate_lease"] = json!(true);
     role(&cluster, "leased", settings).await;
-    let body = json!({ "common_name": "a.example.com" });
-    let issued = cluster.node.post(&cluster.root, "pki/issue/leased", body).await;
+    let issued = cluster.post("pki/issue/leased", json!({ "common_name": "a.example.com" })).await;
     let lease = issued.lease.unwrap();
     assert!(!lease.renewable && (3500..=3601).contains(&lease.duration_s));
-    let body = json!({ "lease_id": lease.lease_id, "sync": true });
-    cluster.node.post(&cluster.root, "sys/leases/revoke", body).await;
-    let listed = cluster.other.call(&cluster.root, List, "pki/certs/revoked", json!({})).await;
+    cluster.post("sys/leases/revoke", json!({ "lease_id": lease.lease_id, "sync": true })).await;
+    let listed = cluster.other.list(&cluster.root, "pki/certs/revoked").await;
     let serial = issued.data.unwrap()["serial_number"].clone();
     assert_eq!(expect_ok(listed).data.unwrap()["keys"], json!([serial]));
 }
@@ -283,10 +276,10 @@ async fn second_root_replaces_the_first() {
     let (node, token) = (&cluster.node, &cluster.root);
     role(&cluster, "web", web()).await;
     let body = json!({ "common_name": "Root 2", "key_type": "ed25519", "ttl": "8760h" });
-    let second = node.post(token, "pki/root/rotate/internal", body).await.data.unwrap();
+    let second = node.post_data(token, "pki/root/rotate/internal", body).await;
     let issue = async || {
         let body = json!({ "common_name": "a.example.com" });
-        node.post(token, "pki/issue/web", body).await.data.unwrap()["issuing_ca"].clone()
+        node.post_data(token, "pki/issue/web", body).await["issuing_ca"].clone()
     };
     assert_eq!(issue().await, first["certificate"]);
     node.post(token, "pki/root/replace", json!({})).await;
@@ -294,12 +287,12 @@ async fn second_root_replaces_the_first() {
     let old = format!("pki/issuer/{}", text(&first, "issuer_id"));
     node.post(token, &format!("{old}/revoke"), json!({})).await;
     let body = json!({ "common_name": "a.example.com" });
-    expect_refusal(node.call(token, Write, &format!("{old}/issue/web"), body).await);
+    expect_refusal(node.write(token, &format!("{old}/issue/web"), body).await);
     let key = format!("pki/key/{}", text(&first, "key_id"));
-    expect_refusal(node.call(token, Delete, &key, json!({})).await);
-    expect_ok(node.call(token, Delete, &old, json!({})).await);
-    expect_ok(node.call(token, Delete, &key, json!({})).await);
-    let deleted = expect_ok(cluster.other.call(token, Read, &old, json!({})).await);
+    expect_refusal(node.delete(token, &key).await);
+    expect_ok(node.delete(token, &old).await);
+    expect_ok(node.delete(token, &key).await);
+    let deleted = expect_ok(cluster.other.read(token, &old).await);
     assert_eq!(deleted.status, Some(500));
 }
 
@@ -325,7 +318,7 @@ async fn jobs_renew_lists_and_tidy_deletes_expired_records() {
     });
     node.post(token, "pki/config/crl", settings).await;
     let body = json!({ "common_name": "a.example.com", "ttl": "10h" });
-    let issued = node.post(token, "pki/issue/web", body).await.data.unwrap();
+    let issued = node.post_data(token, "pki/issue/web", body).await;
     let serial = text(&issued, "serial_number");
     node.post(token, "pki/revoke", json!({ "serial_number": serial })).await;
     assert!(!lists(&cluster, "pki/crl", serial).await);
@@ -347,10 +340,10 @@ async fn jobs_renew_lists_and_tidy_deletes_expired_records() {
     let tidy =
         json!({ "tidy_cert_store": true, "tidy_revoked_certs": true, "safety_buffer": "1h" });
     node.post(token, "pki/tidy", tidy.clone()).await;
-    expect_ok(node.call(token, List, "pki/certs/revoked", json!({})).await);
+    expect_ok(node.list(token, "pki/certs/revoked").await);
     cluster.set_time_ms(start_ms + 12 * 3_600_000).await;
     node.post(token, "pki/tidy", tidy).await;
-    expect_refusal(node.call(token, List, "pki/certs/revoked", json!({})).await);
+    expect_refusal(node.list(token, "pki/certs/revoked").await);
     let status = cluster.other.data(token, "pki/tidy-status").await;
     assert_eq!(status["cert_store_deleted_count"], json!(1));
 }

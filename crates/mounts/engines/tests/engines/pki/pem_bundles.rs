@@ -1,31 +1,29 @@
 //! Tests that routes read every block of a PEM bundle, or name the one that they refuse.
 
 use super::with_root;
-use holdfast_fixture::{TestCluster, Write, expect_refusal, text};
+use holdfast_fixture::{TestCluster, text};
 use serde_json::json;
 
 /// A cluster, and the key and certificate of a CA, each without a final line break.
 async fn open() -> (TestCluster, String, String) {
     let (cluster, _) = with_root("ec", 256).await;
     let body = json!({ "common_name": "Other", "key_type": "ec" });
-    let made = cluster.node.post(&cluster.root, "pki/root/generate/exported", body).await;
-    let made = made.data.unwrap();
+    let made = cluster.post_data("pki/root/generate/exported", body).await;
     (cluster, text(&made, "private_key").to_owned(), text(&made, "certificate").to_owned())
 }
 
 #[tokio::test]
 async fn ordinary_variants_of_a_bundle_are_imported_whole() {
     let (cluster, key, certificate) = open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let bundles = [
         format!("{key}{certificate}"),
         format!("\u{feff}{key}\n\u{feff}{certificate}\n"),
         format!("{certificate}\n{key}\n").replace('\n', "\r"),
     ];
     for (number, bundle) in bundles.iter().enumerate() {
-        node.post(root, &format!("sys/mounts/in{number}"), json!({ "type": "pki" })).await;
+        cluster.post(&format!("sys/mounts/in{number}"), json!({ "type": "pki" })).await;
         let path = format!("in{number}/config/ca");
-        let data = node.post(root, &path, json!({ "pem_bundle": bundle })).await.data.unwrap();
+        let data = cluster.post_data(&path, json!({ "pem_bundle": bundle })).await;
         for field in ["imported_issuers", "imported_keys"] {
             assert_eq!(data[field].as_array().unwrap().len(), 1, "{number} {field}");
         }
@@ -35,14 +33,13 @@ async fn ordinary_variants_of_a_bundle_are_imported_whole() {
 #[tokio::test]
 async fn block_that_a_route_cannot_use_is_refused_with_its_number() {
     let (cluster, key, certificate) = open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     for (path, kind) in [
         ("sys/auth/cert", "cert"),
         ("sys/auth/jwt", "jwt"),
         ("sys/mounts/kubernetes", "kubernetes"),
         ("sys/mounts/database", "database"),
     ] {
-        node.post(root, path, json!({ "type": kind })).await;
+        cluster.post(path, json!({ "type": kind })).await;
     }
     for (path, field) in [
         ("pki/config/ca", "pem_bundle"),
@@ -63,7 +60,7 @@ async fn block_that_a_route_cannot_use_is_refused_with_its_number() {
             if path.starts_with("database/") {
                 body["plugin_name"] = json!("postgresql-database-plugin");
             }
-            let why = expect_refusal(node.call(root, Write, path, body).await).to_string();
+            let why = cluster.refusal(path, body).await;
             assert!(why.contains("block 2") && why.contains(cause), "{path}: {why}");
         }
     }
@@ -72,17 +69,15 @@ async fn block_that_a_route_cannot_use_is_refused_with_its_number() {
 #[tokio::test]
 async fn route_for_one_block_refuses_several() {
     let (cluster, key, certificate) = open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/auth/cert", json!({ "type": "cert" })).await;
-    node.post(root, "sys/auth/jwt", json!({ "type": "jwt" })).await;
-    let crl = node.data(root, "pki/cert/crl").await;
+    cluster.enable_method("cert").await;
+    cluster.enable_method("jwt").await;
+    let crl = cluster.data("pki/cert/crl").await;
     for (path, field, block) in [
         ("pki/keys/import", "pem_bundle", key.as_str()),
         ("auth/cert/crls/both", "crl", text(&crl, "certificate")),
         ("auth/jwt/config", "jwt_validation_pubkeys", certificate.as_str()),
     ] {
-        let body = json!({ field: format!("{block}\n{block}") });
-        let why = expect_refusal(node.call(root, Write, path, body).await).to_string();
+        let why = cluster.refusal(path, json!({ field: format!("{block}\n{block}") })).await;
         assert!(why.contains("2 PEM blocks"), "{path}: {why}");
     }
 }

@@ -210,8 +210,7 @@ async fn roles_are_read_back_as_in_vault() {
             json!(["1.2.3", "1.2.4"]),
         ),
     ] {
-        let shown = cluster.post_data("pki/roles/r", body).await;
-        assert_eq!(shown[field], expected, "{field}");
+        assert_eq!(cluster.post_data("pki/roles/r", body).await[field], expected, "{field}");
     }
 }
 

@@ -6,9 +6,7 @@
 mod vault_parity;
 
 use holdfast_contract::Refusal;
-use holdfast_fixture::{
-    Data, Delete, HOUR_MS, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
-};
+use holdfast_fixture::{Data, HOUR_MS, TestCluster, expect_denied, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 
 /// `holdfast` in base 64.
@@ -17,15 +15,11 @@ const TEXT: &str = "aG9sZGZhc3Q=";
 const CONTEXT: &str = "Y29udGV4dA==";
 
 async fn transit(cluster: &TestCluster, path: &str, body: Json) -> Data {
-    let path = format!("transit/{path}");
-    let reply = cluster.node.post(&cluster.root, &path, body).await;
-    reply.data.unwrap_or_default()
+    cluster.post(&format!("transit/{path}"), body).await.data.unwrap_or_default()
 }
 
 async fn transit_refuses(cluster: &TestCluster, path: &str, body: Json) -> String {
-    let path = format!("transit/{path}");
-    let result = cluster.other.call(&cluster.root, Write, &path, body).await;
-    expect_refusal(result).to_string()
+    cluster.other.refusal(&cluster.root, &format!("transit/{path}"), body).await
 }
 
 #[tokio::test]
@@ -35,7 +29,7 @@ async fn keys_of_vault_decrypt_and_verify() {
         let known: Json = serde_json::from_str(line).unwrap();
         let name = known["name"].as_str().unwrap();
         transit(&cluster, "restore", json!({ "backup": known["backup"] })).await;
-        let own = cluster.node.data(&cluster.root, &format!("transit/backup/{name}")).await;
+        let own = cluster.data(&format!("transit/backup/{name}")).await;
         let copy = format!("{name}-copy");
         transit(&cluster, &format!("restore/{copy}"), json!({ "backup": own["backup"] })).await;
         for name in [name, &copy] {
@@ -75,12 +69,10 @@ async fn encryption_creates_a_key_only_with_create() {
     };
     let body = json!({ "plaintext": TEXT });
     let token = cluster.token_with(&may("update")).await;
-    let denied = cluster.node.call(&token, Write, "transit/encrypt/a", body.clone()).await;
-    expect_denied(denied);
+    expect_denied(cluster.node.write(&token, "transit/encrypt/a", body.clone()).await);
     cluster.policy("only", &may("create")).await;
     cluster.node.post(&token, "transit/encrypt/a", body.clone()).await;
-    let denied = cluster.other.call(&token, Write, "transit/encrypt/a", body.clone()).await;
-    expect_denied(denied);
+    expect_denied(cluster.other.write(&token, "transit/encrypt/a", body.clone()).await);
 
     transit(&cluster, "config/keys", json!({ "disable_upsert": true })).await;
     let text = transit_refuses(&cluster, "encrypt/b", body.clone()).await;
@@ -120,13 +112,13 @@ async fn old_versions_decrypt_until_they_are_trimmed() {
 async fn fields_beside_a_batch_are_ignored_with_a_warning() {
     let cluster = TestCluster::with_engines(&["transit"]).await;
     let body = json!({ "batch_input": [{ "plaintext": TEXT }], "associated_data": TEXT, "key_version": 0 });
-    let reply = cluster.node.post(&cluster.root, "transit/encrypt/a", body).await;
+    let reply = cluster.post("transit/encrypt/a", body).await;
     assert_eq!(
         reply.warnings,
         ["associated_data is ignored beside batch_input; set it in each item"]
     );
     let body = json!({ "batch_input": [{ "ciphertext": "vault:v1:" }], "key_version": 1 });
-    let rewrap = cluster.node.post(&cluster.root, "transit/rewrap/a", body);
+    let rewrap = cluster.post("transit/rewrap/a", body);
     assert_eq!(
         rewrap.await.warnings,
         ["key_version is ignored beside batch_input; set it in each item"]
@@ -138,7 +130,7 @@ async fn failed_items_do_not_affect_others() {
     let cluster = TestCluster::with_engines(&["transit"]).await;
     let body =
         json!({ "batch_input": [{ "plaintext": TEXT, "reference": "x" }, { "plaintext": "?" }] });
-    let partly = cluster.node.post(&cluster.root, "transit/encrypt/a", body.clone()).await;
+    let partly = cluster.post("transit/encrypt/a", body.clone()).await;
     assert_eq!(partly.status, Some(400));
     let results = partly.data.unwrap()["batch_results"].clone();
     assert_eq!(results[0]["reference"], "x");
@@ -179,27 +171,26 @@ async fn deletion_must_be_allowed() {
     let records = cluster.records();
     transit(&cluster, "keys/a", json!({ "auto_rotate_period": "1h" })).await;
     let path = "transit/keys/a";
-    let delete = || cluster.node.call(&cluster.root, Delete, path, json!({}));
+    let delete = || cluster.delete(path);
     expect_refusal(delete().await);
     let soft = "transit/keys/a/soft-delete";
-    expect_ok(cluster.node.call(&cluster.root, Delete, soft, json!({})).await);
+    expect_ok(cluster.delete(soft).await);
     transit_refuses(&cluster, "encrypt/a", json!({ "plaintext": TEXT })).await;
     transit(&cluster, "keys/a/soft-delete-restore", json!({})).await;
     transit(&cluster, "encrypt/a", json!({ "plaintext": TEXT })).await;
     transit(&cluster, "keys/a/config", json!({ "deletion_allowed": true })).await;
     expect_ok(delete().await);
     assert_eq!(cluster.records(), records);
-    let gone = cluster.other.call(&cluster.root, Read, path, json!({})).await;
+    let gone = cluster.other.read(&cluster.root, path).await;
     assert!(matches!(gone, Err(Refusal::NotFound)));
 }
 
 #[tokio::test]
 async fn keys_that_are_due_are_rotated() {
     let cluster = TestCluster::with_engines(&["transit"]).await;
-    let body = json!({ "auto_rotate_period": "2h" });
-    let made = transit(&cluster, "keys/a", body).await;
+    let made = transit(&cluster, "keys/a", json!({ "auto_rotate_period": "2h" })).await;
     transit(&cluster, "keys/b", json!({})).await;
-    let listed = cluster.node.data(&cluster.root, "sys/rotations").await;
+    let listed = cluster.data("sys/rotations").await;
     assert_eq!(listed["rotations"].as_array().unwrap().len(), 1);
     assert_eq!(listed["rotations"][0]["path"], "transit/keys/a");
     let from_ms = made["keys"]["1"].as_u64().unwrap() * 1000;
@@ -209,7 +200,7 @@ async fn keys_that_are_due_are_rotated() {
         let key = cluster.other.data(&cluster.root, "transit/keys/a").await;
         assert!(key["latest_version"].as_u64().unwrap() >= version, "after {hours} hours");
     }
-    let other = cluster.node.data(&cluster.root, "transit/keys/b").await;
+    let other = cluster.data("transit/keys/b").await;
     assert_eq!(other["latest_version"], 1);
 }
 
@@ -247,30 +238,29 @@ async fn signatures_of_every_type_verify() {
 #[tokio::test]
 async fn key_moves_to_another_mount_without_being_shown() {
     let cluster = TestCluster::with_engines(&["transit"]).await;
-    let root = &cluster.root;
-    cluster.node.post(root, "sys/mounts/there", json!({ "type": "transit" })).await;
-    let wrapping = cluster.node.data(root, "there/wrapping_key").await;
-    let again = cluster.other.data(root, "there/wrapping_key").await;
+    cluster.post("sys/mounts/there", json!({ "type": "transit" })).await;
+    let wrapping = cluster.data("there/wrapping_key").await;
+    let again = cluster.other.data(&cluster.root, "there/wrapping_key").await;
     assert_eq!(wrapping, again);
     let body = json!({ "public_key": wrapping["public_key"], "type": "rsa-4096" });
     transit(&cluster, "keys/there/import", body).await;
     for (name, key_type) in [("a", "aes256-gcm96"), ("b", "ecdsa-p256")] {
         transit(&cluster, &format!("keys/{name}"), json!({ "type": key_type })).await;
         let path = format!("transit/byok-export/there/{name}/latest");
-        expect_refusal(cluster.node.call(root, Read, &path, json!({})).await);
+        expect_refusal(cluster.read(&path).await);
         transit(&cluster, &format!("keys/{name}/config"), json!({ "exportable": true })).await;
-        let exported = cluster.node.data(root, &path).await;
+        let exported = cluster.data(&path).await;
         let body = json!({ "ciphertext": exported["keys"]["1"], "type": key_type });
-        cluster.node.post(root, &format!("there/keys/{name}/import"), body).await;
+        cluster.post(&format!("there/keys/{name}/import"), body).await;
     }
     let encrypted = transit(&cluster, "encrypt/a", json!({ "plaintext": TEXT })).await;
     let body = json!({ "ciphertext": encrypted["ciphertext"] });
-    let decrypted = cluster.node.post(root, "there/decrypt/a", body).await.data.unwrap();
+    let decrypted = cluster.post_data("there/decrypt/a", body).await;
     assert_eq!(decrypted["plaintext"], TEXT);
-    let ours = cluster.node.data(root, "transit/export/public-key/b").await;
-    let theirs = cluster.node.data(root, "there/export/public-key/b").await;
+    let ours = cluster.data("transit/export/public-key/b").await;
+    let theirs = cluster.data("there/export/public-key/b").await;
     assert_eq!(ours["keys"], theirs["keys"]);
-    expect_refusal(cluster.node.call(root, Write, "there/keys/a/rotate", json!({})).await);
+    expect_refusal(cluster.write("there/keys/a/rotate", json!({})).await);
 }
 
 #[tokio::test]
@@ -280,9 +270,7 @@ async fn tools_work_without_a_mount() {
     let body = json!({ "input": TEXT });
     let hash = cluster.node.post(&token, "sys/tools/hash/sha2-256", body.clone()).await;
     assert_eq!(transit(&cluster, "hash", body).await, hash.data.unwrap());
-    let body = json!({ "format": "hex" });
-    let random = cluster.node.post(&token, "sys/tools/random/16", body).await;
+    let random = cluster.node.post(&token, "sys/tools/random/16", json!({ "format": "hex" })).await;
     assert_eq!(random.data.unwrap()["random_bytes"].as_str().unwrap().len(), 32);
-    let path = "sys/tools/random/131073";
-    expect_refusal(cluster.node.call(&token, Write, path, json!({})).await);
+    expect_refusal(cluster.node.write(&token, "sys/tools/random/131073", json!({})).await);
 }

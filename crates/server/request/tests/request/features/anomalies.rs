@@ -15,8 +15,7 @@ async fn open(secrets: usize) -> (TestCluster, String) {
     cluster.mount("secret", "2").await;
     for number in 0..secrets {
         let path = format!("secret/data/pay/{number}");
-        let body = json!({ "data": { "k": number } });
-        cluster.post(&path, body).await;
+        cluster.post(&path, json!({ "data": { "k": number } })).await;
     }
     let token = token(&cluster, "payments").await;
     (cluster, token)
@@ -26,8 +25,7 @@ async fn open(secrets: usize) -> (TestCluster, String) {
 async fn token(cluster: &TestCluster, name: &str) -> String {
     let policy = "path \"secret/*\" { capabilities = [\"read\"] }";
     cluster.policy(name, policy).await;
-    let request = json!({ "policies": [name], "ttl": "700h" });
-    cluster.token(request).await
+    cluster.token(json!({ "policies": [name], "ttl": "700h" })).await
 }
 
 async fn read(node: &Node, token: &str, from: &str, path: &str) {
@@ -79,8 +77,7 @@ async fn new_caller_gives_one_finding_after_learning() {
     // What has the same cause becomes usual for these secrets, not for others.
     let expect = async |found: &[Json]| {
         let id = found[0]["id"].as_str().unwrap();
-        let path = format!("sys/unusual-access/{id}/expect");
-        node.post(root, &path, json!({})).await;
+        node.post(root, &format!("sys/unusual-access/{id}/expect"), json!({})).await;
     };
     expect(&found).await;
     assert!(findings(&cluster, root).await.is_empty());
@@ -97,27 +94,24 @@ async fn new_caller_gives_one_finding_after_learning() {
     read(node, &web, OFFICE, "secret/data/pay/0").await;
     assert!(findings(&cluster, root).await.is_empty());
     read(node, &web, OFFICE, "secret/data/pay/52").await;
-    let found = findings(&cluster, root).await;
-    assert_eq!(found[0]["secrets"], json!(["secret/pay/52"]));
+    assert_eq!(findings(&cluster, root).await[0]["secrets"], json!(["secret/pay/52"]));
 }
 
 #[tokio::test]
 async fn copy_from_kv_version_1_counts_as_a_read() {
     let (cluster, payments) = open(0).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     cluster.mount("flat", "1").await;
     cluster.post("flat/a", json!({ "k": 1 })).await;
     let policy = "path \"flat/*\" { capabilities = [\"read\"] }";
-    cluster.policy_on(node, "payments", policy).await;
-    read(node, &payments, OFFICE, "flat/a").await;
-    assert!(findings(&cluster, root).await.is_empty());
+    cluster.policy("payments", policy).await;
+    read(&cluster.node, &payments, OFFICE, "flat/a").await;
+    assert!(findings(&cluster, &cluster.root).await.is_empty());
     cluster.set_time_ms(START_MS + 20 * DAY_MS).await;
     let copy = json!({ "from": "flat/a", "to": "secret/a" });
-    node.post(root, "sys/kv/copy", copy).await;
-    let found = findings(&cluster, root).await;
-    assert_eq!(found[0]["secrets"], json!(["flat/a"]));
+    cluster.post("sys/kv/copy", copy).await;
+    assert_eq!(findings(&cluster, &cluster.root).await[0]["secrets"], json!(["flat/a"]));
     let records = cluster.records();
-    node.0.write_read_times().await.unwrap();
+    cluster.node.0.write_read_times().await.unwrap();
     assert_eq!(cluster.records(), records);
 }
 
@@ -139,7 +133,7 @@ async fn new_network_and_sudden_rate_are_reported() {
     // Dealt with, but not expected.
     let path_of =
         |found: &[Json]| format!("sys/unusual-access/{}", found[0]["id"].as_str().unwrap());
-    expect_ok(node.delete(root, &path_of(&found)).await);
+    expect_ok(cluster.delete(&path_of(&found)).await);
     assert!(findings(&cluster, root).await.is_empty());
 
     for _ in 0..1_100 {
@@ -156,16 +150,14 @@ async fn findings_are_shown_only_to_those_who_may_know() {
     let in_team = async |operation: Operation, path: &str, body: Json| {
         expect_ok(node.call_in("team", root, operation, path, body).await)
     };
-    node.post(root, "sys/namespaces/team", json!({})).await;
+    cluster.post("sys/namespaces/team", json!({})).await;
     in_team(Write, "sys/mounts/kv", json!({ "type": "kv" })).await;
     in_team(Write, "kv/a", json!({ "k": 1 })).await;
-    let config = json!({ "learning_time": 0 });
-    node.post(root, "sys/unusual-access/config", config).await;
+    cluster.post("sys/unusual-access/config", json!({ "learning_time": 0 })).await;
     read(node, &payments, OFFICE, "secret/data/pay/0").await;
     read(node, &payments, OFFICE, "secret/data/pay/1").await;
     let request = json!({ "policies": ["root"], "ttl": "1h", "display_name": "first" });
-    let first = in_team(Write, "auth/token/create", request).await;
-    let first = first.auth.unwrap().client_token;
+    let first = in_team(Write, "auth/token/create", request).await.auth.unwrap().client_token;
     expect_ok(node.call_in("team", &first, Read, "kv/a", json!({})).await);
     assert!(findings(&cluster, root).await.is_empty());
     read(node, root, OFFICE, "secret/data/pay/0").await;
@@ -190,22 +182,18 @@ async fn findings_are_shown_only_to_those_who_may_know() {
     assert_eq!(seen.len(), 1);
     assert_eq!(seen[0]["secrets"], json!(["secret/pay/1"]));
     assert!(!seen[0].to_string().contains("pay/0"));
-    let list = node.read(&payments, "sys/unusual-access");
-    expect_denied(list.await);
+    expect_denied(node.read(&payments, "sys/unusual-access").await);
 }
 
 #[tokio::test]
 async fn event_about_a_finding_names_no_secret() {
     let (cluster, payments) = open(1).await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    let config = json!({ "learning_time": 0 });
-    node.post(root, "sys/unusual-access/config", config).await;
+    cluster.post("sys/unusual-access/config", json!({ "learning_time": 0 })).await;
     let path = "sys/events/subscribe/unusual-access/*?json=true";
-    let subscribed = node.read(root, path).await;
-    let mut notices = expect_ok(subscribed).notices.unwrap();
-    read(node, &payments, OFFICE, "secret/data/pay/0").await;
-    read(node, root, OFFICE, "secret/data/pay/0").await;
-    let found = findings(&cluster, root).await;
+    let mut notices = expect_ok(cluster.read(path).await).notices.unwrap();
+    read(&cluster.node, &payments, OFFICE, "secret/data/pay/0").await;
+    read(&cluster.node, &cluster.root, OFFICE, "secret/data/pay/0").await;
+    let found = findings(&cluster, &cluster.root).await;
     let event = loop {
         let notice = timeout(Duration::from_secs(20), notices.next()).await;
         if let News::Event(event) = notice.unwrap().unwrap().news {

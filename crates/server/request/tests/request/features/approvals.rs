@@ -56,14 +56,12 @@ const DAN: usize = 3;
 impl Office {
     async fn open() -> Self {
         let cluster = TestCluster::open().await;
-        let (node, root) = (&cluster.node, &cluster.root);
-        let directory = json!({ "type": "directory" });
-        node.post(root, "sys/auth/directory", directory).await;
-        cluster.policy_on(node, "staff", STAFF).await;
+        cluster.enable_method("directory").await;
+        cluster.policy("staff", STAFF).await;
         let (mut tokens, mut entities) = (Vec::new(), Vec::new());
         for name in ["ann", "bob", "cid", "dan"] {
             let body = json!({ "name": name });
-            let auth = node.post("", "auth/directory/login", body).await.auth.unwrap();
+            let auth = cluster.node.post("", "auth/directory/login", body).await.auth.unwrap();
             tokens.push(auth.client_token);
             entities.push(auth.entity_id);
         }
@@ -79,13 +77,11 @@ impl Office {
         let ids: Vec<&String> = people.iter().map(|person| &self.entities[*person]).collect();
         let policies = if group == "staff" { "staff" } else { "" };
         let body = json!({ "member_entity_ids": ids, "policies": policies });
-        let path = format!("identity/group/name/{group}");
-        self.cluster.post(&path, body).await;
+        self.cluster.post(&format!("identity/group/name/{group}"), body).await;
     }
 
     async fn put(&self, path: &str, value: &str) {
-        let body = json!({ "value": value });
-        self.cluster.post(path, body).await;
+        self.cluster.post(path, json!({ "value": value })).await;
     }
 
     /// Makes a request that must wait. Returns the wrapping token and its accessor.
@@ -139,8 +135,7 @@ async fn request_is_carried_out_after_its_approval() {
     assert_eq!(shown["request_path"], "kv/one");
     assert_eq!(shown["request_operation"], "read");
     assert_eq!(shown["request_entity"]["id"], json!(office.entities[ANN]));
-    let own = node.list(&office.tokens[ANN], "sys/control-group/request");
-    expect_not_found(own.await);
+    expect_not_found(node.list(&office.tokens[ANN], "sys/control-group/request").await);
 
     assert!(office.approve(BOB, &asked.accessor).await.unwrap());
     // The response is that of the moment when the request is carried out.
@@ -220,8 +215,7 @@ async fn rule_with_capital_letters_still_requires_approval() {
     node.post(&office.cluster.root, "auth/token/roles/prod", role).await;
     let body = json!({ "meta": { "reason": "INC-7" } });
     for spelling in ["Prod", "prod", "PROD"] {
-        let path = format!("auth/token/create/{spelling}");
-        office.ask(ANN, Write, &path, body.clone()).await;
+        office.ask(ANN, Write, &format!("auth/token/create/{spelling}"), body.clone()).await;
     }
 }
 
@@ -231,8 +225,7 @@ async fn changed_rights_end_the_request() {
     let (cluster, node) = (&office.cluster, &office.cluster.node);
     let mut asked = Vec::new();
     for number in 0..2 {
-        let path = format!("kv/one?number={number}");
-        let one = office.ask(ANN, Read, &path, json!({})).await;
+        let one = office.ask(ANN, Read, &format!("kv/one?number={number}"), json!({})).await;
         assert!(office.approve(BOB, &one.accessor).await.unwrap());
         asked.push(one);
     }
@@ -268,8 +261,7 @@ async fn wrapping_token_alone_gets_nothing() {
     assert!(office.approve(BOB, &asked.accessor).await.unwrap());
     let reason = "unwrap it with the token that made the request";
     expect_text(office.unwrap(node, CID, &asked).await, reason);
-    let alone = node.write(&asked.token, "sys/wrapping/unwrap", json!({}));
-    expect_text(alone.await, reason);
+    expect_text(node.write(&asked.token, "sys/wrapping/unwrap", json!({})).await, reason);
     let body = json!({ "token": asked.token });
     let rewrapped = node.write(&office.cluster.root, "sys/wrapping/rewrap", body);
     expect_text(rewrapped.await, "no response yet");
@@ -286,10 +278,9 @@ async fn other_spellings_and_namespaces_need_approval_too() {
     office.ask(ANN, Read, "kv/one/", json!({})).await;
     office.ask(ANN, Read, "kv/one?version=1", json!({})).await;
 
-    let root = &cluster.root;
-    node.post(root, "sys/namespaces/team", json!({})).await;
+    node.post(&cluster.root, "sys/namespaces/team", json!({})).await;
     let kv = json!({ "type": "kv" });
-    expect_ok(node.call_in("team", root, Write, "sys/mounts/kv", kv).await);
+    expect_ok(node.call_in("team", &cluster.root, Write, "sys/mounts/kv", kv).await);
     office.put("team/kv/one", "of the team").await;
     let below = STAFF.replace("\"kv/one\"", "\"team/kv/one\"");
     cluster.policy_on(node, "staff", &below).await;
@@ -299,8 +290,7 @@ async fn other_spellings_and_namespaces_need_approval_too() {
         // The approvers are those of the requester's namespace.
         let body = json!({ "accessor": asked.accessor });
         let authorize = "sys/control-group/authorize";
-        let elsewhere = node.call_in("team", &office.tokens[BOB], Write, authorize, body);
-        expect_denied(elsewhere.await);
+        expect_denied(node.call_in("team", &office.tokens[BOB], Write, authorize, body).await);
         assert!(office.approve(BOB, &asked.accessor).await.unwrap());
         let body = json!({ "token": asked.token });
         let done = node.call_in("team", token, Write, "sys/wrapping/unwrap", body);
@@ -315,8 +305,7 @@ async fn approver_or_requester_can_end_a_request() {
     let (node, other) = (&office.cluster.node, &office.cluster.other);
     let reject = async |person: usize, asked: &Asked| {
         let body = json!({ "accessor": asked.accessor });
-        let path = "sys/control-group/reject";
-        other.write(&office.tokens[person], path, body).await
+        other.write(&office.tokens[person], "sys/control-group/reject", body).await
     };
     for person in [CID, BOB] {
         let asked = office.ask(BOB, Read, "kv/one", json!({})).await;
@@ -343,8 +332,7 @@ async fn root_of_a_namespace_sees_no_requests_above_it() {
     let listed = expect_ok(node.list(root, path).await);
     assert_eq!(listed.data.unwrap()["keys"], json!([asked.accessor]));
     expect_not_found(node.list(&tenant, path).await);
-    let body = json!({ "accessor": asked.accessor });
-    expect_denied(node.write(&tenant, path, body).await);
+    expect_denied(node.write(&tenant, path, json!({ "accessor": asked.accessor })).await);
 }
 
 #[tokio::test]
@@ -376,8 +364,7 @@ async fn concurrent_unwraps_carry_the_request_out_once() {
     let office = Office::open().await;
     let cluster = &office.cluster;
     cluster.mount("secret", "2").await;
-    let body = json!({ "data": { "a": "b" } });
-    let asked = office.ask(ANN, Write, "secret/data/one", body).await;
+    let asked = office.ask(ANN, Write, "secret/data/one", json!({ "data": { "a": "b" } })).await;
     assert!(office.approve(BOB, &asked.accessor).await.unwrap());
     let (one, two) = tokio::join!(
         office.unwrap(&cluster.node, ANN, &asked),
@@ -463,8 +450,7 @@ async fn approvers_see_settings_that_decide_rights() {
         let asked = office.ask(ANN, Write, path, json!({ field: given })).await;
         let body = json!({ "accessor": asked.accessor });
         let request = "sys/control-group/request";
-        let shown =
-            office.cluster.node.post(&office.tokens[BOB], request, body).await.data.unwrap();
+        let shown = office.cluster.node.post_data(&office.tokens[BOB], request, body).await;
         assert_eq!(shown["request_data"][field], expected);
     }
 }
@@ -478,14 +464,11 @@ async fn revoked_requests_do_not_count_as_waiting() {
     let again = office.ask(ANN, Read, "kv/one", json!({})).await;
     assert_eq!((&again.token, &again.accessor), (&first.token, &first.accessor));
     for number in 1..50 {
-        let path = format!("kv/one?number={number}");
-        office.ask(ANN, Read, &path, json!({})).await;
+        office.ask(ANN, Read, &format!("kv/one?number={number}"), json!({})).await;
     }
     let token = &office.tokens[ANN];
-    let more = node.read(token, "kv/one?number=50").await;
-    expect_text(more, "too many requests wait");
-    let body = json!({ "token": first.token });
-    node.post(&cluster.root, "auth/token/revoke", body).await;
+    expect_text(node.read(token, "kv/one?number=50").await, "too many requests wait");
+    node.post(&cluster.root, "auth/token/revoke", json!({ "token": first.token })).await;
     office.ask(ANN, Read, "kv/one", json!({})).await;
 }
 
@@ -539,8 +522,7 @@ async fn webhook_learns_what_waits() {
     let mut settings =
         json!({ "webhook_url": format!("{}/canary", double.url), "webhook_ca": double.ca_pem });
     let path = "sys/config/control-group";
-    let unsigned = cluster.write(path, settings.clone());
-    expect_text(unsigned.await, "\"webhook_key\"");
+    expect_text(cluster.write(path, settings.clone()).await, "\"webhook_key\"");
     settings["webhook_key"] = json!("canary-0123456789");
     cluster.post(path, settings).await;
     let shown = Json::from(cluster.other.data(&cluster.root, path).await);

@@ -236,8 +236,7 @@ async fn read_writes_both_records_at_once_and_leaves_no_trace_without_them() {
     let (node, root) = (&audited.node, audited.root());
     let mount = json!({ "type": "kv", "options": { "version": "2" } });
     node.post(root, "sys/mounts/secret", mount).await;
-    let body = json!({ "data": { "k": 1 } });
-    node.post(root, "secret/data/a", body).await;
+    node.post(root, "secret/data/a", json!({ "data": { "k": 1 } })).await;
     let is_known_as_read = async || {
         node.0.write_read_times().await.unwrap();
         let shown = node.data(root, "secret/metadata/a").await;
@@ -264,8 +263,7 @@ async fn optional_device_refuses_nothing() {
     let audited = Audited::open().await;
     let (node, root) = (&audited.node, audited.root());
     let options = json!({ "file_path": "optional.log", "required": "false" });
-    let body = json!({ "type": "file", "options": options });
-    node.post(root, "sys/audit/optional", body).await;
+    node.post(root, "sys/audit/optional", json!({ "type": "file", "options": options })).await;
     expect_ok(node.delete(root, "sys/audit/file").await);
     set(&audited.file.with_file_name("optional.log"), Some(Fault::Hang));
     node.post(root, "kv/a", json!({ "a": 1 })).await;
@@ -373,8 +371,7 @@ async fn search_finds_requests_by_caller_and_result() {
     let reversed = expect_ok(node.read(root, "sys/audit-search?since=1h&until=2h").await);
     assert!(reversed.warnings[0].contains("later than"));
     for invalid in ["limit=0", "limit=1001", "since=canary", "operation=canary"] {
-        let path = format!("sys/audit-search?{invalid}");
-        let refused = expect_refusal(node.read(root, &path).await);
+        let refused = expect_refusal(node.read(root, &format!("sys/audit-search?{invalid}")).await);
         let text = refused.to_string();
         assert!(matches!(refused, Refusal::Invalid(_)) && !text.contains("canary"));
     }
@@ -418,13 +415,11 @@ async fn search_needs_sudo_in_the_root_namespace() {
 
     node.post(root, "sys/namespaces/team", json!({})).await;
     let policy = json!({ "policy": sudo });
-    let written = node.call_in("team", root, Write, "sys/policies/acl/auditor", policy);
-    expect_ok(written.await);
+    expect_ok(node.call_in("team", root, Write, "sys/policies/acl/auditor", policy).await);
     let made = node.call_in("team", root, Write, "auth/token/create", request);
     let of_team = expect_ok(made.await).auth.unwrap().client_token;
     for namespace in ["", "team"] {
-        let refused = node.call_in(namespace, &of_team, Read, path, json!({})).await;
-        expect_refusal(refused);
+        expect_refusal(node.call_in(namespace, &of_team, Read, path, json!({})).await);
     }
 }
 
@@ -432,15 +427,13 @@ async fn search_needs_sudo_in_the_root_namespace() {
 async fn approved_request_names_approvers_and_reason() {
     let audited = Audited::open().await;
     let (node, root) = (&audited.node, audited.root());
-    let directory = json!({ "type": "directory" });
-    node.post(root, "sys/auth/directory", directory).await;
+    node.post(root, "sys/auth/directory", json!({ "type": "directory" })).await;
     let text = r#"path "auth/token/create/prod" {
         capabilities = ["update"]
         control_group = { factor "leads" { identity { group_names = ["leads"] approvals = 1 } } }
     }"#;
     audited.cluster.policy_on(node, "default", text).await;
-    let role = json!({ "allowed_policies": "prod" });
-    node.post(root, "auth/token/roles/prod", role).await;
+    node.post(root, "auth/token/roles/prod", json!({ "allowed_policies": "prod" })).await;
     let mut people = Vec::new();
     for name in ["ann", "bob"] {
         let login = node.post("", "auth/directory/login", json!({ "name": name }));
@@ -457,8 +450,7 @@ async fn approved_request_names_approvers_and_reason() {
         .expect("a wrapping token");
     let body = json!({ "accessor": asked.accessor });
     node.post(&bob.client_token, "sys/control-group/authorize", body).await;
-    let body = json!({ "token": asked.token });
-    node.post(&ann.client_token, "sys/wrapping/unwrap", body).await;
+    node.post(&ann.client_token, "sys/wrapping/unwrap", json!({ "token": asked.token })).await;
     let records = audited.records();
     let carried_out = |record: &&Json| record["request"]["approved_by"].is_array();
     let found: Vec<&Json> = records.iter().filter(carried_out).collect();

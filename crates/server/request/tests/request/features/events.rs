@@ -14,8 +14,7 @@ const SUBSCRIBER: &str = r#"
 type Stream = Box<dyn Notices>;
 
 async fn try_subscribe(node: &Node, token: &str, query: &str) -> Result<Stream, Refusal> {
-    let path = format!("sys/events/subscribe/kv*?{query}");
-    let reply = node.read(token, &path).await?;
+    let reply = node.read(token, &format!("sys/events/subscribe/kv*?{query}")).await?;
     Ok(reply.notices.expect("messages"))
 }
 
@@ -49,8 +48,7 @@ async fn expect(stream: &mut Stream, expected: &[&str]) -> String {
 }
 
 async fn write(node: &Node, root: &str, path: &str) {
-    let body = json!({ "data": { "password": "canary" }, "password": "canary" });
-    node.post(root, path, body).await;
+    node.post(root, path, json!({ "data": { "password": "canary" }, "password": "canary" })).await;
 }
 
 #[tokio::test]
@@ -125,13 +123,12 @@ async fn subscription_continues_on_another_node() {
 #[tokio::test]
 async fn revoked_token_ends_its_subscription() {
     let cluster = TestCluster::open().await;
-    let (root, node) = (&cluster.root, &cluster.node);
     let token = cluster.token_with(SUBSCRIBER).await;
     let mut stream = subscribe(&cluster.other, &token, "").await;
-    write(node, root, "kv/app").await;
+    write(&cluster.node, &cluster.root, "kv/app").await;
     expect(&mut stream, &["kv-v1/write kv/app"]).await;
-    node.post(root, "auth/token/revoke", json!({ "token": token })).await;
-    write(node, root, "kv/app").await;
+    cluster.post("auth/token/revoke", json!({ "token": token })).await;
+    write(&cluster.node, &cluster.root, "kv/app").await;
     let ended = next(&mut stream).await;
     assert!(matches!(ended, Err(Refusal::Denied)));
 }
@@ -139,17 +136,16 @@ async fn revoked_token_ends_its_subscription() {
 #[tokio::test]
 async fn slow_subscriber_gets_nothing_after_revocation() {
     let cluster = TestCluster::open().await;
-    let (root, node) = (&cluster.root, &cluster.node);
     let token = cluster.token_with(SUBSCRIBER).await;
     let before = holdfast_machine::Replica::status(&*cluster.replica).applied;
     for _ in 0..2 {
-        write(node, root, "kv/app").await;
+        write(&cluster.node, &cluster.root, "kv/app").await;
     }
     let from = holdfast_core::index::encode(before);
-    let mut stream = subscribe(node, &token, &format!("index={from}")).await;
+    let mut stream = subscribe(&cluster.node, &token, &format!("index={from}")).await;
     // The second event is ready too.
     expect(&mut stream, &["kv-v1/write kv/app"]).await;
-    node.post(root, "auth/token/revoke", json!({ "token": token })).await;
+    cluster.post("auth/token/revoke", json!({ "token": token })).await;
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(3)).await;
     tokio::time::resume();
@@ -159,27 +155,22 @@ async fn slow_subscriber_gets_nothing_after_revocation() {
 #[tokio::test]
 async fn events_stay_in_their_namespace() {
     let cluster = TestCluster::open().await;
-    let (root, node) = (&cluster.root, &cluster.node);
+    let node = &cluster.node;
     for name in ["team", "rival"] {
-        let path = format!("sys/namespaces/{name}");
-        node.post(root, &path, json!({})).await;
-        let kv = json!({ "type": "kv" });
-        let mounted = node.call_in(name, root, Write, "sys/mounts/kv", kv).await;
-        expect_ok(mounted);
+        cluster.post(&format!("sys/namespaces/{name}"), json!({})).await;
+        cluster.post_in(name, "sys/mounts/kv", json!({ "type": "kv" })).await;
     }
-    let policy = json!({ "policy": SUBSCRIBER });
-    let made = node.call_in("team", root, Write, "sys/policies/acl/only", policy);
-    expect_ok(made.await);
+    cluster.post_in("team", "sys/policies/acl/only", json!({ "policy": SUBSCRIBER })).await;
     let wanted = json!({ "policies": ["only"] });
-    let made = node.call_in("team", root, Write, "auth/token/create", wanted);
+    let made = node.call_in("team", &cluster.root, Write, "auth/token/create", wanted);
     let token = expect_ok(made.await).auth.expect("a token").client_token;
 
     let path = "team/sys/events/subscribe/*?json=true";
     let reply = expect_ok(node.read(&token, path).await);
     let mut own = reply.notices.expect("messages");
-    let mut all = subscribe(&cluster.other, root, "namespaces=te*").await;
+    let mut all = subscribe(&cluster.other, &cluster.root, "namespaces=te*").await;
     for path in ["rival/kv/app", "kv/app", "team/kv/app"] {
-        write(node, root, path).await;
+        write(node, &cluster.root, path).await;
     }
     expect(&mut own, &["kv-v1/write kv/app"]).await;
     expect(&mut all, &["kv-v1/write kv/app", "kv-v1/write kv/app"]).await;
@@ -189,46 +180,45 @@ async fn events_stay_in_their_namespace() {
 #[tokio::test]
 async fn denied_types_are_not_in_wider_subscriptions() {
     let cluster = TestCluster::open().await;
-    let (root, node) = (&cluster.root, &cluster.node);
     cluster.mount("secret", "2").await;
     let denial = r#"path "sys/events/subscribe/kv-v2/data-write" { capabilities = ["deny"] }"#;
     let token = cluster.token_with(&format!("{SUBSCRIBER} {denial}")).await;
-    let mut stream = subscribe(node, &token, "").await;
-    write(node, root, "secret/data/app/db").await;
-    write(node, root, "kv/app").await;
+    let mut stream = subscribe(&cluster.node, &token, "").await;
+    write(&cluster.node, &cluster.root, "secret/data/app/db").await;
+    write(&cluster.node, &cluster.root, "kv/app").await;
     expect(&mut stream, &["kv-v1/write kv/app"]).await;
 }
 
 #[tokio::test]
 async fn encrypting_records_again_is_no_change() {
     let cluster = TestCluster::open().await;
-    let (root, node) = (&cluster.root, &cluster.node);
-    write(node, root, "kv/a").await;
-    let mut stream = subscribe(node, root, "").await;
-    node.post(root, "sys/rotate/keyring", json!({})).await;
+    let node = &cluster.node;
+    write(node, &cluster.root, "kv/a").await;
+    let mut stream = subscribe(node, &cluster.root, "").await;
+    cluster.post("sys/rotate/keyring", json!({})).await;
     node.0.keyring_round().await.expect("re-encryption");
-    write(node, root, "kv/b").await;
+    write(node, &cluster.root, "kv/b").await;
     expect(&mut stream, &["kv-v1/write kv/b"]).await;
 }
 
 #[tokio::test]
 async fn useless_subscriptions_are_refused() {
     let cluster = TestCluster::open().await;
-    let (root, node) = (&cluster.root, &cluster.node);
+    let node = &cluster.node;
     let blind = r#"path "sys/events/subscribe/*" { capabilities = ["read"] }
         path "kv/*" { capabilities = ["read"] }"#;
     let blind = cluster.token_with(blind).await;
     for (token, query, reason) in [
-        (root, "a=b", "\"json\""),
-        (root, "json=true&filter=x", "\"filter\""),
-        (root, "json=true&index=7", "\"index\""),
+        (&cluster.root, "a=b", "\"json\""),
+        (&cluster.root, "json=true&filter=x", "\"filter\""),
+        (&cluster.root, "json=true&index=7", "\"index\""),
         (&blind, "json=true", "\"subscribe\""),
     ] {
         let text = try_subscribe(node, token, query).await.err().expect("a refusal").to_string();
         assert!(text.contains(reason), "{text}");
     }
     let allowed: Json = json!({ "policies": ["default"] });
-    let other = cluster.token_on(node, allowed).await;
+    let other = cluster.token(allowed).await;
     let refused = try_subscribe(node, &other, "json=true").await.err();
     assert!(matches!(refused, Some(Refusal::Denied)));
 }

@@ -1,9 +1,8 @@
 //! Tests of `sys/migration`: who may import, the ledger, and the work that waits until the end.
 
-use holdfast_contract::Operation;
 use holdfast_fixture::{
-    MINUTE_MS, TestCluster, accounts, expect_denied, expect_not_found, expect_ok, expect_text,
-    hours_pass, with_system,
+    MINUTE_MS, Read, TestCluster, Write, accounts, expect_denied, expect_not_found, expect_ok,
+    expect_text, hours_pass, with_system,
 };
 use serde_json::{Value as Json, json};
 
@@ -58,7 +57,7 @@ fn lines(text: &Json) -> Vec<Json> {
 
 /// The outcomes, separated by spaces.
 async fn import(cluster: &TestCluster, items: &[Json], flag: &str) -> String {
-    let data = cluster.post(IMPORT, body(items, flag)).await.data.unwrap();
+    let data = cluster.post_data(IMPORT, body(items, flag)).await;
     let verdicts = lines(&data["verdicts"]);
     verdicts.iter().map(|one| one["outcome"].as_str().unwrap()).collect::<Vec<_>>().join(" ")
 }
@@ -70,14 +69,13 @@ async fn routes_need_sudo_in_the_root_namespace() {
     let token = cluster.token_with(policy).await;
     cluster.post("sys/namespaces/team", json!({})).await;
     for (operation, path, body) in [
-        (Operation::Read, "sys/migration", json!({})),
-        (Operation::Read, "sys/migration/ledger", json!({})),
-        (Operation::Write, IMPORT, body(&[], "")),
-        (Operation::Write, "sys/migration/finish", json!({})),
+        (Read, "sys/migration", json!({})),
+        (Read, "sys/migration/ledger", json!({})),
+        (Write, IMPORT, body(&[], "")),
+        (Write, "sys/migration/finish", json!({})),
     ] {
-        let (node, root) = (&cluster.node, &cluster.root);
-        expect_denied(node.call(&token, operation, path, body.clone()).await);
-        let in_team = node.call_in("team", root, operation, path, body).await;
+        expect_denied(cluster.node.call(&token, operation, path, body.clone()).await);
+        let in_team = cluster.node.call_in("team", &cluster.root, operation, path, body).await;
         expect_text(in_team, "namespaces");
     }
     assert_eq!(cluster.data("sys/migration").await["state"], "none");
@@ -143,7 +141,7 @@ async fn refused_items_do_not_stop_the_others() {
     let expected = ["moved invalid refused"; 3].join(" ");
     assert_eq!(import(&cluster, &items, "dry_run").await, expected);
     assert_eq!(import(&cluster, &items, "").await, expected);
-    let listed = cluster.node.list(&cluster.root, "auth/token/roles").await;
+    let listed = cluster.list("auth/token/roles").await;
     let keys = json!(["good-0", "good-1", "good-2"]);
     assert_eq!(expect_ok(listed).data.unwrap()["keys"], keys);
 }
@@ -156,8 +154,7 @@ async fn ledger_has_pages_and_belongs_to_one_source_until_the_end() {
     assert_eq!(import(&cluster, &many, "").await, ["moved"; 1_000].join(" "));
     let page = cluster.data("sys/migration/ledger").await;
     let after = json!({ "after": page["next"] });
-    let (node, root) = (&cluster.node, &cluster.root);
-    let last = node.call(root, Operation::Read, "sys/migration/ledger", after);
+    let last = cluster.node.call(&cluster.root, Read, "sys/migration/ledger", after);
     let last = expect_ok(last.await).data.unwrap();
     assert_eq!(lines(&page["entries"]).len() + lines(&last["entries"]).len(), 1_001);
     assert_eq!(last["next"], Json::Null);
@@ -193,7 +190,7 @@ async fn revocations_and_rotations_wait_until_the_end() {
     let finish = "holdfast migrate finish";
     expect_text(cluster.write("sys/leases/revoke", id.clone()).await, finish);
     hours_pass(&cluster, MINUTE_MS).await;
-    let waiting = cluster.post("sys/leases/lookup", id).await.data.unwrap();
+    let waiting = cluster.post_data("sys/leases/lookup", id).await;
     assert_eq!(waiting["revoke_error"], "");
     expect_text(cluster.delete("sys/mounts/db").await, finish);
     hours_pass(&cluster, 300 * MINUTE_MS).await;
@@ -245,10 +242,7 @@ async fn namespace_with_a_mount_of_this_cluster_stays() {
     let cluster = TestCluster::open().await;
     let team = [item("sys/", "namespaces/team", &json!({}))];
     assert_eq!(import(&cluster, &team, "").await, "moved");
-    let (node, root) = (&cluster.node, &cluster.root);
-    let kv = json!({ "type": "kv" });
-    let enabled = node.call_in("team", root, Operation::Write, "sys/mounts/own", kv);
-    expect_ok(enabled.await);
+    cluster.post_in("team", "sys/mounts/own", json!({ "type": "kv" })).await;
     let gone = json!({ "mount": "sys/", "key": "namespaces/team", "remove": true });
     assert_eq!(import(&cluster, &[gone], "").await, "conflict");
 }
@@ -257,8 +251,7 @@ async fn namespace_with_a_mount_of_this_cluster_stays() {
 async fn auth_method_with_aliases_keeps_its_accessor() {
     let cluster = TestCluster::open().await;
     let accessor = cluster.data("sys/auth/token").await["accessor"].clone();
-    let entity = cluster.post("identity/entity", json!({})).await;
-    let id = entity.data.unwrap()["id"].clone();
+    let id = cluster.post_data("identity/entity", json!({})).await["id"].clone();
     let alias = json!({ "name": "ann", "canonical_id": id, "mount_accessor": accessor });
     cluster.post("identity/entity-alias", alias).await;
     let mut token = [mount("auth/token/", "token", &json!({}))];

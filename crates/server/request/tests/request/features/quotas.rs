@@ -3,7 +3,7 @@
 use holdfast_barrier::Freshness;
 use holdfast_contract::Refusal;
 use holdfast_fixture::{
-    Delete, Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal,
+    Delete, Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal, expect_text,
 };
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -25,32 +25,30 @@ async fn until_limited(cluster: &TestCluster, token: &str, path: &str) {
 #[tokio::test]
 async fn rate_limit_spares_operators_and_other_paths() {
     let cluster = TestCluster::open().await;
-    let root = &cluster.root;
-    cluster.node.post(root, "kv/a", json!({ "v": 1 })).await;
+    cluster.post("kv/a", json!({ "v": 1 })).await;
     cluster.mount("other", "1").await;
-    cluster.node.post(root, "other/a", json!({ "v": 1 })).await;
+    cluster.post("other/a", json!({ "v": 1 })).await;
     let token = cluster
         .token_with(&format!("{PERMITS} path \"other/*\" {{ capabilities = [\"read\"] }}"))
         .await;
     let quota = json!({ "path": "kv", "rate": "2.5", "interval": "1h" });
     let path = "sys/quotas/rate-limit/kv";
-    cluster.node.post(root, path, quota).await;
+    cluster.post(path, quota).await;
     until_limited(&cluster, &token, "kv/a").await;
     let answer =
         cluster.node.answer(&token, Read, "kv/a", json!({}), Freshness::Linearizable).await;
     let rate = answer.rate.unwrap();
     assert_eq!((rate.limit, rate.remaining), (3, 0));
     assert!(rate.reset_s > 3000);
-    cluster.node.data(root, "kv/a").await;
+    cluster.data("kv/a").await;
     cluster.node.data(&token, "other/a").await;
     // The quota follows the mount.
     let moved = json!({ "from": "kv", "to": "moved" });
-    cluster.node.post(root, "sys/remount", moved).await;
-    let shown = cluster.node.data(root, path).await;
+    cluster.post("sys/remount", moved).await;
+    let shown = cluster.data(path).await;
     assert_eq!((&shown["path"], &shown["rate"]), (&json!("moved/"), &json!(2.5)));
-    let disabled = cluster.node.delete(root, "sys/mounts/moved");
-    expect_ok(disabled.await);
-    expect_not_found(cluster.node.read(root, path).await);
+    expect_ok(cluster.delete("sys/mounts/moved").await);
+    expect_not_found(cluster.read(path).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -83,23 +81,20 @@ async fn global_limit_never_affects_unseal_and_health() {
     cluster.node.unseal(&cluster.share).await;
     let exempt = json!({ "rate_limit_exempt_paths": ["kv/a"] });
     cluster.post("sys/quotas/config", exempt).await;
-    let listed = cluster.node.list(&cluster.root, "sys/quotas/rate-limit");
+    let listed = cluster.list("sys/quotas/rate-limit");
     assert_eq!(expect_ok(listed.await).data.unwrap()["keys"], json!(["all"]));
 }
 
 #[tokio::test]
 async fn role_limit_counts_only_logins_with_that_role() {
     let cluster = TestCluster::open().await;
-    let root = &cluster.root;
-    let method = json!({ "type": "approle" });
-    cluster.node.post(root, "sys/auth/approle", method).await;
+    cluster.enable_method("approle").await;
     for role in ["web", "db"] {
         let path = format!("auth/approle/role/{role}");
-        let body = json!({ "role_id": format!("{role}-id") });
-        cluster.node.post(root, &path, body).await;
+        cluster.post(&path, json!({ "role_id": format!("{role}-id") })).await;
     }
     let quota = json!({ "path": "auth/approle", "role": "Web", "rate": 1, "interval": "1h" });
-    cluster.node.post(root, "sys/quotas/rate-limit/web", quota).await;
+    cluster.post("sys/quotas/rate-limit/web", quota).await;
     let login = |id: &str| {
         let body = json!({ "role_id": id });
         cluster.node.write("", "auth/approle/login", body)
@@ -118,9 +113,7 @@ async fn role_limit_counts_only_logins_with_that_role() {
         (json!({ "path": "kv", "rate": -1 }), "rate"),
         (json!({ "path": "kv" }), "rate"),
     ] {
-        let path = "sys/quotas/rate-limit/x";
-        let refused = cluster.node.write(root, path, body).await;
-        let text = expect_refusal(refused).to_string();
+        let text = cluster.refusal("sys/quotas/rate-limit/x", body).await;
         assert!(text.contains(field), "{text}");
     }
 }
@@ -128,11 +121,10 @@ async fn role_limit_counts_only_logins_with_that_role() {
 #[tokio::test]
 async fn limit_applies_to_every_spelling() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    let method = json!({ "type": "userpass" });
-    node.post(root, "sys/auth/userpass", method).await;
+    let node = &cluster.node;
+    cluster.enable_method("userpass").await;
     let quota = json!({ "path": "auth/userpass/login/bob", "rate": 1, "interval": "1h" });
-    node.post(root, "sys/quotas/rate-limit/bob", quota).await;
+    cluster.post("sys/quotas/rate-limit/bob", quota).await;
     let login = |namespace: &'static str, name: &str| {
         let path = format!("auth/userpass/login/{name}");
         let body = json!({ "password": "wrong", "role": "other" });
@@ -150,15 +142,14 @@ async fn limit_applies_to_every_spelling() {
 
 /// Creates `team`, `team/dev` and `other` with a secret `kv/a` in each, and returns a token that can read them all.
 async fn with_namespaces(cluster: &TestCluster) -> String {
-    let (node, root) = (&cluster.node, &cluster.root);
     for (parent, name) in [("", "team"), ("team", "dev"), ("", "other")] {
         let path = format!("sys/namespaces/{name}");
-        expect_ok(node.call_in(parent, root, Write, &path, json!({})).await);
+        cluster.post_in(parent, &path, json!({})).await;
         let namespace = format!("{parent}/{name}");
         for (path, body) in
             [("sys/mounts/kv", json!({ "type": "kv" })), ("kv/a", json!({ "a": 1 }))]
         {
-            expect_ok(node.call_in(&namespace, root, Write, path, body).await);
+            cluster.post_in(&namespace, path, body).await;
         }
     }
     let policy = "path \"+/kv/a\" { capabilities = [\"read\"] } path \"+/+/kv/a\" { capabilities = [\"read\"] }";
@@ -169,12 +160,11 @@ async fn with_namespaces(cluster: &TestCluster) -> String {
 async fn namespace_limits_itself_but_not_its_neighbours() {
     let cluster = TestCluster::open().await;
     let token = with_namespaces(&cluster).await;
-    let (node, root) = (&cluster.node, &cluster.root);
+    let node = &cluster.node;
     // The tenant's own quota is higher than the operator's, which stays in force.
     for (namespace, path, rate) in [("", "team", 2), ("team", "", 1000)] {
         let quota = json!({ "path": path, "rate": rate, "interval": "1h" });
-        let made = node.call_in(namespace, root, Write, "sys/quotas/rate-limit/all", quota);
-        expect_ok(made.await);
+        cluster.post_in(namespace, "sys/quotas/rate-limit/all", quota).await;
     }
     until_limited(&cluster, &token, "team/kv/a").await;
     for (header, path) in [("team//", "kv/a"), ("team", "kv/a"), ("", "team/kv/a")] {
@@ -184,14 +174,13 @@ async fn namespace_limits_itself_but_not_its_neighbours() {
     node.data(&token, "team/dev/kv/a").await;
     node.data(&token, "other/kv/a").await;
     let inherited = json!({ "inheritable": true });
-    node.post(root, "sys/quotas/rate-limit/all", inherited).await;
+    cluster.post("sys/quotas/rate-limit/all", inherited).await;
     until_limited(&cluster, &token, "team/dev/kv/a").await;
     node.data(&token, "other/kv/a").await;
-    let own = node.call_in("team", root, Read, "sys/quotas/rate-limit/all", json!({}));
+    let own = node.call_in("team", &cluster.root, Read, "sys/quotas/rate-limit/all", json!({}));
     assert_eq!(expect_ok(own.await).data.unwrap()["rate"], json!(1000.0));
-    let refused = node.call_in("team", root, Write, "sys/quotas/config", json!({}));
-    let text = expect_refusal(refused.await).to_string();
-    assert!(text.contains("unavailable in namespaces"), "{text}");
+    let refused = node.call_in("team", &cluster.root, Write, "sys/quotas/config", json!({}));
+    expect_text(refused.await, "unavailable in namespaces");
 }
 
 #[tokio::test]
@@ -201,8 +190,7 @@ async fn lease_limit_counts_namespaces_below() {
     let (node, root) = (&cluster.node, &cluster.root);
     for namespace in ["team", "team/dev", "other"] {
         let mount = json!({ "type": "accounts", "options": { "system": "quotas" } });
-        let made = node.call_in(namespace, root, Write, "sys/mounts/accounts", mount);
-        expect_ok(made.await);
+        cluster.post_in(namespace, "sys/mounts/accounts", mount).await;
     }
     let lease = |namespace: &'static str| async move {
         node.call_in(namespace, root, Read, "accounts/creds/a", json!({})).await
@@ -210,7 +198,7 @@ async fn lease_limit_counts_namespaces_below() {
     expect_ok(lease("team/dev").await);
     let quota = json!({ "path": "team", "max_leases": 2, "inheritable": true });
     let path = "sys/quotas/lease-count/team";
-    node.post(root, path, quota).await;
+    cluster.post(path, quota).await;
     expect_ok(lease("team").await);
     for namespace in ["team", "team/dev"] {
         let refusal = expect_refusal(lease(namespace).await);
@@ -219,12 +207,10 @@ async fn lease_limit_counts_namespaces_below() {
     expect_ok(lease("other").await);
     // The tenant cannot raise the operator's limit.
     let own = json!({ "max_leases": 9, "inheritable": true });
-    let made = node.call_in("team", root, Write, "sys/quotas/lease-count/own", own);
-    expect_ok(made.await);
+    cluster.post_in("team", "sys/quotas/lease-count/own", own).await;
     expect_refusal(lease("team").await);
-    let deleted = node.call_in("team", root, Delete, "sys/namespaces/dev", json!({}));
-    expect_ok(deleted.await);
-    assert_eq!(node.data(root, path).await["counter"], json!(1));
+    expect_ok(node.call_in("team", root, Delete, "sys/namespaces/dev", json!({})).await);
+    assert_eq!(cluster.data(path).await["counter"], json!(1));
     expect_ok(lease("team").await);
 }
 
@@ -232,16 +218,13 @@ async fn lease_limit_counts_namespaces_below() {
 async fn tenant_cannot_end_the_operators_limit() {
     let cluster = TestCluster::open().await;
     with_namespaces(&cluster).await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    let quota = json!({ "path": "team/kv/", "rate": 1 });
-    node.post(root, "sys/quotas/rate-limit/op", quota).await;
-    let removed = node.call_in("team", root, Delete, "sys/mounts/kv", json!({}));
-    expect_ok(removed.await);
-    let shown = node.data(root, "sys/quotas/rate-limit/op").await;
-    assert_eq!(shown["path"], "team/kv/");
+    let root = &cluster.root;
+    cluster.post("sys/quotas/rate-limit/op", json!({ "path": "team/kv/", "rate": 1 })).await;
+    expect_ok(cluster.node.call_in("team", root, Delete, "sys/mounts/kv", json!({})).await);
+    assert_eq!(cluster.data("sys/quotas/rate-limit/op").await["path"], "team/kv/");
     // Nor can the tenant have a report signed, whose signer could have any name.
     let digest = json!({ "digest": "0".repeat(64) });
-    let refused = node.call_in("team", root, Write, "sys/incident/sign", digest);
+    let refused = cluster.node.call_in("team", root, Write, "sys/incident/sign", digest);
     assert!(matches!(expect_refusal(refused.await), Refusal::Invalid(_)));
 }
 
@@ -277,15 +260,13 @@ async fn lease_limits_apply_to_paths_and_roles() {
         let path = format!("auth/approle/role/{role}");
         node.post(root, &path, json!({ "role_id": role })).await;
         let path = format!("{path}/secret-id");
-        let made = node.post(root, &path, json!({})).await;
-        let secret_id = made.data.unwrap()["secret_id"].clone();
+        let secret_id = node.post_data(root, &path, json!({})).await["secret_id"].clone();
         logins.push(json!({ "role_id": role, "secret_id": secret_id }));
     }
     let login = |at: usize| node.write("", "auth/approle/login", logins[at].clone());
     let first = expect_ok(login(0).await).auth.unwrap();
     let path = "sys/quotas/lease-count/logins";
-    let quota = json!({ "path": "auth/approle", "role": "WEB", "max_leases": 1 });
-    node.post(root, path, quota).await;
+    node.post(root, path, json!({ "path": "auth/approle", "role": "WEB", "max_leases": 1 })).await;
     expect_limited(login(0).await);
     expect_ok(login(1).await);
     let token = json!({ "token": first.client_token });
@@ -299,27 +280,26 @@ async fn lease_limits_apply_to_paths_and_roles() {
 #[tokio::test]
 async fn group_by_decides_which_requests_share_a_counter() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "auth/token/roles/r", json!({ "allowed_entity_aliases": "*" })).await;
+    cluster.post("auth/token/roles/r", json!({ "allowed_entity_aliases": "*" })).await;
     let mut tokens = Vec::new();
     for alias in ["a", "a", "b"] {
         let body = json!({ "entity_alias": alias, "policies": ["default"] });
-        let made = node.post(root, "auth/token/create/r", body).await;
+        let made = cluster.post("auth/token/create/r", body).await;
         tokens.push(made.auth.unwrap().client_token);
     }
     let path = "sys/quotas/rate-limit/kv";
     let mut quota = json!({ "path": "kv", "rate": 1, "interval": "1h", "secondary_rate": 3 });
-    expect_refusal(node.write(root, path, quota.clone()).await);
+    expect_refusal(cluster.write(path, quota.clone()).await);
     quota["group_by"] = json!("entity_then_none");
-    node.post(root, path, quota).await;
-    assert_eq!(node.data(root, path).await["group_by"], "entity_then_none");
+    cluster.post(path, quota).await;
+    assert_eq!(cluster.data(path).await["group_by"], "entity_then_none");
     until_limited(&cluster, "", "kv/a").await;
     // The limit that a request exceeds, if any.
     let exceeded = async |token: &str| {
         let from_elsewhere = |incoming: &mut holdfast_contract::Incoming| {
             incoming.client.address = Some(([192, 0, 2, 1], 1).into());
         };
-        let answer = node.adjusted(token, Read, "kv/a", json!({}), from_elsewhere).await;
+        let answer = cluster.node.adjusted(token, Read, "kv/a", json!({}), from_elsewhere).await;
         answer.rate.map(|rate| rate.limit)
     };
     assert_eq!(exceeded("").await, Some(3));
@@ -356,7 +336,7 @@ async fn quota_that_would_not_apply_as_written_says_so() {
     cluster.post("sys/quotas/rate-limit/first", json!({ "path": "kv/", "rate": 1000 })).await;
     let second =
         cluster.write("sys/quotas/rate-limit/second", json!({ "path": "kv", "rate": 1 })).await;
-    assert!(expect_refusal(second).to_string().contains("\"first\""));
+    expect_text(second, "\"first\"");
     let leases = "sys/quotas/lease-count/q";
     let global = cluster.post(leases, json!({ "max_leases": 2 })).await;
     assert!(global.warnings[0].contains("no tokens"));

@@ -3,6 +3,7 @@
 use holdfast_contract::{AuthReply, Client, Incoming, Operation, Refusal, Reply};
 use holdfast_fixture::{
     Node, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok, expect_refusal,
+    expect_text,
 };
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -21,32 +22,31 @@ struct Fixture {
 impl Fixture {
     async fn open() -> Self {
         let cluster = TestCluster::open_at(START_MS).await;
-        let (node, root) = (&cluster.node, &cluster.root);
         for (path, kind) in [("sys/auth/userpass", "userpass"), ("sys/mounts/totp", "totp")] {
-            node.post(root, path, json!({ "type": kind })).await;
+            cluster.post(path, json!({ "type": kind })).await;
         }
         let user = json!({ "password": "correct", "token_policies": "dev", "token_ttl": "1h" });
-        node.post(root, "auth/userpass/users/alice", user).await;
+        cluster.post("auth/userpass/users/alice", user).await;
         let text = "path \"identity/mfa/method/totp/generate\" { policy = \"write\" }
             path \"kv/open\" { policy = \"write\" }
             path \"kv/guarded\" { policy = \"write\" mfa_methods = [\"phone\"] }";
-        cluster.policy_on(node, "dev", text).await;
+        cluster.policy("dev", text).await;
         let method = json!({ "issuer": "Acme", "method_name": "phone" });
-        let made = node.post(root, "identity/mfa/method/totp", method).await;
+        let made = cluster.post("identity/mfa/method/totp", method).await;
         let method = made.data.unwrap()["method_id"].as_str().unwrap().to_owned();
 
         // The user enrols with a token from a login that needs no code yet.
-        let auth = expect_ok(login(node, "alice", &[]).await).auth.unwrap();
+        let auth = expect_ok(login(&cluster.node, "alice", &[]).await).auth.unwrap();
         let body = json!({ "method_id": method });
         let path = "identity/mfa/method/totp/generate";
-        let key = node.post(&auth.client_token, path, body.clone()).await.data.unwrap();
+        let key = cluster.node.post_data(&auth.client_token, path, body.clone()).await;
         assert!(key["barcode"].as_str().unwrap().starts_with("iVBOR"));
-        let again = node.post(&auth.client_token, path, body).await;
+        let again = cluster.node.post(&auth.client_token, path, body).await;
         assert!(again.data.is_none() && again.warnings.len() == 1);
         // A phone that knows the key.
-        node.post(root, "totp/keys/phone", json!({ "url": key["url"] })).await;
+        cluster.post("totp/keys/phone", json!({ "url": key["url"] })).await;
         let rule = json!({ "mfa_method_ids": [method], "auth_method_types": ["userpass"] });
-        node.post(root, "identity/mfa/login-enforcement/all", rule).await;
+        cluster.post("identity/mfa/login-enforcement/all", rule).await;
         Self { cluster, method, entity: auth.entity_id }
     }
 
@@ -86,14 +86,12 @@ async fn send(
         client.headers.append("x-vault-mfa", code.parse().unwrap());
     }
     let adjust = |incoming: &mut Incoming| incoming.client = client;
-    let answer = node.adjusted(token, operation, path, body, adjust).await;
-    answer.result
+    node.adjusted(token, operation, path, body, adjust).await.result
 }
 
 async fn login(node: &Node, user: &str, codes: &[&str]) -> Result<Reply, Refusal> {
     let path = format!("auth/userpass/login/{user}");
-    let body = json!({ "password": "correct" });
-    send(node, "", (Write, &path), body, codes).await
+    send(node, "", (Write, &path), json!({ "password": "correct" }), codes).await
 }
 
 #[track_caller]
@@ -121,8 +119,7 @@ async fn token_is_created_only_after_the_code() {
     let AuthReply { client_token, policies, lease_duration_s, entity_id, .. } = *done.auth.unwrap();
     assert_eq!((policies.join(" "), lease_duration_s), ("default dev".to_owned(), 3600));
     assert_eq!(entity_id, fixture.entity);
-    let own = other.data(&client_token, "auth/token/lookup-self").await;
-    assert_eq!(own["path"], json!(LOGIN));
+    assert_eq!(other.data(&client_token, "auth/token/lookup-self").await["path"], json!(LOGIN));
 
     // A pending login can be completed once.
     fixture.wait_until(1).await;
@@ -156,7 +153,7 @@ async fn one_of_two_concurrent_logins_gets_the_code() {
     let body = json!({ "mfa_request_id": theirs, "mfa_payload": { &fixture.method: [&code] } });
     let other = Arc::clone(&cluster.other);
     cluster.replica.before_next_proposal(async move {
-        expect_ok(other.write("", "sys/mfa/validate", body).await);
+        other.post("", "sys/mfa/validate", body).await;
     });
     expect_wrong_code(fixture.validate(&cluster.node, &mine, &code).await);
 }
@@ -204,8 +201,7 @@ async fn pending_login_ends_with_time_and_mount() {
     assert_eq!(fixture.cluster.records(), before);
 
     let id = fixture.pending(node).await;
-    let removed = node.call(root, Operation::Delete, "sys/auth/userpass", json!({})).await;
-    expect_ok(removed);
+    expect_ok(node.call(root, Operation::Delete, "sys/auth/userpass", json!({})).await);
     expect_denied(fixture.validate(node, &id, &code).await);
 }
 
@@ -217,8 +213,7 @@ async fn policy_demands_fresh_code_for_a_path() {
     let token = expect_ok(login(node, "alice", &[&header]).await).auth.unwrap().client_token;
     let body = json!({ "a": 1 });
     node.post(&token, "kv/open", body.clone()).await;
-    let missing = expect_refusal(node.write(&token, "kv/guarded", body.clone()).await);
-    assert!(missing.to_string().contains("phone:CODE"), "{missing}");
+    expect_text(node.write(&token, "kv/guarded", body.clone()).await, "phone:CODE");
     expect_wrong_code(send(node, &token, (Write, "kv/guarded"), body.clone(), &[&header]).await);
     fixture.wait_until(1).await;
     let header = format!("phone:{}", fixture.code().await);
@@ -237,8 +232,7 @@ async fn keys_and_methods_can_be_removed() {
     let (node, root) = (&fixture.cluster.node, &fixture.cluster.root);
     let path = format!("identity/mfa/method/totp/{}", fixture.method);
     let delete = async |path: &str| node.call(root, Operation::Delete, path, json!({})).await;
-    let in_use = expect_refusal(delete(&path).await);
-    assert!(in_use.to_string().contains("in use"), "{in_use}");
+    expect_text(delete(&path).await, "in use");
 
     let of_alice = json!({ "method_id": "phone", "entity_id": fixture.entity });
     let destroy = "identity/mfa/method/totp/admin-destroy";
@@ -269,11 +263,9 @@ async fn key_survives_merge_but_not_deletion_of_entity() {
     assert_eq!(json!(auth.unwrap().entity_id), other);
 
     fixture.wait_until(1).await;
-    let path = "identity/entity/name/other";
-    expect_ok(node.call(root, Operation::Delete, path, json!({})).await);
+    expect_ok(node.call(root, Operation::Delete, "identity/entity/name/other", json!({})).await);
     let header = format!("phone:{}", fixture.code().await);
-    let refusal = expect_refusal(login(node, "alice", &[&header]).await);
-    assert!(refusal.to_string().contains("no key"), "{refusal}");
+    expect_text(login(node, "alice", &[&header]).await, "no key");
 }
 
 #[tokio::test]
@@ -294,8 +286,7 @@ async fn pending_login_ends_with_its_user() {
     let fixture = Fixture::open().await;
     let (node, root) = (&fixture.cluster.node, &fixture.cluster.root);
     let id = fixture.pending(node).await;
-    let path = "auth/userpass/users/alice";
-    expect_ok(node.call(root, Operation::Delete, path, json!({})).await);
+    expect_ok(node.call(root, Operation::Delete, "auth/userpass/users/alice", json!({})).await);
     let code = fixture.code().await;
     expect_denied(fixture.validate(&fixture.cluster.other, &id, &code).await);
 }
@@ -306,8 +297,7 @@ async fn pending_login_ends_with_its_password() {
     let (node, root) = (&fixture.cluster.node, &fixture.cluster.root);
     fixture.wait_until(2).await;
     let pending = fixture.pending(node).await;
-    let path = "auth/userpass/users/alice/password";
-    node.post(root, path, json!({ "password": "changed" })).await;
+    node.post(root, "auth/userpass/users/alice/password", json!({ "password": "changed" })).await;
     let code = fixture.code().await;
     expect_denied(fixture.validate(&fixture.cluster.other, &pending, &code).await);
 }
@@ -317,8 +307,7 @@ async fn max_validation_attempts_decides_when_an_entity_is_locked_out() {
     let fixture = Fixture::open().await;
     let (node, root) = (&fixture.cluster.node, &fixture.cluster.root);
     let path = format!("identity/mfa/method/totp/{}", fixture.method);
-    let body = json!({ "issuer": "Acme", "max_validation_attempts": 2 });
-    node.post(root, &path, body).await;
+    node.post(root, &path, json!({ "issuer": "Acme", "max_validation_attempts": 2 })).await;
     assert_eq!(node.data(root, &path).await["max_validation_attempts"], 2);
     for _ in 0..2 {
         expect_refusal(login(node, "alice", &["phone:wrong"]).await);
@@ -331,13 +320,12 @@ async fn max_validation_attempts_decides_when_an_entity_is_locked_out() {
 async fn merge_drops_a_key_only_with_force() {
     let fixture = Fixture::open().await;
     let (node, root) = (&fixture.cluster.node, &fixture.cluster.root);
-    let other = node.post(root, "identity/entity", json!({})).await.data.unwrap()["id"].clone();
+    let other = node.post_data(root, "identity/entity", json!({})).await["id"].clone();
     let key = json!({ "method_id": fixture.method, "entity_id": other });
     node.post(root, "identity/mfa/method/totp/admin-generate", key).await;
     let mut merge = json!({ "from_entity_ids": [fixture.entity], "to_entity_id": other });
     let path = "identity/entity/merge";
-    let refusal = expect_refusal(node.write(root, path, merge.clone()).await);
-    assert!(refusal.to_string().contains("force=true"), "{refusal}");
+    expect_text(node.write(root, path, merge.clone()).await, "force=true");
     merge["force"] = json!(true);
     node.post(root, path, merge).await;
 }

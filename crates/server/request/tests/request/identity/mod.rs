@@ -5,15 +5,13 @@ mod oidc;
 mod vault_parity;
 
 use holdfast_contract::AuthReply;
-use holdfast_fixture::{Data, Node, TestCluster, expect_denied, expect_ok, expect_refusal};
+use holdfast_fixture::{Data, Node, TestCluster, expect_denied, expect_ok};
 use serde_json::{Value as Json, json};
 
 async fn cluster() -> (TestCluster, String) {
     let cluster = TestCluster::open().await;
-    let body = json!({ "type": "directory" });
-    let root = &cluster.root;
-    cluster.node.post(root, "sys/auth/directory", body).await;
-    let mounts = cluster.node.data(root, "sys/auth").await;
+    cluster.enable_method("directory").await;
+    let mounts = cluster.data("sys/auth").await;
     let accessor = mounts["directory/"]["accessor"].as_str().unwrap().to_owned();
     for name in ["one", "two"] {
         let text = format!("path \"kv/{name}\" {{ capabilities = [\"create\", \"update\"] }}");
@@ -29,20 +27,15 @@ async fn log_in(node: &Node, name: &str, groups: &[&str]) -> AuthReply {
 
 /// Writes below `identity/`.
 async fn write_identity(cluster: &TestCluster, path: &str, body: Json) -> Data {
-    let path = format!("identity/{path}");
-    let reply = cluster.node.post(&cluster.root, &path, body).await;
-    reply.data.unwrap_or_default()
+    cluster.post(&format!("identity/{path}"), body).await.data.unwrap_or_default()
 }
 
 async fn read_identity(cluster: &TestCluster, path: &str) -> Data {
-    let path = format!("identity/{path}");
-    cluster.other.data(&cluster.root, &path).await
+    cluster.other.data(&cluster.root, &format!("identity/{path}")).await
 }
 
 async fn refused(cluster: &TestCluster, path: &str, body: Json) -> String {
-    let path = format!("identity/{path}");
-    let refused = cluster.node.write(&cluster.root, &path, body).await;
-    expect_refusal(refused).to_string()
+    cluster.refusal(&format!("identity/{path}"), body).await
 }
 
 #[tokio::test]
@@ -53,7 +46,7 @@ async fn concurrent_first_logins_create_one_entity() {
         log_in(&other, "ann", &[]).await;
     });
     let first = log_in(&cluster.node, "ann", &[]).await;
-    let entities = cluster.node.list(&cluster.root, "identity/entity/id").await;
+    let entities = cluster.list("identity/entity/id").await;
     let keys = &expect_ok(entities).data.unwrap()["keys"];
     assert_eq!(*keys, json!([first.entity_id]));
     let before = read_identity(&cluster, &format!("entity/id/{}", first.entity_id)).await;
@@ -72,12 +65,10 @@ async fn disabled_and_deleted_entities_are_refused() {
     let own = "auth/token/lookup-self";
     write_identity(&cluster, &path, json!({ "disabled": true })).await;
     expect_denied(cluster.other.read(&auth.client_token, own).await);
-    let body = json!({ "name": "ann" });
-    expect_denied(cluster.other.write("", "auth/directory/login", body).await);
+    expect_denied(cluster.other.write("", "auth/directory/login", json!({ "name": "ann" })).await);
     write_identity(&cluster, &path, json!({ "disabled": false })).await;
     expect_ok(cluster.other.read(&auth.client_token, own).await);
-    let path = format!("identity/{path}");
-    expect_ok(cluster.delete(&path).await);
+    expect_ok(cluster.delete(&format!("identity/{path}")).await);
     expect_denied(cluster.other.read(&auth.client_token, own).await);
 }
 
@@ -108,8 +99,7 @@ async fn members_get_policies_of_group_and_its_parents() {
     assert!(text.contains("cycle"), "{text}");
     let nobody = json!({ "member_entity_ids": [] });
     write_identity(&cluster, "group/name/inner", nobody).await;
-    let denied = cluster.other.write(token, "kv/two", json!({ "v": 2 }));
-    expect_denied(denied.await);
+    expect_denied(cluster.other.write(token, "kv/two", json!({ "v": 2 })).await);
 }
 
 #[tokio::test]
@@ -131,8 +121,7 @@ async fn external_groups_follow_login_and_renewal() {
     let renew = "auth/token/renew-self";
     cluster.other.post(&auth.client_token, renew, json!({})).await;
     let own = "auth/token/lookup-self";
-    let own = cluster.node.data(&auth.client_token, own).await;
-    assert_eq!(own["identity_policies"], json!([]));
+    assert_eq!(cluster.node.data(&auth.client_token, own).await["identity_policies"], json!([]));
 
     // Who was in the old group of the directory is not in the new one.
     assert_eq!(log_in(&["cn=staff"]).await.identity_policies, ["one"]);
@@ -183,8 +172,7 @@ async fn alias_moves_and_ends_with_its_mount() {
     let own = cluster.other.data(&first.client_token, own).await;
     assert_eq!(own["identity_policies"], json!(["two"]));
 
-    let path = "sys/auth/directory";
-    expect_ok(cluster.delete(path).await);
+    expect_ok(cluster.delete("sys/auth/directory").await);
     cluster.other.lead().await;
     let entity = read_identity(&cluster, "entity/name/a").await;
     assert_eq!(entity["aliases"], json!([]));

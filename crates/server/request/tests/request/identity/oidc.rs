@@ -21,13 +21,11 @@ const CHALLENGE: &str = "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM";
 
 async fn fixture() -> Fixture {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    let body = json!({ "type": "directory" });
-    node.post(root, "sys/auth/directory", body).await;
+    cluster.enable_method("directory").await;
     let policy = "path \"identity/oidc/*\" { capabilities = [\"read\", \"update\"] }";
-    cluster.policy_on(node, "default", policy).await;
+    cluster.policy("default", policy).await;
     let body = json!({ "name": "ann" });
-    let auth = node.post("", "auth/directory/login", body).await.auth.unwrap();
+    let auth = cluster.node.post("", "auth/directory/login", body).await.auth.unwrap();
     let settings = [
         ("key/main", json!({ "algorithm": "ES256", "allowed_client_ids": "*" })),
         ("scope/user", json!({ "template": "{\"username\": {{identity.entity.name}} }" })),
@@ -43,10 +41,9 @@ async fn fixture() -> Fixture {
         ("role/main", json!({ "key": "main", "ttl": "1h" })),
     ];
     for (path, body) in settings {
-        let path = format!("identity/oidc/{path}");
-        node.post(root, &path, body).await;
+        cluster.post(&format!("identity/oidc/{path}"), body).await;
     }
-    let client = cluster.other.data(root, "identity/oidc/client/app").await;
+    let client = cluster.other.data(&cluster.root, "identity/oidc/client/app").await;
     Fixture { client, token: auth.client_token, entity: auth.entity_id, cluster }
 }
 
@@ -112,8 +109,7 @@ async fn client_learns_who_user_is() {
 
     let root = &fixture.cluster.root;
     let path = format!("identity/entity/id/{}", fixture.entity);
-    let body = json!({ "disabled": true });
-    fixture.cluster.node.post(root, &path, body).await;
+    fixture.cluster.node.post(root, &path, json!({ "disabled": true })).await;
     assert_eq!(fixture.user_info(&tokens["access_token"]).await.0, 401);
 }
 
@@ -179,8 +175,7 @@ async fn identity_token_verifies_until_its_key_is_retired() {
     let made = node.data(&fixture.token, path).await;
     let introspect = async || {
         let body = json!({ "token": made["token"], "client_id": made["client_id"] });
-        let reply = other.post(root, "identity/oidc/introspect", body).await;
-        reply.data.unwrap()["active"].clone()
+        other.post_data(root, "identity/oidc/introspect", body).await["active"].clone()
     };
     assert_eq!(claims(&made["token"])["sub"], json!(fixture.entity));
     assert_eq!(introspect().await, json!(true));
@@ -221,8 +216,7 @@ async fn issuer_does_not_depend_on_host_header() {
         let issuer = found["issuer"].as_str().unwrap();
         assert!(issuer.starts_with("http://id:8200/v1/"), "{issuer}");
     }
-    let path = "identity/oidc/config";
-    let config = cluster.other.data(&cluster.root, path).await;
+    let config = cluster.other.data(&cluster.root, "identity/oidc/config").await;
     assert_eq!(config["issuer_in_use"], json!("http://id:8200"));
 }
 
@@ -254,14 +248,12 @@ async fn client_is_named_only_with_its_own_address() {
 #[tokio::test]
 async fn provider_names_its_login_page_in_the_ui() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/namespaces/team", json!({})).await;
+    cluster.post("sys/namespaces/team", json!({})).await;
     for namespace in ["", "team/"] {
-        let path = format!("{namespace}identity/oidc/client/app");
-        node.post(root, &path, json!({})).await;
+        cluster.post(&format!("{namespace}identity/oidc/client/app"), json!({})).await;
         let provider = format!("{namespace}identity/oidc/provider/default");
         let path = format!("{provider}/.well-known/openid-configuration");
-        let found = node.data("", &path).await;
+        let found = cluster.node.data("", &path).await;
         let page = format!("http://127.0.0.1:8200/ui/vault/{provider}/authorize");
         assert_eq!(found["authorization_endpoint"], json!(page));
     }

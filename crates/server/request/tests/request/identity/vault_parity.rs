@@ -1,15 +1,14 @@
 //! The identity routes answer as Vault 2.0.1 does.
 
-use holdfast_fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
+use holdfast_fixture::{TestCluster, expect_denied, expect_ok, expect_refusal, expect_text};
 use serde_json::{Value as Json, json};
 
 async fn create(cluster: &TestCluster, path: &str, body: Json) -> Json {
-    let reply = cluster.post(&format!("identity/{path}"), body).await;
-    reply.data.unwrap()["id"].clone()
+    cluster.post_data(&format!("identity/{path}"), body).await["id"].clone()
 }
 
 async fn accessor(cluster: &TestCluster) -> Json {
-    cluster.post("sys/auth/directory", json!({ "type": "directory" })).await;
+    cluster.enable_method("directory").await;
     cluster.data("sys/auth").await["directory/"]["accessor"].clone()
 }
 
@@ -61,7 +60,7 @@ async fn updates_have_the_responses_of_vault() {
         assert_eq!(reply.lease.is_none(), is_204, "{path}");
     }
     let taken = cluster.write("identity/group-alias", alias("old", &group)).await;
-    assert!(expect_refusal(taken).to_string().contains("already in use"));
+    expect_text(taken, "already in use");
     let new = create(&cluster, "group-alias", alias("new", &group)).await;
     assert_eq!(cluster.keys("identity/group-alias/id").await, json!([new]));
 
@@ -86,8 +85,7 @@ async fn group_takes_more_members_than_one_transaction() {
     let path = format!("identity/group/id/{}", id.as_str().unwrap());
     assert_eq!(cluster.data(&path).await["member_entity_ids"], json!(ids));
 
-    let body = json!({ "member_entity_ids": ids[..1], "policies": "one" });
-    cluster.post(&path, body).await;
+    cluster.post(&path, json!({ "member_entity_ids": ids[..1], "policies": "one" })).await;
     let group = cluster.data(&path).await;
     assert_eq!(group["member_entity_ids"], json!(ids[..1]));
     assert_eq!(group["policies"], json!(["one"]));
@@ -97,8 +95,7 @@ async fn group_takes_more_members_than_one_transaction() {
 async fn login_with_thousands_of_groups_gets_those_with_an_alias() {
     let cluster = TestCluster::open().await;
     let accessor = accessor(&cluster).await;
-    let body = json!({ "type": "external", "policies": "Staff" });
-    let group = create(&cluster, "group", body).await;
+    let group = create(&cluster, "group", json!({ "type": "external", "policies": "Staff" })).await;
     let alias = json!({ "name": "g4999", "mount_accessor": accessor, "canonical_id": group });
     create(&cluster, "group-alias", alias).await;
     let groups: Vec<String> = (0..5000).map(|at| format!("g{at}")).collect();
@@ -121,8 +118,7 @@ async fn built_in_oidc_objects_exist_in_every_namespace() {
             assert_eq!(cluster.keys(&list).await, json!([name]));
             let path = format!("{list}/{name}");
             assert_eq!(cluster.data(&path).await[field], json!(["*"]));
-            let refusal = expect_refusal(cluster.delete(&path).await);
-            assert!(refusal.to_string().contains("not allowed"), "{refusal}");
+            expect_text(cluster.delete(&path).await, "not allowed");
         }
     }
 }
@@ -153,8 +149,7 @@ async fn oidc_objects_keep_their_references_valid() {
         assert!(refusal.to_string().contains(text), "{refusal}");
     }
     for path in ["key/k", "assignment/a", "scope/s"] {
-        let refusal = expect_refusal(cluster.delete(&format!("identity/oidc/{path}")).await);
-        assert!(refusal.to_string().contains("currently referenced"), "{refusal}");
+        expect_text(cluster.delete(&format!("identity/oidc/{path}")).await, "currently referenced");
     }
 }
 

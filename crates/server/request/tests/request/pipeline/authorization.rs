@@ -139,7 +139,7 @@ async fn default_policy_grants_only_access_to_own_token() {
     let token = cluster.token(json!({ "policies": ["default"] })).await;
     let own = cluster.node.data(&token, "auth/token/lookup-self").await;
     assert_eq!(own["policies"], json!(["default"]));
-    expect_ok(cluster.node.write(&token, "cubbyhole/mine", json!({ "v": 1 })).await);
+    cluster.node.post(&token, "cubbyhole/mine", json!({ "v": 1 })).await;
     for (operation, path) in [
         (Read, "kv/a"),
         (Write, "kv/a"),
@@ -227,7 +227,7 @@ async fn sudo_routes_require_sudo() {
     let plain = cluster.token_with(&text("")).await;
     expect_denied(cluster.node.write(&plain, "sys/step-down", json!({})).await);
     let sudo = cluster.token_with(&text(r#", "sudo""#)).await;
-    expect_ok(cluster.node.write(&sudo, "sys/step-down", json!({})).await);
+    cluster.node.post(&sudo, "sys/step-down", json!({})).await;
 }
 
 #[tokio::test]
@@ -308,8 +308,7 @@ async fn recursive_lists_omit_denied_paths() {
     let cluster = TestCluster::open().await;
     cluster.mount("two", "2").await;
     for path in ["team/a", "team/secret/b", "team/c/d"] {
-        let body = json!({ "data": { "v": 1 } });
-        cluster.post(&format!("two/data/{path}"), body).await;
+        cluster.post(&format!("two/data/{path}"), json!({ "data": { "v": 1 } })).await;
         cluster.post(&format!("kv/{path}"), json!({ "v": 1 })).await;
     }
     let text = r#"path "two/*" { capabilities = ["list", "scan"] }
@@ -331,10 +330,9 @@ async fn recursive_lists_omit_denied_paths() {
 #[tokio::test]
 async fn auth_methods_need_rights_on_sys_auth() {
     let cluster = TestCluster::open().await;
-    let root = &cluster.root;
     let node = &cluster.node;
     let kind = json!({ "type": "userpass" });
-    node.post(root, "sys/auth/people", kind.clone()).await;
+    cluster.post("sys/auth/people", kind.clone()).await;
     let token = cluster
         .token_with(
             "path \"sys/*\" { capabilities = [\"create\", \"read\", \"update\", \"delete\"] }
@@ -353,7 +351,7 @@ async fn auth_methods_need_rights_on_sys_auth() {
     expect_denied(node.read(&token, tune).await);
     expect_denied(node.write(&token, tune, json!({})).await);
     // Clients use this path to change the settings of auth methods.
-    node.post(root, tune, json!({ "description": "x" })).await;
+    cluster.post(tune, json!({ "description": "x" })).await;
 
     let without_sudo = "path \"sys/auth/*\" { capabilities = [\"create\", \"update\"] }";
     let token = cluster.token_with(without_sudo).await;
@@ -366,9 +364,8 @@ async fn change_that_takes_its_authors_rights_is_refused_on_request() {
         r#"path "*" { capabilities = ["create", "read", "update", "delete", "sudo"] }"#;
     let cluster = TestCluster::open().await;
     cluster.policy("admin", ADMIN).await;
-    cluster.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
-    let user = json!({ "password": "p", "policies": "admin" });
-    cluster.post("auth/userpass/users/u", user).await;
+    cluster.enable_method("userpass").await;
+    cluster.post("auth/userpass/users/u", json!({ "password": "p", "policies": "admin" })).await;
     let login = cluster
         .node
         .post("", "auth/userpass/login/u", json!({ "password": "p" }))

@@ -16,7 +16,7 @@ async fn engine_that_leaves_its_mount_is_refused() {
     }
     cluster.post("one/name", json!({})).await;
     let node = &cluster.node;
-    let token = cluster.token_on(node, json!({ "num_uses": 99 })).await;
+    let token = cluster.token(json!({ "num_uses": 99 })).await;
     let ways = "name credential discard login token lease approval mfa accessor anchor user groups";
     for how in ways.split(' ') {
         let why = expect_refusal(node.write(&token, &format!("two/{how}"), json!({})).await);

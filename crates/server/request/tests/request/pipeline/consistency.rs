@@ -23,9 +23,8 @@ async fn lagging_node_accepts_newly_created_token() {
     let cluster = TestCluster::open().await;
     cluster.replica.set_lagging(true);
     cluster.policy_on(&cluster.other, "kv", ALL_OF_KV).await;
-    let request = json!({ "policies": ["kv"] });
-    let token = cluster.token_on(&cluster.other, request).await;
-    expect_ok(cluster.node.write(&token, "kv/a", json!({ "v": 1 })).await);
+    let token = cluster.token_on(&cluster.other, json!({ "policies": ["kv"] })).await;
+    cluster.node.post(&token, "kv/a", json!({ "v": 1 })).await;
     cluster.other.post(&cluster.root, "kv/b", json!({ "v": 2 })).await;
     assert_eq!(cluster.node.data(&token, "kv/b").await["v"], json!(2));
     // The lagging node does not have this record yet. A delete that finds nothing is evaluated again on current state.
@@ -38,7 +37,7 @@ async fn lagging_node_accepts_newly_created_token() {
 async fn lagging_node_rejects_revoked_token() {
     let cluster = TestCluster::open().await;
     let token = cluster.token_with(ALL_OF_KV).await;
-    expect_ok(cluster.node.write(&token, "kv/a", json!({ "v": 1 })).await);
+    cluster.node.post(&token, "kv/a", json!({ "v": 1 })).await;
     for body in [json!({ "token": token })] {
         cluster.replica.set_lagging(true);
         cluster.other.post(&cluster.root, "auth/token/revoke", body).await;
@@ -71,8 +70,7 @@ async fn lagging_node_rejects_revoked_token_for_node_actions() {
         let token = cluster.token_with(ALL_OF_KV).await;
         expect_ok(cluster.node.read(&token, "sys/metrics").await);
         cluster.replica.set_lagging(true);
-        let body = json!({ "token": token });
-        cluster.other.post(&cluster.root, "auth/token/revoke", body).await;
+        cluster.other.post(&cluster.root, "auth/token/revoke", json!({ "token": token })).await;
         expect_denied(cluster.node.call(&token, operation, path, json!({})).await);
         assert!(!cluster.node.0.barrier().is_sealed(), "{path}");
     }
@@ -92,8 +90,7 @@ async fn status_routes_work_without_a_leader() {
     let refusal = expect_refusal(cluster.node.write(&token, "sys/seal", json!({})).await);
     assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
     assert!(!cluster.node.0.barrier().is_sealed());
-    let snapshot = cluster.read("sys/storage/raft/snapshot");
-    let refusal = expect_refusal(snapshot.await);
+    let refusal = expect_refusal(cluster.read("sys/storage/raft/snapshot").await);
     assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
 
     // The metrics count what failed before its mount was found.
@@ -110,8 +107,7 @@ async fn request_is_evaluated_again_after_a_conflict() {
     let body = json!({ "data": { "by": "other" } });
     cluster.meanwhile("versions/data/a", body);
     let body = json!({ "data": { "by": "node" } });
-    let reply = cluster.post("versions/data/a", body).await;
-    assert_eq!(reply.data.unwrap()["version"], json!(2));
+    assert_eq!(cluster.post_data("versions/data/a", body).await["version"], json!(2));
     let text = cluster.node.metrics(&cluster.root).await;
     assert!(text.contains("holdfast_conflicts_total 1"), "{text}");
 }
@@ -133,8 +129,7 @@ async fn token_revoked_before_commit_is_rejected() {
 async fn expired_token_cannot_write_on_a_lagging_node() {
     let cluster = TestCluster::open().await;
     cluster.policy("kv", ALL_OF_KV).await;
-    let request = json!({ "policies": ["kv"], "ttl": "60s" });
-    let token = cluster.token(request).await;
+    let token = cluster.token(json!({ "policies": ["kv"], "ttl": "60s" })).await;
     cluster.replica.set_lagging(true);
     cluster.replica.set_age_ms(120_000);
     cluster.set_time_ms(120_000).await;
@@ -147,8 +142,7 @@ async fn responses_report_maximum_age_of_state() {
     let cluster = TestCluster::open().await;
     let read = async |freshness| {
         cluster.replica.set_age_ms(120_000);
-        let path = "kv/absent";
-        cluster.node.answer(&cluster.root, Read, path, json!({}), freshness).await.age_ms
+        cluster.node.answer(&cluster.root, Read, "kv/absent", json!({}), freshness).await.age_ms
     };
     // The local state is too old, so the node asks the leader first.
     let bounded = read(Freshness::BoundedMs(2_000)).await;
@@ -190,8 +184,7 @@ async fn seal_that_was_not_committed_reports_unknown_outcome() {
 async fn lost_commit_response_reports_unknown_outcome() {
     let cluster = TestCluster::open().await;
     cluster.replica.lose_next_answer();
-    let answer = cluster.write("kv/a", json!({ "v": 1 })).await;
-    let refusal = expect_refusal(answer);
+    let refusal = expect_refusal(cluster.write("kv/a", json!({ "v": 1 })).await);
     assert!(matches!(refusal, Refusal::Commit(CommitError::Unknown(_))), "{refusal}");
     assert_eq!(cluster.data("kv/a").await["v"], json!(1));
 }
@@ -214,8 +207,7 @@ async fn status_routes_need_a_leader_after_an_hour() {
     let time_ms = SystemEnvironment.wall_ms() - two_hours_ms;
     cluster.set_time_ms(time_ms).await;
     cluster.replica.set_available(false);
-    let status = cluster.read("sys/ha-status");
-    let refusal = expect_refusal(status.await);
+    let refusal = expect_refusal(cluster.read("sys/ha-status").await);
     assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
 }
 
@@ -290,8 +282,7 @@ async fn failed_requests_consume_token_uses() {
         (Read, "sys/metrics"),
         (List, "kv"),
     ] {
-        let request = json!({ "policies": ["kv"], "num_uses": 2 });
-        let token = cluster.token(request).await;
+        let token = cluster.token(json!({ "policies": ["kv"], "num_uses": 2 })).await;
         for _ in 0..2 {
             let _answer = cluster.node.call(&token, operation, path, json!({})).await;
         }
@@ -302,18 +293,16 @@ async fn failed_requests_consume_token_uses() {
 
 /// Checks that a lookup of the token fails.
 async fn missing_token(cluster: &TestCluster, token: &str) {
-    let body = json!({ "token": token });
-    expect_denied(cluster.write("auth/token/lookup", body).await);
+    expect_denied(cluster.write("auth/token/lookup", json!({ "token": token })).await);
 }
 
 #[tokio::test]
 async fn conflict_consumes_only_one_token_use() {
     let cluster = TestCluster::open().await;
     cluster.policy("kv", ALL_OF_KV).await;
-    let request = json!({ "policies": ["kv"], "num_uses": 2 });
-    let token = cluster.token(request).await;
+    let token = cluster.token(json!({ "policies": ["kv"], "num_uses": 2 })).await;
     cluster.meanwhile("kv/a", json!({ "by": "other" }));
-    expect_ok(cluster.node.write(&token, "kv/a", json!({ "by": "node" })).await);
+    cluster.node.post(&token, "kv/a", json!({ "by": "node" })).await;
     assert_eq!(cluster.node.data(&token, "kv/a").await["by"], json!("node"));
     expect_denied(cluster.node.read(&token, "kv/a").await);
 }

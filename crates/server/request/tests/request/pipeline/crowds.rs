@@ -4,7 +4,7 @@ use futures::future::join_all;
 use holdfast_contract::{Incoming, Refusal, Reply, RequestSlot};
 use holdfast_core::wait_lanes::WaitLimits;
 use holdfast_fixture::{
-    Node, Read, TestCluster, Write, cluster_with_accounts, expect_ok, expect_refusal,
+    Node, Read, TestCluster, Write, cluster_with_accounts, expect_ok, expect_refusal, expect_text,
     mount_accounts, with_system,
 };
 use serde_json::json;
@@ -77,7 +77,7 @@ async fn change_of_a_quota_gets_through_logins_and_does_not_serialize_them() {
         cluster.post("sys/quotas/lease-count/q", body).await;
         Instant::now()
     };
-    cluster.post("sys/auth/approle", json!({ "type": "approle" })).await;
+    cluster.enable_method("approle").await;
     cluster.post("auth/approle/role/a", json!({ "role_id": "a" })).await;
     let secret = cluster.post("auth/approle/role/a/secret-id", json!({})).await;
     let login = json!({ "role_id": "a", "secret_id": secret.data.unwrap()["secret_id"] });
@@ -135,7 +135,7 @@ async fn waiting_write_frees_its_slot_and_leaves_with_its_client() {
     assert_eq!(Arc::strong_count(&permit), 1);
     drop(waits);
     let (_, left) = tokio::join!(others, write);
-    assert!(expect_refusal(left.result).to_string().contains("has left"));
+    expect_text(left.result, "has left");
     assert_ne!(cluster.data("kv/hot").await["v"], "left");
 }
 
@@ -164,13 +164,13 @@ async fn queue_that_does_not_move_fails_within_five_seconds() {
     // The holder of the key is not polled any more.
     assert!(timeout(COMMIT * 3, &mut others).await.is_err());
     let write = timeout(Duration::from_secs(5), cluster.write("kv/hot", json!({ "v": 1 })));
-    assert!(expect_refusal(write.await.unwrap()).to_string().contains("no quorum"));
+    expect_text(write.await.unwrap(), "no quorum");
 }
 
 #[tokio::test]
 async fn burst_of_password_logins_waits_for_the_processors() {
     let cluster = TestCluster::open().await;
-    cluster.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
+    cluster.enable_method("userpass").await;
     let password = json!({ "password": "correct horse" });
     cluster.post("auth/userpass/users/a", password.clone()).await;
     let login = |_| cluster.node.post("", "auth/userpass/login/a", password.clone());
@@ -198,7 +198,7 @@ async fn system_that_hangs_delays_only_its_own_requests() {
 async fn key_that_many_requests_need_is_generated_once() {
     // With a processor for each, all would finish before the first commit.
     let cluster = slow_cluster(WaitLimits { computations: 8, ..WaitLimits::default() }).await;
-    cluster.post("sys/mounts/transit", json!({ "type": "transit" })).await;
+    cluster.enable_engine("transit").await;
     let before = cluster.replica.proposals();
     join_all((0..8).map(|_| cluster.post("transit/keys/k", json!({ "type": "rsa-2048" })))).await;
     assert_eq!(cluster.replica.proposals() - before, 1);

@@ -14,8 +14,7 @@ async fn full_disks_stop_new_secrets_only() {
     let large = json!({ "a": "b".repeat(5_000) });
     node.post(root, "kv/old", small.clone()).await;
     for _ in 0..2 {
-        let body = json!({ "data": small });
-        node.post(root, "kv2/data/old", body).await;
+        node.post(root, "kv2/data/old", json!({ "data": small })).await;
     }
     let user = cluster.token_on(node, json!({ "policies": ["default"] })).await;
 

@@ -23,8 +23,7 @@ async fn send(
             headers.insert(name, value.parse().unwrap());
         }
     };
-    let answer = node.adjusted(token, operation, path, body, adjust).await;
-    answer.result
+    node.adjusted(token, operation, path, body, adjust).await.result
 }
 
 fn version(reply: Result<Reply, Refusal>) -> Json {
@@ -77,22 +76,20 @@ async fn attempts_at_the_same_time_take_effect_once() {
     let (other, token, second) = (Arc::clone(&cluster.other), root.clone(), key.clone());
     let body = write();
     cluster.replica.before_next_proposal(async move {
-        let path = "secret/data/a";
-        other.post(&token, path, json!({ "data": { "b": 2 } })).await;
+        other.post(&token, "secret/data/a", json!({ "data": { "b": 2 } })).await;
         assert_eq!(version(send(&other, &token, &second, body).await), 2);
     });
     assert_eq!(version(send(node, root, &key, write()).await), 2);
-    let metadata = node.data(root, "secret/metadata/a").await;
+    let metadata = cluster.data("secret/metadata/a").await;
     assert_eq!(metadata["current_version"], 2);
 }
 
 #[tokio::test]
 async fn idempotency_key_is_refused_where_it_has_no_effect() {
     let cluster = TestCluster::open().await;
-    let (root, node) = (&cluster.root, &cluster.node);
     let write = || (Write, "kv/a", json!({ "a": 1 }));
     for key in ["x", "djE6aGY6NDI6NDI6.short"] {
-        let refused = send(node, root, key, write()).await;
+        let refused = send(&cluster.node, &cluster.root, key, write()).await;
         assert!(matches!(refused, Err(Refusal::Invalid(_))), "{key}");
     }
     // Each attempt has a token of its own, so a repeated one would be another write.
@@ -103,10 +100,10 @@ async fn idempotency_key_is_refused_where_it_has_no_effect() {
         incoming.client.inline_auth = InlineAuth::Caller;
     };
     let (operation, path, body) = write();
-    let refused = node.adjusted(root, operation, path, body, adjust).await;
+    let refused = cluster.node.adjusted(&cluster.root, operation, path, body, adjust).await;
     assert!(matches!(refused.result, Err(Refusal::Invalid(_))));
     let future = format!("{}.{:0>16}", index::encode(1_000_000), "a");
-    let refused = send(node, root, &future, write()).await;
+    let refused = send(&cluster.node, &cluster.root, &future, write()).await;
     assert!(matches!(refused, Err(Refusal::Behind)));
 }
 
@@ -203,7 +200,6 @@ async fn now_ms(cluster: &TestCluster) -> u64 {
 #[tokio::test]
 async fn repeatable_route_runs_again_under_any_path() {
     let cluster = cluster_with_accounts("repeatable").await;
-    let (root, node) = (&cluster.root, &cluster.node);
     let id = expect_ok(cluster.read("db/creds/dev").await).lease.unwrap().lease_id;
     cluster.post("sys/namespaces/team", json!({})).await;
     let token = cluster.post("team/auth/token/create", json!({ "ttl": "1h" })).await;
@@ -218,7 +214,7 @@ async fn repeatable_route_runs_again_under_any_path() {
         let key = new_key(&cluster, "a");
         for attempt in ["", " repeated"] {
             let key = format!("{key}{attempt}");
-            expect_ok(send(node, root, &key, (Write, &path, body.clone())).await);
+            expect_ok(send(&cluster.node, &cluster.root, &key, (Write, &path, body.clone())).await);
         }
     }
     assert_eq!(with_system("repeatable", |system| system.accounts.len()), 0);
@@ -258,8 +254,7 @@ async fn repeatable_write_cannot_commit_after_its_deadline() {
     cluster.replica.before_next_proposal(pass);
     let key = format!("{} first {}", new_key(&cluster, "a"), now_ms + 5);
     let revoke = (Write, "sys/leases/revoke", json!({ "lease_id": id }));
-    let late = send(&cluster.node, &cluster.root, &key, revoke).await;
-    expect_text(late, "past its deadline");
+    expect_text(send(&cluster.node, &cluster.root, &key, revoke).await, "past its deadline");
     assert_eq!(with_system("commit-late", |it| it.accounts.len()), 1);
 }
 

@@ -30,7 +30,7 @@ fn mount_id(cluster: &TestCluster, path: &str) -> MountId {
 }
 
 async fn incident(cluster: &TestCluster, route: &str, body: Json) -> Json {
-    cluster.post(&format!("sys/incident/{route}"), body).await.data.unwrap().into()
+    cluster.post_data(&format!("sys/incident/{route}"), body).await.into()
 }
 
 fn length(list: &Json) -> usize {
@@ -59,7 +59,7 @@ async fn incident_covers_all_mounts() {
 async fn all_tokens_are_searched_and_counted() {
     const OTHERS: usize = 11_000;
     let cluster = TestCluster::open().await;
-    cluster.post("sys/auth/approle", json!({ "type": "approle" })).await;
+    cluster.enable_method("approle").await;
     let log_in = async |role: &str| {
         let body =
             json!({ "role_id": role, "bind_secret_id": false, "token_bound_cidrs": "0.0.0.0/0" });
@@ -127,7 +127,7 @@ async fn return_to_an_old_value_is_no_rotation() {
 #[tokio::test]
 async fn all_locked_users_are_listed() {
     let cluster = TestCluster::open().await;
-    cluster.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
+    cluster.enable_method("userpass").await;
     let locked = Lockout::names(ROOT, mount_id(&cluster, "auth/userpass"));
     plant(&cluster, &locked, 4_500, &Lockout { until_ms: u64::MAX }).await;
     plant(&cluster, &locked, 100, &Lockout { until_ms: 0 }).await;
@@ -158,7 +158,7 @@ async fn all_rotations_and_their_consumers_are_listed() {
     let reads = engine.with_all(["rotation-read", "a"]);
     plant(&cluster, &reads, 500, &LastRead { at_ms: 1 }).await;
     plant(&cluster, &reads, 20, &LastRead { at_ms: u64::MAX }).await;
-    cluster.post("sys/mounts/transit", json!({ "type": "transit" })).await;
+    cluster.enable_engine("transit").await;
     for number in 0..1_050 {
         cluster
             .post(&format!("transit/keys/{number}"), json!({ "auto_rotate_period": "24h" }))
@@ -212,8 +212,7 @@ path "n7*" { capabilities = ["deny"] }"#;
 
 #[tokio::test]
 async fn omitted_key_versions_and_details_cause_a_warning() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/mounts/transit", json!({ "type": "transit" })).await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     cluster.post("transit/keys/a", json!({ "exportable": true })).await;
     // A rotation reads the versions that it shows.
     for version in 2..=1_001 {
@@ -229,6 +228,6 @@ async fn omitted_key_versions_and_details_cause_a_warning() {
     for _ in 0..501 {
         cluster.post("identity/entity", json!({})).await;
     }
-    let list = cluster.node.list(&cluster.root, "identity/entity/id").await.unwrap();
+    let list = cluster.list("identity/entity/id").await.unwrap();
     assert!(list.warnings.concat().contains("key_info"));
 }

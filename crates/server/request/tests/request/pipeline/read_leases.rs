@@ -106,8 +106,7 @@ impl Leased {
         let cluster = TestCluster::open().await;
         cluster.mount("secret", "2").await;
         cluster.policy("reader", READ_ALL).await;
-        let settings = json!({ "policies": ["reader"], "ttl": "1h" });
-        let token = cluster.token(settings).await;
+        let token = cluster.token(json!({ "policies": ["reader"], "ttl": "1h" })).await;
         let replica = cluster.replica.node(1);
         let holder = Node::over(Arc::new(Holder {
             own: Arc::clone(&replica),
@@ -236,8 +235,7 @@ async fn local_read_does_not_answer_with_the_time_of_an_old_view() {
     let cluster = &leased.cluster;
     let totp = json!({ "type": "totp" });
     cluster.post("sys/mounts/totp", totp).await;
-    let key = json!({ "key": "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ" });
-    cluster.post("totp/keys/k", key).await;
+    cluster.post("totp/keys/k", json!({ "key": "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ" })).await;
     for request in [(Read, "totp/code/k"), (Read, "auth/token/lookup-self")] {
         leased.catch_up();
         let before = leased.ask(&leased.holder, request).await;
@@ -258,8 +256,7 @@ async fn post_that_only_reads_is_local() {
     leased.catch_up();
     let rounds = leased.replica.read_rounds();
     let hmac = async || {
-        let body = json!({ "input": "YQ==" });
-        holder.post(&cluster.root, "transit/hmac/k", body).await.data
+        holder.post(&cluster.root, "transit/hmac/k", json!({ "input": "YQ==" })).await.data
     };
     let before = hmac().await;
     assert_eq!(leased.replica.read_rounds(), rounds);
@@ -271,8 +268,7 @@ async fn post_that_only_reads_is_local() {
 async fn request_with_more_than_a_response_uses_the_read_index() {
     let leased = Leased::open().await;
     let (cluster, holder) = (&leased.cluster, &leased.holder);
-    let settings = json!({ "policies": ["reader"], "num_uses": 1 });
-    let once = cluster.token(settings).await;
+    let once = cluster.token(json!({ "policies": ["reader"], "num_uses": 1 })).await;
     leased.catch_up();
     for (token, path) in [
         (&cluster.root, "sys/events/subscribe/kv*?json=true"),

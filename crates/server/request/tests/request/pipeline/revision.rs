@@ -54,8 +54,7 @@ async fn log_entry_is_small_with_any_number_of_policies() {
 async fn every_change_of_a_policy_reaches_a_caller_whose_policies_are_cached() {
     let cluster = TestCluster::open().await;
     cluster.post("kv/a", json!({ "v": 1 })).await;
-    let request = json!({ "policies": ["first", "second"] });
-    let token = cluster.token(request).await;
+    let token = cluster.token(json!({ "policies": ["first", "second"] })).await;
     let read = || cluster.node.read(&token, "kv/a");
     expect_denied(read().await);
     cluster.policy_on(&cluster.other, "first", GRANT).await;
@@ -94,8 +93,7 @@ async fn change_of_another_policy_delays_a_write_only_once() {
     let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
     let replica = Arc::clone(&cluster.replica);
     cluster.replica.before_next_proposal(async move {
-        let body = json!({ "policy": DENY });
-        other.post(&root, "sys/policies/acl/unused", body).await;
+        other.post(&root, "sys/policies/acl/unused", json!({ "policy": DENY })).await;
         for _ in 0..100 {
             replica.commit_elsewhere(Command::Tick { proposed_at_ms: 0 });
         }

@@ -7,7 +7,7 @@ use holdfast_barrier::{CommitError, Name, ScanGuard, TxnError};
 use holdfast_contract::{Lease, LeaseState, mounts};
 use holdfast_fixture::{
     Delete, MINUTE_MS, TestCluster, Write, accounts, cluster_with_accounts, expect_denied,
-    expect_ok, expect_refusal, lead_until,
+    expect_ok, expect_text, lead_until,
 };
 use holdfast_lease::{LeaseId, leases};
 use holdfast_types::{Class, NamespaceId};
@@ -41,7 +41,7 @@ async fn write_after_a_stale_scan_cannot_commit() {
 async fn everyday_writes_need_no_read_index() {
     let cluster = TestCluster::open().await;
     cluster.mount("two", "2").await;
-    cluster.post("sys/auth/approle", json!({ "type": "approle" })).await;
+    cluster.enable_method("approle").await;
     cluster.post("auth/approle/role/a", json!({ "role_id": "a" })).await;
     let secret = cluster.post("auth/approle/role/a/secret-id", json!({})).await;
     let login = json!({ "role_id": "a", "secret_id": secret.data.unwrap()["secret_id"] });
@@ -151,8 +151,7 @@ async fn namespace_is_not_deleted_above_a_concurrent_child() {
     let cluster = TestCluster::open().await;
     cluster.post("sys/namespaces/a", json!({})).await;
     cluster.meanwhile("a/sys/namespaces/b", json!({}));
-    let refusal = expect_refusal(cluster.delete("sys/namespaces/a").await);
-    assert!(refusal.to_string().contains("contains other namespaces"));
+    expect_text(cluster.delete("sys/namespaces/a").await, "contains other namespaces");
 }
 
 #[tokio::test]
@@ -171,8 +170,7 @@ async fn concurrent_claims_of_one_text_conflict() {
 
 #[tokio::test]
 async fn lagging_node_signs_a_crl_with_every_acknowledged_revocation() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/mounts/pki", json!({ "type": "pki" })).await;
+    let cluster = TestCluster::with_engines(&["pki"]).await;
     cluster
         .post("pki/root/generate/internal", json!({ "common_name": "ca", "key_type": "ec" }))
         .await;
@@ -180,7 +178,7 @@ async fn lagging_node_signs_a_crl_with_every_acknowledged_revocation() {
     cluster
         .post("pki/roles/a", json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }))
         .await;
-    let issued = cluster.post("pki/issue/a", json!({ "common_name": "a" })).await.data.unwrap();
+    let issued = cluster.post_data("pki/issue/a", json!({ "common_name": "a" })).await;
     let serial = issued["serial_number"].as_str().unwrap();
     cluster.replica.set_lagging(true);
     cluster.other.post(&cluster.root, "pki/revoke", json!({ "serial_number": serial })).await;

@@ -5,7 +5,7 @@ use holdfast_contract::{NodeSettings, Refusal, Reply, mounts, namespaces};
 use holdfast_doubles::https::{Requests, recording};
 use holdfast_fixture::{
     Delete, MINUTE_MS, Node, Read, TestCluster, Write, accounts, expect_ok, expect_refusal,
-    hours_pass, with_system,
+    expect_text, hours_pass, with_system,
 };
 use holdfast_types::Class;
 use serde_json::{Value as Json, json};
@@ -25,13 +25,11 @@ impl Tenant {
         let rules = serde_json::from_value(outbound).unwrap();
         cluster.node = Node(cluster.node.0.with_settings(settings, rules));
         cluster.set_time_ms(MINUTE_MS).await;
-        let (node, root) = (&cluster.node, &cluster.root);
-        node.post(root, "sys/namespaces/team", json!({})).await;
+        cluster.post("sys/namespaces/team", json!({})).await;
         let policy = json!({ "policy": "path \"*\" { policy = \"sudo\" }" });
-        node.post(root, "team/sys/policies/acl/admin", policy).await;
+        cluster.post("team/sys/policies/acl/admin", policy).await;
         let body = json!({ "policies": ["admin"] });
-        let made = node.post(root, "team/auth/token/create", body).await;
-        let token = made.auth.unwrap().client_token;
+        let token = cluster.post("team/auth/token/create", body).await.auth.unwrap().client_token;
         Self { cluster, token }
     }
 
@@ -67,8 +65,7 @@ impl Tenant {
         let (requests, double) = recording().await;
         let engine = json!({ "type": "kv", "options": { "version": "2" } });
         self.post("sys/mounts/secret", engine).await;
-        let secret = json!({ "data": { "password": "old" } });
-        self.post("secret/data/db", secret).await;
+        self.post("secret/data/db", json!({ "data": { "password": "old" } })).await;
         let rule = json!({ "webhook_url": double.url, "webhook_ca": double.ca_pem, "rotation_period": "1h" });
         self.post("secret/rotation/db", rule).await;
         requests
@@ -99,8 +96,7 @@ async fn no_connector_takes_a_tenant_to_the_node() {
     let socket = dir.path().join(".s.PGSQL.5432");
     let unix = UnixListener::bind(&socket).unwrap();
     for kind in ["database", "rabbitmq", "ldap"] {
-        let path = format!("sys/mounts/{kind}");
-        tenant.post(&path, json!({ "type": kind })).await;
+        tenant.post(&format!("sys/mounts/{kind}"), json!({ "type": kind })).await;
     }
     tenant.post("sys/auth/jwt", json!({ "type": "jwt" })).await;
     let database = |system: &str, url: String| {
@@ -148,8 +144,7 @@ async fn deny_list_applies_to_the_root_namespace() {
     let (node, root) = (&tenant.cluster.node, &tenant.cluster.root);
     node.post(root, "sys/auth/jwt", json!({ "type": "jwt" })).await;
     let keys = json!({ "jwks_url": double.url, "jwks_ca_pem": double.ca_pem });
-    let refusal = expect_refusal(node.write(root, "auth/jwt/config", keys).await);
-    assert!(refusal.to_string().contains("outbound.allow"), "{refusal}");
+    expect_text(node.write(root, "auth/jwt/config", keys).await, "outbound.allow");
     assert!(requests.lock().unwrap().is_empty());
 }
 
@@ -180,12 +175,10 @@ async fn only_leases_of_an_earlier_release_are_revoked_on_loopback() {
     // Only the first node allows loopback, so it stands for the earlier release.
     let tenant = Tenant::new(NodeSettings::DEFAULT, json!({ "allow": ["127.0.0.1"] })).await;
     let config = json!({ "connection_uri": url, "username": "u", "password": "p", "verify_connection": false });
-    let engine = json!({ "type": "rabbitmq" });
-    tenant.post("sys/mounts/rabbitmq", engine).await;
+    tenant.post("sys/mounts/rabbitmq", json!({ "type": "rabbitmq" })).await;
     let path = "rabbitmq/config/connection";
     tenant.post(path, config.clone()).await;
-    let role = json!({ "tags": "management" });
-    tenant.post("rabbitmq/roles/r", role).await;
+    tenant.post("rabbitmq/roles/r", json!({ "tags": "management" })).await;
     let issue = async || expect_ok(tenant.read("rabbitmq/creds/r").await).lease.unwrap();
     let revoke = async |id: &str| {
         let (node, body) = (&tenant.cluster.other, json!({ "lease_id": id }));
@@ -238,7 +231,7 @@ async fn sudo_lifts_no_lock_from_above() {
     assert!(tenant.write(&format!("{unlock}/dev"), json!({})).await.is_err());
     let node = &tenant.cluster.node;
     let deleted = node.call_in("team", &tenant.token, Delete, "sys/namespaces/dev", json!({}));
-    assert!(expect_refusal(deleted.await).to_string().contains("locked"));
+    expect_text(deleted.await, "locked");
 
     // The operator takes over a lock whose key the tenant has.
     let old_key = Json::from(tenant.post(lock, json!({})).await.data.unwrap());

@@ -4,9 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::{CommitError, Txn};
 use holdfast_contract::{Refusal, mounts};
-use holdfast_fixture::{
-    TestCluster, alias_of, expect_denied, expect_ok, expect_refusal, set_format,
-};
+use holdfast_fixture::{TestCluster, alias_of, expect_denied, expect_refusal, set_format};
 use holdfast_lease::jobs;
 use holdfast_lease::limits::{self, Counted, Scope};
 use holdfast_types::NamespaceId;
@@ -220,7 +218,7 @@ async fn revocations_share_a_crl_that_has_them_also_after_a_crash() {
     let cluster = TestCluster::open().await;
     let ca = json!({ "common_name": "ca", "key_type": "ec" });
     let role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "9h" });
-    cluster.post("sys/mounts/pki", json!({ "type": "pki" })).await;
+    cluster.enable_engine("pki").await;
     cluster.post("pki/root/generate/internal", ca).await;
     cluster.post("pki/roles/a", role).await;
     let issue = async || {
@@ -241,7 +239,7 @@ async fn revocations_share_a_crl_that_has_them_also_after_a_crash() {
         cluster.replica.before_next_proposal(tokio::task::yield_now());
     }
     let revoke = async |body: &Json| {
-        expect_ok(cluster.write(path, body.clone()).await);
+        cluster.post(path, body.clone()).await;
         assert!(is_listed(body).await);
     };
     tokio::join!(revoke(&all[0]), revoke(&all[1]), revoke(&all[2]));

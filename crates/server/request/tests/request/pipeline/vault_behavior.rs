@@ -11,19 +11,18 @@ use std::time::Duration;
 #[tokio::test]
 async fn only_invalid_tokens_are_called_invalid() {
     let cluster = TestCluster::open().await;
-    let node = &cluster.node;
     cluster.post("sys/namespaces/team", json!({})).await;
-    let valid = cluster.token_on(node, json!({ "policies": ["default"] })).await;
-    let once = cluster.token_on(node, json!({ "policies": ["default"], "num_uses": 1 })).await;
-    let revoked = cluster.token_on(node, json!({})).await;
+    let valid = cluster.token(json!({ "policies": ["default"] })).await;
+    let once = cluster.token(json!({ "policies": ["default"], "num_uses": 1 })).await;
+    let revoked = cluster.token(json!({})).await;
     cluster.post("auth/token/revoke", json!({ "token": format!("{revoked}\n") })).await;
-    let last_use = expect_refusal(node.read(&once, "kv/a").await);
+    let last_use = expect_refusal(cluster.node.read(&once, "kv/a").await);
     assert!(matches!(last_use, Refusal::Denied), "{last_use}");
     for path in ["kv/a", "nowhere", "sys/nothing", "team/kv/a", "team/sys/internal/ui/mounts"] {
         for (token, is_invalid) in
             [("", false), (&*valid, false), (&*once, true), (&*revoked, true)]
         {
-            let text = expect_refusal(node.read(token, path).await).to_string();
+            let text = expect_refusal(cluster.node.read(token, path).await).to_string();
             assert!(text.starts_with("permission denied"), "{path}: {text}");
             assert_eq!(text.contains("invalid token"), is_invalid, "{path}");
         }
@@ -44,7 +43,7 @@ async fn errors_contain_the_texts_that_clients_match() {
         ("auth/token/create/none", json!({}), "unknown role"),
         ("sys/leases/renew", json!({ "lease_id": "kv/x" }), "lease not found"),
     ] {
-        let text = expect_refusal(cluster.node.write(&token, path, body).await).to_string();
+        let text = cluster.node.refusal(&token, path, body).await;
         assert!(text.contains(expected) && !text.contains("invalid token"), "{path}: {text}");
     }
 }
@@ -52,7 +51,6 @@ async fn errors_contain_the_texts_that_clients_match() {
 #[tokio::test]
 async fn unusual_names_are_distinct_and_authorized_as_they_are_stored() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let text = r#"path "kv/a" { policy = "read" }
         path "kv/*/b" { policy = "read" }
         path "sys/policies/acl/*" { policy = "read" }
@@ -63,16 +61,16 @@ async fn unusual_names_are_distinct_and_authorized_as_they_are_stored() {
         assert!(written.warnings.last().unwrap().starts_with("line 2: \"*\" is a wildcard only"));
         assert_eq!(cluster.data(&path).await["name"], name.to_lowercase());
     }
-    let token = cluster.token_on(node, json!({ "policies": ["team/WEB", ""] })).await;
-    expect_ok(node.read(&token, "sys/policies/acl/TEAM/web").await);
-    expect_denied(node.read(&token, "sys/policies/acl/team/SECRET ").await);
+    let token = cluster.token(json!({ "policies": ["team/WEB", ""] })).await;
+    expect_ok(cluster.node.read(&token, "sys/policies/acl/TEAM/web").await);
+    expect_denied(cluster.node.read(&token, "sys/policies/acl/team/SECRET ").await);
     for (name, is_allowed) in
         [("a", true), ("a.", false), ("a ", false), ("a\\b", false), ("*/b", true), ("x/b", false)]
     {
         let path = format!("kv/{name}");
-        expect_not_found(node.read(root, &path).await);
+        expect_not_found(cluster.read(&path).await);
         cluster.post(&path, json!({ "name": name })).await;
-        assert_eq!(node.read(&token, &path).await.is_ok(), is_allowed, "{name}");
+        assert_eq!(cluster.node.read(&token, &path).await.is_ok(), is_allowed, "{name}");
     }
     let policy = json!({ "policy": r#"length = 4 rule charset { charset = "${" }"# });
     cluster.post("sys/policies/password/a/b", policy).await;
@@ -157,7 +155,7 @@ async fn token_reads_its_entity_and_lookups_show_its_policies() {
 #[tokio::test]
 async fn wrapping_shows_the_accessor_of_a_secret_id_only() {
     let cluster = TestCluster::open().await;
-    cluster.post("sys/auth/approle", json!({ "type": "approle" })).await;
+    cluster.enable_method("approle").await;
     cluster.post("auth/approle/role/r", json!({})).await;
     cluster.post("kv/a", json!({ "secret_id": "a", "secret_id_accessor": "b" })).await;
     for (operation, path, kind) in

@@ -1,7 +1,7 @@
 //! Tests of what only Google Secret Manager has: states of versions, and replication.
 
 use holdfast_doubles::secret_stores::{self, Shared};
-use holdfast_fixture::{TestCluster, expect_refusal};
+use holdfast_fixture::{TestCluster, expect_text};
 use serde_json::{Value as Json, json};
 
 const DESTINATION: &str = "sys/sync/destinations/gcp-sm/prod";
@@ -22,15 +22,14 @@ async fn open() -> (TestCluster, Shared) {
 }
 
 async fn put(cluster: &TestCluster, password: &str) {
-    let secret = json!({ "data": { "password": password } });
-    cluster.post("secret/data/db", secret).await;
+    cluster.post("secret/data/db", json!({ "data": { "password": password } })).await;
 }
 
 /// Syncs the secret now, and returns its status.
 async fn set(cluster: &TestCluster, force: bool) -> Json {
     let path = format!("{DESTINATION}/associations/set");
     let body = json!({ "mount": "secret", "secret_name": "db", "force": force });
-    let data = cluster.post(&path, body).await.data.unwrap();
+    let data = cluster.post_data(&path, body).await;
     let mut all = data["associated_secrets"].as_object().unwrap().values();
     all.next().unwrap()["sync_status"].clone()
 }
@@ -76,8 +75,7 @@ async fn previous_versions_are_disabled_only_on_request() {
         ("second", false, &["ENABLED", "ENABLED"][..]),
         ("third", true, &["DISABLED", "DISABLED", "ENABLED"][..]),
     ] {
-        let settings = json!({ "disable_previous_versions": disables });
-        cluster.post(DESTINATION, settings).await;
+        cluster.post(DESTINATION, json!({ "disable_previous_versions": disables })).await;
         put(&cluster, password).await;
         assert_eq!(set(&cluster, false).await, "SYNCED");
         assert_eq!(states(&stores), expected);
@@ -115,7 +113,6 @@ async fn new_copies_get_the_replication_of_the_settings() {
         (json!({ "global_kms_key": "k" }), "only for automatic"),
         (json!({ "replication_locations": "eu,us" }), "a key for each"),
     ] {
-        let refusal = expect_refusal(cluster.write(DESTINATION, settings).await);
-        assert!(refusal.to_string().contains(expected), "{refusal}");
+        expect_text(cluster.write(DESTINATION, settings).await, expected);
     }
 }

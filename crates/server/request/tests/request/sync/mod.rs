@@ -5,8 +5,8 @@ mod google;
 use holdfast_contract::Reply;
 use holdfast_doubles::secret_stores::{self, Shared};
 use holdfast_fixture::{
-    Delete, List, MINUTE_MS, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok,
-    expect_refusal, failures, growing, merged,
+    MINUTE_MS, TestCluster, expect_denied, expect_not_found, expect_ok, expect_refusal,
+    expect_text, failures, growing, merged,
 };
 use serde_json::{Value as Json, json};
 
@@ -56,28 +56,26 @@ impl Copies {
             let is_by_key = ["gh", "gitlab"].contains(kind);
             let key = if is_by_key { "_{{ .SecretKey }}" } else { "" };
             settings["secret_name_template"] = json!(format!("{{{{ .SecretPath }}}}{key}"));
-            let path = format!("sys/sync/destinations/{kind}/prod");
-            copies.cluster.post(&path, settings).await;
+            copies.cluster.post(&format!("sys/sync/destinations/{kind}/prod"), settings).await;
         }
         copies
     }
 
     async fn put(&self, password: &str) {
-        let secret = json!({ "data": { "password": password } });
-        self.cluster.post("secret/data/app/db", secret).await;
+        self.cluster.post("secret/data/app/db", json!({ "data": { "password": password } })).await;
     }
 
     /// Associates the secret, or another command. Returns the status.
     async fn set(&self, kind: &str, force: bool) -> String {
         let path = format!("sys/sync/destinations/{kind}/prod/associations/set");
         let body = json!({ "mount": "secret", "secret_name": "app/db", "force": force });
-        status(&self.cluster.post(&path, body).await.data.unwrap().into())
+        status(&self.cluster.post_data(&path, body).await.into())
     }
 
     async fn remove(&self, kind: &str, flags: Json) -> Result<Reply, holdfast_contract::Refusal> {
         let path = format!("sys/sync/destinations/{kind}/prod/associations/remove");
         let body = merged(json!({ "mount": "secret", "secret_name": "app/db" }), &flags);
-        self.cluster.node.call(&self.cluster.root, Write, &path, body).await
+        self.cluster.write(&path, body).await
     }
 
     async fn status(&self, kind: &str) -> String {
@@ -142,8 +140,7 @@ async fn changed_secrets_are_copied() {
 #[tokio::test]
 async fn template_that_grows_for_one_secret_parks_only_that_one() {
     let copies = Copies::open().await;
-    let secret = json!({ "data": { "password": "canary-1" } });
-    copies.cluster.post("secret/data/a@b", secret).await;
+    copies.cluster.post("secret/data/a@b", json!({ "data": { "password": "canary-1" } })).await;
     let path = "sys/sync/destinations/gcp-sm/prod";
     let template = growing(".SecretPath", "@");
     let body =
@@ -152,8 +149,7 @@ async fn template_that_grows_for_one_secret_parks_only_that_one() {
     copies.leader().await;
     assert_eq!(copies.status("gcp-sm").await, "CLIENT_SIDE_ERROR,SYNCED");
     assert_eq!(failures(&copies.cluster, "sync").await, 1);
-    let body = json!({ "secret_name_template": "{{ .SecretPath }}" });
-    copies.cluster.post(path, body).await;
+    copies.cluster.post(path, json!({ "secret_name_template": "{{ .SecretPath }}" })).await;
     copies.leader().await;
     assert_eq!(copies.status("gcp-sm").await, "SYNCED,SYNCED");
 }
@@ -164,8 +160,7 @@ async fn gitlab_gets_unmasked_and_file_variables_only_with_the_settings() {
     let copies = Copies::open().await;
     let path = "sys/sync/destinations/gitlab/prod";
     let wrong = json!({ "variable_type": "folder" });
-    let refusal = expect_refusal(copies.cluster.write(path, wrong).await);
-    assert!(refusal.to_string().contains("variable_type"), "{refusal}");
+    expect_text(copies.cluster.write(path, wrong).await, "variable_type");
     let file = json!({ "variable_type": "file", "access_token": "canary-token" });
     copies.cluster.post(path, file).await;
     assert_eq!(copies.set("gitlab", false).await, "SYNCED");
@@ -294,7 +289,7 @@ async fn interrupted_write_is_recognised() {
     let body = json!({ "mount": "secret", "secret_name": "app/db" });
     let path = "sys/sync/destinations/gitlab/prod/associations/set";
     tokio::select! {
-        _ = cluster.node.call(root, Write, path, body) => panic!("the node did not crash"),
+        _ = cluster.node.write(root, path, body) => panic!("the node did not crash"),
         crashed = &mut reached => crashed.unwrap(),
     }
     assert_eq!(copies.stored("APP_DB_PASSWORD").as_deref(), Some("canary-2"));
@@ -310,8 +305,7 @@ async fn copies_of_deleted_secrets_stay() {
     let copies = Copies::open().await;
     let (node, root) = (&copies.cluster.node, &copies.cluster.root);
     copies.set("gcp-sm", false).await;
-    let deleted = node.call(root, Delete, "secret/data/app/db", json!({})).await;
-    let warnings = expect_ok(deleted).warnings;
+    let warnings = expect_ok(node.delete(root, "secret/data/app/db").await).warnings;
     assert!(warnings[0].contains("gcp-sm/prod"), "{warnings:?}");
     copies.leader().await;
     assert_eq!(copies.status("gcp-sm").await, "ORPHANED");
@@ -322,7 +316,7 @@ async fn copies_of_deleted_secrets_stay() {
     assert_eq!(copies.status("gcp-sm").await, "SYNCED");
 
     let all = "secret/metadata/app/db?delete_copies=true";
-    expect_ok(node.call(root, Delete, all, json!({})).await);
+    expect_ok(node.delete(root, all).await);
     copies.stores.lock().unwrap().is_broken = true;
     copies.leader().await;
     assert_eq!(copies.status("gcp-sm").await, "DELETING");
@@ -346,9 +340,9 @@ async fn only_readers_of_a_secret_decide_where_it_goes() {
     let path = "sys/sync/destinations/gitlab/prod";
     let body = json!({ "mount": "secret", "secret_name": "app/db" });
     let set = format!("{path}/associations/set");
-    expect_denied(node.call(&token, Write, &set, body).await);
+    expect_denied(node.write(&token, &set, body).await);
     let list = json!({ "secrets": ["secret/app/db"] });
-    expect_denied(node.call(&token, Write, path, list).await);
+    expect_denied(node.write(&token, path, list).await);
 
     copies.set("gitlab", false).await;
     for (change, field) in [
@@ -357,7 +351,7 @@ async fn only_readers_of_a_secret_decide_where_it_goes() {
         (json!({ "project": "mine", "access_token": "mine" }), "project"),
         (json!({ "ca_cert": "", "protected": false }), "access_token"),
     ] {
-        let refused = expect_refusal(node.call(&token, Write, path, change).await);
+        let refused = expect_refusal(node.write(&token, path, change).await);
         assert!(refused.to_string().contains(field), "{refused}");
     }
     let shown = node.data(&token, path).await;
@@ -369,12 +363,11 @@ async fn only_readers_of_a_secret_decide_where_it_goes() {
 async fn copy_of_another_secret_is_never_replaced() {
     for (kind, name, value) in KINDS {
         let copies = Copies::open().await;
-        let body = json!({ "data": { "password": "other" } });
-        copies.cluster.post("secret/data/app-db", body).await;
+        copies.cluster.post("secret/data/app-db", json!({ "data": { "password": "other" } })).await;
         assert_eq!(copies.set(kind, false).await, "SYNCED", "{kind}");
         let path = format!("sys/sync/destinations/{kind}/prod/associations/set");
         let body = json!({ "mount": "secret", "secret_name": "app-db", "force": true });
-        let answer = copies.cluster.post(&path, body).await.data.unwrap();
+        let answer = copies.cluster.post_data(&path, body).await;
         assert_eq!(status(&answer.into()), "CONFLICT", "{kind}");
         copies.leader().await;
         assert_eq!(copies.stored(name), Some(value("canary-1")), "{kind}");
@@ -395,10 +388,8 @@ async fn denied_secrets_stay_unknown() {
     let path = "sys/sync/destinations/gitlab/prod";
     assert_eq!(node.data(&token, path).await["secrets"], json!([]));
     let associations = format!("{path}/associations");
-    let shown = node.data(&token, &associations).await;
-    assert_eq!(shown["associated_secrets"], json!({}));
-    let all = node.call(&token, List, "sys/sync/associations", json!({}));
-    expect_not_found(all.await);
+    assert_eq!(node.data(&token, &associations).await["associated_secrets"], json!({}));
+    expect_not_found(node.list(&token, "sys/sync/associations").await);
     // A list without them does not end their copying.
     node.post(&token, path, json!({ "secrets": [] })).await;
     assert_eq!(copies.status("gitlab").await, "SYNCED");
@@ -406,7 +397,7 @@ async fn denied_secrets_stay_unknown() {
     for mount in ["secret", "missing", "sys"] {
         let body = json!({ "mount": mount, "secret_name": "app/db" });
         let set = format!("{associations}/set");
-        expect_denied(node.call(&token, Write, &set, body).await);
+        expect_denied(node.write(&token, &set, body).await);
     }
 }
 
@@ -426,8 +417,7 @@ async fn copying_counts_as_reading() {
         )
         .await;
     let set = "sys/sync/destinations/gitlab/prod/associations/set";
-    let body = json!({ "mount": "secret", "secret_name": "app/db" });
-    node.post(&token, set, body).await;
+    node.post(&token, set, json!({ "mount": "secret", "secret_name": "app/db" })).await;
     node.0.compare_accesses().await.unwrap();
     let found = node.data(&cluster.root, "sys/unusual-access").await;
     assert_eq!(found["findings"][0]["secrets"], json!(["secret/app/db"]));
@@ -444,25 +434,23 @@ async fn destination_can_declare_its_secrets() {
     assert!(copies.stored("app-db").is_some());
     // The secret keeps its copies when its engine moves.
     copies.cluster.post("sys/remount", json!({ "from": "secret", "to": "moved" })).await;
-    let secret = json!({ "data": { "password": "canary-2" } });
-    copies.cluster.post("moved/data/app/db", secret).await;
+    copies.cluster.post("moved/data/app/db", json!({ "data": { "password": "canary-2" } })).await;
     copies.leader().await;
     assert_eq!(copies.stored("app-db"), Some(in_object("canary-2")));
     assert_eq!(node.data(root, path).await["secrets"], json!(["moved/app/db"]));
-    let all = expect_ok(node.call(root, List, "sys/sync/associations", json!({})).await);
+    let all = expect_ok(node.list(root, "sys/sync/associations").await);
     assert_eq!(all.data.unwrap()["keys"], json!(["moved/app/db"]));
     let found = "sys/sync/associations/destinations?mount=moved&secret_name=app/db";
     let found = node.data(root, found).await;
     assert_eq!(found["associated_destinations"]["azure-kv/prod"]["sync_status"], "SYNCED");
 
-    expect_refusal(node.call(root, Delete, path, json!({})).await);
+    expect_refusal(node.delete(root, path).await);
     let emptied = copies.cluster.post(path, json!({ "secrets": [] })).await;
     assert!(emptied.warnings[0].contains("app-db"), "{:?}", emptied.warnings);
     copies.set_moved().await;
-    expect_ok(node.call(root, Delete, &format!("{path}?purge=true"), json!({})).await);
+    expect_ok(node.delete(root, &format!("{path}?purge=true")).await);
     assert_eq!(copies.stored("app-db"), None);
-    let missing = node.call(root, Read, path, json!({})).await;
-    expect_not_found(missing);
+    expect_not_found(node.read(root, path).await);
 }
 
 impl Copies {
@@ -478,8 +466,7 @@ async fn synced_secret_is_not_moved() {
     let copies = Copies::open().await;
     assert_eq!(copies.set("gcp-sm", false).await, "SYNCED");
     let paths = || json!({ "from": "secret/app/db", "to": "secret/app/new" });
-    let refusal = expect_refusal(copies.cluster.write("sys/kv/move", paths()).await);
-    assert!(refusal.to_string().contains("synced"), "{refusal}");
+    expect_text(copies.cluster.write("sys/kv/move", paths()).await, "synced");
     expect_ok(copies.remove("gcp-sm", json!({})).await);
     copies.cluster.post("sys/kv/move", paths()).await;
 }

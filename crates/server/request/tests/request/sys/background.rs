@@ -9,8 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 async fn mount(cluster: &TestCluster, fault: &str) {
     let body = json!({ "type": "faulty", "options": { "fault": fault } });
-    let path = format!("sys/mounts/{fault}");
-    cluster.post(&path, body).await;
+    cluster.post(&format!("sys/mounts/{fault}"), body).await;
 }
 
 /// Does all work that is due at this time. Fails if some of it stays due.
@@ -55,18 +54,17 @@ async fn failing_jobs_are_parked_until_they_recover() {
 #[tokio::test]
 async fn failing_revocations_are_parked_and_delay_no_other() {
     let cluster = cluster_with_accounts("beside-faults").await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let mut ids = Vec::new();
     for fault in ["panic", "lookup", "size"] {
         mount(&cluster, fault).await;
-        let reply = node.read(root, &format!("{fault}/creds")).await;
+        let reply = cluster.read(&format!("{fault}/creds")).await;
         ids.push(expect_ok(reply).lease.unwrap().lease_id);
     }
-    node.data(root, "db/creds/dev").await;
+    cluster.data("db/creds/dev").await;
     work_at(&cluster, 40 * DAY_MS).await;
     assert_eq!(accounts("beside-faults"), 0);
     assert_eq!(failures(&cluster, "lease").await, 3);
-    let count = async || node.data(root, "sys/leases/count").await["lease_count"].clone();
+    let count = async || cluster.data("sys/leases/count").await["lease_count"].clone();
     assert_eq!(count().await, ids.len());
     hours_pass(&cluster, REPAIRED_MS).await;
     assert_eq!(count().await, 0);

@@ -2,7 +2,7 @@
 
 use holdfast_audit::SignedTranscripts;
 use holdfast_contract::Form;
-use holdfast_fixture::{Delete, Node, expect_denied, expect_ok, expect_refusal};
+use holdfast_fixture::{Delete, Node, expect_denied, expect_ok, expect_text};
 use holdfast_machine::Replica;
 use holdfast_machine::testing::{MemoryReplica, Step};
 use holdfast_recipients::HolderKey;
@@ -26,7 +26,7 @@ impl Holders {
         let replica = Arc::new(MemoryReplica::new());
         let node = Node::over(Arc::clone(&replica) as _);
         let request = json!({ "secret_shares": 3, "secret_threshold": 2 });
-        let made = Json::Object(node.post("", "sys/init", request).await.data.unwrap());
+        let made = Json::Object(node.post_data("", "sys/init", request).await);
         let holders = Self {
             replica,
             node,
@@ -34,8 +34,7 @@ impl Holders {
             shares: texts(&made["keys"]),
         };
         for share in &holders.shares[..2] {
-            let key = json!({ "key": share });
-            holders.node.post("", "sys/unseal", key).await;
+            holders.node.post("", "sys/unseal", json!({ "key": share })).await;
         }
         holders
     }
@@ -46,7 +45,7 @@ impl Holders {
     }
 
     async fn refusal(&self, path: &str, body: Json) -> String {
-        expect_refusal(self.node.write("", path, body).await).to_string()
+        self.node.refusal("", path, body).await
     }
 
     /// Whether these shares unseal a restarted node, or why not.
@@ -54,8 +53,7 @@ impl Holders {
         let replica: Arc<dyn Replica> = Arc::clone(&self.replica) as _;
         let restarted = Node::over(replica);
         for share in shares {
-            let body = json!({ "key": share });
-            let answer = restarted.write("", "sys/unseal", body).await;
+            let answer = restarted.write("", "sys/unseal", json!({ "key": share })).await;
             if answer.map_err(|why| why.to_string())?.data.unwrap()["sealed"] == json!(false) {
                 return Ok(());
             }
@@ -80,8 +78,7 @@ async fn quorum_creates_an_expiring_root_token() {
     let holders = Holders::open().await;
     let attempt = "sys/generate-root/attempt";
     expect_denied(holders.node.write("", attempt, json!({})).await);
-    let wrong = json!({ "key": "00".repeat(33) });
-    expect_denied(holders.node.write("", attempt, wrong).await);
+    expect_denied(holders.node.write("", attempt, json!({ "key": "00".repeat(33) })).await);
     let short = json!({ "key": holders.shares[0], "otp": "short" });
     assert!(holders.refusal(attempt, short).await.contains("\"otp\""));
 
@@ -129,8 +126,7 @@ async fn ceremony_is_cancelled_with_a_share_or_sudo() {
     let holders = Holders::open().await;
     let attempt = "sys/generate-root/attempt";
     for cancel in [("", json!({ "key": holders.shares[2] })), (holders.root.as_str(), json!({}))] {
-        let start = holders.node.write(&holders.root, attempt, json!({}));
-        expect_ok(start.await);
+        holders.node.post(&holders.root, attempt, json!({})).await;
         expect_denied(holders.node.delete("", attempt).await);
         let (token, body) = cancel;
         expect_ok(holders.node.call(token, Delete, attempt, body).await);
@@ -145,8 +141,7 @@ async fn share_that_comes_too_late_is_told_so() {
     let replica = holders.replica.node(2);
     let other = Node::over(Arc::clone(&replica) as _);
     for share in &holders.shares[..2] {
-        let key = json!({ "key": share });
-        other.post("", "sys/unseal", key).await;
+        other.post("", "sys/unseal", json!({ "key": share })).await;
     }
     let new = json!({ "secret_shares": 1, "secret_threshold": 1 });
     for (start, update, new) in [
@@ -162,8 +157,7 @@ async fn share_that_comes_too_late_is_told_so() {
             assert_eq!(faster.put(update, last).await["complete"], json!(true));
         });
         let late = json!({ "key": holders.shares[2] });
-        let refusal = expect_refusal(other.write("", update, late).await);
-        assert!(refusal.to_string().contains("another holder"), "{refusal}");
+        expect_text(other.write("", update, late).await, "another holder");
     }
 }
 
@@ -255,15 +249,13 @@ async fn new_shares_are_encrypted_to_their_holders() {
     assert_eq!(backup["keys"][&recipients[0]][0], done["keys"][0]);
     let root = holders.root.as_str();
     expect_ok(holders.node.delete(root, "sys/rekey/backup").await);
-    let gone = holders.node.read(root, "sys/rekey/backup");
-    assert!(expect_refusal(gone.await).to_string().contains("no backed-up keys"));
+    expect_text(holders.node.read(root, "sys/rekey/backup").await, "no backed-up keys");
 }
 
 /// The transcripts that the cluster signed.
 async fn transcripts(holders: &Holders) -> Vec<Json> {
     let path = "sys/ceremonies/transcripts";
-    let key = json!({ "key": holders.shares[0] });
-    let answer = holders.node.post("", path, key).await.data.unwrap();
+    let answer = holders.node.post_data("", path, json!({ "key": holders.shares[0] })).await;
     let file = answer["file"].as_str().unwrap();
     for share in &holders.shares {
         assert!(!file.contains(&share[..16]), "it contains a share");
@@ -278,8 +270,7 @@ async fn completed_ceremonies_leave_signed_transcripts() {
     let mut holders = Holders::open().await;
     let path = "sys/ceremonies/transcripts";
     expect_denied(holders.node.write("", path, json!({})).await);
-    let wrong = json!({ "key": "00".repeat(33) });
-    expect_denied(holders.node.write("", path, wrong).await);
+    expect_denied(holders.node.write("", path, json!({ "key": "00".repeat(33) })).await);
 
     let cancelled = json!({ "key": holders.shares[2] });
     holders.put("sys/generate-root/attempt", cancelled.clone()).await;
@@ -325,8 +316,7 @@ async fn pending(node: &Node) -> Json {
 async fn anyone_sees_what_waits_for_key_holders() {
     let holders = Holders::open().await;
     let restarted = Node::over(Arc::clone(&holders.replica) as _);
-    let share = json!({ "key": holders.shares[1] });
-    restarted.post("", "sys/unseal", share).await;
+    restarted.post("", "sys/unseal", json!({ "key": holders.shares[1] })).await;
     let seen = pending(&restarted).await;
     assert_eq!(seen["pending"][0]["sealed_nodes"], json!([1]));
     let given = seen["pending"][0]["participants"].as_array().unwrap();

@@ -34,7 +34,7 @@ async fn cluster() -> TestCluster {
 }
 
 async fn issue(cluster: &TestCluster) -> Json {
-    cluster.post("t/pki/issue/r", json!({ "common_name": "a" })).await.data.unwrap().into()
+    cluster.post_data("t/pki/issue/r", json!({ "common_name": "a" })).await.into()
 }
 
 async fn crl(cluster: &TestCluster) -> Vec<u8> {
@@ -69,7 +69,7 @@ async fn no_date_is_issued_until_dates_follow_the_clocks() {
         let list = String::from_utf8_lossy(&crl(&cluster).await).into_owned();
         assert!(list.contains(&day.replace('-', "")));
         assert_eq!(list.contains("20961002"), days > 0, "no revocation is in the future");
-        let new = cluster.post("v2/data/new", json!({ "data": { "a": 1 } })).await.data.unwrap();
+        let new = cluster.post_data("v2/data/new", json!({ "data": { "a": 1 } })).await;
         for (shown, day) in [
             (&new["created_time"], day),
             (&cluster.node.data(&token, "auth/token/lookup-self").await["expire_time"], day),

@@ -2,7 +2,7 @@
 
 use holdfast_fixture::members::cluster;
 use holdfast_fixture::snapshots::Saved;
-use holdfast_fixture::{TestCluster, expect_denied, expect_refusal, set_format};
+use holdfast_fixture::{TestCluster, expect_denied, expect_refusal, expect_text, set_format};
 use holdfast_membership::settings::SettingsRevision;
 use serde_json::json;
 
@@ -42,8 +42,7 @@ async fn invalid_setting_is_refused_by_name() {
         assert!(refusal.to_string().contains(field), "{field}: {refusal}");
     }
     let lockout = json!({ "proxy_protocol_behavior": "deny_unauthorized" });
-    let refusal = expect_refusal(cluster.write(PATH, lockout).await);
-    assert!(refusal.to_string().contains("must list the proxies"));
+    expect_text(cluster.write(PATH, lockout).await, "must list the proxies");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,8 +79,7 @@ async fn create_update_switch_is_refused_until_all_nodes_are_upgraded() {
     cluster.post(PATH, switch(false)).await;
     set_format(&cluster, 12).await;
     assert_eq!(status().await["can_switch"], false);
-    let refusal = expect_refusal(cluster.write(PATH, switch(true)).await);
-    assert!(refusal.to_string().contains("upgrade"), "{refusal}");
+    expect_text(cluster.write(PATH, switch(true)).await, "upgrade");
     set_format(&cluster, 13).await;
     assert_eq!(status().await["can_switch"], true);
     assert_eq!(status().await["as_vault"], false);
@@ -129,8 +127,7 @@ async fn create_update_switch_lists_its_effects_and_is_restored_with_the_policie
     ] {
         switch(on).await;
         cluster.node.post(&token, allowed, json!({})).await;
-        let refusal = expect_refusal(cluster.node.write(&token, denied, json!({})).await);
-        assert!(refusal.to_string().contains("vault_create_update"));
+        expect_text(cluster.node.write(&token, denied, json!({})).await, "vault_create_update");
     }
     let root = saved.restore(&cluster).await;
     assert_eq!(&saved.node.data(&root, "sys/migration").await["create_update"], status);

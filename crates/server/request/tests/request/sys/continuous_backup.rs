@@ -16,7 +16,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Waits for a base after the one with this URL. A step of the wait also archives the status itself.
 async fn next_base(cluster: &TestCluster, after: &serde_json::Value) {
     let deadline = Instant::now() + 60 * SECOND;
-    while cluster.node.data(&cluster.root, STATUS).await["last_snapshot_url"] == *after {
+    while cluster.data(STATUS).await["last_snapshot_url"] == *after {
         assert!(Instant::now() < deadline, "no base was saved");
         sleep(10 * SECOND).await;
     }
@@ -61,8 +61,7 @@ async fn idle_cluster_writes_one_object_a_minute() {
 #[tokio::test(start_paused = true)]
 async fn failing_destination_gets_a_bounded_queue_and_then_a_new_base() {
     with_backup(async |cluster, folder| {
-        let (moved, status) =
-            (folder.with_extension("moved"), || cluster.node.data(&cluster.root, STATUS));
+        let (moved, status) = (folder.with_extension("moved"), || cluster.data(STATUS));
         fs::rename(folder, &moved).unwrap();
         fs::write(folder, "").unwrap();
         let mut pace = interval(SECOND);
@@ -101,7 +100,7 @@ async fn idle_leader_clears_the_failure_that_its_predecessor_reported() {
         let until_failing = async |is_failing: bool| {
             let (deadline, mut pace) = (Instant::now() + 10 * SECOND, interval(SECOND / 10));
             loop {
-                let status = cluster.node.data(&cluster.root, STATUS).await;
+                let status = cluster.data(STATUS).await;
                 if (status["archive_error"] != "") == is_failing {
                     return status;
                 }
@@ -135,8 +134,7 @@ async fn idle_leader_clears_the_failure_that_its_predecessor_reported() {
 #[tokio::test(start_paused = true)]
 async fn key_rotation_counts_as_a_gap_only_during_an_outage() {
     with_backup(async |cluster, folder| {
-        let (moved, status) =
-            (folder.with_extension("moved"), || cluster.node.data(&cluster.root, STATUS));
+        let (moved, status) = (folder.with_extension("moved"), || cluster.data(STATUS));
         for (outage_s, gaps) in [(0, 0), (20, 1)] {
             let (before, mut pace) = (status().await, interval(SECOND));
             fs::rename(folder, &moved).unwrap();
@@ -160,7 +158,7 @@ async fn key_rotation_counts_as_a_gap_only_during_an_outage() {
 #[tokio::test(start_paused = true)]
 async fn new_base_does_not_hide_that_the_destination_was_emptied() {
     with_backup(async |cluster, folder| {
-        let status = || cluster.node.data(&cluster.root, STATUS);
+        let status = || cluster.data(STATUS);
         let run = "sys/storage/raft/snapshot-auto/run/main";
         for (cause, is_emptied, gaps) in [(run, false, 0), ("sys/rotate", true, 1), (run, true, 2)]
         {
@@ -199,7 +197,7 @@ async fn next_segment(cluster: &TestCluster, folder: &Path) -> PathBuf {
 #[tokio::test(start_paused = true)]
 async fn new_base_does_not_hide_a_lost_segment() {
     with_backup(async |cluster, folder| {
-        let status = || cluster.node.data(&cluster.root, STATUS);
+        let status = || cluster.data(STATUS);
         let mut gaps = 0;
         for cause in ["sys/storage/raft/snapshot-auto/run/main", "sys/rotate"] {
             for lost in [None, Some(0), Some(1), Some(2), None] {
@@ -224,7 +222,7 @@ async fn new_base_does_not_hide_a_lost_segment() {
 async fn new_leader_counts_a_segment_that_its_predecessor_wrote_and_is_lost() {
     let leads = AtomicBool::new(true);
     with_backup_while(&leads, async |cluster, leader, folder| {
-        let status = || cluster.node.data(&cluster.root, STATUS);
+        let status = || cluster.data(STATUS);
         let has_archiver = async || {
             let metrics = leader.data(&cluster.root, "sys/metrics").await;
             metrics["text"].as_str().unwrap().contains("backup_lag_seconds{")
@@ -260,7 +258,7 @@ async fn archive_that_is_too_long_is_refused() {
     let cluster = TestCluster::open().await;
     for (interval, retain, field) in [("169h", 1, "interval"), ("24h", 91, "retain")] {
         let settings = json!({ "interval": interval, "retain": retain, "continuous": true });
-        let refused = expect_refusal(cluster.node.write(&cluster.root, CONFIG, settings).await);
+        let refused = expect_refusal(cluster.write(CONFIG, settings).await);
         assert!(refused.to_string().contains(field), "{refused}");
     }
 }

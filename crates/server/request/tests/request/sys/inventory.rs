@@ -8,25 +8,23 @@ const START_MS: u64 = 2_000_000_000_000;
 #[tokio::test]
 async fn old_and_unused_secrets_are_counted_by_class() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     cluster.set_time_ms(START_MS).await;
     cluster.mount("secret", "2").await;
     for (name, max_age) in [("a", "30d"), ("b/c", "100d"), ("gone", "30d")] {
         let data = json!({ "data": { "k": 1 } });
-        node.post(root, &format!("secret/data/{name}"), data).await;
+        cluster.post(&format!("secret/data/{name}"), data).await;
         let custom = json!({ "class": "pci", "max_age": max_age });
         let metadata = json!({ "custom_metadata": custom });
-        let path = format!("secret/metadata/{name}");
-        node.post(root, &path, metadata).await;
+        cluster.post(&format!("secret/metadata/{name}"), metadata).await;
     }
-    expect_ok(node.delete(root, "secret/data/gone").await);
+    expect_ok(cluster.delete("secret/data/gone").await);
     cluster.set_time_ms(START_MS + 91 * DAY_MS).await;
-    expect_ok(node.read(root, "secret/data/b/c").await);
-    node.0.write_read_times().await.unwrap();
-    node.post(root, "secret/data/new", json!({ "data": {} })).await;
+    expect_ok(cluster.read("secret/data/b/c").await);
+    cluster.node.0.write_read_times().await.unwrap();
+    cluster.post("secret/data/new", json!({ "data": {} })).await;
 
-    node.0.count_secrets().await.unwrap();
-    let metrics = node.data(root, "sys/metrics").await;
+    cluster.node.0.count_secrets().await.unwrap();
+    let metrics = cluster.data("sys/metrics").await;
     let metrics = metrics["text"].as_str().unwrap();
     let mut lines: Vec<&str> =
         metrics.lines().filter(|line| line.starts_with("holdfast_secrets")).collect();

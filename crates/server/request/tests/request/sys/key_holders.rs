@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use getrandom::{SysRng, rand_core::UnwrapErr};
 use holdfast_crypto::{HolderContext, Share};
-use holdfast_fixture::{Node, expect_denied, expect_refusal};
+use holdfast_fixture::{Node, expect_denied};
 use holdfast_machine::{Command, Put, Replica, SystemKey, Transaction, Write};
 use holdfast_recipients::HolderKey;
 use serde_json::{Value as Json, json};
@@ -23,7 +23,7 @@ fn bytes(value: &Json) -> Vec<u8> {
 }
 
 async fn refused(node: &Node, token: &str, path: &str, body: Json, expected: &str) {
-    let why = expect_refusal(node.write(token, path, body).await).to_string();
+    let why = node.refusal(token, path, body).await;
     assert!(why.contains(expected), "{why}");
 }
 
@@ -51,7 +51,7 @@ impl Person {
         let body = self.request(node, &asked).await;
         let cluster = &node.data("", "sys/share-set").await["cluster_id"];
         let context = HolderContext::reply(text(cluster), text(&body["challenge"]));
-        let reply = &node.post("", HOLDER, body).await.data.unwrap()["reply"];
+        let reply = &node.post_data("", HOLDER, body).await["reply"];
         serde_json::from_slice::<Json>(&self.open(&context, reply)).unwrap()["status"].take()
     }
 

@@ -17,8 +17,7 @@ async fn rotation_keeps_secrets_tokens_and_namespaces() {
     let (root, node) = (&cluster.root, &cluster.node);
     cluster.mount("versions", "2").await;
     for password in ["one", "two"] {
-        let body = json!({ "data": { "password": password } });
-        node.post(root, "versions/data/app", body).await;
+        node.post(root, "versions/data/app", json!({ "data": { "password": password } })).await;
     }
     node.post(root, "sys/namespaces/team", json!({})).await;
     node.post(root, "team/sys/mounts/kv", json!({ "type": "kv" })).await;
@@ -99,36 +98,34 @@ async fn restore_during_reencryption_loses_no_record() {
 #[tokio::test]
 async fn only_the_root_namespace_rotates_keys() {
     let cluster = TestCluster::open().await;
-    let (root, node) = (&cluster.root, &cluster.node);
-    node.post(root, "sys/namespaces/team", json!({})).await;
+    cluster.post("sys/namespaces/team", json!({})).await;
     for path in ["sys/rotate", "sys/rotate/keyring", "sys/rotate/root", "sys/rotate/config"] {
-        let refused = node.call_in("team", root, Write, path, json!({})).await;
+        let refused = cluster.node.call_in("team", &cluster.root, Write, path, json!({})).await;
         assert!(matches!(refused, Err(Refusal::Invalid(_))), "{path}");
-        let refused = node.write("", path, json!({})).await;
+        let refused = cluster.node.write("", path, json!({})).await;
         assert!(matches!(refused, Err(Refusal::Denied)), "{path}");
     }
-    assert_eq!(node.data(root, "sys/key-status").await["term"], json!(1));
+    assert_eq!(cluster.data("sys/key-status").await["term"], json!(1));
 }
 
 #[tokio::test]
 async fn key_ring_is_rotated_on_schedule() {
     let cluster = TestCluster::open().await;
-    let (root, node) = (&cluster.root, &cluster.node);
     let config = "sys/rotate/keyring/config";
     for body in [json!({ "interval": "1h" }), json!({ "max_operations": 5 })] {
-        let refused = node.write(root, config, body).await;
+        let refused = cluster.write(config, body).await;
         assert!(matches!(refused, Err(Refusal::Invalid(_))));
     }
-    node.post(root, config, json!({ "interval": "48h" })).await;
-    assert_eq!(node.data(root, "sys/rotate/config").await["interval"], json!("48h0m0s"));
+    cluster.post(config, json!({ "interval": "48h" })).await;
+    assert_eq!(cluster.data("sys/rotate/config").await["interval"], json!("48h0m0s"));
     let hours_from_now = |hours: u64| {
-        let now_ms = node.0.barrier().environment().wall_ms();
+        let now_ms = cluster.node.0.barrier().environment().wall_ms();
         cluster.set_time_ms(now_ms + hours * 3_600_000)
     };
     hours_from_now(47).await;
-    node.0.keyring_round().await.expect("a round");
-    assert_eq!(node.data(root, "sys/key-status").await["term"], json!(1));
+    cluster.node.0.keyring_round().await.expect("a round");
+    assert_eq!(cluster.data("sys/key-status").await["term"], json!(1));
     hours_from_now(49).await;
-    node.0.keyring_round().await.expect("a round");
-    assert_eq!(node.data(root, "sys/key-status").await["term"], json!(2));
+    cluster.node.0.keyring_round().await.expect("a round");
+    assert_eq!(cluster.data("sys/key-status").await["term"], json!(2));
 }

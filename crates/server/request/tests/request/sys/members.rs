@@ -54,22 +54,21 @@ async fn joining_node_gets_only_the_names_of_its_invitation() {
     let cluster = cluster().await;
     let path = "sys/cluster/invite";
     for name in ["node-1.tests", "*.example"] {
-        let refusal = expect_refusal(cluster.write(path, json!({ "tls_names": name })).await);
-        assert!(refusal.to_string().contains("tls_names"), "{refusal}");
+        expect_text(cluster.write(path, json!({ "tls_names": name })).await, "tls_names");
     }
     let names = json!({ "tls_names": ["vault.example"] });
-    let made = cluster.post(path, names).await.data.unwrap();
+    let made = cluster.post_data(path, names).await;
     // A later invitation must not change the names of the first.
     invite(&cluster).await;
     let mut body = request(made["token"].as_str().unwrap(), &NodeKey::generate().unwrap());
     body["tls_names"] = json!(["own-choice.example"]);
     let (node, path) = (&cluster.other, "sys/cluster/join");
-    let issued = node.post("", path, body.clone()).await.data.unwrap();
+    let issued = node.post_data("", path, body.clone()).await;
     assert_eq!(issued["tls_names"], json!(["vault.example"]));
     let granted = GeneralName::DNSName("vault.example");
     assert!(!has_name(&issued["certificate"], &granted));
     body["node_id"] = issued["node_id"].clone();
-    let added = node.post("", path, body).await.data.unwrap();
+    let added = node.post_data("", path, body).await;
     assert!(has_name(&added["certificate"], &granted));
     let chosen = GeneralName::DNSName("own-choice.example");
     assert!(!has_name(&added["certificate"], &chosen));
@@ -95,8 +94,7 @@ async fn joining_node_inherits_the_current_settings() {
         ..SettingsReport::default()
     });
     let body = request(&invite(&cluster).await, &NodeKey::generate().unwrap());
-    let identity = cluster.other.post("", "sys/cluster/join", body).await;
-    let identity = identity.data.unwrap();
+    let identity = cluster.other.post_data("", "sys/cluster/join", body).await;
     assert_eq!(identity["timing"], "wan");
     assert_eq!(identity["require_client_cert"], true);
     assert_eq!(identity["client_ca"], "the CAs");
@@ -111,9 +109,8 @@ async fn invitation_works_at_once_after_the_first_unseal() {
     let node = Node::over(Arc::new(MemoryReplica::new()));
     node.0.offer_authority(new_authority()).await;
     let shares = json!({ "secret_shares": 1, "secret_threshold": 1 });
-    let made = node.post("", "sys/init", shares).await.data.unwrap();
-    let share = json!({ "key": made["keys"][0] });
-    node.post("", "sys/unseal", share).await;
+    let made = node.post_data("", "sys/init", shares).await;
+    node.post("", "sys/unseal", json!({ "key": made["keys"][0] })).await;
     let root = made["root_token"].as_str().unwrap();
     let invitation = node.post(root, "sys/cluster/invite", json!({})).await;
     assert!(invitation.data.unwrap()["token"].is_string());
@@ -126,9 +123,8 @@ async fn certificate_names_the_address_only_after_it_was_confirmed() {
     let key = NodeKey::generate().unwrap();
     let identity = request(&token, &key);
     // The leader reaches new nodes through `other`, and never through `node`.
-    let join = async |node: &Node, body: &Json| {
-        expect_ok(node.write("", "sys/cluster/join", body.clone()).await).data
-    };
+    let join =
+        async |node: &Node, body: &Json| node.post("", "sys/cluster/join", body.clone()).await.data;
     let issued = join(&cluster.node, &identity).await.unwrap();
     assert!(!names_the_address(&issued["certificate"]));
     let mut admission = identity.clone();
@@ -138,8 +134,7 @@ async fn certificate_names_the_address_only_after_it_was_confirmed() {
     let added = join(&cluster.other, &admission).await.unwrap();
     assert!(names_the_address(&added["certificate"]));
     // One invitation is for one member.
-    let again = cluster.other.write("", "sys/cluster/join", identity);
-    expect_denied(again.await);
+    expect_denied(cluster.other.write("", "sys/cluster/join", identity).await);
 
     admission["certificate_request"] = json!(NodeKey::generate().unwrap().request().unwrap());
     expect_denied(cluster.other.write("", "sys/cluster/join", admission).await);
@@ -203,8 +198,7 @@ async fn dead_nodes_are_removed_only_with_safe_settings() {
         let refusal = expect_refusal(cluster.write(path, settings).await);
         assert!(refusal.to_string().contains(field), "{refusal}");
     }
-    let settings = json!({ "cleanup_dead_servers": true, "min_quorum": 3 });
-    cluster.post(path, settings).await;
+    cluster.post(path, json!({ "cleanup_dead_servers": true, "min_quorum": 3 })).await;
     let shown = expect_ok(cluster.other.read(&cluster.root, path).await);
     let shown = shown.data.unwrap();
     assert_eq!(shown["cleanup_dead_servers"], json!(true));
@@ -222,9 +216,9 @@ async fn new_certificates_have_the_clusters_date_and_not_that_of_its_node() {
     cluster.replica.correct_offset();
 
     let join = request(&invite(&cluster).await, &NodeKey::generate().unwrap());
-    let joined = cluster.other.post("", "sys/cluster/join", join).await.data.unwrap();
+    let joined = cluster.other.post_data("", "sys/cluster/join", join).await;
     assert!(ClusterAuthority::is_valid_at(joined["certificate"].as_str().unwrap(), date));
-    let both = cluster.post("sys/rotate/ca", prepare).await.data.unwrap();
+    let both = cluster.post_data("sys/rotate/ca", prepare).await;
     let both = both["ca_pem"].as_str().unwrap();
     let new = &both[both.rfind("-----BEGIN").unwrap()..];
     assert!(ClusterAuthority::is_valid_at(new, date));

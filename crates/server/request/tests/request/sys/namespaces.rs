@@ -9,31 +9,24 @@ use serde_json::json;
 
 /// Creates a namespace below another one.
 async fn create(cluster: &TestCluster, parent: &str, name: &str) {
-    let path = format!("sys/namespaces/{name}");
-    let made = cluster.node.call_in(parent, &cluster.root, Write, &path, json!({}));
-    expect_ok(made.await);
+    cluster.post_in(parent, &format!("sys/namespaces/{name}"), json!({})).await;
 }
 
 async fn mount_kv(cluster: &TestCluster, namespace: &str) {
-    let kv = json!({ "type": "kv" });
-    let made = cluster.node.call_in(namespace, &cluster.root, Write, "sys/mounts/kv", kv);
-    expect_ok(made.await);
+    cluster.post_in(namespace, "sys/mounts/kv", json!({ "type": "kv" })).await;
 }
 
 /// Creates a namespace with an account in another system.
 async fn create_with_account(cluster: &TestCluster, name: &str, system: &str) {
     create(cluster, "", name).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let engine = json!({ "type": "accounts", "options": { "system": system } });
-    expect_ok(node.call_in(name, root, Write, "sys/mounts/db", engine).await);
-    expect_ok(node.call_in(name, root, Read, "db/creds/dev", json!({})).await);
+    cluster.post_in(name, "sys/mounts/db", engine).await;
+    expect_ok(cluster.node.call_in(name, &cluster.root, Read, "db/creds/dev", json!({})).await);
 }
 
 /// Deletes a namespace, and waits for what the leader can do at once.
 async fn delete(cluster: &TestCluster, name: &str) {
-    let path = format!("sys/namespaces/{name}");
-    let deleted = cluster.delete(&path);
-    expect_ok(deleted.await);
+    expect_ok(cluster.delete(&format!("sys/namespaces/{name}")).await);
     cluster.other.lead().await;
 }
 
@@ -44,8 +37,7 @@ async fn namespaces_have_their_own_mounts_and_data() {
     create(&cluster, "team", "dev").await;
     for namespace in ["team", "team/dev"] {
         mount_kv(&cluster, namespace).await;
-        let body = json!({ "from": namespace });
-        expect_ok(cluster.node.call_in(namespace, &cluster.root, Write, "kv/a", body).await);
+        cluster.post_in(namespace, "kv/a", json!({ "from": namespace })).await;
     }
     // By header, by path, and by both.
     for (header, path, found) in [
@@ -60,12 +52,11 @@ async fn namespaces_have_their_own_mounts_and_data() {
         assert_eq!(data["from"], json!(found), "{header} {path}");
     }
     expect_not_found(cluster.read("kv/a").await);
-    let path = "sys/internal/ui/mounts/team/kv/a";
-    let mount = cluster.data(path).await;
+    let mount = cluster.data("sys/internal/ui/mounts/team/kv/a").await;
     assert_eq!(mount["path"], json!("team/kv/"));
     expect_denied(cluster.node.call_in("other", &cluster.root, Read, "kv/a", json!({})).await);
     let seal = cluster.node.call_in("team", &cluster.root, Write, "sys/seal", json!({}));
-    assert!(expect_refusal(seal.await).to_string().contains("unavailable in namespaces"));
+    expect_text(seal.await, "unavailable in namespaces");
 }
 
 #[tokio::test]
@@ -77,8 +68,7 @@ async fn tokens_work_only_in_their_namespace_and_below() {
     mount_kv(&cluster, "team/dev").await;
     let policy = json!({ "policy": "path \"dev/kv/*\" { capabilities = [\"create\", \"read\"] }" });
     let node = &cluster.node;
-    let made = node.call_in("team", &cluster.root, Write, "sys/policies/acl/dev", policy);
-    expect_ok(made.await);
+    cluster.post_in("team", "sys/policies/acl/dev", policy).await;
     let request = json!({ "policies": ["dev"] });
     let made = node.call_in("team", &cluster.root, Write, "auth/token/create", request);
     let token = expect_ok(made.await).auth.unwrap().client_token;
@@ -103,11 +93,11 @@ async fn deleting_a_namespace_revokes_tokens_and_erases_data() {
     let before = cluster.records();
     create(&cluster, "", "team").await;
     mount_kv(&cluster, "team").await;
-    expect_ok(node.call_in("team", root, Write, "kv/a", json!({ "a": 1 })).await);
+    cluster.post_in("team", "kv/a", json!({ "a": 1 })).await;
     let made = node.call_in("team", root, Write, "auth/token/create", json!({ "no_parent": true }));
     let token = expect_ok(made.await).auth.unwrap().client_token;
     expect_ok(node.call_in("team", &token, Read, "auth/token/lookup-self", json!({})).await);
-    expect_ok(node.delete(root, "sys/namespaces/team").await);
+    expect_ok(cluster.delete("sys/namespaces/team").await);
     expect_denied(node.call_in("team", &token, Read, "auth/token/lookup-self", json!({})).await);
     node.lead().await;
     assert_eq!(cluster.records(), before);
@@ -143,16 +133,15 @@ async fn deleted_namespace_never_gives_up_its_leases() {
     let before = cluster.records();
     create_with_account(&cluster, "team", "returns late").await;
     with_system("returns late", |system| system.down = true);
-    let (node, root) = (&cluster.node, &cluster.root);
     let revoke = "sys/leases/revoke-prefix/db";
-    let revoked = node.call_in("team", root, Write, revoke, json!({})).await;
+    let revoked = cluster.node.call_in("team", &cluster.root, Write, revoke, json!({})).await;
     assert!(matches!(expect_refusal(revoked), Refusal::Upstream(_)));
     // Twenty hours are enough for all attempts.
     for part in 0..5 {
         hours_pass(&cluster, part * 240 * MINUTE_MS).await;
     }
     let path = "sys/leases?type=irrevocable";
-    let given_up = node.call_in("team", root, Read, path, json!({})).await;
+    let given_up = cluster.node.call_in("team", &cluster.root, Read, path, json!({})).await;
     assert_eq!(expect_ok(given_up).data.unwrap()["lease_count"], json!(1));
 
     delete(&cluster, "team").await;
@@ -168,10 +157,10 @@ async fn deleted_namespace_never_gives_up_its_leases() {
 #[tokio::test]
 async fn locked_namespace_rejects_requests_until_unlocked() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
+    let root = &cluster.root;
     create(&cluster, "", "team").await;
     create(&cluster, "team", "dev").await;
-    let locked = node.post(root, "sys/namespaces/api-lock/lock/team", json!({})).await;
+    let locked = cluster.post("sys/namespaces/api-lock/lock/team", json!({})).await;
     let key = locked.data.unwrap()["unlock_key"].clone();
     for namespace in ["team", "team/dev"] {
         let refused = cluster.other.call_in(namespace, root, Read, "sys/mounts", json!({})).await;
@@ -180,11 +169,10 @@ async fn locked_namespace_rejects_requests_until_unlocked() {
     }
     // The path of a secret cannot look like the request that unlocks.
     let path = "team/cubbyhole/sys/namespaces/api-lock/unlock";
-    let refusal = expect_refusal(node.read(root, path).await);
+    let refusal = expect_refusal(cluster.read(path).await);
     assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
-    let body = json!({ "unlock_key": key });
-    node.post(root, "sys/namespaces/api-lock/unlock/team", body).await;
-    expect_ok(node.call_in("team/dev", root, Read, "sys/mounts", json!({})).await);
+    cluster.post("sys/namespaces/api-lock/unlock/team", json!({ "unlock_key": key })).await;
+    expect_ok(cluster.node.call_in("team/dev", root, Read, "sys/mounts", json!({})).await);
 }
 
 #[tokio::test]
@@ -203,7 +191,7 @@ async fn mount_cannot_take_the_path_of_a_namespace() {
         assert!(refusal.to_string().contains("namespace"), "{path}: {refusal}");
     }
     let moved = json!({ "from": "mine", "to": "team/kv" });
-    expect_refusal(node.write(root, "sys/remount", moved).await);
+    expect_refusal(cluster.write("sys/remount", moved).await);
 }
 
 #[tokio::test]
@@ -214,7 +202,7 @@ async fn callers_learn_only_names_of_permitted_namespaces() {
     let node = &cluster.node;
     let names =
         |token: String| async move { node.list(&token, "sys/internal/ui/namespaces").await };
-    let weak = cluster.token_on(node, json!({ "policies": ["default"] })).await;
+    let weak = cluster.token(json!({ "policies": ["default"] })).await;
     expect_not_found(names(weak).await);
     let policy = "path \"team/kv/*\" { capabilities = [\"read\"] }";
     let one = names(cluster.token_with(policy).await).await;
@@ -224,35 +212,31 @@ async fn callers_learn_only_names_of_permitted_namespaces() {
 #[tokio::test]
 async fn wrapped_responses_are_locked_with_their_namespace() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     create(&cluster, "", "team").await;
-    let token = node.wrapped(root, Read, "team/sys/mounts", json!({})).await;
-    let locked = node.post(root, "sys/namespaces/api-lock/lock/team", json!({})).await;
+    let token = cluster.node.wrapped(&cluster.root, Read, "team/sys/mounts", json!({})).await;
+    let locked = cluster.post("sys/namespaces/api-lock/lock/team", json!({})).await;
     for path in ["unwrap", "lookup", "rewrap"] {
         let path = format!("sys/wrapping/{path}");
-        let refused = node.write(root, &path, json!({ "token": token }));
-        let refusal = expect_refusal(refused.await);
+        let refusal = expect_refusal(cluster.write(&path, json!({ "token": token })).await);
         assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
     }
     let key = json!({ "unlock_key": locked.data.unwrap()["unlock_key"] });
-    node.post(root, "sys/namespaces/api-lock/unlock/team", key).await;
-    node.post(root, "sys/wrapping/unwrap", json!({ "token": token })).await;
+    cluster.post("sys/namespaces/api-lock/unlock/team", key).await;
+    cluster.post("sys/wrapping/unwrap", json!({ "token": token })).await;
 }
 
 #[tokio::test]
 async fn wrapping_token_of_a_namespace_can_be_looked_up() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     create(&cluster, "", "team").await;
-    let token = node.wrapped(root, Read, "team/sys/mounts", json!({})).await;
-    let found = node.post(&token, "sys/wrapping/lookup", json!({})).await;
+    let token = cluster.node.wrapped(&cluster.root, Read, "team/sys/mounts", json!({})).await;
+    let found = cluster.node.post(&token, "sys/wrapping/lookup", json!({})).await;
     assert_eq!(found.data.unwrap()["creation_path"], "team/sys/mounts");
 }
 
 #[tokio::test]
 async fn errors_name_the_namespace() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     create(&cluster, "", "team").await;
     create(&cluster, "team", "dev").await;
     for (operation, path, name) in [
@@ -262,7 +246,7 @@ async fn errors_name_the_namespace() {
         (Write, "kv", "kv/"),
     ] {
         let path = format!("sys/namespaces/{path}");
-        let refused = node.call(root, operation, &path, json!({})).await;
+        let refused = cluster.node.call(&cluster.root, operation, &path, json!({})).await;
         let text = expect_refusal(refused).to_string();
         assert!(text.contains(name), "{path}: {text}");
     }
@@ -282,20 +266,19 @@ async fn strangers_cannot_detect_namespaces() {
     let (node, root) = (&cluster.node, &cluster.root);
     for name in ["team", "locked", "other"] {
         create(&cluster, "", name).await;
-        let method = json!({ "type": "approle" });
-        expect_ok(node.call_in(name, root, Write, "sys/auth/approle", method).await);
+        cluster.post_in(name, "sys/auth/approle", json!({ "type": "approle" })).await;
     }
     let lock = "sys/namespaces/api-lock/lock/locked";
-    node.post(root, lock, json!({})).await;
+    cluster.post(lock, json!({})).await;
     let request = json!({ "policies": ["root"], "ttl": "1h" });
     let made = node.call_in("other", root, Write, "auth/token/create", request);
     let tokens = [
         String::new(),
-        cluster.token_on(node, json!({ "policies": ["default"] })).await,
+        cluster.token(json!({ "policies": ["default"] })).await,
         node.wrapped(root, Read, "sys/mounts", json!({})).await,
         expect_ok(made.await).auth.unwrap().client_token,
     ];
-    let document = node.data(root, "sys/internal/specs/openapi").await;
+    let document = cluster.data("sys/internal/specs/openapi").await;
     let routes = document["paths"].as_object().unwrap().iter();
     let open = routes
         .filter(|(_, item)| item["x-vault-unauthenticated"] == json!(true))
@@ -331,8 +314,7 @@ async fn strangers_cannot_detect_namespaces() {
     // A wrapping token works everywhere.
     for name in ["missing", "team"] {
         let token = node.wrapped(root, Read, "sys/mounts", json!({})).await;
-        let unwrapped = node.call_in(name, &token, Write, "sys/wrapping/unwrap", json!({}));
-        expect_ok(unwrapped.await);
+        expect_ok(node.call_in(name, &token, Write, "sys/wrapping/unwrap", json!({})).await);
     }
 }
 
@@ -341,7 +323,7 @@ async fn parent_token(cluster: &TestCluster) -> String {
     create(cluster, "", "team").await;
     mount_kv(cluster, "team").await;
     cluster.policy("p", r#"path "team/kv/*" { capabilities = ["read"] }"#).await;
-    cluster.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
+    cluster.enable_method("userpass").await;
     cluster.post("auth/userpass/users/ann", json!({ "password": "p", "policies": "p" })).await;
     let login = cluster.node.post("", "auth/userpass/login/ann", json!({ "password": "p" }));
     login.await.auth.unwrap().client_token
@@ -397,7 +379,7 @@ async fn parent_renews_the_login_of_a_child_namespace() {
 #[tokio::test]
 async fn differences_of_namespaces_are_named() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
+    let node = &cluster.node;
     let token = parent_token(&cluster).await;
     create(&cluster, "team", "dev").await;
     assert_eq!(cluster.data("team/sys/namespaces/dev").await["path"], "team/dev/");
@@ -408,7 +390,7 @@ async fn differences_of_namespaces_are_named() {
     }
     let mounts =
         async |token: &str| node.call_in("tema", token, Read, "sys/mounts", json!({})).await;
-    expect_text(mounts(root).await, "VAULT_NAMESPACE");
+    expect_text(mounts(&cluster.root).await, "VAULT_NAMESPACE");
     assert!(matches!(mounts(&token).await, Err(Refusal::Denied)));
 }
 
@@ -438,8 +420,7 @@ async fn new_token_with_a_former_id_inherits_no_cubbyhole() {
     }
 
     for number in 0..=holdfast_types::limits::REVOKED_SECRETS_AT_ONCE_MAX {
-        let path = format!("team/cubbyhole/{number}");
-        cluster.node.post("again", &path, json!({ "v": 1 })).await;
+        cluster.node.post("again", &format!("team/cubbyhole/{number}"), json!({ "v": 1 })).await;
     }
     revoke().await;
     expect_text(token_with_id(&cluster, "again").await, "being deleted");
@@ -452,8 +433,7 @@ async fn leader_sweeps_only_the_cubbyholes_of_deleted_tokens() {
     cluster.post("team/cubbyhole/kept", json!({ "v": 1 })).await;
     expect_ok(token_with_id(&cluster, "gone").await);
     for number in 0..120 {
-        let path = format!("team/cubbyhole/{number}");
-        cluster.node.post("gone", &path, json!({ "v": 1 })).await;
+        cluster.node.post("gone", &format!("team/cubbyhole/{number}"), json!({ "v": 1 })).await;
     }
     cluster.post("auth/token/revoke", json!({ "token": "gone" })).await;
     let owners = || {

@@ -21,8 +21,7 @@ fn follow(status: &mut ReplicaStatus) {
 }
 
 async fn health(node: &Node, query: &str) -> Option<u16> {
-    let path = format!("sys/health?{query}");
-    expect_ok(node.read("", &path).await).status
+    expect_ok(node.read("", &format!("sys/health?{query}")).await).status
 }
 
 #[tokio::test]
@@ -52,8 +51,7 @@ async fn health_returns_configurable_status_codes() {
     assert_eq!(health(&cluster.node, "").await, Some(503));
     assert_eq!(health(&cluster.node, "sealedcode=200").await, Some(200));
     for bad in ["sealedcode=7", "sealedcode=70000", "sealedcode=canary"] {
-        let path = format!("sys/health?{bad}");
-        let refusal = expect_refusal(cluster.node.read("", &path).await);
+        let refusal = expect_refusal(cluster.node.read("", &format!("sys/health?{bad}")).await);
         assert!(!refusal.to_string().contains("canary"), "{refusal}");
     }
 }
@@ -95,7 +93,7 @@ async fn invalid_share_options_are_rejected_without_side_effects() {
         (json!({ "secret_shares": 2, "secret_threshold": 1 }), "secret_threshold"),
         (json!({ "secret_shares": 1, "secret_threshold": 1, "pgp_keys": ["canary"] }), "pgp_keys"),
     ] {
-        let text = expect_refusal(node.write("", "sys/init", request).await).to_string();
+        let text = node.refusal("", "sys/init", request).await;
         assert!(text.contains(field) && !text.contains("canary"), "{text}");
     }
     assert_eq!(replica.proposals(), 0);

@@ -1,6 +1,6 @@
 //! Tests of what the plugin catalog refuses. The system tests run a real plugin.
 
-use holdfast_fixture::{Node, TestCluster, Write, expect_denied, expect_not_found, expect_refusal};
+use holdfast_fixture::{Node, TestCluster, Write, expect_denied, expect_not_found, expect_text};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 use std::fs;
@@ -43,16 +43,13 @@ async fn registration_names_what_is_wrong_and_stores_nothing() {
     for (field, value, expected) in cases {
         let mut body = valid.clone();
         body[field] = value;
-        let error = expect_refusal(cluster.write(PATH, body).await).to_string();
+        let error = cluster.refusal(PATH, body).await;
         assert!(error.contains(expected), "{field}: {error}");
     }
     expect_not_found(cluster.read(PATH).await);
     let built_in = "sys/plugins/catalog/database/redis-database-plugin";
-    let error = expect_refusal(cluster.write(built_in, valid.clone()).await).to_string();
-    assert!(error.contains("built-in"), "{error}");
-    let without_directory = cluster.other.write(&cluster.root, PATH, valid).await;
-    let error = expect_refusal(without_directory).to_string();
-    assert!(error.contains("set plugins.directory"), "{error}");
+    expect_text(cluster.write(built_in, valid.clone()).await, "built-in");
+    expect_text(cluster.other.write(&cluster.root, PATH, valid).await, "set plugins.directory");
 }
 
 #[tokio::test]
@@ -60,7 +57,7 @@ async fn failed_start_shows_the_output_without_the_environment() {
     let (cluster, _directory, mut body) = open().await;
     body["args"] = json!(["-c", "echo no library for $KEY >&2"]);
     body["env"] = json!(["KEY=canary-value"]);
-    let error = expect_refusal(cluster.write(PATH, body).await).to_string();
+    let error = cluster.refusal(PATH, body).await;
     assert!(error.ends_with("no library for [redacted]"), "{error}");
 }
 
@@ -71,16 +68,13 @@ async fn registration_needs_sudo_in_the_root_namespace() {
     let token = cluster.token_with(policy).await;
     expect_denied(cluster.node.write(&token, PATH, body.clone()).await);
     cluster.post("sys/namespaces/team", json!({})).await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    let refusal = expect_refusal(node.call_in("team", root, Write, PATH, body).await);
-    assert!(refusal.to_string().contains("namespaces"), "{refusal}");
+    expect_text(cluster.node.call_in("team", &cluster.root, Write, PATH, body).await, "namespaces");
 }
 
 #[tokio::test]
 async fn built_in_plugin_warns_of_settings_that_it_does_not_know() {
     let cluster = TestCluster::open().await;
-    let mount = json!({ "type": "database" });
-    cluster.post("sys/mounts/db", mount).await;
+    cluster.post("sys/mounts/db", json!({ "type": "database" })).await;
     let body = json!({
         "plugin_name": "redis-database-plugin", "host": "127.0.0.1", "verify_connection": false,
         "name": "a", "odd": 1,

@@ -9,8 +9,7 @@ async fn reads_are_recorded_later_and_together() {
     let (node, other, root) = (&cluster.node, &cluster.other, &cluster.root);
     cluster.mount("secret", "2").await;
     for name in ["a", "b"] {
-        let path = format!("secret/data/{name}");
-        node.post(root, &path, json!({ "data": { "k": 1 } })).await;
+        node.post(root, &format!("secret/data/{name}"), json!({ "data": { "k": 1 } })).await;
     }
     let proposals = cluster.replica.proposals();
     for _ in 0..3 {
@@ -22,12 +21,10 @@ async fn reads_are_recorded_later_and_together() {
     assert!(!shown.contains_key("last_read_time"));
 
     // Nothing is left of a secret that is deleted in the meantime.
-    let removed = node.delete(root, "secret/metadata/b");
-    expect_ok(removed.await);
+    expect_ok(node.delete(root, "secret/metadata/b").await);
     let before = cluster.records();
     node.0.write_read_times().await.unwrap();
     assert_eq!(cluster.replica.proposals(), proposals + 2);
     assert_eq!(cluster.records(), before + 1);
-    let shown = other.data(root, "secret/metadata/a").await;
-    assert!(shown["last_read_time"].is_string());
+    assert!(other.data(root, "secret/metadata/a").await["last_read_time"].is_string());
 }

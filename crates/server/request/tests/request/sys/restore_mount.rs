@@ -47,14 +47,14 @@ async fn interrupted_copy_is_invisible_and_purged() {
     for _ in 0..3 {
         assert!(!step(&cluster, &saved, &mut body).await.unwrap());
     }
-    expect_not_found(cluster.node.list(&cluster.root, "copy").await);
+    expect_not_found(cluster.list("copy").await);
     assert_eq!(cluster.data("sys/deleted-mounts").await["mounts"], json!([]));
     expect_text(cluster.write("sys/deleted-mounts/copy", json!({})).await, "no deleted mount");
     hours_pass(&cluster, 241 * MINUTE_MS).await;
     assert_eq!(cluster.records(), before);
     expect_text(step(&cluster, &saved, &mut body).await, "start the restore again");
     restore_mount(&cluster, &saved, json!({ "mount": "kv", "to": "copy" })).await.unwrap();
-    let list = async |path| expect_ok(cluster.node.list(&cluster.root, path).await).data;
+    let list = async |path| expect_ok(cluster.list(path).await).data;
     assert_eq!(list("copy").await, list("kv").await);
 }
 
@@ -171,8 +171,7 @@ async fn mount_that_the_snapshot_only_retains_is_restored_without_later_keys() {
     cluster.post("a/keys/k/rotate", json!({})).await;
     for (mount, to) in [(json!("a"), "b"), (id, "c")] {
         restore_mount(&cluster, &saved, json!({ "mount": mount, "to": to })).await.unwrap();
-        let plan =
-            cluster.post(RESUME, json!({ "mount": to, "dry_run": true })).await.data.unwrap();
+        let plan = cluster.post_data(RESUME, json!({ "mount": to, "dry_run": true })).await;
         assert_eq!(plan["lost_keys"], json!(["k v2"]));
     }
     cluster.post(RESUME, json!({ "mount": "c", "force": true })).await;

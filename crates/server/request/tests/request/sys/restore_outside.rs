@@ -62,8 +62,7 @@ async fn renewals_of_a_lease_and_of_its_token_outlive_a_restore() {
 
 #[tokio::test(start_paused = true)]
 async fn number_of_a_lost_key_version_is_never_given_again() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/mounts/transit", json!({ "type": "transit" })).await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     cluster
         .post("transit/keys/old", json!({ "exportable": true, "allow_plaintext_backup": true }))
         .await;
@@ -85,7 +84,7 @@ async fn number_of_a_lost_key_version_is_never_given_again() {
     node.0.restore_members("").await.unwrap();
     // The second restore finds no version to discard, only what the first has noted.
     let token = &saved.restore(&TestCluster { root, ..cluster }).await;
-    let rotated = node.post(token, "transit/keys/old/rotate", json!({})).await.data.unwrap();
+    let rotated = node.post_data(token, "transit/keys/old/rotate", json!({})).await;
     let numbers = |keys: &Json| keys.as_object().unwrap().keys().cloned().collect::<String>();
     assert_eq!(
         (&rotated["latest_version"], numbers(&rotated["keys"])),
@@ -108,8 +107,7 @@ async fn number_of_a_lost_key_version_is_never_given_again() {
 async fn number_that_is_given_during_a_restore_is_not_given_again() {
     let cluster = TestCluster::open().await;
     cluster.post("sys/namespaces/t", json!({})).await;
-    let mount = json!({ "type": "transit" });
-    cluster.post("t/sys/mounts/transit", mount).await;
+    cluster.post("t/sys/mounts/transit", json!({ "type": "transit" })).await;
     cluster.post("t/transit/keys/a", json!({})).await;
     cluster.set_time_ms(MINUTE_MS).await;
     let saved = Saved::of(&cluster).await;
@@ -120,8 +118,7 @@ async fn number_that_is_given_during_a_restore_is_not_given_again() {
     // A restore that is refused holds nothing back.
     let foreign = Saved::of(&TestCluster::open().await).await.state;
     let path = "sys/storage/raft/snapshot";
-    let refused = send(&saved.node, &cluster.root, path, &foreign).await;
-    expect_text(refused, "another cluster");
+    expect_text(send(&saved.node, &cluster.root, path, &foreign).await, "another cluster");
     let mut highest = rotate(&cluster.root).await.unwrap();
 
     let is_restored = std::cell::Cell::new(false);
@@ -152,9 +149,7 @@ async fn number_that_is_given_during_a_restore_is_not_given_again() {
 
 #[tokio::test]
 async fn numbers_are_skipped_for_more_keys_than_a_restore_can_name() {
-    let cluster = TestCluster::open().await;
-    let mount = json!({ "type": "transit" });
-    cluster.post("sys/mounts/transit", mount).await;
+    let cluster = TestCluster::with_engines(&["transit"]).await;
     let saved = Saved::of(&cluster).await;
     let path = |number: u32| format!("transit/keys/{number:0120}");
     for number in 0..850 {
@@ -180,7 +175,7 @@ async fn change_keys_after_snapshot(cluster: &TestCluster) -> (Saved, String) {
     let mut serials = Vec::new();
     for name in ["revoked", "deleted", "disabled", "renamed"] {
         let body = json!({ "common_name": name, "issuer_name": name, "key_type": "ec" });
-        let root = cluster.post("pki/root/generate/internal", body).await.data.unwrap();
+        let root = cluster.post_data("pki/root/generate/internal", body).await;
         serials.push(root["serial_number"].as_str().unwrap().to_owned());
     }
     let replace = async || {
@@ -236,10 +231,8 @@ async fn revoked_replaced_and_disabled_keys_are_named() {
         let copy = format!("{mount}-copy");
         restore_mount(&cluster, &saved, json!({ "mount": mount, "to": copy })).await.unwrap();
         let plan = cluster
-            .post("sys/restore/resume", json!({ "mount": copy, "dry_run": true }))
-            .await
-            .data
-            .unwrap();
+            .post_data("sys/restore/resume", json!({ "mount": copy, "dry_run": true }))
+            .await;
         assert_eq!(
             json!([plan["lost_revocations"], plan["lost_keys"], plan["revived_keys"]]),
             expected

@@ -5,7 +5,7 @@ use holdfast_doubles::https::recording;
 use holdfast_fixture::snapshots::{Saved, node, restore, save};
 use holdfast_fixture::{
     MINUTE_MS, Node, Read, TestCluster, Write, accounts, cluster_with_accounts, expect_ok,
-    expect_refusal,
+    expect_text,
 };
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_machine::{Command, Put, Replica, SystemKey, Transaction};
@@ -50,15 +50,13 @@ impl Target {
     }
 
     async fn resume(&self) {
-        let path = "sys/outbound/resume";
-        self.node.post(&self.token, path, json!({})).await;
+        self.node.post(&self.token, "sys/outbound/resume", json!({})).await;
         assert!(!self.is_paused().await);
     }
 
     async fn lead_at(&self, hour: u64) {
         self.replica.set_time_ms(hour * 60 * MINUTE_MS);
-        let tick = json!({ "hour": hour });
-        self.node.post(&self.token, "kv/clock", tick).await;
+        self.node.post(&self.token, "kv/clock", json!({ "hour": hour })).await;
         self.node.lead_after_restore().await;
     }
 }
@@ -79,8 +77,10 @@ async fn copy_changes_no_other_system_until_it_is_resumed() {
     let mut copy = Target::uninitialized();
     assert!(copy.restore(&file, &origin).await);
     for (operation, path) in [(Read, "db/creds/dev"), (Write, "secret/rotate/db")] {
-        let refusal = expect_refusal(copy.node.call(&copy.token, operation, path, json!({})).await);
-        assert!(refusal.to_string().contains("operator resume"), "{refusal}");
+        expect_text(
+            copy.node.call(&copy.token, operation, path, json!({})).await,
+            "operator resume",
+        );
     }
     // More rounds than a lease has attempts.
     for hour in 1..30 {
@@ -148,8 +148,9 @@ async fn snapshot_of_a_newer_format_is_refused() {
         })],
     });
     older.replica.propose(command, Duration::from_secs(5)).await.unwrap();
-    let refusal =
-        expect_refusal(restore(&older.node, "", "10.0.0.1", &save(&origin.node), true).await);
-    assert!(refusal.to_string().contains("has format 2"), "{refusal}");
+    expect_text(
+        restore(&older.node, "", "10.0.0.1", &save(&origin.node), true).await,
+        "has format 2",
+    );
     assert!(!older.node.0.barrier().is_restoring().unwrap());
 }

@@ -108,7 +108,7 @@ async fn cluster_with_one_login() -> TestCluster {
 /// They end when the token would have expired, or with its auth method.
 async fn accounts_end_as_before(disables: bool) {
     let cluster = cluster_with_one_login().await;
-    let secret = cluster.post("auth/a/role/app/secret-id", json!({})).await.data.unwrap();
+    let secret = cluster.post_data("auth/a/role/app/secret-id", json!({})).await;
     let body = json!({ "role_id": "app", "secret_id": secret["secret_id"] });
     let login = cluster.post("auth/a/login", body).await.auth.unwrap();
     let child = cluster
@@ -125,19 +125,10 @@ async fn accounts_end_as_before(disables: bool) {
     let (node, token) = (&saved.node, &saved.restore(&cluster).await);
     saved.minutes_pass(&cluster, token).await;
     assert_eq!(node.data(token, "sys/quotas/lease-count/q").await["counter"], 0);
-    assert_eq!(
-        expect_ok(node.list(token, "auth/token/accessors").await).data.unwrap()["keys"]
-            .as_array()
-            .unwrap()
-            .len(),
-        1
-    );
+    assert_eq!(node.keys(token, "auth/token/accessors").await.as_array().unwrap().len(), 1);
     assert_eq!(accounts("swept"), 450);
-    let reach = node
-        .post(token, "sys/incident/reach", json!({ "entity": login.entity_id }))
-        .await
-        .data
-        .unwrap();
+    let reach =
+        node.post_data(token, "sys/incident/reach", json!({ "entity": login.entity_id })).await;
     assert_eq!(reach["leases"].as_array().unwrap().len(), 450);
     assert_eq!(
         node.data(token, "sys/restore/status").await["differences"][0]["names"],

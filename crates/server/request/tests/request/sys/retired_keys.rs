@@ -6,7 +6,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::snapshot::OpenSnapshot;
 use holdfast_barrier::testing::opens_newer_snapshot;
 use holdfast_fixture::snapshots::save;
-use holdfast_fixture::{DAY_MS, Delete, expect_denied, expect_ok, expect_text};
+use holdfast_fixture::{DAY_MS, expect_denied, expect_ok, expect_text};
 use holdfast_machine::Command;
 use serde_json::json;
 use std::io::{Seek as _, Write as _};
@@ -55,9 +55,7 @@ async fn no_retired_set_opens_the_next_snapshot() {
             "unseal" => holders.opens(&new).await.unwrap(),
             "authorize" => third = Some(holders.rekey(&new, true).await),
             "supersede" => third = Some(holders.rekey(&old, true).await),
-            _ => drop(expect_ok(
-                holders.node.call(&holders.root, Delete, "sys/rekey/init", json!({})).await,
-            )),
+            _ => drop(expect_ok(holders.node.delete(&holders.root, "sys/rekey/init").await)),
         }
         let (retired, valid) = match way {
             "cancel" | "supersede" => (new, old),

@@ -48,13 +48,9 @@ async fn restore_by_force(node: &Node, token: &str, file: &[u8], share: &str) ->
 }
 
 async fn generate_root(node: &Node, share: &str) -> String {
-    let made =
-        node.post("", "sys/generate-root/attempt", json!({ "key": share })).await.data.unwrap();
+    let made = node.post_data("", "sys/generate-root/attempt", json!({ "key": share })).await;
     let encoded = json!({ "encoded_token": made["encoded_token"], "otp": made["otp"] });
-    node.post("", "sys/decode-token", encoded).await.data.unwrap()["token"]
-        .as_str()
-        .unwrap()
-        .to_owned()
+    node.post_data("", "sys/decode-token", encoded).await["token"].as_str().unwrap().to_owned()
 }
 
 async fn exposure(node: &Node, token: &str) -> Json {
@@ -82,7 +78,7 @@ async fn restore_from_before_a_rotation_stays_exposed_until_a_rekey_and_then_bot
     rotate_both(node, root).await;
     assert_eq!(exposure(node, root).await, json!([true, true, true]));
     let new = json!({ "secret_shares": 1, "secret_threshold": 1, "key": share });
-    let made = node.post("", "sys/rekey/init", new).await.data.unwrap();
+    let made = node.post_data("", "sys/rekey/init", new).await;
     node.post("", "sys/rekey/verify", json!({ "key": made["keys"][0] })).await;
     assert_eq!(exposure(node, root).await, json!([false, true, true]));
     rotate_both(node, root).await;
@@ -103,9 +99,8 @@ async fn retired_audit_key_still_finds_its_records() {
         json!({ "type": "file", "options": { "file_path": "audit.log" } }),
     )
     .await;
-    let hashes = async || {
-        node.post(root, "sys/audit-hash/file", json!({ "input": "a" })).await.data.unwrap()
-    };
+    let hashes =
+        async || node.post_data(root, "sys/audit-hash/file", json!({ "input": "a" })).await;
     let before = hashes().await;
     node.post(root, AUDIT_KEY, json!({})).await;
     let after = hashes().await;
@@ -134,15 +129,14 @@ async fn rotations_need_sudo_in_the_root_namespace() {
 #[tokio::test]
 async fn finished_rotation_names_the_node_that_has_not_confirmed() {
     let cluster = members::cluster().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let unconfirmed = async || {
-        let status = node.data(root, "sys/restore/status").await;
+        let status = cluster.data("sys/restore/status").await;
         status["ca_unconfirmed_nodes"].as_array().map_or(0, Vec::len)
     };
     for step in ["prepare", "switch", "finish"] {
-        node.post(root, CA, json!({ "step": step })).await;
+        cluster.post(CA, json!({ "step": step })).await;
         assert_eq!(unconfirmed().await, 1, "{step}");
-        node.0.follow_ca(&mut AnyFiles).await.unwrap();
+        cluster.node.0.follow_ca(&mut AnyFiles).await.unwrap();
         assert_eq!(unconfirmed().await, 0, "{step}");
     }
 }
@@ -152,8 +146,7 @@ async fn rotation_goes_on_when_the_old_state_completes_an_interrupted_restore() 
     for (trusts_both, phase) in [(true, "prepared"), (false, "none")] {
         let (cluster, dir) = (members::cluster().await, tempfile::tempdir().unwrap());
         let (node, share) = (&cluster.node_in(&dir).await, &cluster.share);
-        let prepared =
-            node.post(&cluster.root, CA, json!({ "step": "prepare" })).await.data.unwrap();
+        let prepared = node.post_data(&cluster.root, CA, json!({ "step": "prepare" })).await;
         let trusted = match trusts_both {
             true => prepared["ca_pem"].as_str().unwrap().to_owned(),
             false => node.0.issuing_ca().unwrap(),

@@ -3,7 +3,7 @@
 use futures::future::{join_all, pending};
 use holdfast_barrier::snapshot::{Keep, Restorer, Snapshot};
 use holdfast_fixture::snapshots::{create_operator, node, restore, save};
-use holdfast_fixture::{MINUTE_MS, TestCluster, expect_ok, expect_refusal, members};
+use holdfast_fixture::{MINUTE_MS, TestCluster, expect_ok, expect_text, members};
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_membership::own_state::StartSettings;
 use holdfast_transport::NodeKey;
@@ -71,8 +71,7 @@ async fn only_the_same_snapshot_is_received_after_an_interrupted_restore() {
 
     let foreign = save(&other.node);
     let part = &foreign[..foreign.len() / 2];
-    let refusal = expect_refusal(restore(&empty, "", "10.0.0.1", part, false).await);
-    assert!(refusal.to_string().contains("another snapshot"), "{refusal}");
+    expect_text(restore(&empty, "", "10.0.0.1", part, false).await, "another snapshot");
     expect_ok(restore(&empty, "", "10.0.0.1", &file, true).await);
 }
 
@@ -86,8 +85,7 @@ async fn members_outlive_the_restore_of_other_states() {
     let authority = node.data("", "sys/cluster/authority").await["certificate"].clone();
     let states = [(save(&node), &cluster.share), (save(&other.node), &other.share)];
     let join = async |token: &str| {
-        let made = node.post(token, "sys/cluster/invite", json!({})).await;
-        let made = made.data.unwrap();
+        let made = node.post_data(token, "sys/cluster/invite", json!({})).await;
         let request =
             members::request(made["token"].as_str().unwrap(), &NodeKey::generate().unwrap());
         let identity = node.post("", "sys/cluster/join", request).await;

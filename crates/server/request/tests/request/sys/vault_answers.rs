@@ -3,6 +3,7 @@
 use holdfast_contract::Refusal;
 use holdfast_fixture::{
     Delete, List, Node, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
+    expect_text,
 };
 use serde_json::{Value as Json, json};
 use std::os::unix::fs::PermissionsExt as _;
@@ -106,8 +107,7 @@ async fn auth_methods_are_read_and_tuned_without_sudo_but_not_disabled() {
         path "sys/mounts/auth/*" { capabilities = ["read", "update", "delete"] }
         path "gone/*" { capabilities = ["read"] }"#;
     let token = cluster.token_with(policy).await;
-    let tune = json!({ "description": "d" });
-    node.post(&token, "sys/mounts/auth/a/b/tune", tune).await;
+    node.post(&token, "sys/mounts/auth/a/b/tune", json!({ "description": "d" })).await;
     let shown = node.data(&token, "sys/mounts/auth/a/b").await;
     assert_eq!(shown, cluster.data("sys/auth/a/b").await);
     assert_eq!(shown["description"], "d");
@@ -135,7 +135,6 @@ async fn version_is_recorded_once() {
 #[tokio::test]
 async fn absolute_audit_paths_stay_in_allowed_directories() {
     let cluster = TestCluster::open().await;
-    let root = &cluster.root;
     let [own, logs, outside, second] = [(); 4].map(|()| tempfile::tempdir().unwrap());
     let service = cluster.node_in(&own).await.0;
     let node = Node(service.with_audit_directories(vec![logs.path().to_owned()]));
@@ -143,7 +142,7 @@ async fn absolute_audit_paths_stay_in_allowed_directories() {
     std::os::unix::fs::symlink(outside.path().join("a"), logs.path().join("link")).unwrap();
     let enable = |file: std::path::PathBuf| {
         let options = json!({ "file_path": file, "mode": "0640", "prefix": "" });
-        node.write(root, "sys/audit/a", json!({ "type": "file", "options": options }))
+        node.write(&cluster.root, "sys/audit/a", json!({ "type": "file", "options": options }))
     };
     for (file, expected) in [
         (outside.path().join("a"), "audit.allowed_directories"),
@@ -151,18 +150,17 @@ async fn absolute_audit_paths_stay_in_allowed_directories() {
         (logs.path().join("folder/a"), "audit.allowed_directories"),
         (logs.path().join("link"), "cannot write there"),
     ] {
-        let text = expect_refusal(enable(file).await).to_string();
-        assert!(text.contains(expected), "{text}");
+        expect_text(enable(file).await, expected);
     }
     assert_eq!(std::fs::read_dir(outside.path()).unwrap().count(), 0);
     let file = logs.path().join("audit.log");
     expect_ok(enable(file.clone()).await);
-    let device = node.data(root, "sys/audit").await["a/"].clone();
+    let device = node.data(&cluster.root, "sys/audit").await["a/"].clone();
     assert_eq!(device["options"]["file_path"], json!(file));
     assert!(std::fs::read_to_string(&file).unwrap().contains("sys/audit"));
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o640);
     // A node without the setting still serves, and keeps its records.
-    cluster.node_in(&second).await.data(root, "sys/mounts").await;
+    cluster.node_in(&second).await.data(&cluster.root, "sys/mounts").await;
     let name = format!("{}.log", device["accessor"].as_str().unwrap());
     let kept = std::fs::read_to_string(second.path().join(name)).unwrap();
     assert!(kept.contains("sys/mounts"));

@@ -178,8 +178,7 @@ async fn alerts_fire_for_neglected_secrets() {
 
 #[tokio::test]
 async fn rules_that_vaults_capabilities_would_widen_are_listed() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/mounts/pki", json!({ "type": "pki" })).await;
+    let cluster = TestCluster::with_engines(&["pki"]).await;
     cluster.token_with(r#"path "pki/roles/*" { capabilities = ["update"] }"#).await;
     assert!(check(&cluster, "").await.passed.contains(&"policies"));
     cluster.post("sys/cluster/settings", json!({ "vault_create_update": false })).await;

@@ -1,13 +1,11 @@
 //! Tests of tokens as leases below `auth/`, and of the older lease paths.
 
 use holdfast_access::token_leases::PAGE;
-use holdfast_fixture::{TestCluster, expect_denied, expect_not_found, expect_ok, expect_refusal};
+use holdfast_fixture::{TestCluster, expect_denied, expect_not_found, expect_text};
 use serde_json::{Value as Json, json};
 
 async fn keys(cluster: &TestCluster, prefix: &str) -> Json {
-    let path = format!("sys/leases/lookup/{prefix}");
-    let listed = cluster.node.list(&cluster.root, &path).await;
-    expect_ok(listed).data.unwrap()["keys"].clone()
+    cluster.keys(&format!("sys/leases/lookup/{prefix}")).await
 }
 
 async fn is_valid(cluster: &TestCluster, token: &str) -> bool {
@@ -20,8 +18,7 @@ async fn login(cluster: &TestCluster, mount: &str) -> String {
     cluster.post(&format!("auth/{mount}/role/r"), role).await;
     let secret = cluster.post(&format!("auth/{mount}/role/r/secret-id"), json!({})).await;
     let body = json!({ "role_id": "r", "secret_id": secret.data.unwrap()["secret_id"] });
-    let path = format!("auth/{mount}/login");
-    cluster.node.post("", &path, body).await.auth.unwrap().client_token
+    cluster.node.post("", &format!("auth/{mount}/login"), body).await.auth.unwrap().client_token
 }
 
 #[tokio::test]
@@ -47,8 +44,7 @@ async fn tokens_are_listed_and_revoked_by_the_path_that_issued_them() {
     let id = json!({ "lease_id": format!("auth/ci-2/login/{}", name[0].as_str().unwrap()) });
     let lease = cluster.post("sys/leases/lookup", id.clone()).await;
     assert_eq!(lease.data.unwrap()["renewable"], true);
-    let refusal = expect_refusal(cluster.write("sys/renew", id.clone()).await);
-    assert!(refusal.to_string().contains("tokens cannot be renewed"));
+    expect_text(cluster.write("sys/renew", id.clone()).await, "tokens cannot be renewed");
     for _ in 0..2 {
         cluster.post("sys/revoke", id.clone()).await;
         assert!(!is_valid(&cluster, &second).await);
@@ -67,7 +63,7 @@ async fn revocation_of_many_tokens_ends_with_the_caller() {
     let revoked = cluster.other.post(&caller, path, body).await;
     assert_eq!(revoked.data.unwrap()["lease_count"], count + 1);
     assert!(!is_valid(&cluster, &caller).await && is_valid(&cluster, &cluster.root).await);
-    expect_not_found(cluster.node.list(&cluster.root, "sys/leases/lookup/").await);
+    expect_not_found(cluster.list("sys/leases/lookup/").await);
 }
 
 #[tokio::test]
@@ -86,7 +82,6 @@ async fn denial_of_lease_paths_applies_to_their_deprecated_forms() {
     let policy = r#"path "sys/*" { policy = "sudo" } path "sys/leases/*" { policy = "deny" }"#;
     let token = cluster.token_with(policy).await;
     for route in ["renew", "revoke", "revoke-prefix", "revoke-force"] {
-        let path = format!("sys/{route}/auth");
-        expect_denied(cluster.node.write(&token, &path, json!({})).await);
+        expect_denied(cluster.node.write(&token, &format!("sys/{route}/auth"), json!({})).await);
     }
 }

@@ -36,16 +36,13 @@ async fn batch_tokens_end_with_their_parent() {
 #[tokio::test]
 async fn token_role_limits_policies_and_lifetime() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    cluster
-        .policy_on(node, "maker", "path \"auth/token/create/ci\" { capabilities = [\"update\"] }")
-        .await;
+    cluster.policy("maker", "path \"auth/token/create/ci\" { capabilities = [\"update\"] }").await;
     let role = json!({
         "allowed_policies_glob": ["ci-*"], "disallowed_policies": ["ci-admin"], "orphan": true,
         "token_period": "10m", "token_num_uses": 3,
     });
-    node.post(root, "auth/token/roles/ci", role).await;
-    let maker = cluster.token_on(node, json!({ "policies": ["maker"] })).await;
+    cluster.post("auth/token/roles/ci", role).await;
+    let maker = cluster.token(json!({ "policies": ["maker"] })).await;
     let create = |policy: &str| {
         let body = json!({ "policies": [policy], "ttl": "100h" });
         cluster.other.write(&maker, "auth/token/create/CI", body)
@@ -53,7 +50,7 @@ async fn token_role_limits_policies_and_lifetime() {
     let made = expect_ok(create("ci-build").await).auth.unwrap();
     assert_eq!(made.policies, ["ci-build", "default"]);
     assert!(made.orphan && made.lease_duration_s == 600 && made.num_uses == 3);
-    let seen = node.data(&made.client_token, "auth/token/lookup-self").await;
+    let seen = cluster.node.data(&made.client_token, "auth/token/lookup-self").await;
     assert_eq!((&seen["role"], &seen["path"]), (&json!("ci"), &json!("auth/token/create/ci")));
     for policy in ["ci-admin", "maker", "root", "CI-Admin"] {
         let text = expect_refusal(create(policy).await).to_string();
@@ -64,26 +61,23 @@ async fn token_role_limits_policies_and_lifetime() {
 #[tokio::test]
 async fn role_creates_tokens_for_allowed_entities() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    cluster
-        .policy_on(node, "build", "path \"kv/build\" { capabilities = [\"create\", \"update\"] }")
-        .await;
+    cluster.policy("build", "path \"kv/build\" { capabilities = [\"create\", \"update\"] }").await;
     let role =
         json!({ "allowed_policies": ["default"], "allowed_entity_aliases": ["Build-*", "deploy"] });
-    node.post(root, "auth/token/roles/ci", role).await;
+    cluster.post("auth/token/roles/ci", role).await;
     let create = |alias: &str| {
         let body = json!({ "entity_alias": alias });
-        cluster.other.write(root, "auth/token/create/ci", body)
+        cluster.other.write(&cluster.root, "auth/token/create/ci", body)
     };
     let first = expect_ok(create("build-1").await).auth.unwrap();
     assert!(!first.entity_id.is_empty());
     let path = format!("identity/entity/id/{}", first.entity_id);
-    node.post(root, &path, json!({ "policies": ["build"] })).await;
+    cluster.post(&path, json!({ "policies": ["build"] })).await;
     let second = expect_ok(create("BUILD-1").await).auth.unwrap();
     assert_eq!(second.entity_id, first.entity_id);
     assert_eq!(second.identity_policies, ["build"]);
-    node.post(&second.client_token, "kv/build", json!({ "a": 1 })).await;
-    node.post(root, &path, json!({ "disabled": true })).await;
+    cluster.node.post(&second.client_token, "kv/build", json!({ "a": 1 })).await;
+    cluster.post(&path, json!({ "disabled": true })).await;
     expect_denied(create("build-1").await);
     let text = expect_refusal(create("admin").await).to_string();
     assert!(text.contains("entity_alias") && !text.contains("admin"), "{text}");
@@ -99,7 +93,7 @@ async fn refusals_that_vault_lacks_name_their_remedy() {
     let task =
         cluster.node.write(&token, "auth/token/create/nomad", json!({ "policies": ["web"] }));
     expect_text(task.await, "allowed_policies_glob=*");
-    cluster.post("sys/mounts/pki", json!({ "type": "pki" })).await;
+    cluster.enable_engine("pki").await;
     for (operation, path) in [
         (Write, "auth/token/create-orphan"),
         (Write, "pki/issuer/default/sign-self-issued"),
@@ -142,11 +136,10 @@ async fn denial_names_an_unusable_template_value_or_a_parameter_constraint() {
             allowed_parameters = { "k" = ["dev"] }
         }"#;
     cluster.policy("p", rules).await;
-    cluster.post("sys/auth/userpass", json!({ "type": "userpass" })).await;
+    cluster.enable_method("userpass").await;
     let user = json!({ "password": "p", "policies": "p" });
     cluster.post("auth/userpass/users/ann", user.clone()).await;
-    let login = cluster.node.post("", "auth/userpass/login/ann", user).await;
-    let auth = login.auth.unwrap();
+    let auth = cluster.node.post("", "auth/userpass/login/ann", user).await.auth.unwrap();
     let entity = format!("identity/entity/id/{}", auth.entity_id);
     cluster.post(&entity, json!({ "name": "ann/x" })).await;
     let token = auth.client_token.as_str();

@@ -10,9 +10,7 @@ use holdfast_fixture::{
 use serde_json::{Value as Json, json};
 
 async fn ask(cluster: &TestCluster, route: &str, body: Json) -> Data {
-    let path = format!("sys/incident/{route}");
-    let reply = cluster.other.post(&cluster.root, &path, body).await;
-    reply.data.unwrap()
+    cluster.other.post_data(&cluster.root, &format!("sys/incident/{route}"), body).await
 }
 
 async fn accessor(cluster: &TestCluster, token: &str) -> String {
@@ -23,19 +21,17 @@ async fn accessor(cluster: &TestCluster, token: &str) -> String {
 #[tokio::test]
 async fn reach_follows_the_policies_of_the_credential() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
+    let node = &cluster.node;
     cluster.mount("secret", "2").await;
     for name in ["app/a", "app/private", "app/unread", "other"] {
-        let path = format!("secret/data/{name}");
-        node.post(root, &path, json!({ "data": { "k": 1 } })).await;
+        cluster.post(&format!("secret/data/{name}"), json!({ "data": { "k": 1 } })).await;
     }
-    node.post(root, "kv/app", json!({ "k": 1 })).await;
+    cluster.post("kv/app", json!({ "k": 1 })).await;
     let policy = "path \"secret/data/app/*\" { policy = \"read\" } \
         path \"secret/data/app/private\" { policy = \"deny\" } path \"kv/+\" { policy = \"read\" } \
         path \"auth/token/create\" { policy = \"write\" }";
     let token = cluster.token_with(policy).await;
-    let child = node.post(&token, "auth/token/create", json!({})).await;
-    let child = child.auth.unwrap().accessor;
+    let child = node.post(&token, "auth/token/create", json!({})).await.auth.unwrap().accessor;
     node.data(&token, "secret/data/app/a").await;
     node.0.write_read_times().await.unwrap();
 
@@ -83,52 +79,47 @@ async fn reach_follows_the_policies_of_the_credential() {
 #[tokio::test]
 async fn plan_outlives_the_revoked_token() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     cluster.mount("secret", "2").await;
-    let secret = json!({ "data": { "k": 1 } });
-    node.post(root, "secret/data/a", secret).await;
+    cluster.post("secret/data/a", json!({ "data": { "k": 1 } })).await;
     let token = cluster.token_with("path \"*\" { policy = \"read\" }").await;
     let id = accessor(&cluster, &token).await;
     let open = format!("sys/incident/open/{id}");
     let plan = json!({ "token": token, "by_hand": ["secret/data/a", "secret/data/deleted"] });
-    node.post(root, &open, plan).await;
+    cluster.post(&open, plan).await;
     let revoke = json!({ "accessor": id });
-    node.post(root, "auth/token/revoke-accessor", revoke).await;
-    node.post(root, &open, json!({ "contained": true })).await;
+    cluster.post("auth/token/revoke-accessor", revoke).await;
+    cluster.post(&open, json!({ "contained": true })).await;
     for leaked in [json!({ "token": token }), json!({ "accessor": id })] {
         let found = ask(&cluster, "reach", leaked).await;
         assert!(found["open"] == json!(true) && found["id"] == json!(id));
     }
     let changed = async || {
-        let left = cluster.other.data(root, &open).await;
+        let left = cluster.other.data(&cluster.root, &open).await;
         left["by_hand"][0]["changed"].clone()
     };
     assert_eq!(changed().await, json!(false));
     cluster.set_time_ms(60_000).await;
-    node.post(root, "secret/data/a", json!({ "data": { "k": 2 } })).await;
+    cluster.post("secret/data/a", json!({ "data": { "k": 2 } })).await;
     assert_eq!(changed().await, json!(true));
-    let left = cluster.other.data(root, &open).await;
+    let left = cluster.other.data(&cluster.root, &open).await;
     assert_eq!(left["by_hand"][1]["state"], json!("missing"));
-    expect_ok(node.delete(root, &open).await);
+    expect_ok(cluster.delete(&open).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn password_in_grace_period_counts_as_unchanged() {
-    let Some(server) = DatabaseServer::postgres() else {
-        return;
-    };
+    let Some(server) = DatabaseServer::postgres() else { return };
     let cluster = open_postgres(&server).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let second = "CREATE ROLE second LOGIN";
     server.admin_sql(second).unwrap();
     let role = json!({
         "db_name": "main", "username": "app", "alternate_username": "second",
         "rotation_period": "10h", "grace_period": "1h",
     });
-    node.post(root, "db/static-roles/app", role).await;
+    cluster.post("db/static-roles/app", role).await;
     // From now on the password before the current one is valid too.
     cluster.set_time_ms(90_000).await;
-    node.post(root, "db/rotate-role/app", json!({})).await;
+    cluster.post("db/rotate-role/app", json!({})).await;
     let (name, leaked) = static_account(&cluster).await;
     let token = cluster.token_with("path \"db/static-creds/*\" { policy = \"read\" }").await;
     let found = ask(&cluster, "reach", json!({ "token": token })).await;
@@ -137,12 +128,12 @@ async fn password_in_grace_period_counts_as_unchanged() {
 
     let open = "sys/incident/open/x";
     let plan = json!({ "secrets": ["db/static-creds/app"] });
-    node.post(root, open, plan).await;
-    node.post(root, open, json!({ "contained": true })).await;
+    cluster.post(open, plan).await;
+    cluster.post(open, json!({ "contained": true })).await;
     for (time_ms, changed) in [(120_000, false), (180_000, true)] {
         cluster.set_time_ms(time_ms).await;
-        node.post(root, rotate, json!({})).await;
-        let left = cluster.other.data(root, open).await;
+        cluster.post(rotate, json!({})).await;
+        let left = cluster.other.data(&cluster.root, open).await;
         assert_eq!(left["secrets"][0]["changed"], json!(changed), "{time_ms}");
         let works = server.sql(&name, &leaked, "SELECT 1").is_ok();
         assert_eq!(works, !changed, "{time_ms}");

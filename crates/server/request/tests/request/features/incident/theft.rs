@@ -113,7 +113,7 @@ async fn logins_stay_listed_until_their_values_change() {
         remedy(&cluster, kind).await;
         assert!(paths(&cluster, kind).await.is_empty());
     }
-    let kept = expect_ok(cluster.node.list(&cluster.root, "t/auth/ar/role/app/secret-id").await);
+    let kept = expect_ok(cluster.list("t/auth/ar/role/app/secret-id").await);
     assert_eq!(kept.data.unwrap()["keys"].as_array().unwrap().len(), 1);
 }
 

@@ -33,7 +33,7 @@ async fn leases_can_be_looked_up_renewed_and_revoked() {
     assert_eq!(renewed.lease.unwrap().duration_s, 3600);
     let count = cluster.data("sys/leases/count").await;
     assert_eq!(count["counts"], json!({ "db/": 1 }));
-    let listed = cluster.node.list(&cluster.root, "sys/leases/lookup/db/creds");
+    let listed = cluster.list("sys/leases/lookup/db/creds");
     assert_eq!(expect_ok(listed.await).data.unwrap()["keys"], json!(["dev/"]));
 
     cluster.other.post(&cluster.root, "sys/leases/revoke", id.clone()).await;
@@ -78,8 +78,7 @@ async fn leases_are_revoked_with_token_mount_or_on_expiry() {
     assert_eq!(cluster.records(), before + 1);
 
     expect_ok(credentials(&cluster, &cluster.root).await);
-    let disabled = cluster.delete("sys/mounts/db");
-    expect_ok(disabled.await);
+    expect_ok(cluster.delete("sys/mounts/db").await);
     assert_eq!(accounts("ends"), 0);
 }
 
@@ -132,9 +131,8 @@ async fn valid_token_may_retry_if_its_pending_lease_is_revoked() {
 #[tokio::test]
 async fn client_that_has_left_gets_no_lease() {
     let cluster = cluster_with_accounts("left").await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let leave = |incoming: &mut Incoming| incoming.client.waits = Some(Weak::new());
-    let request = node.adjusted(root, Read, "db/creds/dev", json!({}), leave);
+    let request = cluster.node.adjusted(&cluster.root, Read, "db/creds/dev", json!({}), leave);
     let refusal = expect_refusal(request.await.result);
     assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
     cluster.other.lead().await;
@@ -145,8 +143,7 @@ async fn client_that_has_left_gets_no_lease() {
 async fn token_on_last_use_cannot_get_a_lease() {
     let cluster = cluster_with_accounts("last").await;
     cluster.policy("db", "path \"db/*\" { capabilities = [\"read\"] }").await;
-    let request = json!({ "policies": ["db"], "num_uses": 1 });
-    let token = cluster.token(request).await;
+    let token = cluster.token(json!({ "policies": ["db"], "num_uses": 1 })).await;
     assert!(matches!(expect_refusal(credentials(&cluster, &token).await), Refusal::Invalid(_)));
     assert_eq!(accounts("last"), 0);
     expect_denied(credentials(&cluster, &token).await);
@@ -185,22 +182,21 @@ async fn failed_revocation_is_reported_and_retried() {
 #[tokio::test]
 async fn hanging_systems_delay_no_other_revocation() {
     let cluster = cluster_with_accounts("answers").await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let in_background = json!({ "sync": false });
     with_system("hangs", |system| system.ignores_removals = true);
     for mount in ["a", "b", "c", "d", "e"] {
         mount_accounts(&cluster, mount, "hangs").await;
         for _ in 0..30 {
-            node.data(root, &format!("{mount}/creds/dev")).await;
+            cluster.data(&format!("{mount}/creds/dev")).await;
         }
         let revoke = format!("sys/leases/revoke-prefix/{mount}");
-        node.post(root, &revoke, in_background.clone()).await;
+        cluster.post(&revoke, in_background.clone()).await;
     }
     // Later, so that all others are due before it.
     cluster.set_time_ms(2 * MINUTE_MS).await;
-    expect_ok(credentials(&cluster, root).await);
+    expect_ok(credentials(&cluster, &cluster.root).await);
     let revoke = "sys/leases/revoke-prefix/db";
-    node.post(root, revoke, in_background).await;
+    cluster.post(revoke, in_background).await;
     assert_eq!(accounts("answers"), 1);
     lead_until(&cluster, || accounts("answers") == 0).await;
     assert_eq!(accounts("hangs"), 150);
@@ -229,8 +225,7 @@ async fn remove_with_lost_system(cluster: &TestCluster, system: &str) {
     mount_accounts(cluster, "db", system).await;
     expect_ok(credentials(cluster, &cluster.root).await);
     with_system(system, |system| system.down = true);
-    let removed = cluster.delete("sys/mounts/db");
-    let refusal = expect_refusal(removed.await);
+    let refusal = expect_refusal(cluster.delete("sys/mounts/db").await);
     assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
     let text = refusal.to_string();
     for part in
@@ -243,27 +238,25 @@ async fn remove_with_lost_system(cluster: &TestCluster, system: &str) {
 #[tokio::test]
 async fn leases_of_removed_mounts_are_counted() {
     let cluster = TestCluster::open_at(MINUTE_MS).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let path = "sys/leases/count";
     remove_with_lost_system(&cluster, "counted").await;
-    let count = node.data(root, path).await;
+    let count = cluster.data(path).await;
     assert_eq!(count["removed_mounts"], json!({ "db/": 1 }));
     let force = "sys/leases/revoke-force/db";
-    node.post(root, force, json!({})).await;
-    assert_eq!(node.data(root, path).await["removed_mounts"], json!({}));
+    cluster.post(force, json!({})).await;
+    assert_eq!(cluster.data(path).await["removed_mounts"], json!({}));
 }
 
 #[tokio::test]
 async fn revocation_below_a_path_returns_the_number() {
     let cluster = cluster_with_accounts("number").await;
-    let (node, root) = (&cluster.node, &cluster.root);
     for (route, issued) in [("revoke-prefix", 40), ("revoke-force", 3)] {
         for _ in 0..issued {
-            expect_ok(credentials(&cluster, root).await);
+            expect_ok(credentials(&cluster, &cluster.root).await);
         }
         for (prefix, count, warnings) in [("db", issued, 0), ("db", 0, 0), ("bd", 0, 1)] {
             let path = format!("sys/leases/{route}/{prefix}");
-            let reply = node.post(root, &path, json!({ "count": true })).await;
+            let reply = cluster.post(&path, json!({ "count": true })).await;
             assert_eq!(reply.data.unwrap()["lease_count"], json!(count), "{path}");
             assert_eq!(reply.warnings.len(), warnings, "{path}");
         }
@@ -273,13 +266,12 @@ async fn revocation_below_a_path_returns_the_number() {
 #[tokio::test]
 async fn all_leases_end_although_their_system_is_down() {
     let cluster = cluster_with_accounts("all end").await;
-    let (node, root) = (&cluster.node, &cluster.root);
     for _ in 0..40 {
-        expect_ok(credentials(&cluster, root).await);
+        expect_ok(credentials(&cluster, &cluster.root).await);
     }
     with_system("all end", |system| system.down = true);
     let revoke = "sys/leases/revoke-prefix/db";
-    let refusal = expect_refusal(node.write(root, revoke, json!({})).await);
+    let refusal = expect_refusal(cluster.write(revoke, json!({})).await);
     assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
     with_system("all end", |system| system.down = false);
     hours_pass(&cluster, 10 * MINUTE_MS).await;
@@ -302,17 +294,16 @@ async fn revoke_prefix_fails_for_as_long_as_secrets_remain() {
 #[tokio::test]
 async fn revoke_prefix_retries_what_the_cluster_gave_up() {
     let cluster = cluster_with_accounts("given up").await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    expect_ok(credentials(&cluster, root).await);
+    expect_ok(credentials(&cluster, &cluster.root).await);
     with_system("given up", |system| system.down = true);
     let revoke = "sys/leases/revoke-prefix/db";
-    expect_refusal(node.write(root, revoke, json!({})).await);
+    expect_refusal(cluster.write(revoke, json!({})).await);
     // Twenty hours are enough for all attempts.
     for part in 0..5 {
         hours_pass(&cluster, part * 240 * MINUTE_MS).await;
     }
     with_system("given up", |system| system.down = false);
-    node.post(root, revoke, json!({})).await;
+    cluster.post(revoke, json!({})).await;
     assert_eq!(accounts("given up"), 0);
 }
 
@@ -334,17 +325,17 @@ async fn forced_revocation_can_spare_the_new_mount() {
     let cluster = TestCluster::open().await;
     cluster.retain_no_mounts().await;
     cluster.set_time_ms(MINUTE_MS).await;
-    let (node, root) = (&cluster.node, &cluster.root);
+    let root = &cluster.root;
     let before = cluster.records();
     remove_with_lost_system(&cluster, "replaced").await;
     mount_accounts(&cluster, "db", "replacement").await;
     expect_ok(credentials(&cluster, root).await);
     let only_removed = json!({ "removed": true });
-    node.post(root, "sys/leases/revoke-force/db", only_removed).await;
-    let count = node.data(root, "sys/leases/count").await;
+    cluster.post("sys/leases/revoke-force/db", only_removed).await;
+    let count = cluster.data("sys/leases/count").await;
     assert_eq!(count["counts"], json!({ "db/": 1 }));
 
-    expect_ok(node.delete(root, "sys/mounts/db").await);
+    expect_ok(cluster.delete("sys/mounts/db").await);
     cluster.other.lead().await;
     assert_eq!(accounts("replacement"), 0);
     assert_eq!(cluster.records(), before);
@@ -391,8 +382,7 @@ async fn lease_quota_gives_last_place_to_one_request() {
     let root = &cluster.root;
     expect_ok(credentials(&cluster, root).await);
     let path = "sys/quotas/lease-count/db";
-    let quota = json!({ "path": "db", "max_leases": 2 });
-    cluster.node.post(root, path, quota).await;
+    cluster.post(path, json!({ "path": "db", "max_leases": 2 })).await;
     let (other, token) = (Arc::clone(&cluster.other), root.clone());
     cluster.replica.before_next_proposal(async move {
         expect_ok(other.read(&token, "db/creds/dev").await);
@@ -400,9 +390,9 @@ async fn lease_quota_gives_last_place_to_one_request() {
     let refusal = expect_refusal(credentials(&cluster, root).await);
     assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");
     assert_eq!(accounts("quota"), 2);
-    let counter = cluster.node.data(root, path).await["counter"].clone();
+    let counter = cluster.data(path).await["counter"].clone();
     assert_eq!(counter, json!(2));
     let revoke = "sys/leases/revoke-prefix/db";
-    cluster.node.post(root, revoke, json!({})).await;
+    cluster.post(revoke, json!({})).await;
     expect_ok(credentials(&cluster, root).await);
 }

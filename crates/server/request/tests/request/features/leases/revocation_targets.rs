@@ -16,7 +16,7 @@ async fn remount(cluster: &TestCluster, from: &str, to: &str) {
 
 async fn count(cluster: &TestCluster, path: &str, mut body: Json) -> Json {
     body["count"] = true.into();
-    cluster.post(path, body).await.data.unwrap()["lease_count"].clone()
+    cluster.post_data(path, body).await["lease_count"].clone()
 }
 
 #[tokio::test]
@@ -27,7 +27,7 @@ async fn lease_answers_to_its_first_id_after_several_moves() {
     remount(&cluster, "a/b", "c").await;
     mount_accounts(&cluster, "db", "successor").await;
     let id = json!({ "lease_id": first });
-    let found = cluster.post("sys/leases/lookup", id.clone()).await.data.unwrap();
+    let found = cluster.post_data("sys/leases/lookup", id.clone()).await;
     assert_eq!(found["id"], first.replacen("db", "c", 1));
     cluster.post("sys/leases/renew", id.clone()).await;
     assert_eq!(with_system("moved twice", |system| system.extended), 1);

@@ -91,8 +91,7 @@ async fn roles_that_the_caller_cannot_read_are_a_gap() {
 async fn more_roles_than_the_read_set_holds_are_a_gap() {
     let cluster = with_methods().await;
     for number in 0..holdfast_types::limits::TXN_ASSERTS_MAX {
-        let path = format!("auth/ldap/groups/g{number}");
-        cluster.post(&path, json!({ "policies": "app" })).await;
+        cluster.post(&format!("auth/ldap/groups/g{number}"), json!({ "policies": "app" })).await;
     }
     let data = cluster.data(ACCESS).await;
     assert!(paths(&data).len() > 1_000);

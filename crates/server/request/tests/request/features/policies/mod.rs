@@ -11,8 +11,7 @@ use holdfast_fixture::{
 use serde_json::{Value as Json, json};
 
 async fn ask(node: &Node, token: &str, body: Json) -> Data {
-    let reply = node.post(token, "sys/policies/test", body).await;
-    reply.data.unwrap()
+    node.post_data(token, "sys/policies/test", body).await
 }
 
 #[tokio::test]
@@ -66,15 +65,12 @@ async fn capabilities_and_tests_agree_with_requests() {
 #[tokio::test]
 async fn tests_of_policies_do_not_reveal_other_namespaces() {
     let cluster = TestCluster::open().await;
-    let (root, node) = (&cluster.root, &cluster.node);
-    node.post(root, "sys/namespaces/team", json!({})).await;
-    let userpass = json!({ "type": "userpass" });
-    node.post(root, "team/sys/auth/up", userpass).await;
+    cluster.post("sys/namespaces/team", json!({})).await;
+    cluster.post("team/sys/auth/up", json!({ "type": "userpass" })).await;
     let own = "path \"sys/policies/test\" { policy = \"write\" }";
     let token = cluster.token_with(own).await;
     for path in ["team/auth/up/login/x", "team/auth/none/login/x", "team/auth/up/users/BOB"] {
-        let question = json!({ "path": path, "operation": "update" });
-        let told = ask(node, &token, question).await;
+        let told = ask(&cluster.node, &token, json!({ "path": path, "operation": "update" })).await;
         let shown = (&told["allowed"], &told["path"]);
         assert_eq!(shown, (&json!(false), &json!(path)));
     }
@@ -86,9 +82,7 @@ async fn capabilities_are_reported_for_every_requested_path() {
     let text = "path \"secret/*\" { capabilities = [\"update\", \"read\"] } path \"secret/x\" { policy = \"deny\" }
         path \"sys/capabilities*\" { policy = \"write\" }";
     cluster.policy("p", text).await;
-    let request = json!({ "policies": ["p"] });
-    let made = cluster.post("auth/token/create", request).await;
-    let made = made.auth.unwrap();
+    let made = cluster.post("auth/token/create", json!({ "policies": ["p"] })).await.auth.unwrap();
     let paths = json!(["secret/a", "/secret/x", "other"]);
     let expected = json!({"capabilities": ["read", "update"], "secret/a": ["read", "update"], "/secret/x": ["deny"], "other": ["deny"]});
     let (root, token) = (&cluster.root, &made.client_token);
@@ -155,10 +149,8 @@ async fn access_shows_policies_and_tokens_of_a_path() {
     let text = "path \"kv/{{identity.entity.id}}/*\" { policy = \"read\" }";
     cluster.policy("own", text).await;
     cluster.policy("no", "path \"other/*\" { policy = \"read\" }").await;
-    let request = json!({ "policies": ["own", "no"], "display_name": "ann" });
-    cluster.token(request).await;
-    let group = json!({ "name": "ops", "policies": ["own"] });
-    cluster.post("identity/group", group).await;
+    cluster.token(json!({ "policies": ["own", "no"], "display_name": "ann" })).await;
+    cluster.post("identity/group", json!({ "name": "ops", "policies": ["own"] })).await;
     let data = cluster.other.data(&cluster.root, "sys/access/kv/x/y").await;
     assert_eq!(data["identities"][0]["name"], "ops");
     let names: Vec<&Json> = data["policies"].as_array().unwrap().iter().collect();
@@ -174,8 +166,7 @@ async fn access_shows_policies_and_tokens_of_a_path() {
 async fn listing_hides_keys_that_the_rule_filters() {
     let cluster = TestCluster::open().await;
     for key in ["a", "b"] {
-        let path = format!("kv/dir/{key}");
-        cluster.post(&path, json!({ "v": 1 })).await;
+        cluster.post(&format!("kv/dir/{key}"), json!({ "v": 1 })).await;
     }
     let text = "path \"kv/dir\" { capabilities = [\"list\"] list_scan_response_keys_filter_path = \"{{ .path }}{{ .key }}\" }
         path \"kv/dir/b\" { capabilities = [\"read\"] }";
@@ -187,35 +178,32 @@ async fn listing_hides_keys_that_the_rule_filters() {
 #[tokio::test]
 async fn templates_give_each_user_their_own_paths() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    node.post(root, "sys/auth/people", json!({ "type": "userpass" })).await;
-    let mounts = node.data(root, "sys/auth").await;
+    cluster.post("sys/auth/people", json!({ "type": "userpass" })).await;
+    let mounts = cluster.data("sys/auth").await;
     let accessor = mounts["people/"]["accessor"].as_str().unwrap();
     let name = format!("{{{{identity.entity.aliases.{accessor}.name}}}}");
     let text = format!(
         "path \"kv/{name}/*\" {{ policy = \"write\" }} path \"kv/{name}/locked\" {{ policy = \"deny\" }}
         path \"kv/shared\" {{ policy = \"write\" allowed_parameters = {{ owner = [\"{name}\"] }} }}"
     );
-    cluster.policy_on(node, "own", &text).await;
+    cluster.policy("own", &text).await;
     for user in ["ann", "bob"] {
         let body = json!({ "password": "pw", "token_policies": "own" });
-        node.post(root, &format!("auth/people/users/{user}"), body).await;
+        cluster.post(&format!("auth/people/users/{user}"), body).await;
         let login = format!("auth/people/login/{user}");
-        let made = cluster.other.post("", &login, json!({ "password": "pw" })).await;
-        let auth = made.auth.unwrap();
+        let auth = cluster.other.post("", &login, json!({ "password": "pw" })).await.auth.unwrap();
         for path in ["kv/ann/x", "kv/bob/x", "kv/ann/locked", "kv/+/x", "kv/x"] {
             let allowed = path == format!("kv/{user}/x");
-            let body = json!({ "v": 1 });
-            let answer = cluster.other.write(&auth.client_token, path, body).await;
+            let answer = cluster.other.write(&auth.client_token, path, json!({ "v": 1 })).await;
             assert_eq!(answer.is_ok(), allowed, "{user}: {path}");
             let question = json!({ "path": path, "accessor": auth.accessor });
-            let shown = node.post(root, "sys/capabilities-accessor", question).await;
+            let shown = cluster.post("sys/capabilities-accessor", question).await;
             let shown = shown.data.unwrap()["capabilities"] != json!(["deny"]);
             assert_eq!(shown, allowed, "{user}: {path}");
         }
         for owner in ["ann", "bob"] {
             let body = json!({ "owner": owner });
-            let answer = node.write(&auth.client_token, "kv/shared", body).await;
+            let answer = cluster.node.write(&auth.client_token, "kv/shared", body).await;
             assert_eq!(answer.is_ok(), owner == user, "{user}: {owner}");
         }
     }
@@ -228,8 +216,7 @@ async fn kv2_policy_without_data_gives_a_warning() {
     let path = "sys/policies/acl/app";
     for (rule, warnings) in [("secret/app/*", 1), ("secret/data/app/*", 0), ("kv/app", 0)] {
         let text = format!("path \"{rule}\" {{ policy = \"read\" }}");
-        let body = json!({ "policy": text });
-        let reply = cluster.post(path, body).await;
+        let reply = cluster.post(path, json!({ "policy": text })).await;
         assert_eq!(reply.warnings.len(), warnings, "{:?}", reply.warnings);
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of `sys/policies/preview`.
 
-use holdfast_fixture::{Data, TestCluster, Write, expect_denied, expect_refusal};
+use holdfast_fixture::{Data, TestCluster, expect_denied, expect_text};
 use serde_json::{Value as Json, json};
 
 const PREVIEW: &str = "sys/policies/preview/app";
@@ -8,8 +8,7 @@ const OLD: &str = r#"path "kv/app/*" { capabilities = ["read", "list"] }"#;
 const NEW: &str = r#"path "kv/app/*" { capabilities = ["read", "update"] }"#;
 
 async fn preview(cluster: &TestCluster, token: &str, text: &str) -> Data {
-    let body = json!({ "policy": text });
-    cluster.other.post(token, PREVIEW, body).await.data.unwrap()
+    cluster.other.post_data(token, PREVIEW, json!({ "policy": text })).await
 }
 
 /// Such as `user bob: +update -list on kv/app/*`, sorted.
@@ -39,13 +38,12 @@ async fn with_holders() -> TestCluster {
         path "kv/+/db" { capabilities = ["delete"] }"#;
     cluster.policy("other", other).await;
     let ann = json!({ "name": "ann", "policies": ["other"] });
-    let ann = cluster.post("identity/entity", ann).await.data.unwrap();
+    let ann = cluster.post_data("identity/entity", ann).await;
     let inner = json!({ "name": "inner", "member_entity_ids": [ann["id"]] });
-    let inner = cluster.post("identity/group", inner).await.data.unwrap();
+    let inner = cluster.post_data("identity/group", inner).await;
     let outer = json!({ "name": "outer", "policies": ["app"], "member_group_ids": [inner["id"]] });
     cluster.post("identity/group", outer).await;
-    let userpass = json!({ "type": "userpass" });
-    cluster.post("sys/auth/userpass", userpass).await;
+    cluster.enable_method("userpass").await;
     let bob = json!({ "password": "long enough", "token_policies": ["app"] });
     cluster.post("auth/userpass/users/bob", bob).await;
     let token = json!({ "policies": ["app"], "display_name": "ci" });
@@ -68,7 +66,7 @@ async fn holders_are_compared_with_their_other_policies() {
         ]
     );
     assert_eq!(data["complete"], true);
-    let stored = cluster.node.data(&cluster.root, "sys/policies/acl/app");
+    let stored = cluster.data("sys/policies/acl/app");
     assert_eq!(stored.await["policy"], OLD);
 
     // A more specific rule takes away what another policy grants.
@@ -93,7 +91,7 @@ async fn preview_shows_only_what_the_caller_could_read_elsewhere() {
     let body = json!({ "policy": NEW });
     let reader = r#"path "sys/policies/acl/*" { capabilities = ["read"] }"#;
     let token = cluster.token_with(reader).await;
-    expect_denied(cluster.node.call(&token, Write, PREVIEW, body).await);
+    expect_denied(cluster.node.write(&token, PREVIEW, body).await);
 
     let writer = reader.replace("read", "update");
     let token = cluster.token_with(&writer).await;
@@ -119,8 +117,7 @@ async fn preview_shows_only_what_the_caller_could_read_elsewhere() {
 #[tokio::test]
 async fn others_are_tested_without_sudo_if_all_their_records_are_readable() {
     let cluster = with_holders().await;
-    let node = &cluster.node;
-    let ann = node.data(&cluster.root, "identity/entity/name/ann").await;
+    let ann = cluster.data("identity/entity/name/ann").await;
     // As with `default`, the exact rule takes away `sudo`.
     let admin = r#"path "*" { policy = "sudo" } path "sys/policies/test" { policy = "write" }"#;
     for (denied, holders) in [
@@ -132,7 +129,7 @@ async fn others_are_tested_without_sudo_if_all_their_records_are_readable() {
         let text = format!("{admin} path \"{denied}\" {{ policy = \"deny\" }}");
         let token = cluster.token_with(&text).await;
         let question = json!({ "path": "kv/app/db", "entity": ann["id"] });
-        let answer = node.call(&token, Write, "sys/policies/test", question).await;
+        let answer = cluster.node.write(&token, "sys/policies/test", question).await;
         assert_eq!(answer.is_ok(), denied == "nothing", "{denied}");
         let data = preview(&cluster, &token, NEW).await;
         assert_eq!(effects(&data).len(), holders, "{denied}");
@@ -150,7 +147,7 @@ async fn policy_write_finds_the_engine_of_each_rule() {
     let others = ["teams/c/x", "teams/ab/x", "teams/+/x", "teams//a/x", &long];
     for path in ["teams/a/x", "teams/b/x/*"].into_iter().chain(others) {
         let body = json!({ "policy": format!("path \"{path}\" {{ policy = \"read\" }}") });
-        let write = cluster.node.post(&cluster.root, "sys/policies/acl/app", body);
+        let write = cluster.post("sys/policies/acl/app", body);
         let is_named = write.await.warnings.concat().contains("KV version 2");
         assert_eq!(is_named, !others.contains(&path), "{path}");
     }
@@ -174,9 +171,8 @@ async fn lint_names_only_engines_that_the_caller_may_see() {
 #[tokio::test]
 async fn right_to_look_up_some_accessors_does_not_cover_all() {
     let cluster = TestCluster::open().await;
-    let node = &cluster.node;
-    let other = cluster.token_on(node, json!({ "policies": ["default"] })).await;
-    let other = node.data(&other, "auth/token/lookup-self").await;
+    let other = cluster.token(json!({ "policies": ["default"] })).await;
+    let other = cluster.node.data(&other, "auth/token/lookup-self").await;
     let only_one = r#"allowed_parameters = { "accessor" = ["one"] }"#;
     for (limit, is_allowed) in [("", true), (only_one, false)] {
         let text = format!(
@@ -185,7 +181,7 @@ async fn right_to_look_up_some_accessors_does_not_cover_all() {
         );
         let token = cluster.token_with(&text).await;
         let question = json!({ "path": "kv/a", "accessor": other["accessor"] });
-        let answer = node.call(&token, Write, "sys/policies/test", question);
+        let answer = cluster.node.write(&token, "sys/policies/test", question);
         assert_eq!(answer.await.is_ok(), is_allowed, "{limit}");
     }
 }
@@ -194,7 +190,5 @@ async fn right_to_look_up_some_accessors_does_not_cover_all() {
 async fn invalid_policy_is_refused_with_its_line() {
     let cluster = TestCluster::open().await;
     let body = json!({ "policy": "\npath \"a\" { capabilities = [\"fly\"] }" });
-    let refused = cluster.node.call(&cluster.root, Write, PREVIEW, body).await;
-    let text = expect_refusal(refused).to_string();
-    assert!(text.contains("line 2"), "{text}");
+    expect_text(cluster.write(PREVIEW, body).await, "line 2");
 }

@@ -1,7 +1,7 @@
 //! Restores of single KV secrets from a loaded snapshot.
 
 use super::transfer::{put, value, with_history};
-use holdfast_fixture::{Delete, Node, Read, TestCluster, Write, expect_ok, snapshots};
+use holdfast_fixture::{Node, Read, TestCluster, Write, expect_ok, snapshots};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
@@ -44,7 +44,7 @@ impl Backup {
     }
 
     async fn erase(&self) {
-        expect_ok(self.node.call(&self.cluster.root, Delete, METADATA, json!({})).await);
+        expect_ok(self.node.delete(&self.cluster.root, METADATA).await);
     }
 
     /// The value of each version from 1 on; 0 if it cannot be read.

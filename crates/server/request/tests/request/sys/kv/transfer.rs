@@ -69,7 +69,7 @@ async fn move_keeps_the_history_and_leaves_nothing() {
     cluster.post(MOVE, paths("two/<b> ?#%", "two/b")).await;
     assert_eq!(cluster.records(), records);
     assert_eq!(cluster.data("two/metadata/b").await, before);
-    expect_not_found(cluster.node.list(&cluster.root, "one/metadata").await);
+    expect_not_found(cluster.list("one/metadata").await);
     assert_eq!(value(&cluster, "two/data/b?version=4").await, 4);
     expect_refusal(cluster.read("two/data/b?version=3").await);
     let deleted = json!({ "versions": [2, 3] });
@@ -90,12 +90,10 @@ async fn copy_can_be_repeated_but_nothing_is_overwritten() {
         let reply = cluster.post(route, with(both(), "dry_run")).await;
         assert_eq!(reply.data.unwrap()["dry_run"], true);
     }
-    let misspelled = cluster.write(MOVE, with(both(), "dry-run")).await;
-    expect_text(misspelled, "unknown field");
+    expect_text(cluster.write(MOVE, with(both(), "dry-run")).await, "unknown field");
     assert_eq!(cluster.records(), records);
     for status in ["copied", "unchanged"] {
-        let reply = cluster.post(COPY, both()).await;
-        assert_eq!(reply.data.unwrap()["status"], status);
+        assert_eq!(cluster.post_data(COPY, both()).await["status"], status);
     }
     let copy = cluster.data("two/metadata/a").await;
     assert_eq!(copy, cluster.data("one/metadata/a").await);
@@ -131,15 +129,13 @@ async fn query_that_would_be_ignored_is_refused() {
         for (query, text) in
             [("dry-run=true", "unknown query parameter"), ("dry_run=", "needs a value")]
         {
-            let path = format!("{route}?{query}");
-            expect_text(cluster.write(&path, both()).await, text);
+            expect_text(cluster.write(&format!("{route}?{query}"), both()).await, text);
         }
         let path = format!("{route}?dry_run=true");
         let mut real = both();
         real["dry_run"] = false.into();
         expect_text(cluster.write(&path, real).await, "send it once");
-        let reply = cluster.post(&path, both()).await;
-        assert_eq!(reply.data.unwrap()["dry_run"], true);
+        assert_eq!(cluster.post_data(&path, both()).await["dry_run"], true);
     }
     assert_eq!(cluster.records(), records);
 }
@@ -194,10 +190,8 @@ async fn restrictions_of_policies_apply() {
     let constraints = "parameter constraints";
     let all = r#"capabilities = ["create", "read", "update", "delete"]"#;
     let refused = async |from: &str, to: &str, rule: String, text: &str| {
-        let policy = format!("path \"*\" {{ {all} }}\n{rule}");
-        let token = cluster.token_with(&policy).await;
-        let moved = cluster.node.write(&token, MOVE, paths(from, to)).await;
-        expect_text(moved, text);
+        let token = cluster.token_with(&format!("path \"*\" {{ {all} }}\n{rule}")).await;
+        expect_text(cluster.node.write(&token, MOVE, paths(from, to)).await, text);
     };
     for (path, restriction, text) in [
         ("one/data/a", approval, demands),
@@ -379,22 +373,20 @@ async fn rotated_secret_stays_where_it_is() {
 #[tokio::test]
 async fn secret_stays_in_its_namespace() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
+    let node = &cluster.node;
     cluster.post("sys/namespaces/team", json!({})).await;
-    let mount = json!({ "type": "kv" });
-    cluster.post("team/sys/mounts/kv", mount).await;
+    cluster.post("team/sys/mounts/kv", json!({ "type": "kv" })).await;
     cluster.post("team/kv/a", json!({ "v": "team" })).await;
     cluster.post("kv/a", json!({ "v": "root" })).await;
     for body in [paths("team/kv/a", "kv/b"), paths("kv/a", "team/kv/b")] {
         expect_text(cluster.write(MOVE, body).await, "of this namespace");
     }
     for (rule, is_allowed) in [("kv/*", false), ("team/kv/*", true)] {
-        let policy = format!("path \"{rule}\" {{ policy = \"write\" }}");
-        let token = cluster.token_with(&policy).await;
+        let token = cluster.token_with(&format!("path \"{rule}\" {{ policy = \"write\" }}")).await;
         let moved = node.call_in("team", &token, Write, MOVE, paths("kv/a", "kv/b"));
         assert_eq!(moved.await.is_ok(), is_allowed, "{rule}");
     }
-    assert_eq!(node.data(root, "team/kv/b").await["v"], "team");
+    assert_eq!(cluster.data("team/kv/b").await["v"], "team");
     assert_eq!(cluster.data("kv/a").await["v"], "root");
 }
 

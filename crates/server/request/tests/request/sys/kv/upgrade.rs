@@ -25,9 +25,8 @@ async fn upgraded(paths: &[&str]) -> TestCluster {
 #[tokio::test]
 async fn upgraded_secrets_are_version_1_on_every_node() {
     let cluster = upgraded(&["a", "a/b", "config", "d/e"]).await;
-    let (other, root) = (&cluster.other, &cluster.root);
     for path in ["a", "a/b", "config"] {
-        let read = other.data(root, &format!("kv/data/{path}")).await;
+        let read = cluster.other.data(&cluster.root, &format!("kv/data/{path}")).await;
         assert_eq!(read["data"]["v"], path);
         assert_eq!(read["metadata"]["version"], 1);
     }
@@ -44,10 +43,10 @@ async fn upgraded_secrets_are_version_1_on_every_node() {
         ("metadata/d?exclude_deleted=true", json!(["e", "f"])),
         ("detailed-metadata?after=a&limit=2", json!(["a/", "b"])),
     ] {
-        let listed = expect_ok(other.list(root, &format!("kv/{path}")).await);
+        let listed = expect_ok(cluster.other.list(&cluster.root, &format!("kv/{path}")).await);
         assert_eq!(listed.data.unwrap()["keys"], keys, "{path}");
     }
-    let all = expect_ok(other.call(root, Scan, "kv/metadata", json!({})).await);
+    let all = expect_ok(cluster.other.call(&cluster.root, Scan, "kv/metadata", json!({})).await);
     let expected = json!(["a", "a/b", "b", "config", "d/e", "d/f"]);
     assert_eq!(all.data.unwrap()["keys"], expected);
     assert_eq!(cluster.data("kv/data/a?version=1").await["data"]["v"], "a");
@@ -57,12 +56,11 @@ async fn upgraded_secrets_are_version_1_on_every_node() {
 #[tokio::test]
 async fn changes_of_upgraded_secrets_keep_or_remove_the_old_value() {
     let cluster = upgraded(&["patched", "deleted", "destroyed", "erased", "pruned"]).await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let creator = r#"path "kv/data/*" { capabilities = ["create"] }"#;
     let creator = cluster.token_with(creator).await;
     let data = || json!({ "data": { "w": 1 }, "options": { "cas": 1 } });
-    expect_denied(node.write(&creator, "kv/data/patched", data()).await);
-    expect_ok(node.call(root, Patch, "kv/data/patched", data()).await);
+    expect_denied(cluster.node.write(&creator, "kv/data/patched", data()).await);
+    expect_ok(cluster.node.call(&cluster.root, Patch, "kv/data/patched", data()).await);
     let merged = json!({ "v": "patched", "w": 1 });
     assert_eq!(cluster.data("kv/data/patched").await["data"], merged);
     let first = || json!({ "versions": [1] });

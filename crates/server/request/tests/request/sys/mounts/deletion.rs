@@ -139,8 +139,7 @@ async fn suggested_revocation_names_the_namespace() {
     with_system("suggested", |system| system.down = true);
     let command = "`holdfast lease revoke --force --removed --prefix db --namespace t/u`";
     expect_text(cluster.delete("t/u/sys/mounts/db").await, command);
-    let undelete = cluster.write("t/u/sys/deleted-mounts/db", json!({}));
-    expect_text(undelete.await, command);
+    expect_text(cluster.write("t/u/sys/deleted-mounts/db", json!({})).await, command);
 }
 
 /// A namespace with two auth methods. The first has quotas and an external group.
@@ -151,11 +150,8 @@ async fn tenant() -> TestCluster {
         cluster.post(path, json!({ "type": "directory" })).await;
     }
     let mounts = cluster.data("t/sys/auth").await;
-    let group = cluster
-        .post("t/identity/group", json!({ "type": "external", "policies": "p" }))
-        .await
-        .data
-        .unwrap();
+    let group =
+        cluster.post_data("t/identity/group", json!({ "type": "external", "policies": "p" })).await;
     cluster.post("t/identity/group-alias", json!({ "name": "g", "canonical_id": group["id"], "mount_accessor": mounts["a/"]["accessor"] })).await;
     cluster
         .post("t/sys/policies/acl/p", json!({ "policy": r#"path "sys/auth" { policy = "read" }"# }))
@@ -183,7 +179,7 @@ async fn auth_method_returns_with_aliases_and_quotas_but_without_tokens() {
         let entity = cluster.data(&format!("t/identity/entity/id/{}", first.entity_id)).await;
         [
             entity["aliases"].as_array().unwrap().len() == 2,
-            cluster.node.list(&cluster.root, "t/identity/group-alias/id").await.is_ok(),
+            cluster.list("t/identity/group-alias/id").await.is_ok(),
             cluster.node.read(&elsewhere, "t/sys/auth").await.is_ok(),
             cluster.read("sys/quotas/lease-count/q").await.is_ok(),
             cluster.read("t/sys/quotas/rate-limit/r").await.is_ok(),

@@ -1,18 +1,16 @@
 //! Mounts read back as they were written. Terraform replaces one that does not, which deletes its secrets.
 
-use holdfast_fixture::{TestCluster, expect_ok, expect_refusal};
+use holdfast_fixture::{TestCluster, expect_ok, expect_text};
 use serde_json::{Value as Json, json};
 
 async fn enabled(cluster: &TestCluster, path: &str, body: Json) -> Json {
-    let reply = cluster.post(path, body).await;
-    assert_eq!(reply.warnings, [""; 0]);
+    assert_eq!(cluster.post(path, body).await.warnings, [""; 0]);
     cluster.other.data(&cluster.root, path).await.into()
 }
 
 #[tokio::test]
 async fn inert_settings_survive_tune_and_remount() {
     let cluster = TestCluster::open().await;
-    let (node, root) = (&cluster.node, &cluster.root);
     let config = json!({
         "force_no_cache": true, "delegated_auth_accessors": ["a"], "identity_token_key": "k",
         "trim_request_trailing_slashes": true, "passthrough_request_headers": ["X-A"],
@@ -26,8 +24,8 @@ async fn inert_settings_survive_tune_and_remount() {
         let tune = json!({ "options": null, "default_lease_ttl": "1h", "max_lease_ttl": "", "force_no_cache": false });
         enabled(&cluster, &format!("sys/{table}/a/tune"), tune).await;
         let moved = json!({ "from": format!("{prefix}a"), "to": format!("{prefix}b") });
-        node.post(root, "sys/remount", moved).await;
-        let shown = &node.data(root, &format!("sys/{table}")).await["b/"];
+        cluster.post("sys/remount", moved).await;
+        let shown = &cluster.data(&format!("sys/{table}")).await["b/"];
         for flag in ["local", "seal_wrap", "external_entropy_access"] {
             assert_eq!(shown[flag], true, "{table} {flag}");
         }
@@ -35,7 +33,7 @@ async fn inert_settings_survive_tune_and_remount() {
             assert_eq!(shown["config"][name], *value, "{table} {name}");
         }
         let path = format!("sys/{table}/b");
-        expect_ok(node.delete(root, &path).await);
+        expect_ok(cluster.delete(&path).await);
         let again = enabled(&cluster, &path, json!({ "type": kind })).await;
         assert_eq!(again["seal_wrap"], false);
     }
@@ -56,8 +54,7 @@ async fn type_and_options_read_back_as_in_vault() {
         let body = json!({ "type": written, "options": options });
         let shown = enabled(&cluster, &format!("sys/mounts/m{at}"), body).await;
         assert_eq!((&shown["type"], &shown["options"]), (&json!(kind), &expected));
-        let path = format!("sys/internal/ui/mounts/m{at}");
-        let shown = cluster.data(&path).await;
+        let shown = cluster.data(&format!("sys/internal/ui/mounts/m{at}")).await;
         assert_eq!((&shown["type"], &shown["options"]), (&json!("kv"), version));
     }
 }
@@ -82,8 +79,7 @@ async fn unknown_and_invalid_members_of_nested_settings_are_named() {
         let body = json!({ "type": "userpass", "config": config });
         cluster.write("sys/auth/a", body)
     };
-    let refusal = expect_refusal(enable(json!({ "max_lease_ttl": "soon" })).await);
-    assert!(refusal.to_string().contains("\"config.max_lease_ttl\""), "{refusal}");
+    expect_text(enable(json!({ "max_lease_ttl": "soon" })).await, "\"config.max_lease_ttl\"");
     let config = json!({ "max_ttl": 1, "user_lockout_config": { "threshold": 1 } });
     let warnings = expect_ok(enable(config).await).warnings;
     assert!(warnings[0].ends_with("[max_ttl] in config"));

@@ -5,8 +5,8 @@ mod fields;
 
 use holdfast_contract::Refusal;
 use holdfast_fixture::{
-    TestCluster, cluster_with_accounts, expect_not_found, expect_ok, expect_refusal, lead_until,
-    mount_accounts, with_system,
+    TestCluster, cluster_with_accounts, expect_not_found, expect_ok, expect_refusal, expect_text,
+    lead_until, mount_accounts, with_system,
 };
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -69,9 +69,7 @@ async fn disabling_a_mount_deletes_all_its_records() {
     let before = cluster.records();
     cluster.mount("gone", "2").await;
     for at in 0..9 {
-        let body = json!({ "data": { "v": at } });
-        let path = format!("gone/data/{at}/deep");
-        cluster.post(&path, body).await;
+        cluster.post(&format!("gone/data/{at}/deep"), json!({ "data": { "v": at } })).await;
     }
     assert!(cluster.records() > before + 18);
     expect_ok(cluster.delete("sys/mounts/gone").await);
@@ -81,24 +79,19 @@ async fn disabling_a_mount_deletes_all_its_records() {
     // Disabling again succeeds, and a new mount at the path is empty.
     expect_ok(cluster.delete("sys/mounts/gone").await);
     cluster.mount("gone", "2").await;
-    expect_not_found(cluster.node.list(&cluster.root, "gone/metadata").await);
-    let refusal = expect_refusal(cluster.delete("sys/mounts/cubbyhole").await);
-    assert!(refusal.to_string().contains("built-in"));
+    expect_not_found(cluster.list("gone/metadata").await);
+    expect_text(cluster.delete("sys/mounts/cubbyhole").await, "built-in");
 }
 
 #[tokio::test]
 async fn stuck_leases_delay_no_removal_of_other_mounts() {
     let cluster = cluster_with_accounts("stuck mounts").await;
     cluster.retain_no_mounts().await;
-    let (node, root) = (&cluster.node, &cluster.root);
-    let disable = async |mount: &str| {
-        let path = format!("sys/mounts/{mount}");
-        node.delete(root, &path).await
-    };
+    let disable = async |mount: &str| cluster.delete(&format!("sys/mounts/{mount}")).await;
     for at in 0..60 {
         let mount = format!("stuck{at}");
         mount_accounts(&cluster, &mount, "stuck mounts").await;
-        node.data(root, &format!("{mount}/creds/dev")).await;
+        cluster.data(&format!("{mount}/creds/dev")).await;
         with_system("stuck mounts", |system| system.down = true);
         let refusal = expect_refusal(disable(&mount).await);
         assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
@@ -108,7 +101,7 @@ async fn stuck_leases_delay_no_removal_of_other_mounts() {
     let before = cluster.records();
     for mount in ["a", "b", "c"] {
         cluster.mount(mount, "1").await;
-        node.post(root, &format!("{mount}/x"), json!({ "v": 1 })).await;
+        cluster.post(&format!("{mount}/x"), json!({ "v": 1 })).await;
         expect_ok(disable(mount).await);
     }
     assert!(cluster.records() > before);
@@ -161,28 +154,25 @@ async fn mount_settings_are_validated_and_returned() {
 async fn moved_mounts_keep_id_data_and_tokens() {
     let cluster = TestCluster::open().await;
     let root = &cluster.root;
-    cluster.node.post(root, "kv/a", json!({ "v": 1 })).await;
-    let method = json!({ "type": "userpass" });
-    cluster.node.post(root, "sys/auth/people", method).await;
+    cluster.post("kv/a", json!({ "v": 1 })).await;
+    cluster.post("sys/auth/people", json!({ "type": "userpass" })).await;
     let user = json!({ "password": "correct" });
-    cluster.node.post(root, "auth/people/users/alice", user.clone()).await;
+    cluster.post("auth/people/users/alice", user.clone()).await;
     let login = cluster.node.post("", "auth/people/login/alice", user);
     let token = login.await.auth.unwrap().client_token;
     for (from, to) in [("kv/", "kv/deeper"), ("auth/people", "auth/staff")] {
         let body = json!({ "from": from, "to": to });
         let moved = cluster.other.post(root, "sys/remount", body).await;
         let id = moved.data.unwrap()["migration_id"].clone();
-        let path = format!("sys/remount/status/{}", id.as_str().unwrap());
-        let status = cluster.node.data(root, &path).await;
+        let status = cluster.data(&format!("sys/remount/status/{}", id.as_str().unwrap())).await;
         assert_eq!(status["migration_info"]["status"], json!("success"));
         assert_eq!(status["migration_info"]["target_mount"], json!(format!("{to}/")));
     }
-    let read = cluster.node.data(root, "kv/deeper/a").await;
-    assert_eq!(read["v"], json!(1));
-    expect_not_found(cluster.node.read(root, "kv/a").await);
+    assert_eq!(cluster.data("kv/deeper/a").await["v"], json!(1));
+    expect_not_found(cluster.read("kv/a").await);
     cluster.node.post(&token, "auth/token/renew-self", json!({})).await;
     let back = json!({ "from": "kv/deeper", "to": "kv" });
-    cluster.node.post(root, "sys/remount", back).await;
+    cluster.post("sys/remount", back).await;
     for (from, to, why) in [
         ("nowhere", "x", "from"),
         ("kv", "auth/staff", "auth/"),
@@ -190,9 +180,7 @@ async fn moved_mounts_keep_id_data_and_tokens() {
         ("sys", "x", "built-in"),
         ("auth/staff", "auth/token", "in use"),
     ] {
-        let body = json!({ "from": from, "to": to });
-        let refused = cluster.node.write(root, "sys/remount", body).await;
-        let text = expect_refusal(refused).to_string();
+        let text = cluster.refusal("sys/remount", json!({ "from": from, "to": to })).await;
         assert!(text.contains(why), "{from} to {to}: {text}");
     }
 }
@@ -200,18 +188,17 @@ async fn moved_mounts_keep_id_data_and_tokens() {
 #[tokio::test]
 async fn auth_settings_are_stored_and_lockout_follows_them() {
     let cluster = TestCluster::open().await;
-    let root = &cluster.root;
     let method = json!({ "type": "userpass", "config": {
         "token_type": "default-batch", "audit_non_hmac_request_keys": ["a", "b"],
         "user_lockout_config": { "lockout_threshold": "2", "lockout_duration": "1m" },
     } });
-    cluster.node.post(root, "sys/auth/people", method).await;
-    let shown = cluster.node.data(root, "sys/auth/people/tune").await;
+    cluster.post("sys/auth/people", method).await;
+    let shown = cluster.data("sys/auth/people/tune").await;
     assert_eq!(shown["token_type"], json!("default-batch"));
     assert_eq!(shown["audit_non_hmac_request_keys"], json!(["a", "b"]));
     assert_eq!(shown["user_lockout_duration"], json!(60));
     let user = json!({ "password": "correct" });
-    cluster.node.post(root, "auth/people/users/alice", user.clone()).await;
+    cluster.post("auth/people/users/alice", user.clone()).await;
     cluster.set_time_ms(1_000_000).await;
     let login = |body: Json| cluster.node.write("", "auth/people/login/alice", body);
     for _ in 0..2 {
@@ -221,12 +208,11 @@ async fn auth_settings_are_stored_and_lockout_follows_them() {
     cluster.set_time_ms(1_000_000 + 61_000).await;
     expect_ok(login(user.clone()).await);
     let off = json!({ "user_lockout_config": { "lockout_disable": true } });
-    cluster.node.post(root, "sys/auth/people/tune", off).await;
+    cluster.post("sys/auth/people/tune", off).await;
     for _ in 0..3 {
         expect_refusal(login(json!({ "password": "wrong" })).await);
     }
     expect_ok(login(user).await);
     let body = json!({ "token_type": "batch" });
-    let refused = cluster.node.write(root, "sys/mounts/kv/tune", body);
-    assert!(expect_refusal(refused.await).to_string().contains("token_type"));
+    expect_text(cluster.write("sys/mounts/kv/tune", body).await, "token_type");
 }
