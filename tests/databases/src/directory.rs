@@ -1,10 +1,11 @@
 //! OpenLDAP's server, with a few people and groups.
 
+use crate::Process;
 use crate::server::certificates;
 use holdfast_ports::free_port;
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -25,17 +26,10 @@ dn: cn=Other,ou=groups,dc=example\nobjectClass: groupOfNames\ncn: Other\nmember:
 
 /// A directory. It ends with this value.
 pub struct Directory {
-    process: Child,
+    _process: Process,
     pub url: String,
     pub ca: String,
     _files: TempDir,
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _already_gone = self.process.kill();
-        let _status = self.process.wait();
-    }
 }
 
 impl Directory {
@@ -98,6 +92,6 @@ impl Directory {
             assert!(started.elapsed() < Duration::from_secs(20), "slapd does not answer");
             std::thread::sleep(Duration::from_millis(20));
         }
-        Some(Self { process, url, ca, _files: files })
+        Some(Self { _process: Process(process), url, ca, _files: files })
     }
 }

@@ -1,6 +1,7 @@
 //! A database server in a temporary directory, and its command-line client.
 
 use crate::HomeMade;
+use crate::Process;
 use holdfast_ports::free_port;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use std::fs::{File, Permissions};
@@ -8,7 +9,7 @@ use std::net::TcpStream;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -17,17 +18,10 @@ const NOBODY: u32 = 65534;
 
 /// A database server. It ends with this value.
 pub struct DatabaseServer {
-    process: Child,
+    _process: Process,
     pub port: u16,
     pub ca: String,
     files: TempDir,
-}
-
-impl Drop for DatabaseServer {
-    fn drop(&mut self) {
-        let _already_gone = self.process.kill();
-        let _status = self.process.wait();
-    }
 }
 
 /// The directory of PostgreSQL's programs, if it is installed.
@@ -89,7 +83,7 @@ impl DatabaseServer {
         let mut command = make(port);
         command.stdout(log.try_clone().unwrap()).stderr(log);
         let process = command.spawn().unwrap();
-        let server = Self { process, port, ca, files };
+        let server = Self { _process: Process(process), port, ca, files };
         server.once(|_| TcpStream::connect(("127.0.0.1", port)).is_ok())
     }
 

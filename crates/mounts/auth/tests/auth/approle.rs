@@ -11,8 +11,7 @@ use std::sync::Arc;
 const ROLE: &str = "auth/approle/role/web";
 
 async fn cluster_with_role(settings: Json) -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.enable_method("approle").await;
+    let cluster = TestCluster::with_methods(&["approle"]).await;
     cluster.post(ROLE, settings).await;
     cluster
 }

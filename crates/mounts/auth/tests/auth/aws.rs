@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::https::{Received, serve_plain};
-use holdfast_fixture::{TestCluster, expect_ok, expect_refusal, expect_text};
+use holdfast_fixture::{TestCluster, expect_ok, expect_rate_limited, expect_refusal, expect_text};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -90,9 +90,7 @@ impl Aws {
         })
         .await;
         let host = url.trim_start_matches("http://").to_owned();
-        let cluster = TestCluster::open().await;
-
-        cluster.enable_method("aws").await;
+        let cluster = TestCluster::with_methods(&["aws"]).await;
         let config = json!({ "sts_endpoint": url, "iam_server_id_header_value": "here" });
         cluster.post("auth/aws/config/client", config).await;
         let web = json!({ "bound_iam_principal_arn": "arn:aws:iam::123456789012:role/any/path/Web", "policies": "web" });
@@ -214,8 +212,7 @@ async fn signature_may_cover_the_headers_of_http_clients() {
 #[tokio::test]
 async fn throttling_is_not_reported_as_a_wrong_signature() {
     let aws = Aws::open().await;
-    let refusal = expect_refusal(aws.login(aws.request("KEYBUSY")).await);
-    assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");
+    expect_rate_limited(aws.login(aws.request("KEYBUSY")).await);
 }
 
 /// CVE-2020-16250 and CVE-2020-16251: clients chose what was asked, and of whom.

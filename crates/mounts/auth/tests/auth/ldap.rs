@@ -18,8 +18,7 @@ fn searching(directory: &Directory) -> Json {
 }
 
 async fn open(settings: Json) -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.enable_method("ldap").await;
+    let cluster = TestCluster::with_methods(&["ldap"]).await;
     cluster.post("auth/ldap/config", settings).await;
     let ops = json!({ "policies": "ops" });
     cluster.post("auth/ldap/groups/OPS", ops).await;

@@ -5,8 +5,7 @@ use holdfast_fixture::{TestCluster, expect_denied, expect_ok, expect_refusal, ex
 use serde_json::json;
 
 async fn cluster_with_userpass() -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.enable_method("userpass").await;
+    let cluster = TestCluster::with_methods(&["userpass"]).await;
     let user = json!({ "password": "correct", "token_policies": "Dev", "token_ttl": "1h" });
     cluster.post("auth/userpass/users/Alice", user).await;
     let policy = "path \"kv/*\" { capabilities = [\"read\", \"create\", \"update\"] }

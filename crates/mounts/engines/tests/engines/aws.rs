@@ -1,14 +1,14 @@
 //! Tests of the secrets engine for AWS with moto, which verifies signatures and policies like AWS.
 
 use holdfast_contract::Reply;
-use holdfast_databases::free_port;
+use holdfast_databases::{Process, free_port};
 use holdfast_fixture::{
     MINUTE_MS, TestCluster, Write, expect_ok, expect_refusal, expect_text, hours_pass, text,
 };
 use serde_json::{Value as Json, json};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 const POLICY: &str = "arn:aws:iam::123456789012:policy/all";
@@ -17,16 +17,9 @@ const ALL: &str = "%7B%22Version%22%3A%222012-10-17%22%2C%22Statement%22%3A%7B%2
 
 /// AWS, with an administrator. It ends with this value.
 struct Aws {
-    process: Child,
+    _process: Process,
     port: u16,
     admin: (String, String),
-}
-
-impl Drop for Aws {
-    fn drop(&mut self) {
-        let _already_gone = self.process.kill();
-        let _status = self.process.wait();
-    }
 }
 
 impl Aws {
@@ -41,7 +34,7 @@ impl Aws {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let mut aws = Self { process, port, admin: Default::default() };
+        let mut aws = Self { _process: Process(process), port, admin: Default::default() };
         let started = Instant::now();
         while TcpStream::connect(("127.0.0.1", port)).is_err() {
             assert!(started.elapsed() < Duration::from_secs(60), "moto does not answer");
@@ -201,8 +194,7 @@ async fn temporary_credentials_have_requested_kind_and_validity() {
 /// This process has no identity. The system tests have nodes with one.
 #[tokio::test]
 async fn only_the_root_namespace_gets_as_far_as_the_identity_of_the_node() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/team", json!({})).await;
+    let cluster = TestCluster::with_namespace("team").await;
     let endpoint = format!("http://127.0.0.1:{}", free_port());
     for (namespace, mount, secret, expected) in [
         ("", "none", "", "outbound.cloud_identity_hosts"),

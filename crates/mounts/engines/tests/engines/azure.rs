@@ -163,8 +163,7 @@ async fn each_api_needs_one_token_until_it_refuses_that() {
 async fn only_the_root_namespace_gets_as_far_as_the_identity_of_the_node() {
     let (microsoft, mut config) = microsoft::start().await;
     config["client_secret"] = json!("");
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/team", json!({})).await;
+    let cluster = TestCluster::with_namespace("team").await;
     for (namespace, expected) in [("", "outbound.cloud_identity_hosts"), ("team", "root namespace")]
     {
         let write = |path: &'static str, body: Json| {

@@ -5,7 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::google::{self, APP, ROOT, Shared};
 use holdfast_fixture::{
-    MINUTE_MS, TestCluster, Write, expect_ok, expect_refusal, expect_text, hours_pass,
+    MINUTE_MS, TestCluster, Write, expect_ok, expect_refusal, expect_text, expect_upstream,
+    hours_pass,
 };
 use rcgen::{KeyPair, PKCS_RSA_SHA256, PublicKeyData};
 use serde_json::{Value as Json, json};
@@ -57,8 +58,7 @@ async fn service_account_key_exists_as_long_as_its_lease() {
     assert_eq!(uploaded(&google), 1);
     // Google's list does not contain the new key yet.
     google.lock().unwrap().is_late = true;
-    let refusal = expect_refusal(revoke(&other.lease_id).await);
-    assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
+    expect_upstream(revoke(&other.lease_id).await);
     google.lock().unwrap().is_late = false;
     hours_pass(&cluster, 2 * MINUTE_MS).await;
     assert_eq!(uploaded(&google), 0);
@@ -306,8 +306,7 @@ async fn access_token_is_reused_only_with_its_private_key_and_until_it_is_reject
 #[tokio::test]
 async fn only_empty_credentials_in_the_root_namespace_get_as_far_as_the_identity_of_the_node() {
     let (google, config) = google::start().await;
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/team", json!({})).await;
+    let cluster = TestCluster::with_namespace("team").await;
     let federation = r#"{"type": "external_account"}"#;
     for (namespace, mount, credentials, expected) in [
         ("", "none", "", "outbound.cloud_identity_hosts"),

@@ -2,32 +2,23 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_databases::{free_port, is_installed};
+use holdfast_databases::{Process, free_port, is_installed};
 use holdfast_fixture::{MINUTE_MS, TestCluster, expect_ok, expect_text, hours_pass};
 use serde_json::{Value as Json, json};
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// A server with the administrator `admin`, whose password is `canary-admin`. It ends with this value.
 struct RabbitMq {
     /// The server, and the service with which Erlang registers it.
-    processes: [Child; 2],
+    _processes: [Process; 2],
     port: u16,
     files: TempDir,
-}
-
-impl Drop for RabbitMq {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            let _already_gone = process.kill();
-            let _status = process.wait();
-        }
-    }
 }
 
 impl RabbitMq {
@@ -67,7 +58,7 @@ impl RabbitMq {
             command.spawn().unwrap()
         };
         let registry = start(Path::new("/usr/bin/epmd"));
-        let server = Self { processes: [start(program), registry], port, files };
+        let server = Self { _processes: [start(program), registry].map(Process), port, files };
         let started = Instant::now();
         while server.get("admin", "canary-admin", "whoami").is_none() {
             let log = std::fs::read_to_string(server.files.path().join("log"));

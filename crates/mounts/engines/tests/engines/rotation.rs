@@ -121,8 +121,7 @@ async fn webhook_can_be_corrected_during_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kv_rotation_requires_plain_rights_on_the_secret() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("secret", "2").await;
+    let cluster = TestCluster::with_kv2("secret").await;
     let first = json!({ "data": { "password": "canary-old" } });
     cluster.post("secret/data/app", first).await;
     let rule = json!({ "webhook_url": "https://hook.example", "rotation_period": "10h" });
@@ -153,7 +152,7 @@ async fn probe(cluster: &TestCluster) -> String {
     let user = json!({ "password": "canary-user", "token_policies": "app" });
     cluster.post("auth/userpass/users/probe", user).await;
     let password = json!({ "password": "canary-user" });
-    let auth = cluster.node.post("", "auth/userpass/login/probe", password).await.auth.unwrap();
+    let auth = cluster.node.post_auth("", "auth/userpass/login/probe", password).await;
     let entity = format!("identity/entity/id/{}", auth.entity_id);
     cluster.post(&entity, json!({ "name": "probe" })).await;
     auth.client_token

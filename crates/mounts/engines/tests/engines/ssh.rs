@@ -1,14 +1,14 @@
 //! Tests of the SSH engine with OpenSSH's server and client.
 
 use holdfast_contract::Refusal;
-use holdfast_databases::{is_installed, is_root};
+use holdfast_databases::{Process, is_installed, is_root};
 use holdfast_fixture::{MINUTE_MS, TestCluster, expect_not_found, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 use std::fs::{File, Permissions};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -47,16 +47,9 @@ fn keygen(directory: &Path, name: &str, options: &str) -> String {
 
 /// A server that trusts the certificates of an authority. It ends with this value.
 struct Sshd {
-    process: Child,
+    _process: Process,
     port: u16,
     files: PathBuf,
-}
-
-impl Drop for Sshd {
-    fn drop(&mut self) {
-        let _already_gone = self.process.kill();
-        let _status = self.process.wait();
-    }
 }
 
 impl Sshd {
@@ -78,7 +71,7 @@ impl Sshd {
         let mut command = Command::new("/usr/sbin/sshd");
         command.args(["-D", "-e", "-f"]).arg(files.join("config"));
         let process = command.stdin(Stdio::null()).stderr(log).spawn().unwrap();
-        let server = Self { process, port, files: files.to_owned() };
+        let server = Self { _process: Process(process), port, files: files.to_owned() };
         let started = Instant::now();
         while TcpStream::connect(("127.0.0.1", port)).is_err() {
             assert!(started.elapsed() < Duration::from_secs(20), "{}", server.log());

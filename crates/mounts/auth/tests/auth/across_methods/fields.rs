@@ -22,7 +22,7 @@ async fn post(cluster: &TestCluster, path: &str, body: Json) -> Json {
 }
 
 async fn auth(cluster: &TestCluster, token: &str, path: &str, body: Json) -> AuthReply {
-    *cluster.node.post(token, path, body).await.auth.unwrap()
+    cluster.node.post_auth(token, path, body).await
 }
 
 #[tokio::test]

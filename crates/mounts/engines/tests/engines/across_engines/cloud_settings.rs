@@ -100,8 +100,7 @@ async fn incomplete_settings_are_refused_when_they_are_used() {
 
 #[tokio::test]
 async fn tenant_does_not_see_the_environment_of_the_pod() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/team", json!({})).await;
+    let cluster = TestCluster::with_namespace("team").await;
     let in_team =
         |operation, path, body| cluster.node.call_in("team", &cluster.root, operation, path, body);
     expect_ok(in_team(Write, "sys/mounts/k", json!({ "type": "kubernetes" })).await);

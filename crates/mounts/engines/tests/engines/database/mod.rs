@@ -14,7 +14,7 @@ use holdfast_fixture::database::{
 use holdfast_fixture::snapshots::Saved;
 use holdfast_fixture::{
     MINUTE_MS, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal, expect_text,
-    hours_pass,
+    expect_unavailable, hours_pass,
 };
 use serde_json::{Value as Json, json};
 use std::time::{Duration, Instant};
@@ -187,8 +187,7 @@ async fn outdated_password_is_not_shown_after_a_restore() {
     node.post(&cluster.root, "db/rotate-role/app", json!({})).await;
     let token = saved.restore(&cluster).await;
     let path = "db/static-creds/app";
-    let refusal = expect_refusal(node.read(&token, path).await);
-    assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+    expect_unavailable(node.read(&token, path).await);
     saved.minutes_pass(&cluster, &token).await;
     let (name, password) = account(&node.data(&token, path).await);
     assert!(server.sql(&name, &password, "SELECT 1").is_ok());

@@ -55,13 +55,12 @@ const DAN: usize = 3;
 
 impl Office {
     async fn open() -> Self {
-        let cluster = TestCluster::open().await;
-        cluster.enable_method("directory").await;
+        let cluster = TestCluster::with_methods(&["directory"]).await;
         cluster.policy("staff", STAFF).await;
         let (mut tokens, mut entities) = (Vec::new(), Vec::new());
         for name in ["ann", "bob", "cid", "dan"] {
             let body = json!({ "name": name });
-            let auth = cluster.node.post("", "auth/directory/login", body).await.auth.unwrap();
+            let auth = cluster.node.post_auth("", "auth/directory/login", body).await;
             tokens.push(auth.client_token);
             entities.push(auth.entity_id);
         }

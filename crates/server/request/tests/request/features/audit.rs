@@ -5,7 +5,9 @@ use holdfast_barrier::{CommitError, Freshness};
 use holdfast_contract::{
     Body, Client, Field, FieldKind, Incoming, Place, Refusal, Route, Sensitivity,
 };
-use holdfast_fixture::{Node, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal};
+use holdfast_fixture::{
+    Node, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal, expect_unavailable,
+};
 use holdfast_types::CanonPath;
 use serde_json::{Map, Value as Json, json};
 use std::path::PathBuf;
@@ -243,8 +245,7 @@ async fn read_writes_both_records_at_once_and_leaves_no_trace_without_them() {
         shown.contains_key("last_read_time")
     };
     set(&audited.file, Some(Fault::Full));
-    let refused = expect_refusal(node.read(root, "secret/data/a").await);
-    assert!(matches!(refused, Refusal::Unavailable(_)), "{refused}");
+    expect_unavailable(node.read(root, "secret/data/a").await);
     set(&audited.file, None);
     assert!(!is_known_as_read().await);
 
@@ -337,8 +338,7 @@ async fn search_finds_requests_by_caller_and_result() {
     let audited = Audited::open().await;
     let (node, root) = (&audited.node, audited.root());
     node.post(root, "kv/app/db", json!({ "password": CANARY })).await;
-    let request = json!({ "policies": ["default"] });
-    let made = node.post(root, "auth/token/create", request).await.auth.unwrap();
+    let made = node.post_auth(root, "auth/token/create", json!({ "policies": ["default"] })).await;
     expect_refusal(node.read(&made.client_token, "kv/app/db").await);
     node.data(root, "kv/app/db").await;
 

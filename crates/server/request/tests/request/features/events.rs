@@ -53,9 +53,9 @@ async fn write(node: &Node, root: &str, path: &str) {
 
 #[tokio::test]
 async fn subscriber_gets_events_that_its_policies_allow() {
-    let cluster = TestCluster::open().await;
+    let cluster = TestCluster::with_kv2("secret").await;
     let (root, node) = (&cluster.root, &cluster.node);
-    cluster.mount("secret", "2").await;
+
     let token = cluster.token_with(SUBSCRIBER).await;
     let mut stream = subscribe(&cluster.other, &token, "").await;
 
@@ -94,9 +94,9 @@ async fn subscriber_gets_events_that_its_policies_allow() {
 
 #[tokio::test]
 async fn subscription_continues_on_another_node() {
-    let cluster = TestCluster::open().await;
+    let cluster = TestCluster::with_kv2("secret").await;
     let (root, node) = (&cluster.root, &cluster.node);
-    cluster.mount("secret", "2").await;
+
     let mut stream = subscribe(node, root, "path=secret/").await;
     write(node, root, "secret/data/a").await;
     let index = expect(&mut stream, &["kv-v2/data-write secret/data/a"]).await;
@@ -179,8 +179,7 @@ async fn events_stay_in_their_namespace() {
 
 #[tokio::test]
 async fn denied_types_are_not_in_wider_subscriptions() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("secret", "2").await;
+    let cluster = TestCluster::with_kv2("secret").await;
     let denial = r#"path "sys/events/subscribe/kv-v2/data-write" { capabilities = ["deny"] }"#;
     let token = cluster.token_with(&format!("{SUBSCRIBER} {denial}")).await;
     let mut stream = subscribe(&cluster.node, &token, "").await;

@@ -3,7 +3,8 @@
 use holdfast_barrier::Freshness;
 use holdfast_contract::Refusal;
 use holdfast_fixture::{
-    Delete, Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal, expect_text,
+    Delete, Read, TestCluster, Write, expect_not_found, expect_ok, expect_rate_limited,
+    expect_refusal, expect_text,
 };
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -87,8 +88,7 @@ async fn global_limit_never_affects_unseal_and_health() {
 
 #[tokio::test]
 async fn role_limit_counts_only_logins_with_that_role() {
-    let cluster = TestCluster::open().await;
-    cluster.enable_method("approle").await;
+    let cluster = TestCluster::with_methods(&["approle"]).await;
     for role in ["web", "db"] {
         let path = format!("auth/approle/role/{role}");
         cluster.post(&path, json!({ "role_id": format!("{role}-id") })).await;
@@ -120,9 +120,9 @@ async fn role_limit_counts_only_logins_with_that_role() {
 
 #[tokio::test]
 async fn limit_applies_to_every_spelling() {
-    let cluster = TestCluster::open().await;
+    let cluster = TestCluster::with_methods(&["userpass"]).await;
     let node = &cluster.node;
-    cluster.enable_method("userpass").await;
+
     let quota = json!({ "path": "auth/userpass/login/bob", "rate": 1, "interval": "1h" });
     cluster.post("sys/quotas/rate-limit/bob", quota).await;
     let login = |namespace: &'static str, name: &str| {
@@ -168,8 +168,7 @@ async fn namespace_limits_itself_but_not_its_neighbours() {
     }
     until_limited(&cluster, &token, "team/kv/a").await;
     for (header, path) in [("team//", "kv/a"), ("team", "kv/a"), ("", "team/kv/a")] {
-        let refusal = expect_refusal(node.call_in(header, &token, Read, path, json!({})).await);
-        assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");
+        expect_rate_limited(node.call_in(header, &token, Read, path, json!({})).await);
     }
     node.data(&token, "team/dev/kv/a").await;
     node.data(&token, "other/kv/a").await;
@@ -201,8 +200,7 @@ async fn lease_limit_counts_namespaces_below() {
     cluster.post(path, quota).await;
     expect_ok(lease("team").await);
     for namespace in ["team", "team/dev"] {
-        let refusal = expect_refusal(lease(namespace).await);
-        assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");
+        expect_rate_limited(lease(namespace).await);
     }
     expect_ok(lease("other").await);
     // The tenant cannot raise the operator's limit.
@@ -238,21 +236,18 @@ async fn lease_limits_apply_to_paths_and_roles() {
         let path = format!("accounts/creds/{role}");
         async move { node.read(root, &path).await }
     };
-    let expect_limited = |result| {
-        let refusal = expect_refusal(result);
-        assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");
-    };
+
     expect_ok(lease("web").await);
     for (name, path, max) in [("web", "accounts/creds/Web", 1), ("db", "accounts/creds/db*", 2)] {
         let quota = json!({ "path": path, "max_leases": max });
         let route = format!("sys/quotas/lease-count/{name}");
         node.post(root, &route, quota).await;
     }
-    expect_limited(lease("web").await);
+    expect_rate_limited(lease("web").await);
     for role in ["db-1", "db-2", "webhook"] {
         expect_ok(lease(role).await);
     }
-    expect_limited(lease("db-1").await);
+    expect_rate_limited(lease("db-1").await);
 
     node.post(root, "sys/auth/approle", json!({ "type": "approle" })).await;
     let mut logins = Vec::new();
@@ -267,7 +262,7 @@ async fn lease_limits_apply_to_paths_and_roles() {
     let first = expect_ok(login(0).await).auth.unwrap();
     let path = "sys/quotas/lease-count/logins";
     node.post(root, path, json!({ "path": "auth/approle", "role": "WEB", "max_leases": 1 })).await;
-    expect_limited(login(0).await);
+    expect_rate_limited(login(0).await);
     expect_ok(login(1).await);
     let token = json!({ "token": first.client_token });
     node.post(root, "auth/token/revoke", token).await;
@@ -357,6 +352,5 @@ async fn namespace_header_does_not_evade_the_rate_limit_of_a_token_route() {
     tokio::time::advance(Duration::from_secs(2)).await;
     let own = "auth/token/lookup-self";
     until_limited(&cluster, &token, own).await;
-    let refusal = expect_refusal(cluster.node.call_in("any", &token, Read, own, json!({})).await);
-    assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");
+    expect_rate_limited(cluster.node.call_in("any", &token, Read, own, json!({})).await);
 }

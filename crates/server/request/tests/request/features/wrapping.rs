@@ -66,7 +66,7 @@ async fn tokens_and_leased_secrets_can_be_wrapped() {
     let token = node.wrapped(root, Write, "auth/token/create", json!({})).await;
     let rewrapped = cluster.post("sys/wrapping/rewrap", json!({ "token": token })).await;
     let moved = rewrapped.wrap.unwrap().token;
-    let made = node.post(&moved, "sys/wrapping/unwrap", json!({})).await.auth.unwrap().client_token;
+    let made = node.post_auth(&moved, "sys/wrapping/unwrap", json!({})).await.client_token;
     expect_ok(node.read(&made, "auth/token/lookup-self").await);
 
     let mount = json!({ "type": "accounts", "options": { "system": "wrapping" } });

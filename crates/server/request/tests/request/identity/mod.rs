@@ -9,8 +9,7 @@ use holdfast_fixture::{Data, Node, TestCluster, expect_denied, expect_ok};
 use serde_json::{Value as Json, json};
 
 async fn cluster() -> (TestCluster, String) {
-    let cluster = TestCluster::open().await;
-    cluster.enable_method("directory").await;
+    let cluster = TestCluster::with_methods(&["directory"]).await;
     let mounts = cluster.data("sys/auth").await;
     let accessor = mounts["directory/"]["accessor"].as_str().unwrap().to_owned();
     for name in ["one", "two"] {
@@ -21,8 +20,7 @@ async fn cluster() -> (TestCluster, String) {
 }
 
 async fn log_in(node: &Node, name: &str, groups: &[&str]) -> AuthReply {
-    let body = json!({ "name": name, "groups": groups });
-    *node.post("", "auth/directory/login", body).await.auth.unwrap()
+    node.post_auth("", "auth/directory/login", json!({ "name": name, "groups": groups })).await
 }
 
 /// Writes below `identity/`.

@@ -20,12 +20,11 @@ const VERIFIER: &str = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
 const CHALLENGE: &str = "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM";
 
 async fn fixture() -> Fixture {
-    let cluster = TestCluster::open().await;
-    cluster.enable_method("directory").await;
+    let cluster = TestCluster::with_methods(&["directory"]).await;
     let policy = "path \"identity/oidc/*\" { capabilities = [\"read\", \"update\"] }";
     cluster.policy("default", policy).await;
     let body = json!({ "name": "ann" });
-    let auth = cluster.node.post("", "auth/directory/login", body).await.auth.unwrap();
+    let auth = cluster.node.post_auth("", "auth/directory/login", body).await;
     let settings = [
         ("key/main", json!({ "algorithm": "ES256", "allowed_client_ids": "*" })),
         ("scope/user", json!({ "template": "{\"username\": {{identity.entity.name}} }" })),
@@ -247,8 +246,7 @@ async fn client_is_named_only_with_its_own_address() {
 
 #[tokio::test]
 async fn provider_names_its_login_page_in_the_ui() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/team", json!({})).await;
+    let cluster = TestCluster::with_namespace("team").await;
     for namespace in ["", "team/"] {
         cluster.post(&format!("{namespace}identity/oidc/client/app"), json!({})).await;
         let provider = format!("{namespace}identity/oidc/provider/default");

@@ -106,8 +106,7 @@ async fn login_with_thousands_of_groups_gets_those_with_an_alias() {
 
 #[tokio::test]
 async fn built_in_oidc_objects_exist_in_every_namespace() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/team", json!({})).await;
+    let cluster = TestCluster::with_namespace("team").await;
     for namespace in ["", "team/"] {
         for (kind, name, field) in [
             ("key", "default", "allowed_client_ids"),

@@ -187,8 +187,7 @@ async fn each_operation_requires_its_capability() {
 
 #[tokio::test]
 async fn tokens_without_rights_cannot_detect_mounts() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("versions", "2").await;
+    let cluster = TestCluster::with_kv2("versions").await;
     let token = cluster.token(json!({ "policies": ["default"] })).await;
     let operations = [Read, List, Operation::Scan, Write, Patch, Delete];
     for mount in ["kv", "versions", "nothing"] {
@@ -305,8 +304,7 @@ async fn denied_parameters_are_denied_in_every_notation() {
 
 #[tokio::test]
 async fn recursive_lists_omit_denied_paths() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("two", "2").await;
+    let cluster = TestCluster::with_kv2("two").await;
     for path in ["team/a", "team/secret/b", "team/c/d"] {
         cluster.post(&format!("two/data/{path}"), json!({ "data": { "v": 1 } })).await;
         cluster.post(&format!("kv/{path}"), json!({ "v": 1 })).await;
@@ -366,12 +364,8 @@ async fn change_that_takes_its_authors_rights_is_refused_on_request() {
     cluster.policy("admin", ADMIN).await;
     cluster.enable_method("userpass").await;
     cluster.post("auth/userpass/users/u", json!({ "password": "p", "policies": "admin" })).await;
-    let login = cluster
-        .node
-        .post("", "auth/userpass/login/u", json!({ "password": "p" }))
-        .await
-        .auth
-        .unwrap();
+    let login =
+        cluster.node.post_auth("", "auth/userpass/login/u", json!({ "password": "p" })).await;
     let denial = json!({ "policy": r#"path "sys/*" { capabilities = ["deny"] }"# });
     for (operation, path, body, locks_out) in [
         (Write, "sys/policies/acl/other", denial.clone(), false),

@@ -4,7 +4,7 @@ use holdfast_barrier::{CommitError, Environment, Freshness, SystemEnvironment};
 use holdfast_contract::Refusal;
 use holdfast_fixture::{
     Delete, List, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok,
-    expect_refusal,
+    expect_refusal, expect_unavailable,
 };
 use holdfast_machine::testing::Step;
 use serde_json::json;
@@ -87,11 +87,9 @@ async fn status_routes_work_without_a_leader() {
     for path in ["sys/metrics", "sys/ha-status"] {
         expect_denied(cluster.node.read("unknown", path).await);
     }
-    let refusal = expect_refusal(cluster.node.write(&token, "sys/seal", json!({})).await);
-    assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+    expect_unavailable(cluster.node.write(&token, "sys/seal", json!({})).await);
     assert!(!cluster.node.0.barrier().is_sealed());
-    let refusal = expect_refusal(cluster.read("sys/storage/raft/snapshot").await);
-    assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+    expect_unavailable(cluster.read("sys/storage/raft/snapshot").await);
 
     // The metrics count what failed before its mount was found.
     expect_refusal(cluster.node.read(&token, "kv/a").await);
@@ -102,8 +100,7 @@ async fn status_routes_work_without_a_leader() {
 
 #[tokio::test]
 async fn request_is_evaluated_again_after_a_conflict() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("versions", "2").await;
+    let cluster = TestCluster::with_kv2("versions").await;
     let body = json!({ "data": { "by": "other" } });
     cluster.meanwhile("versions/data/a", body);
     let body = json!({ "data": { "by": "node" } });
@@ -154,8 +151,7 @@ async fn responses_report_maximum_age_of_state() {
 
 #[tokio::test]
 async fn response_for_deleted_version_has_an_index() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("versions", "2").await;
+    let cluster = TestCluster::with_kv2("versions").await;
     let path = "versions/data/a";
     cluster.post(path, json!({ "data": { "v": 1 } })).await;
     expect_ok(cluster.delete(path).await);
@@ -207,8 +203,7 @@ async fn status_routes_need_a_leader_after_an_hour() {
     let time_ms = SystemEnvironment.wall_ms() - two_hours_ms;
     cluster.set_time_ms(time_ms).await;
     cluster.replica.set_available(false);
-    let refusal = expect_refusal(cluster.read("sys/ha-status").await);
-    assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+    expect_unavailable(cluster.read("sys/ha-status").await);
 }
 
 #[tokio::test]

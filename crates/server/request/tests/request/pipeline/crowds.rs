@@ -169,8 +169,7 @@ async fn queue_that_does_not_move_fails_within_five_seconds() {
 
 #[tokio::test]
 async fn burst_of_password_logins_waits_for_the_processors() {
-    let cluster = TestCluster::open().await;
-    cluster.enable_method("userpass").await;
+    let cluster = TestCluster::with_methods(&["userpass"]).await;
     let password = json!({ "password": "correct horse" });
     cluster.post("auth/userpass/users/a", password.clone()).await;
     let login = |_| cluster.node.post("", "auth/userpass/login/a", password.clone());

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 #[tokio::test]
 async fn full_disks_stop_new_secrets_only() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("kv2", "2").await;
+    let cluster = TestCluster::with_kv2("kv2").await;
     let (node, root) = (&cluster.node, cluster.root.as_str());
     let small = json!({ "a": "b" });
     let large = json!({ "a": "b".repeat(5_000) });

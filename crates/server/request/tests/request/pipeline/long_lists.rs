@@ -58,13 +58,12 @@ async fn incident_covers_all_mounts() {
 #[tokio::test]
 async fn all_tokens_are_searched_and_counted() {
     const OTHERS: usize = 11_000;
-    let cluster = TestCluster::open().await;
-    cluster.enable_method("approle").await;
+    let cluster = TestCluster::with_methods(&["approle"]).await;
     let log_in = async |role: &str| {
         let body =
             json!({ "role_id": role, "bind_secret_id": false, "token_bound_cidrs": "0.0.0.0/0" });
         cluster.post(&format!("auth/approle/role/{role}"), body).await;
-        cluster.node.post("", "auth/approle/login", json!({ "role_id": role })).await.auth.unwrap()
+        cluster.node.post_auth("", "auth/approle/login", json!({ "role_id": role })).await
     };
     let other = log_in("other").await.client_token;
     let mut txn = cluster.node.0.barrier().begin_local().unwrap();
@@ -103,8 +102,7 @@ async fn expired_children_do_not_make_a_plan_look_complete() {
 
 #[tokio::test]
 async fn return_to_an_old_value_is_no_rotation() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("v", "2").await;
+    let cluster = TestCluster::with_kv2("v").await;
     cluster.post("v/config", json!({ "max_versions": 200 })).await;
     let put = async |path: &str, value: usize| {
         cluster.post(path, json!({ "data": { "k": value } })).await
@@ -126,8 +124,7 @@ async fn return_to_an_old_value_is_no_rotation() {
 
 #[tokio::test]
 async fn all_locked_users_are_listed() {
-    let cluster = TestCluster::open().await;
-    cluster.enable_method("userpass").await;
+    let cluster = TestCluster::with_methods(&["userpass"]).await;
     let locked = Lockout::names(ROOT, mount_id(&cluster, "auth/userpass"));
     plant(&cluster, &locked, 4_500, &Lockout { until_ms: u64::MAX }).await;
     plant(&cluster, &locked, 100, &Lockout { until_ms: 0 }).await;

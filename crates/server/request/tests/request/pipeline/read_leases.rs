@@ -103,8 +103,7 @@ type Response = Result<Option<Data>, String>;
 
 impl Leased {
     async fn open() -> Self {
-        let cluster = TestCluster::open().await;
-        cluster.mount("secret", "2").await;
+        let cluster = TestCluster::with_kv2("secret").await;
         cluster.policy("reader", READ_ALL).await;
         let token = cluster.token(json!({ "policies": ["reader"], "ttl": "1h" })).await;
         let replica = cluster.replica.node(1);

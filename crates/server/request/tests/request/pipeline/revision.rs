@@ -29,8 +29,7 @@ fn asserts_revision(txn: &Transaction) -> bool {
 /// Each byte of an entry is written four times on every node.
 #[tokio::test]
 async fn log_entry_is_small_with_any_number_of_policies() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("secret", "2").await;
+    let cluster = TestCluster::with_kv2("secret").await;
     let names: Vec<String> = (0..20).map(|number| format!("p{number}")).collect();
     for name in &names {
         cluster.policy(name, GRANT).await;
@@ -105,11 +104,12 @@ async fn change_of_another_policy_delays_a_write_only_once() {
 
 #[tokio::test]
 async fn namespaces_do_not_share_cached_policies_of_the_same_name() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/team", json!({})).await;
+    let cluster = TestCluster::with_namespace("team").await;
     cluster.post("team/sys/mounts/kv", json!({ "type": "kv" })).await;
-    let made = cluster.post("team/auth/token/create", json!({ "policies": ["only"] })).await;
-    let tenant = made.auth.unwrap().client_token;
+    let tenant = cluster
+        .post_auth("team/auth/token/create", json!({ "policies": ["only"] }))
+        .await
+        .client_token;
     let token = cluster.token_with(GRANT).await;
     cluster.node.post(&token, "kv/a", json!({ "v": 1 })).await;
     expect_denied(cluster.node.write(&tenant, "team/kv/a", json!({ "v": 1 })).await);

@@ -39,8 +39,7 @@ async fn write_after_a_stale_scan_cannot_commit() {
 
 #[tokio::test]
 async fn everyday_writes_need_no_read_index() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("two", "2").await;
+    let cluster = TestCluster::with_kv2("two").await;
     cluster.enable_method("approle").await;
     cluster.post("auth/approle/role/a", json!({ "role_id": "a" })).await;
     let secret = cluster.post("auth/approle/role/a/secret-id", json!({})).await;
@@ -148,8 +147,7 @@ async fn leader_sweeps_only_the_leases_of_deleted_tokens() {
 
 #[tokio::test]
 async fn namespace_is_not_deleted_above_a_concurrent_child() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/a", json!({})).await;
+    let cluster = TestCluster::with_namespace("a").await;
     cluster.meanwhile("a/sys/namespaces/b", json!({}));
     expect_text(cluster.delete("sys/namespaces/a").await, "contains other namespaces");
 }
@@ -191,8 +189,7 @@ async fn lagging_node_signs_a_crl_with_every_acknowledged_revocation() {
 
 #[tokio::test]
 async fn later_child_namespace_conflicts_only_if_it_loses_its_sibling() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/a", json!({})).await;
+    let cluster = TestCluster::with_namespace("a").await;
     cluster.post("a/sys/namespaces/b", json!({})).await;
     for (operation, path, own, proposals) in
         [(Write, "a/sys/namespaces/c", "d", 1), (Delete, "a/sys/namespaces/b", "e", 2)]

@@ -29,7 +29,7 @@ impl Tenant {
         let policy = json!({ "policy": "path \"*\" { policy = \"sudo\" }" });
         cluster.post("team/sys/policies/acl/admin", policy).await;
         let body = json!({ "policies": ["admin"] });
-        let token = cluster.post("team/auth/token/create", body).await.auth.unwrap().client_token;
+        let token = cluster.post_auth("team/auth/token/create", body).await.client_token;
         Self { cluster, token }
     }
 

@@ -51,7 +51,7 @@ async fn with_logins() -> (TestCluster, impl Fn(usize) -> Json) {
 #[tokio::test]
 async fn login_metadata_conflicts_only_with_templates_that_read_it() {
     let (cluster, login) = with_logins().await;
-    let auth = cluster.post(LOGIN, login(0)).await.auth.unwrap();
+    let auth = cluster.post_auth(LOGIN, login(0)).await;
     let (token, body) = (&auth.client_token, json!({ "v": 1 }));
     cluster.meanwhile(LOGIN, login(1));
     assert_eq!(proposals(&cluster, "", LOGIN, login(2)).await, 1);
@@ -82,7 +82,7 @@ async fn login_metadata_conflicts_only_with_templates_that_read_it() {
 #[tokio::test]
 async fn login_metadata_follows_its_alias_until_it_is_renamed() {
     let (cluster, login) = with_logins().await;
-    let mut owner = cluster.post(LOGIN, login(0)).await.auth.unwrap().entity_id;
+    let mut owner = cluster.post_auth(LOGIN, login(0)).await.entity_id;
     let id = alias_of(&cluster, &owner).await["id"].clone();
     for (job, path) in [(1, "identity/entity/merge"), (2, "identity/entity-alias")] {
         cluster.post(LOGIN, login(job)).await;
@@ -108,7 +108,7 @@ async fn lagging_node_does_not_refuse_a_login_below_the_quota() {
     let (cluster, login) = with_logins().await;
     let quota = json!({ "path": "auth/approle", "max_leases": 1 });
     cluster.post("sys/quotas/lease-count/a", quota).await;
-    let auth = cluster.post(LOGIN, login(0)).await.auth.unwrap();
+    let auth = cluster.post_auth(LOGIN, login(0)).await;
     cluster.replica.set_lagging(true);
     let (token, path) = (&auth.client_token, "auth/token/revoke-self");
     cluster.other.post(token, path, json!({})).await;

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 #[tokio::test]
 async fn only_invalid_tokens_are_called_invalid() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/team", json!({})).await;
+    let cluster = TestCluster::with_namespace("team").await;
     let valid = cluster.token(json!({ "policies": ["default"] })).await;
     let once = cluster.token(json!({ "policies": ["default"], "num_uses": 1 })).await;
     let revoked = cluster.token(json!({})).await;
@@ -141,7 +140,7 @@ async fn token_reads_its_entity_and_lookups_show_its_policies() {
     cluster.post("auth/token/roles/r", json!({ "allowed_entity_aliases": "*" })).await;
     let create = async |alias: &str| {
         let body = json!({ "policies": ["default"], "entity_alias": alias });
-        cluster.post("auth/token/create/r", body).await.auth.unwrap()
+        cluster.post_auth("auth/token/create/r", body).await
     };
     let (ann, bob) = (create("ann").await, create("bob").await);
     let entity = format!("identity/entity/id/{}", ann.entity_id);
@@ -154,8 +153,7 @@ async fn token_reads_its_entity_and_lookups_show_its_policies() {
 
 #[tokio::test]
 async fn wrapping_shows_the_accessor_of_a_secret_id_only() {
-    let cluster = TestCluster::open().await;
-    cluster.enable_method("approle").await;
+    let cluster = TestCluster::with_methods(&["approle"]).await;
     cluster.post("auth/approle/role/r", json!({})).await;
     cluster.post("kv/a", json!({ "secret_id": "a", "secret_id_accessor": "b" })).await;
     for (operation, path, kind) in

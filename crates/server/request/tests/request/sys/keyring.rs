@@ -13,9 +13,9 @@ use tokio::sync::oneshot;
 
 #[tokio::test]
 async fn rotation_keeps_secrets_tokens_and_namespaces() {
-    let cluster = TestCluster::open().await;
+    let cluster = TestCluster::with_kv2("versions").await;
     let (root, node) = (&cluster.root, &cluster.node);
-    cluster.mount("versions", "2").await;
+
     for password in ["one", "two"] {
         node.post(root, "versions/data/app", json!({ "data": { "password": password } })).await;
     }
@@ -97,8 +97,7 @@ async fn restore_during_reencryption_loses_no_record() {
 
 #[tokio::test]
 async fn only_the_root_namespace_rotates_keys() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/team", json!({})).await;
+    let cluster = TestCluster::with_namespace("team").await;
     for path in ["sys/rotate", "sys/rotate/keyring", "sys/rotate/root", "sys/rotate/config"] {
         let refused = cluster.node.call_in("team", &cluster.root, Write, path, json!({})).await;
         assert!(matches!(refused, Err(Refusal::Invalid(_))), "{path}");

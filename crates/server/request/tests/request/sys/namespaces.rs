@@ -3,7 +3,8 @@
 use holdfast_contract::{Refusal, Reply};
 use holdfast_fixture::{
     Delete, List, MINUTE_MS, Read, TestCluster, Write, accounts, expect_denied, expect_not_found,
-    expect_ok, expect_refusal, expect_text, hours_pass, lead_until, with_system,
+    expect_ok, expect_refusal, expect_text, expect_unavailable, hours_pass, lead_until,
+    with_system,
 };
 use serde_json::json;
 
@@ -32,8 +33,7 @@ async fn delete(cluster: &TestCluster, name: &str) {
 
 #[tokio::test]
 async fn namespaces_have_their_own_mounts_and_data() {
-    let cluster = TestCluster::open().await;
-    create(&cluster, "", "team").await;
+    let cluster = TestCluster::with_namespace("team").await;
     create(&cluster, "team", "dev").await;
     for namespace in ["team", "team/dev"] {
         mount_kv(&cluster, namespace).await;
@@ -61,8 +61,7 @@ async fn namespaces_have_their_own_mounts_and_data() {
 
 #[tokio::test]
 async fn tokens_work_only_in_their_namespace_and_below() {
-    let cluster = TestCluster::open().await;
-    create(&cluster, "", "team").await;
+    let cluster = TestCluster::with_namespace("team").await;
     create(&cluster, "", "other").await;
     create(&cluster, "team", "dev").await;
     mount_kv(&cluster, "team/dev").await;
@@ -156,30 +155,27 @@ async fn deleted_namespace_never_gives_up_its_leases() {
 
 #[tokio::test]
 async fn locked_namespace_rejects_requests_until_unlocked() {
-    let cluster = TestCluster::open().await;
+    let cluster = TestCluster::with_namespace("team").await;
     let root = &cluster.root;
-    create(&cluster, "", "team").await;
+
     create(&cluster, "team", "dev").await;
     let locked = cluster.post("sys/namespaces/api-lock/lock/team", json!({})).await;
     let key = locked.data.unwrap()["unlock_key"].clone();
     for namespace in ["team", "team/dev"] {
         let refused = cluster.other.call_in(namespace, root, Read, "sys/mounts", json!({})).await;
-        let refusal = expect_refusal(refused);
-        assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+        expect_unavailable(refused);
     }
     // The path of a secret cannot look like the request that unlocks.
-    let path = "team/cubbyhole/sys/namespaces/api-lock/unlock";
-    let refusal = expect_refusal(cluster.read(path).await);
-    assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+    expect_unavailable(cluster.read("team/cubbyhole/sys/namespaces/api-lock/unlock").await);
     cluster.post("sys/namespaces/api-lock/unlock/team", json!({ "unlock_key": key })).await;
     expect_ok(cluster.node.call_in("team/dev", root, Read, "sys/mounts", json!({})).await);
 }
 
 #[tokio::test]
 async fn mount_cannot_take_the_path_of_a_namespace() {
-    let cluster = TestCluster::open().await;
+    let cluster = TestCluster::with_namespace("team").await;
     let (node, root) = (&cluster.node, &cluster.root);
-    create(&cluster, "", "team").await;
+
     create(&cluster, "team", "dev").await;
     cluster.mount("mine", "1").await;
     for (namespace, path) in
@@ -196,8 +192,7 @@ async fn mount_cannot_take_the_path_of_a_namespace() {
 
 #[tokio::test]
 async fn callers_learn_only_names_of_permitted_namespaces() {
-    let cluster = TestCluster::open().await;
-    create(&cluster, "", "team").await;
+    let cluster = TestCluster::with_namespace("team").await;
     create(&cluster, "", "other").await;
     let node = &cluster.node;
     let names =
@@ -211,14 +206,12 @@ async fn callers_learn_only_names_of_permitted_namespaces() {
 
 #[tokio::test]
 async fn wrapped_responses_are_locked_with_their_namespace() {
-    let cluster = TestCluster::open().await;
-    create(&cluster, "", "team").await;
+    let cluster = TestCluster::with_namespace("team").await;
     let token = cluster.node.wrapped(&cluster.root, Read, "team/sys/mounts", json!({})).await;
     let locked = cluster.post("sys/namespaces/api-lock/lock/team", json!({})).await;
     for path in ["unwrap", "lookup", "rewrap"] {
         let path = format!("sys/wrapping/{path}");
-        let refusal = expect_refusal(cluster.write(&path, json!({ "token": token })).await);
-        assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+        expect_unavailable(cluster.write(&path, json!({ "token": token })).await);
     }
     let key = json!({ "unlock_key": locked.data.unwrap()["unlock_key"] });
     cluster.post("sys/namespaces/api-lock/unlock/team", key).await;
@@ -227,8 +220,7 @@ async fn wrapped_responses_are_locked_with_their_namespace() {
 
 #[tokio::test]
 async fn wrapping_token_of_a_namespace_can_be_looked_up() {
-    let cluster = TestCluster::open().await;
-    create(&cluster, "", "team").await;
+    let cluster = TestCluster::with_namespace("team").await;
     let token = cluster.node.wrapped(&cluster.root, Read, "team/sys/mounts", json!({})).await;
     let found = cluster.node.post(&token, "sys/wrapping/lookup", json!({})).await;
     assert_eq!(found.data.unwrap()["creation_path"], "team/sys/mounts");
@@ -236,8 +228,7 @@ async fn wrapping_token_of_a_namespace_can_be_looked_up() {
 
 #[tokio::test]
 async fn errors_name_the_namespace() {
-    let cluster = TestCluster::open().await;
-    create(&cluster, "", "team").await;
+    let cluster = TestCluster::with_namespace("team").await;
     create(&cluster, "team", "dev").await;
     for (operation, path, name) in [
         (Delete, "team", "team/"),
@@ -367,8 +358,7 @@ async fn parents_token_manages_itself_in_a_child_namespace() {
 
 #[tokio::test]
 async fn parent_renews_the_login_of_a_child_namespace() {
-    let cluster = TestCluster::open().await;
-    create(&cluster, "", "team").await;
+    let cluster = TestCluster::with_namespace("team").await;
     cluster.post("team/sys/auth/userpass", json!({ "type": "userpass" })).await;
     let password = json!({ "password": "p" });
     cluster.post("team/auth/userpass/users/ann", password.clone()).await;
@@ -400,8 +390,7 @@ async fn token_with_id(cluster: &TestCluster, id: &str) -> Result<Reply, Refusal
 
 #[tokio::test]
 async fn new_token_with_a_former_id_inherits_no_cubbyhole() {
-    let cluster = TestCluster::open().await;
-    create(&cluster, "", "team").await;
+    let cluster = TestCluster::with_namespace("team").await;
     create(&cluster, "team", "dev").await;
     let paths = ["cubbyhole/a", "team/cubbyhole/a", "team/dev/cubbyhole/a/b"];
     expect_ok(token_with_id(&cluster, "again").await);
@@ -428,8 +417,7 @@ async fn new_token_with_a_former_id_inherits_no_cubbyhole() {
 
 #[tokio::test]
 async fn leader_sweeps_only_the_cubbyholes_of_deleted_tokens() {
-    let cluster = TestCluster::open().await;
-    create(&cluster, "", "team").await;
+    let cluster = TestCluster::with_namespace("team").await;
     cluster.post("team/cubbyhole/kept", json!({ "v": 1 })).await;
     expect_ok(token_with_id(&cluster, "gone").await);
     for number in 0..120 {

@@ -5,9 +5,9 @@ use serde_json::json;
 
 #[tokio::test]
 async fn reads_are_recorded_later_and_together() {
-    let cluster = TestCluster::open().await;
+    let cluster = TestCluster::with_kv2("secret").await;
     let (node, other, root) = (&cluster.node, &cluster.other, &cluster.root);
-    cluster.mount("secret", "2").await;
+
     for name in ["a", "b"] {
         node.post(root, &format!("secret/data/{name}"), json!({ "data": { "k": 1 } })).await;
     }

@@ -43,8 +43,7 @@ async fn audit_devices_are_those_of_the_snapshot() {
 
 #[tokio::test]
 async fn earlier_reads_are_not_recorded_in_the_restored_state() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("secret", "2").await;
+    let cluster = TestCluster::with_kv2("secret").await;
     cluster.post("secret/data/a", json!({ "data": {} })).await;
     let snapshot = save(&cluster.node);
     cluster.data("secret/data/a").await;

@@ -103,12 +103,7 @@ async fn only_the_root_namespace_reaches_a_deleted_namespace() {
         cluster
             .post("t/sys/policies/acl/all", json!({ "policy": r#"path "*" { policy = "sudo" }"# }))
             .await;
-        cluster
-            .post("t/auth/token/create", json!({ "policies": "all" }))
-            .await
-            .auth
-            .unwrap()
-            .client_token
+        cluster.post_auth("t/auth/token/create", json!({ "policies": "all" })).await.client_token
     };
     create().await;
     cluster.post("t/kv/a", json!({ "v": 1 })).await;

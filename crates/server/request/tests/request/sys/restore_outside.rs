@@ -105,8 +105,7 @@ async fn number_of_a_lost_key_version_is_never_given_again() {
 
 #[tokio::test]
 async fn number_that_is_given_during_a_restore_is_not_given_again() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/t", json!({})).await;
+    let cluster = TestCluster::with_namespace("t").await;
     cluster.post("t/sys/mounts/transit", json!({ "type": "transit" })).await;
     cluster.post("t/transit/keys/a", json!({})).await;
     cluster.set_time_ms(MINUTE_MS).await;

@@ -2,7 +2,7 @@
 
 use holdfast_contract::NodeSettings;
 use holdfast_doubles::https::recording;
-use holdfast_fixture::snapshots::{Saved, node, restore, save};
+use holdfast_fixture::snapshots::{Saved, node, operator_token, restore, save};
 use holdfast_fixture::{
     MINUTE_MS, Node, Read, TestCluster, Write, accounts, cluster_with_accounts, expect_ok,
     expect_text,
@@ -38,9 +38,7 @@ impl Target {
         assert_eq!(self.is_paused().await, is_paused);
         self.node.unseal(&origin.share).await;
         self.node.0.restore_members("").await.unwrap();
-        let body = json!({ "password": "a long password" });
-        let login = self.node.post("", "auth/userpass/login/op", body).await;
-        self.token = login.auth.unwrap().client_token;
+        self.token = operator_token(&self.node).await;
         is_paused
     }
 

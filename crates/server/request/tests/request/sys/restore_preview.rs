@@ -110,13 +110,11 @@ async fn accounts_end_as_before(disables: bool) {
     let cluster = cluster_with_one_login().await;
     let secret = cluster.post_data("auth/a/role/app/secret-id", json!({})).await;
     let body = json!({ "role_id": "app", "secret_id": secret["secret_id"] });
-    let login = cluster.post("auth/a/login", body).await.auth.unwrap();
+    let login = cluster.post_auth("auth/a/login", body).await;
     let child = cluster
         .node
-        .post(&login.client_token, "auth/token/create", json!({ "ttl": "9h" }))
-        .await
-        .auth
-        .unwrap();
+        .post_auth(&login.client_token, "auth/token/create", json!({ "ttl": "9h" }))
+        .await;
     // More than one transaction passes on.
     for _ in 0..450 {
         cluster.node.data(&child.client_token, "db/creds/a").await;

@@ -2,7 +2,7 @@
 
 use futures::future::{join_all, pending};
 use holdfast_barrier::snapshot::{Keep, Restorer, Snapshot};
-use holdfast_fixture::snapshots::{create_operator, node, restore, save};
+use holdfast_fixture::snapshots::{create_operator, node, operator_token, restore, save};
 use holdfast_fixture::{MINUTE_MS, TestCluster, expect_ok, expect_text, members};
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_membership::own_state::StartSettings;
@@ -98,9 +98,7 @@ async fn members_outlive_the_restore_of_other_states() {
         node.post("", "sys/unseal", json!({ "key": share })).await;
         let trusted = authority.as_str().unwrap();
         node.0.restore_members(trusted).await.ok().unwrap();
-        let body = json!({ "password": "a long password" });
-        let login = node.post("", "auth/userpass/login/op", body).await;
-        token = login.auth.unwrap().client_token;
+        token = operator_token(&node).await;
         assert_eq!(join(&token).await, Some(next_id), "ids are not reused");
         let now = node.data("", "sys/cluster/authority").await;
         assert_eq!(now["certificate"], authority);

@@ -10,8 +10,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 #[tokio::test]
 async fn errors_contain_the_texts_of_vault() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("v2", "2").await;
+    let cluster = TestCluster::with_kv2("v2").await;
     let downgrade = json!({ "options": { "version": "1" } });
     let long = json!({ "type": "kv", "config": { "default_lease_ttl": "1000h" } });
     let none = || json!({});
@@ -51,8 +50,7 @@ async fn errors_contain_the_texts_of_vault() {
 
 #[tokio::test]
 async fn written_values_read_back_as_in_vault() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("v2", "2").await;
+    let cluster = TestCluster::with_kv2("v2").await;
     let initial = cluster.data("sys/quotas/config").await;
     assert_eq!(initial["rate_limit_exempt_paths"][4], "sys/health");
     cluster.post("sys/locked-users/x/unlock/y", json!({})).await;

@@ -18,7 +18,7 @@ async fn login(cluster: &TestCluster, mount: &str) -> String {
     cluster.post(&format!("auth/{mount}/role/r"), role).await;
     let secret = cluster.post(&format!("auth/{mount}/role/r/secret-id"), json!({})).await;
     let body = json!({ "role_id": "r", "secret_id": secret.data.unwrap()["secret_id"] });
-    cluster.node.post("", &format!("auth/{mount}/login"), body).await.auth.unwrap().client_token
+    cluster.node.post_auth("", &format!("auth/{mount}/login"), body).await.client_token
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ async fn batch_tokens_end_with_their_parent() {
     let parent = cluster.token(json!({ "policies": ["root"], "ttl": "2h" })).await;
     let before = cluster.records();
     let request = json!({ "type": "batch", "policies": ["default"], "ttl": "1h" });
-    let made = cluster.node.post(&parent, "auth/token/create", request).await.auth.unwrap();
+    let made = cluster.node.post_auth(&parent, "auth/token/create", request).await;
     let token = made.client_token;
     assert!(made.is_batch && !made.renewable && token.starts_with("hfb."));
     assert_eq!(cluster.records(), before);
@@ -139,7 +139,7 @@ async fn denial_names_an_unusable_template_value_or_a_parameter_constraint() {
     cluster.enable_method("userpass").await;
     let user = json!({ "password": "p", "policies": "p" });
     cluster.post("auth/userpass/users/ann", user.clone()).await;
-    let auth = cluster.node.post("", "auth/userpass/login/ann", user).await.auth.unwrap();
+    let auth = cluster.node.post_auth("", "auth/userpass/login/ann", user).await;
     let entity = format!("identity/entity/id/{}", auth.entity_id);
     cluster.post(&entity, json!({ "name": "ann/x" })).await;
     let token = auth.client_token.as_str();

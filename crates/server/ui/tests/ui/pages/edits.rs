@@ -47,9 +47,9 @@ impl Engine {
         let data = json!({ "data": secret, "metadata": { "version": 7 } });
         Self(
             table()
-                .with("GET sys/internal/ui/mounts/kv/a", 200, json!({ "data": mount }))
-                .with("GET kv/a", 200, json!({ "data": secret }))
-                .with("GET kv/data/a", 200, json!({ "data": data }))
+                .with_data("GET sys/internal/ui/mounts/kv/a", json!(mount))
+                .with_data("GET kv/a", json!(secret))
+                .with_data("GET kv/data/a", json!(data))
                 .with("POST kv/a", 204, Json::Null)
                 .with("POST kv/data/a", 204, Json::Null),
         )
@@ -57,8 +57,7 @@ impl Engine {
 
     /// Opens the editor, and presses `reveal` or `json`, or no button.
     async fn open(&self, button: &str) -> Fields {
-        let mut visit = Visit::new(&self.0);
-        visit.sign_in().await;
+        let mut visit = Visit::signed_in(&self.0).await;
         let form = Fields::of(&visit.get(EDIT).await);
         if button.is_empty() {
             return form;
@@ -67,8 +66,7 @@ impl Engine {
     }
 
     async fn press(&self, form: &Fields, button: &str) -> Page {
-        let mut visit = Visit::new(&self.0);
-        visit.sign_in().await;
+        let mut visit = Visit::signed_in(&self.0).await;
         let mut body = url::form_urlencoded::Serializer::new(format!("do={button}"));
         for (name, value) in &form.0 {
             body.append_pair(name, &value.replace('\n', "\r\n"));
@@ -196,12 +194,8 @@ async fn user_who_may_only_write_saves_only_a_form_with_the_warning() {
             engine
                 .0
                 .with("GET kv/data/a", 403, Json::Null)
-                .with("GET kv/metadata/a", 200, json!({ "data": { "current_version": 7 } }))
-                .with(
-                    "POST sys/capabilities-self",
-                    200,
-                    json!({ "data": { "kv/data/a": [capability] } }),
-                ),
+                .with_data("GET kv/metadata/a", json!({ "current_version": 7 }))
+                .with_data("POST sys/capabilities-self", json!({ "kv/data/a": [capability] })),
         );
         engine.press(&earlier, "save").await;
         assert_eq!(engine.written(), None);

@@ -27,6 +27,10 @@ impl Table {
         self
     }
 
+    fn with_data(self, what: &str, data: Json) -> Self {
+        self.with(what, 200, json!({ "data": data }))
+    }
+
     fn writes_to(&self, path: &str) -> Vec<Json> {
         let writes = self.writes.lock().unwrap();
         writes.iter().filter(|(to, _)| to == path).map(|(_, body)| body.clone()).collect()
@@ -110,9 +114,10 @@ impl<'a> Visit<'a> {
     }
 
     /// Signs in with a token.
-    async fn sign_in(&mut self) {
-        let token = self.get("/ui/sign-in").await.token();
-        let page = self
+    async fn signed_in(api: &'a Table) -> Self {
+        let mut visit = Self::new(api);
+        let token = visit.get("/ui/sign-in").await.token();
+        let page = visit
             .post("/ui/sign-in", &[("csrf", &token), ("method", "token"), ("token", "hfs.own")])
             .await;
         assert_eq!(
@@ -121,6 +126,7 @@ impl<'a> Visit<'a> {
             "{}",
             page.text
         );
+        visit
     }
 }
 
@@ -130,29 +136,22 @@ fn table() -> Table {
     let about = json!({ "version": 2, "created_time": "2026-01-01T00:00:00Z" });
     let versions = json!({ "1": { "created_time": "2026-01-01T00:00:00Z", "deletion_time": "" }, "2": { "deletion_time": "" } });
     Table::default()
-        .with(
-            "GET auth/token/lookup-self",
-            200,
-            json!({ "data": { "display_name": "<b>ann</b>" } }),
-        )
+        .with_data("GET auth/token/lookup-self", json!({ "display_name": "<b>ann</b>" }))
         .with("GET sys/seal-status", 200, json!({ "sealed": false, "initialized": true }))
         .with("GET sys/internal/ui/mounts/kv/a%22%3E%3Cb%3E", 200, mount)
-        .with(
+        .with_data(
             "GET kv/subkeys/a%22%3E%3Cb%3E",
-            200,
-            json!({ "data": { "subkeys": { "<i>": null, "port": null }, "metadata": about } }),
+            json!({ "subkeys": { "<i>": null, "port": null }, "metadata": about }),
         )
-        .with(
+        .with_data(
             "GET kv/data/a%22%3E%3Cb%3E",
-            200,
-            json!({ "data": { "data": { "<i>": "canary<u>", "port": 1 }, "metadata": about } }),
+            json!({ "data": { "<i>": "canary<u>", "port": 1 }, "metadata": about }),
         )
-        .with(
+        .with_data(
             "GET kv/metadata/a%22%3E%3Cb%3E",
-            200,
-            json!({ "data": { "current_version": 2, "versions": versions } }),
+            json!({ "current_version": 2, "versions": versions }),
         )
-        .with("POST kv/data/a%22%3E%3Cb%3E", 200, json!({ "data": { "version": 3 } }))
+        .with_data("POST kv/data/a%22%3E%3Cb%3E", json!({ "version": 3 }))
 }
 
 const SECRET: &str = "/ui/secrets/kv/a%22%3E%3Cb%3E";
@@ -160,8 +159,7 @@ const SECRET: &str = "/ui/secrets/kv/a%22%3E%3Cb%3E";
 #[tokio::test]
 async fn names_and_values_are_escaped() {
     let api = table();
-    let mut visit = Visit::new(&api);
-    visit.sign_in().await;
+    let mut visit = Visit::signed_in(&api).await;
     let page = visit.get(SECRET).await;
     assert_eq!(page.status, StatusCode::OK, "{}", page.text);
     let token = page.token();
@@ -191,8 +189,7 @@ async fn names_and_values_are_escaped() {
 #[tokio::test]
 async fn value_appears_only_when_asked_for() {
     let api = table();
-    let mut visit = Visit::new(&api);
-    visit.sign_in().await;
+    let mut visit = Visit::signed_in(&api).await;
     let mut token = String::new();
     for path in [SECRET.to_owned(), format!("{SECRET}?edit"), format!("{SECRET}?from=1&to=2")] {
         let page = visit.get(&path).await;
@@ -212,8 +209,7 @@ async fn value_appears_only_when_asked_for() {
 #[tokio::test]
 async fn form_of_another_site_does_nothing() {
     let api = table();
-    let mut visit = Visit::new(&api);
-    visit.sign_in().await;
+    let mut visit = Visit::signed_in(&api).await;
     let token = visit.get(SECRET).await.token();
     let stranger = Visit::new(&api).get("/ui/sign-in").await.token();
     for (token, header) in [
@@ -240,8 +236,7 @@ async fn form_of_another_site_does_nothing() {
 #[tokio::test]
 async fn every_response_is_protected() {
     let api = table();
-    let mut visit = Visit::new(&api);
-    visit.sign_in().await;
+    let mut visit = Visit::signed_in(&api).await;
     for path in [
         "/",
         "/ui/",
@@ -296,8 +291,7 @@ async fn cookies_are_hidden_from_scripts_and_other_sites() {
 #[tokio::test]
 async fn one_time_link_on_another_site_opens_at_once() {
     let api = table();
-    let mut own = Visit::new(&api);
-    own.sign_in().await;
+    let mut own = Visit::signed_in(&api).await;
     // The browser does not send the cookies that it has.
     let mut linked = Visit::new(&api);
     linked.headers = vec![("sec-fetch-site", "cross-site")];
@@ -406,8 +400,7 @@ async fn known_path_opens_without_the_right_to_list() {
         .with("GET sys/internal/ui/mounts/kv", 200, mount)
         .with("LIST kv/detailed-metadata/", 403, denied.clone())
         .with("LIST kv/metadata/", 403, denied);
-    let mut visit = Visit::new(&api);
-    visit.sign_in().await;
+    let mut visit = Visit::signed_in(&api).await;
     let page = visit.get("/ui/secrets/kv/").await;
     assert_eq!(page.status, StatusCode::OK, "{}", page.text);
     assert!(page.text.contains("name=\"open\""), "{}", page.text);
@@ -427,13 +420,10 @@ async fn audit_log_shows_gaps_and_is_linked_for_auditors() {
     });
     for (granted, linked) in [("deny", false), ("sudo", true)] {
         let rights = json!({ "data": { "sys/audit-search": [granted] } });
-        let api = table().with("POST sys/capabilities-self", 200, rights).with(
-            "GET sys/audit-search",
-            200,
-            json!({ "data": answer }),
-        );
-        let mut visit = Visit::new(&api);
-        visit.sign_in().await;
+        let api = table()
+            .with("POST sys/capabilities-self", 200, rights)
+            .with_data("GET sys/audit-search", json!(answer));
+        let mut visit = Visit::signed_in(&api).await;
         let other = visit.get("/ui/share").await;
         assert_eq!(other.text.contains("href=\"/ui/audit\""), linked);
         let page = visit.get("/ui/audit?path=kv&until=x").await;
@@ -463,8 +453,7 @@ async fn application_gets_the_answer_after_a_click() {
     let path = "POST identity/oidc/provider/main/authorize";
     for (status, name, value) in [(200, "code", "c1"), (400, "error", "access_denied")] {
         let api = with_application(true).with(path, status, json!({ name: value }));
-        let mut visit = Visit::new(&api);
-        visit.sign_in().await;
+        let mut visit = Visit::signed_in(&api).await;
         let page = visit.get(AUTHORIZE).await;
         assert!(page.text.contains("Continue to &#60;b&#62;app</button>"));
         assert!(api.writes_to(path).is_empty());
@@ -480,8 +469,7 @@ async fn application_gets_the_answer_after_a_click() {
 async fn login_older_than_max_age_is_repeated() {
     let path = "POST identity/oidc/provider/main/authorize";
     let api = with_application(true).with(path, 400, json!({ "error": "max_age_violation" }));
-    let mut visit = Visit::new(&api);
-    visit.sign_in().await;
+    let mut visit = Visit::signed_in(&api).await;
     let address = format!("{AUTHORIZE}&max_age=1");
     let token = visit.get(&address).await.token();
     let answer = visit.post(&address, &[("csrf", &token)]).await;
@@ -508,8 +496,7 @@ async fn user_unknown_to_the_provider_signs_in_first() {
         [(false, AUTHORIZE, ""), (true, login.as_str(), ""), (true, team.as_str(), "team")]
     {
         let api = with_application(authenticated);
-        let mut visit = Visit::new(&api);
-        visit.sign_in().await;
+        let mut visit = Visit::signed_in(&api).await;
         let page = visit.get(address).await;
         let next = address.replace("&prompt=login", "");
         let fields = [("next", next.as_str()), ("namespace", namespace)];

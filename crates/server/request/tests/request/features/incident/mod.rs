@@ -20,9 +20,9 @@ async fn accessor(cluster: &TestCluster, token: &str) -> String {
 
 #[tokio::test]
 async fn reach_follows_the_policies_of_the_credential() {
-    let cluster = TestCluster::open().await;
+    let cluster = TestCluster::with_kv2("secret").await;
     let node = &cluster.node;
-    cluster.mount("secret", "2").await;
+
     for name in ["app/a", "app/private", "app/unread", "other"] {
         cluster.post(&format!("secret/data/{name}"), json!({ "data": { "k": 1 } })).await;
     }
@@ -31,7 +31,7 @@ async fn reach_follows_the_policies_of_the_credential() {
         path \"secret/data/app/private\" { policy = \"deny\" } path \"kv/+\" { policy = \"read\" } \
         path \"auth/token/create\" { policy = \"write\" }";
     let token = cluster.token_with(policy).await;
-    let child = node.post(&token, "auth/token/create", json!({})).await.auth.unwrap().accessor;
+    let child = node.post_auth(&token, "auth/token/create", json!({})).await.accessor;
     node.data(&token, "secret/data/app/a").await;
     node.0.write_read_times().await.unwrap();
 
@@ -78,8 +78,7 @@ async fn reach_follows_the_policies_of_the_credential() {
 
 #[tokio::test]
 async fn plan_outlives_the_revoked_token() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("secret", "2").await;
+    let cluster = TestCluster::with_kv2("secret").await;
     cluster.post("secret/data/a", json!({ "data": { "k": 1 } })).await;
     let token = cluster.token_with("path \"*\" { policy = \"read\" }").await;
     let id = accessor(&cluster, &token).await;
@@ -142,8 +141,7 @@ async fn password_in_grace_period_counts_as_unchanged() {
 
 #[tokio::test]
 async fn only_new_values_count_as_the_rotation_of_a_leaked_secret() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("v", "2").await;
+    let cluster = TestCluster::with_kv2("v").await;
     let data = |password: &str, key: &str| json!({ "data": { "db_user": "app", "password": password, "api": { "key": key } } });
     cluster.post("v/data/a", data("p0", "k0")).await;
     cluster.post("v/data/a", data("p1", "k1")).await;
@@ -199,7 +197,7 @@ async fn entity_without_stored_tokens_has_the_rights_of_its_login() {
             body["token_bound_cidrs"] = "0.0.0.0/0".into();
         }
         cluster.post(&role, body.clone()).await;
-        let auth = cluster.node.post("", &login, body.clone()).await.auth.unwrap();
+        let auth = cluster.node.post_auth("", &login, body.clone()).await;
         let leaked = json!({ "entity": auth.entity_id });
         let plan = ask(&cluster, "stored", leaked.clone()).await;
         assert!(plan["secrets"][0]["path"] == "kv/app" && plan["complete"] == true, "{plan:?}");

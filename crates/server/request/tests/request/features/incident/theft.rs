@@ -122,12 +122,7 @@ async fn tokens_and_leases_after_their_cut_off_are_not_listed() {
     let cluster = cluster_with_accounts("theft of tokens").await;
     let issue = async || {
         expect_ok(cluster.read("db/creds/dev").await);
-        cluster
-            .post("t/auth/token/create", json!({ "policies": ["a"] }))
-            .await
-            .auth
-            .unwrap()
-            .client_token
+        cluster.post_auth("t/auth/token/create", json!({ "policies": ["a"] })).await.client_token
     };
     cluster.post("sys/namespaces/t", json!({})).await;
     begin(&cluster, "logins").await;

@@ -6,7 +6,8 @@ mod revocation_targets;
 use holdfast_contract::{Incoming, Refusal, Reply};
 use holdfast_fixture::{
     MINUTE_MS, Read, TestCluster, accounts, cluster_with_accounts, expect_denied, expect_ok,
-    expect_refusal, hours_pass, lead_until, mount_accounts, with_system,
+    expect_rate_limited, expect_refusal, expect_unavailable, expect_upstream, hours_pass,
+    lead_until, mount_accounts, with_system,
 };
 use serde_json::json;
 use std::sync::{Arc, Weak};
@@ -120,8 +121,7 @@ async fn valid_token_may_retry_if_its_pending_lease_is_revoked() {
                 other.post(&root, &path, json!({ "sync": false })).await;
             });
         });
-        let refusal = expect_refusal(credentials(&cluster, &token).await);
-        assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+        expect_unavailable(credentials(&cluster, &token).await);
         // A forced revocation leaves the account.
         assert_eq!(accounts(system), usize::from(route == "revoke-force"));
         expect_ok(credentials(&cluster, &token).await);
@@ -133,8 +133,7 @@ async fn client_that_has_left_gets_no_lease() {
     let cluster = cluster_with_accounts("left").await;
     let leave = |incoming: &mut Incoming| incoming.client.waits = Some(Weak::new());
     let request = cluster.node.adjusted(&cluster.root, Read, "db/creds/dev", json!({}), leave);
-    let refusal = expect_refusal(request.await.result);
-    assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+    expect_unavailable(request.await.result);
     cluster.other.lead().await;
     assert_eq!(accounts("left"), 0);
 }
@@ -153,14 +152,12 @@ async fn token_on_last_use_cannot_get_a_lease() {
 async fn failed_revocation_is_reported_and_retried() {
     let cluster = cluster_with_accounts("down").await;
     with_system("down", |system| system.down = true);
-    let refusal = expect_refusal(credentials(&cluster, &cluster.root).await);
-    assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
+    expect_upstream(credentials(&cluster, &cluster.root).await);
     with_system("down", |system| system.down = false);
     let lease = expect_ok(credentials(&cluster, &cluster.root).await).lease.unwrap();
     with_system("down", |system| system.down = true);
     let id = json!({ "lease_id": lease.lease_id });
-    let refusal = expect_refusal(cluster.write("sys/leases/revoke", id).await);
-    assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
+    expect_upstream(cluster.write("sys/leases/revoke", id).await);
     assert_eq!(accounts("down"), 1);
     let text = cluster.node.metrics(&cluster.root).await;
     let failed = "holdfast_lease_revocations_total{outcome=\"failed\"} 1";
@@ -271,8 +268,7 @@ async fn all_leases_end_although_their_system_is_down() {
     }
     with_system("all end", |system| system.down = true);
     let revoke = "sys/leases/revoke-prefix/db";
-    let refusal = expect_refusal(cluster.write(revoke, json!({})).await);
-    assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
+    expect_upstream(cluster.write(revoke, json!({})).await);
     with_system("all end", |system| system.down = false);
     hours_pass(&cluster, 10 * MINUTE_MS).await;
     assert_eq!(accounts("all end"), 0);
@@ -387,8 +383,7 @@ async fn lease_quota_gives_last_place_to_one_request() {
     cluster.replica.before_next_proposal(async move {
         expect_ok(other.read(&token, "db/creds/dev").await);
     });
-    let refusal = expect_refusal(credentials(&cluster, root).await);
-    assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");
+    expect_rate_limited(credentials(&cluster, root).await);
     assert_eq!(accounts("quota"), 2);
     let counter = cluster.data(path).await["counter"].clone();
     assert_eq!(counter, json!(2));

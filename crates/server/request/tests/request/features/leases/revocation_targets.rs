@@ -87,8 +87,7 @@ async fn target_in_a_child_namespace_is_named_only_to_those_who_may_see_it() {
     let mount = json!({ "type": "accounts", "options": { "system": "child" } });
     cluster.post("team/sys/mounts/own", mount).await;
     let id = lease(&cluster, "team/own").await;
-    let token =
-        cluster.post("team/auth/token/create", json!({ "policies": ["a"] })).await.auth.unwrap();
+    let token = cluster.post_auth("team/auth/token/create", json!({ "policies": ["a"] })).await;
     let stranger = cluster
         .token_with(
             r#"path "sys/leases/*" { capabilities = ["update", "sudo"] }
@@ -187,14 +186,12 @@ async fn target_in_the_parent_is_named_only_to_a_token_that_works_there() {
     let cluster = cluster_with_accounts("above").await;
     cluster.post("sys/namespaces/team", json!({})).await;
     let id = lease(&cluster, "db").await;
-    let token = cluster.post("auth/token/create", json!({})).await.auth.unwrap();
+    let token = cluster.post_auth("auth/token/create", json!({})).await;
     let rules = json!({ "policy": r#"path "*" { capabilities = ["update"] }"# });
     cluster.post("team/sys/policies/acl/all", rules).await;
     let tenant = cluster
-        .post("team/auth/token/create", json!({ "policies": ["all"] }))
+        .post_auth("team/auth/token/create", json!({ "policies": ["all"] }))
         .await
-        .auth
-        .unwrap()
         .client_token;
     for (path, body) in [
         ("team/auth/token/revoke", json!({ "token": token.client_token.as_str() })),
@@ -210,8 +207,7 @@ async fn target_in_the_parent_is_named_only_to_a_token_that_works_there() {
 
 #[tokio::test]
 async fn parents_token_looks_up_only_its_own_leases_in_a_child() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/team", json!({})).await;
+    let cluster = TestCluster::with_namespace("team").await;
     let mount = json!({ "type": "accounts", "options": { "system": "own leases" } });
     cluster.post("team/sys/mounts/db", mount).await;
     let reads = r#"path "team/db/creds/*" { capabilities = ["read"] }"#;

@@ -64,8 +64,7 @@ async fn capabilities_and_tests_agree_with_requests() {
 
 #[tokio::test]
 async fn tests_of_policies_do_not_reveal_other_namespaces() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/team", json!({})).await;
+    let cluster = TestCluster::with_namespace("team").await;
     cluster.post("team/sys/auth/up", json!({ "type": "userpass" })).await;
     let own = "path \"sys/policies/test\" { policy = \"write\" }";
     let token = cluster.token_with(own).await;
@@ -82,7 +81,7 @@ async fn capabilities_are_reported_for_every_requested_path() {
     let text = "path \"secret/*\" { capabilities = [\"update\", \"read\"] } path \"secret/x\" { policy = \"deny\" }
         path \"sys/capabilities*\" { policy = \"write\" }";
     cluster.policy("p", text).await;
-    let made = cluster.post("auth/token/create", json!({ "policies": ["p"] })).await.auth.unwrap();
+    let made = cluster.post_auth("auth/token/create", json!({ "policies": ["p"] })).await;
     let paths = json!(["secret/a", "/secret/x", "other"]);
     let expected = json!({"capabilities": ["read", "update"], "secret/a": ["read", "update"], "/secret/x": ["deny"], "other": ["deny"]});
     let (root, token) = (&cluster.root, &made.client_token);
@@ -191,7 +190,7 @@ async fn templates_give_each_user_their_own_paths() {
         let body = json!({ "password": "pw", "token_policies": "own" });
         cluster.post(&format!("auth/people/users/{user}"), body).await;
         let login = format!("auth/people/login/{user}");
-        let auth = cluster.other.post("", &login, json!({ "password": "pw" })).await.auth.unwrap();
+        let auth = cluster.other.post_auth("", &login, json!({ "password": "pw" })).await;
         for path in ["kv/ann/x", "kv/bob/x", "kv/ann/locked", "kv/+/x", "kv/x"] {
             let allowed = path == format!("kv/{user}/x");
             let answer = cluster.other.write(&auth.client_token, path, json!({ "v": 1 })).await;
@@ -211,8 +210,7 @@ async fn templates_give_each_user_their_own_paths() {
 
 #[tokio::test]
 async fn kv2_policy_without_data_gives_a_warning() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("secret", "2").await;
+    let cluster = TestCluster::with_kv2("secret").await;
     let path = "sys/policies/acl/app";
     for (rule, warnings) in [("secret/app/*", 1), ("secret/data/app/*", 0), ("kv/app", 0)] {
         let text = format!("path \"{rule}\" {{ policy = \"read\" }}");
@@ -223,8 +221,7 @@ async fn kv2_policy_without_data_gives_a_warning() {
 
 #[tokio::test]
 async fn parameter_constraints_apply_to_the_query_of_a_read() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("v", "2").await;
+    let cluster = TestCluster::with_kv2("v").await;
     for _ in 0..2 {
         cluster.post("v/data/a", json!({ "data": {} })).await;
     }

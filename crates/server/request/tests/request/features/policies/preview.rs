@@ -155,8 +155,7 @@ async fn policy_write_finds_the_engine_of_each_rule() {
 
 #[tokio::test]
 async fn lint_names_only_engines_that_the_caller_may_see() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("hidden", "2").await;
+    let cluster = TestCluster::with_kv2("hidden").await;
     let guess = r#"path "hidden/app" { capabilities = ["read"] }"#;
     for (readable, is_named) in [("kv/a", false), ("hidden/data/a", true), ("sys/mounts", true)] {
         let text = format!(

@@ -119,8 +119,10 @@ async fn restore_does_only_what_the_policies_allow() {
     put(cluster, "plain/a", 2).await;
     cluster.post(METADATA, json!({ "max_versions": 9 })).await;
     cluster.post("one/destroy/a", json!({ "versions": [4, 5] })).await;
-    let created = cluster.post("auth/token/create", json!({ "policies": ["limited"] })).await;
-    let token = created.auth.unwrap().client_token;
+    let token = cluster
+        .post_auth("auth/token/create", json!({ "policies": ["limited"] }))
+        .await
+        .client_token;
     for (limited, rule, path, expected) in [
         ("plain/a", r#"["read", "create"]"#, "plain/a", "needs \"update\""),
         ("plain/a", r#"["read", "update"]"#, "plain/a", "overwritten"),

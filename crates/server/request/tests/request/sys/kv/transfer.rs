@@ -31,8 +31,7 @@ pub(super) async fn value(cluster: &TestCluster, path: &str) -> Json {
 
 /// Mounts `one` and `two`. `one/a` has the versions 2 (destroyed), 3 (deleted), 4 and 5.
 pub(super) async fn with_history() -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.mount("one", "2").await;
+    let cluster = TestCluster::with_kv2("one").await;
     cluster.mount("two", "2").await;
     let settings = json!({ "max_versions": 4, "custom_metadata": { "owner": "ops" } });
     cluster.post("one/metadata/a", settings).await;
@@ -314,8 +313,7 @@ async fn settings_of_the_new_mount_apply_from_the_move() {
 
 #[tokio::test]
 async fn concurrent_writes_are_not_lost() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("one", "2").await;
+    let cluster = TestCluster::with_kv2("one").await;
     let write_first = |path: &'static str| {
         let body = json!({ "data": { "v": "raced" } });
         cluster.meanwhile(path, body);
@@ -339,8 +337,7 @@ async fn concurrent_writes_are_not_lost() {
 
 #[tokio::test]
 async fn history_beyond_one_transaction_is_refused_as_a_whole() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("one", "2").await;
+    let cluster = TestCluster::with_kv2("one").await;
     for _ in 0..6 {
         put(&cluster, "one/data/a", "x".repeat(1_000_000)).await;
     }
@@ -355,8 +352,7 @@ async fn history_beyond_one_transaction_is_refused_as_a_whole() {
 
 #[tokio::test]
 async fn rotated_secret_stays_where_it_is() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("one", "2").await;
+    let cluster = TestCluster::with_kv2("one").await;
     put(&cluster, "one/data/a", "old").await;
     let rule =
         json!({ "key": "v", "webhook_url": "http://127.0.0.1:1/", "rotation_period": "10h" });
@@ -372,9 +368,9 @@ async fn rotated_secret_stays_where_it_is() {
 
 #[tokio::test]
 async fn secret_stays_in_its_namespace() {
-    let cluster = TestCluster::open().await;
+    let cluster = TestCluster::with_namespace("team").await;
     let node = &cluster.node;
-    cluster.post("sys/namespaces/team", json!({})).await;
+
     cluster.post("team/sys/mounts/kv", json!({ "type": "kv" })).await;
     cluster.post("team/kv/a", json!({ "v": "team" })).await;
     cluster.post("kv/a", json!({ "v": "root" })).await;

@@ -92,8 +92,7 @@ async fn write_of_version_1_cannot_commit_after_the_upgrade() {
 
 #[tokio::test]
 async fn metadata_names_the_authors_of_versions() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("v", "2").await;
+    let cluster = TestCluster::with_kv2("v").await;
     let data = || json!({ "data": {} });
     for _ in 0..3 {
         cluster.post("v/data/a", data()).await;
@@ -118,8 +117,7 @@ async fn metadata_names_the_authors_of_versions() {
 
 #[tokio::test]
 async fn secret_with_more_versions_than_one_transaction_removes_is_deleted() {
-    let cluster = TestCluster::open().await;
-    cluster.mount("v", "2").await;
+    let cluster = TestCluster::with_kv2("v").await;
     cluster.post("v/config", json!({ "max_versions": 100_000 })).await;
     let before = cluster.records();
     for _ in 0..1_030 {

@@ -130,8 +130,7 @@ async fn undelete_waits_until_the_leases_are_revoked() {
 
 #[tokio::test]
 async fn suggested_revocation_names_the_namespace() {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/t", json!({})).await;
+    let cluster = TestCluster::with_namespace("t").await;
     cluster.post("t/sys/namespaces/u", json!({})).await;
     let mount = json!({ "type": "accounts", "options": { "system": "suggested" } });
     cluster.post("t/u/sys/mounts/db", mount).await;
@@ -144,8 +143,7 @@ async fn suggested_revocation_names_the_namespace() {
 
 /// A namespace with two auth methods. The first has quotas and an external group.
 async fn tenant() -> TestCluster {
-    let cluster = TestCluster::open().await;
-    cluster.post("sys/namespaces/t", json!({})).await;
+    let cluster = TestCluster::with_namespace("t").await;
     for path in ["t/sys/auth/a", "t/sys/auth/b"] {
         cluster.post(path, json!({ "type": "directory" })).await;
     }

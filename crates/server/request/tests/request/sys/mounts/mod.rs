@@ -6,7 +6,7 @@ mod fields;
 use holdfast_contract::Refusal;
 use holdfast_fixture::{
     TestCluster, cluster_with_accounts, expect_not_found, expect_ok, expect_refusal, expect_text,
-    lead_until, mount_accounts, with_system,
+    expect_upstream, lead_until, mount_accounts, with_system,
 };
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -93,8 +93,7 @@ async fn stuck_leases_delay_no_removal_of_other_mounts() {
         mount_accounts(&cluster, &mount, "stuck mounts").await;
         cluster.data(&format!("{mount}/creds/dev")).await;
         with_system("stuck mounts", |system| system.down = true);
-        let refusal = expect_refusal(disable(&mount).await);
-        assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
+        expect_upstream(disable(&mount).await);
         with_system("stuck mounts", |system| system.down = false);
     }
     with_system("stuck mounts", |system| system.down = true);
