@@ -20,12 +20,14 @@ const LEFT_NAMES: [&str; 3] = ["instructions", "proto", "system"];
 /// a library's unit tests take as long to compile as the library.
 const LEFT_TARGETS: &[&str] = &[
     "auth --lib ",
+    "backup --lib ",
     "barrier --lib ",
     "chaos --integration ",
     "cli --integration ",
     "client --lib ",
     "engines --lib ",
     "machine --lib ",
+    "membership --lib ",
     "node --integration ",
     "request --lib ",
     "sim --integration ",
@@ -36,6 +38,7 @@ const LEFT_TARGETS: &[&str] = &[
 /// The tests that `cargo xtask test` does not run, because each takes over two processor seconds. See
 /// `target/xtask-logs/test-seconds.log`.
 const SLOW: &[&str] = &[
+    "backup --integration continuous::failing_destination_gets_a_bounded_queue",
     "barrier --integration schema::comparison::stored_types_have_the_pinned_layout",
     "consensus --lib tests::gossip::time_runs_on_when_non_voters_outvote",
     "engines --integration kv_v2::model::engine_agrees_with_model",
@@ -47,7 +50,6 @@ const SLOW: &[&str] = &[
     "request --integration features::audit::canaries_are_in_no_record",
     "request --integration pipeline::long_lists::anomalies_and_incidents_cover",
     "request --integration pipeline::long_lists::incident_covers_all_mounts",
-    "request --integration sys::continuous_backup::failing_destination_gets_a_bounded_queue",
     "scan --lib scanner::tests::long_line_full_of_keywords",
     "sim --bin commands::tests::inconclusive_run",
     "sim --bin commands::tests::passing_replay",

@@ -1,6 +1,6 @@
 //! Tests of the keys that a rekey replaces, and of those that it keeps for a time.
 
-use super::ceremonies::{Holders, texts};
+use crate::fixture::{Holders, texts};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::snapshot::OpenSnapshot;

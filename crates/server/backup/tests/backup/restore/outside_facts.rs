@@ -1,7 +1,7 @@
 //! A restore rolls back secrets, but not what other systems have seen.
 
-use crate::sys::restore_mount::restore_mount;
-use crate::sys::restore_preview::preview;
+use super::mount::restore_mount;
+use super::preview::preview;
 use holdfast_fixture::snapshots::{Saved, send};
 use holdfast_fixture::{
     MINUTE_MS, TestCluster, accounts, cluster_with_accounts, expect_ok, expect_text, mount_accounts,

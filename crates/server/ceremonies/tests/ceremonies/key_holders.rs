@@ -1,6 +1,6 @@
 //! Named key holders and proofs of custody, mostly with bad input.
 
-use super::ceremonies::Holders;
+use crate::fixture::Holders;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use getrandom::{SysRng, rand_core::UnwrapErr};
