@@ -15,7 +15,6 @@ use tokio::sync::oneshot;
 async fn rotation_keeps_secrets_tokens_and_namespaces() {
     let cluster = TestCluster::with_kv2("versions").await;
     let (root, node) = (&cluster.root, &cluster.node);
-
     for password in ["one", "two"] {
         node.post(root, "versions/data/app", json!({ "data": { "password": password } })).await;
     }

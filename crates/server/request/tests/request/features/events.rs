@@ -55,7 +55,6 @@ async fn write(node: &Node, root: &str, path: &str) {
 async fn subscriber_gets_events_that_its_policies_allow() {
     let cluster = TestCluster::with_kv2("secret").await;
     let (root, node) = (&cluster.root, &cluster.node);
-
     let token = cluster.token_with(SUBSCRIBER).await;
     let mut stream = subscribe(&cluster.other, &token, "").await;
 
@@ -96,7 +95,6 @@ async fn subscriber_gets_events_that_its_policies_allow() {
 async fn subscription_continues_on_another_node() {
     let cluster = TestCluster::with_kv2("secret").await;
     let (root, node) = (&cluster.root, &cluster.node);
-
     let mut stream = subscribe(node, root, "path=secret/").await;
     write(node, root, "secret/data/a").await;
     let index = expect(&mut stream, &["kv-v2/data-write secret/data/a"]).await;

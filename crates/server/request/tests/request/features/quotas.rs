@@ -122,7 +122,6 @@ async fn role_limit_counts_only_logins_with_that_role() {
 async fn limit_applies_to_every_spelling() {
     let cluster = TestCluster::with_methods(&["userpass"]).await;
     let node = &cluster.node;
-
     let quota = json!({ "path": "auth/userpass/login/bob", "rate": 1, "interval": "1h" });
     cluster.post("sys/quotas/rate-limit/bob", quota).await;
     let login = |namespace: &'static str, name: &str| {

@@ -39,7 +39,6 @@ fn new_key(cluster: &TestCluster, name: &str) -> String {
 async fn repeated_write_takes_effect_once() {
     let cluster = TestCluster::with_kv2("secret").await;
     let (root, node) = (&cluster.root, &cluster.node);
-
     let key = new_key(&cluster, "a");
     let cas = json!({ "data": { "a": 1 }, "options": { "cas": 0 } });
     let write = || (Write, "secret/data/a", cas.clone());
@@ -69,7 +68,6 @@ async fn repeated_write_takes_effect_once() {
 async fn attempts_at_the_same_time_take_effect_once() {
     let cluster = TestCluster::with_kv2("secret").await;
     let (root, node) = (&cluster.root, &cluster.node);
-
     let key = new_key(&cluster, "a");
     let write = || (Write, "secret/data/a", json!({ "data": { "a": 1 } }));
     // While the first attempt is on its way, another client writes and the second attempt arrives at another node.

@@ -157,7 +157,6 @@ async fn deleted_namespace_never_gives_up_its_leases() {
 async fn locked_namespace_rejects_requests_until_unlocked() {
     let cluster = TestCluster::with_namespace("team").await;
     let root = &cluster.root;
-
     create(&cluster, "team", "dev").await;
     let locked = cluster.post("sys/namespaces/api-lock/lock/team", json!({})).await;
     let key = locked.data.unwrap()["unlock_key"].clone();
@@ -175,7 +174,6 @@ async fn locked_namespace_rejects_requests_until_unlocked() {
 async fn mount_cannot_take_the_path_of_a_namespace() {
     let cluster = TestCluster::with_namespace("team").await;
     let (node, root) = (&cluster.node, &cluster.root);
-
     create(&cluster, "team", "dev").await;
     cluster.mount("mine", "1").await;
     for (namespace, path) in

@@ -7,7 +7,6 @@ use serde_json::json;
 async fn reads_are_recorded_later_and_together() {
     let cluster = TestCluster::with_kv2("secret").await;
     let (node, other, root) = (&cluster.node, &cluster.other, &cluster.root);
-
     for name in ["a", "b"] {
         node.post(root, &format!("secret/data/{name}"), json!({ "data": { "k": 1 } })).await;
     }

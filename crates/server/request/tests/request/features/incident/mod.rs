@@ -22,7 +22,6 @@ async fn accessor(cluster: &TestCluster, token: &str) -> String {
 async fn reach_follows_the_policies_of_the_credential() {
     let cluster = TestCluster::with_kv2("secret").await;
     let node = &cluster.node;
-
     for name in ["app/a", "app/private", "app/unread", "other"] {
         cluster.post(&format!("secret/data/{name}"), json!({ "data": { "k": 1 } })).await;
     }

@@ -370,7 +370,6 @@ async fn rotated_secret_stays_where_it_is() {
 async fn secret_stays_in_its_namespace() {
     let cluster = TestCluster::with_namespace("team").await;
     let node = &cluster.node;
-
     cluster.post("team/sys/mounts/kv", json!({ "type": "kv" })).await;
     cluster.post("team/kv/a", json!({ "v": "team" })).await;
     cluster.post("kv/a", json!({ "v": "root" })).await;
