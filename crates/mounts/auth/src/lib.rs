@@ -18,7 +18,7 @@ mod ldap;
 mod password;
 mod requests;
 mod userpass;
-mod written;
+mod written_form;
 
 use holdfast_contract::{Kind, Refusal};
 

@@ -6,8 +6,8 @@
 use crate::fields::{CustomMetadata, LOGIN_FIELDS, public, update_settings};
 use crate::password::{Hash, PASSWORD_BYTES_MAX, Verify, bcrypt_fault};
 use crate::requests::{display_name, names_below};
-use crate::written::Written;
-use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
+use crate::written_form::Written;
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
     Appended, Call, Class, Context, Field, FieldKind, FormatGate, Guard, Issuer, Kind, Login,
     Method, MountHmac, MountName, Object, Refusal, Reply, Route, Stored, TOKEN_POLICIES,

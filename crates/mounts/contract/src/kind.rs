@@ -5,7 +5,7 @@
 
 use crate::context::{Context, Object};
 use crate::events::Events;
-use crate::held::ListHeld;
+use crate::held_secrets::ListHeld;
 use crate::import::{Import, SysImport};
 use crate::lease::Lease;
 use crate::login::{Issuer, Login, TokenSettings};

@@ -13,7 +13,7 @@ mod events;
 mod field;
 pub mod fields;
 mod handler;
-pub mod held;
+pub mod held_secrets;
 mod host;
 mod identity;
 pub mod identity_template;

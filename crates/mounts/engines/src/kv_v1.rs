@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 /// The KV v1 engine.
 pub static KV_V1: Kind =
     Kind::new("kv", Class::Secret, "Key-value secrets without versions.", &[ROUTES])
-        .held(&[crate::kv_v2::leaked::held_unversioned])
+        .held(&[crate::kv_v2::leaks::held_unversioned])
         .topics(&[(OBJECTS, RecordTopic::Secrets)])
         .version("1")
         .imports(&[IMPORTS])

@@ -5,10 +5,10 @@
 
 use crate::support::fields::{duration, flag, in_path, number, secret, text};
 use crate::support::input;
-use crate::support::named::{self, Named};
+use crate::support::named_records::{self, Named};
 use crate::support::storage::Collection;
 use data_encoding::BASE32_NOPAD;
-use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
     Call, Class, Context, Field, Kind, Method, RecordTopic, Refusal, Reply, Route, Stored,
 };
@@ -37,8 +37,8 @@ const LABEL_BYTES_MAX: usize = 256;
 const WRONG_MAX: u32 = 5;
 
 static ROUTES: &[Route] = &[
-    named::list::<StoredKey>("keys", "Lists the keys."),
-    named::route::<StoredKey>(
+    named_records::list::<StoredKey>("keys", "Lists the keys."),
+    named_records::route::<StoredKey>(
         "keys/{name}",
         "Creates, reads and deletes a key. The key is generated, or comes from another system.",
         &[

@@ -1,12 +1,12 @@
 //! Looking up the records of tokens, and revoking all of one user.
 
 pub use crate::token::create_user_root;
-pub use crate::token::imported::batch::{close_batch_keys, has_batch_keys};
-pub use crate::token::imported::no_state;
-pub use crate::token::imported::service::{is_imported, was_revoked};
 pub use crate::token::stranded_cubbyholes::{delete_stranded_cubbyhole, next_cubbyholes};
+pub use crate::token::vault_tokens::batch::{close_batch_keys, has_batch_keys};
+pub use crate::token::vault_tokens::no_state;
+pub use crate::token::vault_tokens::service::{is_imported, was_revoked};
 
-use crate::token::imported::spelling;
+use crate::token::vault_tokens::spelling;
 use crate::token::{
     TokenRecord, by_accessor, children_name, find as find_anywhere, is_anchor, load, mount_anchor,
     revoke, token_key, tokens_name, user_anchor, validate,

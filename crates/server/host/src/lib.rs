@@ -3,13 +3,13 @@
 //! Unlike them, it has the whole transaction, so it must check the rights of the caller or the mount itself.
 
 mod kv_transfer;
-mod managed;
+mod managed_keys;
 mod mount_host;
 pub mod plugin_catalog;
 pub mod sync;
 
 pub use kv_transfer::{KvRestore, KvTransfer};
-pub use managed::MANAGED_KEYS;
+pub use managed_keys::MANAGED_KEYS;
 pub use mount_host::of_mount;
 
 #[cfg(test)]

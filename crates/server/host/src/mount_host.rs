@@ -1,6 +1,6 @@
 //! The implementation of [`Host`]. The mount and the namespace always come from the context.
 
-use crate::{kv_transfer, managed, plugin_catalog, sync};
+use crate::{kv_transfer, managed_keys, plugin_catalog, sync};
 use holdfast_access::{passwords, tokens};
 use holdfast_barrier::TxnError;
 use holdfast_contract::{
@@ -79,11 +79,11 @@ impl Host for MountHost<'_> {
     }
 
     fn managed_key(&mut self, name: &str) -> Result<(PublicKey, Option<Hash>), Refusal> {
-        managed::find(&mut self.0, name).map(|key| (key.public.clone(), key.oaep))
+        managed_keys::find(&mut self.0, name).map(|key| (key.public.clone(), key.oaep))
     }
 
     fn use_managed_keys(&mut self, tasks: ManagedTasks) -> Result<Arc<ManagedResults>, Refusal> {
-        managed::run(&mut self.0, tasks)
+        managed_keys::run(&mut self.0, tasks)
     }
 
     fn plugin_version(&mut self, name: &str, asked: &str) -> Result<Option<String>, Refusal> {

@@ -13,10 +13,10 @@
 
 mod admin;
 mod api;
+mod api_pages;
 mod assets;
 mod browser;
 mod frame;
-mod generated;
 mod kit;
 mod pages;
 mod reply;

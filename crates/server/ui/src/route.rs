@@ -4,7 +4,7 @@ use crate::api::{Api, Client, Failure, status_of};
 use crate::browser::{Browser, FIELDS_MAX, ONE_TIME_LINK, comes_from_elsewhere};
 use crate::frame::{Tab, forward, plain};
 use crate::reply::{Reply, protected, redirect, with_cookie};
-use crate::{ROOT, admin, assets, generated, pages, secrets};
+use crate::{ROOT, admin, api_pages, assets, pages, secrets};
 use askama::Template;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
@@ -74,7 +74,7 @@ async fn page(browser: &Browser<'_>) -> Result<Reply, Failure> {
         },
         "secrets" => secrets::answer(browser, rest).await,
         "admin" => Box::pin(admin::answer(browser, rest)).await,
-        "api" => Box::pin(generated::answer(browser, rest)).await,
+        "api" => Box::pin(api_pages::answer(browser, rest)).await,
         "search" => pages::search::answer(browser).await,
         "share" => pages::share::answer(browser).await,
         "open" => pages::share::open(browser).await,

@@ -3,7 +3,7 @@
 use super::{import, secret_id};
 use crate::fields::CustomMetadata;
 use crate::requests::{names_below, role_stored};
-use crate::written::{Written, deprecated_name};
+use crate::written_form::{Written, deprecated_name};
 use holdfast_contract::{
     Appended, Call, Context, Fields, FormatGate, MountName, Object, Operation, Refusal, Reply,
     Stored, TokenSettings, TokenType, check_networks,

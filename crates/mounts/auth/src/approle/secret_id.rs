@@ -5,7 +5,7 @@ use super::role::{self, Role};
 use crate::requests::names_below;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_contract::held::{HeldScan, HeldSecret, PAGE, StolenKind};
+use holdfast_contract::held_secrets::{HeldScan, HeldSecret, PAGE, StolenKind};
 use holdfast_contract::{
     Appended, Calendar, Call, Context, FormatGate, MountHmac, MountName, Refusal, Reply, RestoreId,
     ScanGuard, Stored, TxnError, check_networks, contains_networks, value_of,

@@ -1,13 +1,13 @@
 //! `config/client` and `config/identity`, which share one record.
 
-use super::unused;
+use super::unsupported_fields;
 use crate::fields::{enforced, flag, inert_text, list, text};
 use crate::requests::texts;
 use crate::short;
-use crate::written::Written;
+use crate::written_form::Written;
 use holdfast_connectors::aws::{Account, Key, region};
 use holdfast_connectors::http::is_protected;
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, InertFields, Method, Object,
     Refusal, Reply, Route, Stored, Value, join,
@@ -43,10 +43,10 @@ const ACCESS_KEY: Field = Field::inert(
 const IAM_ENDPOINT: Field =
     Field::inert("iam_endpoint", FieldKind::Text, "\"\"", "URL of AWS IAM.");
 /// The fields in [`Config::inert_of_client`].
-const IN_INERT: [Field; 2 + unused::CLIENT.len()] =
-    join([ACCESS_KEY, IAM_ENDPOINT], unused::CLIENT);
+const IN_INERT: [Field; 2 + unsupported_fields::CLIENT.len()] =
+    join([ACCESS_KEY, IAM_ENDPOINT], unsupported_fields::CLIENT);
 
-static CLIENT: [Field; 8 + unused::CLIENT.len()] = join(
+static CLIENT: [Field; 8 + unsupported_fields::CLIENT.len()] = join(
     [
         text(
             "sts_endpoint",
@@ -70,10 +70,10 @@ static CLIENT: [Field; 8 + unused::CLIENT.len()] = join(
         ),
         enforced(IAM_ENDPOINT),
     ],
-    unused::CLIENT,
+    unsupported_fields::CLIENT,
 );
 
-static IDENTITY: [Field; 2 + unused::IDENTITY.len()] = join(
+static IDENTITY: [Field; 2 + unsupported_fields::IDENTITY.len()] = join(
     [
         text(
             "iam_alias",
@@ -82,7 +82,7 @@ static IDENTITY: [Field; 2 + unused::IDENTITY.len()] = join(
         .one_of(&["role_id", "unique_id", "canonical_arn", "full_arn"]),
         list("iam_metadata", "Metadata of issued tokens."),
     ],
-    unused::IDENTITY,
+    unsupported_fields::IDENTITY,
 );
 
 pub(super) static ROUTES: &[Route] = &[
@@ -324,7 +324,7 @@ fn read_identity(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         "iam_alias": config.iam_alias,
         "iam_metadata": config.iam_metadata,
     });
-    config.inert_of_identity.show(&unused::IDENTITY, &mut shown);
+    config.inert_of_identity.show(&unsupported_fields::IDENTITY, &mut shown);
     Ok(Reply::json(shown))
 }
 
@@ -370,7 +370,7 @@ fn write_identity(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
     ];
     for (name, value) in of_ec2 {
         if let Some(value) = value {
-            config.inert_of_identity.update(&unused::IDENTITY, &one_field(name, value));
+            config.inert_of_identity.update(&unsupported_fields::IDENTITY, &one_field(name, value));
         }
     }
     config.store(ctx)?;

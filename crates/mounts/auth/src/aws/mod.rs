@@ -9,7 +9,7 @@ mod request;
 mod role;
 mod role_path;
 mod rotation;
-mod unused;
+mod unsupported_fields;
 
 use crate::fields::{public, text};
 use crate::requests::display_name;
@@ -33,7 +33,7 @@ pub(crate) static AWS: Kind = Kind::new(
 .renew_login(renew)
 .without_lockout();
 
-static LOGIN: [Field; 5 + unused::LOGIN.len()] = join(
+static LOGIN: [Field; 5 + unsupported_fields::LOGIN.len()] = join(
     [
         public("role", FieldKind::Name, "Name of the role; by default that of the AWS principal."),
         text("iam_http_request_method", "`POST`, or `GET` for a presigned URL."),
@@ -46,7 +46,7 @@ static LOGIN: [Field; 5 + unused::LOGIN.len()] = join(
             "Headers of the signed request: an object, or its JSON text in base64.",
         ),
     ],
-    unused::LOGIN,
+    unsupported_fields::LOGIN,
 );
 
 static ROUTES: &[Route] = &[Route::new(

@@ -1,12 +1,12 @@
 //! Roles: which AWS principals can log in.
 
-use super::{arn, role_path, unused};
+use super::{arn, role_path, unsupported_fields};
 use crate::fields::{
     CustomMetadata, LOGIN_FIELDS, flag, list, public, show_inert, update_settings,
 };
 use crate::requests::{list_roles, role_name, role_stored, texts};
 use crate::short;
-use crate::written::Written;
+use crate::written_form::Written;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, Refusal, Reply,
     Route, Stored, TokenSettings, join,
@@ -16,7 +16,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const OWN: [Field; 3 + unused::ROLE.len()] = join(
+const OWN: [Field; 3 + unsupported_fields::ROLE.len()] = join(
     [
         public("role", FieldKind::Name, "Name of the role.").in_path(),
         list(
@@ -28,7 +28,7 @@ const OWN: [Field; 3 + unused::ROLE.len()] = join(
             "Refuse a principal that was deleted and created again; true by default. Its unique ID is recorded at its first login, until bound_iam_principal_arn is written again.",
         ),
     ],
-    unused::ROLE,
+    unsupported_fields::ROLE,
 );
 static FIELDS: [Field; OWN.len() + LOGIN_FIELDS.len()] = join(OWN, LOGIN_FIELDS);
 
@@ -172,7 +172,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let data = reply.data.get_or_insert_default();
     role.settings.show(data);
     role.alias_metadata.show(data);
-    show_inert(&InertFields::default(), &unused::ROLE, data);
+    show_inert(&InertFields::default(), &unsupported_fields::ROLE, data);
     role.written.show(data, &["bound_ec2_instance_id"]);
     Ok(reply)
 }

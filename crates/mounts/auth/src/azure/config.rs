@@ -5,7 +5,7 @@ use crate::fields::{ROTATION_FIELDS, public, text};
 use crate::short;
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_connectors::http::{is_ca_pem, is_protected};
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, MountName, Refusal, Reply, Route, Stored,
     join,

@@ -7,7 +7,7 @@ use crate::fields::{
 };
 use crate::requests::{delete_role, list_roles, role_exists, role_name, role_stored, texts};
 use crate::short;
-use crate::written::Written;
+use crate::written_form::Written;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, Refusal, Reply, Route, Stored, TokenSettings, join,
 };

@@ -4,7 +4,7 @@ use super::certificate::Certificate;
 use super::ocsp;
 use crate::fields::{CustomMetadata, list, text, update_settings};
 use crate::requests::texts;
-use crate::written::Written;
+use crate::written_form::Written;
 use holdfast_contract::{
     Appended, Context, Field, Fields, FormatGate, Object, Refusal, Stored, TokenSettings, join,
     pattern,

@@ -4,7 +4,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{Call, Context, Refusal, Reply, Stored};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,

@@ -4,7 +4,7 @@ use crate::fields::{ROTATION_FIELDS, inert_text, list, public, show_inert, text}
 use crate::short;
 use holdfast_connectors::google::{KeyFile, ServiceAccount};
 use holdfast_connectors::http::is_protected;
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, InertFields, Method, Object, Refusal, Reply, Route,
     Stored, join,

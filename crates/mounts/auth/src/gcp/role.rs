@@ -4,7 +4,7 @@ use super::refused;
 use crate::fields::{CustomMetadata, LOGIN_FIELDS, flag, list, public, text, update_settings};
 use crate::requests::{delete_role, list_roles, role_exists, role_name, role_stored, texts};
 use crate::short;
-use crate::written::Written;
+use crate::written_form::Written;
 use holdfast_connectors::google::Account;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Refusal, Reply, Route, Stored, TokenSettings,

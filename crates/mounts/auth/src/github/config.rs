@@ -3,7 +3,7 @@
 use crate::fields::{CustomMetadata, LOGIN_FIELDS, public, text, update_settings};
 use crate::import::{self, Description};
 use crate::short;
-use crate::written::Written;
+use crate::written_form::Written;
 use holdfast_connectors::github_users::Api;
 use holdfast_connectors::http::is_protected;
 use holdfast_contract::{

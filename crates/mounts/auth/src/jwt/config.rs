@@ -5,11 +5,11 @@ use super::provider::ProviderConfig;
 use crate::fields::{flag, list, public, text};
 use crate::import::{self, Description};
 use crate::requests::{pem_list, texts};
-use crate::written::Written;
+use crate::written_form::Written;
 use holdfast_connectors::documents::Document;
 use holdfast_connectors::jwt::{ALGORITHMS, Keys, check_public_keys};
 use holdfast_connectors::oidc::Provider;
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, MountName, Refusal,
     Reply, Route, Stored, described, join,

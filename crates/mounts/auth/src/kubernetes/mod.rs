@@ -13,12 +13,12 @@ use crate::requests::{
     role_stored, texts,
 };
 use crate::short;
-use crate::written::Written;
+use crate::written_form::Written;
 use annotations::Annotations;
 use holdfast_connectors::http::{Error, is_ca_pem};
 use holdfast_connectors::jwt::{self, Claims, Keys};
 use holdfast_connectors::kubernetes::{Cluster, DOCUMENT_LIMITS, Selector, ServiceAccount};
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
     AliasMetadata, Appended, BoxFuture, Call, Class, Context, Field, FieldKind, FormatGate, Guard,

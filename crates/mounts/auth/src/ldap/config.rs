@@ -5,9 +5,9 @@ use crate::fields::{
     CustomMetadata, LOGIN_FIELDS, ROTATION_FIELDS, enforced, flag, inert_text, public, show_inert,
     text, update_settings,
 };
-use crate::written::Written;
+use crate::written_form::Written;
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Context, Field, FieldKind, Fields, FormatGate, InertFields, Object, Refusal, Stored,
     TokenSettings, join,

@@ -4,17 +4,17 @@
 //! - Names and passwords are escaped for the place in the statement where they are inserted.
 //! - Errors contain neither passwords nor parts of statements, because clients and administrators can see them.
 
-mod limited;
 mod mysql;
 mod mysql_options;
 mod mysql_relay;
 mod mysql_revocation;
-mod pinned;
+mod pinning;
 pub mod plugin;
 mod postgres;
 mod postgres_revocation;
 mod postgres_url;
 mod redis;
+mod response_limit;
 mod statement;
 
 pub use mysql_revocation::named_hosts;

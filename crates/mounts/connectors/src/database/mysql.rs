@@ -148,7 +148,7 @@ async fn connect(server: &Server) -> Result<Conn, Error> {
     for password in &server.passwords {
         let password = fill(address.account.1, password);
         let options = options.clone().user(Some(name.as_str())).pass(Some(password.as_str()));
-        let mut opened = super::pinned::mysql(options.clone(), given.connect_timeout).await?;
+        let mut opened = super::pinning::mysql(options.clone(), given.connect_timeout).await?;
         let lacks_tls = matches!(
             opened,
             Err(mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer))
@@ -159,7 +159,7 @@ async fn connect(server: &Server) -> Result<Conn, Error> {
             && server.ca_pem.is_empty()
             && server.client_pem.is_empty()
         {
-            opened = super::pinned::mysql(options.ssl_opts(None), given.connect_timeout).await?;
+            opened = super::pinning::mysql(options.ssl_opts(None), given.connect_timeout).await?;
         } else if !address.socket && opened.as_ref().is_err_and(refuses_certificate) {
             let tls = tls_config(server, &address)?;
             let relayed = mysql_relay::open(options, tls, &server.tls_name, given.connect_timeout);

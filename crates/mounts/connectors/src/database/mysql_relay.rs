@@ -5,7 +5,7 @@
 //! and a relay adds TLS. The request for TLS is a packet of the login, so the relay renumbers the
 //! packets that follow it.
 
-use super::limited::{Limited, RESPONSE_BYTES_MAX};
+use super::response_limit::{Limited, RESPONSE_BYTES_MAX};
 use super::{Error, TIME_MAX};
 use crate::outbound::{self, Target};
 use mysql_async::{Conn, Opts, OptsBuilder};

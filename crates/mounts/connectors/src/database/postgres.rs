@@ -3,7 +3,7 @@
 //! All statements of a task run in one transaction, except in `postgres_revocation.rs`. New passwords are sent as SCRAM
 //! verifiers, so that they do not appear in the server's log.
 
-use super::pinned::Postgres;
+use super::pinning::Postgres;
 use super::postgres_url::settings;
 use super::statement::{Dialect, Values, render};
 use super::{Action, Error, Server, Task, Warning, postgres_revocation, without_secrets};
@@ -60,7 +60,7 @@ async fn connect(server: &Server) -> Result<Postgres, Error> {
     let mut failed = Error::Timeout;
     for password in passwords {
         settings.config.password(password);
-        match super::pinned::postgres(&settings).await? {
+        match super::pinning::postgres(&settings).await? {
             Ok(connected) => return Ok(connected),
             Err(error) => {
                 let Some(error) = error.downcast_ref::<tokio_postgres::Error>() else {

@@ -165,7 +165,7 @@ async fn connect(server: &Server) -> Result<MultiplexedConnection, Error> {
         if !password.is_empty() {
             account = account.set_password(password.as_str());
         }
-        match super::pinned::redis(&host, port, tls.clone(), &server.tls_name, &account).await? {
+        match super::pinning::redis(&host, port, tls.clone(), &server.tls_name, &account).await? {
             Ok(connection) => return Ok(connection),
             Err(error) => failed = Error::Connect(reason(&error, &[password])),
         }

@@ -6,13 +6,13 @@
 //! - Whatever is shared between askers, such as pooled connections and cached documents, is keyed by their `Filter`.
 //! - The error text of another system reaches a tenant only through `quote`.
 
-mod blocked;
+mod blocklist;
 mod descriptors;
 mod identity;
 mod proxy;
 mod rules;
 
-pub use blocked::{HostPort, blocked_attempts, check_blocked, set_blocked};
+pub use blocklist::{HostPort, blocked_attempts, check_blocked, set_blocked};
 pub(crate) use descriptors::check_descriptors;
 pub use descriptors::set_descriptor_ceiling;
 pub(crate) use identity::{check_identity, send_for_identity};

@@ -20,7 +20,7 @@ mod upstream;
 use crate::rotation;
 use crate::rotation::static_role::rotate;
 use crate::support::fields::{ROLE, duration, secret, text};
-use crate::support::named;
+use crate::support::named_records;
 use holdfast_contract::{Class, Field, Job, JobFn, Kind, Method, RecordTopic, Route};
 use static_role::StaticRole;
 use std::time::Duration;
@@ -89,8 +89,8 @@ static ROUTES: &[Route] = &[
             Method::write(root::write_terms),
         ],
     ),
-    named::list::<role::Role>("roles", "Lists the roles."),
-    named::route::<role::Role>(
+    named_records::list::<role::Role>("roles", "Lists the roles."),
+    named_records::route::<role::Role>(
         "roles/{name}",
         "A role for dynamic credentials.",
         &role::FIELDS,
@@ -109,8 +109,8 @@ static ROUTES: &[Route] = &[
         &REQUEST,
         &CREDENTIALS,
     ).repeatable(),
-    named::list::<StaticRole>("static-roles", "Lists the static roles."),
-    named::route::<StaticRole>(
+    named_records::list::<StaticRole>("static-roles", "Lists the static roles."),
+    named_records::route::<StaticRole>(
         "static-roles/{name}",
         "A static role: an existing IAM user whose access key is rotated on creation and on a schedule.",
         static_role::FIELDS,

@@ -1,7 +1,7 @@
 //! `roles/{name}`: what credentials can do.
 
 use crate::support::fields::{ROLE, duration, list, map, text, with_nulls};
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use crate::support::storage::Collection;
 use crate::support::{incomplete, input};
 use holdfast_contract::{

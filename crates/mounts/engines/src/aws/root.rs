@@ -8,7 +8,7 @@ use crate::support::fields::{
 use crate::support::storage::Singleton;
 use crate::support::{cloud, incomplete, input};
 use holdfast_connectors::aws::{Account, Key, Task};
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Refusal, Reply, Stored,
 };

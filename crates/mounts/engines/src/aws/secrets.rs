@@ -3,7 +3,7 @@
 use super::names::{self, Use};
 use super::role::{Role, Type, compact};
 use super::{root, upstream};
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use crate::support::{cloud, object};
 use holdfast_connectors::aws::{NewUser, Session, SessionKind, Task};
 use holdfast_contract::{Call, Context, Lease, LeaseHandlers, NewLease, Object, Refusal, Reply};

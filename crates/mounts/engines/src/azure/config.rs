@@ -9,7 +9,7 @@ use crate::support::fields::{
 use crate::support::storage::Singleton;
 use crate::support::{incomplete, input};
 use holdfast_connectors::azure::{Cloud, Tenant};
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Refusal, Reply, Stored,
 };

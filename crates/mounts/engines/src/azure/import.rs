@@ -3,7 +3,7 @@
 use super::AZURE;
 use super::config::CONFIG;
 use super::role::Role;
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use crate::support::{cloud, import, input};
 use holdfast_contract::{Context, Import, Object, Refusal, described};
 use serde::Deserialize;

@@ -14,7 +14,7 @@ mod secret;
 mod upstream;
 
 use crate::support::fields::ROLE;
-use crate::support::named;
+use crate::support::named_records;
 use holdfast_contract::{Class, Kind, Method, RecordTopic, Route};
 
 /// The engine.
@@ -43,8 +43,8 @@ static ROUTES: &[Route] = &[
         &[],
         &[Method::write(config::rotate_root)],
     ),
-    named::list::<role::Role>("roles", "Lists the roles."),
-    named::route::<role::Role>(
+    named_records::list::<role::Role>("roles", "Lists the roles."),
+    named_records::route::<role::Role>(
         "roles/{name}",
         "A role: an existing application, or the Azure roles and groups of dynamic service principals.",
         &role::FIELDS,

@@ -4,7 +4,7 @@ use super::config;
 use crate::support::cloud::{Task, ask};
 use crate::support::fields::{ROLE, duration, flag, list, public, refused, text};
 use crate::support::input;
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use crate::support::storage::Collection;
 use holdfast_connectors::azure::{Api, Tenant};
 use holdfast_connectors::http::Error;

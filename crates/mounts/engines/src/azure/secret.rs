@@ -8,7 +8,7 @@ use super::upstream::{
 };
 use crate::pki;
 use crate::support::cloud::{self, ask};
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use crate::support::object;
 use crate::support::template::{self, Facts};
 use holdfast_connectors::azure::Tenant;

@@ -27,7 +27,7 @@ use crate::rotation;
 use crate::rotation::static_role::{credentials, rotate};
 use crate::support::fields::{ROLE, in_path};
 use crate::support::listing::{AFTER, LIMIT};
-use crate::support::{input, named};
+use crate::support::{input, named_records};
 use holdfast_contract::{
     Class, Context, Field, Fields, Job, JobFn, Kind, Method, RecordTopic, Refusal, RotationStatus,
     Route,
@@ -94,8 +94,8 @@ static ROUTES: &[Route] = &[
         &CONNECTION,
         &[Method::write(root_rotation::rotate)],
     ),
-    named::list::<role::Role>("roles", "Lists the roles."),
-    named::route::<role::Role>(
+    named_records::list::<role::Role>("roles", "Lists the roles."),
+    named_records::route::<role::Role>(
         "roles/{name}",
         "A role for dynamic credentials.",
         &role::FIELDS,
@@ -106,8 +106,8 @@ static ROUTES: &[Route] = &[
         &[ROLE],
         &[Method::generate(role::credentials)],
     ).repeatable(),
-    named::list::<StaticRole>("static-roles", "Lists the static roles."),
-    named::route::<StaticRole>(
+    named_records::list::<StaticRole>("static-roles", "Lists the static roles."),
+    named_records::route::<StaticRole>(
         "static-roles/{name}",
         "A static role: an existing account whose password is rotated on creation and on a schedule.",
         static_role::FIELDS,

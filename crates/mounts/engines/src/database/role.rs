@@ -3,7 +3,7 @@
 use super::settings::{Connection, check_supported};
 use super::{connection, credential, upstream};
 use crate::support::fields::{ROLE, duration, statements, text};
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use crate::support::storage::Collection;
 use crate::support::{incomplete, input, object, template};
 use holdfast_connectors::database::plugin::NewAccount;

@@ -6,7 +6,7 @@ use crate::rotation::Schedule;
 use crate::support::input;
 use holdfast_connectors::database::plugin::{Database, Program};
 use holdfast_connectors::database::{Server, System};
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{Appended, Fields, FormatGate, InertFields, Object, Refusal, Stored};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

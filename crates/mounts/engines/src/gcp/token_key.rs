@@ -9,7 +9,7 @@ use crate::support::cloud::ask;
 use crate::support::input;
 use crate::support::storage::Collection;
 use holdfast_connectors::google::{ALL_APIS, AccessToken, KeyFile, ServiceAccount};
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{Call, Context, Refusal, Reply, Stored};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use super::cluster;
 use super::role::{Role, is_name};
 use crate::support::fields::{ROLE, duration, flag, list, text};
 use crate::support::input::texts;
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use crate::support::template::{Facts, render};
 use data_encoding::HEXLOWER;
 use holdfast_connectors::kubernetes::{Cluster, Grant, Object, ObjectKind, Selector, Token};

@@ -17,7 +17,7 @@ use crate::support::storage::Singleton;
 use crate::support::{incomplete, input};
 use holdfast_connectors::http::is_ca_pem;
 use holdfast_connectors::kubernetes::Cluster;
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Call, Class, Context, Kind, Method, RecordTopic, Refusal, Reply, Route, Stored,
 };

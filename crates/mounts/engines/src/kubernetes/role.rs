@@ -3,7 +3,7 @@
 use super::credentials::object_name;
 use crate::support::fields::{ROLE, duration, flag, list, map, public, shown, text, with_nulls};
 use crate::support::input::{self, updated};
-use crate::support::named::{self, Named};
+use crate::support::named_records::{self, Named};
 use crate::support::storage::Collection;
 use holdfast_connectors::kubernetes::{DOCUMENT_LIMITS, Selector, document};
 use holdfast_contract::{
@@ -19,8 +19,8 @@ const NAME_BYTES_MAX: usize = 256;
 const DOCUMENT_BYTES_MAX: usize = 64 * 1024;
 
 pub(super) static ROUTES: &[Route] = &[
-    named::list::<Role>("roles", "Lists the roles."),
-    named::route::<Role>(
+    named_records::list::<Role>("roles", "Lists the roles."),
+    named_records::route::<Role>(
         "roles/{name}",
         "A role: which tokens may be requested, and with which permissions.",
         FIELDS,

@@ -1,7 +1,7 @@
 //! Lists secrets, optionally with their metadata.
 
 use super::record::SecretRecord;
-use super::{inherited, leaked, metadata, names};
+use super::{leaks, metadata, names, v1_secrets};
 use crate::support::listing;
 use holdfast_contract::{
     Call, Context, LastRead, MountName, Object, Refusal, Reply, ScanGuard, SecretAge, StoredSecret,
@@ -25,14 +25,14 @@ const RECORDS_AT_ONCE: usize = 1_000;
 pub(super) const READ: &str = "data/";
 
 pub(super) static STORED: StoredSecrets =
-    StoredSecrets { list: stored, replacement: leaked::replacement, inventory: Some(inventory) };
+    StoredSecrets { list: stored, replacement: leaks::replacement, inventory: Some(inventory) };
 
 fn walk(ctx: &mut Context<'_>, name: &MountName) -> Result<Vec<String>, Refusal> {
     Ok(ctx.txn.walk(name, LIST_KEYS_MAX, ScanGuard::PointInTime)?)
 }
 
 fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
-    let paths = inherited::keys(ctx, "", walk)?;
+    let paths = v1_secrets::keys(ctx, "", walk)?;
     let reads = ctx.root().with(names::LAST_READ);
     let reads: BTreeMap<String, LastRead> =
         ctx.txn.read_all_below::<LastRead>(&reads, ScanGuard::PointInTime)?.into_iter().collect();
@@ -62,12 +62,12 @@ fn next_secrets(
         }
         cursor.clear();
     }
-    let found = match inherited::name(ctx, "") {
+    let found = match v1_secrets::name(ctx, "") {
         Some(all) => ctx.txn.next_below(&all, cursor, limit, ScanGuard::PointInTime)?,
         None => Vec::new(),
     };
     cursor.push(1);
-    let with_record = |segments| (segments, inherited::record(ctx));
+    let with_record = |segments| (segments, v1_secrets::record(ctx));
     Ok(found.into_iter().map(with_record).collect())
 }
 
@@ -104,7 +104,7 @@ pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     if !excludes_deleted(call) {
         return Reply::keys(children(ctx, call)?);
     }
-    let keys = inherited::keys(ctx, call.param("path"), listing::all_children)?;
+    let keys = v1_secrets::keys(ctx, call.param("path"), listing::all_children)?;
     without_deleted(ctx, call, keys)
 }
 
@@ -112,17 +112,17 @@ pub(super) fn scan(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     if !excludes_deleted(call) {
         return Reply::keys(descendants(ctx, call)?);
     }
-    let mut keys = inherited::keys(ctx, call.param("path"), walk)?;
+    let mut keys = v1_secrets::keys(ctx, call.param("path"), walk)?;
     listing::retain_visible(ctx, call, "metadata/", &mut keys);
     without_deleted(ctx, call, keys)
 }
 
 fn children(ctx: &mut Context<'_>, call: &Call) -> Result<Vec<String>, Refusal> {
-    inherited::page(ctx, call, |ctx, name| listing::children(ctx, call, name))
+    v1_secrets::page(ctx, call, |ctx, name| listing::children(ctx, call, name))
 }
 
 fn descendants(ctx: &mut Context<'_>, call: &Call) -> Result<Vec<String>, Refusal> {
-    inherited::page(ctx, call, |ctx, name| listing::descendants(ctx, call, name, "metadata/"))
+    v1_secrets::page(ctx, call, |ctx, name| listing::descendants(ctx, call, name, "metadata/"))
 }
 
 fn excludes_deleted(call: &Call) -> bool {

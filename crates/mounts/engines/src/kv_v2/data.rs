@@ -3,7 +3,7 @@
 use super::authors::{Action, Author};
 use super::config::MountConfig;
 use super::record::{Deletion, SecretRecord, VERSIONS_MAX, VersionRecord, WrittenBy};
-use super::{check_and_set, inherited, merge_patch, names, response, rotation};
+use super::{check_and_set, merge_patch, names, response, rotation, v1_secrets};
 use crate::support::object;
 use crate::support::place::{readable, writable};
 use holdfast_contract::{Calendar, Call, Context, Object, Refusal, Reply, SecretRead};
@@ -68,7 +68,7 @@ impl RequestedVersion {
 
 /// Reads the value of a version that is not destroyed.
 fn stored(ctx: &mut Context<'_>, path: &str, number: u64) -> Result<Object, Refusal> {
-    let name = inherited::find(ctx, path)?.unwrap_or_else(|| names::value(ctx, path, number));
+    let name = v1_secrets::find(ctx, path)?.unwrap_or_else(|| names::value(ctx, path, number));
     object::read(&mut ctx.txn, &name)?.ok_or(Refusal::Internal("version of a secret has no value"))
 }
 
@@ -88,7 +88,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     let mut reply = requested.answer(ctx.txn.calendar(), "data", value)?;
     let path = readable(call)?;
     let mut read = read_of(ctx, path);
-    if let Some(name) = inherited::find(ctx, path)? {
+    if let Some(name) = v1_secrets::find(ctx, path)? {
         read.secret = name;
     }
     reply.reads.push(read);

@@ -6,7 +6,7 @@
 use super::authors::{AUTHORS_MAX, Authors, DescribedAuthor};
 use super::record::{Deletion, REMOVED_AT_ONCE_MAX, SecretRecord, VERSIONS_MAX, VersionRecord};
 use super::rotation::KvRotation;
-use super::{config, custom_metadata, inherited, names, response};
+use super::{config, custom_metadata, names, response, v1_secrets};
 use crate::kv_v1::{addressable, put_text};
 use holdfast_contract::{Calendar, Context, Import, Refusal, described, described_with_dates};
 use serde::Deserialize;
@@ -154,7 +154,7 @@ fn state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
         Some(secret) if secret.is_imported() => Some(IMPORTED.into()),
         // A correction of the clocks is no change of the secret.
         Some(secret) => Some(response::metadata(&Calendar::default(), &secret)),
-        None => inherited::find(ctx, &path)?.map(|_| "inherited".into()),
+        None => v1_secrets::find(ctx, &path)?.map(|_| "inherited".into()),
     })
 }
 
@@ -162,7 +162,7 @@ fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
     let path = &addressable(ctx, "metadata/", key)?;
     let given: Secret = described_with_dates(ctx.txn.calendar(), data)?;
     let secret = given.record(ctx.stamp_ms())?;
-    if let Some(name) = inherited::find(ctx, path)? {
+    if let Some(name) = v1_secrets::find(ctx, path)? {
         ctx.txn.delete(&name)?;
     }
     let old = own(ctx, path)?.unwrap_or_else(|| Arc::new(SecretRecord::new(0)));

@@ -2,7 +2,7 @@
 
 use super::config::{MountConfig, nanos, requested_max_versions};
 use super::record::{REMOVED_AT_ONCE_MAX, SecretRecord, WrittenBy};
-use super::{check_and_set, custom_metadata, data, inherited, names, response, rotation};
+use super::{check_and_set, custom_metadata, data, names, response, rotation, v1_secrets};
 use crate::support::place::{readable, writable};
 use holdfast_contract::{Call, Context, LastRead, Operation, Refusal, Reply};
 use holdfast_types::parse_duration;
@@ -151,7 +151,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         names::store(ctx, path, &secret)?;
         return Ok(Reply::again());
     }
-    if let Some(name) = inherited::find(ctx, path)? {
+    if let Some(name) = v1_secrets::find(ctx, path)? {
         ctx.txn.delete(&name)?;
     }
     for name in [names::record(ctx, path), names::last_read(ctx, path)] {

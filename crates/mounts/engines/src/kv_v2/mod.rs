@@ -7,7 +7,7 @@
 //! data/<whole path>/<version> JSON text      the value of a version
 //! read/<whole path>           LastRead       when the secret was last read
 //! rotation/<whole path>       KvRotation     how a value of the secret is changed regularly
-//! object/<segment>/…          JSON text      a secret from before an upgrade, see `inherited`
+//! object/<segment>/…          JSON text      a secret from before an upgrade, see `v1_secrets`
 //! ```
 //! Invariants, checked by the model test:
 //! - the value of a version exists if and only if the secret's record contains the version and it is not destroyed;
@@ -23,8 +23,7 @@ pub mod data;
 mod events;
 mod fields;
 mod import;
-pub mod inherited;
-pub(crate) mod leaked;
+pub(crate) mod leaks;
 mod merge_patch;
 mod metadata;
 pub mod names;
@@ -32,6 +31,7 @@ pub mod record;
 pub mod response;
 pub mod rotation;
 mod subkeys;
+pub mod v1_secrets;
 mod versions;
 
 pub use data::{latest, read_of};
@@ -53,7 +53,7 @@ pub static KV_V2: Kind = Kind::new(
     "Key-value secrets with versions, soft deletion and check-and-set.",
     &[ROUTES],
 )
-.held(&[leaked::held, leaked::held_unversioned, crate::rotation::held::<rotation::KvRotation>]).topics(&[("meta", RecordTopic::Secrets), (crate::kv_v1::OBJECTS, RecordTopic::Secrets), ("data", RecordTopic::Bookkeeping), (names::LAST_READ, RecordTopic::Bookkeeping), ("rotation-read", RecordTopic::Bookkeeping)])
+.held(&[leaks::held, leaks::held_unversioned, crate::rotation::held::<rotation::KvRotation>]).topics(&[("meta", RecordTopic::Secrets), (crate::kv_v1::OBJECTS, RecordTopic::Secrets), ("data", RecordTopic::Bookkeeping), (names::LAST_READ, RecordTopic::Bookkeeping), ("rotation-read", RecordTopic::Bookkeeping)])
 .version("2")
 .path_hint(
     "Invalid path for a versioned K/V secrets engine. Read and write secrets below data/, and list them below metadata/. The `kv` commands, such as `kv put`, add these segments.",

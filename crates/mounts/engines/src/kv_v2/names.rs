@@ -1,7 +1,7 @@
 //! Names of KV v2's records, and access to the records of secrets.
 
-use super::inherited;
 use super::record::SecretRecord;
+use super::v1_secrets;
 use crate::kv_v1;
 use crate::support::place::{segments, writable};
 use holdfast_contract::{Call, Context, MountName, MountTxn, Refusal, TxnError};
@@ -43,13 +43,15 @@ pub fn last_read(ctx: &Context<'_>, path: &str) -> MountName {
 
 pub fn load(ctx: &mut Context<'_>, path: &str) -> Result<Option<Arc<SecretRecord>>, Refusal> {
     match ctx.txn.load(&record(ctx, path))? {
-        None if inherited::find(ctx, path)?.is_some() => Ok(Some(Arc::new(inherited::record(ctx)))),
+        None if v1_secrets::find(ctx, path)?.is_some() => {
+            Ok(Some(Arc::new(v1_secrets::record(ctx))))
+        }
         secret => Ok(secret),
     }
 }
 
 pub fn store(ctx: &mut Context<'_>, path: &str, secret: &SecretRecord) -> Result<(), Refusal> {
-    inherited::adopt(ctx, path, secret)?;
+    v1_secrets::adopt(ctx, path, secret)?;
     Ok(ctx.txn.store(&record(ctx, path), secret)?)
 }
 
@@ -57,5 +59,5 @@ pub fn store(ctx: &mut Context<'_>, path: &str, secret: &SecretRecord) -> Result
 pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
     let path = writable(call)?;
     let name = record(ctx, path);
-    Ok(ctx.txn.contains(&name)? || inherited::find(ctx, path)?.is_some())
+    Ok(ctx.txn.contains(&name)? || v1_secrets::find(ctx, path)?.is_some())
 }

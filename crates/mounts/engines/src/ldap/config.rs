@@ -8,7 +8,7 @@ use crate::support::fields::{
 use crate::support::storage::Singleton;
 use crate::support::{input, password};
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, InertFields, NewLease, Object,
     Refusal, Reply, Stored,

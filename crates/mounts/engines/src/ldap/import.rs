@@ -5,7 +5,7 @@ use super::library::{self, Account, Borrower, Set, is_same};
 use super::static_role::StaticRole;
 use super::{LDAP, config};
 use crate::rotation;
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use crate::support::{cloud, import, input};
 use holdfast_contract::{Context, Import, Object, Refusal, described};
 use serde::Deserialize;

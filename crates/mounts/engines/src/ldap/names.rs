@@ -1,7 +1,7 @@
 //! Names of roles. They can contain slashes, such as `team/app`, and are listed like directories.
 
 use crate::support::listing;
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use holdfast_contract::{Call, Context, Refusal, Reply, ScanGuard};
 
 /// The name of a role to write.

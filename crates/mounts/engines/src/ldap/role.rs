@@ -2,7 +2,7 @@
 
 use super::{LeaseData, config, directory, ldif, names};
 use crate::support::fields::{ROLE, duration, secret, text};
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use crate::support::storage::Collection;
 use crate::support::template::{self, Facts};
 use crate::support::{incomplete, input, object};

@@ -5,7 +5,7 @@ use super::{checkout, config, library, names, role};
 use crate::rotation::static_role::{credentials, rotate};
 use crate::support::fields::{ROLE, in_path, inert, joined};
 use crate::support::listing::{AFTER, LIMIT};
-use crate::support::named::{self, Named};
+use crate::support::named_records::{self, Named};
 use holdfast_contract::{Field, FieldKind, Method, Route};
 
 const OF_ROLE: &str = "The role names the account.";
@@ -22,7 +22,7 @@ const fn nested<R: Named>(
 ) -> Route {
     let methods = const {
         &[
-            Method::read(named::read::<R>),
+            Method::read(named_records::read::<R>),
             Method::write(R::write),
             Method::delete(R::delete),
             Method::list(names::list::<R>),

@@ -17,7 +17,7 @@ use crate::support::fields::{
     ROLE, all_inert, duration, flag, in_path, joined, list, number, refused, text,
 };
 use crate::support::input::{texts, updated};
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, NewLease, Object, Refusal, Reply, Route,

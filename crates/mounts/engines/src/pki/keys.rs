@@ -8,7 +8,7 @@ use super::x509::{encoded, hex_text, key_id, pem, public_key};
 use crate::support::fields::{in_path, number, text};
 use crate::support::input::pem_error;
 use crate::support::listing::{AFTER, LIMIT, page};
-use crate::support::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
+use crate::support::managed_keys::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
 pub(super) use crate::support::new_key::{generate, key_type};
 use data_encoding::BASE64;
 use der::Decode;

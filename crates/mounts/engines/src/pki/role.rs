@@ -5,7 +5,7 @@ use super::subject::{LEGACY, SUBJECT_ORDER, VAULT, extended_usages, key_usages, 
 use super::{catalog, names, policies};
 use crate::support::fields::{ROLE, duration, flag, inert, list, number, public, shown, text};
 use crate::support::input::{self, updated};
-use crate::support::named::{self, Named};
+use crate::support::named_records::{self, Named};
 use crate::support::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, Object, Operation,
@@ -19,13 +19,13 @@ const NAME_BYTES_MAX: usize = 256;
 const JSON_CSR: &str = "json-csr";
 
 pub(super) static ROUTES: &[Route] = &[
-    named::list::<Role>("roles", "Lists the roles."),
+    named_records::list::<Role>("roles", "Lists the roles."),
     Route::new(
         "roles/{name}",
         "A role: which certificates may be requested.",
         FIELDS,
         &[
-            Method::read(named::read::<Role>),
+            Method::read(named_records::read::<Role>),
             Method::write(Role::write),
             Method::patch(patch),
             Method::delete(Role::delete),

@@ -24,7 +24,7 @@ use crate::support::fields::{
     all_inert, duration, flag, in_path, inert, joined, list, number, text,
 };
 use crate::support::input::{texts, updated};
-use crate::support::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
+use crate::support::managed_keys::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
 use der::asn1::{OctetString, SetOfVec};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Guard, Method, Object, Refusal, Reply, Route,

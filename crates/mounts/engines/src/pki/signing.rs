@@ -1,9 +1,9 @@
 //! The keys of issuers, as certificates, revocation lists and OCSP responses need them.
 
 use super::x509::{encoded, public_key};
-use crate::support::managed::{self, MANAGED_KEY_NAME};
+use crate::support::managed_keys::{self, MANAGED_KEY_NAME};
 use der::Decode;
-use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
     BoxFuture, Context, Fields, Lookup, LookupError, MountName, Refusal, Stored, Work,
 };
@@ -65,7 +65,7 @@ impl SigningKey {
             .text(field)
             .filter(|name| !name.is_empty())
             .ok_or_else(|| Refusal::field(field, "is required"))?;
-        let key = managed::find(ctx, name)?;
+        let key = managed_keys::find(ctx, name)?;
         Ok(Self::Managed(Arc::new(StoredManaged {
             name: name.to_owned(),
             public: key.public.clone(),
@@ -154,7 +154,7 @@ impl SigningKey {
                 signature.map_err(|_| Refusal::Internal("the key cannot sign"))
             }
             Self::Managed(stored) => {
-                let key = managed::find_same(ctx, &stored.name, &stored.public)?;
+                let key = managed_keys::find_same(ctx, &stored.name, &stored.public)?;
                 let task = key.to_sign(scheme, message)?;
                 match ctx.host().use_managed_keys(vec![Ok(task)])?.first() {
                     Some(Ok(signature)) => Ok(signature.to_vec()),

@@ -3,7 +3,7 @@
 use crate::support::storage::Singleton;
 use crate::support::{incomplete, input, password};
 use holdfast_connectors::rabbitmq::Server;
-use holdfast_contract::held::{HeldSecret, ListHeld};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{
     BoxFuture, Call, Context, Lookup, LookupError, Refusal, Reply, Stored, Work,
 };

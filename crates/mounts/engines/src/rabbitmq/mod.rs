@@ -11,7 +11,7 @@ mod import;
 mod role;
 
 use crate::support::fields::{ROLE, duration, flag, public, secret, text};
-use crate::support::named;
+use crate::support::named_records;
 use holdfast_contract::{Class, FieldKind, Kind, Method, RecordTopic, Route};
 
 /// The engine.
@@ -60,8 +60,8 @@ static ROUTES: &[Route] = &[
             Method::write(connection::write_terms),
         ],
     ),
-    named::list::<role::Role>("roles", "Lists the roles."),
-    named::route::<role::Role>(
+    named_records::list::<role::Role>("roles", "Lists the roles."),
+    named_records::route::<role::Role>(
         "roles/{name}",
         "A role for dynamic credentials.",
         &[

@@ -2,7 +2,7 @@
 
 use super::connection;
 use crate::support::fields::with_nulls;
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use crate::support::storage::Collection;
 use crate::support::{input, object};
 use holdfast_connectors::rabbitmq::{Account, Permission, Server};

@@ -1,7 +1,7 @@
 //! The state of all rotated credentials of a mount, for `sys/rotations`.
 
 use super::{Rotating, Rotation, Stage, consumers};
-use holdfast_contract::held::{HeldScan, HeldSecret, StolenKind};
+use holdfast_contract::held_secrets::{HeldScan, HeldSecret, StolenKind};
 use holdfast_contract::{Context, Refusal, RotationStatus, ScanGuard};
 
 /// The state of each credential of one kind of record, by name.
@@ -34,7 +34,7 @@ pub(crate) fn list<R: Rotating>(ctx: &mut Context<'_>) -> Result<Vec<RotationSta
     Ok(found)
 }
 
-/// See [`holdfast_contract::held::ListHeld`].
+/// See [`holdfast_contract::held_secrets::ListHeld`].
 pub(crate) fn held<R: Rotating>(
     ctx: &mut Context<'_>,
     scan: &mut HeldScan,

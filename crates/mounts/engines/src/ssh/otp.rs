@@ -6,7 +6,7 @@ use super::principals::{allows_user, default_users};
 use super::role::{self, Role};
 use crate::support::fields::{ROLE, list, secret, text};
 use crate::support::input::texts;
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use crate::support::object;
 use crate::support::storage::Singleton;
 use data_encoding::HEXLOWER;

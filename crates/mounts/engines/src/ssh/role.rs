@@ -6,7 +6,7 @@ use crate::support::fields::{
 };
 use crate::support::input::{self, updated};
 use crate::support::listing::{self, AFTER, LIMIT};
-use crate::support::named::{self, Named};
+use crate::support::named_records::{self, Named};
 use crate::support::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, Object, Refusal, Reply,
@@ -26,7 +26,7 @@ const WRITTEN_BYTES_MAX: usize = 256 * 1024;
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new("roles", "Lists the roles.", &[AFTER, LIMIT], &[Method::list(list_roles)]),
-    named::route::<Role>(
+    named_records::route::<Role>(
         "roles/{name}",
         "A role: which certificates or one-time passwords may be requested.",
         FIELDS,

@@ -4,7 +4,7 @@ use super::cipher::Cipher;
 use super::key::{
     self, Algorithm, Event, KEYS, Key, Material, Secret, Version, check_name, go_ed25519_key,
 };
-use super::lost;
+use super::lost_versions;
 use super::manage::{self, SHOWN_MAX};
 use super::{decimal, rotation};
 use data_encoding::BASE64;
@@ -126,7 +126,7 @@ fn entries(ctx: &mut Context<'_>, name: &str, key: &Key) -> Result<(Object, Vec<
     // The position in the archive is the version, minus the lowest one that is available.
     let mut archive = vec![entry(None)?; usize::from(key.min_available == 0)];
     for number in key.oldest..=key.latest {
-        if lost::is_gap(ctx, name, number)? {
+        if lost_versions::is_gap(ctx, name, number)? {
             archive.push(entry(None)?);
             continue;
         }
@@ -287,7 +287,7 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
         let place = key::versions(ctx, name).with(number.to_string());
         ctx.txn.store(&place, version)?;
     }
-    last_gap.map(|number| lost::note(ctx, name, number)).transpose()?;
+    last_gap.map(|number| lost_versions::note(ctx, name, number)).transpose()?;
     key.restore = Some(rotation::event(ctx, &key));
     rotation::schedule(ctx, name, &mut key, created_ms)?;
     KEYS.store(ctx, name, &key)?;

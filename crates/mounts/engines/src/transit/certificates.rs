@@ -1,7 +1,7 @@
 //! Certificate signing requests for keys, and the certificates that a CA issued for them.
 
 use super::key::{self, KEYS, Key, Material, Version, failed};
-use super::managed;
+use super::managed_key;
 use crate::support::input::{check_length, pem_error};
 use der::asn1::{Any, BitString, ObjectIdentifier};
 use der::{Decode, Encode};
@@ -91,7 +91,7 @@ fn sign(
     message: &[u8],
 ) -> Result<Vec<u8>, Refusal> {
     if let Material::Managed { .. } = material {
-        let task = managed::of(ctx, material)?.to_sign(scheme, message)?;
+        let task = managed_key::of(ctx, material)?.to_sign(scheme, message)?;
         return match ctx.host().use_managed_keys(vec![Ok(task)])?.first() {
             Some(Ok(signature)) => Ok(signature.to_vec()),
             Some(Err(why)) => Err(Refusal::Upstream(why.clone())),

@@ -4,7 +4,7 @@ use super::batch::{Batch, IV, Item, NONCE, base64, split};
 use super::cipher::Cipher;
 use super::key::{self, Algorithm, KEYS, Key, Material};
 use super::work::{self, Results, Task, item};
-use super::{manage, managed};
+use super::{manage, managed_key};
 use data_encoding::BASE64;
 use holdfast_contract::{Call, Context, Field, FieldKind, Object, Refusal, Reply};
 use holdfast_keys::{Hash, KeyError};
@@ -278,7 +278,7 @@ fn prepare_encrypt(
         _ => {
             if let Material::Managed { .. } = &*stored.material {
                 // Nothing could decrypt the result.
-                managed::of(ctx, &stored.material)?;
+                managed_key::of(ctx, &stored.material)?;
             }
             With::Rsa(Arc::clone(&stored.material), input.padding)
         }
@@ -295,12 +295,12 @@ fn decrypt_all(
 ) -> Result<Arc<Results<Zeroizing<Vec<u8>>>>, Refusal> {
     check_type(key)?;
     if let Algorithm::Managed(_) = key.algorithm {
-        return managed::run(ctx, inputs, |ctx, input| {
+        return managed_key::run(ctx, inputs, |ctx, input| {
             check_associated(key, &input.associated)?;
             input.padding.check(key)?;
             let version = key.version_to_decrypt_or_verify(input.version)?;
             let stored = key::version(ctx, name, version)?;
-            managed::of(ctx, &stored.material)?.to_decrypt(&input.bytes)
+            managed_key::of(ctx, &stored.material)?.to_decrypt(&input.bytes)
         });
     }
     let mut tasks = Vec::with_capacity(inputs.len());

@@ -67,7 +67,9 @@ pub(super) fn export(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         return Err(Refusal::Invalid(text));
     }
     let mut keys = Object::new();
-    for number in super::lost::without_gaps(ctx, name, selected(&key, call.param("version"))?)? {
+    for number in
+        super::lost_versions::without_gaps(ctx, name, selected(&key, call.param("version"))?)?
+    {
         let version = key::version(ctx, name, number)?;
         let mut text = text(&version, part, format)?;
         // Vault ends only the PEM of RSA keys with a line break.

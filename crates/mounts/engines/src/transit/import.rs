@@ -195,7 +195,9 @@ pub(super) fn export_wrapped(ctx: &mut Context<'_>, call: &Call) -> Result<Reply
         return Err(Refusal::Invalid("the source key is not exportable".to_owned()));
     }
     let mut keys = Object::new();
-    for number in super::lost::without_gaps(ctx, name, selected(&source, call.param("version"))?)? {
+    for number in
+        super::lost_versions::without_gaps(ctx, name, selected(&source, call.param("version"))?)?
+    {
         let version = key::version(ctx, name, number)?;
         let secret = match &*version.material {
             Material::Symmetric(secret) => &secret.0,

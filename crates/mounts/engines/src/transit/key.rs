@@ -57,7 +57,7 @@ impl Algorithm {
             Self::Hmac => "hmac",
             Self::Asymmetric(key_type) => key_type.name(),
             Self::MlDsa(_) => "ml-dsa",
-            Self::Managed(_) => super::managed::TYPE,
+            Self::Managed(_) => super::managed_key::TYPE,
         }
     }
 
@@ -247,7 +247,7 @@ pub(super) enum Material {
         /// Name of the managed key.
         name: String,
         public: PublicKey,
-        /// See [`crate::support::managed::ManagedKeyHandle::oaep`].
+        /// See [`crate::support::managed_keys::ManagedKeyHandle::oaep`].
         oaep: Option<Hash>,
     },
 }
@@ -426,7 +426,7 @@ pub(super) fn version(
     let record = versions(ctx, name).with(version.to_string());
     let text = match ctx.txn.load(&record)? {
         Some(found) => return Ok(found),
-        None if super::lost::is_gap(ctx, name, version)? => {
+        None if super::lost_versions::is_gap(ctx, name, version)? => {
             "no such key version: a restore has discarded it"
         }
         None => "no such key version",

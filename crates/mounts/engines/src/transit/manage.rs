@@ -2,7 +2,7 @@
 
 use super::batch::base64;
 use super::key::{self, Algorithm, Event, KEYS, Key, Material, check_deleted, check_name};
-use super::{certificates, managed, rotation, sign};
+use super::{certificates, managed_key, rotation, sign};
 use crate::support::input;
 use crate::support::storage::Singleton;
 use data_encoding::BASE64;
@@ -123,7 +123,7 @@ fn auto_rotate(fields: &Fields) -> Result<Option<u64>, Refusal> {
 
 pub(super) fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let managed = managed::requested(ctx, &call.fields)?;
+    let managed = managed_key::requested(ctx, &call.fields)?;
     let (mut key, material) = match managed {
         Some((key, material)) => (key, Some(material)),
         None => (new_key(&call.fields)?, None),
@@ -243,7 +243,7 @@ pub(super) fn describe(
         }
     }
     let mut versions = Object::new();
-    for number in super::lost::without_gaps(ctx, name, shown(key))? {
+    for number in super::lost_versions::without_gaps(ctx, name, shown(key))? {
         let shown = describe_version(ctx, name, key, number, context)?;
         versions.insert(number.to_string(), shown);
     }
@@ -320,7 +320,7 @@ pub(super) fn configure(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Ref
     check_deleted(&key)?;
     let fields = &call.fields;
     if let Algorithm::Managed(_) = key.algorithm {
-        managed::check_settings(fields)?;
+        managed_key::check_settings(fields)?;
     }
     if let Some(version) = version_field(fields, "min_decryption_version", key.latest)? {
         key.min_decryption = version.max(1);

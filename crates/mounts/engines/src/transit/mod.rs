@@ -23,12 +23,12 @@ mod cipher;
 mod decimal;
 mod encrypt;
 mod export;
-mod held;
+mod held_versions;
 mod import;
 mod key;
-mod lost;
+mod lost_versions;
 mod manage;
-mod managed;
+mod managed_key;
 mod migration;
 mod rotation;
 mod routes;
@@ -47,14 +47,14 @@ pub(crate) static TRANSIT: Kind = Kind::new(
     "Encryption as a service: encrypt, sign and HMAC with keys that stay on the server.",
     &[routes::ROUTES, crate::tools::ROUTES],
 )
-.held(&[held::list])
+.held(&[held_versions::list])
 .topics(&[
     ("version", RecordTopic::KeyVersions),
     ("rotation", RecordTopic::Bookkeeping),
-    (lost::FOLDER, RecordTopic::Bookkeeping),
+    (lost_versions::FOLDER, RecordTopic::Bookkeeping),
 ])
-.meanings(&[("key", lost::disabled), ("version", lost::replaced)])
-.numbered("version", lost::FOLDER)
+.meanings(&[("key", lost_versions::disabled), ("version", lost_versions::replaced)])
+.numbered("version", lost_versions::FOLDER)
 .imports(&[migration::IMPORTS])
 .jobs(rotation::JOBS)
 .rotations(rotation::list);

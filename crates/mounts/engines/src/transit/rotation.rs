@@ -4,7 +4,7 @@
 //! rotation. So the job reads nothing of the other keys.
 
 use super::key::{self, Algorithm, Event, KEYS, Key, Material, Secret, Version, failed};
-use super::managed;
+use super::managed_key;
 use crate::support::new_key;
 use holdfast_contract::{
     Call, Context, Job, JobFn, MountName, Refusal, Reply, RotationStatus, ScanGuard, Stored,
@@ -84,7 +84,7 @@ pub(super) fn add_version(
         hmac,
         certificate_chain: Vec::new(),
     };
-    key.latest = super::lost::next_number(ctx, name, key)?;
+    key.latest = super::lost_versions::next_number(ctx, name, key)?;
     let place = key::versions(ctx, name).with(key.latest.to_string());
     ctx.txn.store(&place, &version)?;
     schedule(ctx, name, key, version.created_ms)?;
@@ -128,7 +128,7 @@ pub(super) fn rotate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     }
     key.imported = false;
     if let Algorithm::Managed(kind) = key.algorithm {
-        let next = managed::version(ctx, &call.fields)?;
+        let next = managed_key::version(ctx, &call.fields)?;
         if next.public().map(PublicKey::key_type) != Some(kind) {
             let what = "must have the same type as the other versions";
             return Err(Refusal::field("managed_key_name", what));

@@ -2,7 +2,7 @@
 
 use super::batch::{Batch, Item, SIGNATURE_CONTEXT, base64, split};
 use super::key::{self, Algorithm, Key, Material, Version, failed};
-use super::managed;
+use super::managed_key;
 use super::work::{self, Task, item};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
@@ -359,10 +359,10 @@ pub(super) fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     })?;
     let tasks = Arc::new(tasks);
     let signatures = match key.algorithm {
-        Algorithm::Managed(_) => managed::run(ctx, &tasks, |ctx, task| {
+        Algorithm::Managed(_) => managed_key::run(ctx, &tasks, |ctx, task| {
             let what = "must not be none for a key in a hardware security module";
             let scheme = task.scheme.ok_or_else(|| Refusal::field("hash_algorithm", what))?;
-            managed::of(ctx, &task.material)?.to_sign(scheme, &task.message)
+            managed_key::of(ctx, &task.material)?.to_sign(scheme, &task.message)
         }),
         _ => work::run(ctx, &tasks),
     }?;

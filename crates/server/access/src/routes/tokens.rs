@@ -1,7 +1,7 @@
 //! The table of token routes below `auth/token/`.
 
 use super::{token_create, token_lookup, token_renew, token_revoke, token_roles};
-use crate::token::{accessors, imported};
+use crate::token::{accessors, vault_tokens};
 use holdfast_contract::{
     Call, Class, Field, FieldKind, Guard, Kind, Refusal, Reply, Route, Sensitivity, SysContext,
     SysMethod, join,
@@ -12,10 +12,10 @@ pub static TOKENS: Kind = Kind::new(
     "token",
     Class::Builtin,
     "Tokens: create, look up, renew and revoke.",
-    &[TOKEN_ROUTES, token_roles::ROUTES, imported::batch::ROUTES],
+    &[TOKEN_ROUTES, token_roles::ROUTES, vault_tokens::batch::ROUTES],
 )
 .held(&[])
-.sys_imports(&[imported::IMPORTS]);
+.sys_imports(&[vault_tokens::IMPORTS]);
 
 static TOKEN_ROUTES: &[Route] = &[
     Route::new(

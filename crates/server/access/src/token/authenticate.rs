@@ -2,7 +2,7 @@
 
 use super::keys::{load, namespace_anchor, stored_key, token_name};
 use super::record::{Expiry, State, TokenRecord};
-use super::{batch, imported};
+use super::{batch, vault_tokens};
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{Caller, CallerToken, Refusal, admits, namespaces};
 use holdfast_lease::{Expiring, reschedule};
@@ -95,7 +95,7 @@ pub(crate) fn find(txn: &mut Txn, token: &str) -> Result<Option<Valid>, TxnError
     let opened = if batch::is_batch(token) {
         batch::open(txn, token)?
     } else {
-        imported::batch::open(txn, token)?
+        vault_tokens::batch::open(txn, token)?
     };
     if let Some(record) = opened {
         let (key, record) = (String::new(), Arc::new(record));

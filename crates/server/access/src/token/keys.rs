@@ -3,8 +3,8 @@
 //! The tokens of all namespaces are stored in the root namespace: a token's text does not say where it belongs, and its
 //! parent may belong to another namespace. Revoking the anchor of a namespace or mount revokes all its tokens.
 
-use super::imported::spelling;
 use super::record::{AccessorRecord, TokenRecord};
+use super::vault_tokens::spelling;
 use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::mounts::{self, CUBBYHOLE, MountEntry};
 use holdfast_types::{Class, NamespaceId};

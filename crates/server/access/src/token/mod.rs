@@ -17,15 +17,15 @@ mod batch;
 mod child;
 mod create;
 mod expire;
-pub(crate) mod imported;
 mod keys;
 mod lifetime;
 mod record;
 mod renew;
-mod restored;
+mod restore_cleanup;
 mod revoke;
 pub(crate) mod stranded_cubbyholes;
 mod text;
+pub(crate) mod vault_tokens;
 
 pub use authenticate::authenticate;
 pub use create::{
@@ -36,7 +36,7 @@ pub use create::{
 pub use expire::{delete_marked, expire};
 
 pub use record::TokenRecord;
-pub use restored::{RestoredTokenSweep, extend_restored_lease, token_end_ms};
+pub use restore_cleanup::{RestoredTokenSweep, extend_restored_lease, token_end_ms};
 pub use revoke::{Budget, Revoked};
 pub use text::TOKEN_LEN;
 

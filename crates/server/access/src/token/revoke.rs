@@ -8,12 +8,12 @@
 //! Records are deleted from the leaves up, so that all remaining records can still be reached from the marked one.
 
 use super::authenticate::validate;
-use super::imported::service::remember;
 use super::keys::{
     accessor_name, child_name, children_name, cubbyhole_name, is_anchor, load, namespace_anchor,
     token_name,
 };
 use super::record::{State, TokenRecord};
+use super::vault_tokens::service::remember;
 use holdfast_barrier::{ScanGuard, Txn, TxnError};
 use holdfast_lease::limits::{self, Counted};
 use holdfast_lease::{Expiring, leases, reschedule, unschedule};

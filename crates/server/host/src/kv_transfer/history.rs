@@ -7,7 +7,7 @@ use holdfast_engines::kv_v2::authors::{Action, Author};
 use holdfast_engines::kv_v2::record::{
     Deletion, MAX_VERSIONS_DEFAULT, SecretRecord, VersionRecord, WrittenBy,
 };
-use holdfast_engines::kv_v2::{inherited, names, response};
+use holdfast_engines::kv_v2::{names, response, v1_secrets};
 use holdfast_types::limits::{RECORD_PLAINTEXT_BYTES_MAX, TXN_BYTES_MAX, TXN_WRITES_MAX};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -84,7 +84,7 @@ fn value_name(ctx: &mut Context<'_>, place: &Place, number: u64) -> Result<Mount
     if !place.is_versioned() {
         return Ok(kv_v1::name(ctx.root(), &place.path));
     }
-    let inherited = inherited::find(ctx, &place.path)?;
+    let inherited = v1_secrets::find(ctx, &place.path)?;
     Ok(inherited.unwrap_or_else(|| names::value(ctx, &place.path, number)))
 }
 

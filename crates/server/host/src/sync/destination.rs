@@ -9,7 +9,7 @@ use super::kinds::{
 use super::{NAME, copy, names, root, source};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, TxnError};
 use holdfast_connectors::secret_store::SecretStore;
-use holdfast_contract::held::{self, HeldScan, HeldSecret};
+use holdfast_contract::held_secrets::{self, HeldScan, HeldSecret};
 use holdfast_contract::{
     Call, Field, FieldKind, Method, Object, Refusal, Reply, Route, SysContext, SysMethod, Value,
     mounts,
@@ -438,10 +438,10 @@ pub fn held(ctx: &mut SysContext<'_>, scan: &mut HeldScan) -> Result<Vec<HeldSec
     let page = ctx.txn.read_below::<Destination>(
         &all(ctx.namespace),
         &mut scan.cursor,
-        held::PAGE,
+        held_secrets::PAGE,
         ScanGuard::PointInTime,
     )?;
-    if page.len() < held::PAGE {
+    if page.len() < held_secrets::PAGE {
         scan.cursor.clear();
     }
     let describe = |(name, destination): &(String, Destination)| {

@@ -4,7 +4,7 @@ use super::NAME;
 use super::connect::{self, Settings};
 use super::google;
 use super::names::{Case, Names};
-use super::refused::{self, CLOUD, NETWORK};
+use super::refused_settings::{self, CLOUD, NETWORK};
 use holdfast_connectors::secret_store::SecretStore;
 use holdfast_contract::{Field, Refusal};
 use holdfast_engines::support::fields::{flag, joined, list, secret, text};
@@ -128,12 +128,12 @@ const KUBERNETES: [Field; 4] = [
 ];
 
 pub(super) static AWS_FIELDS: &[Field] =
-    joined![AWS, OPTIONS, [NAME], NETWORK, CLOUD, refused::AWS];
+    joined![AWS, OPTIONS, [NAME], NETWORK, CLOUD, refused_settings::AWS];
 pub(super) static AZURE_FIELDS: &[Field] = joined![AZURE, OPTIONS, [NAME], NETWORK, CLOUD];
 pub(super) static GOOGLE_FIELDS: &[Field] =
-    joined![GOOGLE, OPTIONS, [NAME], NETWORK, CLOUD, refused::GOOGLE];
+    joined![GOOGLE, OPTIONS, [NAME], NETWORK, CLOUD, refused_settings::GOOGLE];
 pub(super) static GITHUB_FIELDS: &[Field] =
-    joined![GITHUB, OPTIONS, [NAME], NETWORK, refused::GITHUB];
+    joined![GITHUB, OPTIONS, [NAME], NETWORK, refused_settings::GITHUB];
 pub(super) static GITLAB_FIELDS: &[Field] = joined![GITLAB, OPTIONS, [NAME]];
 pub(super) static KUBERNETES_FIELDS: &[Field] = joined![KUBERNETES, OPTIONS, [NAME]];
 

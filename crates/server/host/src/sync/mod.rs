@@ -25,7 +25,7 @@ mod destination;
 mod google;
 mod kinds;
 mod names;
-mod refused;
+mod refused_settings;
 mod source;
 
 pub use association::ROUTES as ASSOCIATIONS;

@@ -4,7 +4,7 @@ use super::methods::{METHOD_ID, MfaMethod};
 use super::{Settings, root};
 use crate::store::{Entity, Store};
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
-use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
     Call, Field, FieldKind, Identity, LockoutSettings, Refusal, Reply, Route, SysContext,
     SysMethod, mounts,

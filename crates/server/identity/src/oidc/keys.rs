@@ -11,7 +11,7 @@ use crate::store::new_id;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{Name, Stored};
-use holdfast_contract::held::{HeldSecret, ListHeld, PAGE_VALUES_MAX, StolenKind};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld, PAGE_VALUES_MAX, StolenKind};
 use holdfast_contract::{
     Call, Field, FieldKind, Object, Refusal, Reply, Route, SysContext, SysMethod,
 };

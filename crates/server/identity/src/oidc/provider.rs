@@ -10,7 +10,7 @@ use crate::input::{AFTER, LIMIT, keys_with_info, page_of, public, quoted, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{Name, Stored};
-use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
+use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
     Call, FieldKind, Identity, Object, Refusal, Reply, Route, SysContext, SysMethod,
 };

@@ -2,8 +2,8 @@
 
 use super::deleted_mounts;
 use crate::api::{Ask, Client, Failure, encoded};
+use crate::api_pages::{Field, Fields, Kind, Mount, typed_name};
 use crate::browser::Browser;
-use crate::generated::{Field, Fields, Kind, Mount, typed_name};
 use crate::kit::{
     Command, Editor, Facts, Input, List, Note, Page, Rights, Row, confirmed, correctable, done,
     generated, url,

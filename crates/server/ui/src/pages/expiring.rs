@@ -1,6 +1,6 @@
 //! What expires next: leases, certificates and secrets with a maximum age.
 
-use super::{ageing, certificates};
+use super::{certificates, secret_ages};
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::frame::Tab;
@@ -103,7 +103,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let (leases, certificates, secrets) = futures::join!(
         leases(client, &mounts),
         certificates::all(client, &mounts),
-        ageing::all(client, &mounts)
+        secret_ages::all(client, &mounts)
     );
     for part in [leases, certificates, secrets] {
         found.items.extend(part.items);

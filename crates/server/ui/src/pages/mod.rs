@@ -1,7 +1,6 @@
 //! All pages except those of secrets.
 
 pub(crate) mod access;
-mod ageing;
 pub(crate) mod audit;
 pub(crate) mod authorize;
 pub(crate) mod certificates;
@@ -11,5 +10,6 @@ pub(crate) mod holders;
 pub(crate) mod oidc;
 pub(crate) mod overview;
 pub(crate) mod search;
+mod secret_ages;
 pub(crate) mod share;
 pub(crate) mod sign_in;

@@ -1,6 +1,6 @@
 //! Entities, groups and their aliases. The items are described in `identity/import.rs`.
 
-use super::stored::{Alias, Entity, Group, LocalAliases, milliseconds, unpack};
+use super::protobuf::{Alias, Entity, Group, LocalAliases, milliseconds, unpack};
 use super::{is_of, mfa};
 use crate::item::Out;
 use crate::source::{Mount, Namespace};

@@ -1,7 +1,7 @@
 //! Login MFA: methods, enforcements and the TOTP keys of entities.
 
 use super::is_of;
-use super::stored::{Enforcement, Entity, Method, TotpKey, read};
+use super::protobuf::{Enforcement, Entity, Method, TotpKey, read};
 use crate::Error;
 use crate::item::Out;
 use crate::source::{Namespace, Source};

@@ -3,7 +3,7 @@
 mod entities;
 mod mfa;
 mod oidc;
-mod stored;
+mod protobuf;
 
 pub use entities::alias_digest;
 

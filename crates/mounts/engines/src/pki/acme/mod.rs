@@ -25,7 +25,7 @@ use super::config as mount;
 use super::issue::ISSUER;
 use super::role::Role;
 use crate::support::fields::{in_path, secret};
-use crate::support::named::Named;
+use crate::support::named_records::Named;
 use config::Config;
 use holdfast_contract::{
     Call, Context, Field, Guard, Method, MountName, Refusal, Reply, Route, join,

@@ -10,7 +10,7 @@
 
 use super::theft_walk::{Sources, StolenWalk, Visited};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
-use holdfast_contract::held::{HeldSecret, HeldSince};
+use holdfast_contract::held_secrets::{HeldSecret, HeldSince};
 use holdfast_contract::{Call, Field, FieldKind, Refusal, Reply, SysContext};
 use holdfast_types::{Class, NamespaceId};
 use holdfast_wire::theft::TheftStage;

@@ -3,7 +3,7 @@
 use super::theft::{Theft, parsed, place_id};
 use super::theft_walk::{Sources, StolenWalk, Visited};
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
-use holdfast_contract::held::{HeldSecret, HeldSince, StolenKind};
+use holdfast_contract::held_secrets::{HeldSecret, HeldSince, StolenKind};
 use holdfast_contract::{Call, Refusal, Reply, SysContext};
 use holdfast_types::rfc3339;
 use holdfast_wire::theft::{StolenItem, TheftStage, TheftStatus};

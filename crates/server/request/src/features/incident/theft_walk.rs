@@ -3,7 +3,7 @@
 use holdfast_access::token_leases::{TokenLeases, lineage};
 use holdfast_access::tokens;
 use holdfast_barrier::Txn;
-use holdfast_contract::held::{HeldScan, HeldSecret, PAGE, StolenKind};
+use holdfast_contract::held_secrets::{HeldScan, HeldSecret, PAGE, StolenKind};
 use holdfast_contract::mount_walk::{MountVisit, MountWalk};
 use holdfast_contract::{
     Lease, LeaseState, Lookups, MountEntry, Refusal, SysContext, mounts, namespaces,

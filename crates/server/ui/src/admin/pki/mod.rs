@@ -1,7 +1,7 @@
 //! The PKI engine: issuing and signing certificates.
 
 mod authority;
-mod issued;
+mod certificates;
 
 use super::fields::{self, Field, field, segment};
 use super::state::{Engine, allowed};
@@ -56,7 +56,7 @@ pub(super) async fn answer(
         _ if engine.kind != "pki" => Err(Failure::no_page()),
         "" => Box::pin(start(browser, client, &engine)).await,
         "ca" => Box::pin(authority::answer(browser, client, &engine)).await,
-        "certificate" => Box::pin(issued::answer(browser, client, &engine)).await,
+        "certificate" => Box::pin(certificates::answer(browser, client, &engine)).await,
         _ => Err(Failure::no_page()),
     }
 }
@@ -81,7 +81,7 @@ async fn start(
     let roles = roles.filter(|roles| roles.len() <= ROLES_MAX);
     let issue = role_input(client, engine, "issue", roles.as_deref()).await;
     let sign = role_input(client, engine, "sign", roles.as_deref()).await;
-    let certificates = issued::list(browser, client, engine).await?;
+    let certificates = certificates::list(browser, client, engine).await?;
     let has_no_ca = issuers.is_some_and(|issuers| issuers.is_empty());
     let has_no_role = roles.as_ref().is_some_and(Vec::is_empty);
     let no_ca = Note::new("warn", "This engine has no CA yet. Set one up on the page “CA”.");
@@ -146,7 +146,7 @@ async fn act(browser: &Browser<'_>, client: Client<'_>, engine: &Engine) -> Resu
         "issue" => ("issue", ISSUE),
         "sign" => ("sign", SIGN),
         "find" => {
-            return Ok(redirect(&issued::url_of(engine, segment(browser, "serial")?)));
+            return Ok(redirect(&certificates::url_of(engine, segment(browser, "serial")?)));
         }
         _ => return Err(Failure::no_page()),
     };

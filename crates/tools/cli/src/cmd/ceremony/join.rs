@@ -7,7 +7,7 @@ use super::describe::{explain, fingerprint, grouped, show_outcomes, title};
 use super::follow::{follow, show_participants};
 use super::holders::holders;
 use super::link;
-use super::named::{HolderVerb, KeyFlags};
+use super::named_holder::{HolderVerb, KeyFlags};
 use crate::cmd::operator::{generate_root, recover, rekey, unseal};
 use crate::failure::Failure;
 use crate::input;

@@ -11,7 +11,7 @@ mod holders;
 pub(crate) mod join;
 mod key_file;
 pub(crate) mod link;
-pub(crate) mod named;
+pub(crate) mod named_holder;
 mod open;
 mod transcript;
 mod verify;

@@ -2,7 +2,7 @@
 
 use super::history::{History, Values, Version, is_default};
 use super::mounts::{Mounts, max_versions};
-use super::numbered::NUMBER_MAX;
+use super::version_numbers::NUMBER_MAX;
 use super::{Secret, refused};
 use crate::cmd::kv::Location;
 use crate::failure::Failure;

@@ -4,10 +4,10 @@ mod copy;
 mod history;
 mod kubernetes;
 mod mounts;
-mod numbered;
 mod secret;
 mod summary;
 mod vault;
+mod version_numbers;
 
 use super::kv::Location;
 use crate::cli::{EXIT_LOCAL, EXIT_REFUSED, Global};

@@ -3,7 +3,7 @@
 //! The snapshot is converted twice, so that its items never have to fit into memory. The first pass compares their
 //! digests with the server's ledger, before anything is written. The second one sends those that differ.
 
-mod affected;
+mod differences;
 mod facts;
 mod fallback;
 mod open;

@@ -1,6 +1,6 @@
 //! The first pass: finds the items that differ from the server's ledger, and those that the source has deleted.
 
-use super::affected::Differences;
+use super::differences::Differences;
 use super::facts::ledger_page;
 use super::failed;
 use super::fallback::{EVERYBODY, STAND_IN};

@@ -5,7 +5,7 @@ use crate::cmd::ceremony::consent::{self, TypedFlags};
 use crate::cmd::ceremony::{
     channel::HolderChannel,
     link,
-    named::{HolderVerb, KeyFlags},
+    named_holder::{HolderVerb, KeyFlags},
 };
 use crate::failure::Failure;
 use crate::input;

@@ -9,7 +9,7 @@ use crate::cmd::ceremony::{
     custody,
     describe::explain,
     link,
-    named::{HolderVerb, KeyFlags},
+    named_holder::{HolderVerb, KeyFlags},
 };
 use crate::failure::Failure;
 use crate::output::{plain_text, print_stderr};

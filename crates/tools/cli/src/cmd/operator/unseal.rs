@@ -1,7 +1,7 @@
 //! `holdfast operator unseal`.
 
 use crate::cmd::ceremony::consent::name_cluster;
-use crate::cmd::ceremony::{channel::HolderChannel, link, named::KeyFlags};
+use crate::cmd::ceremony::{channel::HolderChannel, link, named_holder::KeyFlags};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;

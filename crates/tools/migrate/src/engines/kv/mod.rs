@@ -1,7 +1,7 @@
 //! KV of both versions. Version 1 stores the JSON of each secret under its path.
 
-mod stored;
-mod versioned;
+mod protobuf;
+mod v2;
 
 use crate::Error;
 use crate::item::Out;
@@ -12,7 +12,7 @@ const SECRETS: &str = "KV secrets";
 
 pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     if mount.version == "2" {
-        return versioned::convert(mount, out);
+        return v2::convert(mount, out);
     }
     for path in mount.view.names("") {
         out.attempt(path, |out| {

@@ -1,7 +1,7 @@
 //! `holdfast migrate verify`: reads the same paths from the source and from Holdfast, and compares them.
 
 mod compare;
-mod own;
+mod own_records;
 mod rank;
 mod report;
 mod servers;
@@ -49,7 +49,7 @@ impl VerifyArgs {
         let walk = Walk {
             servers: &servers,
             rows: &rows,
-            own: Box::pin(own::Own::read(&servers, self.expect)).await,
+            own: Box::pin(own_records::Own::read(&servers, self.expect)).await,
         };
         compare_all(&walk).await?.print(session.out)
     }

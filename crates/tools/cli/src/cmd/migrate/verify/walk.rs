@@ -1,7 +1,7 @@
 //! The steps of a comparison: namespaces lead to mounts, mounts to lists, and lists to records.
 
 use super::compare::{Rules, is_equal, is_zero};
-use super::own::Own;
+use super::own_records::Own;
 use super::rank::Rank;
 use super::report::Finding;
 use super::servers::{Data, Fault, Servers};

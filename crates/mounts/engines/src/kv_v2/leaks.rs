@@ -4,7 +4,7 @@ use super::browse::READ;
 use super::names;
 use super::record::SecretRecord;
 use crate::kv_v1;
-use holdfast_contract::held::{HeldScan, HeldSecret, PAGE_VALUES_MAX, StolenKind};
+use holdfast_contract::held_secrets::{HeldScan, HeldSecret, PAGE_VALUES_MAX, StolenKind};
 use holdfast_contract::{Context, Refusal, Replacement, ScanGuard};
 use serde_json::Value as Json;
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 //! version can be new here and old elsewhere.
 
 use super::key::{KEYS, Key, Material, Version, versions};
-use holdfast_contract::held::{HeldScan, HeldSecret, PAGE, StolenKind};
+use holdfast_contract::held_secrets::{HeldScan, HeldSecret, PAGE, StolenKind};
 use holdfast_contract::{Context, Refusal, ScanGuard};
 
 pub(super) fn list(ctx: &mut Context<'_>, scan: &mut HeldScan) -> Result<Vec<HeldSecret>, Refusal> {

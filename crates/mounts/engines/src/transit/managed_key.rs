@@ -4,7 +4,7 @@
 
 use super::key::{Algorithm, Key, Material};
 use super::work::{Results, item};
-use crate::support::managed::{self, MANAGED_KEY_NAME, ManagedKeyHandle};
+use crate::support::managed_keys::{self, MANAGED_KEY_NAME, ManagedKeyHandle};
 use holdfast_contract::{Context, Fields, Refusal};
 use holdfast_keys::ModuleTask;
 use std::sync::Arc;
@@ -51,14 +51,14 @@ pub(super) fn version(ctx: &mut Context<'_>, fields: &Fields) -> Result<Material
         .text(field)
         .filter(|name| !name.is_empty())
         .ok_or_else(|| Refusal::field(field, "is required"))?;
-    let found = managed::find(ctx, name)?;
+    let found = managed_keys::find(ctx, name)?;
     Ok(Material::Managed { name: name.to_owned(), public: found.public, oaep: found.oaep })
 }
 
 /// The managed key of a version, if the mount may use it.
 pub(super) fn of(ctx: &mut Context<'_>, material: &Material) -> Result<ManagedKeyHandle, Refusal> {
     match material {
-        Material::Managed { name, public, .. } => managed::find_same(ctx, name, public),
+        Material::Managed { name, public, .. } => managed_keys::find_same(ctx, name, public),
         _ => Err(Refusal::Internal("not a managed key")),
     }
 }

@@ -3,7 +3,7 @@
 //! Applications still use the accounts of their leases. A first pass therefore takes the leases from all these tokens, and
 //! only a second one marks the tokens, which would revoke the leases of their descendants too.
 
-use super::imported::service::is_imported;
+use super::vault_tokens::service::is_imported;
 use super::{
     Expiry, State, TokenRecord, is_anchor, load, revoke_later, token_name, tokens_name, validate,
 };

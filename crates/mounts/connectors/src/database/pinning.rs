@@ -1,8 +1,8 @@
 //! Makes the database drivers connect to the addresses that [`outbound`] has permitted, without resolving a name again.
-//! TLS still verifies the name. Responses are limited: see `limited.rs`.
+//! TLS still verifies the name. Responses are limited: see `response_limit.rs`.
 
-use super::limited::{Limited, RESPONSE_BYTES_MAX};
 use super::postgres_url::{Condition, Settings};
+use super::response_limit::{Limited, RESPONSE_BYTES_MAX};
 use super::{CONNECT_TIMEOUT, Error};
 use crate::outbound::{self, Target};
 use mysql_async::{Conn, Opts, OptsBuilder};

@@ -1,6 +1,6 @@
 //! KV version 2. The names of its records are encrypted or hashed, but a secret's metadata contains its path.
 
-use super::stored::{Author, Config, Metadata, Upgrade, Value, Version, decode, millis, nanos};
+use super::protobuf::{Author, Config, Metadata, Upgrade, Value, Version, decode, millis, nanos};
 use super::{SECRETS, text};
 use crate::Error;
 use crate::item::Out;
