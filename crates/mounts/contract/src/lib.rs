@@ -21,6 +21,7 @@ mod import;
 mod inert;
 mod kind;
 mod lease;
+pub mod listing;
 mod login;
 mod lookup;
 mod mount_txn;
@@ -35,6 +36,7 @@ pub mod restore_notice;
 mod route;
 mod routing;
 mod settings;
+pub mod storage;
 mod sys_context;
 
 pub use admission::{RequestSlot, is_revocation};

@@ -3,9 +3,9 @@
 //! An object's name consists of `object` and the segments of its path, so listing a directory decrypts no object.
 
 use crate::support::fields::{SNAPSHOT, in_path};
-use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::object;
 use crate::support::place::{readable, segments, writable};
+use holdfast_contract::listing::{self, AFTER, LIMIT};
 use holdfast_contract::{
     Call, Class, Context, Events, Import, Kind, LeaseReply, Method, MountChange, MountEvent,
     MountName, MountTxn, Object, RecordChange, RecordTopic, Refusal, Replacement, Reply, Route,

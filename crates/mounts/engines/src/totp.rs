@@ -6,9 +6,9 @@
 use crate::support::fields::{duration, flag, in_path, number, secret, text};
 use crate::support::input;
 use crate::support::named_records::{self, Named};
-use crate::support::storage::Collection;
 use data_encoding::BASE32_NOPAD;
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Call, Class, Context, Field, Kind, Method, RecordTopic, Refusal, Reply, Route, Stored,
 };

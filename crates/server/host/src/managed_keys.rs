@@ -7,12 +7,12 @@
 //! same label reports that, and does no harm.
 
 use holdfast_barrier::{Appended, Depth, FormatGate, Name, ScanGuard, Stored};
+use holdfast_contract::listing::{self, AFTER, LIMIT};
 use holdfast_contract::{
     BoxFuture, Call, Field, FieldKind, Fields, Guard, InertFields, KeyModules, Lookup, LookupError,
     ManagedResults, ManagedTasks, Refusal, Reply, Route, SysContext, SysMethod, Work, mounts,
 };
 use holdfast_engines::support::fields::{flag, inert, number, public};
-use holdfast_engines::support::listing::{self, AFTER, LIMIT};
 use holdfast_engines::support::new_key;
 use holdfast_keys::{
     Hash, KeyType, ModuleError, ModuleRequest, ModuleTask, PublicKey, RsaPadding, Scheme,

@@ -2,8 +2,8 @@
 
 use crate::support::fields::{ROLE, duration, list, map, text, with_nulls};
 use crate::support::named_records::Named;
-use crate::support::storage::Collection;
 use crate::support::{incomplete, input};
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, Fields, FormatGate, Refusal, Reply, Stored,
 };

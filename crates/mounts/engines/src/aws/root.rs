@@ -5,10 +5,10 @@ use crate::support::fields::{
     FEDERATION, FOR_FEDERATION, ROOT_ROTATION, inert, joined, list, number, secret, shown_with,
     text,
 };
-use crate::support::storage::Singleton;
 use crate::support::{cloud, incomplete, input};
 use holdfast_connectors::aws::{Account, Key, Task};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Refusal, Reply, Stored,
 };

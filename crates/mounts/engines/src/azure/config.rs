@@ -6,10 +6,10 @@ use crate::support::cloud::{self, ask};
 use crate::support::fields::{
     FEDERATION, ROOT_ROTATION, duration, inert, joined, secret, shown_with, text,
 };
-use crate::support::storage::Singleton;
 use crate::support::{incomplete, input};
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Refusal, Reply, Stored,
 };

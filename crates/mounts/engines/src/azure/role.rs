@@ -5,9 +5,9 @@ use crate::support::cloud::{Task, ask};
 use crate::support::fields::{ROLE, duration, flag, list, public, refused, text};
 use crate::support::input;
 use crate::support::named_records::Named;
-use crate::support::storage::Collection;
 use holdfast_connectors::azure::{Api, Tenant};
 use holdfast_connectors::http::Error;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Refusal, Reply, Stored, Work,
 };

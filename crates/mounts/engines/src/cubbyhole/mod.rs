@@ -6,9 +6,9 @@
 mod import;
 
 use crate::support::fields::in_path;
-use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::object;
 use crate::support::place::{readable, segments, writable};
+use holdfast_contract::listing::{self, AFTER, LIMIT};
 use holdfast_contract::{Call, Class, Context, Kind, Method, MountName, Refusal, Reply, Route};
 
 /// The cubbyhole engine.

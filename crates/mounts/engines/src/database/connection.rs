@@ -2,9 +2,9 @@
 
 use super::settings::{Connection, check_supported};
 use super::{ROTATE, database_plugins, root_rotation, upstream};
-use crate::support::storage::Collection;
 use crate::support::{incomplete, password};
 use holdfast_connectors::database::Server;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Call, Context, Fields, FormatGate, Refusal, Reply, ScanGuard, ignored_warning,
 };

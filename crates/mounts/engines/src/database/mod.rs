@@ -26,8 +26,8 @@ pub use upstream::plugin_program;
 use crate::rotation;
 use crate::rotation::static_role::{credentials, rotate};
 use crate::support::fields::{ROLE, in_path};
-use crate::support::listing::{AFTER, LIMIT};
 use crate::support::{input, named_records};
+use holdfast_contract::listing::{AFTER, LIMIT};
 use holdfast_contract::{
     Class, Context, Field, Fields, Job, JobFn, Kind, Method, RecordTopic, Refusal, RotationStatus,
     Route,

@@ -4,10 +4,10 @@ use super::settings::{Connection, check_supported};
 use super::{connection, credential, upstream};
 use crate::support::fields::{ROLE, duration, statements, text};
 use crate::support::named_records::Named;
-use crate::support::storage::Collection;
 use crate::support::{incomplete, input, object, template};
 use holdfast_connectors::database::plugin::NewAccount;
 use holdfast_connectors::database::{Action, System, Task, named_hosts};
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FormatGate, Lease, LeaseHandlers, LeaseState, NewLease, Object,
     Refusal, Reply, Stored,

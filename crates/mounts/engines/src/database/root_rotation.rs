@@ -6,8 +6,8 @@
 use super::settings::Connection;
 use super::{ROTATE, connection, upstream};
 use crate::rotation::{self, Credential, Rotating, Rotation};
-use crate::support::storage::Collection;
 use holdfast_connectors::database::{Action, Task, Warning};
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{Call, Context, Refusal, Reply, Stored};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;

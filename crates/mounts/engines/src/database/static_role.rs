@@ -5,8 +5,8 @@ use crate::rotation::static_role::{self, Accounts, Static};
 use crate::rotation::{self, Credential, Rotating, Rotation};
 use crate::support::fields::{ROLE, flag, joined, public, refused, text};
 use crate::support::input;
-use crate::support::storage::Collection;
 use holdfast_connectors::database::{Action, System, Task};
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Calendar, Call, Context, Field, FieldKind, FormatGate, Object, Refusal, Reply, Stored,
 };

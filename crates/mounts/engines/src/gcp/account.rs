@@ -8,8 +8,8 @@ use super::{NAME, config, token_key};
 use crate::support::cloud::ask;
 use crate::support::fields::{duration, public, text};
 use crate::support::input;
-use crate::support::storage::Collection;
 use holdfast_connectors::google::ALL_APIS;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Refusal, Reply, Stored,
 };

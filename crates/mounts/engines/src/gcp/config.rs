@@ -6,10 +6,10 @@ use crate::support::cloud::{self, ask};
 use crate::support::fields::{
     FEDERATION, FOR_FEDERATION, ROOT_ROTATION, duration, inert, joined, secret, shown_with, text,
 };
-use crate::support::storage::Singleton;
 use crate::support::{incomplete, input, new_key};
 use holdfast_connectors::google::{Key, KeyFile, ServiceAccount};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Object, Refusal, Reply,
     Stored,

@@ -21,7 +21,7 @@ mod token_key;
 mod upstream;
 
 use crate::support::fields::in_path;
-use crate::support::listing::{AFTER, LIMIT};
+use holdfast_contract::listing::{AFTER, LIMIT};
 use holdfast_contract::{Class, Field, Handler, Job, JobFn, Kind, Method, RecordTopic, Route};
 use std::time::Duration;
 

@@ -13,11 +13,11 @@ mod credentials;
 mod role;
 
 use crate::support::fields::{flag, secret, text};
-use crate::support::storage::Singleton;
 use crate::support::{incomplete, input};
 use holdfast_connectors::http::is_ca_pem;
 use holdfast_connectors::kubernetes::Cluster;
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Call, Class, Context, Kind, Method, RecordTopic, Refusal, Reply, Route, Stored,
 };

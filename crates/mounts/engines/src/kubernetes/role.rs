@@ -4,8 +4,8 @@ use super::credentials::object_name;
 use crate::support::fields::{ROLE, duration, flag, list, map, public, shown, text, with_nulls};
 use crate::support::input::{self, updated};
 use crate::support::named_records::{self, Named};
-use crate::support::storage::Collection;
 use holdfast_connectors::kubernetes::{DOCUMENT_LIMITS, Selector, document};
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Refusal, Reply, Route, Stored,
 };

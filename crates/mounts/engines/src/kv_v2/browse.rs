@@ -2,10 +2,9 @@
 
 use super::record::SecretRecord;
 use super::{leaks, metadata, names, v1_secrets};
-use crate::support::listing;
 use holdfast_contract::{
     Call, Context, LastRead, MountName, Object, Refusal, Reply, ScanGuard, SecretAge, StoredSecret,
-    StoredSecrets,
+    StoredSecrets, listing,
 };
 use holdfast_types::limits::LIST_KEYS_MAX;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,7 +3,7 @@
 use super::record::{Deletion, MAX_VERSIONS_DEFAULT, SecretRecord};
 use super::response;
 use crate::support::input;
-use crate::support::storage::Singleton;
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{Call, Context, Import, Refusal, Reply, Stored, described};
 use holdfast_types::parse_duration;
 use serde::{Deserialize, Serialize};

@@ -37,12 +37,12 @@ mod versions;
 pub use data::{latest, read_of};
 pub use names::readable_version;
 
-use crate::support::listing::{AFTER, LIMIT};
 use fields::{
     CAS_REQUIRED, CUSTOM_METADATA, DATA, DELETE_COPIES, DELETE_VERSION_AFTER, DEPTH,
     EXCLUDE_DELETED, MAX_VERSIONS, METADATA_CAS, METADATA_CAS_REQUIRED, MOUNT_DELETE_VERSION_AFTER,
     OPTIONS, PATH, VERSION, VERSIONS,
 };
+use holdfast_contract::listing::{AFTER, LIMIT};
 use holdfast_contract::{Class, Job, JobFn, Kind, Method, RecordTopic, Route};
 use std::time::Duration;
 

@@ -9,9 +9,9 @@ use super::{ROTATE, data, names};
 use crate::rotation::{self, Credential, Rotating, Rotation};
 use crate::support::fields::{joined, secret, text};
 use crate::support::place::writable;
-use crate::support::storage::Collection;
 use crate::support::{input, object, password};
 use holdfast_connectors::http::{self, Request};
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     BoxFuture, Call, Context, Field, Lookup, LookupError, Object, Operation, Refusal, Reply,
     SecretRead, Stored, Work,

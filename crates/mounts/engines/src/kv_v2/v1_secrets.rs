@@ -7,8 +7,7 @@
 use super::names;
 use super::record::SecretRecord;
 use crate::kv_v1;
-use crate::support::listing;
-use holdfast_contract::{Call, Context, MountName, Refusal};
+use holdfast_contract::{Call, Context, MountName, Refusal, listing};
 
 /// The name of an inherited secret or directory; `None` if the mount was not upgraded.
 pub(super) fn name(ctx: &Context<'_>, path: &str) -> Option<MountName> {

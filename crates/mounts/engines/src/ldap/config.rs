@@ -5,10 +5,10 @@ use super::{JOB, RETRY_MS, library};
 use crate::support::fields::{
     ROOT_ROTATION, duration, flag, inert, joined, number, secret, shown_with, text,
 };
-use crate::support::storage::Singleton;
 use crate::support::{input, password};
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, InertFields, NewLease, Object,
     Refusal, Reply, Stored,

@@ -11,8 +11,8 @@ use crate::rotation::Rotating;
 use crate::support::fields::{duration, flag, in_path, list};
 use crate::support::input;
 use crate::support::named_records::Named;
-use crate::support::storage::{Collection, Singleton};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
+use holdfast_contract::storage::{Collection, Singleton};
 use holdfast_contract::{
     Call, Context, Field, Refusal, Reply, STAMP_AHEAD_MS_MAX, ScanGuard, Stored, normal_name,
 };

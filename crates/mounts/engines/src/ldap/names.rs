@@ -1,8 +1,7 @@
 //! Names of roles. They can contain slashes, such as `team/app`, and are listed like directories.
 
-use crate::support::listing;
 use crate::support::named_records::Named;
-use holdfast_contract::{Call, Context, Refusal, Reply, ScanGuard};
+use holdfast_contract::{Call, Context, Refusal, Reply, ScanGuard, listing};
 
 /// The name of a role to write.
 pub(super) fn writable(call: &Call) -> Result<&str, Refusal> {

@@ -3,10 +3,10 @@
 use super::{LeaseData, config, directory, ldif, names};
 use crate::support::fields::{ROLE, duration, secret, text};
 use crate::support::named_records::Named;
-use crate::support::storage::Collection;
 use crate::support::template::{self, Facts};
 use crate::support::{incomplete, input, object};
 use holdfast_connectors::ldap::Change;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Call, Context, Field, Lease, LeaseState, NewLease, Object, Refusal, Reply, Stored,
 };

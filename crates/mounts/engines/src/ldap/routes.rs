@@ -4,8 +4,8 @@ use super::static_role::{self, StaticRole};
 use super::{checkout, config, library, names, role};
 use crate::rotation::static_role::{credentials, rotate};
 use crate::support::fields::{ROLE, in_path, inert, joined};
-use crate::support::listing::{AFTER, LIMIT};
 use crate::support::named_records::{self, Named};
+use holdfast_contract::listing::{AFTER, LIMIT};
 use holdfast_contract::{Field, FieldKind, Method, Route};
 
 const OF_ROLE: &str = "The role names the account.";

@@ -6,7 +6,7 @@ use crate::rotation::static_role::{self, Accounts, Static};
 use crate::rotation::{Credential, Rotating, Rotation};
 use crate::support::fields::{ROLE, flag, joined, text};
 use crate::support::input;
-use crate::support::storage::Collection;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Calendar, Call, Context, Field, FormatGate, Object, Refusal, Stored,
 };

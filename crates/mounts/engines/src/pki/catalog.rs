@@ -9,8 +9,8 @@
 use super::authority::{Authority, Issuer, KeyInfo, StoredIssuer, is_issued_by, signer_id};
 use super::signing::SigningKey;
 use super::x509::{Signed, der, own_key_id};
-use crate::support::storage::{Collection, Singleton};
 use data_encoding::HEXLOWER;
+use holdfast_contract::storage::{Collection, Singleton};
 use holdfast_contract::{Context, FormatGate, MountName, Refusal, ScanGuard, Stored};
 use holdfast_types::limits::RECORD_PLAINTEXT_BYTES_MAX;
 use serde::{Deserialize, Serialize};

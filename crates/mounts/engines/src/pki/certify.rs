@@ -14,9 +14,9 @@ use super::x509::{
     LAST_S, RsaOptions, Signer, Template, authority_key_id, encoded, extension, hex_text, key_id,
     own_key_id, raw_name, raw_subject, serial_text,
 };
-use crate::support::storage::Collection;
 use der::Decode;
 use der::asn1::OctetString;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{Context, Fields, Object, Refusal, Stored};
 use holdfast_keys::PrivateKey;
 use serde::{Deserialize, Serialize};

@@ -5,8 +5,8 @@ use super::crl::REVOKED_MAX;
 use super::x509::{encoded, extension};
 use crate::support::fields::{flag, list, number, refused, shown, shown_with, text};
 use crate::support::input::updated;
-use crate::support::storage::Singleton;
 use der::asn1::{Ia5String, ObjectIdentifier};
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, Refusal, Reply,
     Route, Stored,

@@ -6,7 +6,7 @@ use super::config::CrlConfig;
 use super::crl::{self, Due, Kind, NO_PUBLISHER, Publisher};
 use super::signing::SigningKey;
 use super::{JOB, request_stamp_ms};
-use crate::support::storage::Collection;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{Context, Refusal, Reply, ScanGuard, Stored};
 use serde::{Deserialize, Serialize};
 use serde_json::json;

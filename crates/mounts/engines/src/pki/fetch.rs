@@ -8,9 +8,9 @@ use super::issue::ISSUER;
 use super::revoke::revocation;
 use super::x509::{encoded, hex_text, pem, serial_from};
 use crate::support::fields::in_path;
-use crate::support::listing::{AFTER, LIMIT, page};
 use data_encoding::BASE64;
 use der::Decode;
+use holdfast_contract::listing::{AFTER, LIMIT, page};
 use holdfast_contract::{
     Call, Context, Field, Guard, Handler, Method, Object, Refusal, Reply, Route,
 };

@@ -7,11 +7,11 @@ use super::signing::SigningKey;
 use super::x509::{encoded, hex_text, key_id, pem, public_key};
 use crate::support::fields::{in_path, number, text};
 use crate::support::input::pem_error;
-use crate::support::listing::{AFTER, LIMIT, page};
 use crate::support::managed_keys::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
 pub(super) use crate::support::new_key::{generate, key_type};
 use data_encoding::BASE64;
 use der::Decode;
+use holdfast_contract::listing::{AFTER, LIMIT, page};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route,
 };

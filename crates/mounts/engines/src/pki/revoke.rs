@@ -9,8 +9,8 @@ use super::issue::LeaseData;
 use super::x509::{encoded, not_after_s, serial_from, serial_of};
 use super::{crl_rebuild, is_date_certain, keys, revocation_ms};
 use crate::support::fields::{secret, text};
-use crate::support::listing::{AFTER, LIMIT, limit, page};
 use der::Decode;
+use holdfast_contract::listing::{AFTER, LIMIT, limit, page};
 use holdfast_contract::{
     Call, Context, Field, FollowUp, FormatGate, Lease, LeaseHandlers, Method, Refusal, Reply,
     Route, ScanGuard,

@@ -6,7 +6,7 @@ use super::{catalog, names, policies};
 use crate::support::fields::{ROLE, duration, flag, inert, list, number, public, shown, text};
 use crate::support::input::{self, updated};
 use crate::support::named_records::{self, Named};
-use crate::support::storage::Collection;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, Object, Operation,
     Refusal, Reply, Route, Stored, TxnError, Value, check_networks,

@@ -11,7 +11,7 @@ use super::import::IMPORTED_SIGNERS;
 use super::x509::not_after_s;
 use crate::support::fields::{duration, flag, inert, joined, shown_with, to_object};
 use crate::support::input::updated;
-use crate::support::storage::Singleton;
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Appended, Calendar, Call, Context, Field, FieldKind, Fields, FormatGate, InertFields, Method,
     Refusal, Reply, Route, ScanGuard, Stored,

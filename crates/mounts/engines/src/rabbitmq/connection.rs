@@ -1,9 +1,9 @@
 //! `config/connection` and `config/lease`.
 
-use crate::support::storage::Singleton;
 use crate::support::{incomplete, input, password};
 use holdfast_connectors::rabbitmq::Server;
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     BoxFuture, Call, Context, Lookup, LookupError, Refusal, Reply, Stored, Work,
 };

@@ -3,9 +3,9 @@
 use super::connection;
 use crate::support::fields::with_nulls;
 use crate::support::named_records::Named;
-use crate::support::storage::Collection;
 use crate::support::{input, object};
 use holdfast_connectors::rabbitmq::{Account, Permission, Server};
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     BoxFuture, Call, Context, Fields, Lease, LeaseHandlers, Lookup, LookupError, NewLease, Object,
     Refusal, Reply, Stored, Work,

@@ -29,7 +29,7 @@ pub(crate) use schedule::{SCHEDULE, Schedule};
 pub(crate) use status::{held, list};
 pub(crate) use steps::{advance, run_due, store};
 
-use crate::support::storage::Collection;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{Calendar, Context, Fields, Object, Pause, Refusal, Stored};
 use safeguards::{GRACE, Safeguards};
 use serde::{Deserialize, Serialize};

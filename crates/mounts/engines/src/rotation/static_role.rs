@@ -6,7 +6,7 @@
 use super::{Credential, GRACE, Rotating, Rotation, SAFEGUARDS, SCHEDULE};
 use crate::support::fields::{joined, text};
 use crate::support::named_records::Named;
-use crate::support::storage::Collection;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{Calendar, Call, Context, Field, Object, Refusal, Reply};
 use std::sync::Arc;
 

@@ -4,8 +4,8 @@ use super::key::{Signer, parse_private, public_key, public_text};
 use crate::support::fields::{SNAPSHOT, flag, number, refused, secret, text};
 use crate::support::input::{self, pem_error};
 use crate::support::new_key::{generate, key_type};
-use crate::support::storage::Singleton;
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Call, Context, FieldKind, Fields, Guard, Method, Refusal, Reply, Route, Stored,
 };

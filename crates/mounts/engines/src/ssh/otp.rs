@@ -8,8 +8,8 @@ use crate::support::fields::{ROLE, list, secret, text};
 use crate::support::input::texts;
 use crate::support::named_records::Named;
 use crate::support::object;
-use crate::support::storage::Singleton;
 use data_encoding::HEXLOWER;
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Appended, Call, Context, Field, FormatGate, Guard, Lease, LeaseHandlers, Method, MountName,
     NewLease, Refusal, Reply, RestoreId, Route, ScanGuard, Stored, admits,

@@ -5,9 +5,9 @@ use crate::support::fields::{
     ROLE, duration, flag, inert, list, map, number, public, text, to_object,
 };
 use crate::support::input::{self, updated};
-use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::named_records::{self, Named};
-use crate::support::storage::Collection;
+use holdfast_contract::listing::{self, AFTER, LIMIT};
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, Object, Refusal, Reply,
     Route, Stored, check_networks,

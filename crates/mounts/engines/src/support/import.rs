@@ -1,6 +1,6 @@
 //! What the imports of engines share. A description has the fields of a route, so the route's code validates it.
 
-use crate::support::storage::Singleton;
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Call, Context, Handler, Kind, Object, Operation, Refusal, RouteFn, Run, Stored, decode,
     described, route_call,

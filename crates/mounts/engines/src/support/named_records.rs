@@ -1,7 +1,7 @@
 //! Routes and handlers for records that clients manage by name, such as `roles/{name}`.
 
-use crate::support::listing::{AFTER, LIMIT};
-use crate::support::storage::Collection;
+use holdfast_contract::listing::{AFTER, LIMIT};
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{Call, Context, Field, Method, Refusal, Reply, Route, Stored};
 
 /// A record that clients read, write, delete and list. Its name is the path parameter `name`.

@@ -2,8 +2,8 @@
 //! versions. Using a key writes nothing.
 
 use super::cipher::Cipher;
-use crate::support::storage::Collection;
 use hkdf::Hkdf;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{Appended, Context, FormatGate, MountName, Refusal, Stored};
 use holdfast_keys::{Hash, KeyType, MlDsaKey, MlDsaType, PrivateKey, PublicKey};
 use serde::{Deserialize, Serialize};

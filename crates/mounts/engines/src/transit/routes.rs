@@ -6,8 +6,8 @@ use super::{backup, certificates, encrypt, export, import, manage, rotation, sig
 use crate::support::fields::{
     duration, flag, in_path, inert, joined, number, refused, secret, text,
 };
-use crate::support::listing::{AFTER, LIMIT};
 use crate::support::managed_keys::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
+use holdfast_contract::listing::{AFTER, LIMIT};
 use holdfast_contract::{Field, FieldKind, Method, Route, Sensitivity};
 
 /// An inert field whose value must not appear in audit records.

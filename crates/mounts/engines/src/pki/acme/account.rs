@@ -5,9 +5,9 @@ use super::problem::{Failure, Problem};
 use super::{Directory, directory_path, document, limits, records};
 use crate::pki::authority::new_id;
 use crate::pki::x509::encoded;
-use crate::support::listing::page;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use der::Decode;
+use holdfast_contract::listing::page;
 use holdfast_contract::{
     Appended, Call, Context, FormatGate, MountName, Object, Refusal, Reply, ScanGuard, Stored,
 };

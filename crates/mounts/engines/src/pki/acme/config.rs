@@ -3,7 +3,7 @@
 use crate::pki::list_or_null;
 use crate::support::fields::{duration, flag, list, text, to_object};
 use crate::support::input::updated;
-use crate::support::storage::Singleton;
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Appended, Call, Context, Field, FormatGate, Refusal, Reply, Stored, check_networks,
     contains_networks,

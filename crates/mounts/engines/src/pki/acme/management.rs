@@ -4,7 +4,7 @@ use super::account::{self, Account};
 use super::order::Order;
 use super::records;
 use crate::support::fields::{in_path, text};
-use crate::support::listing::{self, AFTER, LIMIT};
+use holdfast_contract::listing::{self, AFTER, LIMIT};
 use holdfast_contract::{
     Calendar, Call, Context, FormatGate, Method, Refusal, Reply, Route, ScanGuard,
 };

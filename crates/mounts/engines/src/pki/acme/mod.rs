@@ -71,7 +71,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "eab",
         "Lists the unused EAB keys.",
-        &[crate::support::listing::AFTER, crate::support::listing::LIMIT],
+        &[holdfast_contract::listing::AFTER, holdfast_contract::listing::LIMIT],
         &[Method::list(account::list_eab)],
     ),
     Route::new(

@@ -1,7 +1,7 @@
 //! LIST and SCAN: sorted keys with paging. Directories have a trailing slash.
 
-use crate::support::fields::{number, text};
-use holdfast_contract::{Call, Context, Depth, Field, MountName, Refusal, Reply, ScanGuard};
+use crate::fields::{number, text};
+use crate::{Call, Context, Depth, Field, MountName, Refusal, Reply, ScanGuard};
 
 /// The field `after`.
 pub const AFTER: Field = text("after", "For lists: return only keys after this one.").in_query();
@@ -13,7 +13,7 @@ pub const LIMIT: Field = number(
 .in_query();
 
 /// A page of the keys directly below a name.
-pub(crate) fn children(
+pub fn children(
     ctx: &mut Context<'_>,
     call: &Call,
     name: &MountName,
@@ -32,16 +32,13 @@ pub(crate) fn children(
 }
 
 /// All keys directly below a name, sorted.
-pub(crate) fn all_children(
-    ctx: &mut Context<'_>,
-    name: &MountName,
-) -> Result<Vec<String>, Refusal> {
+pub fn all_children(ctx: &mut Context<'_>, name: &MountName) -> Result<Vec<String>, Refusal> {
     Ok(ctx.txn.names(name, Depth::Children, ScanGuard::PointInTime)?)
 }
 
 /// A page of all keys below a name, at any depth, except those that the caller's policies deny. Policies are checked
 /// for the path `route` and the key within the mount, from which the key is read.
-pub(crate) fn descendants(
+pub fn descendants(
     ctx: &mut Context<'_>,
     call: &Call,
     name: &MountName,
@@ -65,7 +62,7 @@ pub(crate) fn descendants(
 }
 
 /// Removes the keys that the caller's policies deny. See [`descendants`].
-pub(crate) fn retain_visible(ctx: &Context<'_>, call: &Call, route: &str, keys: &mut Vec<String>) {
+pub fn retain_visible(ctx: &Context<'_>, call: &Call, route: &str, keys: &mut Vec<String>) {
     let prefix = policy_prefix(ctx, call, route);
     keys.retain(|key| !(ctx.denies)(&format!("{prefix}{key}")));
 }
@@ -81,12 +78,12 @@ fn policy_prefix(ctx: &Context<'_>, call: &Call, route: &str) -> String {
 }
 
 /// The response to LIST.
-pub(crate) fn list(ctx: &mut Context<'_>, call: &Call, name: &MountName) -> Result<Reply, Refusal> {
+pub fn list(ctx: &mut Context<'_>, call: &Call, name: &MountName) -> Result<Reply, Refusal> {
     Reply::keys(children(ctx, call, name)?)
 }
 
 /// The response to SCAN. See [`descendants`] for `route`.
-pub(crate) fn scan(
+pub fn scan(
     ctx: &mut Context<'_>,
     call: &Call,
     name: &MountName,
@@ -109,7 +106,7 @@ fn after(call: &Call) -> &str {
 }
 
 /// The requested maximum number of keys.
-pub(crate) fn limit(call: &Call) -> Option<usize> {
+pub fn limit(call: &Call) -> Option<usize> {
     let limit = call.fields.integer("limit").filter(|limit| *limit > 0)?;
     Some(usize::try_from(limit).unwrap_or(usize::MAX))
 }

@@ -1,40 +1,36 @@
 //! Typed access to the records of a mount. The names given to `new` are stored: never change one.
 
-use crate::support::listing;
-use holdfast_contract::{Call, Context, MountName, Refusal, Reply, ScanGuard, Stored};
+use crate::listing;
+use crate::{Call, Context, MountName, Refusal, Reply, ScanGuard, Stored};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
 /// The records of one type in a folder of the mount, such as `role/{name}`.
-pub(crate) struct Collection<T> {
-    pub(crate) folder: &'static str,
+pub struct Collection<T> {
+    pub folder: &'static str,
     record: PhantomData<T>,
 }
 
 impl<T: Stored> Collection<T> {
-    pub(crate) const fn new(folder: &'static str) -> Self {
+    pub const fn new(folder: &'static str) -> Self {
         Self { folder, record: PhantomData }
     }
 
     /// The parent name of all records.
-    pub(crate) fn parent(&self, ctx: &Context<'_>) -> MountName {
+    pub fn parent(&self, ctx: &Context<'_>) -> MountName {
         ctx.root().with(self.folder)
     }
 
-    pub(crate) fn contains(&self, ctx: &mut Context<'_>, name: &str) -> Result<bool, Refusal> {
+    pub fn contains(&self, ctx: &mut Context<'_>, name: &str) -> Result<bool, Refusal> {
         Ok(ctx.txn.contains(&self.parent(ctx).with(name))?)
     }
 
-    pub(crate) fn load(
-        &self,
-        ctx: &mut Context<'_>,
-        name: &str,
-    ) -> Result<Option<Arc<T>>, Refusal> {
+    pub fn load(&self, ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<T>>, Refusal> {
         Ok(ctx.txn.load(&self.parent(ctx).with(name))?)
     }
 
     /// Loads a record that a request refers to. If it is missing, fails with 400 and `error`.
-    pub(crate) fn require(
+    pub fn require(
         &self,
         ctx: &mut Context<'_>,
         name: &str,
@@ -44,28 +40,23 @@ impl<T: Stored> Collection<T> {
     }
 
     /// A copy of a record to change, or the default if there is none.
-    pub(crate) fn draft(&self, ctx: &mut Context<'_>, name: &str) -> Result<T, Refusal>
+    pub fn draft(&self, ctx: &mut Context<'_>, name: &str) -> Result<T, Refusal>
     where
         T: Clone + Default,
     {
         Ok(self.load(ctx, name)?.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
-    pub(crate) fn store(
-        &self,
-        ctx: &mut Context<'_>,
-        name: &str,
-        record: &T,
-    ) -> Result<(), Refusal> {
+    pub fn store(&self, ctx: &mut Context<'_>, name: &str, record: &T) -> Result<(), Refusal> {
         Ok(ctx.txn.store(&self.parent(ctx).with(name), record)?)
     }
 
-    pub(crate) fn delete(&self, ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
+    pub fn delete(&self, ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
         Ok(ctx.txn.delete(&self.parent(ctx).with(name))?)
     }
 
     /// The names of all records.
-    pub(crate) fn names(
+    pub fn names(
         &self,
         ctx: &mut Context<'_>,
         guard: ScanGuard<'_>,
@@ -74,16 +65,12 @@ impl<T: Stored> Collection<T> {
         Ok(children.into_iter().map(|child| child.segment).collect())
     }
 
-    pub(crate) fn has_at_least(
-        &self,
-        ctx: &mut Context<'_>,
-        count: usize,
-    ) -> Result<bool, Refusal> {
+    pub fn has_at_least(&self, ctx: &mut Context<'_>, count: usize) -> Result<bool, Refusal> {
         Ok(ctx.txn.has_at_least(&self.parent(ctx), count, ScanGuard::SoftLimit)?)
     }
 
     /// Claims accounts for a new record. Returns whether a stored one `matches` them.
-    pub(crate) fn claim_accounts<'a>(
+    pub fn claim_accounts<'a>(
         &self,
         ctx: &mut Context<'_>,
         accounts: impl Iterator<Item = &'a str>,
@@ -101,12 +88,12 @@ impl<T: Stored> Collection<T> {
     }
 
     /// The response to LIST.
-    pub(crate) fn list(&self, ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    pub fn list(&self, ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         listing::list(ctx, call, &self.parent(ctx))
     }
 
     /// The response to LIST, without the records of the page that are not `visible`.
-    pub(crate) fn list_visible(
+    pub fn list_visible(
         &self,
         ctx: &mut Context<'_>,
         call: &Call,
@@ -123,42 +110,42 @@ impl<T: Stored> Collection<T> {
 }
 
 /// A record of which a mount has at most one, such as `config`.
-pub(crate) struct Singleton<T> {
+pub struct Singleton<T> {
     name: &'static str,
     record: PhantomData<T>,
 }
 
 impl<T: Stored> Singleton<T> {
-    pub(crate) const fn new(name: &'static str) -> Self {
+    pub const fn new(name: &'static str) -> Self {
         Self { name, record: PhantomData }
     }
 
-    pub(crate) fn exists(&self, ctx: &mut Context<'_>) -> Result<bool, Refusal> {
+    pub fn exists(&self, ctx: &mut Context<'_>) -> Result<bool, Refusal> {
         Ok(ctx.txn.contains(&ctx.root().with(self.name))?)
     }
 
-    pub(crate) fn load(&self, ctx: &mut Context<'_>) -> Result<Option<Arc<T>>, Refusal> {
+    pub fn load(&self, ctx: &mut Context<'_>) -> Result<Option<Arc<T>>, Refusal> {
         Ok(ctx.txn.load(&ctx.root().with(self.name))?)
     }
 
     /// Loads the record. If it is missing, fails with 400 and `error`.
-    pub(crate) fn require(&self, ctx: &mut Context<'_>, error: &str) -> Result<Arc<T>, Refusal> {
+    pub fn require(&self, ctx: &mut Context<'_>, error: &str) -> Result<Arc<T>, Refusal> {
         self.load(ctx)?.ok_or_else(|| Refusal::Invalid(error.to_owned()))
     }
 
     /// A copy of the record to change, or the default if there is none.
-    pub(crate) fn draft(&self, ctx: &mut Context<'_>) -> Result<T, Refusal>
+    pub fn draft(&self, ctx: &mut Context<'_>) -> Result<T, Refusal>
     where
         T: Clone + Default,
     {
         Ok(self.load(ctx)?.map(Arc::unwrap_or_clone).unwrap_or_default())
     }
 
-    pub(crate) fn store(&self, ctx: &mut Context<'_>, record: &T) -> Result<(), Refusal> {
+    pub fn store(&self, ctx: &mut Context<'_>, record: &T) -> Result<(), Refusal> {
         Ok(ctx.txn.store(&ctx.root().with(self.name), record)?)
     }
 
-    pub(crate) fn delete(&self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
+    pub fn delete(&self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
         Ok(ctx.txn.delete(&ctx.root().with(self.name))?)
     }
 }
