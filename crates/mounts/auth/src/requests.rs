@@ -82,3 +82,10 @@ pub(crate) fn log_refused(ctx: &Context<'_>, why: &str) {
         tracing::info!(mount = %ctx.mount.path, why, "login refused");
     }
 }
+
+/// A random ID in the form of a UUID.
+pub(crate) fn random_id(ctx: &Context<'_>) -> String {
+    let mut random = [0; 16];
+    ctx.txn.fill_random(&mut random);
+    holdfast_types::hyphenated(random)
+}

@@ -5,17 +5,17 @@
 
 use crate::fields::{CustomMetadata, LOGIN_FIELDS, public, update_settings};
 use crate::password::{Hash, PASSWORD_BYTES_MAX, Verify, bcrypt_fault};
-use crate::requests::{display_name, names_below};
+use crate::requests::display_name;
 use crate::written_form::Written;
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Class, Context, Field, FieldKind, FormatGate, Guard, Issuer, Kind, Login,
-    Method, MountHmac, MountName, Object, Refusal, Reply, Route, Stored, TOKEN_POLICIES,
+    Method, MountHmac, Object, Refusal, Reply, Route, ScanGuard, Stored, TOKEN_POLICIES,
     TokenSettings, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
-use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// The kind.
@@ -43,7 +43,7 @@ static ROUTES: &[Route] = &[
         &[Method::read(read), Method::write(write), Method::delete(delete)],
     )
     .merges()
-    .exists(exists),
+    .exists(|ctx, call| USERS.contains(ctx, call.param("username"))),
     Route::new(
         "users/{username}/password",
         "Changes a user's password.",
@@ -80,30 +80,19 @@ fn username(call: &Call) -> Result<&str, Refusal> {
     crate::short("username", call.param("username"))
 }
 
-fn users(ctx: &Context<'_>) -> MountName {
-    ctx.root().with("user")
-}
-
-fn load(ctx: &mut Context<'_>, username: &str) -> Result<Option<Arc<User>>, Refusal> {
-    Ok(ctx.txn.load(&users(ctx).with(username))?)
-}
+const USERS: Collection<User> = Collection::new("user");
 
 fn store(ctx: &mut Context<'_>, call: &Call, user: &User) -> Result<Reply, Refusal> {
-    let name = users(ctx).with(call.param("username"));
-    ctx.txn.store(&name, user)?;
+    USERS.store(ctx, call.param("username"), user)?;
     Ok(Reply::none())
 }
 
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    Ok(ctx.txn.contains(&users(ctx).with(call.param("username")))?)
-}
-
 fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    Reply::keys(names_below(ctx, &users(ctx))?)
+    Reply::keys(USERS.names(ctx, ScanGuard::PointInTime)?)
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let user = load(ctx, call.param("username"))?.ok_or(Refusal::NotFound)?;
+    let user = USERS.load(ctx, call.param("username"))?.ok_or(Refusal::NotFound)?;
     let mut data = Object::new();
     user.settings.show(&mut data);
     user.alias_metadata.show(&mut data);
@@ -148,7 +137,7 @@ fn missing_password() -> Refusal {
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let known = load(ctx, username(call)?)?;
+    let known = USERS.load(ctx, username(call)?)?;
     let mut user = known.as_deref().cloned().unwrap_or_default();
     update_settings(&mut user.settings, &call.fields)?;
     user.written.update(ctx, &call.fields, &user.settings)?;
@@ -159,8 +148,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn known(ctx: &mut Context<'_>, call: &Call) -> Result<User, Refusal> {
-    let user = load(ctx, call.param("username"))?
-        .ok_or_else(|| Refusal::Invalid("username does not exist".to_owned()))?;
+    let user = USERS.require(ctx, call.param("username"), "username does not exist")?;
     Ok((*user).clone())
 }
 
@@ -179,7 +167,7 @@ fn change_policies(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    ctx.txn.delete(&users(ctx).with(call.param("username")))?;
+    USERS.delete(ctx, call.param("username"))?;
     Ok(Reply::none())
 }
 
@@ -193,7 +181,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::Denied);
     }
     // Where a user may not log in, the user does not exist: the answer does not reveal a correct password.
-    let user = load(ctx, &username)?.filter(|user| user.settings.admits(ctx.client.ip()));
+    let user = USERS.load(ctx, &username)?.filter(|user| user.settings.admits(ctx.client.ip()));
     let question = Verify {
         password: Zeroizing::new(password.to_owned()),
         hash: user.as_ref().map(|user| user.hash.clone()),
@@ -221,14 +209,13 @@ fn password_id(ctx: &Context<'_>, user: &User) -> String {
 
 /// A new password ends logins that wait for MFA codes.
 fn resume(ctx: &mut Context<'_>, login: &Login) -> Result<bool, Refusal> {
-    let user = load(ctx, &login.alias)?;
+    let user = USERS.load(ctx, &login.alias)?;
     Ok(user.is_some_and(|user| password_id(ctx, &user) == login.proof))
 }
 
 /// A token is renewed only while its user exists and has the same policies.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let user = load(ctx, &issuer.alias)?
-        .ok_or_else(|| Refusal::Invalid("the user no longer exists".to_owned()))?;
+    let user = USERS.require(ctx, &issuer.alias, "the user no longer exists")?;
     if user.settings.policies != issuer.policies {
         return Err(Refusal::Invalid("policies have changed, not renewing".to_owned()));
     }

@@ -2,7 +2,7 @@
 
 use super::{import, secret_id};
 use crate::fields::CustomMetadata;
-use crate::requests::{names_below, role_stored};
+use crate::requests::{names_below, random_id, role_stored};
 use crate::written_form::{Written, deprecated_name};
 use holdfast_contract::{
     Appended, Call, Context, Fields, FormatGate, MountName, Object, Operation, Refusal, Reply,
@@ -50,13 +50,6 @@ struct RoleId(String);
 
 impl Stored for RoleId {
     const VERSION: u8 = 1;
-}
-
-/// A random id in the form of a UUID.
-pub(super) fn random_id(ctx: &Context<'_>) -> String {
-    let mut random = [0; 16];
-    ctx.txn.fill_random(&mut random);
-    holdfast_types::hyphenated(random)
 }
 
 fn names(ctx: &Context<'_>) -> MountName {

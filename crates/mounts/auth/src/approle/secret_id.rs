@@ -2,7 +2,7 @@
 
 use super::import;
 use super::role::{self, Role};
-use crate::requests::names_below;
+use crate::requests::{names_below, random_id};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::held_secrets::{HeldScan, HeldSecret, PAGE, StolenKind};
@@ -242,7 +242,7 @@ pub(super) fn take_uses(
 
 pub(super) fn generate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = role::known(ctx, call)?;
-    let secret_id = Zeroizing::new(role::random_id(ctx));
+    let secret_id = Zeroizing::new(random_id(ctx));
     add(ctx, call, &role, &secret_id)
 }
 

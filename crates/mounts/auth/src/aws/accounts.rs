@@ -1,11 +1,11 @@
 //! `config/sts`: the roles that are assumed to look up IAM roles of other AWS accounts.
 
 use crate::fields::{enforced, inert_text, text};
-use crate::requests::names_below;
 use crate::short;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, FormatGate, InertFields, Method, MountName, Refusal, Reply,
-    Route, Stored, TxnError,
+    Call, Context, Field, FieldKind, FormatGate, InertFields, Method, Refusal, Reply, Route,
+    ScanGuard, Stored, TxnError,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -37,7 +37,7 @@ pub(super) static ROUTES: &[Route] = &[
         FIELDS,
         &[Method::read(read), Method::write(write), Method::delete(delete)],
     )
-    .exists(exists),
+    .exists(|ctx, call| ROLES.contains(ctx, call.param("account_id"))),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -49,33 +49,23 @@ impl Stored for StsRole {
     const VERSION: u8 = 1;
 }
 
-fn stored_name(ctx: &Context<'_>, call: &Call) -> MountName {
-    ctx.root().with("sts").with(call.param("account_id"))
-}
+const ROLES: Collection<StsRole> = Collection::new("sts");
 
 /// The ARN and the external ID of an account's role.
 pub(super) fn role_for(
     ctx: &mut Context<'_>,
     account: &str,
 ) -> Result<Option<(String, String)>, Refusal> {
-    let name = ctx.root().with("sts").with(account);
-    Ok(ctx
-        .txn
-        .load::<StsRole>(&name)?
-        .map(|role| (inert_text(&role.inert, STS_ROLE), inert_text(&role.inert, EXTERNAL_ID))))
-}
-
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    Ok(ctx.txn.contains(&stored_name(ctx, call))?)
+    let role = ROLES.load(ctx, account)?;
+    Ok(role.map(|role| (inert_text(&role.inert, STS_ROLE), inert_text(&role.inert, EXTERNAL_ID))))
 }
 
 fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    Reply::keys(names_below(ctx, &ctx.root().with("sts"))?)
+    Reply::keys(ROLES.names(ctx, ScanGuard::PointInTime)?)
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = stored_name(ctx, call);
-    let role = ctx.txn.load::<StsRole>(&name)?.ok_or(Refusal::NotFound)?;
+    let role = ROLES.load(ctx, call.param("account_id"))?.ok_or(Refusal::NotFound)?;
     let reply = Reply::json(json!({ "sts_role": inert_text(&role.inert, STS_ROLE) }));
     Ok(match inert_text(&role.inert, EXTERNAL_ID) {
         id if id.is_empty() => reply,
@@ -87,19 +77,17 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if !ctx.txn.supports(FormatGate::AWS_AUTH_CLIENT)? {
         return Err(TxnError::NeedsUpgrade("config/sts").into());
     }
-    short("account_id", call.param("account_id"))?;
-    let name = stored_name(ctx, call);
-    let known = ctx.txn.load::<StsRole>(&name)?;
-    let mut role = known.as_deref().cloned().unwrap_or_default();
+    let account = short("account_id", call.param("account_id"))?;
+    let mut role = ROLES.draft(ctx, account)?;
     role.inert.update(&[STS_ROLE, EXTERNAL_ID], &call.fields);
     if inert_text(&role.inert, STS_ROLE).is_empty() {
         return Err(Refusal::field(STS_ROLE.name, "is required (missing sts role)"));
     }
-    ctx.txn.store(&name, &role)?;
+    ROLES.store(ctx, account, &role)?;
     Ok(Reply::none())
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    ctx.txn.delete(&stored_name(ctx, call))?;
+    ROLES.delete(ctx, call.param("account_id"))?;
     Ok(Reply::none())
 }

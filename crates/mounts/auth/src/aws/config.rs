@@ -8,6 +8,7 @@ use crate::written_form::Written;
 use holdfast_connectors::aws::{Account, Key, region};
 use holdfast_connectors::http::is_protected;
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, InertFields, Method, Object,
     Refusal, Reply, Route, Stored, Value, join,
@@ -92,7 +93,7 @@ pub(super) static ROUTES: &[Route] = &[
         &CLIENT,
         &[Method::read(read_client), Method::write(write_client), Method::delete(delete_client)],
     )
-    .vault_requires_create(|ctx, _| Ok(!Config::load(ctx)?.no_client)),
+    .vault_requires_create(|ctx, _| Ok(!CONFIG.draft(ctx)?.no_client)),
     Route::new(
         "config/identity",
         "The name of entity aliases and the metadata of tokens.",
@@ -165,13 +166,9 @@ impl Default for Config {
     }
 }
 
-impl Config {
-    pub(super) fn load(ctx: &mut Context<'_>) -> Result<Self, Refusal> {
-        let name = ctx.root().with("config");
-        let known = ctx.txn.load::<Self>(&name)?;
-        Ok(known.map_or_else(Self::default, |known| (*known).clone()))
-    }
+pub(super) const CONFIG: Singleton<Config> = Singleton::new("config");
 
+impl Config {
     pub(super) fn store(mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
         // These writes also succeeded before the upgrade, which stored none of these members.
         self.written.fit_format(ctx)?;
@@ -179,8 +176,7 @@ impl Config {
             self.no_client = false;
             self.secret_key.clear();
         }
-        let name = ctx.root().with("config");
-        Ok(ctx.txn.store(&name, &self)?)
+        CONFIG.store(ctx, &self)
     }
 
     pub(super) fn endpoint(&self) -> String {
@@ -240,7 +236,7 @@ fn header_name(name: &str) -> String {
 }
 
 fn read_client(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let config = Config::load(ctx)?;
+    let config = CONFIG.draft(ctx)?;
     if config.no_client {
         return Err(Refusal::NotFound);
     }
@@ -261,7 +257,7 @@ fn read_client(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
-    let mut config = Config::load(ctx)?;
+    let mut config = CONFIG.draft(ctx)?;
     config.no_client = false;
     for (name, target) in [
         ("sts_endpoint", &mut config.sts_endpoint),
@@ -306,7 +302,7 @@ fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn delete_client(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let known = Config::load(ctx)?;
+    let known = CONFIG.draft(ctx)?;
     let reset = Config {
         iam_alias: known.iam_alias,
         iam_metadata: known.iam_metadata,
@@ -319,7 +315,7 @@ fn delete_client(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn read_identity(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let config = Config::load(ctx)?;
+    let config = CONFIG.draft(ctx)?;
     let mut shown = json!({
         "iam_alias": config.iam_alias,
         "iam_metadata": config.iam_metadata,
@@ -357,7 +353,7 @@ fn metadata(fields: &Fields, name: &str, known: &[&str]) -> Result<Option<Vec<St
 
 fn write_identity(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
-    let mut config = Config::load(ctx)?;
+    let mut config = CONFIG.draft(ctx)?;
     if let Some(alias) = alias(fields, "iam_alias", IAM_ALIASES)? {
         config.iam_alias = alias;
     }

@@ -1,6 +1,6 @@
 //! The import of records, which keeps the IDs that name aliases and identify principals.
 
-use super::config::Config;
+use super::config::CONFIG;
 use super::role;
 use crate::import::{self, Description, check_case};
 use holdfast_contract::{Context, Object, Refusal, described};
@@ -35,7 +35,7 @@ pub(super) fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), R
             import::write(ctx, "config/client", client)?;
         }
         import::write(ctx, "config/identity", given.identity)?;
-        let mut config = Config::load(ctx)?;
+        let mut config = CONFIG.draft(ctx)?;
         config.omits_user_paths = true;
         return config.store(ctx);
     }

@@ -14,7 +14,7 @@ mod unsupported_fields;
 use crate::fields::{public, text};
 use crate::requests::display_name;
 use crate::short;
-use config::Config;
+use config::{CONFIG, Config};
 use holdfast_contract::{
     AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method,
     Refusal, Reply, Route, TokenSettings, join,
@@ -60,7 +60,7 @@ static ROUTES: &[Route] = &[Route::new(
 /// AWS is asked first, so that only those with an AWS account learn anything about roles.
 fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let refused = |text: &str| Refusal::Invalid(text.to_owned());
-    let config = Config::load(ctx)?;
+    let config = CONFIG.draft(ctx)?;
     let question = WhoSigned::parse(&call.fields, &config).map_err(Refusal::Invalid)?;
     let verdict = ctx.lookup(&question)?;
     let signer = signer(&verdict)?;
@@ -71,7 +71,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         name => short("role", name)?.to_owned(),
     };
     let unique_id = signer.unique_id();
-    let role = match role::load(ctx, &name)? {
+    let role = match role::ROLES.load(ctx, &name)? {
         Some(role)
             if role.settings.admits(ctx.client.ip())
                 && role.admits(ctx, &principal, Some(unique_id))? =>
@@ -142,7 +142,7 @@ fn metadata(config: &Config, signer: &Signer, principal: &str) -> Vec<(String, S
 
 /// A token is renewed only while its role has the same policies and is still for its AWS principal.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let role = match role::load(ctx, &issuer.role)? {
+    let role = match role::ROLES.load(ctx, &issuer.role)? {
         Some(role) if role.admits(ctx, &issuer.proof, None)? => role,
         _ => {
             let text = "the role does not exist any more, or is not for this AWS principal";

@@ -4,9 +4,10 @@ use super::{arn, role_path, unsupported_fields};
 use crate::fields::{
     CustomMetadata, LOGIN_FIELDS, flag, list, public, show_inert, update_settings,
 };
-use crate::requests::{list_roles, role_name, role_stored, texts};
+use crate::requests::{list_roles, random_id, role_name, role_stored, texts};
 use crate::short;
 use crate::written_form::Written;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, Refusal, Reply,
     Route, Stored, TokenSettings, join,
@@ -42,7 +43,7 @@ pub(super) static ROUTES: &[Route] = &[
         &[Method::read(read), Method::write(write), Method::delete(delete)],
     )
     .merges()
-    .exists(exists),
+    .exists(|ctx, call| ROLES.contains(ctx, call.param("role"))),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -124,13 +125,11 @@ impl Role {
         }
         let mut role = self.clone();
         role.unique_ids.insert(principal.to_owned(), id.to_owned());
-        Ok(ctx.txn.store(&role_name(ctx, name), &role)?)
+        ROLES.store(ctx, name, &role)
     }
 }
 
-pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    Ok(ctx.txn.load(&role_name(ctx, name))?)
-}
+pub(super) const ROLES: Collection<Role> = Collection::new("role");
 
 /// Gives an imported role its ID, and the unique IDs of its bound ARNs without wildcards.
 pub(super) fn set_ids(
@@ -139,7 +138,7 @@ pub(super) fn set_ids(
     id: &str,
     unique_ids: &[String],
 ) -> Result<(), Refusal> {
-    let mut role = Arc::unwrap_or_clone(load(ctx, name)?.ok_or(Refusal::NotFound)?);
+    let mut role = Arc::unwrap_or_clone(ROLES.load(ctx, name)?.ok_or(Refusal::NotFound)?);
     if !short("role_id", id)?.is_empty() {
         id.clone_into(&mut role.id);
     }
@@ -154,15 +153,11 @@ pub(super) fn set_ids(
             role.unique_ids.insert(arn::without_path(bound, ":role/"), id);
         }
     }
-    Ok(ctx.txn.store(&role_name(ctx, name), &role)?)
-}
-
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    Ok(ctx.txn.contains(&role_name(ctx, call.param("role")))?)
+    ROLES.store(ctx, name, &role)
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("role"))?.ok_or(Refusal::NotFound)?;
+    let role = ROLES.load(ctx, call.param("role"))?.ok_or(Refusal::NotFound)?;
     let mut reply = Reply::json(json!({
         "role_id": role.id,
         "bound_iam_principal_arn": role.bound,
@@ -179,17 +174,13 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = short("role", call.param("role"))?;
-    let mut role = match load(ctx, name)? {
+    let mut role = match ROLES.load(ctx, name)? {
         Some(known) => (*known).clone(),
-        None => {
-            let mut random = [0; 16];
-            ctx.txn.fill_random(&mut random);
-            Role {
-                id: holdfast_types::hyphenated(random),
-                resolve_aws_unique_ids: ctx.txn.supports(FormatGate::AWS_AUTH_UNIQUE_IDS)?,
-                ..Role::default()
-            }
-        }
+        None => Role {
+            id: random_id(ctx),
+            resolve_aws_unique_ids: ctx.txn.supports(FormatGate::AWS_AUTH_UNIQUE_IDS)?,
+            ..Role::default()
+        },
     };
     if let Some(bound) = call.fields.texts("bound_iam_principal_arn") {
         if !bound.iter().all(|bound| arn::is_bound(bound)) {
@@ -209,11 +200,11 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     update_settings(&mut role.settings, &call.fields)?;
     role.written.update(ctx, &call.fields, &role.settings)?;
     role.alias_metadata.update(&call.fields)?;
-    ctx.txn.store(&role_name(ctx, name), &role)?;
+    ROLES.store(ctx, name, &role)?;
     Ok(role_stored(ctx, &role.settings))
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    ctx.txn.delete(&role_name(ctx, call.param("role")))?;
+    ROLES.delete(ctx, call.param("role"))?;
     Ok(Reply::none())
 }

@@ -1,6 +1,6 @@
 //! Asks IAM for the path of a caller's role, which STS leaves out.
 
-use super::config::Config;
+use super::config::CONFIG;
 use super::{accounts, arn};
 use holdfast_connectors::aws::{Account, Error, IamRole};
 use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Work};
@@ -82,7 +82,7 @@ pub(super) fn full_arn(
 ) -> Result<Option<String>, Refusal> {
     let question = GetRole {
         mount: ctx.mount.id,
-        account: Config::load(ctx)?.account(),
+        account: CONFIG.draft(ctx)?.account(),
         assumed: accounts::role_for(ctx, principal.split(':').nth(4).unwrap_or_default())?,
         principal: principal.to_owned(),
         unique_id: unique_id.map(str::to_owned),

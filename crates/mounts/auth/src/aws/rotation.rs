@@ -3,7 +3,7 @@
 //! Each step is a transaction: record the intent, create and store the new key, delete the old one.
 //! After an interruption, the next request continues with the same step.
 
-use super::config::Config;
+use super::config::CONFIG;
 use holdfast_connectors::aws::{Account, Key, Task};
 use holdfast_contract::{
     BoxFuture, Call, Context, Lookup, LookupError, Method, Refusal, Reply, Route, Work,
@@ -33,7 +33,7 @@ impl Lookup for Step {
 }
 
 fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let mut config = Config::load(ctx)?;
+    let mut config = CONFIG.draft(ctx)?;
     let account = config.account();
     let id = account.key.id.clone();
     for (field, value) in [("access_key", &id), ("secret_key", &account.key.secret)] {

@@ -6,9 +6,9 @@ use crate::short;
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_connectors::http::{is_ca_pem, is_protected};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, InertFields, Method, MountName, Refusal, Reply, Route, Stored,
-    join,
+    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route, Stored, join,
 };
 use holdfast_types::Date;
 use serde::{Deserialize, Serialize};
@@ -82,7 +82,7 @@ pub(super) static ROUTES: &[Route] = &[Route::new(
     &FIELDS,
     &[Method::read(read), Method::write(write), Method::delete(delete)],
 )
-.exists(exists)];
+.exists(|ctx, _| CONFIG.exists(ctx))];
 
 /// Has no `Debug`, because it contains a secret.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -114,23 +114,11 @@ pub(super) struct Rotation {
     pub(super) ends_s: Option<u64>,
 }
 
-fn stored_name(ctx: &Context<'_>) -> MountName {
-    ctx.root().with("config")
-}
+pub(super) const CONFIG: Singleton<Config> = Singleton::new("config");
 
 impl Config {
-    fn load(ctx: &mut Context<'_>) -> Result<Option<Arc<Self>>, Refusal> {
-        let name = stored_name(ctx);
-        Ok(ctx.txn.load(&name)?)
-    }
-
     pub(super) fn require(ctx: &mut Context<'_>) -> Result<Arc<Self>, Refusal> {
-        Self::load(ctx)?.ok_or_else(|| refused("the method is not configured; write config first"))
-    }
-
-    pub(super) fn store(&self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
-        let name = stored_name(ctx);
-        Ok(ctx.txn.store(&name, self)?)
+        CONFIG.require(ctx, "the method is not configured; write config first")
     }
 
     pub(super) const fn root_ttl_s(&self) -> u64 {
@@ -175,12 +163,8 @@ impl Config {
     }
 }
 
-fn exists(ctx: &mut Context<'_>, _: &Call) -> Result<bool, Refusal> {
-    Ok(ctx.txn.contains(&stored_name(ctx))?)
-}
-
 fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let config = Config::load(ctx)?.ok_or(Refusal::NotFound)?;
+    let config = CONFIG.load(ctx)?.ok_or(Refusal::NotFound)?;
     let mut shown = json!({
         "tenant_id": config.tenant_id,
         "resource": config.resource,
@@ -205,7 +189,7 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
-    let known = Config::load(ctx)?.unwrap_or_default();
+    let known = CONFIG.load(ctx)?.unwrap_or_default();
     let mut config = Config::clone(&known);
     for (field, target) in [
         ("tenant_id", &mut config.tenant_id),
@@ -230,12 +214,12 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     config.check()?;
     let is_moved = config.endpoint != known.endpoint || config.ca_pem != known.ca_pem;
     fields.check_moved("client_secret", !known.client_secret.is_empty(), is_moved)?;
-    config.store(ctx)?;
+    CONFIG.store(ctx, &config)?;
     Ok(Reply::none())
 }
 
 fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    ctx.txn.delete(&stored_name(ctx))?;
+    CONFIG.delete(ctx)?;
     Ok(Reply::none())
 }
 

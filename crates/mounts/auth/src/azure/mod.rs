@@ -69,9 +69,12 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let config = Config::require(ctx)?;
     let tenant = config.tenant()?;
     let identity = Identity::of(ctx, &tenant, &config.resource, jwt)?;
-    let role = role::load(ctx, name)?.filter(|role| role.admits(&identity)).ok_or_else(|| {
-        refused("invalid role name, or the role is not for this service principal or its groups")
-    })?;
+    let role =
+        role::ROLES.load(ctx, name)?.filter(|role| role.admits(&identity)).ok_or_else(|| {
+            refused(
+                "invalid role name, or the role is not for this service principal or its groups",
+            )
+        })?;
     let found = place::check(ctx, &tenant, &role.bound, &identity, &given)?;
     let mut of_alias = given.confirmed_by(&found);
     if !identity.app_id.is_empty() {
@@ -92,10 +95,11 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let role = role::load(ctx, &issuer.role)?
+    let role = role::ROLES
+        .load(ctx, &issuer.role)?
         .filter(|role| role.admits_principal(&issuer.alias))
         .ok_or_else(|| {
-        refused("the role does not exist any more, or is not for this service principal")
-    })?;
+            refused("the role does not exist any more, or is not for this service principal")
+        })?;
     Ok(role.settings.clone())
 }

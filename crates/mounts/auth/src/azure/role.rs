@@ -5,15 +5,15 @@ use super::token::Identity;
 use crate::fields::{
     CustomMetadata, LOGIN_FIELDS, list, login_fields_with, public, update_settings,
 };
-use crate::requests::{delete_role, list_roles, role_exists, role_name, role_stored, texts};
+use crate::requests::{delete_role, list_roles, role_exists, role_stored, texts};
 use crate::short;
 use crate::written_form::Written;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, Refusal, Reply, Route, Stored, TokenSettings, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use std::sync::Arc;
 
 const PRINCIPALS: &str = "bound_service_principal_ids";
 const GROUP_IDS: &str = "bound_group_ids";
@@ -126,12 +126,10 @@ impl Role {
     }
 }
 
-pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    Ok(ctx.txn.load(&role_name(ctx, name))?)
-}
+pub(super) const ROLES: Collection<Role> = Collection::new("role");
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
+    let role = ROLES.load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
     let mut reply = Reply::json(json!({
         PRINCIPALS: role.principals,
         GROUP_IDS: role.group_ids,
@@ -149,7 +147,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (name, fields) = (short("name", call.param("name"))?, &call.fields);
-    let mut role = Arc::unwrap_or_clone(load(ctx, name)?.unwrap_or_default());
+    let mut role = ROLES.draft(ctx, name)?;
     for (field, entries) in [
         (PRINCIPALS, &mut role.principals),
         (GROUP_IDS, &mut role.group_ids),
@@ -171,7 +169,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     role.alias_metadata.update(fields)?;
     role.written.keep_empty(fields, LISTS);
     role.written.update(ctx, fields, &role.settings)?;
-    ctx.txn.store(&role_name(ctx, name), &role)?;
+    ROLES.store(ctx, name, &role)?;
     let mut reply = role_stored(ctx, &role.settings);
     reply.warnings.extend(role.warning().map(str::to_owned));
     Ok(reply)

@@ -3,7 +3,7 @@
 //! Each step is a transaction: choose a name, create and store the new secret, remove the old one.
 //! After an interruption, the next request continues with the same step.
 
-use super::config::Config;
+use super::config::{CONFIG, Config};
 use super::refused;
 use holdfast_connectors::azure::{NewSecret, Tenant};
 use holdfast_contract::{
@@ -92,6 +92,6 @@ fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         config.rotation.next = Some((name, ends_s));
         Reply::again()
     };
-    config.store(ctx)?;
+    CONFIG.store(ctx, &config)?;
     Ok(reply)
 }

@@ -9,9 +9,10 @@ mod role;
 mod trust;
 
 use crate::fields::{LOGIN_FIELDS, flag, login_fields_with, public, text};
-use crate::requests::{display_name, list_roles, names_below, role_stored};
+use crate::requests::{delete_role, display_name, list_roles, role_exists, role_stored};
 use crate::{ROLES_MAX, short};
 use certificate::Certificate;
+use holdfast_contract::storage::{Collection, Singleton};
 use holdfast_contract::{
     AliasMetadata, Appended, Call, Class, Context, Field, FieldKind, FormatGate, Guard,
     InertFields, Issuer, Kind, Login, Method, Refusal, Reply, Route, ScanGuard, Stored,
@@ -86,7 +87,7 @@ static ROUTES: &[Route] = &[
     )
     .vault_requires_update()
     .merges()
-    .exists(exists),
+    .exists(role_exists),
     Route::new("crls", "Lists the CRLs.", &[], &[Method::list(list_crls)]),
     Route::new(
         "crls/{name}",
@@ -143,29 +144,19 @@ impl Stored for Crl {
     const VERSION: u8 = 1;
 }
 
-/// The names below a directory of the mount, sorted.
-fn names(ctx: &mut Context<'_>, directory: &str) -> Result<Vec<String>, Refusal> {
-    names_below(ctx, &ctx.root().with(directory))
-}
-
-fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    Ok(ctx.txn.load(&ctx.root().with("role").with(name))?)
-}
-
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = ctx.root().with("role").with(call.param("name"));
-    Ok(ctx.txn.contains(&name)?)
-}
+const ROLES: Collection<Role> = Collection::new("role");
+const CRLS: Collection<Crl> = Collection::new("crl");
+const SETTINGS: Singleton<Config> = Singleton::new("config");
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
+    let role = ROLES.load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
     Ok(Reply::data(role.show()))
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = short("name", call.param("name"))?;
-    let known = load(ctx, name)?;
-    if known.is_none() && names(ctx, "role")?.len() >= ROLES_MAX {
+    let known = ROLES.load(ctx, name)?;
+    if known.is_none() && ROLES.names(ctx, ScanGuard::PointInTime)?.len() >= ROLES_MAX {
         return Err(Refusal::Invalid(format!("there are already {ROLES_MAX} roles")));
     }
     let mut role = known.map_or_else(Role::default, |known| (*known).clone());
@@ -177,7 +168,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         name.clone_into(&mut role.display_name);
     }
     keep_defaults(ctx)?;
-    ctx.txn.store(&ctx.root().with("role").with(name), &role)?;
+    ROLES.store(ctx, name, &role)?;
     let reply = role_stored(ctx, &role.settings);
     if role.settings.ttl_s > ctx.mount.default_ttl_s() {
         return Ok(reply.warn("token_ttl is greater than the mount's default_lease_ttl"));
@@ -187,13 +178,11 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     keep_defaults(ctx)?;
-    let name = ctx.root().with("role").with(call.param("name"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
+    delete_role(ctx, call)
 }
 
 fn list_crls(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    Reply::keys(names(ctx, "crl")?)
+    Reply::keys(CRLS.names(ctx, ScanGuard::PointInTime)?)
 }
 
 fn no_crl(call: &Call) -> Refusal {
@@ -201,8 +190,7 @@ fn no_crl(call: &Call) -> Refusal {
 }
 
 fn read_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = ctx.root().with("crl").with(call.param("name"));
-    let crl = ctx.txn.load::<Crl>(&name)?.ok_or_else(|| no_crl(call))?;
+    let crl = CRLS.load(ctx, call.param("name"))?.ok_or_else(|| no_crl(call))?;
     let serial = |serial: &Vec<u8>| (BigUint::from_bytes_be(serial).to_string(), json!({}));
     let serials: holdfast_contract::Object = crl.serials.iter().map(serial).collect();
     Ok(Reply::json(json!({ "serials": serials, "cdp": null })))
@@ -219,12 +207,12 @@ fn write_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn store_crl(ctx: &mut Context<'_>, name: &str, crl: &Crl) -> Result<(), Refusal> {
-    let others = names(ctx, "crl")?;
+    let others = CRLS.names(ctx, ScanGuard::PointInTime)?;
     if others.len() >= CRLS_MAX && !others.iter().any(|other| other == name) {
         let text = format!("there are already {CRLS_MAX} revocation lists");
         return Err(Refusal::Invalid(text));
     }
-    Ok(ctx.txn.store(&ctx.root().with("crl").with(name), crl)?)
+    CRLS.store(ctx, name, crl)
 }
 
 fn parse_crl(pem: &str) -> Result<Crl, Refusal> {
@@ -250,16 +238,15 @@ fn parse_crl(pem: &str) -> Result<Crl, Refusal> {
 }
 
 fn delete_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = ctx.root().with("crl").with(call.param("name"));
-    if !ctx.txn.contains(&name)? {
+    if !CRLS.contains(ctx, call.param("name"))? {
         return Err(no_crl(call));
     }
-    ctx.txn.delete(&name)?;
+    CRLS.delete(ctx, call.param("name"))?;
     Ok(Reply::none())
 }
 
 fn config(ctx: &mut Context<'_>) -> Result<Config, Refusal> {
-    if let Some(known) = ctx.txn.load::<Config>(&ctx.root().with("config"))? {
+    if let Some(known) = SETTINGS.load(ctx)? {
         return Ok((*known).clone());
     }
     // A mount that has roles but no configuration is from an earlier release, whose aliases always
@@ -272,10 +259,9 @@ fn config(ctx: &mut Context<'_>) -> Result<Config, Refusal> {
 
 /// Stores the default configuration before the roles change, because it depends on them.
 fn keep_defaults(ctx: &mut Context<'_>) -> Result<(), Refusal> {
-    let name = ctx.root().with("config");
-    if !ctx.txn.contains(&name)? {
+    if !SETTINGS.exists(ctx)? {
         let config = config(ctx)?;
-        ctx.txn.store(&name, &config)?;
+        SETTINGS.store(ctx, &config)?;
     }
     Ok(())
 }
@@ -298,7 +284,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         config.no_alias_metadata = !enabled;
     }
     config.inert.update(CONFIG, &call.fields);
-    ctx.txn.store(&ctx.root().with("config"), &config)?;
+    SETTINGS.store(ctx, &config)?;
     Ok(Reply::none())
 }
 
@@ -306,14 +292,13 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn accepted(ctx: &mut Context<'_>, roles: &[String]) -> Result<Option<Named>, Refusal> {
     let mut found = Vec::new();
     for name in roles {
-        let role = load(ctx, name)?;
+        let role = ROLES.load(ctx, name)?;
         let role = role.filter(|role| role.settings.admits(ctx.client.ip()));
         found.extend(role.map(|role| (name.clone(), role)));
     }
     let mut crls = Vec::new();
-    for name in names(ctx, "crl")? {
-        let name = ctx.root().with("crl").with(name);
-        crls.extend(ctx.txn.load::<Crl>(&name)?);
+    for name in CRLS.names(ctx, ScanGuard::PointInTime)? {
+        crls.extend(CRLS.load(ctx, &name)?);
     }
     let check = Check {
         chain: &ctx.client.certificates,
@@ -335,7 +320,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let chain = Arc::clone(&ctx.client.certificates);
     let client = chain.first().and_then(|der| Certificate::parse(der)).ok_or_else(refused)?;
     let roles = match call.fields.text("name").unwrap_or_default() {
-        "" => names(ctx, "role")?,
+        "" => ROLES.names(ctx, ScanGuard::PointInTime)?,
         name => vec![short("name", name)?.to_owned()],
     };
     let (name, role) = accepted(ctx, &roles)?.ok_or_else(refused)?;
@@ -378,7 +363,8 @@ fn identifiers(chain: &[Vec<u8>]) -> Option<String> {
 /// A token is renewed only with its certificate, and while the role accepts that and has the same policies.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
     let refused = |text: &str| Refusal::Invalid(text.to_owned());
-    let role = load(ctx, &issuer.role)?.ok_or_else(|| refused("the role no longer exists"))?;
+    let role =
+        ROLES.load(ctx, &issuer.role)?.ok_or_else(|| refused("the role no longer exists"))?;
     if role.settings.policies != issuer.policies {
         return Err(refused("policies have changed, not renewing"));
     }

@@ -18,6 +18,7 @@ use crate::fields::{public, text};
 use crate::requests::display_name;
 use authority::{Authority, Subject};
 use code::Code;
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Call, Class, Client, Context, Field, FieldKind, Guard, Issuer, Kind, LastRead, Login, Method,
     RecordTopic, Refusal, Reply, Route, Stored, TOKEN_FIELDS, TokenSettings, join,
@@ -241,13 +242,10 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn config(ctx: &mut Context<'_>) -> Result<Config, Refusal> {
-    let known = ctx.txn.load::<Config>(&ctx.root().with("config"))?;
-    Ok(known.map_or_else(Config::default, |known| (*known).clone()))
-}
+const CONFIG: Singleton<Config> = Singleton::new("config");
 
 fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let config = config(ctx)?;
+    let config = CONFIG.draft(ctx)?;
     let pem = |der: &Vec<u8>| holdfast_keys::pem("CERTIFICATE", der).to_string();
     let authorities: String = config.tpm_authorities.iter().map(pem).collect();
     Ok(Reply::json(json!({
@@ -257,7 +255,7 @@ fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut config = config(ctx)?;
+    let mut config = CONFIG.draft(ctx)?;
     if let Some(ttl) = call.fields.duration("certificate_ttl") {
         if !(VALIDITY_S_MIN..=VALIDITY_S_MAX).contains(&ttl.as_secs()) {
             let text = "must be 1 hour to 366 days";
@@ -272,7 +270,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             config.tpm_authorities = crate::cert::parse_certificates("tpm_authorities", pem)?;
         }
     }
-    ctx.txn.store(&ctx.root().with("config"), &config)?;
+    CONFIG.store(ctx, &config)?;
     Ok(Reply::none())
 }
 
@@ -358,7 +356,7 @@ fn enroll(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 /// When a certificate ends that is issued now.
 fn next_end_ms(ctx: &mut Context<'_>) -> Result<u64, Refusal> {
-    let validity_s = config(ctx)?.validity_s;
+    let validity_s = CONFIG.draft(ctx)?.validity_s;
     Ok((ctx.stamp_ms() / 1000 + validity_s) * 1000)
 }
 

@@ -6,7 +6,7 @@
 //!
 //! The secret in the credential is a keyed hash of the key, so nothing is stored between the two requests.
 
-use super::{Presented, config, hex, invited};
+use super::{CONFIG, Presented, hex, invited};
 use aes::Aes128Enc;
 use aes::cipher::{Array, BlockCipherEncrypt, KeyInit};
 use base64::Engine as _;
@@ -70,7 +70,7 @@ pub(super) fn challenge(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Ref
     invited(ctx, call, &presented)?;
     let given = call.fields.text("endorsement_certificate");
     let certificate = STANDARD.decode(given.unwrap_or_default()).ok();
-    let authorities = config(ctx)?.tpm_authorities;
+    let authorities = CONFIG.draft(ctx)?.tpm_authorities;
     let now_s = ctx.txn.checked_date(ctx.now_ms())?.unix_s();
     let endorsed = certificate.and_then(|der| endorsed_key(&authorities, &der, now_s)).ok_or_else(|| {
         let text = "is not an RSA certificate that one of tpm_authorities in the auth method's configuration has issued";

@@ -5,6 +5,7 @@ use crate::short;
 use holdfast_connectors::google::{KeyFile, ServiceAccount};
 use holdfast_connectors::http::is_protected;
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, InertFields, Method, Object, Refusal, Reply, Route,
     Stored, join,
@@ -142,13 +143,9 @@ impl Credentials {
     }
 }
 
-impl Config {
-    pub(super) fn load(ctx: &mut Context<'_>) -> Result<Self, Refusal> {
-        let name = ctx.root().with("config");
-        if let Some(known) = ctx.txn.load::<Self>(&name)? {
-            return Ok((*known).clone());
-        }
-        Ok(Self {
+impl Default for Config {
+    fn default() -> Self {
+        Self {
             credentials: None,
             iam_alias: String::new(),
             gce_alias: String::new(),
@@ -156,13 +153,13 @@ impl Config {
             gce_metadata: GCE_METADATA.map(str::to_owned).to_vec(),
             endpoints: BTreeMap::new(),
             inert: InertFields::default(),
-        })
+        }
     }
+}
 
-    pub(super) fn store(&self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
-        Ok(ctx.txn.store(&ctx.root().with("config"), self)?)
-    }
+pub(super) const CONFIG: Singleton<Config> = Singleton::new("config");
 
+impl Config {
     /// The base URL of a service; empty for Google's.
     pub(super) fn endpoint(&self, service: &str) -> &str {
         let url = self.endpoints.get(service).map_or("", String::as_str);
@@ -214,7 +211,7 @@ impl Config {
 }
 
 fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let config = Config::load(ctx)?;
+    let config = CONFIG.draft(ctx)?;
     let mut data = Object::new();
     data.insert("iam_metadata".to_owned(), json!(config.iam_metadata));
     data.insert("gce_metadata".to_owned(), json!(config.gce_metadata));
@@ -244,7 +241,7 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
-    let mut config = Config::load(ctx)?;
+    let mut config = CONFIG.draft(ctx)?;
     match fields.text("credentials") {
         None => {}
         Some("") => config.credentials = None,
@@ -256,7 +253,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     update_metadata(fields, "iam_metadata", &IAM_METADATA, &mut config.iam_metadata)?;
     update_metadata(fields, "gce_metadata", &GCE_METADATA, &mut config.gce_metadata)?;
     config.inert.update(&FIELDS, fields);
-    config.store(ctx)?;
+    CONFIG.store(ctx, &config)?;
     Ok(Reply::none())
 }
 

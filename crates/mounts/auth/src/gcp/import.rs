@@ -1,7 +1,7 @@
 //! The import of records, which keeps the ID of a role: it names the alias of logins.
 
 use super::role;
-use crate::import::{self, Description, check_case, stored_name};
+use crate::import::{self, Description, check_case};
 use crate::short;
 use holdfast_contract::{Context, Object, Refusal, described};
 use serde::Deserialize;
@@ -25,10 +25,9 @@ pub(super) fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), R
     check_case(key)?;
     let RoleDescription { fields, needs, role_id } = described(data)?;
     import::replace(ctx, key, Description { fields, needs })?;
-    let mut role = Arc::unwrap_or_clone(role::load(ctx, name)?.ok_or(Refusal::NotFound)?);
+    let mut role = Arc::unwrap_or_clone(role::ROLES.load(ctx, name)?.ok_or(Refusal::NotFound)?);
     if !short("role_id", &role_id)?.is_empty() {
         role.id = role_id;
     }
-    let name = stored_name(ctx, key)?;
-    Ok(ctx.txn.store(&name, &role)?)
+    role::ROLES.store(ctx, name, &role)
 }

@@ -14,7 +14,7 @@ use crate::fields::public;
 use crate::requests::{display_name, log_refused};
 use crate::short;
 use claims::Proof;
-use config::Config;
+use config::{CONFIG, Config};
 use holdfast_connectors::google::Account;
 use holdfast_connectors::jwt::TOKEN_BYTES_MAX;
 use holdfast_contract::{
@@ -76,10 +76,11 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             "the role does not exist or is not for this address, or no key of Google or of the JWT's subject has signed the JWT",
         )
     };
-    let role = role::load(ctx, name)?
+    let role = role::ROLES
+        .load(ctx, name)?
         .filter(|role| role.settings.admits(ctx.client.ip()))
         .ok_or_else(|| unverified(ctx, "there is no such role for this address"))?;
-    let config = Config::load(ctx)?;
+    let config = CONFIG.draft(ctx)?;
     let verified = ctx.lookup(&Verify {
         token: Zeroizing::new(token.to_owned()),
         endpoint: config.endpoint("api").to_owned(),
@@ -214,13 +215,13 @@ fn metadata(
 /// A token is renewed only while its role has the same policies, and still admits its account and instance.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
     let role =
-        role::load(ctx, &issuer.role)?.ok_or_else(|| refused("the role no longer exists"))?;
+        role::ROLES.load(ctx, &issuer.role)?.ok_or_else(|| refused("the role no longer exists"))?;
     if role.settings.policies != issuer.policies {
         return Err(refused("policies on the role have changed, cannot renew"));
     }
     let proof = serde_json::from_str::<Proof>(&issuer.proof)
         .map_err(|_| Refusal::Internal("invalid proof"))?;
-    let config = Config::load(ctx)?;
+    let config = CONFIG.draft(ctx)?;
     authorize(ctx, &config, &role, &proof)?;
     Ok(role.settings.clone())
 }

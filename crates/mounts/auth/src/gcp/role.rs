@@ -2,10 +2,11 @@
 
 use super::refused;
 use crate::fields::{CustomMetadata, LOGIN_FIELDS, flag, list, public, text, update_settings};
-use crate::requests::{delete_role, list_roles, role_exists, role_name, role_stored, texts};
+use crate::requests::{delete_role, list_roles, random_id, role_exists, role_stored, texts};
 use crate::short;
 use crate::written_form::Written;
 use holdfast_connectors::google::Account;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Refusal, Reply, Route, Stored, TokenSettings,
     join,
@@ -13,7 +14,6 @@ use holdfast_contract::{
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// Maximum time in seconds until the expiry of a JWT in a Google Cloud login.
 pub(super) const JWT_EXP_S_MAX: u64 = 60 * 60;
@@ -170,10 +170,9 @@ impl Role {
             "" => return Err(refused("role type cannot be empty; set type to iam or gce")),
             _ => return Err(refused("role type is invalid; set type to iam or gce")),
         };
-        let mut random = [0; 16];
-        ctx.txn.fill_random(&mut random);
+
         Ok(Self {
-            id: holdfast_types::hyphenated(random),
+            id: random_id(ctx),
             kind,
             max_jwt_exp_s: DEFAULT_JWT_EXP_S,
             allow_gce_inference: true,
@@ -210,9 +209,7 @@ impl Role {
     }
 }
 
-pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    Ok(ctx.txn.load(&role_name(ctx, name))?)
-}
+pub(super) const ROLES: Collection<Role> = Collection::new("role");
 
 fn store(ctx: &mut Context<'_>, call: &Call, mut role: Role) -> Result<Reply, Refusal> {
     for (field, names) in [
@@ -233,7 +230,7 @@ fn store(ctx: &mut Context<'_>, call: &Call, mut role: Role) -> Result<Reply, Re
         names.dedup();
     }
     role.check()?;
-    ctx.txn.store(&role_name(ctx, call.param("name")), &role)?;
+    ROLES.store(ctx, call.param("name"), &role)?;
     // Vault answers 200 without data.
     let mut reply = role_stored(ctx, &role.settings);
     reply.status = Some(200);
@@ -249,7 +246,7 @@ fn store(ctx: &mut Context<'_>, call: &Call, mut role: Role) -> Result<Reply, Re
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
+    let role = ROLES.load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
     let mut reply = Reply::json(json!({
         "role_id": role.id,
         "type": role.kind.name(),
@@ -284,7 +281,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (fields, name) = (&call.fields, short("name", call.param("name"))?);
-    let mut role = match load(ctx, name)? {
+    let mut role = match ROLES.load(ctx, name)? {
         Some(known) => (*known).clone(),
         None => Role::new(ctx, fields.text("type"))?,
     };
@@ -366,7 +363,8 @@ fn to_edit(ctx: &mut Context<'_>, call: &Call, kind: Type) -> Result<(Role, Vec<
     if removed.is_empty() && call.fields.texts("add").unwrap_or_default().is_empty() {
         return Err(refused("must provide at least one value to add or remove"));
     }
-    let role = load(ctx, call.param("name"))?.ok_or_else(|| refused("the role does not exist"))?;
+    let role =
+        ROLES.load(ctx, call.param("name"))?.ok_or_else(|| refused("the role does not exist"))?;
     if role.kind != kind {
         let (own, needed) = (role.kind.name(), kind.name());
         let text =

@@ -3,7 +3,7 @@
 //! Each step is a transaction: generate the key, upload and try it, delete the old one. After an
 //! interruption, the next request continues with the same step.
 
-use super::config::Config;
+use super::config::CONFIG;
 use super::refused;
 use holdfast_connectors::google::ServiceAccount;
 use holdfast_connectors::http::Error;
@@ -103,7 +103,7 @@ impl Lookup for Delete {
 }
 
 fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let mut config = Config::load(ctx)?;
+    let mut config = CONFIG.draft(ctx)?;
     let endpoint = config.endpoint("iam").to_owned();
     let Some(own) = &mut config.credentials else {
         return Err(refused(
@@ -128,6 +128,6 @@ fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         own.next_key = Some(PrivateKey::clone(&key));
         Reply::again()
     };
-    config.store(ctx)?;
+    CONFIG.store(ctx, &config)?;
     Ok(reply)
 }

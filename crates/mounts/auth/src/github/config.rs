@@ -6,6 +6,7 @@ use crate::short;
 use crate::written_form::Written;
 use holdfast_connectors::github_users::Api;
 use holdfast_connectors::http::is_protected;
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     BoxFuture, Call, Context, Field, FieldKind, Fields, Lookup, LookupError, Method, Refusal,
     Reply, Route, Stored, TokenSettings, Work, described, join,
@@ -53,11 +54,9 @@ impl Stored for Config {
     const VERSION: u8 = 1;
 }
 
-impl Config {
-    pub(super) fn load(ctx: &mut Context<'_>) -> Result<Option<Arc<Self>>, Refusal> {
-        Ok(ctx.txn.load(&ctx.root().with("config"))?)
-    }
+pub(super) const CONFIG: Singleton<Config> = Singleton::new("config");
 
+impl Config {
     pub(super) fn api(&self) -> Api {
         Api { base_url: self.base_url.clone() }
     }
@@ -80,7 +79,7 @@ impl Lookup for FindId {
 }
 
 fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let config = Config::load(ctx)?.ok_or(Refusal::NotFound)?;
+    let config = CONFIG.load(ctx)?.ok_or(Refusal::NotFound)?;
     let mut reply = Reply::json(json!({
         "organization": config.organization,
         "organization_id": config.organization_id,
@@ -132,7 +131,7 @@ pub(super) fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), R
     }
     let (_, call) = import::request(ctx, key, described::<Description>(data)?.fields)?;
     let config = updated(ctx, Config::default(), &call.fields)?;
-    Ok(ctx.txn.store(&ctx.root().with("config"), &config)?)
+    CONFIG.store(ctx, &config)
 }
 
 /// Asks for the organization's ID and stores it, if it is not known yet.
@@ -147,13 +146,13 @@ pub(super) fn with_id(ctx: &mut Context<'_>, config: Arc<Config>) -> Result<Arc<
         tracing::warn!(%why, "request to GitHub failed");
         Refusal::Upstream("unable to fetch the organization_id; set it in the config".to_owned())
     })?;
-    ctx.txn.store(&ctx.root().with("config"), &config)?;
+    CONFIG.store(ctx, &config)?;
     Ok(Arc::new(config))
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
-    let known = Config::load(ctx)?.unwrap_or_default();
+    let known = CONFIG.load(ctx)?.unwrap_or_default();
     let mut config = updated(ctx, Config::clone(&known), fields)?;
     if config.organization_id == 0 {
         let found = ctx.lookup(&FindId(config.api(), config.organization.clone()))?;
@@ -163,7 +162,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             ))
         })?;
     }
-    ctx.txn.store(&ctx.root().with("config"), &config)?;
+    CONFIG.store(ctx, &config)?;
     if config.organization_id == known.organization_id
         && !config.organization.eq_ignore_ascii_case(&known.organization)
         && !fields.has("organization_id")

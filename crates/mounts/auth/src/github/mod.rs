@@ -86,7 +86,7 @@ fn refused(text: &str) -> Refusal {
 }
 
 fn configured(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
-    let config = Config::load(ctx)?.ok_or_else(|| refused("configuration has not been set"))?;
+    let config = config::CONFIG.require(ctx, "configuration has not been set")?;
     config::with_id(ctx, config)
 }
 

@@ -240,7 +240,7 @@ fn auth_url(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         device_code: String::new(),
     };
     ctx.txn.fill_random(&mut attempt.id);
-    let role = role::load(ctx, &attempt.role)?.filter(|role| {
+    let role = role::ROLES.load(ctx, &attempt.role)?.filter(|role| {
         role.oidc && (role.mode == Mode::Device || allows_redirect(role, &attempt.redirect_uri))
     });
     let Some(role) = role else {
@@ -344,7 +344,8 @@ fn allows_redirect(role: &Role, given: &str) -> bool {
 
 fn callback(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (attempt, used) = Attempt::of(ctx, call)?;
-    let role = role::load(ctx, &attempt.role)?
+    let role = role::ROLES
+        .load(ctx, &attempt.role)?
         .filter(|role| role.oidc)
         .ok_or_else(|| refused(ctx, "the role no longer exists"))?;
     let direct = role.mode == Mode::Direct;
@@ -403,7 +404,8 @@ fn provider_error(call: &Call) -> String {
 fn poll(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (attempt, used) = Attempt::of(ctx, call)?;
     attempt.check_client(ctx, call)?;
-    let role = role::load(ctx, &attempt.role)?
+    let role = role::ROLES
+        .load(ctx, &attempt.role)?
         .filter(|role| role.oidc)
         .ok_or_else(|| refused(ctx, "the role no longer exists"))?;
     let claims = if attempt.device_code.is_empty() {

@@ -10,9 +10,10 @@ use holdfast_connectors::documents::Document;
 use holdfast_connectors::jwt::{ALGORITHMS, Keys, check_public_keys};
 use holdfast_connectors::oidc::Provider;
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
-    Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, MountName, Refusal,
-    Reply, Route, Stored, described, join,
+    Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, Refusal, Reply,
+    Route, Stored, described, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -156,15 +157,11 @@ impl KeySet {
     }
 }
 
-fn stored_name(ctx: &Context<'_>) -> MountName {
-    ctx.root().with("config")
-}
+const CONFIG: Singleton<Config> = Singleton::new("config");
 
 impl Config {
     pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Self>, Refusal> {
-        let name = stored_name(ctx);
-        let found = ctx.txn.load(&name)?;
-        found.ok_or_else(|| Refusal::Invalid("could not load configuration".to_owned()))
+        CONFIG.require(ctx, "could not load configuration")
     }
 
     /// The required issuer; empty if any is accepted.
@@ -317,8 +314,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
         parsed => parsed?,
     };
-    let name = stored_name(ctx);
-    let known = ctx.txn.load::<Config>(&name)?;
+    let known = CONFIG.load(ctx)?;
     let mut config = Config::of(call, provider, known.as_deref())?;
     config.gsuite_service_account = key;
     config.written.fit_format(ctx)?;
@@ -346,7 +342,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         reply =
             reply.warn("The URL uses plain HTTP: who controls the network can log in as anyone.");
     }
-    ctx.txn.store(&name, &config)?;
+    CONFIG.store(ctx, &config)?;
     Ok(reply)
 }
 
@@ -359,12 +355,11 @@ pub(super) fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), R
     let (provider, account) = ProviderConfig::parse(call.fields.json("provider_config"))?;
     let mut config = Config::of(&call, provider, None)?;
     config.gsuite_service_account = account;
-    Ok(ctx.txn.store(&stored_name(ctx), &config)?)
+    CONFIG.store(ctx, &config)
 }
 
 fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let name = stored_name(ctx);
-    let config = ctx.txn.load::<Config>(&name)?.ok_or(Refusal::NotFound)?;
+    let config = CONFIG.load(ctx)?.ok_or(Refusal::NotFound)?;
     let mut shown = json!({
         "oidc_discovery_url": config.discovery_url,
         "oidc_discovery_ca_pem": config.discovery_ca_pem,

@@ -98,7 +98,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         sources: config.sources(),
         algorithms: config.algorithms.clone(),
     })?;
-    let role = role::load(ctx, &name)?.filter(|role| !role.oidc);
+    let role = role::ROLES.load(ctx, &name)?.filter(|role| !role.oidc);
     let Some(mut claims) = (*claims).clone() else {
         return Err(refused(ctx, "no key has signed the token"));
     };
@@ -165,7 +165,8 @@ fn admit(
 }
 
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let role = role::load(ctx, &issuer.role)?
+    let role = role::ROLES
+        .load(ctx, &issuer.role)?
         .ok_or_else(|| Refusal::Invalid("the role no longer exists".to_owned()))?;
     Ok(role.settings.clone())
 }

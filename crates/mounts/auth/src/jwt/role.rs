@@ -3,10 +3,11 @@
 use crate::fields::{
     CustomMetadata, LOGIN_FIELDS, flag, list, login_fields_with, public, text, update_settings,
 };
-use crate::requests::{delete_role, list_roles, role_exists, role_name, role_stored, texts};
+use crate::requests::{delete_role, list_roles, role_exists, role_stored, texts};
 use crate::short;
 use crate::written_form::Written;
 use holdfast_contract::pattern::matches;
+use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, MountTxn, Object,
     Refusal, Reply, Route, Stored, TokenSettings, join,
@@ -15,7 +16,6 @@ use holdfast_types::parse_duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// Maximum leeway of a JWT role in seconds (ten years).
 const LEEWAY_S_MAX: i64 = 3650 * 86_400;
@@ -371,19 +371,18 @@ fn bounds(given: &Json) -> Result<Vec<Bound>, Refusal> {
     bounds.ok_or_else(|| Refusal::field("bound_claims", "values must be strings or lists of them"))
 }
 
-pub(super) fn load(ctx: &mut Context<'_>, role: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    Ok(ctx.txn.load(&role_name(ctx, role))?)
-}
+pub(super) const ROLES: Collection<Role> = Collection::new("role");
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = short("name", call.param("name"))?;
-    let mut role = load(ctx, name)?
+    let mut role = ROLES
+        .load(ctx, name)?
         .map_or_else(|| Role { oidc: true, ..Role::default() }, |role| (*role).clone());
     role.update_bound_claims(&ctx.txn, &call.fields)?;
     role.update(call)?;
     role.written.keep_empty(&call.fields, NULLABLE);
     role.written.update(ctx, &call.fields, &role.settings)?;
-    ctx.txn.store(&role_name(ctx, name), &role)?;
+    ROLES.store(ctx, name, &role)?;
     let reply = role_stored(ctx, &role.settings);
     if role.verbose {
         return Ok(reply.warn("verbose_oidc_logging has no effect: claims are never logged"));
@@ -392,7 +391,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
+    let role = ROLES.load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
     let has_no_types = role.typed_claims.is_empty() && !role.bound_claims.is_empty();
     let mappings: serde_json::Map<String, Json> = role
         .claim_mappings

@@ -9,8 +9,7 @@ use crate::fields::{
     CustomMetadata, LOGIN_FIELDS, flag, list, login_fields_with, public, text, update_settings,
 };
 use crate::requests::{
-    delete_role, display_name, list_roles, log_refused, pem_list, role_exists, role_name,
-    role_stored, texts,
+    delete_role, display_name, list_roles, log_refused, pem_list, role_exists, role_stored, texts,
 };
 use crate::short;
 use crate::written_form::Written;
@@ -20,15 +19,15 @@ use holdfast_connectors::jwt::{self, Claims, Keys};
 use holdfast_connectors::kubernetes::{Cluster, DOCUMENT_LIMITS, Selector, ServiceAccount};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::pattern::matches;
+use holdfast_contract::storage::{Collection, Singleton};
 use holdfast_contract::{
     AliasMetadata, Appended, BoxFuture, Call, Class, Context, Field, FieldKind, FormatGate, Guard,
-    Issuer, Kind, Login, Lookup, LookupError, Method, MountName, Refusal, Reply, Route, Stored,
-    TokenSettings, Work, join,
+    Issuer, Kind, Login, Lookup, LookupError, Method, Refusal, Reply, Route, Stored, TokenSettings,
+    Work, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// The kind.
@@ -181,13 +180,10 @@ impl Stored for Role {
     ];
 }
 
-fn config_name(ctx: &Context<'_>) -> MountName {
-    ctx.root().with("config")
-}
+const SETTINGS: Singleton<Config> = Singleton::new("config");
 
 fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let name = config_name(ctx);
-    let config = ctx.txn.load::<Config>(&name)?.ok_or(Refusal::NotFound)?;
+    let config = SETTINGS.load(ctx)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(json!({
         "kubernetes_host": config.host,
         "kubernetes_ca_cert": config.ca_pem,
@@ -224,7 +220,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         holdfast_keys::check_ca_pem(&config.ca_pem)
             .map_err(|why| Refusal::field("kubernetes_ca_cert", &why.to_string()))?;
     }
-    ctx.txn.store(&config_name(ctx), &config)?;
+    SETTINGS.store(ctx, &config)?;
     if !config.ca_pem.is_empty() && !is_ca_pem(&config.ca_pem) {
         let text = "kubernetes_ca_cert contains no valid certificate: logins will fail. Check its line breaks.";
         return Ok(Reply::none().warn(text));
@@ -236,12 +232,10 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::none())
 }
 
-fn load_role(ctx: &mut Context<'_>, role: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    Ok(ctx.txn.load(&role_name(ctx, role))?)
-}
+const ROLES: Collection<Role> = Collection::new("role");
 
 fn read_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load_role(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
+    let role = ROLES.load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
     let source = if role.alias_is_name { "serviceaccount_name" } else { "serviceaccount_uid" };
     let mut reply = Reply::json(json!({
         "bound_service_account_names": role.names,
@@ -259,7 +253,7 @@ fn read_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = short("name", call.param("name"))?;
-    let mut role = load_role(ctx, name)?.map_or_else(Role::default, |role| (*role).clone());
+    let mut role = ROLES.draft(ctx, name)?;
     update_settings(&mut role.settings, &call.fields)?;
     role.alias_metadata.update(&call.fields)?;
     for (list, field) in [
@@ -306,7 +300,7 @@ fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "\"bound_service_account_namespaces\" can not be empty if \"bound_service_account_namespace_selector\" is not set";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    ctx.txn.store(&role_name(ctx, name), &role)?;
+    ROLES.store(ctx, name, &role)?;
     let reply = role_stored(ctx, &role.settings);
     if role.audience.is_empty() {
         let text = "the role does not have an audience, so it also accepts tokens that are meant for other services";
@@ -375,11 +369,8 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     };
     let role_name = short("role", given("role")?)?.to_owned();
     let token = given("jwt")?.trim().to_owned();
-    let config = ctx
-        .txn
-        .load::<Config>(&config_name(ctx))?
-        .ok_or_else(|| Refusal::Invalid("could not load backend configuration".to_owned()))?;
-    let role = load_role(ctx, &role_name)?;
+    let config = SETTINGS.require(ctx, "could not load backend configuration")?;
+    let role = ROLES.load(ctx, &role_name)?;
     match check(ctx, &config, role.as_deref(), &token)? {
         Ok((role, account, claims)) => {
             let mut login = admitted(ctx, role_name, role, account.clone(), &claims);
@@ -499,8 +490,7 @@ fn admitted(
 }
 
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let role = load_role(ctx, &issuer.role)?
-        .ok_or_else(|| Refusal::Invalid("the role no longer exists".to_owned()))?;
+    let role = ROLES.require(ctx, &issuer.role, "the role no longer exists")?;
     Ok(role.settings.clone())
 }
 

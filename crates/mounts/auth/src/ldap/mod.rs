@@ -16,6 +16,7 @@ use crate::short;
 use config::Config;
 use directory::{Ask, Found};
 use holdfast_connectors::ldap::is_valid_filter;
+use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method,
     Refusal, Reply, Route, Stored, TokenSettings, described, normal_name,
@@ -57,20 +58,33 @@ static ROUTES: &[Route] = &[
         "users",
         "Lists the users that have their own policies or groups.",
         &[],
-        &[Method::list(list_users)],
+        &[Method::list(|ctx, _| list(ctx, "user"))],
     ),
     Route::new(
         "users/{username*}",
         "Policies and additional groups of a user.",
         &[USERNAME, POLICIES, public("groups", FieldKind::TextList, "Additional groups.")],
-        &[Method::read(read_user), Method::write(write_user), Method::delete(delete_user)],
+        &[
+            Method::read(read_user),
+            Method::write(|ctx, call| write_grant(ctx, call, "user", "username")),
+            Method::delete(|ctx, call| delete(ctx, call, "user", "username")),
+        ],
     ),
-    Route::new("groups", "Lists the groups with policies.", &[], &[Method::list(list_groups)]),
+    Route::new(
+        "groups",
+        "Lists the groups with policies.",
+        &[],
+        &[Method::list(|ctx, _| list(ctx, "group"))],
+    ),
     Route::new(
         "groups/{name*}",
         "Policies of a group's members.",
         &[GROUP, POLICIES],
-        &[Method::read(read_group), Method::write(write_group), Method::delete(delete_group)],
+        &[
+            Method::read(read_group),
+            Method::write(|ctx, call| write_grant(ctx, call, "group", "name")),
+            Method::delete(|ctx, call| delete(ctx, call, "group", "name")),
+        ],
     ),
     Route::new("login/{username*}", "Logs in.", &[USERNAME, PASSWORD], &[Method::write(login)])
         .guard(Guard::Open),
@@ -88,19 +102,17 @@ impl Stored for Grant {
     const VERSION: u8 = 1;
 }
 
-fn config(ctx: &mut Context<'_>) -> Result<Option<Arc<Config>>, Refusal> {
-    Ok(ctx.txn.load(&ctx.root().with("config"))?)
-}
+const CONFIG: Singleton<Config> = Singleton::new("config");
 
 fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let config = config(ctx)?.unwrap_or_default();
+    let config = CONFIG.load(ctx)?.unwrap_or_default();
     Ok(Reply::data(config.show()))
 }
 
 fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut config = Config::clone(&*config(ctx)?.unwrap_or_default());
+    let mut config = CONFIG.draft(ctx)?;
     config.update(ctx, &call.fields)?;
-    ctx.txn.store(&ctx.root().with("config"), &config)?;
+    CONFIG.store(ctx, &config)?;
     let searches = config.searches_before_bind() || !config.upndomain.is_empty();
     for (field, filter) in
         [("userfilter", config.user_filter("x")), ("groupfilter", config.group_filter("x", "x"))]
@@ -124,9 +136,9 @@ fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
     }
     import::replace(ctx, key, described(data)?)?;
     if key == "config" {
-        let mut imported = Arc::unwrap_or_clone(config(ctx)?.unwrap_or_default());
+        let mut imported = CONFIG.draft(ctx)?;
         imported.has_vault_names = true;
-        ctx.txn.store(&ctx.root().with("config"), &imported)?;
+        CONFIG.store(ctx, &imported)?;
     }
     Ok(())
 }
@@ -155,7 +167,7 @@ fn local_name<'a>(ctx: &mut Context<'_>, call: &'a Call, param: &str) -> Result<
 }
 
 fn is_case_sensitive(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
-    Ok(config(ctx)?.is_some_and(|config| config.case_sensitive))
+    Ok(CONFIG.load(ctx)?.is_some_and(|config| config.case_sensitive))
 }
 
 /// The name under which the policies of a group are stored.
@@ -196,40 +208,16 @@ fn delete(ctx: &mut Context<'_>, call: &Call, class: &str, param: &str) -> Resul
     Ok(Reply::none())
 }
 
-fn list_users(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    list(ctx, "user")
-}
-
 fn read_user(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = local_name(ctx, call, "username")?;
     let user = grant(ctx, "user", name)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(json!({ "policies": user.policies, "groups": user.groups.join(",") })))
 }
 
-fn write_user(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    write_grant(ctx, call, "user", "username")
-}
-
-fn delete_user(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    delete(ctx, call, "user", "username")
-}
-
-fn list_groups(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    list(ctx, "group")
-}
-
 fn read_group(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = local_name(ctx, call, "name")?;
     let group = grant(ctx, "group", name)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(json!({ "policies": group.policies })))
-}
-
-fn write_group(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    write_grant(ctx, call, "group", "name")
-}
-
-fn delete_group(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    delete(ctx, call, "group", "name")
 }
 
 fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -242,8 +230,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         alias: alias.to_owned(),
         text: "invalid credentials: invalid username or password",
     };
-    let config =
-        config(ctx)?.ok_or_else(|| Refusal::Invalid("ldap is not configured".to_owned()))?;
+    let config = CONFIG.require(ctx, "ldap is not configured")?;
     if ctx.is_locked_out(&username)? {
         return Err(Refusal::Denied);
     }
@@ -356,7 +343,7 @@ fn rights(
 /// A token is renewed only while the directory has the user, and the policies are the same.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
     let refused = |text: &str| Refusal::Invalid(text.to_owned());
-    let config = config(ctx)?.ok_or_else(|| refused("ldap is not configured"))?;
+    let config = CONFIG.require(ctx, "ldap is not configured")?;
     let found = ctx.lookup(&Ask {
         config: Arc::clone(&config),
         username: normal_name(&issuer.proof),

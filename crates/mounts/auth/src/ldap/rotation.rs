@@ -3,6 +3,7 @@
 //! The new password is committed before it is sent. If the request is interrupted, logins try both
 //! passwords, and the next request finishes the same rotation.
 
+use super::CONFIG;
 use super::config::Config;
 use holdfast_connectors::ldap::{Connection, Error, Passwords};
 use holdfast_contract::{
@@ -43,7 +44,7 @@ impl SetPassword {
 }
 
 pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let known = super::config(ctx)?.filter(|config| config.has_account()).ok_or_else(|| {
+    let known = CONFIG.load(ctx)?.filter(|config| config.has_account()).ok_or_else(|| {
         let text =
             "auth is not using authenticated search, no root to rotate; set binddn and bindpass";
         Refusal::Invalid(text.to_owned())
@@ -74,6 +75,6 @@ pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refu
             }
         }
     };
-    ctx.txn.store(&ctx.root().with("config"), &config)?;
+    CONFIG.store(ctx, &config)?;
     Ok(reply)
 }
