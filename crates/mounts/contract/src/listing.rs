@@ -1,7 +1,8 @@
 //! LIST and SCAN: sorted keys with paging. Directories have a trailing slash.
 
 use crate::fields::{number, text};
-use crate::{Call, Context, Depth, Field, MountName, Refusal, Reply, ScanGuard};
+use crate::{Call, Context, Depth, Field, MountName, Object, Refusal, Reply, ScanGuard};
+use serde_json::Value as Json;
 
 /// The field `after`.
 pub const AFTER: Field = text("after", "For lists: return only keys after this one.").in_query();
@@ -99,6 +100,26 @@ pub fn page(call: &Call, mut keys: Vec<String>) -> Vec<String> {
     }
     keys.truncate(limit(call).unwrap_or(usize::MAX));
     keys
+}
+
+/// The response to LIST, with the `info` of each key if there are at most `detailed_max` keys.
+pub fn keys_with_info(
+    keys: Vec<String>,
+    detailed_max: usize,
+    mut info: impl FnMut(&str) -> Result<Option<Json>, Refusal>,
+) -> Result<Reply, Refusal> {
+    if keys.len() > detailed_max {
+        let text = format!(
+            "key_info is omitted; list pages with `limit={detailed_max}` and `after` to get it"
+        );
+        return Ok(Reply::keys(keys)?.warn(text));
+    }
+    let mut details = Object::new();
+    for key in &keys {
+        details.extend(info(key)?.map(|info| (key.clone(), info)));
+    }
+    let reply = Reply::keys(keys)?;
+    Ok(if details.is_empty() { reply } else { reply.with("key_info", details) })
 }
 
 fn after(call: &Call) -> &str {

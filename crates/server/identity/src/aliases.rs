@@ -2,13 +2,13 @@
 
 use crate::input::{
     AFTER, ID, LIMIT, auth_mount, check_name, keys_with_info, map, metadata, namespace_text,
-    new_subject, page_of, public, show_inert, text, update_inert,
+    new_subject, public, show_inert, text, update_inert,
 };
 use crate::store::{Entity, Group, Id, Record, Store, StoredAlias, name_taken};
 use holdfast_barrier::ScanGuard;
 use holdfast_contract::{
     Call, Field, FieldKind, InertFields, Method, Object, Refusal, Reply, Route, SysContext,
-    SysMethod, join, mounts,
+    SysMethod, join, listing, mounts,
 };
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
@@ -198,7 +198,7 @@ fn list<T: Record>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
             }
         }
     }
-    let keys = page_of(ids.into_iter().collect(), call);
+    let keys = listing::page(call, ids.into_iter().collect());
     keys_with_info(keys, |id| match find::<T>(&mut Store::of(ctx), id)? {
         Some((owner, at)) => {
             let subject = owner.subject();

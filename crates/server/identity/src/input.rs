@@ -4,9 +4,10 @@ use crate::store::{Record, Store, Subject, new_id};
 use holdfast_access::PolicyName;
 use holdfast_barrier::{Calendar, FormatGate, ScanGuard, Txn};
 pub(crate) use holdfast_contract::fields::public;
+pub(crate) use holdfast_contract::listing::{AFTER, LIMIT};
 use holdfast_contract::{
-    Call, Field, FieldKind, InertFields, MountEntry, Object, Refusal, Reply, SysContext, mounts,
-    normal_name,
+    Call, Field, FieldKind, InertFields, MountEntry, Object, Refusal, Reply, SysContext, listing,
+    mounts, normal_name,
 };
 use holdfast_types::NamespaceId;
 use holdfast_types::limits::TOKEN_POLICIES_MAX;
@@ -33,16 +34,8 @@ pub(crate) const POLICIES: Field =
 pub(crate) const SCIM_CLIENT: Field =
     Field::refused("scim_client_id", FieldKind::Text, "\"\"", "Holdfast has no SCIM server.")
         .public();
-pub(crate) const AFTER: Field =
-    public("after", FieldKind::Text, "For lists: return only keys after this one.").in_query();
 /// `after` in a list of names, which ignore case.
 pub(crate) const AFTER_NAME: Field = Field { kind: FieldKind::Name, ..AFTER };
-pub(crate) const LIMIT: Field = public(
-    "limit",
-    FieldKind::Integer,
-    "For lists: maximum number of keys to return; unlimited if missing, zero or negative.",
-)
-.in_query();
 
 /// A text that is not empty.
 pub(crate) fn text<'a>(call: &'a Call, name: &str) -> Option<&'a str> {
@@ -241,45 +234,18 @@ pub(crate) fn page(
     name: &holdfast_barrier::Name,
 ) -> Result<Vec<String>, Refusal> {
     let found = store.txn.list(name, ScanGuard::PointInTime)?;
-    Ok(page_of(found.into_iter().map(|child| child.segment).collect(), call))
-}
-
-/// The requested page of sorted keys.
-pub(crate) fn page_of(mut keys: Vec<String>, call: &Call) -> Vec<String> {
-    if let Some(after) = text(call, "after") {
-        keys.drain(..keys.partition_point(|key| key.as_str() <= after));
-    }
-    let limit = call.fields.integer("limit").filter(|limit| *limit > 0);
-    let limit = limit.and_then(|limit| usize::try_from(limit).ok());
-    keys.truncate(limit.unwrap_or(usize::MAX));
-    keys
+    Ok(listing::page(call, found.into_iter().map(|child| child.segment).collect()))
 }
 
 /// The response to LIST, with details of each key if there are not too many.
 pub(crate) fn keys_with_info(
     keys: Vec<String>,
-    mut info: impl FnMut(&str) -> Result<Option<Json>, Refusal>,
+    info: impl FnMut(&str) -> Result<Option<Json>, Refusal>,
 ) -> Result<Reply, Refusal> {
     /// Maximum number of keys per identity list response with `key_info`. Longer lists omit it,
     /// because each entry needs up to three reads.
     const DETAILED_MAX: usize = 500;
-    let mut details = Map::new();
-    if keys.len() > DETAILED_MAX {
-        let text = format!(
-            "key_info is omitted; list pages with `limit={DETAILED_MAX}` and `after` to get it"
-        );
-        return Ok(Reply::keys(keys)?.warn(text));
-    }
-    for key in &keys {
-        if let Some(info) = info(key)? {
-            details.insert(key.clone(), info);
-        }
-    }
-    let mut reply = Reply::keys(keys)?;
-    if let Some(data) = reply.data.as_mut().filter(|_| !details.is_empty()) {
-        data.insert("key_info".to_owned(), details.into());
-    }
-    Ok(reply)
+    listing::keys_with_info(keys, DETAILED_MAX, info)
 }
 
 /// The fields of `lookup/entity` and `lookup/group`.

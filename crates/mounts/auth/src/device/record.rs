@@ -4,7 +4,7 @@ use super::code;
 use crate::requests::names_below;
 use holdfast_contract::{
     Appended, Call, Context, FormatGate, LastRead, MountName, Object, Refusal, Reply, RestoreId,
-    Stored, TokenSettings,
+    Stored, TokenSettings, listing,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -137,30 +137,11 @@ fn show(ctx: &mut Context<'_>, name: &str, device: &Device) -> Result<Object, Re
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut names = names_below(ctx, &devices(ctx))?;
-    if let Some(after) = call.fields.text("after") {
-        names.drain(..names.partition_point(|name| name.as_str() <= after));
-    }
-    let limit = call.fields.integer("limit").filter(|limit| *limit > 0);
-    let limit = limit.and_then(|limit| usize::try_from(limit).ok());
-    names.truncate(limit.unwrap_or(usize::MAX));
-    let mut details = Object::new();
-    if names.len() > DETAILED_MAX {
-        let text = format!(
-            "key_info is omitted; list pages with `limit={DETAILED_MAX}` and `after` to get it"
-        );
-        return Ok(Reply::keys(names)?.warn(text));
-    }
-    for name in &names {
-        if let Some(device) = load(ctx, name)? {
-            details.insert(name.clone(), show(ctx, name, &device)?.into());
-        }
-    }
-    let mut reply = Reply::keys(names)?;
-    if let Some(data) = reply.data.as_mut().filter(|_| !details.is_empty()) {
-        data.insert("key_info".to_owned(), details.into());
-    }
-    Ok(reply)
+    let names = listing::page(call, names_below(ctx, &devices(ctx))?);
+    listing::keys_with_info(names, DETAILED_MAX, |name| {
+        let device = load(ctx, name)?;
+        device.map(|device| Ok(show(ctx, name, &device)?.into())).transpose()
+    })
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

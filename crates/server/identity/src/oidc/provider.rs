@@ -6,13 +6,13 @@ use super::template;
 use super::tokens::{
     NEW_ISSUER, TEMPLATE, base_url, fix_address, is_origin, issuer_field, url_below,
 };
-use crate::input::{AFTER, LIMIT, keys_with_info, page_of, public, quoted, text};
+use crate::input::{AFTER, LIMIT, keys_with_info, public, quoted, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
-    Call, FieldKind, Identity, Object, Refusal, Reply, Route, SysContext, SysMethod,
+    Call, FieldKind, Identity, Object, Refusal, Reply, Route, SysContext, SysMethod, listing,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -589,7 +589,7 @@ fn list_providers(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusa
         };
         keys.extend(is_listed.then_some(name));
     }
-    keys_with_info(page_of(keys, call), |name| {
+    keys_with_info(listing::page(call, keys), |name| {
         let found = settings::load::<Provider>(ctx, name)?;
         found.map(|found| Ok(found.show_with_url(ctx, name)?.into())).transpose()
     })

@@ -1,9 +1,9 @@
 //! Settings with a name: keys, roles, clients and so on.
 
-use crate::input::{AFTER, LIMIT, keys_with_info, page_of, quoted};
+use crate::input::{AFTER, LIMIT, keys_with_info, quoted};
 use crate::store::Store;
 use holdfast_barrier::{Name, ScanGuard, Stored};
-use holdfast_contract::{Call, Field, Object, Refusal, Reply, SysContext};
+use holdfast_contract::{Call, Field, Object, Refusal, Reply, SysContext, listing};
 use serde_json::Value as Json;
 use std::sync::Arc;
 
@@ -141,7 +141,7 @@ pub(crate) fn delete_unused<T: Setting>(
 }
 
 pub(crate) fn list<T: Setting>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let keys = page_of(all::<T>(ctx)?, call);
+    let keys = listing::page(call, all::<T>(ctx)?);
     keys_with_info(keys, |name| Ok(load::<T>(ctx, name)?.map(|found| Json::from(found.show(true)))))
 }
 
