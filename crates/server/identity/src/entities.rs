@@ -1,13 +1,12 @@
 //! Entities: people and services, with the names under which auth methods know them.
 
 use crate::input::{
-    AFTER, AFTER_NAME, ID, LIMIT, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, limited,
-    new_subject, public, show_inert, show_subject, text, update_inert, update_subject,
+    ID, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, limited, new_subject, public, show_inert,
+    show_subject, text, update_inert, update_subject,
 };
 use crate::mfa;
 use crate::records::{
-    Managed, delete_by_id, delete_by_name, list_ids, list_names, look_up, read_by_id, read_by_name,
-    show_aliases, write, write_by_id, write_by_name,
+    Managed, ids_route, lookup_route, names_route, record_route, show_aliases, write,
 };
 use crate::store::{Entity, Record, Store};
 use holdfast_contract::{
@@ -34,7 +33,6 @@ pub(crate) const EXTERNAL_ID: Field = Field::inert(
     "\"\"",
     "Only SCIM uses it, which Holdfast does not have.",
 );
-const LIST: &[Field] = &[AFTER, LIMIT];
 
 /// The fields of a write, after the two that select the record.
 const fn writable(first: Field, second: Field) -> [Field; 7] {
@@ -51,35 +49,14 @@ pub(crate) static ROUTES: &[Route] = &[
         ),
         &[SysMethod::write(write::<Entity>)],
     ),
-    Route::new("entity/id", "Lists entities by ID.", LIST, &[SysMethod::list(list_ids::<Entity>)]),
-    Route::new(
+    ids_route::<Entity>("entity/id", "Lists entities by ID."),
+    record_route::<Entity>(
         "entity/id/{id}",
         "An entity, by ID.",
         &writable(ID, public("name", FieldKind::Text, "A new name.")),
-        &[
-            SysMethod::read(read_by_id::<Entity>),
-            SysMethod::write(write_by_id::<Entity>),
-            SysMethod::delete(delete_by_id::<Entity>),
-        ],
-    )
-    .merges(),
-    Route::new(
-        "entity/name",
-        "Lists entities by name.",
-        &[AFTER_NAME, LIMIT],
-        &[SysMethod::list(list_names::<Entity>)],
     ),
-    Route::new(
-        "entity/name/{name*}",
-        "An entity, by name.",
-        &writable(NAME, SAME_ID),
-        &[
-            SysMethod::read(read_by_name::<Entity>),
-            SysMethod::write(write_by_name::<Entity>),
-            SysMethod::delete(delete_by_name::<Entity>),
-        ],
-    )
-    .merges(),
+    names_route::<Entity>("entity/name", "Lists entities by name."),
+    record_route::<Entity>("entity/name/{name*}", "An entity, by name.", &writable(NAME, SAME_ID)),
     Route::new(
         "entity/batch-delete",
         "Deletes several entities.",
@@ -111,12 +88,7 @@ pub(crate) static ROUTES: &[Route] = &[
         ],
         &[SysMethod::write(merge)],
     ),
-    Route::new(
-        "lookup/entity",
-        "Finds an entity.",
-        crate::input::CRITERIA,
-        &[SysMethod::query(look_up::<Entity>)],
-    ),
+    lookup_route::<Entity>("lookup/entity", "Finds an entity."),
 ];
 
 impl Managed for Entity {
@@ -154,7 +126,6 @@ impl Managed for Entity {
         Ok(data)
     }
 
-    /// Clients distinguish a new entity from a changed one by the response's content.
     fn save(
         store: &mut Store<'_>,
         call: &Call,

@@ -1,13 +1,12 @@
 //! Groups: their members get their policies.
 
 use crate::input::{
-    AFTER, AFTER_NAME, ID, LIMIT, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, new_subject,
-    public, show_subject, text, update_subject,
+    ID, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, new_subject, public, show_subject, text,
+    update_subject,
 };
 use crate::members::{self, Changes};
 use crate::records::{
-    Managed, delete_by_id, delete_by_name, list_ids, list_names, look_up, read_by_id, read_by_name,
-    show_aliases, write, write_by_id, write_by_name,
+    Managed, ids_route, lookup_route, names_route, record_route, show_aliases, write,
 };
 use crate::store::{Group, Store, name_taken};
 use holdfast_barrier::{FormatGate, ScanGuard, TxnError};
@@ -40,7 +39,6 @@ const ENTITIES: Field = public(
 );
 const GROUPS: Field =
     public("member_group_ids", FieldKind::TextList, "The IDs of all groups that are members.");
-const LIST: &[Field] = &[AFTER, LIMIT];
 
 /// The fields of a write, after the two that select the record.
 const fn writable(first: Field, second: Field) -> [Field; 8] {
@@ -57,41 +55,15 @@ pub(crate) static ROUTES: &[Route] = &[
         ),
         &[SysMethod::write(write::<Group>)],
     ),
-    Route::new("group/id", "Lists groups by ID.", LIST, &[SysMethod::list(list_ids::<Group>)]),
-    Route::new(
+    ids_route::<Group>("group/id", "Lists groups by ID."),
+    record_route::<Group>(
         "group/id/{id}",
         "A group, by ID.",
         &writable(ID, public("name", FieldKind::Text, "A new name.")),
-        &[
-            SysMethod::read(read_by_id::<Group>),
-            SysMethod::write(write_by_id::<Group>),
-            SysMethod::delete(delete_by_id::<Group>),
-        ],
-    )
-    .merges(),
-    Route::new(
-        "group/name",
-        "Lists groups by name.",
-        &[AFTER_NAME, LIMIT],
-        &[SysMethod::list(list_names::<Group>)],
     ),
-    Route::new(
-        "group/name/{name*}",
-        "A group, by name.",
-        &writable(NAME, SAME_ID),
-        &[
-            SysMethod::read(read_by_name::<Group>),
-            SysMethod::write(write_by_name::<Group>),
-            SysMethod::delete(delete_by_name::<Group>),
-        ],
-    )
-    .merges(),
-    Route::new(
-        "lookup/group",
-        "Finds a group.",
-        crate::input::CRITERIA,
-        &[SysMethod::query(look_up::<Group>)],
-    ),
+    names_route::<Group>("group/name", "Lists groups by name."),
+    record_route::<Group>("group/name/{name*}", "A group, by name.", &writable(NAME, SAME_ID)),
+    lookup_route::<Group>("lookup/group", "Finds a group."),
 ];
 
 impl Managed for Group {
@@ -131,7 +103,6 @@ impl Managed for Group {
         Ok(data)
     }
 
-    /// Clients distinguish a new group from a changed one by the response's content.
     fn save(
         store: &mut Store<'_>,
         call: &Call,

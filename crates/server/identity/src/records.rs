@@ -1,9 +1,13 @@
-//! Handlers that are the same for entities and groups.
+//! Routes and handlers that are the same for entities and groups.
 
 use crate::aliases;
-use crate::input::{self, check_same_id, keys_with_info, page, text};
+use crate::input::{
+    self, AFTER, AFTER_NAME, CRITERIA, LIMIT, check_same_id, keys_with_info, page, text,
+};
 use crate::store::{Record, Store};
-use holdfast_contract::{Call, Object, Refusal, Reply, SysContext};
+use holdfast_contract::{
+    Call, Field, Object, Refusal, Reply, Route, SysContext, SysMethod, TxnError,
+};
 use std::sync::Arc;
 
 /// An entity or group with its own response, update and deletion.
@@ -16,7 +20,8 @@ pub(crate) trait Managed: Record {
     /// The details in a list of IDs.
     fn summary(&self, ctx: &mut SysContext<'_>) -> Result<Object, Refusal>;
 
-    /// Changes `known`, or creates a record with this name or a random one.
+    /// Changes `known`, or creates a record with this name or a random one. Clients distinguish a
+    /// new record from a changed one by the response's content.
     fn save(
         store: &mut Store<'_>,
         call: &Call,
@@ -28,19 +33,53 @@ pub(crate) trait Managed: Record {
     fn remove(&self, store: &mut Store<'_>) -> Result<bool, Refusal>;
 }
 
-pub(crate) fn read_by_id<T: Managed>(
-    ctx: &mut SysContext<'_>,
-    call: &Call,
-) -> Result<Reply, Refusal> {
-    let found = Store::of(ctx).get::<T>(call.param("id"))?;
-    Ok(Reply::data(found.ok_or(Refusal::NotFound)?.show(ctx)?))
+/// The route that reads, writes and deletes one record. Its pattern has either `{id}` or `{name*}`.
+pub(crate) const fn record_route<T: Managed>(
+    pattern: &'static str,
+    summary: &'static str,
+    fields: &'static [Field],
+) -> Route {
+    let methods = const {
+        &[
+            SysMethod::read(read::<T>),
+            SysMethod::write(write_in_path::<T>),
+            SysMethod::delete(delete::<T>),
+        ]
+    };
+    Route::new(pattern, summary, fields, methods).merges()
 }
 
-pub(crate) fn read_by_name<T: Managed>(
-    ctx: &mut SysContext<'_>,
-    call: &Call,
-) -> Result<Reply, Refusal> {
-    let found = Store::of(ctx).by_name::<T>(call.param("name"))?;
+pub(crate) const fn ids_route<T: Managed>(pattern: &'static str, summary: &'static str) -> Route {
+    Route::new(pattern, summary, &[AFTER, LIMIT], const { &[SysMethod::list(list_ids::<T>)] })
+}
+
+pub(crate) const fn names_route<T: Managed>(pattern: &'static str, summary: &'static str) -> Route {
+    let methods = const { &[SysMethod::list(list_names::<T>)] };
+    Route::new(pattern, summary, &[AFTER_NAME, LIMIT], methods)
+}
+
+pub(crate) const fn lookup_route<T: Managed>(
+    pattern: &'static str,
+    summary: &'static str,
+) -> Route {
+    Route::new(pattern, summary, CRITERIA, const { &[SysMethod::query(look_up::<T>)] })
+}
+
+fn has_id_in_path(call: &Call) -> bool {
+    call.params.iter().any(|(name, _)| *name == "id")
+}
+
+/// The record that the path selects.
+fn find<T: Managed>(store: &mut Store<'_>, call: &Call) -> Result<Option<Arc<T>>, TxnError> {
+    if has_id_in_path(call) {
+        store.get(call.param("id"))
+    } else {
+        store.by_name(call.param("name"))
+    }
+}
+
+fn read<T: Managed>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let found = find::<T>(&mut Store::of(ctx), call)?;
     Ok(Reply::data(found.ok_or(Refusal::NotFound)?.show(ctx)?))
 }
 
@@ -58,52 +97,25 @@ pub(crate) fn write<T: Managed>(ctx: &mut SysContext<'_>, call: &Call) -> Result
     T::save(&mut store, call, known, name)
 }
 
-pub(crate) fn write_by_id<T: Managed>(
-    ctx: &mut SysContext<'_>,
-    call: &Call,
-) -> Result<Reply, Refusal> {
+fn write_in_path<T: Managed>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
-    let known = store.get(call.param("id"))?.ok_or_else(|| Refusal::field("id", T::UNKNOWN_ID))?;
-    T::save(&mut store, call, Some(known), None)
-}
-
-pub(crate) fn write_by_name<T: Managed>(
-    ctx: &mut SysContext<'_>,
-    call: &Call,
-) -> Result<Reply, Refusal> {
-    let mut store = Store::of(ctx);
-    let known = store.by_name::<T>(call.param("name"))?;
+    let known = find::<T>(&mut store, call)?;
+    if has_id_in_path(call) {
+        let known = known.ok_or_else(|| Refusal::field("id", T::UNKNOWN_ID))?;
+        return T::save(&mut store, call, Some(known), None);
+    }
     check_same_id(call, known.as_deref())?;
     T::save(&mut store, call, known, Some(call.written_name("name")))
 }
 
-pub(crate) fn delete_by_id<T: Managed>(
-    ctx: &mut SysContext<'_>,
-    call: &Call,
-) -> Result<Reply, Refusal> {
+fn delete<T: Managed>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
-    let found = store.get::<T>(call.param("id"))?;
-    delete(&mut store, found)
-}
-
-pub(crate) fn delete_by_name<T: Managed>(
-    ctx: &mut SysContext<'_>,
-    call: &Call,
-) -> Result<Reply, Refusal> {
-    let mut store = Store::of(ctx);
-    let found = store.by_name::<T>(call.param("name"))?;
-    delete(&mut store, found)
-}
-
-fn delete<T: Managed>(store: &mut Store<'_>, found: Option<Arc<T>>) -> Result<Reply, Refusal> {
-    let done = found.map_or(Ok(true), |found| found.remove(store))?;
+    let found = find::<T>(&mut store, call)?;
+    let done = found.map_or(Ok(true), |found| found.remove(&mut store))?;
     Ok(Reply { again: !done, ..Reply::none() })
 }
 
-pub(crate) fn list_ids<T: Managed>(
-    ctx: &mut SysContext<'_>,
-    call: &Call,
-) -> Result<Reply, Refusal> {
+fn list_ids<T: Managed>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
     let names = store.names::<T>("");
     let keys = page(&mut store, call, &names)?;
@@ -114,10 +126,7 @@ pub(crate) fn list_ids<T: Managed>(
 }
 
 /// Lists names as they were written, in the order of their normal forms.
-pub(crate) fn list_names<T: Managed>(
-    ctx: &mut SysContext<'_>,
-    call: &Call,
-) -> Result<Reply, Refusal> {
+fn list_names<T: Managed>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
     let names = store.names::<T>("-name");
     let mut written = Vec::new();
@@ -128,7 +137,7 @@ pub(crate) fn list_names<T: Managed>(
 }
 
 /// Finds a record by one of several criteria. Responds with 204 if there is none.
-pub(crate) fn look_up<T: Managed>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn look_up<T: Managed>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let alias_name = text(call, "alias_name");
     let accessor = text(call, "alias_mount_accessor");
     let criteria = ["id", "name", "alias_id"];

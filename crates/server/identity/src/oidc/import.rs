@@ -144,8 +144,8 @@ fn put_key(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refu
     let (next, next_private) = key_pair(ctx, "next", &given.next, algorithm)?;
     let key = NamedKey {
         algorithm,
-        rotation_period_s: settings::seconds(&call, "rotation_period").unwrap_or_default(),
-        verification_ttl_s: settings::seconds(&call, "verification_ttl").unwrap_or_default(),
+        rotation_period_s: call.fields.seconds("rotation_period").unwrap_or_default(),
+        verification_ttl_s: call.fields.seconds("verification_ttl").unwrap_or_default(),
         allowed_client_ids: settings::texts(&call, "allowed_client_ids")?.unwrap_or_default(),
         current,
         next,

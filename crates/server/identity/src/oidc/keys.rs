@@ -4,7 +4,7 @@
 //! rotated by the next request that signs with it, so unused keys cost nothing. Private keys are records of their own
 //! and are read only to sign; they never stay in the cache of decoded records.
 
-use super::settings::{self, Setting, seconds, texts};
+use super::settings::{self, Setting, texts};
 use super::signature::{Algorithm, Generate, PublicKey, sign};
 use crate::input::{public, quoted, text};
 use crate::store::new_id;
@@ -33,12 +33,7 @@ pub(crate) const DEFAULT: &str = "default";
 pub(crate) const NAME: Field = public("name", FieldKind::Text, "The name.").in_path();
 
 pub(crate) static ROUTES: &[Route] = &[
-    Route::new(
-        "oidc/key",
-        "Lists the keys.",
-        settings::LIST,
-        &[SysMethod::list(settings::list::<NamedKey>)],
-    ),
+    settings::list_route::<NamedKey>("oidc/key", "Lists the keys."),
     Route::new(
         "oidc/key/{name}",
         "A signing key.",
@@ -230,10 +225,8 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
         None => new_key(ctx, name, given.unwrap_or(Algorithm::Rs256))?,
     };
-    if let Some(given) = seconds(call, "rotation_period") {
-        key.rotation_period_s = given;
-    }
-    if let Some(given) = seconds(call, "verification_ttl") {
+    key.rotation_period_s = call.fields.seconds("rotation_period").unwrap_or(key.rotation_period_s);
+    if let Some(given) = call.fields.seconds("verification_ttl") {
         if given < key.verification_ttl_s
             && let Some(users) = super::users_of_key(ctx, name, Some(given))?
         {
@@ -314,7 +307,7 @@ fn rotate_now(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut key = (*load_or_default(ctx, name)?.ok_or_else(unknown)?).clone();
     // Key pairs that this request generated have signed nothing.
     if !is_new {
-        rotate(ctx, &mut key, seconds(call, "verification_ttl"))?;
+        rotate(ctx, &mut key, call.fields.seconds("verification_ttl"))?;
     }
     settings::save(ctx, name, &key)?;
     Ok(Reply::none())

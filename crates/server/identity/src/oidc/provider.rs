@@ -1,7 +1,7 @@
 //! Settings of the OIDC provider: which clients may learn what about whom.
 
 use super::keys::{DEFAULT, NAME, NamedKey, load_or_default};
-use super::settings::{self, Setting, seconds, sorted};
+use super::settings::{self, Setting, sorted};
 use super::template;
 use super::tokens::{
     NEW_ISSUER, TEMPLATE, base_url, fix_address, is_origin, issuer_field, url_below,
@@ -25,12 +25,7 @@ const DAY_S: u64 = 24 * 3600;
 const ALLOW_ALL: &str = "allow_all";
 
 pub(crate) static ROUTES: &[Route] = &[
-    Route::new(
-        "oidc/assignment",
-        "Lists the assignments.",
-        settings::LIST,
-        &[SysMethod::list(settings::list::<Assignment>)],
-    ),
+    settings::list_route::<Assignment>("oidc/assignment", "Lists the assignments."),
     Route::new(
         "oidc/assignment/{name}",
         "An assignment: entities and groups that may use a client.",
@@ -46,12 +41,7 @@ pub(crate) static ROUTES: &[Route] = &[
         ],
     )
     .sys_requires_create(settings::exists::<Assignment>).merges(),
-    Route::new(
-        "oidc/scope",
-        "Lists the scopes.",
-        settings::LIST,
-        &[SysMethod::list(settings::list::<Scope>)],
-    ),
+    settings::list_route::<Scope>("oidc/scope", "Lists the scopes."),
     Route::new(
         "oidc/scope/{name}",
         "A scope: claims that clients can request.",
@@ -67,12 +57,7 @@ pub(crate) static ROUTES: &[Route] = &[
         ],
     )
     .sys_requires_create(settings::exists::<Scope>).merges(),
-    Route::new(
-        "oidc/client",
-        "Lists the clients.",
-        settings::LIST,
-        &[SysMethod::list(settings::list::<Client>)],
-    ),
+    settings::list_route::<Client>("oidc/client", "Lists the clients."),
     Route::new(
         "oidc/client/{name}",
         "A client: an application whose users log in here.",
@@ -541,12 +526,9 @@ fn change_client(
         settings::check_known::<Assignment>(ctx, "assignments", &assignments)?;
         client.assignments = assignments;
     }
-    if let Some(ttl_s) = seconds(call, "id_token_ttl") {
-        client.id_token_ttl_s = ttl_s;
-    }
-    if let Some(ttl_s) = seconds(call, "access_token_ttl") {
-        client.access_token_ttl_s = ttl_s;
-    }
+    client.id_token_ttl_s = call.fields.seconds("id_token_ttl").unwrap_or(client.id_token_ttl_s);
+    client.access_token_ttl_s =
+        call.fields.seconds("access_token_ttl").unwrap_or(client.access_token_ttl_s);
     let key = load_or_default(ctx, &client.key)?;
     if key.is_some_and(|key| client.id_token_ttl_s > key.verification_ttl_s) {
         let text = "is longer than the key's verification_ttl (a client's id_token_ttl cannot be greater than the verification_ttl of the key it references)";

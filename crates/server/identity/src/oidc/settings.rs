@@ -3,12 +3,9 @@
 use crate::input::{AFTER, LIMIT, keys_with_info, quoted};
 use crate::store::Store;
 use holdfast_barrier::{Name, ScanGuard, Stored};
-use holdfast_contract::{Call, Field, Object, Refusal, Reply, SysContext, listing};
+use holdfast_contract::{Call, Object, Refusal, Reply, Route, SysContext, SysMethod, listing};
 use serde_json::Value as Json;
 use std::sync::Arc;
-
-/// Fields of lists.
-pub(crate) const LIST: &[Field] = &[AFTER, LIMIT];
 
 /// A type of settings.
 pub(crate) trait Setting: Stored + Clone {
@@ -26,6 +23,11 @@ pub(crate) trait Setting: Stored + Clone {
     fn builtin() -> Option<Self> {
         None
     }
+}
+
+/// The route that lists the settings of a type.
+pub(crate) const fn list_route<T: Setting>(pattern: &'static str, summary: &'static str) -> Route {
+    Route::new(pattern, summary, &[AFTER, LIMIT], const { &[SysMethod::list(list::<T>)] })
 }
 
 pub(crate) fn names(ctx: &mut SysContext<'_>, kind: &str) -> Name {
@@ -160,9 +162,4 @@ pub(crate) fn sorted(call: &Call, field: &str) -> Result<Option<Vec<String>>, Re
         given.dedup();
     }
     Ok(given)
-}
-
-/// A duration in seconds.
-pub(crate) fn seconds(call: &Call, field: &str) -> Option<u64> {
-    call.fields.duration(field).map(|given| given.as_secs())
 }

@@ -1,7 +1,7 @@
 //! Identity tokens: a caller gets a signed token that says who it is.
 
 use super::keys::{NAME, NamedKey, load_or_default, public_keys, sign_token, verify_token};
-use super::settings::{self, Setting, seconds};
+use super::settings::{self, Setting};
 use super::signature::Algorithm;
 use super::template;
 use crate::input::{namespace_text, public, quoted, text};
@@ -31,12 +31,7 @@ pub(crate) static ROUTES: &[Route] = &[
         )],
         &[SysMethod::read(read_config), SysMethod::write(write_config)],
     ),
-    Route::new(
-        "oidc/role",
-        "Lists the roles.",
-        settings::LIST,
-        &[SysMethod::list(settings::list::<Role>)],
-    ),
+    settings::list_route::<Role>("oidc/role", "Lists the roles."),
     Route::new(
         "oidc/role/{name}",
         "A role: settings of identity tokens.",
@@ -281,7 +276,7 @@ pub(super) fn write_role(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply,
     if role.client_id.len() > TEXT_BYTES_MAX {
         return Err(Refusal::field("client_id", "is too long"));
     }
-    role.ttl_s = seconds(call, "ttl").unwrap_or(role.ttl_s);
+    role.ttl_s = call.fields.seconds("ttl").unwrap_or(role.ttl_s);
     let unknown = || Refusal::field("key", &format!("cannot find key {}", quoted(&role.key)));
     let key = load_or_default(ctx, &role.key)?.ok_or_else(unknown)?;
     if role.ttl_s > key.verification_ttl_s {
