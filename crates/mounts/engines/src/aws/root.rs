@@ -12,7 +12,7 @@ use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Refusal, Reply, Stored,
 };
-use holdfast_types::{NamespaceId, format_go_duration};
+use holdfast_types::format_go_duration;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -147,7 +147,7 @@ impl Root {
 
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Root>, Refusal> {
     let root = ROOT.load(ctx)?.unwrap_or_default();
-    if !root.uses_identity || ctx.namespace != NamespaceId::ROOT {
+    if !cloud::has_identity(ctx, root.uses_identity) {
         root.check_key()?;
     }
     Ok(root)

@@ -4,34 +4,17 @@ use holdfast_connectors::aws::{Account, Answer, Key, Task};
 use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Work};
 use std::sync::Arc;
 
-/// A task that changes nothing.
+/// A task for an account. With `CHANGES`, it creates, changes or removes something.
 #[derive(Clone, PartialEq)]
-struct Ask(Account, Task);
+struct Question<const CHANGES: bool>(Account, Task);
 
-impl Lookup for Ask {
+impl<const CHANGES: bool> Lookup for Question<CHANGES> {
     type Answer = Answer;
-    const WORK: Work = Work::Network;
+    const WORK: Work = if CHANGES { Work::Change } else { Work::Network };
 
     fn run(&self) -> BoxFuture<'_, Result<Answer, LookupError>> {
-        run(&self.0, &self.1)
+        Box::pin(async { self.0.run(&self.1).await.map_err(LookupError::failed) })
     }
-}
-
-/// A task that creates, changes or removes something.
-#[derive(Clone, PartialEq)]
-struct Change(Account, Task);
-
-impl Lookup for Change {
-    type Answer = Answer;
-    const WORK: Work = Work::Change;
-
-    fn run(&self) -> BoxFuture<'_, Result<Answer, LookupError>> {
-        run(&self.0, &self.1)
-    }
-}
-
-fn run<'a>(account: &'a Account, task: &'a Task) -> BoxFuture<'a, Result<Answer, LookupError>> {
-    Box::pin(async { account.run(task).await.map_err(LookupError::failed) })
 }
 
 pub(super) fn ask(
@@ -39,7 +22,7 @@ pub(super) fn ask(
     account: Account,
     task: Task,
 ) -> Result<Arc<Answer>, Refusal> {
-    ctx.lookup(&Ask(account, task))
+    ctx.lookup(&Question::<false>(account, task))
 }
 
 /// Everything needed to undo or repeat the task must have been committed before.
@@ -49,7 +32,7 @@ pub(super) fn change(
     task: Task,
 ) -> Result<Arc<Answer>, Refusal> {
     ctx.allow_changes();
-    ctx.lookup(&Change(account, task))
+    ctx.lookup(&Question::<true>(account, task))
 }
 
 /// Does a task that creates a key.

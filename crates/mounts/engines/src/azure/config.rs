@@ -13,7 +13,6 @@ use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Refusal, Reply, Stored,
 };
-use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -83,7 +82,7 @@ pub(super) const CONFIG: Singleton<Config> = Singleton::new("config");
 /// The client for Microsoft's APIs.
 pub(super) fn tenant(ctx: &mut Context<'_>) -> Result<Arc<Tenant>, Refusal> {
     let config = CONFIG.load(ctx)?.unwrap_or_default();
-    if !config.uses_identity || ctx.namespace != NamespaceId::ROOT {
+    if !cloud::has_identity(ctx, config.uses_identity) {
         config.check_complete()?;
     }
     config.tenant()

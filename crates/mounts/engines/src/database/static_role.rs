@@ -3,7 +3,7 @@
 use super::{ROTATE, connection, credential, upstream};
 use crate::rotation::static_role::{self, Accounts, Static};
 use crate::rotation::{self, Credential, Rotating, Rotation};
-use crate::support::fields::{ROLE, flag, joined, public, refused, text};
+use crate::support::fields::{ROLE, joined, public, refused, text};
 use crate::support::input;
 use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::storage::Collection;
@@ -35,10 +35,7 @@ const OWN_FIELDS: [Field; 10] = [
         FieldKind::Text,
         "An existing password is not stored; clients get one after the first rotation.",
     ),
-    flag(
-        "skip_import_rotation",
-        "When the role is created, leave the password unchanged until the first rotation is due.",
-    ),
+    static_role::SKIP_IMPORT_ROTATION,
 ];
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, static_role::FIELDS];
 

@@ -15,7 +15,6 @@ use holdfast_contract::{
     Stored,
 };
 use holdfast_keys::{KeyType, PrivateKey};
-use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -70,7 +69,7 @@ pub(super) const CONFIG: Singleton<Config> = Singleton::new("config");
 
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
     let config = CONFIG.load(ctx)?.unwrap_or_default();
-    if !config.uses_identity || ctx.namespace != NamespaceId::ROOT {
+    if !cloud::has_identity(ctx, config.uses_identity) {
         config.key()?;
     }
     Ok(config)

@@ -4,7 +4,7 @@ use super::directory::{Account, Find, set_password};
 use super::{JOB, config, library, names};
 use crate::rotation::static_role::{self, Accounts, Static};
 use crate::rotation::{Credential, Rotating, Rotation};
-use crate::support::fields::{ROLE, flag, joined, text};
+use crate::support::fields::{ROLE, joined, text};
 use crate::support::input;
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
@@ -17,10 +17,7 @@ const OWN_FIELDS: [Field; 5] = [
     text("username", "Name of the account."),
     text("dn", "DN of the account; searched for by default."),
     static_role::ALTERNATE_USERNAME,
-    flag(
-        "skip_import_rotation",
-        "When the role is created, leave the password unchanged until the first rotation is due.",
-    ),
+    static_role::SKIP_IMPORT_ROTATION,
 ];
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, static_role::FIELDS];
 

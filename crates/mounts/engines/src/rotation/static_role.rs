@@ -4,7 +4,7 @@
 //! [`Static`] for its fields, checks and responses.
 
 use super::{Credential, GRACE, Rotating, Rotation, SAFEGUARDS, SCHEDULE};
-use crate::support::fields::{joined, text};
+use crate::support::fields::{flag, joined, text};
 use crate::support::named_records::Named;
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{Calendar, Call, Context, Field, Object, Refusal, Reply};
@@ -17,6 +17,12 @@ pub(crate) const FIELDS: &[Field] = joined![SCHEDULE, GRACE, SAFEGUARDS];
 pub(crate) const ALTERNATE_USERNAME: Field = text(
     "alternate_username",
     "Name of a second account with the same privileges. Rotations alternate between the two, so the previous password stays valid for the grace_period.",
+);
+
+/// See [`Static::skipped_import`].
+pub(crate) const SKIP_IMPORT_ROTATION: Field = flag(
+    "skip_import_rotation",
+    "When the role is created, leave the password unchanged until the first rotation is due.",
 );
 
 /// What an engine supplies for its static roles. A write calls the first three methods in order.

@@ -71,6 +71,11 @@ pub(crate) fn check_no_leases(ctx: &mut Context<'_>) -> Result<(), Refusal> {
     Err(Refusal::Invalid(text.to_owned()))
 }
 
+/// Whether settings stand for the node's identity. Only the root namespace may use it.
+pub(crate) fn has_identity(ctx: &Context<'_>, uses_identity: bool) -> bool {
+    uses_identity && ctx.namespace == NamespaceId::ROOT
+}
+
 /// Whether settings that are now written without credentials stand for the node's identity. Those
 /// of earlier formats issued nothing, and an upgrade must not change that.
 pub(crate) fn offers_identity(ctx: &Context<'_>) -> Result<bool, Refusal> {
