@@ -1,6 +1,6 @@
 //! Fields that the users and roles of several auth methods share.
 
-pub(crate) use holdfast_contract::fields::{flag, list, public, text};
+use holdfast_contract::fields::{inert, map, refused};
 use holdfast_contract::{
     Field, FieldKind, Fields, InertFields, Object, Refusal, Support, TOKEN_FIELDS, TokenSettings,
     join,
@@ -15,12 +15,10 @@ const KEY_BYTES_MAX: usize = 128;
 /// Maximum size of a value in `alias_metadata` in bytes.
 const VALUE_BYTES_MAX: usize = 512;
 
-const ALIAS_METADATA: Field = Field::new(
+const ALIAS_METADATA: Field = map(
     "alias_metadata",
-    FieldKind::TextMap,
     "Custom metadata of the entity alias that a first login creates. Existing aliases are not changed.",
-)
-.public();
+);
 
 const LOGIN_FIELDS_LEN: usize = TOKEN_FIELDS.len() + 1;
 /// The settings of the token and of the alias of a login.
@@ -30,11 +28,11 @@ const NO_ROTATION: &str =
     "Credentials of auth methods are not rotated on a schedule. Call `rotate-root` regularly.";
 /// Vault's schedule for rotating a method's own credentials.
 pub(crate) const ROTATION_FIELDS: [Field; 5] = [
-    Field::refused("rotation_period", FieldKind::Duration, "0", NO_ROTATION).public(),
-    Field::refused("rotation_schedule", FieldKind::Text, "\"\"", NO_ROTATION).public(),
-    Field::refused("rotation_window", FieldKind::Duration, "0", NO_ROTATION).public(),
-    Field::refused("rotation_policy", FieldKind::Text, "\"\"", NO_ROTATION).public(),
-    Field::inert("disable_automated_rotation", FieldKind::Boolean, "false", NO_ROTATION),
+    refused("rotation_period", FieldKind::Duration, NO_ROTATION).public(),
+    refused("rotation_schedule", FieldKind::Text, NO_ROTATION).public(),
+    refused("rotation_window", FieldKind::Duration, NO_ROTATION).public(),
+    refused("rotation_policy", FieldKind::Text, NO_ROTATION).public(),
+    inert("disable_automated_rotation", FieldKind::Boolean, NO_ROTATION),
 ];
 
 /// One of [`LOGIN_FIELDS`].

@@ -3,10 +3,11 @@
 //! Names are not case-sensitive. Wrong passwords and unknown users get the same answer after the same work,
 //! except that the time reveals users with a bcrypt hash until their password is changed.
 
-use crate::fields::{CustomMetadata, LOGIN_FIELDS, public, update_settings};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, update_settings};
 use crate::password::{Hash, PASSWORD_BYTES_MAX, Verify, bcrypt_fault};
 use crate::requests::display_name;
 use crate::written_form::Written;
+use holdfast_contract::fields::{public, secret};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
@@ -27,9 +28,8 @@ pub(crate) static USERPASS: Kind =
         .resume_login(resume);
 
 const USERNAME: Field = public("username", FieldKind::Name, "Name of the user.").in_path();
-const PASSWORD: Field = Field::new("password", FieldKind::Text, "The user's password.");
-const PASSWORD_HASH: Field =
-    Field::new("password_hash", FieldKind::Text, "A bcrypt hash instead of the password.");
+const PASSWORD: Field = secret("password", "The user's password.");
+const PASSWORD_HASH: Field = secret("password_hash", "A bcrypt hash instead of the password.");
 
 static USER: [Field; 3 + LOGIN_FIELDS.len()] =
     join([USERNAME, PASSWORD, PASSWORD_HASH], LOGIN_FIELDS);

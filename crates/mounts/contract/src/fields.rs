@@ -1,4 +1,4 @@
-//! Short forms of [`Field::new`].
+//! Short forms of [`Field::new`], [`Field::inert`] and [`Field::refused`].
 
 use crate::field::{Field, FieldKind};
 
@@ -44,4 +44,29 @@ pub const fn statements(name: &'static str, help: &'static str) -> Field {
 /// Name of a role, issuer or key.
 pub const fn in_path(name: &'static str, help: &'static str) -> Field {
     text(name, help).in_path()
+}
+
+/// Go's zero value of a type, as JSON. It is Vault's default of most fields.
+const fn zero(kind: FieldKind) -> &'static str {
+    match kind {
+        FieldKind::Text | FieldKind::Name => "\"\"",
+        FieldKind::Integer | FieldKind::Duration => "0",
+        FieldKind::Boolean => "false",
+        FieldKind::TextList
+        | FieldKind::StatementList
+        | FieldKind::NameList
+        | FieldKind::IntegerList => "[]",
+        FieldKind::TextMap | FieldKind::Object => "{}",
+        FieldKind::Any => "null",
+    }
+}
+
+/// [`Field::inert`] with the zero value as default.
+pub const fn inert(name: &'static str, kind: FieldKind, why: &'static str) -> Field {
+    Field::inert(name, kind, zero(kind), why)
+}
+
+/// [`Field::refused`] with the zero value as default.
+pub const fn refused(name: &'static str, kind: FieldKind, why: &'static str) -> Field {
+    Field::refused(name, kind, zero(kind), why)
 }

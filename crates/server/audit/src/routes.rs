@@ -4,6 +4,7 @@ use crate::checkpoints;
 use crate::hasher::Hasher;
 use crate::settings::{DEVICES_MAX, Entry, HEADERS_MAX, IS_STREAM, Settings, audited};
 use holdfast_barrier::{AuditKey, Name, Stored};
+use holdfast_contract::fields::{flag, inert, secret, text};
 use holdfast_contract::{
     Call, Field, FieldKind, Guard, InertFields, Object, Refusal, Reply, Route, SysContext,
     SysMethod,
@@ -23,11 +24,10 @@ const OPTIONS_MAX: usize = 32;
 /// Options that are never shown: credentials, and what the operator has not set.
 const HIDDEN_OPTIONS: [&str; 2] = ["authorization", IS_STREAM];
 
-const PATH: Field =
-    Field::new("path", FieldKind::Text, "Path of the audit device.").public().in_path();
+const PATH: Field = text("path", "Path of the audit device.").in_path();
 
 const LOCAL: Field =
-    Field::inert("local", FieldKind::Boolean, "false", "There is no replication between clusters.");
+    inert("local", FieldKind::Boolean, "There is no replication between clusters.");
 
 /// The inert fields of a device. They are not in [`Settings`], which every request reads.
 #[derive(Serialize, Deserialize)]
@@ -55,13 +55,9 @@ pub static ROUTES: &[Route] = &[
         "Enables and disables an audit device.",
         &[
             PATH,
-            Field::new(
-                "type",
-                FieldKind::Text,
-                "`file`, `syslog`, `socket` or `http`.",
-            ).one_of(&["file", "syslog", "socket", "http"])
+            secret("type", "`file`, `syslog`, `socket` or `http`.").one_of(&["file", "syslog", "socket", "http"])
             .public(),
-            Field::new("description", FieldKind::Text, "Description of the audit device.").public(),
+            text("description", "Description of the audit device."),
             Field::new(
                 "options",
                 FieldKind::TextMap,
@@ -77,7 +73,7 @@ pub static ROUTES: &[Route] = &[
         "Computes an audit device's HMAC of a value, to search the log for it. `retired_hashes` are those of earlier audit keys, oldest first.",
         &[
             PATH,
-            Field::new("input", FieldKind::Text, "The value to hash.").required(),
+            secret("input", "The value to hash.").required(),
         ],
         &[SysMethod::query(hash)],
     )
@@ -103,12 +99,7 @@ pub static ROUTES: &[Route] = &[
             Field::new("header", FieldKind::Name, "Name of the header.")
                 .public()
                 .in_path(),
-            Field::new(
-                "hmac",
-                FieldKind::Boolean,
-                "Log the HMAC of the header's values; false by default.",
-            )
-            .public(),
+            flag("hmac", "Log the HMAC of the header's values; false by default."),
         ],
         &[
             SysMethod::read(show_header), SysMethod::write(add_header),

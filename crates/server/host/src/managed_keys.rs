@@ -7,6 +7,7 @@
 //! same label reports that, and does no harm.
 
 use holdfast_barrier::{Appended, Depth, FormatGate, Name, ScanGuard, Stored};
+use holdfast_contract::fields;
 use holdfast_contract::listing::{self, AFTER, LIMIT};
 use holdfast_contract::{
     BoxFuture, Call, Field, FieldKind, Fields, Guard, InertFields, KeyModules, Lookup, LookupError,
@@ -53,19 +54,11 @@ pub static MANAGED_KEYS: &[Route] = &[
         "A managed key: a key pair in an HSM, for PKI and transit.",
         &[
             NAME,
-            public(
-                "library",
-                FieldKind::Text,
-                "Name of the module: that of a `[[seal]]` section in the configuration of the nodes.",
-            ),
-            public("key_label", FieldKind::Text, "Label of the key pair."),
+            fields::text("library", "Name of the module: that of a `[[seal]]` section in the configuration of the nodes."),
+            fields::text("key_label", "Label of the key pair."),
             flag("allow_generate_key", "Generate the key pair now if the module has none with this label."),
             number("key_bits", "For RSA keys: 2048 (default), 3072 or 4096."),
-            public(
-                "curve",
-                FieldKind::Text,
-                "For ECDSA keys: `P256`, `P384` or `P521`.",
-            ).one_of(&["P256", "P384", "P521"]),
+            fields::text("curve", "For ECDSA keys: `P256`, `P384` or `P521`.").one_of(&["P256", "P384", "P521"]),
             flag("any_mount", "Every mount may use the key. By default only those with its name in `allowed_managed_keys`."),
             INERT[0],
             INERT[1],

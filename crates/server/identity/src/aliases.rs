@@ -2,10 +2,11 @@
 
 use crate::input::{
     AFTER, ID, LIMIT, auth_mount, check_name, keys_with_info, map, metadata, namespace_text,
-    new_subject, public, show_inert, text, update_inert,
+    new_subject, show_inert, text, update_inert,
 };
 use crate::store::{Entity, Group, Id, Record, Store, StoredAlias, name_taken};
 use holdfast_barrier::ScanGuard;
+use holdfast_contract::fields::{self, inert};
 use holdfast_contract::{
     Call, Field, FieldKind, InertFields, Method, Object, Refusal, Reply, Route, SysContext,
     SysMethod, join, listing, mounts,
@@ -15,17 +16,14 @@ use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-const ALIAS_NAME: Field =
-    public("name", FieldKind::Text, "The name of the user or group in the auth method.");
+const ALIAS_NAME: Field = fields::text("name", "The name of the user or group in the auth method.");
 const CANONICAL_ID: Field =
-    public("canonical_id", FieldKind::Text, "The ID of the entity or group; a new one by default.")
+    fields::text("canonical_id", "The ID of the entity or group; a new one by default.")
         .formerly(&["entity_id"]);
-const MOUNT_ACCESSOR: Field =
-    public("mount_accessor", FieldKind::Text, "The accessor of the auth method.");
-const CUSTOM_METADATA: Field =
-    public("custom_metadata", FieldKind::TextMap, "Custom metadata of the alias.");
+const MOUNT_ACCESSOR: Field = fields::text("mount_accessor", "The accessor of the auth method.");
+const CUSTOM_METADATA: Field = fields::map("custom_metadata", "Custom metadata of the alias.");
 const FIELDS: [Field; 5] = [
-    public("id", FieldKind::Text, "The ID of an alias to change."),
+    fields::text("id", "The ID of an alias to change."),
     ALIAS_NAME,
     CANONICAL_ID,
     MOUNT_ACCESSOR,
@@ -34,18 +32,8 @@ const FIELDS: [Field; 5] = [
 const BY_ID: [Field; 5] = [ID, ALIAS_NAME, CANONICAL_ID, MOUNT_ACCESSOR, CUSTOM_METADATA];
 /// Only aliases of entities have them. Terraform replaces an alias if they read back differently.
 pub(crate) const INERT: [Field; 2] = [
-    Field::inert(
-        "external_id",
-        FieldKind::Text,
-        "\"\"",
-        "Logins find an alias only by its mount and name.",
-    ),
-    Field::inert(
-        "issuer",
-        FieldKind::Text,
-        "\"\"",
-        "Logins find an alias only by its mount and name.",
-    ),
+    inert("external_id", FieldKind::Text, "Logins find an alias only by its mount and name."),
+    inert("issuer", FieldKind::Text, "Logins find an alias only by its mount and name."),
 ];
 static OF_ENTITY: [Field; 7] = join(FIELDS, INERT);
 static OF_ENTITY_BY_ID: [Field; 7] = join(BY_ID, INERT);

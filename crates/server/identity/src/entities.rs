@@ -1,7 +1,7 @@
 //! Entities: people and services, with the names under which auth methods know them.
 
 use crate::input::{
-    ID, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, limited, new_subject, public, show_inert,
+    ID, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, limited, new_subject, show_inert,
     show_subject, text, update_inert, update_subject,
 };
 use crate::mfa;
@@ -9,6 +9,7 @@ use crate::records::{
     Managed, ids_route, lookup_route, names_route, record_route, show_aliases, write,
 };
 use crate::store::{Entity, Record, Store};
+use holdfast_contract::fields::{self, flag, inert, list};
 use holdfast_contract::{
     Call, Field, FieldKind, LeaseReply, Object, Refusal, Reply, Route, SysContext, SysMethod, join,
 };
@@ -22,17 +23,10 @@ const BATCH_MAX: usize = 10_000;
 /// Most entities deleted in one transaction.
 const DELETED_AT_ONCE: usize = 100;
 
-const DISABLED: Field = public(
-    "disabled",
-    FieldKind::Boolean,
-    "Refuse logins and requests of the entity. Its tokens are not revoked.",
-);
-pub(crate) const EXTERNAL_ID: Field = Field::inert(
-    "external_id",
-    FieldKind::Text,
-    "\"\"",
-    "Only SCIM uses it, which Holdfast does not have.",
-);
+const DISABLED: Field =
+    flag("disabled", "Refuse logins and requests of the entity. Its tokens are not revoked.");
+pub(crate) const EXTERNAL_ID: Field =
+    inert("external_id", FieldKind::Text, "Only SCIM uses it, which Holdfast does not have.");
 
 /// The fields of a write, after the two that select the record.
 const fn writable(first: Field, second: Field) -> [Field; 7] {
@@ -44,8 +38,8 @@ pub(crate) static ROUTES: &[Route] = &[
         "entity",
         "Creates or changes an entity.",
         &writable(
-            public("id", FieldKind::Text, "The ID of an entity to change."),
-            public("name", FieldKind::Text, "The name; random by default."),
+            fields::text("id", "The ID of an entity to change."),
+            fields::text("name", "The name; random by default."),
         ),
         &[SysMethod::write(write::<Entity>)],
     ),
@@ -53,36 +47,29 @@ pub(crate) static ROUTES: &[Route] = &[
     record_route::<Entity>(
         "entity/id/{id}",
         "An entity, by ID.",
-        &writable(ID, public("name", FieldKind::Text, "A new name.")),
+        &writable(ID, fields::text("name", "A new name.")),
     ),
     names_route::<Entity>("entity/name", "Lists entities by name."),
     record_route::<Entity>("entity/name/{name*}", "An entity, by name.", &writable(NAME, SAME_ID)),
     Route::new(
         "entity/batch-delete",
         "Deletes several entities.",
-        &[public("entity_ids", FieldKind::TextList, "The IDs of the entities.").required()],
+        &[list("entity_ids", "The IDs of the entities.").required()],
         &[SysMethod::write(delete_several)],
     ),
     Route::new(
         "entity/merge",
         "Merges entities into another one, which gets their aliases and groups but not their policies.",
         &[
-            public(
-                "from_entity_ids",
-                FieldKind::TextList,
-                "The IDs of the entities to merge. They are deleted.",
-            )
-            .required(),
-            public("to_entity_id", FieldKind::Text, "The ID of the entity that remains.")
+            list("from_entity_ids", "The IDs of the entities to merge. They are deleted.")
                 .required(),
-            public(
+            fields::text("to_entity_id", "The ID of the entity that remains.").required(),
+            flag(
                 "force",
-                FieldKind::Boolean,
                 "If both entities have a secret for the same MFA method: keep that of the remaining entity.",
             ),
-            public(
+            list(
                 "conflicting_alias_ids_to_keep",
-                FieldKind::TextList,
                 "If both entities have an alias on the same mount: the IDs of those to keep.",
             ),
         ],

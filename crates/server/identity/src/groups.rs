@@ -1,7 +1,7 @@
 //! Groups: their members get their policies.
 
 use crate::input::{
-    ID, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, new_subject, public, show_subject, text,
+    ID, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, new_subject, show_subject, text,
     update_subject,
 };
 use crate::members::{self, Changes};
@@ -10,9 +10,8 @@ use crate::records::{
 };
 use crate::store::{Group, Store, name_taken};
 use holdfast_barrier::{FormatGate, ScanGuard, TxnError};
-use holdfast_contract::{
-    Call, Field, FieldKind, Object, Refusal, Reply, Route, SysContext, SysMethod, join,
-};
+use holdfast_contract::fields::{self, list};
+use holdfast_contract::{Call, Field, Object, Refusal, Reply, Route, SysContext, SysMethod, join};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,19 +25,16 @@ const DELETED_AT_ONCE: usize = 1000;
 
 const UNKNOWN_MEMBER: &str = "contains an unknown id (invalid member group ID)";
 
-const TYPE: Field = public(
+const TYPE: Field = fields::text(
     "type",
-    FieldKind::Text,
     "`internal` (default), or `external`: the members come from an auth method.",
 )
 .one_of(&["internal", "external"]);
-const ENTITIES: Field = public(
+const ENTITIES: Field = list(
     "member_entity_ids",
-    FieldKind::TextList,
     "The IDs of all entities that are members. Only for internal groups.",
 );
-const GROUPS: Field =
-    public("member_group_ids", FieldKind::TextList, "The IDs of all groups that are members.");
+const GROUPS: Field = list("member_group_ids", "The IDs of all groups that are members.");
 
 /// The fields of a write, after the two that select the record.
 const fn writable(first: Field, second: Field) -> [Field; 8] {
@@ -50,8 +46,8 @@ pub(crate) static ROUTES: &[Route] = &[
         "group",
         "Creates or changes a group.",
         &writable(
-            public("id", FieldKind::Text, "The ID of a group to change."),
-            public("name", FieldKind::Text, "The name; random by default."),
+            fields::text("id", "The ID of a group to change."),
+            fields::text("name", "The name; random by default."),
         ),
         &[SysMethod::write(write::<Group>)],
     ),
@@ -59,7 +55,7 @@ pub(crate) static ROUTES: &[Route] = &[
     record_route::<Group>(
         "group/id/{id}",
         "A group, by ID.",
-        &writable(ID, public("name", FieldKind::Text, "A new name.")),
+        &writable(ID, fields::text("name", "A new name.")),
     ),
     names_route::<Group>("group/name", "Lists groups by name."),
     record_route::<Group>("group/name/{name*}", "A group, by name.", &writable(NAME, SAME_ID)),

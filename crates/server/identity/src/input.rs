@@ -3,7 +3,7 @@
 use crate::store::{Record, Store, Subject, new_id};
 use holdfast_access::PolicyName;
 use holdfast_barrier::{Calendar, FormatGate, ScanGuard, Txn};
-pub(crate) use holdfast_contract::fields::public;
+use holdfast_contract::fields::{self, public, refused};
 pub(crate) use holdfast_contract::listing::{AFTER, LIMIT};
 use holdfast_contract::{
     Call, Field, FieldKind, InertFields, MountEntry, Object, Refusal, Reply, SysContext, listing,
@@ -24,16 +24,15 @@ const METADATA_KEY_BYTES_MAX: usize = 128;
 /// Maximum size of a metadata value of an entity, group or alias in bytes.
 const METADATA_VALUE_BYTES_MAX: usize = 512;
 
-pub(crate) const ID: Field = public("id", FieldKind::Text, "The ID.").in_path();
+pub(crate) const ID: Field = fields::text("id", "The ID.").in_path();
 pub(crate) const NAME: Field = public("name", FieldKind::Name, "The name.").in_path();
 pub(crate) const SAME_ID: Field =
-    public("id", FieldKind::Text, "If given, must be the ID that belongs to the name.");
-pub(crate) const METADATA: Field = public("metadata", FieldKind::TextMap, "Metadata.");
+    fields::text("id", "If given, must be the ID that belongs to the name.");
+pub(crate) const METADATA: Field = fields::map("metadata", "Metadata.");
 pub(crate) const POLICIES: Field =
     public("policies", FieldKind::NameList, "Policies that tokens get in addition to their own.");
 pub(crate) const SCIM_CLIENT: Field =
-    Field::refused("scim_client_id", FieldKind::Text, "\"\"", "Holdfast has no SCIM server.")
-        .public();
+    refused("scim_client_id", FieldKind::Text, "Holdfast has no SCIM server.").public();
 /// `after` in a list of names, which ignore case.
 pub(crate) const AFTER_NAME: Field = Field { kind: FieldKind::Name, ..AFTER };
 
@@ -250,9 +249,9 @@ pub(crate) fn keys_with_info(
 
 /// The fields of `lookup/entity` and `lookup/group`.
 pub(crate) const CRITERIA: &[Field] = &[
-    public("id", FieldKind::Text, "The ID."),
+    fields::text("id", "The ID."),
     public("name", FieldKind::Name, "The name."),
-    public("alias_id", FieldKind::Text, "The ID of an alias."),
-    public("alias_name", FieldKind::Text, "The name of an alias, with alias_mount_accessor."),
-    public("alias_mount_accessor", FieldKind::Text, "The accessor of the alias's mount."),
+    fields::text("alias_id", "The ID of an alias."),
+    fields::text("alias_name", "The name of an alias, with alias_mount_accessor."),
+    fields::text("alias_mount_accessor", "The accessor of the alias's mount."),
 ];

@@ -19,7 +19,8 @@ mod login;
 mod role;
 mod secret_id;
 
-use crate::fields::{LOGIN_FIELDS, flag, list, public, text, token_field};
+use crate::fields::{LOGIN_FIELDS, token_field};
+use holdfast_contract::fields::{duration, flag, inert, list, number, public, secret, text};
 use holdfast_contract::{
     Class, Field, FieldKind, Guard, Kind, Method, RecordTopic, Route, TOKEN_POLICIES, join,
 };
@@ -45,12 +46,9 @@ pub(crate) static APPROLE: Kind = Kind::new(
 .without_lockout();
 
 const ROLE: Field = public("role_name", FieldKind::Name, "Name of the role.").in_path();
-const ROLE_ID: Field = Field::new(
-    "role_id",
-    FieldKind::Text,
-    "Role ID that clients present at login; random by default.",
-);
-const SECRET_ID: Field = Field::new("secret_id", FieldKind::Text, "The secret ID.");
+const ROLE_ID: Field =
+    secret("role_id", "Role ID that clients present at login; random by default.");
+const SECRET_ID: Field = secret("secret_id", "The secret ID.");
 const ACCESSOR: Field = text("secret_id_accessor", "Accessor of the secret ID.");
 const BIND_SECRET_ID: Field =
     flag("bind_secret_id", "Whether a login requires a secret ID; true by default.");
@@ -61,20 +59,15 @@ const BOUND_CIDRS: Field = Field::new(
 )
 .formerly(&["bound_cidr_list"])
 .public();
-const NUM_USES: Field = public(
-    "secret_id_num_uses",
-    FieldKind::Integer,
-    "Number of logins that a secret ID allows; 0 means unlimited.",
-);
-const TTL: Field = public(
+const NUM_USES: Field =
+    number("secret_id_num_uses", "Number of logins that a secret ID allows; 0 means unlimited.");
+const TTL: Field = duration(
     "secret_id_ttl",
-    FieldKind::Duration,
     "TTL of secret IDs, at most the mount's `max_lease_ttl`; 0 means that they do not expire.",
 );
-const LOCAL: Field = Field::inert(
+const LOCAL: Field = inert(
     "local_secret_ids",
     FieldKind::Boolean,
-    "false",
     "There is no replication between clusters. It can only be set on creation.",
 );
 
@@ -97,12 +90,11 @@ const NEW_SECRET_ID: [Field; 6] = [
         "token_bound_cidrs",
         "CIDR blocks from which issued tokens can be used; must be a subset of the role's.",
     ),
-    public(
+    number(
         "num_uses",
-        FieldKind::Integer,
         "Number of logins that the secret ID allows; by default and at most the role's.",
     ),
-    public("ttl", FieldKind::Duration, "TTL of the secret ID; by default and at most the role's."),
+    duration("ttl", "TTL of the secret ID; by default and at most the role's."),
 ];
 static CUSTOM_SECRET_ID: [Field; 7] = join([SECRET_ID], NEW_SECRET_ID);
 

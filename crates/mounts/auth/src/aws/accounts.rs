@@ -1,7 +1,8 @@
 //! `config/sts`: the roles that are assumed to look up IAM roles of other AWS accounts.
 
-use crate::fields::{enforced, inert_text, text};
+use crate::fields::{enforced, inert_text};
 use crate::short;
+use holdfast_contract::fields::{inert, text};
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, FormatGate, InertFields, Method, Refusal, Reply, Route,
@@ -10,14 +11,10 @@ use holdfast_contract::{
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-const STS_ROLE: Field = Field::inert(
-    "sts_role",
-    FieldKind::Text,
-    "\"\"",
-    "ARN of the role to assume. It needs `iam:GetRole`.",
-);
+const STS_ROLE: Field =
+    inert("sts_role", FieldKind::Text, "ARN of the role to assume. It needs `iam:GetRole`.");
 const EXTERNAL_ID: Field =
-    Field::inert("external_id", FieldKind::Text, "\"\"", "External ID that the role requires.");
+    inert("external_id", FieldKind::Text, "External ID that the role requires.");
 static FIELDS: &[Field] = &[
     text("account_id", "ID of the AWS account.").in_path(),
     enforced(STS_ROLE),

@@ -1,12 +1,13 @@
 //! `config/client` and `config/identity`, which share one record.
 
 use super::unsupported_fields;
-use crate::fields::{enforced, flag, inert_text, list, text};
+use crate::fields::{enforced, inert_text};
 use crate::requests::texts;
 use crate::short;
 use crate::written_form::Written;
 use holdfast_connectors::aws::{Account, Key, region};
 use holdfast_connectors::http::is_protected;
+use holdfast_contract::fields::{flag, inert, list, secret, text};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
@@ -35,14 +36,12 @@ const IAM_METADATA: &[&str] = &[
 ];
 const EC2_METADATA: &[&str] = &["account_id", "ami_id", "auth_type", "instance_id", "region"];
 
-const ACCESS_KEY: Field = Field::inert(
+const ACCESS_KEY: Field = inert(
     "access_key",
     FieldKind::Text,
-    "\"\"",
     "ID of the access key with which the paths of IAM roles are looked up; by default the node's identity is used.",
 );
-const IAM_ENDPOINT: Field =
-    Field::inert("iam_endpoint", FieldKind::Text, "\"\"", "URL of AWS IAM.");
+const IAM_ENDPOINT: Field = inert("iam_endpoint", FieldKind::Text, "URL of AWS IAM.");
 /// The fields in [`Config::inert_of_client`].
 const IN_INERT: [Field; 2 + unsupported_fields::CLIENT.len()] =
     join([ACCESS_KEY, IAM_ENDPOINT], unsupported_fields::CLIENT);
@@ -64,11 +63,7 @@ static CLIENT: [Field; 8 + unsupported_fields::CLIENT.len()] = join(
         ),
         list("allowed_sts_header_values", "Additional headers that signed requests can have."),
         enforced(ACCESS_KEY),
-        Field::new(
-            "secret_key",
-            FieldKind::Text,
-            "Secret of the access key. It is never returned.",
-        ),
+        secret("secret_key", "Secret of the access key. It is never returned."),
         enforced(IAM_ENDPOINT),
     ],
     unsupported_fields::CLIENT,

@@ -11,10 +11,10 @@ mod role_path;
 mod rotation;
 mod unsupported_fields;
 
-use crate::fields::{public, text};
 use crate::requests::display_name;
 use crate::short;
 use config::{CONFIG, Config};
+use holdfast_contract::fields::{public, secret, text};
 use holdfast_contract::{
     AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method,
     Refusal, Reply, Route, TokenSettings, join,
@@ -38,7 +38,7 @@ static LOGIN: [Field; 5 + unsupported_fields::LOGIN.len()] = join(
         public("role", FieldKind::Name, "Name of the role; by default that of the AWS principal."),
         text("iam_http_request_method", "`POST`, or `GET` for a presigned URL."),
         // A presigned URL is a credential, so audit records hash it.
-        Field::new("iam_request_url", FieldKind::Text, "URL of the signed request, base64."),
+        secret("iam_request_url", "URL of the signed request, base64."),
         text("iam_request_body", "Body of the signed request, base64."),
         Field::new(
             "iam_request_headers",

@@ -1,12 +1,11 @@
 //! Roles: which AWS principals can log in.
 
 use super::{arn, role_path, unsupported_fields};
-use crate::fields::{
-    CustomMetadata, LOGIN_FIELDS, flag, list, public, show_inert, update_settings,
-};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, show_inert, update_settings};
 use crate::requests::{list_roles, random_id, role_name, role_stored, texts};
 use crate::short;
 use crate::written_form::Written;
+use holdfast_contract::fields::{flag, list, public};
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, Refusal, Reply,

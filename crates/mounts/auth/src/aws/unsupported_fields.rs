@@ -1,6 +1,7 @@
 //! The inert and refused fields: those of the type `ec2`, and Vault's further options for its own calls to AWS.
 
 use crate::fields::ROTATION_FIELDS;
+use holdfast_contract::fields::inert;
 use holdfast_contract::{Field, FieldKind, join};
 
 const NO_EC2: &str = "Only the type `iam` is supported, without inference of EC2 instances.";
@@ -41,11 +42,11 @@ pub(super) const IDENTITY: [Field; 2] = [
 
 pub(super) const CLIENT: [Field; 5 + ROTATION_FIELDS.len()] = join(
     [
-        Field::inert("endpoint", FieldKind::Text, "\"\"", FIXED_CALLS),
+        inert("endpoint", FieldKind::Text, FIXED_CALLS),
         Field::inert("max_retries", FieldKind::Integer, "-1", FIXED_CALLS),
-        Field::inert("role_arn", FieldKind::Text, "\"\"", FIXED_CALLS),
-        Field::inert("identity_token_audience", FieldKind::Text, "\"\"", FIXED_CALLS),
-        Field::inert("identity_token_ttl", FieldKind::Duration, "0", FIXED_CALLS),
+        inert("role_arn", FieldKind::Text, FIXED_CALLS),
+        inert("identity_token_audience", FieldKind::Text, FIXED_CALLS),
+        inert("identity_token_ttl", FieldKind::Duration, FIXED_CALLS),
     ],
     ROTATION_FIELDS,
 );

@@ -1,10 +1,11 @@
 //! `config`: the tenant and the audience of tokens, and the credentials with which resources are read.
 
 use super::refused;
-use crate::fields::{ROTATION_FIELDS, public, text};
+use crate::fields::ROTATION_FIELDS;
 use crate::short;
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_connectors::http::{is_ca_pem, is_protected};
+use holdfast_contract::fields::{self, duration, inert, secret, text};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
@@ -26,19 +27,9 @@ const UNUSED: [Field; 5 + ROTATION_FIELDS.len()] = join(
         Field::inert("max_retries", FieldKind::Integer, "3", RETRIES),
         Field::inert("max_retry_delay", FieldKind::Duration, "60", RETRIES),
         Field::inert("retry_delay", FieldKind::Duration, "4", RETRIES),
-        Field::refused(
-            "identity_token_audience",
-            FieldKind::Text,
-            "\"\"",
-            "Plugin identity tokens are not available; use the node's Azure identity or a client secret.",
-        )
+        fields::refused("identity_token_audience", FieldKind::Text, "Plugin identity tokens are not available; use the node's Azure identity or a client secret.")
         .public(),
-        Field::inert(
-            "identity_token_ttl",
-            FieldKind::Duration,
-            "0",
-            "No identity tokens are issued for this mount.",
-        ),
+        inert("identity_token_ttl", FieldKind::Duration, "No identity tokens are issued for this mount."),
     ],
     ROTATION_FIELDS,
 );
@@ -56,21 +47,15 @@ static FIELDS: [Field; 8 + UNUSED.len()] = join(
             "client_id",
             "Client ID of the application that reads resources, or of one of the node's managed identities.",
         ),
-        Field::new(
+        secret(
             "client_secret",
-            FieldKind::Text,
             "Client secret. It is never returned. Without one, a mount in the root namespace uses the node's Azure identity.",
         ),
-        public(
+        duration(
             "root_password_ttl",
-            FieldKind::Duration,
             "Validity of the secret that `rotate-root` creates; 4380 hours by default.",
         ),
-        Field::new(
-            "endpoint",
-            FieldKind::Text,
-            "Base URL of all APIs in place of the cloud's, for a gateway.",
-        ),
+        secret("endpoint", "Base URL of all APIs in place of the cloud's, for a gateway."),
         text("ca_cert", "Trusted CA certificates (PEM); by default those of the operating system."),
     ],
     UNUSED,

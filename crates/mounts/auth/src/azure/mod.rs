@@ -9,11 +9,11 @@ mod role;
 mod rotation;
 mod token;
 
-use crate::fields::{public, text};
 use crate::requests::display_name;
 use crate::short;
 use config::Config;
 use holdfast_connectors::http::Error;
+use holdfast_contract::fields::{public, secret, text};
 use holdfast_contract::{
     AliasMetadata, Call, Class, Context, Field, FieldKind, FormatGate, Guard, Issuer, Kind, Login,
     LookupError, Method, Refusal, Reply, Route, TokenSettings,
@@ -36,7 +36,7 @@ pub(crate) static AZURE: Kind = Kind::new(
 
 static LOGIN: [Field; 7] = [
     public("role", FieldKind::Name, "Name of the role."),
-    Field::new("jwt", FieldKind::Text, "Access token for the configured `resource`."),
+    secret("jwt", "Access token for the configured `resource`."),
     text("subscription_id", "Subscription of the client."),
     text("resource_group_name", "Resource group of the client."),
     text("vm_name", "Name of its virtual machine. `vmss_name` takes precedence."),

@@ -2,12 +2,11 @@
 
 use super::refused;
 use super::token::Identity;
-use crate::fields::{
-    CustomMetadata, LOGIN_FIELDS, list, login_fields_with, public, update_settings,
-};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, login_fields_with, update_settings};
 use crate::requests::{delete_role, list_roles, role_exists, role_stored, texts};
 use crate::short;
 use crate::written_form::Written;
+use holdfast_contract::fields::{list, public};
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, Refusal, Reply, Route, Stored, TokenSettings, join,

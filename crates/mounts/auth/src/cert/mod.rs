@@ -8,10 +8,11 @@ mod ocsp;
 mod role;
 mod trust;
 
-use crate::fields::{LOGIN_FIELDS, flag, login_fields_with, public, text};
+use crate::fields::{LOGIN_FIELDS, login_fields_with};
 use crate::requests::{delete_role, display_name, list_roles, role_exists, role_stored};
 use crate::{ROLES_MAX, short};
 use certificate::Certificate;
+use holdfast_contract::fields::{flag, inert, public, refused, text};
 use holdfast_contract::storage::{Collection, Singleton};
 use holdfast_contract::{
     AliasMetadata, Appended, Call, Class, Context, Field, FieldKind, FormatGate, Guard,
@@ -61,20 +62,14 @@ static CONFIG: &[Field] = &[
         "enable_identity_alias_metadata",
         "Give the entity alias the metadata of the certificate, for templated policies. False by default, except on mounts that had roles before format 4.",
     ),
-    Field::refused(
+    refused(
         "enable_metadata_on_failures",
         FieldKind::Boolean,
-        "false",
         "Failed logins do not return details of the certificate.",
     )
     .public(),
-    Field::inert("ocsp_cache_size", FieldKind::Integer, "0", "OCSP responses are not cached."),
-    Field::inert(
-        "role_cache_size",
-        FieldKind::Integer,
-        "0",
-        "Roles share the cache of all records.",
-    ),
+    inert("ocsp_cache_size", FieldKind::Integer, "OCSP responses are not cached."),
+    inert("role_cache_size", FieldKind::Integer, "Roles share the cache of all records."),
 ];
 
 static ROUTES: &[Route] = &[
@@ -95,13 +90,8 @@ static ROUTES: &[Route] = &[
         &[
             CRL_NAME,
             text("crl", "The CRL in PEM format."),
-            Field::refused(
-                "url",
-                FieldKind::Text,
-                "\"\"",
-                "CRLs are not fetched. Upload the list in `crl`.",
-            )
-            .public(),
+            refused("url", FieldKind::Text, "CRLs are not fetched. Upload the list in `crl`.")
+                .public(),
         ],
         &[Method::read(read_crl), Method::write(write_crl), Method::delete(delete_crl)],
     ),

@@ -5,15 +5,15 @@
 //! choose where this node connects to.
 
 use super::certificate::Certificate;
-use crate::fields::{flag, list, public, text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use der::asn1::GeneralizedTime;
 use der::{Decode, Encode};
 use holdfast_connectors::http::Request;
 use holdfast_connectors::tls::has_signed;
+use holdfast_contract::fields::{duration, flag, list, number, text};
 use holdfast_contract::{
-    BoxFuture, Context, Field, FieldKind, Fields, Lookup, LookupError, Object, Refusal, Work,
+    BoxFuture, Context, Field, Fields, Lookup, LookupError, Object, Refusal, Work,
 };
 use holdfast_keys::ocsp::{BasicResponse, CertificateId, ResponseData, SingleResponse, Status};
 use serde::{Deserialize, Serialize};
@@ -52,16 +52,11 @@ pub(super) const FIELDS: [Field; 7] = [
         "ocsp_query_all_servers",
         "Accept a certificate only if all servers agree. By default, the first valid response decides.",
     ),
-    public(
+    duration(
         "ocsp_this_update_max_age",
-        FieldKind::Duration,
         "Maximum age of an OCSP response. By default its `nextUpdate` applies, or one hour if it has none.",
     ),
-    public(
-        "ocsp_max_retries",
-        FieldKind::Integer,
-        "Number of retries per OCSP server; 4 by default.",
-    ),
+    number("ocsp_max_retries", "Number of retries per OCSP server; 4 by default."),
 ];
 
 /// The settings of a role.

@@ -2,9 +2,10 @@
 
 use super::certificate::Certificate;
 use super::ocsp;
-use crate::fields::{CustomMetadata, list, text, update_settings};
+use crate::fields::{CustomMetadata, update_settings};
 use crate::requests::texts;
 use crate::written_form::Written;
+use holdfast_contract::fields::{list, text};
 use holdfast_contract::{
     Appended, Context, Field, Fields, FormatGate, Object, Refusal, Stored, TokenSettings, join,
     pattern,

@@ -14,10 +14,10 @@ mod code;
 mod record;
 mod tpm;
 
-use crate::fields::{public, text};
 use crate::requests::display_name;
 use authority::{Authority, Subject};
 use code::Code;
+use holdfast_contract::fields::{duration, number, public, secret, text};
 use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     Call, Class, Client, Context, Field, FieldKind, Guard, Issuer, Kind, LastRead, Login, Method,
@@ -73,16 +73,12 @@ const RECORDED_EVERY_MS: u64 = 60 * 1000;
 const RENEWED_EVERY_MS: u64 = 60 * 1000;
 
 const NAME: Field = public("name", FieldKind::Name, "Name of the device.").in_path();
-const CODE: Field = Field::new("code", FieldKind::Text, "The invitation code.").required();
+const CODE: Field = secret("code", "The invitation code.").required();
 const OWN: [Field; 2] = [NAME, text("owner", "Owner of the device.")];
 static SETTINGS: [Field; OWN.len() + TOKEN_FIELDS.len()] = join(OWN, TOKEN_FIELDS);
 static INVITATION: [Field; 2 + SETTINGS.len()] = join(
     [
-        public(
-            "code_ttl",
-            FieldKind::Duration,
-            "TTL of the invitation code: 1 minute to 7 days, by default 1 hour.",
-        ),
+        duration("code_ttl", "TTL of the invitation code: 1 minute to 7 days, by default 1 hour."),
         text(
             "server_authority",
             "CA certificates (PEM) with which the device verifies the cluster. The code contains their fingerprint.",
@@ -100,7 +96,7 @@ static ROUTES: &[Route] = &[
         "Lists the devices.",
         &[
             text("after", "Continue after this name."),
-            public("limit", FieldKind::Integer, "Maximum number of devices."),
+            number("limit", "Maximum number of devices."),
         ],
         &[Method::list(list)],
     ),
@@ -125,11 +121,7 @@ static ROUTES: &[Route] = &[
         "Exchanges an invitation code for a certificate for the TLS client key.",
         &[
             CODE,
-            Field::new(
-                "tpm_secret",
-                FieldKind::Text,
-                "The secret that the TPM decrypted from the credential of the route `tpm`, in hexadecimal.",
-            ),
+            secret("tpm_secret", "The secret that the TPM decrypted from the credential of the route `tpm`, in hexadecimal."),
         ],
         &[Method::write(enroll)],
     )
@@ -182,11 +174,7 @@ static ROUTES: &[Route] = &[
         "config",
         "Settings of the auth method.",
         &[
-            public(
-                "certificate_ttl",
-                FieldKind::Duration,
-                "TTL of device certificates: 1 hour to 366 days, by default 30 days.",
-            ),
+            duration("certificate_ttl", "TTL of device certificates: 1 hour to 366 days, by default 30 days."),
             text("tpm_authorities",
                 "CA certificates of TPM manufacturers (PEM). Keys in their TPMs are marked as hardware-bound.",
             ),

@@ -1,9 +1,10 @@
 //! `config`: the method's own credentials, and the aliases and metadata of logins.
 
-use crate::fields::{ROTATION_FIELDS, inert_text, list, public, show_inert, text};
+use crate::fields::{ROTATION_FIELDS, inert_text, show_inert};
 use crate::short;
 use holdfast_connectors::google::{KeyFile, ServiceAccount};
 use holdfast_connectors::http::is_protected;
+use holdfast_contract::fields::{inert, list, map, refused, secret, text};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
@@ -34,20 +35,19 @@ const AUTHENTICATED: [&str; 3] = ["iam", "crm", "compute"];
 
 const NO_FEDERATION: &str =
     "Holdfast issues no identity tokens for auth methods. Give the node a Google identity instead.";
-const EMAIL: Field = Field::inert("service_account_email", FieldKind::Text, "\"\"", NO_FEDERATION);
+const EMAIL: Field = inert("service_account_email", FieldKind::Text, NO_FEDERATION);
 /// The inert and refused fields that Vault always returns.
 const SHOWN: [Field; 2 + ROTATION_FIELDS.len()] = join(
     [
-        Field::refused("identity_token_audience", FieldKind::Text, "\"\"", NO_FEDERATION).public(),
-        Field::inert("identity_token_ttl", FieldKind::Duration, "0", NO_FEDERATION),
+        refused("identity_token_audience", FieldKind::Text, NO_FEDERATION).public(),
+        inert("identity_token_ttl", FieldKind::Duration, NO_FEDERATION),
     ],
     ROTATION_FIELDS,
 );
 static FIELDS: [Field; 8 + SHOWN.len()] = join(
     [
-        Field::new(
+        secret(
             "credentials",
-            FieldKind::Text,
             "The JSON file with a key of a service account. It is never returned. Without a key, a mount in the root namespace uses the node's Google identity.",
         ),
         text(
@@ -62,12 +62,11 @@ static FIELDS: [Field; 8 + SHOWN.len()] = join(
         .one_of(&["role_id", "instance_id"]),
         list("iam_metadata", "Metadata of tokens and aliases for `iam` roles."),
         list("gce_metadata", "Metadata of tokens and aliases for `gce` roles."),
-        public(
+        map(
             "custom_endpoint",
-            FieldKind::TextMap,
             "Base URLs in place of Google's, for `api`, `iam`, `crm` and `compute`.",
         ),
-        Field::inert("google_certs_endpoint", FieldKind::Text, "\"\"", "Vault ignores it too."),
+        inert("google_certs_endpoint", FieldKind::Text, "Vault ignores it too."),
         EMAIL,
     ],
     SHOWN,

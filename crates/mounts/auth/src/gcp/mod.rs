@@ -10,16 +10,16 @@ mod lookups;
 mod role;
 mod rotation;
 
-use crate::fields::public;
 use crate::requests::{display_name, log_refused};
 use crate::short;
 use claims::Proof;
 use config::{CONFIG, Config};
 use holdfast_connectors::google::Account;
 use holdfast_connectors::jwt::TOKEN_BYTES_MAX;
+use holdfast_contract::fields::{public, secret};
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, FormatGate, Guard, Issuer, Kind, Login, Method,
-    Refusal, Reply, Route, TokenSettings,
+    Call, Class, Context, FieldKind, FormatGate, Guard, Issuer, Kind, Login, Method, Refusal,
+    Reply, Route, TokenSettings,
 };
 use lookups::{Ancestry, Describe, Inspect, Verify};
 use role::{Role, Type};
@@ -46,11 +46,7 @@ static ROUTES: &[Route] = &[Route::new(
     "Logs in with a JWT that Google or a service account has signed.",
     &[
         public("role", FieldKind::Name, "Name of the role."),
-        Field::new(
-            "jwt",
-            FieldKind::Text,
-            "A JWT whose audience ends with `vault/ROLE`: an identity token, or for `iam` one that the service account has signed.",
-        ),
+        secret("jwt", "A JWT whose audience ends with `vault/ROLE`: an identity token, or for `iam` one that the service account has signed."),
     ],
     &[Method::write(login)],
 )

@@ -1,11 +1,12 @@
 //! Roles: which service accounts and instances can log in.
 
 use super::refused;
-use crate::fields::{CustomMetadata, LOGIN_FIELDS, flag, list, public, text, update_settings};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, update_settings};
 use crate::requests::{delete_role, list_roles, random_id, role_exists, role_stored, texts};
 use crate::short;
 use crate::written_form::Written;
 use holdfast_connectors::google::Account;
+use holdfast_contract::fields::{duration, flag, list, public, text};
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Refusal, Reply, Route, Stored, TokenSettings,
@@ -42,11 +43,7 @@ const OWN: [Field; 11] = [
         "add_group_aliases",
         "Add the group aliases `project-ID`, `folder-ID` and `organization-ID`.",
     ),
-    public(
-        "max_jwt_exp",
-        FieldKind::Duration,
-        "For `iam`: the time within which a JWT must expire; 15 minutes by default, at most an hour.",
-    ),
+    duration("max_jwt_exp", "For `iam`: the time within which a JWT must expire; 15 minutes by default, at most an hour."),
     flag(
         "allow_gce_inference",
         "For `iam`: also accept Google's identity tokens, which last an hour; true by default.",

@@ -1,15 +1,16 @@
 //! The configuration: the organization, the API, and the settings of issued tokens.
 
-use crate::fields::{CustomMetadata, LOGIN_FIELDS, public, text, update_settings};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, update_settings};
 use crate::import::{self, Description};
 use crate::short;
 use crate::written_form::Written;
 use holdfast_connectors::github_users::Api;
 use holdfast_connectors::http::is_protected;
+use holdfast_contract::fields::{number, text};
 use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
-    BoxFuture, Call, Context, Field, FieldKind, Fields, Lookup, LookupError, Method, Refusal,
-    Reply, Route, Stored, TokenSettings, Work, described, join,
+    BoxFuture, Call, Context, Field, Fields, Lookup, LookupError, Method, Refusal, Reply, Route,
+    Stored, TokenSettings, Work, described, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -18,9 +19,8 @@ use std::sync::Arc;
 static FIELDS: [Field; 3 + LOGIN_FIELDS.len()] = join(
     [
         text("organization", "The organization whose members can log in."),
-        public(
+        number(
             "organization_id",
-            FieldKind::Integer,
             "ID of the organization, which logins compare. GitHub is asked for it if it is not set.",
         ),
         text(

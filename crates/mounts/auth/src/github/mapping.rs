@@ -1,8 +1,8 @@
 //! `map/teams` and `map/users`: the policies of teams and users. Names ignore case.
 
-use crate::fields::public;
 use crate::requests::{check_policies, names_below, texts};
 use crate::{NAME_BYTES_MAX, short};
+use holdfast_contract::fields::public;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, MountName, Object, Refusal, Reply, Route, Stored,
     normal_name,

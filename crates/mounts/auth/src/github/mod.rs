@@ -14,9 +14,10 @@ mod mapping;
 use crate::requests::display_name;
 use config::Config;
 use holdfast_connectors::github_users::{Api, Member, Membership};
+use holdfast_contract::fields::secret;
 use holdfast_contract::{
-    BoxFuture, Call, Class, Context, Field, FieldKind, FormatGate, Guard, Issuer, Kind, Login,
-    Lookup, LookupError, Method, Refusal, Reply, Route, TokenSettings, Work,
+    BoxFuture, Call, Class, Context, FormatGate, Guard, Issuer, Kind, Login, Lookup, LookupError,
+    Method, Refusal, Reply, Route, TokenSettings, Work,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,7 +45,7 @@ const TEAMS_MAX: usize = 750;
 static ROUTES: &[Route] = &[Route::new(
     "login",
     "Logs in with a GitHub token.",
-    &[Field::new("token", FieldKind::Text, "A personal access token with the scope `read:org`.")],
+    &[secret("token", "A personal access token with the scope `read:org`.")],
     &[Method::write(login)],
 )
 .guard(Guard::Open)];

@@ -17,12 +17,12 @@ use super::config::Config;
 use super::lookups::{Discover, Exchange, StartDevice};
 use super::role::{self, Mode, Role};
 use super::{ROLE, admit, now_s, refused, role_name, workspace};
-use crate::fields::{flag, text};
 use crate::requests::log_refused;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_connectors::jwt::Claims;
 use holdfast_connectors::oidc::{Grant, Granted, Provider};
+use holdfast_contract::fields::{self, flag, inert, text};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Job, JobFn, Method, MountHmac, MountName, Refusal,
     Reply, Route, ScanGuard, Stored,
@@ -48,31 +48,20 @@ const POLL_S: u64 = 5;
 /// Maximum number of records that one run of the job deletes.
 const DELETED_AT_ONCE: usize = 1000;
 
-const STATE: Field = Field::new("state", FieldKind::Text, "The OAuth state of the login.");
-const CLIENT_NONCE: Field = Field::new(
+const STATE: Field = fields::secret("state", "The OAuth state of the login.");
+const CLIENT_NONCE: Field = fields::secret(
     "client_nonce",
-    FieldKind::Text,
     "A nonce that the client chooses. Later requests of the login must repeat it.",
 );
 
 static CALLBACK: [Field; 8] = [
     STATE,
-    Field::new("code", FieldKind::Text, "The authorization code."),
+    fields::secret("code", "The authorization code."),
     CLIENT_NONCE,
     text("error", "The provider's error code."),
-    Field::inert(
-        "error_description",
-        FieldKind::Text,
-        "\"\"",
-        "Anyone can send it, so it is not shown.",
-    ),
-    Field::inert("error_uri", FieldKind::Text, "\"\"", "Anyone can send it, so it is not shown."),
-    Field::refused(
-        "id_token",
-        FieldKind::Text,
-        "\"\"",
-        "Only the authorization code flow is supported.",
-    ),
+    inert("error_description", FieldKind::Text, "Anyone can send it, so it is not shown."),
+    inert("error_uri", FieldKind::Text, "Anyone can send it, so it is not shown."),
+    fields::refused("id_token", FieldKind::Text, "Only the authorization code flow is supported."),
     flag("confirm", "The user confirms the login."),
 ];
 

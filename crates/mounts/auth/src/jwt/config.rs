@@ -2,13 +2,13 @@
 
 use super::lookups::{Check, Discover, Source};
 use super::provider::ProviderConfig;
-use crate::fields::{flag, list, public, text};
 use crate::import::{self, Description};
 use crate::requests::{pem_list, texts};
 use crate::written_form::Written;
 use holdfast_connectors::documents::Document;
 use holdfast_connectors::jwt::{ALGORITHMS, Keys, check_public_keys};
 use holdfast_connectors::oidc::Provider;
+use holdfast_contract::fields::{flag, list, public, refused, secret, text};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
@@ -25,10 +25,9 @@ static FIELDS: [Field; OWN.len() + REFUSED.len()] = join(OWN, REFUSED);
 /// Maximum number of key sets in `jwks_pairs`. A login may have to try all of them.
 const KEY_SETS_MAX: usize = 256;
 
-const REFUSED: [Field; 1] = [Field::refused(
+const REFUSED: [Field; 1] = [refused(
     "unsupported_critical_cert_extensions",
     FieldKind::TextList,
-    "[]",
     "Certificates with unknown critical extensions are always rejected.",
 )
 .public()];
@@ -43,8 +42,7 @@ const OWN: [Field; 16] = [
         "CA certificates of the provider (PEM). By default those of the operating system.",
     ),
     text("oidc_client_id", "OAuth client ID for OIDC logins."),
-    Field::new("oidc_client_secret", FieldKind::Text, "OAuth client secret for OIDC logins.")
-        .resent(),
+    secret("oidc_client_secret", "OAuth client secret for OIDC logins.").resent(),
     text("oidc_response_mode", "query (default) or form_post.").one_of(&["query", "form_post"]),
     list("oidc_response_types", "Only code is supported."),
     text("jwks_url", "URL of a JSON Web Key Set."),

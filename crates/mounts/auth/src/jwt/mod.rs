@@ -12,12 +12,12 @@ mod provider;
 mod role;
 mod workspace;
 
-use crate::fields::public;
 use crate::requests::{display_name, log_refused};
 use crate::short;
 use claims::{EXPIRED, Reason, User, check_bounds, check_strictly, check_times};
 use config::Config;
 use holdfast_connectors::jwt::Claims;
+use holdfast_contract::fields::{public, secret};
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method, Refusal, Reply,
     Route, TokenSettings,
@@ -49,10 +49,9 @@ static ROUTES: &[Route] = &[Route::new(
     "Logs in with a JWT.",
     &[
         ROLE,
-        Field::new("jwt", FieldKind::Text, "The JWT."),
-        Field::new(
+        secret("jwt", "The JWT."),
+        secret(
             "distributed_claim_access_token",
-            FieldKind::Text,
             "Access token with which the provider `azure` fetches the user's groups.",
         ),
     ],

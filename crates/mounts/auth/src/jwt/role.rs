@@ -1,11 +1,10 @@
 //! Roles: whose tokens are accepted, and the settings of the tokens that they get.
 
-use crate::fields::{
-    CustomMetadata, LOGIN_FIELDS, flag, list, login_fields_with, public, text, update_settings,
-};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, login_fields_with, update_settings};
 use crate::requests::{delete_role, list_roles, role_exists, role_stored, texts};
 use crate::short;
 use crate::written_form::Written;
+use holdfast_contract::fields::{duration, flag, inert, list, map, public, text};
 use holdfast_contract::pattern::matches;
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
@@ -49,9 +48,8 @@ static FIELDS: [Field; 22 + LOGIN_FIELDS.len()] = join(
             "bound_claims_as_text",
             "Compare bound_claims without regard to JSON types, so that \"true\" matches true.",
         ),
-        public(
+        map(
             "claim_mappings",
-            FieldKind::TextMap,
             "Claims to copy into the token's metadata, with the metadata's names.",
         ),
         text("user_claim", "Claim that identifies the user."),
@@ -67,11 +65,7 @@ static FIELDS: [Field; 22 + LOGIN_FIELDS.len()] = join(
             "not_before_leeway",
             "Validity before exp of tokens without nbf and iat. 0 means 150 s, -1 none.",
         ),
-        public(
-            "max_age",
-            FieldKind::Duration,
-            "Maximum time since the user logged in at the provider.",
-        ),
+        duration("max_age", "Maximum time since the user logged in at the provider."),
         list("oidc_scopes", "Scopes to request in addition to openid."),
         list(
             "allowed_redirect_uris",
@@ -82,17 +76,8 @@ static FIELDS: [Field; 22 + LOGIN_FIELDS.len()] = join(
             "client (default), direct to this server, or device for a login without a callback.",
         )
         .one_of(&["client", "direct", "device"]),
-        public(
-            "poll_interval",
-            FieldKind::Duration,
-            "Time between polls in the modes direct and device.",
-        ),
-        Field::inert(
-            "verbose_oidc_logging",
-            FieldKind::Boolean,
-            "false",
-            "Claims are never logged.",
-        ),
+        duration("poll_interval", "Time between polls in the modes direct and device."),
+        inert("verbose_oidc_logging", FieldKind::Boolean, "Claims are never logged."),
         flag(
             "oidc_disable_confirmation",
             "In the mode direct, do not ask users whether they started the login.",

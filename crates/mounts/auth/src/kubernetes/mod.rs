@@ -5,9 +5,7 @@
 
 mod annotations;
 
-use crate::fields::{
-    CustomMetadata, LOGIN_FIELDS, flag, list, login_fields_with, public, text, update_settings,
-};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, login_fields_with, update_settings};
 use crate::requests::{
     delete_role, display_name, list_roles, log_refused, pem_list, role_exists, role_stored, texts,
 };
@@ -17,6 +15,7 @@ use annotations::Annotations;
 use holdfast_connectors::http::{Error, is_ca_pem};
 use holdfast_connectors::jwt::{self, Claims, Keys};
 use holdfast_connectors::kubernetes::{Cluster, DOCUMENT_LIMITS, Selector, ServiceAccount};
+use holdfast_contract::fields::{flag, list, public, secret, text};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::pattern::matches;
 use holdfast_contract::storage::{Collection, Singleton};
@@ -47,11 +46,7 @@ static CONFIG: [Field; 8] = [
         "kubernetes_ca_cert",
         "CA certificates of the API server (PEM). By default those of the pod in which this server runs, or else of the operating system.",
     ),
-    Field::new(
-        "token_reviewer_jwt",
-        FieldKind::Text,
-        "Token for TokenReview requests. By default that of this server's pod, or else the token to review.",
-    )
+    secret("token_reviewer_jwt", "Token for TokenReview requests. By default that of this server's pod, or else the token to review.")
     .resent(),
     list(
         "pem_keys",
@@ -116,7 +111,7 @@ static ROUTES: &[Route] = &[
         "Logs in.",
         &[
             public("role", FieldKind::Name, "Name of the role."),
-            Field::new("jwt", FieldKind::Text, "Token of the service account."),
+            secret("jwt", "Token of the service account."),
         ],
         &[Method::write(login)],
     )

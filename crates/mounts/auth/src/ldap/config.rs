@@ -2,11 +2,12 @@
 
 use super::template::render;
 use crate::fields::{
-    CustomMetadata, LOGIN_FIELDS, ROTATION_FIELDS, enforced, flag, inert_text, public, show_inert,
-    text, update_settings,
+    CustomMetadata, LOGIN_FIELDS, ROTATION_FIELDS, enforced, inert_text, show_inert,
+    update_settings,
 };
 use crate::written_form::Written;
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
+use holdfast_contract::fields::{duration, flag, inert, number, secret, text};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Context, Field, FieldKind, Fields, FormatGate, InertFields, Object, Refusal, Stored,
@@ -21,7 +22,7 @@ const TEXT_BYTES_MAX: usize = 64 * 1024;
 const OWN: [Field; 33] = [
     text("url", "Comma-separated URLs of the LDAP servers. They are tried in order."),
     text("binddn", "Bind DN of the account that searches for users."),
-    Field::new("bindpass", FieldKind::Text, "Password of the bind DN. It is never returned."),
+    secret("bindpass", "Password of the bind DN. It is never returned."),
     text("userdn", "Base DN of user searches."),
     text("userattr", "Attribute with the user's name; `cn` by default."),
     text("userfilter", "Filter that finds a user, with `{{.UserAttr}}` and `{{.Username}}`."),
@@ -37,11 +38,7 @@ const OWN: [Field; 33] = [
         "CA certificates of the servers (PEM); by default those of the operating system.",
     ),
     text("client_tls_cert", "TLS client certificate (PEM)."),
-    Field::new(
-        "client_tls_key",
-        FieldKind::Text,
-        "Private key of the TLS client certificate. It is never returned.",
-    ),
+    secret("client_tls_key", "Private key of the TLS client certificate. It is never returned."),
     text("tls_min_version", "`tls12` or `tls13`. Older versions are accepted, but not used.")
         .one_of(&["tls12", "tls13"]),
     text("tls_max_version", "`tls12` or `tls13`.").one_of(&["tls12", "tls13"]),
@@ -72,17 +69,9 @@ const OWN: [Field; 33] = [
         "username_as_alias",
         "Name the entity alias after the username of the login, not after the directory's attribute.",
     ),
-    public("request_timeout", FieldKind::Duration, "Timeout of each request."),
-    public(
-        "connection_timeout",
-        FieldKind::Duration,
-        "Connection timeout; at most 5 seconds are used.",
-    ),
-    public(
-        "max_page_size",
-        FieldKind::Integer,
-        "Number of entries to request at a time; 0 for all.",
-    ),
+    duration("request_timeout", "Timeout of each request."),
+    duration("connection_timeout", "Connection timeout; at most 5 seconds are used."),
+    number("max_page_size", "Number of entries to request at a time; 0 for all."),
     flag(
         "case_sensitive_names",
         "Distinguish case in the names below `users/` and `groups/`. ACL policies for these paths still ignore it.",
@@ -96,16 +85,11 @@ const OWN: [Field; 33] = [
     enforced(SCHEMA),
 ];
 
-const PASSWORD_POLICY: Field = Field::inert(
-    "password_policy",
-    FieldKind::Text,
-    "\"\"",
-    "Password policy for `config/rotate-root`.",
-);
-const ROTATION_URL: Field = Field::inert(
+const PASSWORD_POLICY: Field =
+    inert("password_policy", FieldKind::Text, "Password policy for `config/rotate-root`.");
+const ROTATION_URL: Field = inert(
     "rotation_url",
     FieldKind::Text,
-    "\"\"",
     "URLs of the servers for `config/rotate-root`; by default `url`. Write it together with `bindpass`.",
 );
 const SCHEMA: Field = Field::inert(

@@ -8,7 +8,6 @@ mod directory;
 mod rotation;
 mod template;
 
-use crate::fields::public;
 use crate::import;
 use crate::password::PASSWORD_BYTES_MAX;
 use crate::requests::{check_policies, display_name, names_below, texts};
@@ -16,6 +15,7 @@ use crate::short;
 use config::Config;
 use directory::{Ask, Found};
 use holdfast_connectors::ldap::is_valid_filter;
+use holdfast_contract::fields::{self, public, secret};
 use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
     AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method,
@@ -38,7 +38,7 @@ pub(crate) static LDAP: Kind =
 const USERNAME: Field = public("username", FieldKind::Name, "Name of the user.").in_path();
 const GROUP: Field = public("name", FieldKind::Name, "Name of the group.").in_path();
 const POLICIES: Field = public("policies", FieldKind::NameList, "Policies.");
-const PASSWORD: Field = Field::new("password", FieldKind::Text, "The user's password.");
+const PASSWORD: Field = secret("password", "The user's password.");
 
 static ROUTES: &[Route] = &[
     Route::new(
@@ -63,7 +63,7 @@ static ROUTES: &[Route] = &[
     Route::new(
         "users/{username*}",
         "Policies and additional groups of a user.",
-        &[USERNAME, POLICIES, public("groups", FieldKind::TextList, "Additional groups.")],
+        &[USERNAME, POLICIES, fields::list("groups", "Additional groups.")],
         &[
             Method::read(read_user),
             Method::write(|ctx, call| write_grant(ctx, call, "user", "username")),

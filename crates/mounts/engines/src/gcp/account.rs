@@ -6,12 +6,12 @@ use super::bindings::{self, Bindings};
 use super::upstream::{Bind, Describe, Impersonate};
 use super::{NAME, config, token_key};
 use crate::support::cloud::ask;
-use crate::support::fields::{duration, public, text};
+use crate::support::fields::{self, duration, text};
 use crate::support::input;
 use holdfast_connectors::google::ALL_APIS;
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
-    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Refusal, Reply, Stored,
+    Appended, Call, Context, Field, Fields, FormatGate, Refusal, Reply, Stored,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -28,7 +28,7 @@ const EMAIL: Field = text(
     "service_account_email",
     "Email address of the service account. For tokens, it must grant the role Service Account Token Creator to the configured account.",
 );
-const SCOPES: Field = public("token_scopes", FieldKind::TextList, "OAuth scopes of access tokens.");
+const SCOPES: Field = fields::list("token_scopes", "OAuth scopes of access tokens.");
 
 pub(super) static STATIC_FIELDS: [Field; 5] = [
     NAME,

@@ -11,12 +11,12 @@ use super::bindings::{self, Bindings};
 use super::upstream::{CreateAccount, DeleteAccount};
 use super::{config, key, token_key};
 use crate::support::cloud::ask;
-use crate::support::fields::{in_path, public, text};
+use crate::support::fields::{self, in_path, text};
 use crate::support::input;
 use data_encoding::HEXLOWER;
 use holdfast_connectors::google::{Resource, email_of};
 use holdfast_contract::storage::Collection;
-use holdfast_contract::{Call, Context, Field, FieldKind, Refusal, Reply, ScanGuard, Stored};
+use holdfast_contract::{Call, Context, Field, Refusal, Reply, ScanGuard, Stored};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub(super) static FIELDS: [Field; 5] = [
         "bindings",
         "Roles of the account, as HCL or JSON: `resource \"//cloudresourcemanager.googleapis.com/projects/P\" { roles = [\"roles/viewer\"] }`.",
     ),
-    public("token_scopes", FieldKind::TextList, "OAuth scopes of access tokens."),
+    fields::list("token_scopes", "OAuth scopes of access tokens."),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! Declarations of fields. [`super::input`] reads their values.
 
 pub use holdfast_contract::fields::{
-    duration, flag, in_path, list, map, number, public, secret, statements, text,
+    duration, flag, in_path, inert, list, map, number, public, refused, secret, statements, text,
 };
 use holdfast_contract::{Field, FieldKind, InertFields, Object, Refusal, Reply};
 use serde::Serialize;
@@ -9,31 +9,6 @@ use serde_json::Value as Json;
 
 /// The path parameter of all routes with a role.
 pub(crate) const ROLE: Field = in_path("name", "Name of the role.");
-
-/// Go's zero value of a type, as JSON. It is Vault's default of most fields.
-const fn zero(kind: FieldKind) -> &'static str {
-    match kind {
-        FieldKind::Text | FieldKind::Name => "\"\"",
-        FieldKind::Integer | FieldKind::Duration => "0",
-        FieldKind::Boolean => "false",
-        FieldKind::TextList
-        | FieldKind::StatementList
-        | FieldKind::NameList
-        | FieldKind::IntegerList => "[]",
-        FieldKind::TextMap | FieldKind::Object => "{}",
-        FieldKind::Any => "null",
-    }
-}
-
-/// [`Field::inert`] with the zero value as default.
-pub const fn inert(name: &'static str, kind: FieldKind, why: &'static str) -> Field {
-    Field::inert(name, kind, zero(kind), why)
-}
-
-/// [`Field::refused`] with the zero value as default.
-pub const fn refused(name: &'static str, kind: FieldKind, why: &'static str) -> Field {
-    Field::refused(name, kind, zero(kind), why)
-}
 
 /// The same fields for a route on which they cannot matter.
 pub(crate) const fn all_inert<const N: usize>(

@@ -8,6 +8,7 @@ use crate::token::WRAPPING_POLICY;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::{Calendar, FormatGate, Txn, TxnError};
+use holdfast_contract::fields::{self, duration, flag, number};
 use holdfast_contract::{
     Call, Field, FieldKind, Fields, Object, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
@@ -78,51 +79,27 @@ pub static POLICY_ROUTES: &[Route] = &[
 ];
 
 const NAME: Field = Field::new("name", FieldKind::Name, "The policy's name.").public().in_path();
-const TEXT: Field =
-    Field::new("policy", FieldKind::Text, "The policy in HCL or JSON, optionally base64-encoded.")
-        .public();
-const CAS: Field = Field::new(
-    "cas",
-    FieldKind::Integer,
-    "Check-and-set: the policy's current version; 0 or -1 if it must not exist.",
-)
-.public();
-const CAS_REQUIRED: Field = Field::new(
-    "cas_required",
-    FieldKind::Boolean,
-    "Require \"cas\" in this write and the next one.",
-)
-.public();
-const TTL: Field =
-    Field::new("ttl", FieldKind::Duration, "TTL, after which the policy is deleted.").public();
-const EXPIRATION: Field = Field::new(
-    "expiration",
-    FieldKind::Text,
-    "Expiration time in RFC 3339, at which the policy is deleted.",
-)
-.public();
-const PASSWORD_NAME: Field =
-    Field::new("name", FieldKind::Text, "The password policy's name.").public().in_path();
+const TEXT: Field = fields::text("policy", "The policy in HCL or JSON, optionally base64-encoded.");
+const CAS: Field =
+    number("cas", "Check-and-set: the policy's current version; 0 or -1 if it must not exist.");
+const CAS_REQUIRED: Field = flag("cas_required", "Require \"cas\" in this write and the next one.");
+const TTL: Field = duration("ttl", "TTL, after which the policy is deleted.");
+const EXPIRATION: Field =
+    fields::text("expiration", "Expiration time in RFC 3339, at which the policy is deleted.");
+const PASSWORD_NAME: Field = fields::text("name", "The password policy's name.").in_path();
 const PASSWORD_POLICY: &[Field] = &[
     PASSWORD_NAME,
-    Field::new(
-        "policy",
-        FieldKind::Text,
-        "The length and the rules in HCL or JSON, optionally base64-encoded.",
-    )
-    .public(),
-    Field::new(
+    fields::text("policy", "The length and the rules in HCL or JSON, optionally base64-encoded."),
+    fields::text(
         "entropy_source",
-        FieldKind::Text,
         "Empty or `platform`: random bytes always come from the operating system.",
-    )
-    .public(),
+    ),
 ];
 const POLICY: &[Field] = &[NAME, TEXT, CAS, TTL, EXPIRATION, CAS_REQUIRED];
 const OLD_POLICY: &[Field] = &[NAME, TEXT.formerly(&["rules"]), CAS, TTL, EXPIRATION, CAS_REQUIRED];
 const LIST: &[Field] = &[
-    Field::new("after", FieldKind::Text, "List only names after this one.").public(),
-    Field::new("limit", FieldKind::Integer, "Maximum number of names to list.").public(),
+    fields::text("after", "List only names after this one."),
+    number("limit", "Maximum number of names to list."),
 ];
 
 fn name(call: &Call) -> Result<PolicyName, Refusal> {

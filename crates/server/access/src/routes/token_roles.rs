@@ -4,7 +4,7 @@ use super::token_create;
 use crate::policy::PolicyName;
 use crate::token::TokenRecord;
 use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored, Txn};
-use holdfast_contract::fields::public;
+use holdfast_contract::fields::{flag, inert, public, text};
 use holdfast_contract::{
     Call, Field, FieldKind, Fields, Object, Refusal, Reply, Route, SysContext, SysMethod,
     TOKEN_FIELDS, TOKEN_POLICIES, TokenSettings, TokenType, join, mounts, pattern, shown_networks,
@@ -40,18 +40,17 @@ const OWN: [Field; 10] = [
         FieldKind::NameList,
         "Like `disallowed_policies`, with `*` as a wildcard.",
     ),
-    public("orphan", FieldKind::Boolean, "Create orphan tokens."),
-    public("renewable", FieldKind::Boolean, "Whether tokens can be renewed; true by default."),
-    public("path_suffix", FieldKind::Text, "Appended to the path that is stored with tokens."),
+    flag("orphan", "Create orphan tokens."),
+    flag("renewable", "Whether tokens can be renewed; true by default."),
+    text("path_suffix", "Appended to the path that is stored with tokens."),
     public(
         "allowed_entity_aliases",
         FieldKind::NameList,
         "Entity aliases that tokens can have, with `*` as a wildcard.",
     ),
-    Field::inert(
+    inert(
         "alias_metadata",
         FieldKind::TextMap,
-        "{}",
         "As in Vault, token roles neither use nor return it.",
     ),
 ];

@@ -2,6 +2,7 @@
 
 use super::{token_create, token_lookup, token_renew, token_revoke, token_roles};
 use crate::token::{accessors, vault_tokens};
+use holdfast_contract::fields::{duration, flag, inert, map, number, secret, text};
 use holdfast_contract::{
     Call, Class, Field, FieldKind, Guard, Kind, Refusal, Reply, Route, Sensitivity, SysContext,
     SysMethod, join,
@@ -122,74 +123,44 @@ static TOKEN_ROUTES: &[Route] = &[
     ),
 ];
 
-const TOKEN: Field = Field::new("token", FieldKind::Text, "The token.").required();
+const TOKEN: Field = secret("token", "The token.").required();
 /// The field `token` of routes about the calling token. Some of Vault's clients send it.
 pub const OWN_TOKEN: Field = Field {
     sensitivity: Sensitivity::Sensitive,
-    ..Field::inert("token", FieldKind::Text, "\"\"", "The route is always about the calling token.")
+    ..inert("token", FieldKind::Text, "The route is always about the calling token.")
 };
-const ACCESSOR: Field = Field::new("accessor", FieldKind::Text, "The token's accessor.").required();
+const ACCESSOR: Field = secret("accessor", "The token's accessor.").required();
 const ACCESSOR_ONLY: &[Field] = &[ACCESSOR];
-const COUNT: Field = Field::new(
-    "count",
-    FieldKind::Boolean,
-    "Respond with `lease_count`: 1 if the token was valid, and otherwise 0.",
-)
-.public();
-const INCREMENT: Field = Field::new(
-    "increment",
-    FieldKind::Duration,
-    "Requested TTL; the token's creation TTL by default.",
-)
-.public();
-const LOOKUP: &[Field] =
-    &[Field::new("token", FieldKind::Text, "The token; the calling token by default.")];
+const COUNT: Field =
+    flag("count", "Respond with `lease_count`: 1 if the token was valid, and otherwise 0.");
+const INCREMENT: Field =
+    duration("increment", "Requested TTL; the token's creation TTL by default.");
+const LOOKUP: &[Field] = &[secret("token", "The token; the calling token by default.")];
 
 static CREATE_WITH_ROLE: [Field; 14] = join([token_roles::ROLE], CREATE_FIELDS);
 static CREATE: &[Field] = &CREATE_FIELDS;
 
 const CREATE_FIELDS: [Field; 13] = [
-    Field::new("id", FieldKind::Text, "The token itself, random by default. Requires sudo."),
+    secret("id", "The token itself, random by default. Requires sudo."),
     Field::new(
         "policies",
         FieldKind::NameList,
         "Policies of the token; the parent's policies by default.",
     )
     .public(),
-    Field::new("meta", FieldKind::TextMap, "Metadata, shown in lookups and audit records.")
-        .public(),
-    Field::new("no_parent", FieldKind::Boolean, "Create an orphan token. Requires sudo.").public(),
-    Field::new("no_default_policy", FieldKind::Boolean, "Do not add the policy \"default\".")
-        .public(),
-    Field::new(
-        "renewable",
-        FieldKind::Boolean,
-        "Whether the token can be renewed; true by default.",
-    )
-    .public(),
+    map("meta", "Metadata, shown in lookups and audit records."),
+    flag("no_parent", "Create an orphan token. Requires sudo."),
+    flag("no_default_policy", "Do not add the policy \"default\"."),
+    flag("renewable", "Whether the token can be renewed; true by default."),
     Field::new("ttl", FieldKind::Duration, "Initial TTL.").formerly(&["lease"]).public(),
-    Field::new("type", FieldKind::Text, "Token type: `service` or `batch`.")
-        .one_of(&["service", "batch"])
-        .public(),
-    Field::new(
-        "explicit_max_ttl",
-        FieldKind::Duration,
-        "Explicit maximum TTL, including renewals.",
-    )
-    .public(),
-    Field::new("display_name", FieldKind::Text, "Display name.").public(),
-    Field::new(
-        "num_uses",
-        FieldKind::Integer,
-        "Number of times that the token can be used; unlimited by default.",
-    )
-    .public(),
-    Field::new(
+    secret("type", "Token type: `service` or `batch`.").one_of(&["service", "batch"]).public(),
+    duration("explicit_max_ttl", "Explicit maximum TTL, including renewals."),
+    text("display_name", "Display name."),
+    number("num_uses", "Number of times that the token can be used; unlimited by default."),
+    duration(
         "period",
-        FieldKind::Duration,
         "Make the token periodic: each renewal resets its TTL to this value. Requires sudo.",
-    )
-    .public(),
+    ),
     Field::new(
         "entity_alias",
         FieldKind::Name,

@@ -1,8 +1,9 @@
 //! Login enforcements: which logins need which MFA methods.
 
 use super::{Settings, with_namespace};
-use crate::input::{keys_with_info, limited, public};
+use crate::input::{keys_with_info, limited};
 use crate::store::{Entity, Group, Store, new_id};
+use holdfast_contract::fields::{public, text};
 use holdfast_contract::{
     Call, Class, Field, FieldKind, Identity, MountEntry, Refusal, Reply, Route, SysContext,
     SysMethod, mounts,
@@ -15,8 +16,7 @@ const ENFORCEMENTS_MAX: usize = 100;
 /// Maximum number of entries per list in an MFA login enforcement.
 const LIST_MAX: usize = 5000;
 
-const NAME: Field =
-    Field::new("name", FieldKind::Text, "Name of the enforcement.").public().in_path();
+const NAME: Field = text("name", "Name of the enforcement.").in_path();
 
 const fn texts(name: &'static str, help: &'static str) -> Field {
     public(name, FieldKind::TextList, help)

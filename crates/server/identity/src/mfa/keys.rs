@@ -4,10 +4,10 @@ use super::methods::{METHOD_ID, MfaMethod};
 use super::{Settings, root};
 use crate::store::{Entity, Store};
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_contract::fields::text;
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
-    Call, Field, FieldKind, Identity, LockoutSettings, Refusal, Reply, Route, SysContext,
-    SysMethod, mounts,
+    Call, Field, Identity, LockoutSettings, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
 use holdfast_lease::{Expiring, schedule};
 use holdfast_totp::{Key, Redeemed};
@@ -15,8 +15,7 @@ use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-const ENTITY_ID: Field =
-    Field::new("entity_id", FieldKind::Text, "ID of the entity.").public().required();
+const ENTITY_ID: Field = text("entity_id", "ID of the entity.").required();
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(

@@ -1,9 +1,9 @@
 //! MFA methods: settings of the TOTP keys that are created for entities.
 
 use super::{ATTEMPTS, Settings, keys, with_namespace};
-use crate::input::public;
 use crate::store::new_id;
 use holdfast_barrier::Txn;
+use holdfast_contract::fields::{duration, number, refused, text};
 use holdfast_contract::{
     Call, Field, FieldKind, Fields, Object, Refusal, Reply, Route, SysContext, SysMethod, join,
 };
@@ -16,36 +16,28 @@ const METHODS_MAX: usize = 20;
 /// Maximum size of the name or issuer of an MFA method in bytes.
 const TEXT_BYTES_MAX: usize = 128;
 
-pub(super) const METHOD_ID: Field =
-    Field::new("method_id", FieldKind::Text, "ID or name of the MFA method.").public();
+pub(super) const METHOD_ID: Field = text("method_id", "ID or name of the MFA method.");
 
 const SETTINGS: [Field; 10] = [
-    public("method_name", FieldKind::Text, "A unique name."),
-    public("issuer", FieldKind::Text, "Name of the service in authenticator apps."),
-    public("period", FieldKind::Duration, "How long a code is valid; 30 seconds by default."),
-    public("key_size", FieldKind::Integer, "Size of new keys in bytes; 20 by default."),
-    public(
-        "qr_size",
-        FieldKind::Integer,
-        "Width of QR codes in pixels; 200 by default, 0 for none.",
-    ),
-    public("algorithm", FieldKind::Text, "`SHA1` (default), `SHA256` or `SHA512`.")
+    text("method_name", "A unique name."),
+    text("issuer", "Name of the service in authenticator apps."),
+    duration("period", "How long a code is valid; 30 seconds by default."),
+    number("key_size", "Size of new keys in bytes; 20 by default."),
+    number("qr_size", "Width of QR codes in pixels; 200 by default, 0 for none."),
+    text("algorithm", "`SHA1` (default), `SHA256` or `SHA512`.")
         .one_of(&["SHA1", "SHA256", "SHA512"]),
-    public("digits", FieldKind::Integer, "Number of digits of a code: 6 (default) or 8."),
-    public(
+    number("digits", "Number of digits of a code: 6 (default) or 8."),
+    number(
         "skew",
-        FieldKind::Integer,
         "Number of codes before and after the current one that are accepted: 0 or 1 (default).",
     ),
-    public(
+    number(
         "max_validation_attempts",
-        FieldKind::Integer,
         "Number of wrong codes after which an entity is locked out; 5 by default. The lowest of an entity's methods applies.",
     ),
-    Field::refused(
+    refused(
         "enable_self_enrollment",
         FieldKind::Boolean,
-        "false",
         "Users enroll after a login, with `holdfast mfa enroll`.",
     )
     .public(),

@@ -6,13 +6,14 @@ use super::keys::{NAME, NamedKey, load_or_default, public_keys, sign_token, veri
 use super::provider::{Client, Provider, Scope, client, client_name, random_text};
 use super::tokens::{ID_TOKEN, algorithms, caller, check_published, claims};
 use super::{settings, template};
-use crate::input::{public, text};
+use crate::input::text;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Stored};
+use holdfast_contract::fields::{self, duration, secret};
 use holdfast_contract::{
-    Call, Field, FieldKind, Guard, Identity, Object, Refusal, Reply, Route, SysContext, SysMethod,
+    Call, Field, Guard, Identity, Object, Refusal, Reply, Route, SysContext, SysMethod,
 };
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
@@ -34,29 +35,23 @@ const DELETED_AT_ONCE: usize = 1000;
 const ACCESS_TOKEN: &str = "at+jwt";
 
 const AUTHORIZATION: Field =
-    Field::new("authorization", FieldKind::Text, "The credentials of the client.")
-        .in_authorization();
+    secret("authorization", "The credentials of the client.").in_authorization();
 
 const REQUEST: &[Field] = &[
     NAME,
-    public("response_type", FieldKind::Text, "Must be `code`."),
-    public("client_id", FieldKind::Text, "The client's ID."),
-    public("redirect_uri", FieldKind::Text, "The client's redirect URI."),
-    public(
-        "scope",
-        FieldKind::Text,
-        "Requested scopes, separated by spaces; must contain `openid`.",
-    ),
-    public("state", FieldKind::Text, "Opaque value that is returned unchanged."),
-    public("nonce", FieldKind::Text, "Becomes a claim of the ID token."),
-    public(
+    fields::text("response_type", "Must be `code`."),
+    fields::text("client_id", "The client's ID."),
+    fields::text("redirect_uri", "The client's redirect URI."),
+    fields::text("scope", "Requested scopes, separated by spaces; must contain `openid`."),
+    fields::text("state", "Opaque value that is returned unchanged."),
+    fields::text("nonce", "Becomes a claim of the ID token."),
+    duration(
         "max_age",
-        FieldKind::Duration,
         "Maximum age of the caller's token, unless 0. The ID token gets its creation time as `auth_time`.",
     ),
     // With the method `plain` it is the verifier itself.
-    Field::new("code_challenge", FieldKind::Text, "The PKCE challenge."),
-    public("code_challenge_method", FieldKind::Text, "`S256`, or `plain` (default)."),
+    secret("code_challenge", "The PKCE challenge."),
+    fields::text("code_challenge_method", "`S256`, or `plain` (default)."),
 ];
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -71,12 +66,8 @@ pub(crate) static ROUTES: &[Route] = &[
         "For the login page: returns the client of a redirect URI, and whether the caller has a valid token.",
         &[
             NAME,
-            public("client_id", FieldKind::Text, "The client's ID."),
-            public(
-                "redirect_uri",
-                FieldKind::Text,
-                "The client's redirect URI.",
-            ),
+            fields::text("client_id", "The client's ID."),
+            fields::text("redirect_uri", "The client's redirect URI."),
         ],
         &[SysMethod::read(check_client)],
     )
@@ -87,20 +78,12 @@ pub(crate) static ROUTES: &[Route] = &[
         &[
             NAME,
             AUTHORIZATION,
-            public(
-                "grant_type",
-                FieldKind::Text,
-                "Must be `authorization_code`.",
-            ),
-            Field::new("code", FieldKind::Text, "The authorization code."),
-            public(
-                "redirect_uri",
-                FieldKind::Text,
-                "As in the authorization request.",
-            ),
-            public("client_id", FieldKind::Text, "The client's ID."),
-            Field::new("client_secret", FieldKind::Text, "The client's secret."),
-            Field::new("code_verifier", FieldKind::Text, "The PKCE verifier."),
+            fields::text("grant_type", "Must be `authorization_code`."),
+            secret("code", "The authorization code."),
+            fields::text("redirect_uri", "As in the authorization request."),
+            fields::text("client_id", "The client's ID."),
+            secret("client_secret", "The client's secret."),
+            secret("code_verifier", "The PKCE verifier."),
         ],
         &[SysMethod::write(exchange)],
     )

@@ -6,15 +6,14 @@
 
 use super::settings::{self, Setting, texts};
 use super::signature::{Algorithm, Generate, PublicKey, sign};
-use crate::input::{public, quoted, text};
+use crate::input::{quoted, text};
 use crate::store::new_id;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{Name, Stored};
+use holdfast_contract::fields::{self, duration, list};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld, PAGE_VALUES_MAX, StolenKind};
-use holdfast_contract::{
-    Call, Field, FieldKind, Object, Refusal, Reply, Route, SysContext, SysMethod,
-};
+use holdfast_contract::{Call, Field, Object, Refusal, Reply, Route, SysContext, SysMethod};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -30,7 +29,7 @@ const DAY_S: u64 = 24 * 3600;
 /// The key that exists without being created. Its key pairs are generated when it is first used.
 pub(crate) const DEFAULT: &str = "default";
 
-pub(crate) const NAME: Field = public("name", FieldKind::Text, "The name.").in_path();
+pub(crate) const NAME: Field = fields::text("name", "The name.").in_path();
 
 pub(crate) static ROUTES: &[Route] = &[
     settings::list_route::<NamedKey>("oidc/key", "Lists the keys."),
@@ -39,25 +38,18 @@ pub(crate) static ROUTES: &[Route] = &[
         "A signing key.",
         &[
             NAME,
-            public(
+            fields::text(
                 "algorithm",
-                FieldKind::Text,
                 "RS256 (default), RS384, RS512, ES256, ES384, ES512 or EdDSA.",
             )
             .one_of(&["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA"]),
-            public(
-                "rotation_period",
-                FieldKind::Duration,
-                "Time between rotations; 24 hours by default.",
-            ),
-            public(
+            duration("rotation_period", "Time between rotations; 24 hours by default."),
+            duration(
                 "verification_ttl",
-                FieldKind::Duration,
                 "How long a key verifies tokens after its rotation; 24 hours by default.",
             ),
-            public(
+            list(
                 "allowed_client_ids",
-                FieldKind::TextList,
                 "The client IDs whose tokens the key may sign; `*` for all.",
             ),
         ],
@@ -70,9 +62,8 @@ pub(crate) static ROUTES: &[Route] = &[
         "Rotates a key.",
         &[
             NAME,
-            public(
+            duration(
                 "verification_ttl",
-                FieldKind::Duration,
                 "How long the previous version verifies tokens; the key's `verification_ttl` by default.",
             ),
         ],

@@ -6,13 +6,14 @@ use super::template;
 use super::tokens::{
     NEW_ISSUER, TEMPLATE, base_url, fix_address, is_origin, issuer_field, url_below,
 };
-use crate::input::{AFTER, LIMIT, keys_with_info, public, quoted, text};
+use crate::input::{AFTER, LIMIT, keys_with_info, quoted, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{Name, Stored};
+use holdfast_contract::fields::{self, duration, list};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
-    Call, FieldKind, Identity, Object, Refusal, Reply, Route, SysContext, SysMethod, listing,
+    Call, Identity, Object, Refusal, Reply, Route, SysContext, SysMethod, listing,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -31,8 +32,8 @@ pub(crate) static ROUTES: &[Route] = &[
         "An assignment: entities and groups that may use a client.",
         &[
             NAME,
-            public("entity_ids", FieldKind::TextList, "IDs of entities."),
-            public("group_ids", FieldKind::TextList, "IDs of groups."),
+            list("entity_ids", "IDs of entities."),
+            list("group_ids", "IDs of groups."),
         ],
         &[
             SysMethod::read(settings::read::<Assignment>),
@@ -48,7 +49,7 @@ pub(crate) static ROUTES: &[Route] = &[
         &[
             NAME,
             TEMPLATE,
-            public("description", FieldKind::Text, "A description."),
+            fields::text("description", "A description."),
         ],
         &[
             SysMethod::read(settings::read::<Scope>),
@@ -63,36 +64,12 @@ pub(crate) static ROUTES: &[Route] = &[
         "A client: an application whose users log in here.",
         &[
             NAME,
-            public(
-                "key",
-                FieldKind::Text,
-                "Name of the signing key; cannot be changed.",
-            ),
-            public(
-                "redirect_uris",
-                FieldKind::TextList,
-                "Allowed redirect URIs.",
-            ),
-            public(
-                "assignments",
-                FieldKind::TextList,
-                "Assignments whose entities and groups may use the client; `allow_all` for all.",
-            ),
-            public(
-                "client_type",
-                FieldKind::Text,
-                "`confidential` (default), or `public` for clients without a secret; cannot be changed.",
-            ).one_of(&["confidential", "public"]),
-            public(
-                "id_token_ttl",
-                FieldKind::Duration,
-                "TTL of ID tokens; 24 hours by default.",
-            ),
-            public(
-                "access_token_ttl",
-                FieldKind::Duration,
-                "TTL of access tokens; 24 hours by default.",
-            ),
+            fields::text("key", "Name of the signing key; cannot be changed."),
+            list("redirect_uris", "Allowed redirect URIs."),
+            list("assignments", "Assignments whose entities and groups may use the client; `allow_all` for all."),
+            fields::text("client_type", "`confidential` (default), or `public` for clients without a secret; cannot be changed.").one_of(&["confidential", "public"]),
+            duration("id_token_ttl", "TTL of ID tokens; 24 hours by default."),
+            duration("access_token_ttl", "TTL of access tokens; 24 hours by default."),
         ],
         &[
             SysMethod::read(settings::read::<Client>),
@@ -107,11 +84,7 @@ pub(crate) static ROUTES: &[Route] = &[
         &[
             AFTER,
             LIMIT,
-            public(
-                "allowed_client_id",
-                FieldKind::Text,
-                "List only the providers that this client may use.",
-            ),
+            fields::text("allowed_client_id", "List only the providers that this client may use."),
         ],
         &[SysMethod::list(list_providers)],
     ),
@@ -120,21 +93,9 @@ pub(crate) static ROUTES: &[Route] = &[
         "A provider: an issuer with its clients and scopes.",
         &[
             NAME,
-            public(
-                "issuer",
-                FieldKind::Text,
-                "Scheme, host and port of the issuer; by default those of the issuer of identity tokens.",
-            ),
-            public(
-                "allowed_client_ids",
-                FieldKind::TextList,
-                "IDs of the clients that may use it; `*` for all.",
-            ),
-            public(
-                "scopes_supported",
-                FieldKind::TextList,
-                "Names of the scopes that clients can request.",
-            ),
+            fields::text("issuer", "Scheme, host and port of the issuer; by default those of the issuer of identity tokens."),
+            list("allowed_client_ids", "IDs of the clients that may use it; `*` for all."),
+            list("scopes_supported", "Names of the scopes that clients can request."),
         ],
         &[
             SysMethod::read(read_provider),

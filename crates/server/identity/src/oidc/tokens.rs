@@ -4,10 +4,11 @@ use super::keys::{NAME, NamedKey, load_or_default, public_keys, sign_token, veri
 use super::settings::{self, Setting};
 use super::signature::Algorithm;
 use super::template;
-use crate::input::{namespace_text, public, quoted, text};
+use crate::input::{namespace_text, quoted, text};
 use holdfast_barrier::{Name, Stored};
+use holdfast_contract::fields::{self, duration, secret};
 use holdfast_contract::{
-    Call, Field, FieldKind, Guard, Identity, Object, Refusal, Reply, Route, SysContext, SysMethod,
+    Call, Field, Guard, Identity, Object, Refusal, Reply, Route, SysContext, SysMethod,
 };
 use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
@@ -24,9 +25,8 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "oidc/config",
         "Settings of identity tokens.",
-        &[public(
+        &[fields::text(
             "issuer",
-            FieldKind::Text,
             "Scheme, host and port of the tokens' issuer: an address that leads to all nodes. By default those of the request that created the first client or role.",
         )],
         &[SysMethod::read(read_config), SysMethod::write(write_config)],
@@ -37,10 +37,10 @@ pub(crate) static ROUTES: &[Route] = &[
         "A role: settings of identity tokens.",
         &[
             NAME,
-            public("key", FieldKind::Text, "Name of the signing key."),
+            fields::text("key", "Name of the signing key."),
             TEMPLATE,
-            public("client_id", FieldKind::Text, "The tokens' audience; random by default."),
-            public("ttl", FieldKind::Duration, "TTL of the tokens; 24 hours by default."),
+            fields::text("client_id", "The tokens' audience; random by default."),
+            duration("ttl", "TTL of the tokens; 24 hours by default."),
         ],
         &[
             SysMethod::read(settings::read::<Role>),
@@ -59,10 +59,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "oidc/introspect",
         "Checks whether an identity token is valid.",
-        &[
-            Field::new("token", FieldKind::Text, "The token."),
-            public("client_id", FieldKind::Text, "The expected audience."),
-        ],
+        &[secret("token", "The token."), fields::text("client_id", "The expected audience.")],
         &[SysMethod::query(introspect)],
     ),
     Route::new(
@@ -82,9 +79,8 @@ pub(crate) static ROUTES: &[Route] = &[
 ];
 
 /// The template of a role or scope.
-pub(crate) const TEMPLATE: Field = public(
+pub(crate) const TEMPLATE: Field = fields::text(
     "template",
-    FieldKind::Text,
     "A JSON object with more claims, as text or base64. Parameters such as {{identity.entity.name}} are replaced.",
 );
 

@@ -1,6 +1,7 @@
 //! Tests of constraints.
 
 use super::*;
+use holdfast_contract::fields::secret;
 use holdfast_contract::{Body, FieldKind, Identity, decode};
 use serde_json::json;
 
@@ -11,7 +12,7 @@ static DECLARED: Route = Route::new(
         Field::new("policies", FieldKind::NameList, ""),
         Field::new("no_parent", FieldKind::Boolean, ""),
         Field::new("ttl", FieldKind::Duration, ""),
-        Field::new("role", FieldKind::Text, "").formerly(&["group"]),
+        secret("role", "").formerly(&["group"]),
         Field::new("limit", FieldKind::Integer, "").in_query(),
     ],
     &[],
