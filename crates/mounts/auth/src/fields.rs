@@ -85,15 +85,6 @@ pub(crate) fn update_settings(
     settings.update(fields)
 }
 
-/// Adds the inert and refused fields among `declared` to a response.
-pub(crate) fn show_inert(inert: &InertFields, declared: &[Field], data: &mut Object) {
-    let mut shown = Json::Null;
-    inert.show(declared, &mut shown);
-    if let Json::Object(shown) = shown {
-        data.extend(shown);
-    }
-}
-
 /// Whether pairs are within the limits for the metadata of an alias.
 pub(crate) fn fits_alias(pairs: &[(String, String)]) -> bool {
     let fits = |(key, value): &(String, String)| {

@@ -20,7 +20,7 @@ mod requests;
 mod userpass;
 mod written_form;
 
-use holdfast_contract::{Kind, Refusal};
+use holdfast_contract::{Kind, Refusal, check_length};
 
 /// All auth methods.
 pub static KINDS: &[&Kind] = &[
@@ -45,9 +45,6 @@ const ROLES_MAX: usize = 1024;
 
 /// A field's text, unless it is too long for a name.
 fn short<'a>(field: &str, text: &'a str) -> Result<&'a str, Refusal> {
-    if text.len() > NAME_BYTES_MAX {
-        let why = format!("is longer than {NAME_BYTES_MAX} bytes");
-        return Err(Refusal::field(field, &why));
-    }
+    check_length(field, text, NAME_BYTES_MAX)?;
     Ok(text)
 }

@@ -1,7 +1,7 @@
 //! Parts of login requests and roles that several auth methods share.
 
 use holdfast_contract::{
-    Call, Context, Fields, MountName, Refusal, Reply, ScanGuard, TokenSettings,
+    Call, Context, Fields, MountName, Refusal, Reply, ScanGuard, TokenSettings, check_entries,
 };
 
 /// Maximum number of entries per list in a role, user, group or configuration of an auth method.
@@ -10,12 +10,9 @@ const LIST_MAX: usize = 4096;
 
 /// A list from the request, if it is given.
 pub(crate) fn texts(fields: &Fields, name: &str) -> Result<Option<Vec<String>>, Refusal> {
-    match fields.texts(name) {
-        Some(list) if list.len() > LIST_MAX => {
-            Err(Refusal::field(name, &format!("has more than {LIST_MAX} entries")))
-        }
-        list => Ok(list.map(<[String]>::to_vec)),
-    }
+    let list = fields.texts(name);
+    check_entries(name, list.unwrap_or_default(), LIST_MAX)?;
+    Ok(list.map(<[String]>::to_vec))
 }
 
 /// A list of PEM texts from the request. Vault returns them without their final line breaks.

@@ -13,7 +13,7 @@ use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Class, Context, Field, FieldKind, FormatGate, Guard, Issuer, Kind, Login,
     Method, MountHmac, Object, Refusal, Reply, Route, ScanGuard, Stored, TOKEN_POLICIES,
-    TokenSettings, join,
+    TokenSettings, check_length, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -112,11 +112,8 @@ fn new_hash(ctx: &mut Context<'_>, call: &Call) -> Result<Option<String>, Refusa
             "password_hash",
             "cannot be combined with password (\"password\" and \"password_hash\" cannot be supplied together)",
         )),
-        (Some(password), None) if password.len() > PASSWORD_BYTES_MAX => {
-            let text = format!("is longer than {PASSWORD_BYTES_MAX} bytes");
-            Err(Refusal::field("password", &text))
-        }
         (Some(password), None) => {
+            check_length("password", password, PASSWORD_BYTES_MAX)?;
             let hash = ctx.lookup(&Hash(Zeroizing::new(password.to_owned())))?;
             Ok(Some((*hash).clone()))
         }

@@ -223,8 +223,8 @@ pub(crate) fn is_default(field: &Field, value: &Value) -> bool {
 fn typed(field: &Field, raw: Json) -> Result<Value, Refusal> {
     let is_zero = field.zero.is_some_and(|word| raw == word);
     let raw = if is_zero { Json::from(0) } else { raw };
-    let is_negative =
-        field.kind == FieldKind::Duration && text(&raw).is_some_and(|text| text.starts_with('-'));
+    let is_negative = field.kind == FieldKind::Duration
+        && scalar_text(&raw).is_some_and(|text| text.starts_with('-'));
     let detail = if is_negative { " (cannot provide negative value)" } else { "" };
     let wrong =
         || Refusal::field(field.name, &format!("must be {}{detail}", field.kind.describe()));
@@ -235,12 +235,12 @@ fn typed(field: &Field, raw: Json) -> Result<Value, Refusal> {
 #[must_use]
 pub fn value_of(kind: FieldKind, raw: Json) -> Option<Value> {
     match kind {
-        FieldKind::Text => text(&raw).map(Value::Text),
-        FieldKind::Name => text(&raw).map(|text| Value::Text(normal_name(&text))),
+        FieldKind::Text => scalar_text(&raw).map(Value::Text),
+        FieldKind::Name => scalar_text(&raw).map(|text| Value::Text(normal_name(&text))),
         FieldKind::Integer => integer(&raw).map(Value::Integer),
         FieldKind::Boolean => boolean(&raw).map(Value::Boolean),
         FieldKind::Duration => {
-            text(&raw).and_then(|text| parse_duration(&text).ok()).map(Value::Duration)
+            scalar_text(&raw).and_then(|text| parse_duration(&text).ok()).map(Value::Duration)
         }
         FieldKind::TextList => {
             let texts = text_list(&raw)?;
@@ -266,7 +266,9 @@ pub fn normal_name(text: &str) -> String {
     CanonPath::normalise(&text.trim().to_lowercase()).into_owned()
 }
 
-fn text(raw: &Json) -> Option<String> {
+/// A string, number or boolean as text.
+#[must_use]
+pub fn scalar_text(raw: &Json) -> Option<String> {
     match raw {
         Json::String(text) => Some(text.clone()),
         Json::Number(number) => Some(number.to_string()),
@@ -308,10 +310,10 @@ fn split_commas(text: &str) -> impl Iterator<Item = &str> {
 
 fn text_list(raw: &Json) -> Option<Vec<String>> {
     match raw {
-        Json::Array(items) => items.iter().map(text).collect(),
+        Json::Array(items) => items.iter().map(scalar_text).collect(),
         Json::String(joined) => Some(split_commas(joined).map(str::to_owned).collect()),
         Json::Object(members) => members.is_empty().then(Vec::new),
-        other => text(other).map(|one| vec![one]),
+        other => scalar_text(other).map(|one| vec![one]),
     }
 }
 
@@ -364,7 +366,7 @@ fn text_map(raw: Json) -> Option<Vec<(String, String)>> {
     }
     let pair = |(key, value): (String, Json)| match value {
         Json::Null => Some((key, String::new())),
-        value => Some((key, text(&value)?)),
+        value => Some((key, scalar_text(&value)?)),
     };
     object(raw)?.into_iter().map(pair).collect()
 }

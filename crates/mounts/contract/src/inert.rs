@@ -31,16 +31,21 @@ impl InertFields {
 
     /// Adds the inert and refused fields among `declared` to the object in a response. Refused ones have their defaults.
     pub fn show(&self, declared: &[Field], object: &mut Json) {
-        for field in declared {
+        for (name, value) in self.members(declared) {
+            object[name] = value;
+        }
+    }
+
+    /// The members that [`Self::show`] adds.
+    pub fn members(&self, declared: &[Field]) -> impl Iterator<Item = (String, Json)> {
+        declared.iter().filter_map(|field| {
             let written = self
                 .0
                 .iter()
                 .find(|(name, _)| name == field.name)
                 .and_then(|(_, json)| serde_json::from_str(json).ok());
-            if let Some(value) = written.or_else(|| field.default()) {
-                object[field.name] = value;
-            }
-        }
+            Some((field.name.to_owned(), written.or_else(|| field.default())?))
+        })
     }
 }
 

@@ -42,7 +42,9 @@ mod sys_context;
 pub use admission::{RequestSlot, is_revocation};
 pub use call::{BINARY_BODIES, BINARY_BODY, Call, Client, Fields, Incoming, InlineAuth, network};
 pub use context::{Context, MountScope, Object};
-pub use decode::{AUTHORIZATION, decode, ignore_refused, ignored_warning, normal_name, value_of};
+pub use decode::{
+    AUTHORIZATION, decode, ignore_refused, ignored_warning, normal_name, scalar_text, value_of,
+};
 pub use events::{Event, Events, MountChange, MountEvent, News, Notice, Notices, Subscription};
 pub use field::{Field, FieldKind, Place, Sensitivity, Support, Value, join};
 pub use handler::{Callback, Handler, RouteFn, SysHandler};
@@ -73,7 +75,7 @@ pub use mount_txn::{MountHmac, MountName, MountTxn};
 pub use mounts::{MountEntry, MountTokenType};
 pub use namespaces::Namespace;
 pub use parts::{Parts, Upload};
-pub use refusal::Refusal;
+pub use refusal::{Refusal, check_entries, check_length};
 pub use reply::{
     AuthReply, FollowUp, Form, Identified, LastRead, LeaseReply, MfaFactor, MfaRequirement, Reply,
     SecretRead, SharedStep, WrapReply,

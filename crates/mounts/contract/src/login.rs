@@ -1,6 +1,7 @@
 //! Logins, and the token settings that all auth methods share.
 
 use crate::call::Fields;
+use crate::check_entries;
 use crate::context::Object;
 use crate::field::{Field, FieldKind};
 use crate::fields::public;
@@ -385,10 +386,7 @@ pub fn admits(cidrs: &[String], address: Option<IpAddr>) -> bool {
 /// # Errors
 /// [`Refusal::Invalid`] with the field's name.
 pub fn check_networks(field: &str, cidrs: &[String]) -> Result<(), Refusal> {
-    if cidrs.len() > LIST_MAX {
-        let text = format!("has more than {LIST_MAX} entries");
-        return Err(Refusal::field(field, &text));
-    }
+    check_entries(field, cidrs, LIST_MAX)?;
     if cidrs.iter().any(|text| network(text).is_none()) {
         let text = "must be addresses or networks such as 10.0.0.0/8";
         return Err(Refusal::field(field, text));

@@ -122,3 +122,19 @@ impl Refusal {
         )
     }
 }
+
+/// Refuses a text that is longer than `bytes_max`.
+pub fn check_length(field: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
+    if text.len() > bytes_max {
+        return Err(Refusal::field(field, &format!("is longer than {bytes_max} bytes")));
+    }
+    Ok(())
+}
+
+/// Refuses a list that has more than `entries_max` entries.
+pub fn check_entries<T>(field: &str, list: &[T], entries_max: usize) -> Result<(), Refusal> {
+    if list.len() > entries_max {
+        return Err(Refusal::field(field, &format!("has more than {entries_max} entries")));
+    }
+    Ok(())
+}

@@ -4,13 +4,13 @@
 //! acceptable.
 
 use crate::support::fields::{duration, flag, in_path, number, secret, text};
-use crate::support::input;
 use crate::support::named_records::{self, Named};
 use data_encoding::BASE32_NOPAD;
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Call, Class, Context, Field, Kind, Method, RecordTopic, Refusal, Reply, Route, Stored,
+    check_length,
 };
 use holdfast_totp::{Algorithm, KEY_BYTES, Key, PERIOD_S_MAX, QR_SIZE_MAX, Redeemed};
 use percent_encoding::percent_decode_str;
@@ -134,7 +134,7 @@ impl Named for StoredKey {
         let issuer = text("issuer", &given.issuer);
         let account = text("account_name", &given.account);
         for (name, text) in [("issuer", &issuer), ("account_name", &account)] {
-            input::check_length(name, text, LABEL_BYTES_MAX)?;
+            check_length(name, text, LABEL_BYTES_MAX)?;
             if generate && text.is_empty() {
                 return Err(Refusal::field(name, "is required when a key is generated"));
             }

@@ -2,7 +2,7 @@
 
 use crate::input::{
     AFTER, ID, LIMIT, auth_mount, check_name, keys_with_info, map, metadata, namespace_text,
-    new_subject, show_inert, text, update_inert,
+    new_subject, text, update_inert,
 };
 use crate::store::{Entity, Group, Id, Record, Store, StoredAlias, name_taken};
 use holdfast_barrier::ScanGuard;
@@ -149,7 +149,7 @@ pub(crate) fn show(
     put("last_update_time", rfc3339(ctx.txn.date(alias.updated_ms)).into());
     put("local", false.into());
     put("merged_from_canonical_ids", Json::Null);
-    show_inert(&inert.unwrap_or_default(), &INERT, &mut data);
+    data.extend(inert.unwrap_or_default().members(&INERT));
     Ok(data)
 }
 

@@ -1,8 +1,8 @@
 //! Entities: people and services, with the names under which auth methods know them.
 
 use crate::input::{
-    ID, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, limited, new_subject, show_inert,
-    show_subject, text, update_inert, update_subject,
+    ID, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, limited, new_subject, show_subject, text,
+    update_inert, update_subject,
 };
 use crate::mfa;
 use crate::records::{
@@ -100,7 +100,7 @@ impl Managed for Entity {
         put("merged_entity_ids", json!(merged));
         put("mfa_secrets", json!({}));
         put("bucket_key_hash", "".into());
-        show_inert(&self.inert, &[EXTERNAL_ID], &mut data);
+        data.extend(self.inert.members(&[EXTERNAL_ID]));
         Ok(data)
     }
 

@@ -11,7 +11,9 @@ use crate::records::{
 use crate::store::{Group, Store, name_taken};
 use holdfast_barrier::{FormatGate, ScanGuard, TxnError};
 use holdfast_contract::fields::{self, list};
-use holdfast_contract::{Call, Field, Object, Refusal, Reply, Route, SysContext, SysMethod, join};
+use holdfast_contract::{
+    Call, Field, Object, Refusal, Reply, Route, SysContext, SysMethod, check_entries, join,
+};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -254,10 +256,7 @@ pub(crate) fn set_member_groups(
     before: &[String],
 ) -> Result<(), Refusal> {
     let field = "member_group_ids";
-    if group.member_groups.len() > MEMBER_GROUPS_MAX {
-        let text = format!("has more than {MEMBER_GROUPS_MAX} entries");
-        return Err(Refusal::field(field, &text));
-    }
+    check_entries(field, &group.member_groups, MEMBER_GROUPS_MAX)?;
     if group.member_groups == before {
         return Ok(());
     }

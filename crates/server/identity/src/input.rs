@@ -6,8 +6,8 @@ use holdfast_barrier::{Calendar, FormatGate, ScanGuard, Txn};
 use holdfast_contract::fields::{self, public, refused};
 pub(crate) use holdfast_contract::listing::{AFTER, LIMIT};
 use holdfast_contract::{
-    Call, Field, FieldKind, InertFields, MountEntry, Object, Refusal, Reply, SysContext, listing,
-    mounts, normal_name,
+    Call, Field, FieldKind, InertFields, MountEntry, Object, Refusal, Reply, SysContext,
+    check_entries, check_length, listing, mounts, normal_name,
 };
 use holdfast_types::NamespaceId;
 use holdfast_types::limits::TOKEN_POLICIES_MAX;
@@ -48,10 +48,7 @@ pub(crate) fn limited<'a>(
     limit: usize,
 ) -> Result<Option<&'a [String]>, Refusal> {
     let given = call.fields.texts(field);
-    if given.is_some_and(|given| given.len() > limit) {
-        let text = format!("has more than {limit} entries");
-        return Err(Refusal::field(field, &text));
-    }
+    check_entries(field, given.unwrap_or_default(), limit)?;
     Ok(given)
 }
 
@@ -82,22 +79,10 @@ pub(crate) fn update_inert(
     call: &Call,
 ) -> Result<(), Refusal> {
     for field in declared {
-        if text(call, field.name).is_some_and(|text| text.len() > NAME_BYTES_MAX) {
-            let text = format!("is longer than {NAME_BYTES_MAX} bytes");
-            return Err(Refusal::field(field.name, &text));
-        }
+        check_length(field.name, text(call, field.name).unwrap_or_default(), NAME_BYTES_MAX)?;
     }
     inert.update(declared, &call.fields);
     Ok(())
-}
-
-/// Adds inert fields to a response.
-pub(crate) fn show_inert(inert: &InertFields, declared: &[Field], data: &mut Object) {
-    let mut shown = Json::Null;
-    inert.show(declared, &mut shown);
-    if let Json::Object(shown) = shown {
-        data.extend(shown);
-    }
 }
 
 /// Refuses an `id` in the body that is not that of the record in the path, on which policies were checked.

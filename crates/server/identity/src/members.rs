@@ -10,7 +10,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{FormatGate, Name, ScanGuard, TxnError};
-use holdfast_contract::Refusal;
+use holdfast_contract::{Refusal, check_entries};
 use holdfast_types::NamespaceId;
 
 /// Maximum number of direct group memberships per entity.
@@ -79,10 +79,7 @@ impl Changes {
         wanted: &[String],
         (is_new, name): (bool, Option<&str>),
     ) -> Result<Self, Refusal> {
-        if wanted.len() > MEMBERS_MAX {
-            let text = format!("has more than {MEMBERS_MAX} entries");
-            return Err(Refusal::field(FIELD, &text));
-        }
+        check_entries(FIELD, wanted, MEMBERS_MAX)?;
         let mut draft = None;
         if is_new && wanted.len() > CHANGED_AT_ONCE {
             if !store.txn.supports(FormatGate::LARGE_GROUPS)? {

@@ -6,7 +6,7 @@ use crate::requests::{names_below, random_id, role_stored};
 use crate::written_form::{Written, deprecated_name};
 use holdfast_contract::{
     Appended, Call, Context, Fields, FormatGate, MountName, Object, Operation, Refusal, Reply,
-    Stored, TokenSettings, TokenType, check_networks,
+    Stored, TokenSettings, TokenType, check_length, check_networks,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -130,10 +130,7 @@ impl Role {
             self.secret_id_ttl_s = ttl.as_secs();
         }
         if let Some(id) = fields.text("role_id").filter(|id| !id.is_empty()) {
-            if id.len() > ROLE_ID_BYTES_MAX {
-                let text = format!("is longer than {ROLE_ID_BYTES_MAX} bytes");
-                return Err(Refusal::field("role_id", &text));
-            }
+            check_length("role_id", id, ROLE_ID_BYTES_MAX)?;
             id.clone_into(&mut self.role_id);
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! Roles: which AWS principals can log in.
 
 use super::{arn, role_path, unsupported_fields};
-use crate::fields::{CustomMetadata, LOGIN_FIELDS, show_inert, update_settings};
-use crate::requests::{list_roles, random_id, role_name, role_stored, texts};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, update_settings};
+use crate::requests::{list_roles, random_id, role_stored, texts};
 use crate::short;
 use crate::written_form::Written;
 use holdfast_contract::fields::{flag, list, public};
@@ -166,7 +166,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let data = reply.data.get_or_insert_default();
     role.settings.show(data);
     role.alias_metadata.show(data);
-    show_inert(&InertFields::default(), &unsupported_fields::ROLE, data);
+    data.extend(InertFields::default().members(&unsupported_fields::ROLE));
     role.written.show(data, &["bound_ec2_instance_id"]);
     Ok(reply)
 }

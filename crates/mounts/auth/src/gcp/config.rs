@@ -1,6 +1,6 @@
 //! `config`: the method's own credentials, and the aliases and metadata of logins.
 
-use crate::fields::{ROTATION_FIELDS, inert_text, show_inert};
+use crate::fields::{ROTATION_FIELDS, inert_text};
 use crate::short;
 use holdfast_connectors::google::{KeyFile, ServiceAccount};
 use holdfast_connectors::http::is_protected;
@@ -234,7 +234,7 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     for (name, text) in texts.into_iter().filter(|(_, text)| !text.is_empty()) {
         data.insert(name.to_owned(), text.as_str().into());
     }
-    show_inert(&config.inert, &SHOWN, &mut data);
+    data.extend(config.inert.members(&SHOWN));
     Ok(Reply::data(data))
 }
 

@@ -4,7 +4,7 @@
 
 use super::role::Role;
 use holdfast_connectors::jwt::Claims;
-use holdfast_contract::Refusal;
+use holdfast_contract::{Refusal, scalar_text};
 use serde_json::Value as Json;
 use std::mem::discriminant;
 
@@ -31,16 +31,6 @@ pub(super) fn find<'a>(claims: &'a Claims, name: &str) -> Option<&'a Json> {
     let (first, rest) = pointer.find('/').map_or((pointer, ""), |at| pointer.split_at(at));
     let first = first.replace("~1", "/").replace("~0", "~");
     claims.get(&first)?.pointer(rest)
-}
-
-/// A string, number or boolean as text.
-pub(super) fn scalar(value: &Json) -> Option<String> {
-    match value {
-        Json::String(text) => Some(text.clone()),
-        Json::Number(number) => Some(number.to_string()),
-        Json::Bool(flag) => Some(flag.to_string()),
-        _ => None,
-    }
 }
 
 /// The elements of a list, or the value itself.
@@ -114,7 +104,7 @@ pub(super) fn check_bounds(claims: &Claims, role: &Role) -> Result<(), Reason> {
     for bound in &role.bound_claims {
         let found = find(claims, &bound.claim)
             .ok_or_else(|| format!("claim {} is missing", bound.claim))?;
-        let mut given = items(found).iter().filter_map(scalar);
+        let mut given = items(found).iter().filter_map(scalar_text);
         if !given.any(|text| bound.values.iter().any(|value| role.allows(value, &text))) {
             return Err(format!("claim {} does not match", bound.claim));
         }
@@ -128,7 +118,7 @@ pub(super) fn check_strictly(claims: &Claims, role: &Role) -> Result<(), Refusal
     for (claim, bound) in written.iter().flatten() {
         let given = find(claims, claim).map(items).unwrap_or_default();
         let matches = |bound: &Json, given: &Json| {
-            let texts = scalar(bound).zip(scalar(given));
+            let texts = scalar_text(bound).zip(scalar_text(given));
             discriminant(bound) == discriminant(given)
                 && texts.is_some_and(|(bound, given)| role.allows(&bound, &given))
         };
@@ -195,8 +185,9 @@ impl User {
         if !groups.iter().all(is_name) {
             return Err(format!("the name of a group is longer than {NAME_BYTES_MAX} bytes"));
         }
-        let mapped =
-            |(claim, key): &(String, String)| Some((key.clone(), scalar(find(claims, claim)?)?));
+        let mapped = |(claim, key): &(String, String)| {
+            Some((key.clone(), scalar_text(find(claims, claim)?)?))
+        };
         Ok(Self {
             name: name.to_owned(),
             groups: groups.into_iter().map(str::to_owned).collect(),

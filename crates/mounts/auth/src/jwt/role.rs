@@ -9,7 +9,7 @@ use holdfast_contract::pattern::matches;
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, MountTxn, Object,
-    Refusal, Reply, Route, Stored, TokenSettings, join,
+    Refusal, Reply, Route, Stored, TokenSettings, join, scalar_text,
 };
 use holdfast_types::parse_duration;
 use serde::{Deserialize, Serialize};
@@ -349,7 +349,7 @@ fn bounds(given: &Json) -> Result<Vec<Bound>, Refusal> {
             Json::Array(list) => (list.as_slice(), true),
             one => (std::slice::from_ref(one), false),
         };
-        let values: Option<Vec<String>> = values.iter().map(super::claims::scalar).collect();
+        let values: Option<Vec<String>> = values.iter().map(scalar_text).collect();
         Some(Bound { claim: claim.clone(), values: values?, is_list })
     };
     let bounds: Option<Vec<Bound>> = given.as_object().into_iter().flatten().map(one).collect();

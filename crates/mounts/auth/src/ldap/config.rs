@@ -2,8 +2,7 @@
 
 use super::template::render;
 use crate::fields::{
-    CustomMetadata, LOGIN_FIELDS, ROTATION_FIELDS, enforced, inert_text, show_inert,
-    update_settings,
+    CustomMetadata, LOGIN_FIELDS, ROTATION_FIELDS, enforced, inert_text, update_settings,
 };
 use crate::written_form::Written;
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
@@ -11,7 +10,7 @@ use holdfast_contract::fields::{duration, flag, inert, number, secret, text};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Context, Field, FieldKind, Fields, FormatGate, InertFields, Object, Refusal, Stored,
-    TokenSettings, join,
+    TokenSettings, check_length, join,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -386,7 +385,7 @@ impl Config {
         data.insert("max_page_size".to_owned(), self.max_page_size.into());
         self.settings.show(&mut data);
         self.alias_metadata.show(&mut data);
-        show_inert(&self.inert, &IN_INERT, &mut data);
+        data.extend(self.inert.members(&IN_INERT));
         self.written.show(&mut data, &[]);
         data
     }
@@ -484,11 +483,10 @@ fn update_text(
     match fields.text(name) {
         None => {}
         Some("") => default.clone_into(target),
-        Some(text) if text.len() > TEXT_BYTES_MAX => {
-            let why = format!("is longer than {TEXT_BYTES_MAX} bytes");
-            return Err(Refusal::field(name, &why));
+        Some(text) => {
+            check_length(name, text, TEXT_BYTES_MAX)?;
+            text.clone_into(target);
         }
-        Some(text) => text.clone_into(target),
     }
     Ok(())
 }

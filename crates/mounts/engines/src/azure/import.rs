@@ -5,7 +5,7 @@ use super::config::CONFIG;
 use super::role::Role;
 use crate::support::named_records::Named;
 use crate::support::{cloud, import, input};
-use holdfast_contract::{Context, Import, Object, Refusal, described};
+use holdfast_contract::{Context, Import, Object, Refusal, check_length, described};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
@@ -30,7 +30,7 @@ struct Description {
 
 fn put(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
     let given: Description = described(data)?;
-    input::check_length("client_id", &given.client_id, input::TEXT_BYTES_MAX)?;
+    check_length("client_id", &given.client_id, input::TEXT_BYTES_MAX)?;
     let call = import::call(&AZURE, "roles/", name, given.settings)?;
     let mut role = Role::default();
     role.update(ctx, &call.fields)?;

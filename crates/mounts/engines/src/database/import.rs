@@ -5,7 +5,7 @@ use super::static_role::StaticRole;
 use super::{DATABASE, connection, root_rotation};
 use crate::rotation;
 use crate::support::{import, input};
-use holdfast_contract::{Context, Import, Object, Refusal, described};
+use holdfast_contract::{Context, Import, Object, Refusal, check_length, described};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
@@ -38,7 +38,7 @@ struct Description {
 
 fn put(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
     let mut given: Description = described(data)?;
-    input::check_length("next_password", &given.next_password, input::TEXT_BYTES_MAX)?;
+    check_length("next_password", &given.next_password, input::TEXT_BYTES_MAX)?;
     let field = "verify_connection".to_owned();
     let verifies = given.settings.insert(field, false.into());
     let call = import::call(&DATABASE, "config/", name, given.settings)?;

@@ -10,7 +10,7 @@ use crate::support::input;
 use holdfast_connectors::google::{ALL_APIS, AccessToken, KeyFile, ServiceAccount};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::storage::Collection;
-use holdfast_contract::{Call, Context, Refusal, Reply, Stored};
+use holdfast_contract::{Call, Context, Refusal, Reply, Stored, check_length};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -87,7 +87,7 @@ pub(super) fn rotate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
 
 impl TokenKey {
     pub(super) fn new(file: String, email: &str) -> Result<Self, Refusal> {
-        input::check_length("token_key", &file, input::TEXT_BYTES_MAX)?;
+        check_length("token_key", &file, input::TEXT_BYTES_MAX)?;
         let key = Self { file };
         if key.parse()?.email != email {
             return Err(Refusal::field("token_key", "belongs to another account"));

@@ -2,12 +2,13 @@
 
 use super::credentials::object_name;
 use crate::support::fields::{ROLE, duration, flag, list, map, public, shown, text, with_nulls};
-use crate::support::input::{self, updated};
+use crate::support::input::updated;
 use crate::support::named_records::{self, Named};
 use holdfast_connectors::kubernetes::{DOCUMENT_LIMITS, Selector, document};
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Refusal, Reply, Route, Stored,
+    check_length,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -226,7 +227,7 @@ impl Named for Role {
 
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let name = call.param("name");
-        input::check_length("name", name, NAME_BYTES_MAX)?;
+        check_length("name", name, NAME_BYTES_MAX)?;
         let initial = Self { kubernetes_role_type: "Role".to_owned(), ..Self::default() };
         let known = Self::ALL.load(ctx, name)?;
         let mut role = updated(known.as_deref().unwrap_or(&initial), &call.fields)?;

@@ -6,8 +6,8 @@ use super::static_role::StaticRole;
 use super::{LDAP, config};
 use crate::rotation;
 use crate::support::named_records::Named;
-use crate::support::{cloud, import, input};
-use holdfast_contract::{Context, Import, Object, Refusal, described};
+use crate::support::{cloud, import};
+use holdfast_contract::{Context, Import, Object, Refusal, check_length, described};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
@@ -92,12 +92,12 @@ fn put(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
 fn apply(status: Status, account: &mut Account) -> Result<(), Refusal> {
     match status {
         Status::Available { password } if !password.is_empty() => {
-            input::check_length("password", &password, TEXT_BYTES_MAX)?;
+            check_length("password", &password, TEXT_BYTES_MAX)?;
             account.password = password;
         }
         Status::CheckedOut { id, entity_id } if id.starts_with(IMPORTED) => {
-            input::check_length("id", &id, TEXT_BYTES_MAX)?;
-            input::check_length("entity_id", &entity_id, TEXT_BYTES_MAX)?;
+            check_length("id", &id, TEXT_BYTES_MAX)?;
+            check_length("entity_id", &entity_id, TEXT_BYTES_MAX)?;
             account.borrower =
                 Some(Borrower { id, entity_id, token_key: String::new(), lease: String::new() });
         }

@@ -4,12 +4,12 @@ use super::keys::{key_type, kind_of, public_kind};
 use super::subject::{LEGACY, SUBJECT_ORDER, VAULT, extended_usages, key_usages, oids};
 use super::{catalog, names, policies};
 use crate::support::fields::{ROLE, duration, flag, inert, list, number, public, shown, text};
-use crate::support::input::{self, updated};
+use crate::support::input::updated;
 use crate::support::named_records::{self, Named};
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, Object, Operation,
-    Refusal, Reply, Route, Stored, TxnError, Value, check_networks,
+    Refusal, Reply, Route, Stored, TxnError, Value, check_length, check_networks,
 };
 use serde::{Deserialize, Serialize};
 
@@ -439,7 +439,7 @@ fn with_policy_entries(fields: &Fields) -> Result<Fields, Refusal> {
 }
 
 fn replace(ctx: &mut Context<'_>, call: &Call, base: &Role) -> Result<Reply, Refusal> {
-    input::check_length("name", call.param("name"), NAME_BYTES_MAX)?;
+    check_length("name", call.param("name"), NAME_BYTES_MAX)?;
     let mut role = updated(base, &with_policy_entries(&call.fields)?)?;
     let takes_default = match call.fields.text("serial_number_source") {
         None => call.operation != Operation::Patch,

@@ -2,8 +2,8 @@
 
 use super::static_role::Static;
 use super::{Credential, Stage};
-use crate::support::{import, input};
-use holdfast_contract::{Context, Kind, Object, Refusal, described_with_dates};
+use crate::support::import;
+use holdfast_contract::{Context, Kind, Object, Refusal, check_length, described_with_dates};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
@@ -46,7 +46,7 @@ pub(crate) fn put<R: Static>(
         ("last_secret", &given.last_secret),
         ("next_secret", &given.next_secret),
     ] {
-        input::check_length(field, text, SECRET_BYTES_MAX)?;
+        check_length(field, text, SECRET_BYTES_MAX)?;
     }
     let mut role = R::default();
     role.update(&call, None)?;

@@ -2,12 +2,12 @@
 
 use super::key::{Signer, parse_private, public_key, public_text};
 use crate::support::fields::{SNAPSHOT, flag, number, refused, secret, text};
-use crate::support::input::{self, pem_error};
+use crate::support::input::pem_error;
 use crate::support::new_key::{generate, key_type};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
-    Call, Context, FieldKind, Fields, Guard, Method, Refusal, Reply, Route, Stored,
+    Call, Context, FieldKind, Fields, Guard, Method, Refusal, Reply, Route, Stored, check_length,
 };
 use holdfast_keys::{KeyType, PemKind, PrivateKey, pem_block};
 use serde::{Deserialize, Serialize};
@@ -171,11 +171,11 @@ fn import(fields: &Fields) -> Result<PrivateKey, Refusal> {
 
 /// The private key, if the public key belongs to it or is empty.
 pub(super) fn parse_pair(text: &str, given: &str) -> Result<PrivateKey, Refusal> {
-    input::check_length("private_key", text, KEY_BYTES_MAX)?;
+    check_length("private_key", text, KEY_BYTES_MAX)?;
     let what = "must be an RSA key with 2048, 3072 or 4096 bits, an ECDSA or an Ed25519 key in PEM, without a passphrase";
     let block = pem_block(text, &[PemKind::PrivateKey]).map_err(pem_error("private_key"))?;
     let key = parse_private(&block).map_err(|_| Refusal::field("private_key", what))?;
-    input::check_length("public_key", given, KEY_BYTES_MAX)?;
+    check_length("public_key", given, KEY_BYTES_MAX)?;
     let given = given.trim();
     // Hosts trust each line of this text.
     if given.contains(['\n', '\r']) {

@@ -3,10 +3,9 @@
 use super::authority::{Authority, CA, parse_pair};
 use super::otp::{Unused, ZERO_ADDRESS, forget_role, unused};
 use super::role::Role;
-use crate::support::input::check_length;
 use crate::support::named_records::Named;
 use data_encoding::HEXLOWER;
-use holdfast_contract::{Context, Import, Refusal, described, described_with_dates};
+use holdfast_contract::{Context, Import, Refusal, check_length, described, described_with_dates};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use std::net::IpAddr;

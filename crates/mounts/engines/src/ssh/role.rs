@@ -4,13 +4,13 @@ use super::otp;
 use crate::support::fields::{
     ROLE, duration, flag, inert, list, map, number, public, text, to_object,
 };
-use crate::support::input::{self, updated};
+use crate::support::input::updated;
 use crate::support::named_records::{self, Named};
 use holdfast_contract::listing::{self, AFTER, LIMIT};
 use holdfast_contract::storage::Collection;
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, Object, Refusal, Reply,
-    Route, Stored, check_networks,
+    Route, Stored, check_length, check_networks,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -180,7 +180,7 @@ fn written(fields: &Fields) -> Result<BTreeMap<String, String>, Refusal> {
         if let (Some(text), Some(list)) = (text, fields.texts(field.name))
             && text != list.join(",")
         {
-            input::check_length(field.name, text, WRITTEN_BYTES_MAX)?;
+            check_length(field.name, text, WRITTEN_BYTES_MAX)?;
             written.insert(field.name.to_owned(), text.to_owned());
         }
     }
@@ -281,7 +281,7 @@ impl Named for Role {
 
     /// Replaces the whole role, as in Vault.
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-        input::check_length("name", call.param("name"), NAME_BYTES_MAX)?;
+        check_length("name", call.param("name"), NAME_BYTES_MAX)?;
         let initial = Self { not_before_duration: 30, ..Self::default() };
         let others = call
             .fields

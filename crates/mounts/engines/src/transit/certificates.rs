@@ -2,10 +2,10 @@
 
 use super::key::{self, KEYS, Key, Material, Version, failed};
 use super::managed_key;
-use crate::support::input::{check_length, pem_error};
+use crate::support::input::pem_error;
 use der::asn1::{Any, BitString, ObjectIdentifier};
 use der::{Decode, Encode};
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Context, Refusal, Reply, check_length};
 use holdfast_keys::{
     Hash, KeyType, PemKind, PublicKey, RsaPadding, Scheme, pem, pem_block, pem_blocks,
 };

@@ -10,7 +10,7 @@ use crate::token::{
 };
 use holdfast_barrier::Txn;
 use holdfast_contract::{
-    Call, Fields, FollowUp, Refusal, Reply, SysContext, TokenSettings, TokenType,
+    Call, Fields, FollowUp, Refusal, Reply, SysContext, TokenSettings, TokenType, check_length,
 };
 use holdfast_types::limits::{TOKEN_META_BYTES_MAX, TOKEN_META_MAX};
 use std::time::Duration;
@@ -352,10 +352,7 @@ fn display_name(fields: &Fields) -> Result<String, Refusal> {
     let Some(name) = fields.text("display_name").filter(|name| !name.is_empty()) else {
         return Ok("token".to_owned());
     };
-    if name.len() > DISPLAY_NAME_BYTES_MAX {
-        let text = format!("is longer than {DISPLAY_NAME_BYTES_MAX} bytes");
-        return Err(Refusal::field("display_name", &text));
-    }
+    check_length("display_name", name, DISPLAY_NAME_BYTES_MAX)?;
     let plain = |c: char| {
         if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' }
     };

@@ -7,7 +7,8 @@ use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored, Txn};
 use holdfast_contract::fields::{flag, inert, public, text};
 use holdfast_contract::{
     Call, Field, FieldKind, Fields, Object, Refusal, Reply, Route, SysContext, SysMethod,
-    TOKEN_FIELDS, TOKEN_POLICIES, TokenSettings, TokenType, join, mounts, pattern, shown_networks,
+    TOKEN_FIELDS, TOKEN_POLICIES, TokenSettings, TokenType, check_entries, check_length, join,
+    mounts, pattern, shown_networks,
 };
 use holdfast_types::CanonPath;
 use holdfast_types::limits::TOKEN_POLICIES_MAX;
@@ -286,10 +287,7 @@ fn sorted(names: &[String]) -> Vec<&str> {
 
 fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("role");
-    if name.len() > NAME_BYTES_MAX {
-        let text = format!("is longer than {NAME_BYTES_MAX} bytes");
-        return Err(Refusal::field("role", &text));
-    }
+    check_length("role", name, NAME_BYTES_MAX)?;
     let fields = &call.fields;
     let known = load(ctx, name)?;
     let mut role =
@@ -302,10 +300,7 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         (ALIASES, &mut role.allowed_aliases),
     ] {
         if let Some(names) = fields.texts(field) {
-            if names.len() > LIST_MAX {
-                let text = format!("has more than {LIST_MAX} entries");
-                return Err(Refusal::field(field, &text));
-            }
+            check_entries(field, names, LIST_MAX)?;
             *target = names.to_vec();
         }
     }

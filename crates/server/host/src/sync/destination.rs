@@ -12,7 +12,7 @@ use holdfast_connectors::secret_store::SecretStore;
 use holdfast_contract::held_secrets::{self, HeldScan, HeldSecret};
 use holdfast_contract::{
     Call, Field, FieldKind, Method, Object, Refusal, Reply, Route, SysContext, SysMethod, Value,
-    mounts,
+    check_length, mounts,
 };
 use holdfast_engines::support::fields::{flag, in_path};
 use holdfast_engines::support::input;
@@ -137,11 +137,11 @@ impl Destination {
                 Some(many @ (Value::TextList(_) | Value::TextMap(_))) => many.to_json().to_string(),
                 _ => continue,
             };
-            input::check_length(field.name, &text, TEXT_BYTES_MAX)?;
+            check_length(field.name, &text, TEXT_BYTES_MAX)?;
             self.settings.insert(field.name.to_owned(), text);
         }
         if let Some(template) = fields.text("secret_name_template") {
-            input::check_length("secret_name_template", template, 1024)?;
+            check_length("secret_name_template", template, 1024)?;
             template.clone_into(&mut self.template);
         }
         self.by_key = match fields.text("granularity") {
@@ -175,7 +175,7 @@ pub(super) fn name(namespace: NamespaceId, id: &(String, String)) -> Name {
 pub(super) fn id(call: &Call) -> Result<(String, String), Refusal> {
     let kind = call.path.segments().nth(2).unwrap_or_default();
     let name = call.param("name");
-    input::check_length("name", name, NAME_BYTES_MAX)?;
+    check_length("name", name, NAME_BYTES_MAX)?;
     Ok((kinds::find(kind)?.name.to_owned(), name.to_owned()))
 }
 

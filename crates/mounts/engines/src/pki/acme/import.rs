@@ -6,9 +6,10 @@ use super::order::IssuedTo;
 use super::{limits, records};
 use crate::pki::certify::CERTIFICATES;
 use crate::pki::import::{check_id, check_time, serial};
-use crate::support::input::check_length;
 use data_encoding::BASE64;
-use holdfast_contract::{Context, Import, Refusal, described, described_with_dates};
+use holdfast_contract::{
+    Context, Import, Refusal, check_entries, check_length, described, described_with_dates,
+};
 use holdfast_types::Date;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -70,10 +71,7 @@ fn put_account(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refus
     check_length("eab", &given.eab, TEXT_BYTES_MAX)?;
     check_time("created_ms", given.created_ms)?;
     check_time("revoked_ms", given.revoked_ms)?;
-    if given.contact.len() > CONTACTS_MAX {
-        let what = format!("has more than {CONTACTS_MAX} entries");
-        return Err(Refusal::field("contact", &what));
-    }
+    check_entries("contact", &given.contact, CONTACTS_MAX)?;
     for contact in &given.contact {
         check_length("contact", contact, CONTACT_BYTES_MAX)?;
     }

@@ -5,7 +5,7 @@ mod bulk;
 pub(crate) use bulk::{text_map, texts, updated};
 
 use holdfast_connectors::http::{is_ca_pem, is_protected};
-use holdfast_contract::{Fields, Refusal};
+use holdfast_contract::{Fields, Refusal, check_length};
 use holdfast_keys::{PemError, check_ca_pem};
 
 /// The usual field names for [`ttls`].
@@ -18,15 +18,6 @@ pub(crate) const TEXT_BYTES_MAX: usize = 64 * 1024;
 const LIST_MAX: usize = 2048;
 /// Maximum total size of a list setting of the database, LDAP and cloud engines in bytes.
 const LIST_BYTES_MAX: usize = 256 * 1024;
-
-/// Refuses a text that is longer than `bytes_max`.
-pub fn check_length(field: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
-    if text.len() > bytes_max {
-        let what = format!("is longer than {bytes_max} bytes");
-        return Err(Refusal::field(field, &what));
-    }
-    Ok(())
-}
 
 /// Replaces a text if the field is given.
 pub(crate) fn text(fields: &Fields, field: &str, target: &mut String) -> Result<(), Refusal> {

@@ -7,7 +7,7 @@ use super::capability::Capability;
 use super::control_group::Control;
 use super::key_filter::KeyFilter;
 use holdfast_contract::identity_template::{Substitution, Template};
-use holdfast_contract::{Field, Fields, Place, Route, value_of};
+use holdfast_contract::{Field, Fields, Place, Route, scalar_text, value_of};
 use serde_json::Value as Json;
 use std::time::Duration;
 
@@ -348,7 +348,7 @@ fn comma_parts(value: &Json) -> Vec<Json> {
 /// Whether a request's value equals a policy's value. Scalars are compared as strings. A string in a policy may begin
 /// or end with the wildcard `*`.
 fn value_matches(meant: &Json, given: &Json) -> bool {
-    let (Some(meant_text), Some(given_text)) = (scalar(meant), scalar(given)) else {
+    let (Some(meant_text), Some(given_text)) = (scalar_text(meant), scalar_text(given)) else {
         return meant == given;
     };
     if let (Some(meant), Some(given)) = (boolean(&meant_text), boolean(&given_text)) {
@@ -363,15 +363,6 @@ fn value_matches(meant: &Json, given: &Json) -> bool {
         (Some(tail), None) => given_text.ends_with(tail),
         (None, Some(head)) => given_text.starts_with(head),
         (None, None) => meant_text == given_text,
-    }
-}
-
-fn scalar(value: &Json) -> Option<String> {
-    match value {
-        Json::String(text) => Some(text.clone()),
-        Json::Number(number) => Some(number.to_string()),
-        Json::Bool(flag) => Some(flag.to_string()),
-        _ => None,
     }
 }
 
