@@ -86,3 +86,13 @@ pub(crate) fn random_id(ctx: &Context<'_>) -> String {
     ctx.txn.fill_random(&mut random);
     holdfast_types::hyphenated(random)
 }
+
+/// A 400 with this text.
+pub(crate) fn invalid(text: &str) -> Refusal {
+    Refusal::Invalid(text.to_owned())
+}
+
+/// Bytes as lower-case hexadecimal digits.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

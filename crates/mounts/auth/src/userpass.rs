@@ -5,7 +5,7 @@
 
 use crate::fields::{CustomMetadata, LOGIN_FIELDS, update_settings};
 use crate::password::{Hash, PASSWORD_BYTES_MAX, Verify, bcrypt_fault};
-use crate::requests::display_name;
+use crate::requests::{display_name, hex};
 use crate::written_form::Written;
 use holdfast_contract::fields::{public, secret};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld, StolenKind};
@@ -201,7 +201,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 /// Changes with the password. Reveals nothing about it.
 fn password_id(ctx: &Context<'_>, user: &User) -> String {
     let id = ctx.txn.hmac(MountHmac::UserpassPassword, &[user.hash.as_bytes()]);
-    id.iter().take(12).map(|byte| format!("{byte:02x}")).collect()
+    hex(&id[..12])
 }
 
 /// A new password ends logins that wait for MFA codes.

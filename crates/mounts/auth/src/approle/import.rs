@@ -7,6 +7,7 @@
 use super::role::{self, Role};
 use super::secret_id::{self, SecretId};
 use crate::import::{check_case, hash, request, stored_name};
+use crate::requests::hex;
 use crate::short;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_contract::{
@@ -85,7 +86,7 @@ pub(super) fn accessor(
         .map_err(|_| Refusal::Internal("HMAC key of a role"))?;
     mac.update(secret_id.as_bytes());
     let digest = mac.finalize().into_bytes();
-    let hmac: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hmac = hex(&digest);
     let name = link_name(ctx, &role.key, &hmac);
     let Some(link) = ctx.txn.load::<Link>(&name)? else {
         return Ok(None);

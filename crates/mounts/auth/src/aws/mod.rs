@@ -11,7 +11,7 @@ mod role_path;
 mod rotation;
 mod unsupported_fields;
 
-use crate::requests::display_name;
+use crate::requests::{display_name, invalid};
 use crate::short;
 use config::{CONFIG, Config};
 use holdfast_contract::fields::{public, secret, text};
@@ -59,13 +59,12 @@ static ROUTES: &[Route] = &[Route::new(
 
 /// AWS is asked first, so that only those with an AWS account learn anything about roles.
 fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let refused = |text: &str| Refusal::Invalid(text.to_owned());
     let config = CONFIG.draft(ctx)?;
     let question = WhoSigned::parse(&call.fields, &config).map_err(Refusal::Invalid)?;
     let verdict = ctx.lookup(&question)?;
     let signer = signer(&verdict)?;
     let principal = arn::canonical(&signer.arn)
-        .ok_or_else(|| refused("only users and roles of AWS can log in"))?;
+        .ok_or_else(|| invalid("only users and roles of AWS can log in"))?;
     let name = match call.fields.text("role").unwrap_or_default() {
         "" => holdfast_contract::normal_name(arn::short_name(&principal)),
         name => short("role", name)?.to_owned(),
@@ -79,7 +78,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             role
         }
         _ => {
-            return Err(refused("the role does not exist, or is not for this AWS principal"));
+            return Err(invalid("the role does not exist, or is not for this AWS principal"));
         }
     };
     role.record_unique_id(ctx, &name, &principal, unique_id)?;

@@ -1,11 +1,11 @@
 //! `config`: the tenant and the audience of tokens, and the credentials with which resources are read.
 
-use super::refused;
 use crate::fields::ROTATION_FIELDS;
+use crate::requests::invalid;
 use crate::short;
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_connectors::http::{is_ca_pem, is_protected};
-use holdfast_contract::fields::{self, duration, inert, secret, text};
+use holdfast_contract::fields::{duration, inert, refused, secret, text};
 use holdfast_contract::held_secrets::{HeldSecret, ListHeld};
 use holdfast_contract::storage::Singleton;
 use holdfast_contract::{
@@ -27,7 +27,7 @@ const UNUSED: [Field; 5 + ROTATION_FIELDS.len()] = join(
         Field::inert("max_retries", FieldKind::Integer, "3", RETRIES),
         Field::inert("max_retry_delay", FieldKind::Duration, "60", RETRIES),
         Field::inert("retry_delay", FieldKind::Duration, "4", RETRIES),
-        fields::refused("identity_token_audience", FieldKind::Text, "Plugin identity tokens are not available; use the node's Azure identity or a client secret.")
+        refused("identity_token_audience", FieldKind::Text, "Plugin identity tokens are not available; use the node's Azure identity or a client secret.")
         .public(),
         inert("identity_token_ttl", FieldKind::Duration, "No identity tokens are issued for this mount."),
     ],
@@ -129,7 +129,7 @@ impl Config {
     fn check(&self) -> Result<(), Refusal> {
         for (field, value) in [("tenant_id", &self.tenant_id), ("resource", &self.resource)] {
             if value.is_empty() {
-                return Err(refused(&format!("{field} is required")));
+                return Err(invalid(&format!("{field} is required")));
             }
         }
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);

@@ -9,7 +9,7 @@ mod role;
 mod rotation;
 mod token;
 
-use crate::requests::display_name;
+use crate::requests::{display_name, invalid};
 use crate::short;
 use config::Config;
 use holdfast_connectors::http::Error;
@@ -48,10 +48,6 @@ static ROUTES: &[Route] =
     &[Route::new("login", "Logs in with an access token.", &LOGIN, &[Method::write(login)])
         .guard(Guard::Open)];
 
-fn refused(text: &str) -> Refusal {
-    Refusal::Invalid(text.to_owned())
-}
-
 /// Only the log says why: anyone can ask for a login.
 fn unavailable(error: Error) -> LookupError {
     tracing::warn!(%error, "request to azure failed");
@@ -61,7 +57,7 @@ fn unavailable(error: Error) -> LookupError {
 fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let required = |name: &str| {
         let given = call.fields.text(name).filter(|given| !given.is_empty());
-        given.ok_or_else(|| refused(&format!("{name} is required")))
+        given.ok_or_else(|| invalid(&format!("{name} is required")))
     };
     let jwt = required("jwt")?.trim();
     let name = short("role", required("role")?)?;
@@ -71,7 +67,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let identity = Identity::of(ctx, &tenant, &config.resource, jwt)?;
     let role =
         role::ROLES.load(ctx, name)?.filter(|role| role.admits(&identity)).ok_or_else(|| {
-            refused(
+            invalid(
                 "invalid role name, or the role is not for this service principal or its groups",
             )
         })?;
@@ -99,7 +95,7 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
         .load(ctx, &issuer.role)?
         .filter(|role| role.admits_principal(&issuer.alias))
         .ok_or_else(|| {
-            refused("the role does not exist any more, or is not for this service principal")
+            invalid("the role does not exist any more, or is not for this service principal")
         })?;
     Ok(role.settings.clone())
 }

@@ -5,7 +5,8 @@
 
 use super::role::{Bound, contains};
 use super::token::Identity;
-use super::{refused, unavailable};
+use super::unavailable;
+use crate::requests::invalid;
 use crate::short;
 use holdfast_connectors::azure::{Api, Resource, ResourceId, Tenant};
 use holdfast_connectors::http::Error;
@@ -158,7 +159,7 @@ pub(super) fn check(
         return Ok(origin.as_ref().map(Place::of).unwrap_or_default());
     }
     if given.subscription.is_empty() || given.group.is_empty() {
-        return Err(refused("subscription_id and resource_group_name are required"));
+        return Err(invalid("subscription_id and resource_group_name are required"));
     }
     // Each way to find the place stays in this subscription.
     admit(&bound.subscriptions, &given.subscription, "subscription")?;
@@ -166,7 +167,7 @@ pub(super) fn check(
     let found = match origin {
         Some(host) if !host.is_identity() => search.on_host(&host)?,
         None if !identity.origin.is_empty() => {
-            return Err(refused("the resource ID in the token has an unknown form"));
+            return Err(invalid("the resource ID in the token has an unknown form"));
         }
         _ => search.without_host(&bound.groups)?,
     };
@@ -181,7 +182,7 @@ fn admit(list: &[String], value: &str, what: &str) -> Result<(), Refusal> {
     if list.is_empty() || contains(list, value) {
         return Ok(());
     }
-    Err(refused(&format!("{what} not authorized")))
+    Err(invalid(&format!("{what} not authorized")))
 }
 
 struct Search<'a, 'b> {
@@ -227,14 +228,14 @@ impl Search<'_, '_> {
             let (_, id) = given
                 .resource
                 .as_ref()
-                .ok_or_else(|| refused("one of vm_name, vmss_name and resource_id is required"))?;
+                .ok_or_else(|| invalid("one of vm_name, vmss_name and resource_id is required"))?;
             if !host.is_within(id) {
                 return Err(mismatch("resource_id"));
             }
             id.clone()
         };
         let resource = self.read(&target)?.ok_or_else(|| {
-            refused("the resource does not exist any more, or does not have the token's identity")
+            invalid("the resource does not exist any more, or does not have the token's identity")
         })?;
         if let Some(set) = resource.scale_set.filter(|set| given.has_group_of(set)) {
             place.scale_set = set.scale_set().unwrap_or_default().to_owned();
@@ -254,7 +255,7 @@ impl Search<'_, '_> {
     fn without_host(&mut self, bound_groups: &[String]) -> Result<Place, Refusal> {
         let given = self.given;
         if given.names_machine() {
-            return Err(refused(
+            return Err(invalid(
                 "the token's claims name no machine; leave out vm_name and vmss_name",
             ));
         }
@@ -284,7 +285,7 @@ impl Search<'_, '_> {
         };
         let group = (*self.ctx.lookup(&question)?).clone();
         place.group = group.ok_or_else(|| {
-            refused("the token is not that of a managed identity in an authorized resource group; unlike Vault, Holdfast needs the identity in a bound group, or assigned to the resource_id in one")
+            invalid("the token is not that of a managed identity in an authorized resource group; unlike Vault, Holdfast needs the identity in a bound group, or assigned to the resource_id in one")
         })?;
         Ok(place)
     }

@@ -1,9 +1,8 @@
 //! Roles: which service principals can log in, and from where.
 
-use super::refused;
 use super::token::Identity;
 use crate::fields::{CustomMetadata, LOGIN_FIELDS, login_fields_with, update_settings};
-use crate::requests::{delete_role, list_roles, role_exists, role_stored, texts};
+use crate::requests::{delete_role, invalid, list_roles, role_exists, role_stored, texts};
 use crate::short;
 use crate::written_form::Written;
 use holdfast_contract::fields::{list, public};
@@ -160,7 +159,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
     }
     if role.principals.is_empty() && role.group_ids.is_empty() && !role.bound.restricts_place() {
-        return Err(refused(
+        return Err(invalid(
             "must have at least one bound constraint when creating/updating a role",
         ));
     }

@@ -4,7 +4,7 @@
 //! After an interruption, the next request continues with the same step.
 
 use super::config::{CONFIG, Config};
-use super::refused;
+use crate::requests::invalid;
 use holdfast_connectors::azure::{NewSecret, Tenant};
 use holdfast_contract::{
     BoxFuture, Call, Context, Lookup, LookupError, Method, Refusal, Reply, Route, Work,
@@ -63,7 +63,7 @@ fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut config = Arc::unwrap_or_clone(Config::require(ctx)?);
     let tenant = config.tenant()?;
     if tenant.client_id.is_empty() || tenant.client_secret.is_empty() {
-        return Err(refused("config has no client_id and client_secret to rotate"));
+        return Err(invalid("config has no client_id and client_secret to rotate"));
     }
     ctx.allow_changes();
     let reply = if !config.rotation.old_key_id.is_empty() {

@@ -1,6 +1,7 @@
 //! The access token of a login: whose it is, and for which resource Azure has issued it.
 
-use super::{refused, unavailable};
+use super::unavailable;
+use crate::requests::invalid;
 use holdfast_connectors::azure::Tenant;
 use holdfast_connectors::jwt::{self, Claims};
 use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Work};
@@ -41,12 +42,12 @@ impl Identity {
         }
         let verified = ctx.lookup(&Verify(tenant.clone(), Zeroizing::new(token.to_owned())))?;
         let Some(claims) = &*verified else {
-            return Err(refused(
+            return Err(invalid(
                 "the token is not a version 1.0 access token that Entra ID has signed for the configured tenant",
             ));
         };
         Self::of_claims(claims, audience, ctx.txn.checked_date(ctx.now_ms())?.unix_s())
-            .map_err(refused)
+            .map_err(invalid)
     }
 
     fn of_claims(claims: &Claims, audience: &str, now_s: u64) -> Result<Self, &'static str> {

@@ -1,5 +1,6 @@
 //! A client's certificate: its names, and whether it can be used now.
 
+use crate::requests;
 use x509_parser::asn1_rs::{Any, Tag};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
@@ -176,7 +177,7 @@ impl<'a> Certificate<'a> {
     /// The encoded value of an extension, hexadecimal.
     pub(super) fn extension_hex(&self, oid: &str) -> Option<String> {
         let bytes = self.extension(oid)?;
-        Some(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+        Some(requests::hex(bytes))
     }
 
     fn extension(&self, oid: &str) -> Option<&[u8]> {

@@ -9,7 +9,9 @@ mod role;
 mod trust;
 
 use crate::fields::{LOGIN_FIELDS, login_fields_with};
-use crate::requests::{delete_role, display_name, list_roles, role_exists, role_stored};
+use crate::requests::{
+    delete_role, display_name, hex, invalid, list_roles, role_exists, role_stored,
+};
 use crate::{ROLES_MAX, short};
 use certificate::Certificate;
 use holdfast_contract::fields::{flag, inert, public, refused, text};
@@ -338,8 +340,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 /// The SHA-256 of the client's certificate, hexadecimal.
 fn fingerprint(chain: &[Vec<u8>]) -> String {
-    let digest = Sha256::digest(chain.first().map_or(&[][..], Vec::as_slice));
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex(&Sha256::digest(chain.first().map_or(&[][..], Vec::as_slice)))
 }
 
 /// The serial number and the key IDs of the client's certificate. They are the proof of a token from Vault, which stores
@@ -352,23 +353,22 @@ fn identifiers(chain: &[Vec<u8>]) -> Option<String> {
 
 /// A token is renewed only with its certificate, and while the role accepts that and has the same policies.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let refused = |text: &str| Refusal::Invalid(text.to_owned());
     let role =
-        ROLES.load(ctx, &issuer.role)?.ok_or_else(|| refused("the role no longer exists"))?;
+        ROLES.load(ctx, &issuer.role)?.ok_or_else(|| invalid("the role no longer exists"))?;
     if role.settings.policies != issuer.policies {
-        return Err(refused("policies have changed, not renewing"));
+        return Err(invalid("policies have changed, not renewing"));
     }
     if config(ctx)?.disable_binding {
         return Ok(role.settings.clone());
     }
     let chain = &ctx.client.certificates;
     if fingerprint(chain) != issuer.proof && identifiers(chain).as_ref() != Some(&issuer.proof) {
-        return Err(refused(
+        return Err(invalid(
             "the token can be renewed only with the certificate that it was issued for",
         ));
     }
     let accepted = accepted(ctx, std::slice::from_ref(&issuer.role))?;
     let (_, role) =
-        accepted.ok_or_else(|| refused("the role no longer accepts the certificate"))?;
+        accepted.ok_or_else(|| invalid("the role no longer accepts the certificate"))?;
     Ok(role.settings.clone())
 }

@@ -14,7 +14,7 @@ mod code;
 mod record;
 mod tpm;
 
-use crate::requests::display_name;
+use crate::requests::{display_name, hex};
 use authority::{Authority, Subject};
 use code::Code;
 use holdfast_contract::fields::{duration, number, public, secret, text};
@@ -224,10 +224,6 @@ impl<'a> Presented<'a> {
         let name = self.certificate.subject().iter_common_name().next()?;
         name.as_str().ok().filter(|name| is_name(name))
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 const CONFIG: Singleton<Config> = Singleton::new("config");

@@ -1,7 +1,7 @@
 //! Checks the claims of a JWT whose signature is valid.
 
-use super::refused;
 use super::role::{JWT_EXP_S_MAX, Role, Type};
+use crate::requests::invalid;
 use holdfast_connectors::google::Signer;
 use holdfast_connectors::jwt::Claims;
 use holdfast_contract::{Refusal, normal_name};
@@ -43,11 +43,11 @@ pub(super) fn check(
     let Some(expires_s) =
         claim("exp").as_u64().filter(|at_s| at_s.saturating_add(CLOCK_S) >= now_s)
     else {
-        return Err(refused("JWT is expired or does not have proper 'exp' claim"));
+        return Err(invalid("JWT is expired or does not have proper 'exp' claim"));
     };
     let start = claim("nbf");
     if !start.is_null() && start.as_u64().is_none_or(|at_s| at_s > now_s + CLOCK_S) {
-        return Err(refused(
+        return Err(invalid(
             "JWT is not valid yet; unlike Vault, Holdfast checks nbf: correct the clock of its signer",
         ));
     }
@@ -61,7 +61,7 @@ pub(super) fn check(
         )));
     }
     if !is_for_role(claim("aud"), name) {
-        return Err(refused(
+        return Err(invalid(
             "the JWT claim 'aud' must end in \"vault/\" and the name of the role; unlike Vault, Holdfast also refuses a JWT without it",
         ));
     }
@@ -70,7 +70,7 @@ pub(super) fn check(
         // A service account can put anything into a JWT that it signs itself.
         let machine = Machine::deserialize(&claim("google")["compute_engine"]).ok();
         let text = "expected JWT to have claims with GCE metadata; get an identity token from the metadata server with format=full";
-        Some(machine.filter(|_| is_identity_token).ok_or_else(|| refused(text))?)
+        Some(machine.filter(|_| is_identity_token).ok_or_else(|| invalid(text))?)
     } else {
         None
     };

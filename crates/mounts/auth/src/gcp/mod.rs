@@ -10,7 +10,7 @@ mod lookups;
 mod role;
 mod rotation;
 
-use crate::requests::{display_name, log_refused};
+use crate::requests::{display_name, invalid, log_refused};
 use crate::short;
 use claims::Proof;
 use config::{CONFIG, Config};
@@ -52,15 +52,11 @@ static ROUTES: &[Route] = &[Route::new(
 )
 .guard(Guard::Open)];
 
-fn refused(text: &str) -> Refusal {
-    Refusal::Invalid(text.to_owned())
-}
-
 fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = short("role", call.fields.text("role").unwrap_or_default())?;
     let token = call.fields.text("jwt").unwrap_or_default().trim();
     if name.is_empty() {
-        return Err(refused("role is required"));
+        return Err(invalid("role is required"));
     }
     if token.is_empty() || token.len() > TOKEN_BYTES_MAX {
         let text = format!("jwt argument is required, with at most {TOKEN_BYTES_MAX} bytes");
@@ -68,7 +64,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     let unverified = |ctx: &Context<'_>, why: &str| {
         log_refused(ctx, why);
-        refused(
+        invalid(
             "the role does not exist or is not for this address, or no key of Google or of the JWT's subject has signed the JWT",
         )
     };
@@ -126,10 +122,10 @@ fn authorize(
     proof: &Proof,
 ) -> Result<Account, Refusal> {
     if (role.kind == Type::Gce) != proof.machine.is_some() {
-        return Err(refused("the type of the role has changed"));
+        return Err(invalid("the type of the role has changed"));
     }
     if role.kind == Type::Iam && proof.is_identity_token && !role.allow_gce_inference {
-        return Err(refused(
+        return Err(invalid(
             "the role does not allow GCE inference: allow_gce_inference=false refuses identity tokens of Google, unlike in Vault; set it to true to accept them",
         ));
     }
@@ -137,23 +133,23 @@ fn authorize(
     let found = ctx.lookup(&describe)?;
     let is_subject = |it: &Account| it.unique_id == proof.subject || it.email == proof.subject;
     let Some(account) = Option::clone(&found).filter(|it| is_subject(it) && !it.disabled) else {
-        return Err(refused(
+        return Err(invalid(
             "could not find service account: it is deleted or disabled, or the auth method lacks the permission iam.serviceAccounts.get on it; unlike Vault, Holdfast refuses a disabled account: enable it",
         ));
     };
     if !role.admits_account(&account) {
-        return Err(refused("the service account is not authorized for role"));
+        return Err(invalid("the service account is not authorized for role"));
     }
     let machine = proof.machine.as_ref();
     let project = machine.map_or(&account.project_id, |machine| &machine.project_id);
     if !role.projects.is_empty() && !role.projects.contains(project) {
-        return Err(refused("the service account or instance is not in bound projects"));
+        return Err(invalid("the service account or instance is not in bound projects"));
     }
     let Some(machine) = machine else {
         return Ok(account);
     };
     if !role.admits_zone(&machine.zone) {
-        return Err(refused("instance not in bound zones or regions"));
+        return Err(invalid("instance not in bound zones or regions"));
     }
     let inspect = Inspect {
         by: config.account(ctx, "compute")?,
@@ -166,14 +162,14 @@ fn authorize(
         instance.id == machine.instance_id && ACTIVE.contains(&instance.status.as_str())
     });
     let Some((instance, is_in_group)) = found else {
-        return Err(refused("unable to find instance: it was deleted, replaced or stopped"));
+        return Err(invalid("unable to find instance: it was deleted, replaced or stopped"));
     };
     let has = |(key, value): (&String, &String)| instance.labels.get(key) == Some(value);
     if !role.labels.iter().all(has) {
-        return Err(refused("instance missing bound label"));
+        return Err(invalid("instance missing bound label"));
     }
     if !role.instance_groups.is_empty() && !*is_in_group {
-        return Err(refused("instance is not part of instance groups of the role"));
+        return Err(invalid("instance is not part of instance groups of the role"));
     }
     Ok(account)
 }
@@ -211,9 +207,9 @@ fn metadata(
 /// A token is renewed only while its role has the same policies, and still admits its account and instance.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
     let role =
-        role::ROLES.load(ctx, &issuer.role)?.ok_or_else(|| refused("the role no longer exists"))?;
+        role::ROLES.load(ctx, &issuer.role)?.ok_or_else(|| invalid("the role no longer exists"))?;
     if role.settings.policies != issuer.policies {
-        return Err(refused("policies on the role have changed, cannot renew"));
+        return Err(invalid("policies on the role have changed, cannot renew"));
     }
     let proof = serde_json::from_str::<Proof>(&issuer.proof)
         .map_err(|_| Refusal::Internal("invalid proof"))?;

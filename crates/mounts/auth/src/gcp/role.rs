@@ -1,8 +1,9 @@
 //! Roles: which service accounts and instances can log in.
 
-use super::refused;
 use crate::fields::{CustomMetadata, LOGIN_FIELDS, update_settings};
-use crate::requests::{delete_role, list_roles, random_id, role_exists, role_stored, texts};
+use crate::requests::{
+    delete_role, invalid, list_roles, random_id, role_exists, role_stored, texts,
+};
 use crate::short;
 use crate::written_form::Written;
 use holdfast_connectors::google::Account;
@@ -164,8 +165,8 @@ impl Role {
         let kind = match kind.unwrap_or_default() {
             "iam" => Type::Iam,
             "gce" => Type::Gce,
-            "" => return Err(refused("role type cannot be empty; set type to iam or gce")),
-            _ => return Err(refused("role type is invalid; set type to iam or gce")),
+            "" => return Err(invalid("role type cannot be empty; set type to iam or gce")),
+            _ => return Err(invalid("role type is invalid; set type to iam or gce")),
         };
 
         Ok(Self {
@@ -283,7 +284,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         None => Role::new(ctx, fields.text("type"))?,
     };
     if fields.text("type").is_some_and(|kind| kind != role.kind.name()) {
-        return Err(refused("role type cannot be changed for an existing role"));
+        return Err(invalid("role type cannot be changed for an existing role"));
     }
     check_deprecated(fields)?;
     let of_other_type: &[&str] = match role.kind {
@@ -292,7 +293,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     };
     if let Some(field) = of_other_type.iter().find(|field| fields.has(field)) {
         let kind = role.kind.name();
-        return Err(refused(&format!(
+        return Err(invalid(&format!(
             "invalid args found for role of type {kind}: {field}; remove it (unlike Vault, Holdfast never ignores a binding)"
         )));
     }
@@ -358,10 +359,10 @@ fn labels(fields: &Fields, field: &str) -> Result<BTreeMap<String, String>, Refu
 fn to_edit(ctx: &mut Context<'_>, call: &Call, kind: Type) -> Result<(Role, Vec<String>), Refusal> {
     let removed = texts(&call.fields, "remove")?.unwrap_or_default();
     if removed.is_empty() && call.fields.texts("add").unwrap_or_default().is_empty() {
-        return Err(refused("must provide at least one value to add or remove"));
+        return Err(invalid("must provide at least one value to add or remove"));
     }
     let role =
-        ROLES.load(ctx, call.param("name"))?.ok_or_else(|| refused("the role does not exist"))?;
+        ROLES.load(ctx, call.param("name"))?.ok_or_else(|| invalid("the role does not exist"))?;
     if role.kind != kind {
         let (own, needed) = (role.kind.name(), kind.name());
         let text =

@@ -4,7 +4,7 @@
 //! interruption, the next request continues with the same step.
 
 use super::config::CONFIG;
-use super::refused;
+use crate::requests::invalid;
 use holdfast_connectors::google::ServiceAccount;
 use holdfast_connectors::http::Error;
 use holdfast_contract::{
@@ -106,7 +106,7 @@ fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut config = CONFIG.draft(ctx)?;
     let endpoint = config.endpoint("iam").to_owned();
     let Some(own) = &mut config.credentials else {
-        return Err(refused(
+        return Err(invalid(
             "configuration does not have credentials, so there is no key to rotate",
         ));
     };

@@ -11,7 +11,7 @@
 mod config;
 mod mapping;
 
-use crate::requests::display_name;
+use crate::requests::{display_name, invalid};
 use config::Config;
 use holdfast_connectors::github_users::{Api, Member, Membership};
 use holdfast_contract::fields::secret;
@@ -82,10 +82,6 @@ struct Verified {
     settings: TokenSettings,
 }
 
-fn refused(text: &str) -> Refusal {
-    Refusal::Invalid(text.to_owned())
-}
-
 fn configured(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
     let config = config::CONFIG.require(ctx, "configuration has not been set")?;
     config::with_id(ctx, config)
@@ -100,15 +96,15 @@ fn verify(ctx: &mut Context<'_>, config: &Config, token: &str) -> Result<Verifie
     let member = match &*found {
         Membership::Member(member) => member.clone(),
         Membership::BadToken => {
-            return Err(refused("GitHub does not accept the token: Bad credentials"));
+            return Err(invalid("GitHub does not accept the token: Bad credentials"));
         }
         Membership::Outsider => {
             let text = "user is not part of required org, or the token lacks the scope read:org";
-            return Err(refused(text));
+            return Err(invalid(text));
         }
     };
     if member.teams.len() > TEAMS_MAX {
-        return Err(refused(&format!("the user has more than {TEAMS_MAX} teams")));
+        return Err(invalid(&format!("the user has more than {TEAMS_MAX} teams")));
     }
     let teams = member.teams.iter();
     let groups: BTreeSet<&String> = teams.flat_map(|team| [&team.name, &team.slug]).collect();
@@ -123,7 +119,7 @@ fn verify(ctx: &mut Context<'_>, config: &Config, token: &str) -> Result<Verifie
 fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let token = call.fields.text("token").unwrap_or_default().trim();
     if token.is_empty() {
-        return Err(refused("missing token"));
+        return Err(invalid("missing token"));
     }
     if token.len() > TOKEN_BYTES_MAX || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         let text = format!("must be at most {TOKEN_BYTES_MAX} ASCII characters without spaces");
@@ -164,16 +160,16 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
     let (token, base_url) = issuer.proof.split_once(' ').unwrap_or_default();
     // An attacker who can change the address must not get the tokens of earlier logins.
     if base_url != config.api().base_url {
-        return Err(refused(
+        return Err(invalid(
             "base_url has changed since the login, not renewing; unlike Vault, Holdfast sends no stored token to a new address: log in again",
         ));
     }
     let verified = verify(ctx, &config, token)?;
     if !verified.member.login.eq_ignore_ascii_case(&issuer.alias) {
-        return Err(refused("the GitHub user was renamed, not renewing"));
+        return Err(invalid("the GitHub user was renamed, not renewing"));
     }
     if verified.settings.policies != issuer.policies {
-        return Err(refused("policies do not match those of the login, not renewing"));
+        return Err(invalid("policies do not match those of the login, not renewing"));
     }
     ctx.host().update_groups(&issuer.alias, &verified.groups)?;
     Ok(verified.settings)

@@ -10,7 +10,7 @@ mod template;
 
 use crate::import;
 use crate::password::PASSWORD_BYTES_MAX;
-use crate::requests::{check_policies, display_name, names_below, texts};
+use crate::requests::{check_policies, display_name, invalid, names_below, texts};
 use crate::short;
 use config::Config;
 use directory::{Ask, Found};
@@ -342,7 +342,6 @@ fn rights(
 
 /// A token is renewed only while the directory has the user, and the policies are the same.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let refused = |text: &str| Refusal::Invalid(text.to_owned());
     let config = CONFIG.require(ctx, "ldap is not configured")?;
     let found = ctx.lookup(&Ask {
         config: Arc::clone(&config),
@@ -351,13 +350,13 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
         password: None,
     })?;
     if !found.accepted {
-        return Err(refused("the directory does not have the user any more"));
+        return Err(invalid("the directory does not have the user any more"));
     }
     check_other_names(ctx, &found, &issuer.alias)?;
     let (settings, groups) = rights(ctx, &config, &found, &issuer.proof)?;
     ctx.host().update_groups(&issuer.alias, &groups)?;
     if settings.policies != issuer.policies {
-        return Err(refused("policies have changed, not renewing"));
+        return Err(invalid("policies have changed, not renewing"));
     }
     Ok(settings)
 }
