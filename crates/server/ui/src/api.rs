@@ -1,6 +1,7 @@
 //! Calls of the node's HTTP API.
 
 use crate::reply::{Reply, of_type};
+use crate::text::elements;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::header::CONTENT_DISPOSITION;
@@ -234,7 +235,7 @@ impl<'a> Client<'a> {
             let is_file = response.extensions().get::<Download>().is_some();
             return Ok((!is_file).then_some(body));
         }
-        let errors = body["errors"].as_array().into_iter().flatten().filter_map(Json::as_str);
+        let errors = elements(&body["errors"]).iter().filter_map(Json::as_str);
         Err(Failure {
             status: status.as_u16(),
             errors: errors.map(str::to_owned).collect(),
@@ -312,7 +313,7 @@ impl<'a> Client<'a> {
 
 /// The names in a list.
 pub(crate) fn names(data: &Json) -> Vec<String> {
-    let keys = data["keys"].as_array().into_iter().flatten();
+    let keys = elements(&data["keys"]).iter();
     keys.filter_map(Json::as_str).map(str::to_owned).collect()
 }
 

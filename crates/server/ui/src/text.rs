@@ -49,6 +49,16 @@ pub(crate) fn plain(value: &Json) -> String {
     }
 }
 
+/// The elements of an array; none if the value is something else.
+pub(crate) fn elements(array: &Json) -> &[Json] {
+    array.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The members of an object; none if the value is something else.
+pub(crate) fn members_of(object: &Json) -> impl Iterator<Item = (&String, &Json)> + Clone {
+    object.as_object().into_iter().flatten()
+}
+
 /// A duration as the API takes it. Exact, unlike [`span`].
 pub(crate) fn exact_span(seconds: u64) -> String {
     match (seconds / 3600, seconds / 60 % 60, seconds % 60) {

@@ -1,13 +1,13 @@
 //! Control groups: approving requests of others, and carrying out one's own once they are approved.
 
-use super::calls::{look_up, optional, text, time};
+use super::calls::{look_up, optional, or_gone, text, time};
 use crate::api::{Ask, Client, Failure, names};
 use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::kit::{Action, Editor, Facts, Input, List, Note, Page, Row, correctable, done, url};
 use crate::pages::access::texts;
 use crate::reply::Reply;
-use crate::text::plain;
+use crate::text::{elements, plain};
 use askama::Template;
 use holdfast_sanitize::one_line;
 use http::StatusCode;
@@ -157,15 +157,10 @@ async fn show(browser: &Browser<'_>, client: Client<'_>, accessor: &str) -> Resu
     let here = optional(look_up(client, REQUESTS, "accessor", accessor).await)?;
     let (client, request) = match here {
         Some(request) => (client, request),
-        None => match look_up(home, REQUESTS, "accessor", accessor).await {
-            Err(failure) if failure.status == 400 => {
-                return Err(Failure {
-                    status: 404,
-                    ..Failure::invalid("This request was carried out or rejected, or has expired.")
-                });
-            }
-            found => (home, found?),
-        },
+        None => {
+            let gone = "This request was carried out or rejected, or has expired.";
+            (home, or_gone(look_up(home, REQUESTS, "accessor", accessor).await, gone)?)
+        }
     };
     let body = json!({ "accessor": accessor });
     match browser.action() {
@@ -181,7 +176,7 @@ async fn show(browser: &Browser<'_>, client: Client<'_>, accessor: &str) -> Resu
     }
     let own = optional(home.read("auth/token/lookup-self").await)?.unwrap_or_default();
     let entity = &own["entity_id"];
-    let approvers = request["authorizations"].as_array().into_iter().flatten();
+    let approvers = elements(&request["authorizations"]).iter();
     let has_approved = approvers.clone().any(|one| one["entity_id"] == *entity);
     let approvers: Vec<String> = approvers.map(|one| one_line(text(&one["entity_name"]))).collect();
     let is_own = request["request_entity"]["id"] == *entity;

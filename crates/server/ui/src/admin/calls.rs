@@ -40,6 +40,14 @@ pub(super) async fn look_up(
     Ok(client.write(path, json!({ field: value })).await?["data"].take())
 }
 
+/// Turns the 400 with which a lookup reports an unknown object into a 404 page with this text.
+pub(super) fn or_gone(found: Result<Json, Failure>, text: &str) -> Result<Json, Failure> {
+    found.map_err(|failure| match failure.status {
+        400 => Failure { status: 404, ..Failure::invalid(text) },
+        _ => failure,
+    })
+}
+
 /// The details of a list's entries, null where they are [`optional`]. With a `field`, each is looked up at `path`;
 /// otherwise it is read below it.
 pub(super) async fn details(

@@ -61,14 +61,7 @@ impl Source {
     }
 }
 
-pub(super) async fn answer(
-    browser: &Browser<'_>,
-    client: Client<'_>,
-    rest: &str,
-) -> Result<Reply, Failure> {
-    if !rest.is_empty() {
-        return Err(Failure::no_page());
-    }
+pub(super) async fn answer(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
     let engine = Engine::chosen(browser, client).await?;
     let Some(source) = source(&engine, browser.query.has("static")) else {
         return Ok(redirect(&generated(&engine.at(""))));

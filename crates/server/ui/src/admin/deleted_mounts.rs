@@ -1,14 +1,14 @@
 //! Disabled secrets engines and auth methods: undelete and purge.
 
 use super::mounts::{Class, new_path};
-use super::state::{elements, may_sudo};
+use super::state::may_sudo;
 use crate::api::{Ask, Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{
     Command, Editor, Facts, Input, List, Note, Page, Rights, Row, confirmed, correctable, done, url,
 };
 use crate::reply::Reply;
-use crate::text::{When, plain, span};
+use crate::text::{When, elements, plain, span};
 use holdfast_wire::undo::{DeletedMount, DeletedMounts};
 use serde_json::{Value as Json, json};
 

@@ -1,11 +1,11 @@
 //! The results of game days.
 
-use super::state::{elements, require_root_namespace};
+use super::state::require_root_namespace;
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{Command, List, Page, Row};
 use crate::reply::Reply;
-use crate::text::{When, plain};
+use crate::text::{When, elements, plain};
 use serde_json::Value as Json;
 
 pub(super) async fn answer(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {

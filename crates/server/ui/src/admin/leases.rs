@@ -1,6 +1,6 @@
 //! Leases: browse by prefix, renew and revoke.
 
-use super::calls::{details, finish, look_up, text, time};
+use super::calls::{details, finish, look_up, or_gone, text, time};
 use super::tokens::copy_given;
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
@@ -8,6 +8,7 @@ use crate::kit::{
     Editor, Facts, Input, List, Listing, Note, Page, Rights, Row, confirmed, correctable, done, url,
 };
 use crate::reply::Reply;
+use crate::text::{elements, members_of};
 use serde_json::{Value as Json, json};
 
 const PAGE: &str = "/ui/admin/leases";
@@ -118,7 +119,7 @@ async fn list(browser: &Browser<'_>, client: Client<'_>, prefix: &str) -> Result
 async fn mounts(client: Client<'_>) -> Result<Option<List>, Failure> {
     let visible = client.read("sys/internal/ui/mounts").await?;
     let mut paths = vec![format!("{LOOKUP}/auth/")];
-    for (path, mount) in visible["secret"].as_object().into_iter().flatten() {
+    for (path, mount) in members_of(&visible["secret"]) {
         if !matches!(text(&mount["type"]), "cubbyhole" | "identity" | "kv" | "system") {
             paths.push(format!("{LOOKUP}/{path}"));
         }
@@ -155,7 +156,7 @@ async fn revoke_prefix(
     let mut page = page(prefix)
         .button_if(true, "Continue", &address(split(prefix).0))
         .with(&Note::new("good", &format!("Leases revoked: {count}.")));
-    for warning in answer["warnings"].as_array().into_iter().flatten() {
+    for warning in elements(&answer["warnings"]) {
         page = page.with(&Note::new("warn", text(warning)));
     }
     page.show(browser)
@@ -169,15 +170,8 @@ async fn route(client: Client<'_>, verb: &str, id: &str) -> Option<String> {
 }
 
 async fn show(browser: &Browser<'_>, client: Client<'_>, id: &str) -> Result<Reply, Failure> {
-    let lease = match look_up(client, LOOKUP, "lease_id", id).await {
-        Err(failure) if failure.status == 400 => {
-            return Err(Failure {
-                status: 404,
-                ..Failure::invalid("This lease has expired, was revoked, or never existed.")
-            });
-        }
-        found => found?,
-    };
+    let gone = "This lease has expired, was revoked, or never existed.";
+    let lease = or_gone(look_up(client, LOOKUP, "lease_id", id).await, gone)?;
     let mut failure = None;
     if browser.is_post {
         match correctable(change(browser, client, id).await)? {

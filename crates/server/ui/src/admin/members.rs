@@ -1,14 +1,15 @@
 //! The Raft members: invitations, promotion, removal and leadership.
 
+use super::calls::time;
 use super::fields::{self, Field, field};
-use super::state::{allowed, elements, may_sudo, require_root_namespace, time, with_failure};
+use super::state::{allowed, may_sudo, require_root_namespace, with_failure};
 use crate::api::{Ask, Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{Command, Editor, Facts, List, Note, Page, Rights, Row};
 use crate::kit::{confirmed, correctable, done, generated, url};
 use crate::pages::cluster::problem;
 use crate::reply::{Reply, of_type};
-use crate::text::plain;
+use crate::text::{elements, plain};
 use http::HeaderValue;
 use http::header::CONTENT_DISPOSITION;
 use serde_json::{Value as Json, json};

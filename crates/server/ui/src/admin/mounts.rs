@@ -9,7 +9,7 @@ use crate::kit::{
     generated, url,
 };
 use crate::reply::Reply;
-use crate::text::{plain, span};
+use crate::text::{members_of, plain, span};
 use serde_json::{Map, Value as Json, json};
 
 /// What differs between the two classes of mounts.
@@ -206,7 +206,7 @@ async fn new(browser: &Browser<'_>, client: Client<'_>, class: &Class) -> Result
     let new = format!("{}?new", class.page);
     let kind = browser.query.get("type");
     let Some(summary) = kinds[class.key][kind].as_str() else {
-        let rows = kinds[class.key].as_object().into_iter().flatten().map(|(kind, summary)| {
+        let rows = members_of(&kinds[class.key]).map(|(kind, summary)| {
             Row::new(kind, &url(&new, &[("type", kind.as_str())])).note(&plain(summary))
         });
         let page = Page::new("Choose a type").under(class.title, class.page);

@@ -1,14 +1,14 @@
 //! Rotated credentials: their state, rotating now, and where to set up rotation.
 
-use super::calls::check_new;
+use super::calls::{check_new, time};
 use super::fields::{self, Field, field};
-use super::state::{Engine, allowed, elements, paged, time, with_failure};
+use super::state::{Engine, allowed, paged, with_failure};
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{Action, Editor, Input, List, Page, Rights, Row};
 use crate::kit::{correctable, done, generated, url};
 use crate::reply::Reply;
-use crate::text::plain;
+use crate::text::{elements, plain};
 use serde_json::{Value as Json, json};
 
 const HOME: &str = "/ui/admin/rotation";
@@ -30,14 +30,7 @@ static WEBHOOK: &[Field] = &[
     field("webhook_ca", "CA certificates for these URLs").lines().folded(),
 ];
 
-pub(super) async fn answer(
-    browser: &Browser<'_>,
-    client: Client<'_>,
-    rest: &str,
-) -> Result<Reply, Failure> {
-    if !rest.is_empty() {
-        return Err(Failure::no_page());
-    }
+pub(super) async fn answer(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
     let mut failure = None;
     if browser.is_post {
         match correctable(act(browser, client).await)? {

@@ -1,13 +1,14 @@
 //! Auto-unseal, the rotation of the cluster's own keys, and sealing in an emergency.
 
-use super::state::{allowed, elements, may_sudo, require_root_namespace};
-use super::state::{seal_status, time, with_failure};
+use super::calls::time;
+use super::state::{allowed, may_sudo, require_root_namespace};
+use super::state::{seal_status, with_failure};
 use crate::api::{Ask, Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{Action, Command, Editor, List, Page, Rights, Row};
 use crate::kit::{confirmed, correctable, done, generated};
 use crate::reply::{Reply, redirect};
-use crate::text::plain;
+use crate::text::{elements, plain};
 use serde_json::{Value as Json, json};
 
 const HOME: &str = "/ui/admin/seal";

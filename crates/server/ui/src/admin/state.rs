@@ -4,7 +4,7 @@ use crate::api::{Ask, Client, Failure};
 use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::kit::{Note, Page, Rights, url};
-use crate::text::{When, plain};
+use crate::text::{members_of, plain};
 use serde_json::Value as Json;
 
 /// Entries on one page of a list that the API returns whole.
@@ -64,7 +64,7 @@ impl Engine {
     /// The engines in which the user may do something.
     pub(super) async fn all(client: Client<'_>) -> Result<Vec<Self>, Failure> {
         let mounts = allowed(client.read("sys/internal/ui/mounts").await)?.unwrap_or_default();
-        let mounts = mounts["secret"].as_object().into_iter().flatten();
+        let mounts = members_of(&mounts["secret"]);
         Ok(mounts.map(|(path, about)| Self::new(path, about)).collect())
     }
 
@@ -111,14 +111,6 @@ pub(super) fn require_root_namespace(client: Client<'_>) -> Result<(), Failure> 
 
 pub(super) async fn seal_status(client: Client<'_>) -> Result<Json, Failure> {
     client.send(Ask::new("GET", "sys/seal-status")).await
-}
-
-pub(super) fn time(value: &Json) -> Option<When> {
-    value.as_str().and_then(When::parse)
-}
-
-pub(super) fn elements(array: &Json) -> &[Json] {
-    array.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// The entries that the parameter `from` chooses, and the address of the next page.

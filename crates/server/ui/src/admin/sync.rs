@@ -1,13 +1,14 @@
 //! Secrets sync: the destinations, and the state of the copies in each.
 
+use super::calls::time;
 use super::fields::segment;
-use super::state::{AT_ONCE, Engine, allowed, elements, paged, time, with_failure};
+use super::state::{AT_ONCE, Engine, allowed, paged, with_failure};
 use crate::api::{Ask, Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{Action, Command, Editor, Facts, Input, List, Page, Rights, Row};
 use crate::kit::{confirmed, correctable, done, generated, url};
 use crate::reply::{Reply, redirect};
-use crate::text::{When, plain};
+use crate::text::{When, elements, members_of, plain};
 use futures::future::join_all;
 use serde_json::{Value as Json, json};
 
@@ -58,12 +59,8 @@ impl<'a> Destination<'a> {
 }
 
 fn associated(data: &Json) -> Vec<Json> {
-    let mut secrets: Vec<Json> = data["associated_secrets"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(_, secret)| secret.clone())
-        .collect();
+    let mut secrets: Vec<Json> =
+        members_of(&data["associated_secrets"]).map(|(_, secret)| secret.clone()).collect();
     secrets.sort_by_key(|secret| state(secret).0 != "bad");
     secrets
 }

@@ -1,6 +1,6 @@
 //! Tokens: create, list by accessor, look up, renew and revoke.
 
-use super::calls::{details, finish, look_up, optional, text, time};
+use super::calls::{details, finish, look_up, optional, or_gone, text, time};
 use super::people;
 use crate::api::{Client, Failure};
 use crate::browser::{Browser, Form};
@@ -142,15 +142,8 @@ async fn find(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failur
 }
 
 async fn show(browser: &Browser<'_>, client: Client<'_>, accessor: &str) -> Result<Reply, Failure> {
-    let token = match look_up(client, BY_ACCESSOR, "accessor", accessor).await {
-        Err(failure) if failure.status == 400 => {
-            return Err(Failure {
-                status: 404,
-                ..Failure::invalid("This token has expired, was revoked, or never existed.")
-            });
-        }
-        found => found?,
-    };
+    let gone = "This token has expired, was revoked, or never existed.";
+    let token = or_gone(look_up(client, BY_ACCESSOR, "accessor", accessor).await, gone)?;
     let mut failure = None;
     if browser.is_post {
         match correctable(change(browser, client, &token).await)? {

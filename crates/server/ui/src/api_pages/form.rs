@@ -5,7 +5,7 @@ use super::values::{parsed, shown};
 use crate::api::Failure;
 use crate::browser::{Browser, Form};
 use crate::kit::{Command, Editor, Input, edited, is_secret_name, json_object, with_line_feeds};
-use crate::text::plain;
+use crate::text::{members_of, plain};
 use serde_json::{Map, Value as Json};
 
 /// The input for members of a payload. No field has this name.
@@ -48,7 +48,7 @@ impl<'a> Fields<'a> {
         static NONE: Json = Json::Null;
         let current: &'a Json = self.current;
         let is_group = |name: &str| !self.all.iter().any(|field| field.name == name);
-        let members = current.as_object().into_iter().flatten();
+        let members = members_of(current);
         let groups = members.filter(|(name, _)| is_group(name.as_str()));
         let nested = groups.filter_map(|(_, group)| group.get(&field.name));
         let names = std::iter::once(&field.name).chain(&field.older);

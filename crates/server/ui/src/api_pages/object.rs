@@ -10,7 +10,7 @@ use crate::kit::{
     Action, Command, Editor, Facts, Input, Note, Page, Rights, correctable, done, is_secret_name,
 };
 use crate::reply::Reply;
-use crate::text::plain;
+use crate::text::{members_of, plain};
 use serde_json::{Map, Value as Json};
 
 /// The checkbox with which a user who may not read an object accepts that it is replaced.
@@ -195,7 +195,7 @@ fn finish(
     next: &str,
     code: &str,
 ) -> Result<Reply, Failure> {
-    let mut members = answer["data"].as_object().into_iter().flatten();
+    let mut members = members_of(&answer["data"]);
     let is_secret = members.any(|(name, value)| {
         route.field(name).is_none_or(|field| field.secret) && has_secret(name, value)
     });
@@ -263,7 +263,7 @@ fn edit(
 
 fn show(at: &At<'_>, page: Page, route: &Route, current: &Json) -> Page {
     let mut members = Map::new();
-    for (name, value) in current.as_object().into_iter().flatten() {
+    for (name, value) in members_of(current) {
         match value.as_object() {
             Some(group)
                 if route.field(name).is_none()

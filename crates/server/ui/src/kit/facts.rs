@@ -1,6 +1,6 @@
 //! Labelled values, such as the fields of a response.
 
-use crate::text::{When, plain, span};
+use crate::text::{When, elements, plain, span};
 use askama::Template;
 use serde_json::Value as Json;
 
@@ -78,7 +78,7 @@ impl Facts {
             let seconds = body["lease_duration"].as_u64().unwrap_or_default();
             facts = facts.copy("lease_id", lease).text("lease_duration", &span(seconds));
         }
-        let warnings = body["warnings"].as_array().into_iter().flatten();
+        let warnings = elements(&body["warnings"]).iter();
         facts.warnings = warnings.map(plain).collect();
         facts
     }

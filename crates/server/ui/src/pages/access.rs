@@ -5,6 +5,7 @@ use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::kit::Html;
 use crate::reply::Reply;
+use crate::text::elements;
 use askama::Template;
 use holdfast_sanitize::one_line;
 use http::StatusCode;
@@ -156,7 +157,7 @@ pub(crate) async fn verdict(
 
 /// The texts in a list. Null has none.
 pub(crate) fn texts(list: &Json) -> Vec<String> {
-    list.as_array().into_iter().flatten().filter_map(Json::as_str).map(str::to_owned).collect()
+    elements(list).iter().filter_map(Json::as_str).map(str::to_owned).collect()
 }
 
 fn rules(list: &Json) -> Vec<Rule> {
@@ -166,7 +167,7 @@ fn rules(list: &Json) -> Vec<Rule> {
         line: rule["line"].as_u64().unwrap_or_default(),
         capabilities: texts(&rule["capabilities"]).join(", "),
     };
-    list.as_array().into_iter().flatten().map(rule).collect()
+    elements(list).iter().map(rule).collect()
 }
 
 /// `None` if the user may not know.
@@ -177,16 +178,13 @@ async fn holders(client: Client<'_>, path: &str) -> Option<Holders> {
         name: one_line(name.as_str().unwrap_or_default()),
         policies: texts(&holder["policies"]).join(", "),
     };
-    let identities =
-        data["identities"].as_array().into_iter().flatten().map(|one| {
-            holder(one["type"].as_str().unwrap_or_default().to_owned(), &one["name"], one)
-        });
-    let tokens = data["tokens"]
-        .as_array()
-        .into_iter()
-        .flatten()
+    let identities = elements(&data["identities"])
+        .iter()
+        .map(|one| holder(one["type"].as_str().unwrap_or_default().to_owned(), &one["name"], one));
+    let tokens = elements(&data["tokens"])
+        .iter()
         .map(|one| holder("token".to_owned(), &one["display_name"], one));
-    let logins = data["logins"].as_array().into_iter().flatten().map(|one| {
+    let logins = elements(&data["logins"]).iter().map(|one| {
         let text = |name: &str| one_line(one[name].as_str().unwrap_or_default());
         let kind = format!("{} at {}", text("type"), text("path"));
         holder(kind, &one["name"], one)

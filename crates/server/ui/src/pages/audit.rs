@@ -4,7 +4,7 @@ use crate::api::{Ask, Client, Failure, grants};
 use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::reply::Reply;
-use crate::text::When;
+use crate::text::{When, elements};
 use askama::Template;
 use http::StatusCode;
 use serde_json::Value as Json;
@@ -98,7 +98,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     match client.send(ask).await {
         Ok(answer) => {
             let data = &answer["data"];
-            let list = |name: &str| data[name].as_array().into_iter().flatten();
+            let list = |name: &str| elements(&data[name]).iter();
             page.records = list("records").map(record).collect();
             page.gaps = list("gaps").map(gap).collect();
             if let Some(time) = data["searched_since"].as_str() {

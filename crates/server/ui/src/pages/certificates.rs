@@ -3,7 +3,7 @@
 use super::expiring::{AT_ONCE, EACH_MAX, Found, Item};
 use crate::api::{Ask, Client, Failure, names};
 use crate::kit::url;
-use crate::text::When;
+use crate::text::{When, members_of};
 use futures::future::join_all;
 use serde_json::Value as Json;
 use std::net::IpAddr;
@@ -13,10 +13,7 @@ use x509_parser::pem::parse_x509_pem;
 
 /// The certificates of all engines that the user sees.
 pub(super) async fn all(client: Client<'_>, mounts: &Json) -> Found {
-    let mounts: Vec<&String> = mounts
-        .as_object()
-        .into_iter()
-        .flatten()
+    let mounts: Vec<&String> = members_of(mounts)
         .filter(|(_, about)| about["type"] == "pki")
         .map(|(mount, _)| mount)
         .collect();

@@ -6,7 +6,7 @@ use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::kit::{Rights, url};
 use crate::reply::{Reply, redirect};
-use crate::text::{When, plain};
+use crate::text::{When, members_of, plain};
 use askama::Template;
 use futures::future::join_all;
 use serde_json::{Value as Json, json};
@@ -134,7 +134,7 @@ async fn engines_with_leases(client: Client<'_>, mounts: &Json, found: &mut Foun
     let mut paths = Vec::new();
     if let Ok(counted) = client.read("sys/leases/count").await {
         for part in ["counts", "removed_mounts"] {
-            let counts = counted[part].as_object().into_iter().flatten();
+            let counts = members_of(&counted[part]);
             paths.extend(counts.map(|(path, _)| path.clone()));
         }
         paths.sort_unstable();
@@ -143,7 +143,7 @@ async fn engines_with_leases(client: Client<'_>, mounts: &Json, found: &mut Foun
     }
     let (top, needs) = (format!("{LOOKUP}/*"), "list and sudo");
     found.lacks("all leases", needs, &top, &failure);
-    for (path, about) in mounts.as_object().into_iter().flatten() {
+    for (path, about) in members_of(mounts) {
         let kind = about["type"].as_str().unwrap_or_default();
         if !matches!(kind, "kv" | "cubbyhole" | "identity" | "system" | "transit") {
             paths.push(path.clone());

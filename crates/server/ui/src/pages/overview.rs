@@ -6,7 +6,7 @@ use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::kit::Rights;
 use crate::reply::Reply;
-use crate::text::When;
+use crate::text::{When, members_of};
 use askama::Template;
 use serde_json::Value as Json;
 
@@ -55,16 +55,13 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     }
     let own = own.unwrap_or_default();
     let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
-    let stores = mounts["secret"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter(|(_, mount)| mount["type"] == "kv")
-        .map(|(path, mount)| Store {
+    let stores = members_of(&mounts["secret"]).filter(|(_, mount)| mount["type"] == "kv").map(
+        |(path, mount)| Store {
             path: path.trim_end_matches('/').to_owned(),
             url: format!("/ui/secrets/{}", encoded(path)),
             description: text(&mount["description"]),
-        });
+        },
+    );
     let policies = [&own["policies"], &own["identity_policies"]];
     let policies: Vec<String> =
         policies.into_iter().filter_map(Json::as_array).flatten().map(text).collect();

@@ -4,6 +4,7 @@ use crate::api::{Client, Failure, encoded};
 use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::reply::Reply;
+use crate::text::members_of;
 use askama::Template;
 use futures::future::join_all;
 
@@ -33,11 +34,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let mut page = Search { query, found: Vec::new(), more: false, partly: Vec::new() };
     if !query.is_empty() {
         let mounts = client.read("sys/internal/ui/mounts").await?;
-        let mounts = mounts["secret"]
-            .as_object()
-            .into_iter()
-            .flatten()
-            .filter(|(_, mount)| mount["type"] == "kv");
+        let mounts = members_of(&mounts["secret"]).filter(|(_, mount)| mount["type"] == "kv");
         let searches =
             mounts.map(|(path, mount)| names(client, path, mount["options"]["version"] == "2"));
         let wanted = query.to_lowercase();

@@ -2,7 +2,7 @@
 
 use super::expiring::{EACH_MAX, Found, Item};
 use crate::api::{Ask, Client, encoded};
-use crate::text::When;
+use crate::text::{When, members_of};
 use serde_json::Value as Json;
 
 /// Maximum number of secrets per KV mount that the web UI checks against their maximum age.
@@ -10,10 +10,7 @@ const EXAMINED_MAX: usize = 1_000;
 
 /// The secrets that must be changed first.
 pub(super) async fn all(client: Client<'_>, mounts: &Json) -> Found {
-    let mounts: Vec<&String> = mounts
-        .as_object()
-        .into_iter()
-        .flatten()
+    let mounts: Vec<&String> = members_of(mounts)
         .filter(|(_, about)| about["type"] == "kv" && about["options"]["version"] == "2")
         .map(|(mount, _)| mount)
         .collect();

@@ -7,6 +7,7 @@ use crate::browser::{Browser, now_s};
 use crate::frame::Tab;
 use crate::reply::{Reply, redirect, with_cookie};
 use crate::session::Session;
+use crate::text::members_of;
 use askama::Template;
 use http::StatusCode;
 use serde_json::{Map, Value as Json, json};
@@ -110,11 +111,8 @@ async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
     let way = WAYS.iter().find(|way| way.kind == wanted).unwrap_or(&WAYS[0]);
     let ask = Ask::new("GET", "sys/internal/ui/mounts").stale();
     let visible = browser.stranger(namespace).send(ask).await.unwrap_or_default();
-    let visible = visible["data"]["auth"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter(|(_, mount)| mount["type"] == way.kind);
+    let visible =
+        members_of(&visible["data"]["auth"]).filter(|(_, mount)| mount["type"] == way.kind);
     let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
     let page = SignIn {
         ways: &WAYS,
@@ -219,7 +217,7 @@ pub(super) async fn logged_in(
     let auth = &answer["auth"];
     let required = &auth["mfa_requirement"];
     if let Some(request_id) = required["mfa_request_id"].as_str() {
-        let constraints = required["mfa_constraints"].as_object().into_iter().flatten();
+        let constraints = members_of(&required["mfa_constraints"]);
         let page = SecondFactor {
             factors: constraints.filter_map(|(_, any)| factor(&any["any"][0])).collect(),
             request_id,

@@ -6,7 +6,7 @@ use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::kit::Rights;
 use crate::reply::{Reply, redirect};
-use crate::text::When;
+use crate::text::{When, members_of};
 use askama::Template;
 use serde_json::{Value as Json, json};
 
@@ -50,7 +50,7 @@ pub(super) async fn engines(browser: &Browser<'_>, client: Client<'_>) -> Result
 
 async fn listed(client: Client<'_>) -> Result<Vec<Engine>, Failure> {
     let mounts = client.read("sys/internal/ui/mounts").await?;
-    let mounts = mounts["secret"].as_object().into_iter().flatten();
+    let mounts = members_of(&mounts["secret"]);
     let engine = |(path, mount): (&String, &Json)| {
         let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
         let kind = text(&mount["type"]);

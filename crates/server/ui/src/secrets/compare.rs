@@ -6,6 +6,7 @@ use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::reply::Reply;
+use crate::text::members_of;
 use askama::Template;
 use serde_json::{Map, Value as Json};
 
@@ -64,12 +65,8 @@ pub(super) async fn answer(
     );
     let (from, to) = (from?, to?);
     let metadata = metadata.unwrap_or_default();
-    let mut versions: Vec<u64> = metadata["versions"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter_map(|(number, _)| number.parse().ok())
-        .collect();
+    let mut versions: Vec<u64> =
+        members_of(&metadata["versions"]).filter_map(|(number, _)| number.parse().ok()).collect();
     versions.sort_unstable_by_key(|number| std::cmp::Reverse(*number));
     let mut crumbs = place.crumbs();
     crumbs.push(Crumb { label: place.name().to_owned(), url: place.url() });

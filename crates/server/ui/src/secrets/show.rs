@@ -8,7 +8,7 @@ use crate::frame::Tab;
 use crate::kit::{Editor, Html, Note, confirmed};
 use crate::pages::share;
 use crate::reply::{self, Reply, redirect};
-use crate::text::When;
+use crate::text::{When, members_of};
 use askama::Template;
 use http::StatusCode;
 use serde_json::{Map, Value as Json, json};
@@ -119,7 +119,7 @@ async fn show(
     let shown_version = about["metadata"]["version"].as_u64().unwrap_or(version);
     let deletions = deletions(browser, place, &rights, shown_version, keys.is_none());
     let key = |name: String| Key { value: revealed.get(&name).map(shown), name };
-    let notes = metadata["custom_metadata"].as_object().into_iter().flatten();
+    let notes = members_of(&metadata["custom_metadata"]);
     let page = Secret {
         crumbs: place.crumbs(),
         name: place.name(),
@@ -206,8 +206,7 @@ async fn keys(
     place: &Place,
     version: u64,
 ) -> Result<(Vec<String>, Json), Failure> {
-    let of =
-        |data: &Json| data.as_object().into_iter().flatten().map(|(key, _)| key.clone()).collect();
+    let of = |data: &Json| members_of(data).map(|(key, _)| key.clone()).collect();
     if !place.versioned {
         return Ok((of(&client.read(&place.full()).await?), Json::Null));
     }
@@ -248,7 +247,7 @@ async fn rights(client: Client<'_>, place: &Place) -> Rights {
 }
 
 fn versions(metadata: &Json) -> Vec<Version> {
-    let versions = metadata["versions"].as_object().into_iter().flatten();
+    let versions = members_of(&metadata["versions"]);
     let version = |(number, about): (&String, &Json)| {
         let deletion = about["deletion_time"].as_str().and_then(When::parse);
         let is_later = |when: &When| when.seconds_left() > 0;

@@ -7,6 +7,7 @@ use crate::api::{Client, Failure, encoded};
 use crate::browser::Browser;
 use crate::kit::{Command, Editor, Input, List, Note, Row, confirmed, correctable, done};
 use crate::reply::Reply;
+use crate::text::elements;
 use futures::future::join_all;
 use serde_json::{Value as Json, json};
 
@@ -70,7 +71,7 @@ impl Report {
         match answer {
             Ok(body) => {
                 let mut note = format!("to {}", pair.to);
-                for warning in body["warnings"].as_array().into_iter().flatten() {
+                for warning in elements(&body["warnings"]) {
                     note = format!("{note}; {}", warning.as_str().unwrap_or_default());
                     self.has_warnings = true;
                 }

@@ -6,6 +6,7 @@ use crate::admin::calls::text;
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{Editor, Input, List, Page, Rights, Row, confirmed};
+use crate::text::elements;
 use serde_json::{Value as Json, json};
 
 /// The ID of a form that deletes an alias is this, and the alias's ID.
@@ -13,7 +14,7 @@ pub(super) const DELETE: &str = "unalias-";
 
 /// An entity has a list of aliases, and a group one or an empty object.
 pub(super) fn of(record: &Json) -> Vec<&Json> {
-    let all = record["aliases"].as_array().into_iter().flatten().chain([&record["alias"]]);
+    let all = elements(&record["aliases"]).iter().chain([&record["alias"]]);
     all.filter(|alias| alias["id"].is_string()).collect()
 }
 

@@ -11,6 +11,7 @@ use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{Page, url};
 use crate::reply::Reply;
+use crate::text::members_of;
 use askama::Template;
 use records::{ENTITY, GROUP};
 
@@ -49,7 +50,7 @@ struct Method {
 async fn methods(client: Client<'_>) -> Result<Vec<Method>, Failure> {
     let mounts = client.read("sys/internal/ui/mounts").await?;
     let mut methods = Vec::new();
-    for (path, mount) in mounts["auth"].as_object().into_iter().flatten() {
+    for (path, mount) in members_of(&mounts["auth"]) {
         methods.push(Method {
             path: path.trim_end_matches('/').to_owned(),
             kind: text(&mount["type"]).to_owned(),

@@ -1,6 +1,7 @@
 //! The certificates that a PKI engine has stored, and their revocation.
 
-use crate::admin::state::{AT_ONCE, Engine, time};
+use crate::admin::calls::time;
+use crate::admin::state::{AT_ONCE, Engine};
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{Command, Editor, Facts, List, Listing, Note, Rights, Row};

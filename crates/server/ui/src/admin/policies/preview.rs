@@ -5,6 +5,7 @@ use crate::admin::{people, tokens};
 use crate::api::{Client, Failure};
 use crate::kit::{Html, List, Note, Row, generated};
 use crate::pages::access::texts;
+use crate::text::elements;
 use askama::Template;
 use holdfast_sanitize::one_line;
 use serde_json::Value as Json;
@@ -44,7 +45,7 @@ impl Preview {
             Some(_) => "The policy was not checked.",
             None => "No findings.",
         };
-        List::new("Lint", empty).rows(items(&self.data["findings"]).iter().map(row))
+        List::new("Lint", empty).rows(elements(&self.data["findings"]).iter().map(row))
     }
 
     pub(super) fn effect(&self) -> Parts {
@@ -61,7 +62,7 @@ impl Preview {
             let text = format!("Others may gain or lose access too: {gap}.");
             parts.push(Html::of(&Note::new("warn", &text)));
         }
-        let holders = items(&self.data["holders"]);
+        let holders = elements(&self.data["holders"]);
         if !holders.is_empty() || self.data["complete"] == true {
             let empty = match self.data["unaffected"].as_u64() {
                 Some(0) => "Nobody has this policy.",
@@ -72,10 +73,6 @@ impl Preview {
         }
         Parts { parts }
     }
-}
-
-fn items(list: &Json) -> &[Json] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 /// Such as `gains read, list`; empty if there are no capabilities.
@@ -111,14 +108,14 @@ fn holder(holder: &Json) -> Row {
         "token" => (tokens::address(id), kind.to_owned()),
         _ => (people::address(kind, id), kind.to_owned()),
     };
-    let changes = items(&holder["changes"]);
+    let changes = elements(&holder["changes"]);
     let sentence = |change: &Json| {
         let mut phrases = phrases(change).to_vec();
         phrases.retain(|phrase| !phrase.is_empty());
         format!("{} on {}", phrases.join(" and "), text(&change["path"]))
     };
     let sentences: Vec<String> = changes.iter().map(sentence).collect();
-    let has = |field: &str| changes.iter().any(|change| !items(&change[field]).is_empty());
+    let has = |field: &str| changes.iter().any(|change| !elements(&change[field]).is_empty());
     Row::new(&one_line(text(&holder["name"])), &link)
         .note(&sentences.join("; "))
         .tag("", &kind)

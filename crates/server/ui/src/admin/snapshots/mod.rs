@@ -2,9 +2,9 @@
 
 mod restore;
 
-use super::calls::check_new;
+use super::calls::{check_new, time};
 use super::fields::{self, Field, field, segment};
-use super::state::{AT_ONCE, may_sudo, require_root_namespace, seal_status, time, with_failure};
+use super::state::{AT_ONCE, may_sudo, require_root_namespace, seal_status, with_failure};
 use crate::api::{Ask, Client, Failure};
 use crate::browser::{Browser, now_s};
 use crate::kit::{Action, Command, Editor, Input, List, Listing, Page, Rights, Row};

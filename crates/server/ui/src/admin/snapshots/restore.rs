@@ -1,13 +1,14 @@
 //! Restores a whole snapshot, or some KV secrets from it.
 
 use super::SNAPSHOT;
-use crate::admin::state::{Engine, may_sudo, seal_status, time};
+use crate::admin::calls::time;
+use crate::admin::state::{Engine, may_sudo, seal_status};
 use crate::api::{Ask, Client, Failure, names};
 use crate::browser::Browser;
 use crate::kit::{Command, Editor, Facts, Input, List, Note, Page, Rights, Row};
 use crate::kit::{confirmed, correctable, done};
 use crate::reply::Reply;
-use crate::text::plain;
+use crate::text::{elements, plain};
 use holdfast_wire::undo::RestorePreview;
 use serde_json::{Value as Json, json};
 
@@ -240,8 +241,7 @@ impl Restoring<'_> {
             _ if self.is_preview => row.tag("warn", "would be restored"),
             _ => row.tag("good", "restored"),
         };
-        let mut notes: Vec<_> =
-            body["warnings"].as_array().into_iter().flatten().map(plain).collect();
+        let mut notes: Vec<_> = elements(&body["warnings"]).iter().map(plain).collect();
         if let Some(replaced) = body["data"].get("replaced_metadata") {
             notes.push(format!("replaces the metadata {replaced}"));
         }

@@ -7,7 +7,7 @@ use crate::browser::{Browser, Form};
 use crate::frame::Tab;
 use crate::pages::access::texts;
 use crate::reply::{Reply, redirect};
-use crate::text::plain;
+use crate::text::{elements, plain};
 use askama::Template;
 use serde_json::{Value as Json, json};
 
@@ -47,7 +47,7 @@ async fn check_shown(client: Client<'_>, form: &Form) -> Result<(), Failure> {
         "rekey" | "verify-shares" | "generate-root" => !id.is_empty(),
         "cancel" => {
             let state = client.send(Ask::new("GET", "sys/ceremonies")).await?;
-            state["pending"].as_array().into_iter().flatten().any(|one| one["ceremony"]["id"] == id)
+            elements(&state["pending"]).iter().any(|one| one["ceremony"]["id"] == id)
         }
         _ => true,
     };

@@ -12,7 +12,7 @@ use crate::browser::{Browser, Form};
 use crate::frame::Tab;
 use crate::kit::{List, Row};
 use crate::reply::{self, Reply};
-use crate::text::{When, exact_span, plain};
+use crate::text::{When, elements, exact_span, plain};
 use askama::Template;
 use http::StatusCode;
 use serde_json::{Value as Json, json};
@@ -179,10 +179,8 @@ fn ceremony(pending: &Json) -> Ceremony {
     let kind = about["kind"].as_str().unwrap_or_default();
     let required =
         usize::try_from(pending["required"].as_u64().unwrap_or_default()).unwrap_or_default();
-    let given: Vec<String> = pending["participants"]
-        .as_array()
-        .into_iter()
-        .flatten()
+    let given: Vec<String> = elements(&pending["participants"])
+        .iter()
         .map(|participant| participant["share"].to_string())
         .collect();
     let id = about["id"].as_str().unwrap_or_default();
@@ -204,10 +202,8 @@ fn ceremony(pending: &Json) -> Ceremony {
 /// What happens when enough holders have taken part.
 fn describe(kind: &str, pending: &Json) -> (&'static str, String) {
     let list = |items: &Json| {
-        let items = items
-            .as_array()
-            .into_iter()
-            .flatten()
+        let items = elements(items)
+            .iter()
             .map(|item| item.as_str().map_or_else(|| item.to_string(), str::to_owned));
         items.collect::<Vec<_>>().join(", ")
     };
@@ -269,7 +265,7 @@ fn parameters(kind: &str, pending: &Json) -> Vec<(&'static str, String)> {
                 let text = format!("Node {id} ({region}){}", last.unwrap_or_default());
                 (if stays { "Stays" } else { "Removed" }, text)
             };
-            let nodes = pending["members"].as_array().into_iter().flatten();
+            let nodes = elements(&pending["members"]).iter();
             let kept = ("Data is kept up to", plain(&pending["last_time"]));
             nodes.map(node).chain([kept]).collect()
         }
