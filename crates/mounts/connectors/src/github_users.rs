@@ -127,11 +127,11 @@ impl Api {
     }
 
     fn url(&self, segments: &[&str]) -> Result<String, http::Error> {
-        let base = match self.base_url.as_str() {
+        let base_url = match self.base_url.as_str() {
             "" => PUBLIC_API,
-            base => base,
+            base_url => base_url,
         };
-        let mut url = Url::parse(base).map_err(|_| http::Error::Url)?;
+        let mut url = Url::parse(base_url).map_err(|_| http::Error::Url)?;
         url.path_segments_mut().map_err(|()| http::Error::Url)?.pop_if_empty().extend(segments);
         Ok(url.into())
     }

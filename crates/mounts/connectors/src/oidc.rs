@@ -100,14 +100,14 @@ impl Provider {
     /// # Errors
     /// When the provider does not answer, or its metadata is that of another issuer.
     pub async fn metadata(&self) -> Result<Metadata, Error> {
-        let base = self.issuer.trim_end_matches('/');
+        let issuer_url = self.issuer.trim_end_matches('/');
         let document = Document {
-            url: format!("{base}/.well-known/openid-configuration"),
+            url: format!("{issuer_url}/.well-known/openid-configuration"),
             ca_pem: self.ca_pem.clone(),
         };
         let parse = |json: &Json| serde_json::from_value::<Metadata>(json.clone()).ok();
         let found = document.find(parse).await?;
-        let host = base.to_owned();
+        let host = issuer_url.to_owned();
         match found {
             Some(found) if found.issuer == self.issuer => Ok(found),
             Some(found) => {

@@ -50,7 +50,7 @@ pub enum Error {
 /// An authenticated client of a directory. Has no `Debug`, because it contains a token.
 pub struct Session<'a> {
     directory: &'a Directory,
-    base: Url,
+    base_url: Url,
     token: Zeroizing<String>,
 }
 
@@ -65,12 +65,12 @@ impl Directory {
             access_token: String,
         }
         let file = KeyFile::parse(&self.key_file).map_err(Error::Key)?;
-        let base = match self.endpoint.trim_end_matches('/') {
+        let base_url = match self.endpoint.trim_end_matches('/') {
             "" => format!("https://admin.{}", file.domain),
             endpoint => endpoint.to_owned(),
         };
-        let base =
-            Url::parse(&format!("{base}/admin/directory/v1")).map_err(|_| http::Error::Url)?;
+        let base_url =
+            Url::parse(&format!("{base_url}/admin/directory/v1")).map_err(|_| http::Error::Url)?;
         let assertion = self.assertion(&file).ok_or(Error::Key("cannot sign"))?;
         let request = Request::post(&file.token_uri).form(&[
             ("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"),
@@ -78,7 +78,7 @@ impl Directory {
         ]);
         let answer = request.trust(&self.ca_pem).idempotent().send().await?;
         let granted: Granted = answer.accepted()?.json()?;
-        Ok(Session { directory: self, base, token: Zeroizing::new(granted.access_token) })
+        Ok(Session { directory: self, base_url, token: Zeroizing::new(granted.access_token) })
     }
 
     fn assertion(&self, file: &KeyFile) -> Option<Zeroizing<String>> {
@@ -161,7 +161,7 @@ impl Session<'_> {
         path: &[&str],
         query: &[(&str, &str)],
     ) -> Result<T, http::Error> {
-        let mut url = self.base.clone();
+        let mut url = self.base_url.clone();
         url.path_segments_mut().map_err(|()| http::Error::Url)?.extend(path);
         for (name, value) in query {
             if !value.is_empty() {

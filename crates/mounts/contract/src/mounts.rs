@@ -496,11 +496,11 @@ fn change_count<T>(
     let name = Name::new(namespace, Class::Mount).with("count");
     let stored = txn.load::<MountCount>(&name)?.map(|count| count.0);
     let guard = ScanGuard::Row(&generation_name(namespace));
-    let base = match stored {
-        Some(base) => base,
+    let count = match stored {
+        Some(count) => count,
         None => txn.count_below(&table(namespace), guard)? as u64,
     };
-    let mut counter = ShardedCounter::new(&name, base, [first, second]);
+    let mut counter = ShardedCounter::new(&name, count, [first, second]);
     let result = change(&mut counter, txn)?;
     if stored != Some(counter.settled) && txn.has_unshared_rows()? {
         txn.store(&name, &MountCount(counter.settled))?;

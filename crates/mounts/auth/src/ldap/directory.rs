@@ -187,7 +187,7 @@ impl Ask {
         let attributes = [self.config.userattr.as_str(), PRINCIPAL, ACCOUNT];
         let wanted = if self.config.upndomain.is_empty() { 1 } else { attributes.len() };
         let search = Search {
-            base: &self.config.userdn,
+            base_dn: &self.config.userdn,
             filter: &filter.ok_or(Error::Filter)?,
             attributes: &attributes[..wanted],
             limit: 1,
@@ -211,7 +211,7 @@ impl Ask {
             return self.find_user(directory, &self.username).await;
         }
         let search = Search {
-            base: dn,
+            base_dn: dn,
             only_base: true,
             filter: "(objectClass=*)",
             attributes: &[&self.config.userattr],
@@ -279,7 +279,7 @@ impl Ask {
     ) -> Result<Vec<String>, Error> {
         let attribute = self.config.groupattr.as_str();
         let search = Search {
-            base: &self.config.groupdn,
+            base_dn: &self.config.groupdn,
             filter,
             attributes: &[attribute],
             limit: GROUPS_MAX,
@@ -316,7 +316,7 @@ impl Ask {
         dn: &str,
     ) -> Result<Option<String>, Error> {
         let search = Search {
-            base: dn,
+            base_dn: dn,
             only_base: true,
             filter: "(objectClass=*)",
             attributes: &["tokenGroups"],

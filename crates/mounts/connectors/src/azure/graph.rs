@@ -165,7 +165,7 @@ impl Client<'_> {
 
     /// The lock for changes of an application's secrets. Clients with other credentials cannot hold it.
     fn lock_of(&self, id: &str) -> Arc<Lock> {
-        let key = json!([self.base, self.tenant.id, self.tenant.client_id, id]).to_string();
+        let key = json!([self.base_url, self.tenant.id, self.tenant.client_id, id]).to_string();
         let mut changing = CHANGING.lock();
         changing.retain(|_, lock| lock.strong_count() > 0);
         let lock = changing.get(&key).and_then(Weak::upgrade).unwrap_or_default();

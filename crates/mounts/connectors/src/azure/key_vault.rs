@@ -157,7 +157,7 @@ mod tests {
         };
         let client = Client {
             tenant: &tenant,
-            base: "https://Name.vault.azure.net",
+            base_url: "https://Name.vault.azure.net",
             token: Arc::new(Token::parse(br#"{"access_token": "a"}"#, Source::Secret).unwrap()),
         };
         let path = |link| client.own_path(link);

@@ -138,7 +138,7 @@ pub enum Api {
 /// Sends requests to an API. Has no `Debug`.
 pub struct Client<'a> {
     tenant: &'a Tenant,
-    base: &'a str,
+    base_url: &'a str,
     token: Arc<Expiring<Token>>,
 }
 
@@ -152,14 +152,14 @@ impl Tenant {
         self.client_for(host, self.address_of(host)).await
     }
 
-    /// Authenticates for the API at `base`, whose tokens have this audience.
+    /// Authenticates for the API at `base_url`, whose tokens have this audience.
     pub(crate) async fn client_for<'a>(
         &'a self,
         audience: &str,
-        base: &'a str,
+        base_url: &'a str,
     ) -> Result<Client<'a>, Error> {
-        let base = base.trim_end_matches('/');
-        Ok(Client { tenant: self, base, token: self.token(audience, base).await? })
+        let base_url = base_url.trim_end_matches('/');
+        Ok(Client { tenant: self, base_url, token: self.token(audience, base_url).await? })
     }
 
     /// The address that is used for one of the cloud's.
@@ -189,7 +189,7 @@ impl Tenant {
 
 impl Client<'_> {
     fn request(&self, method: Method, path: &str) -> Request {
-        let request = Request::new(method, format!("{}{path}", self.base));
+        let request = Request::new(method, format!("{}{path}", self.base_url));
         request.trust(&self.tenant.ca_pem).bearer(&self.token.text)
     }
 
@@ -267,14 +267,14 @@ impl Client<'_> {
 
     /// The path of a link to this API. Only the API itself gets the token. Azure adds the port to links.
     fn own_path(&self, link: &str) -> Option<String> {
-        let (own, link) = (Url::parse(self.base).ok()?, Url::parse(link).ok()?);
+        let (own, link) = (Url::parse(self.base_url).ok()?, Url::parse(link).ok()?);
         let path = link[Position::BeforePath..Position::AfterQuery]
             .strip_prefix(own.path().trim_end_matches('/'))?;
         (own.origin() == link.origin() && path.starts_with('/')).then(|| path.to_owned())
     }
 
     fn malformed(&self) -> Error {
-        Error::Malformed { host: self.base.to_owned() }
+        Error::Malformed { host: self.base_url.to_owned() }
     }
 }
 

@@ -71,14 +71,14 @@ impl Cloud {
 }
 
 impl Tenant {
-    /// A token with this audience, for requests to `base`.
+    /// A token with this audience, for requests to `base_url`.
     pub(super) async fn token(
         &self,
         audience: &str,
-        base: &str,
+        base_url: &str,
     ) -> Result<Arc<Expiring<Token>>, Error> {
         if self.client_secret.is_empty() {
-            return self.token_of_process(audience, base).await;
+            return self.token_of_process(audience, base_url).await;
         }
         let url = self.entra_url("oauth2/v2.0/token");
         let scope = format!("{audience}/.default");
@@ -102,9 +102,9 @@ impl Tenant {
     async fn token_of_process(
         &self,
         audience: &str,
-        base: &str,
+        base_url: &str,
     ) -> Result<Arc<Expiring<Token>>, Error> {
-        let url = Url::parse(base).ok().filter(|_| is_protected(base)).ok_or(Error::Url)?;
+        let url = Url::parse(base_url).ok().filter(|_| is_protected(base_url)).ok_or(Error::Url)?;
         // With its own CA, a mount would accept another server under the cloud's name.
         let is_trusted = is_of_cloud(audience, &url) && self.ca_pem.is_empty();
         let wanted = Wanted {
@@ -137,8 +137,8 @@ impl Tenant {
     }
 
     fn entra_url(&self, path: &str) -> String {
-        let base = self.address_of(self.cloud.login);
-        format!("{base}/{}/{path}", escape(&self.id))
+        let base_url = self.address_of(self.cloud.login);
+        format!("{base_url}/{}/{path}", escape(&self.id))
     }
 
     fn malformed(&self) -> Error {

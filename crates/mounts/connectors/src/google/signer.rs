@@ -29,18 +29,19 @@ pub async fn verify_jwt(token: &str, endpoint: &str) -> Result<Option<(Signer, C
     let Some((signer, subject, key_id)) = claimed_signer(token) else {
         return Ok(None);
     };
-    let base = match endpoint.trim_end_matches('/') {
+    let base_url = match endpoint.trim_end_matches('/') {
         "" => "https://www.googleapis.com",
         own => own,
     };
     let pick = |all: &Json| all[key_id.as_str()].as_str().map(str::to_owned);
     let certificate = if signer == Signer::Google {
-        let document = Document { url: format!("{base}/oauth2/v1/certs"), ca_pem: String::new() };
+        let document =
+            Document { url: format!("{base_url}/oauth2/v1/certs"), ca_pem: String::new() };
         document.find(pick).await?
     } else {
         // Not cached: a deleted key must stop working, and strangers could fill the cache.
         let subject = escape(&subject);
-        let url = format!("{base}/service_accounts/v1/metadata/x509/{subject}");
+        let url = format!("{base_url}/service_accounts/v1/metadata/x509/{subject}");
         let answer = Request::get(url).send().await?;
         if matches!(answer.status, 400 | 404) {
             return Ok(None);

@@ -173,7 +173,7 @@ pub struct Connection {
 #[derive(Default)]
 pub struct Search<'a> {
     /// Where to search.
-    pub base: &'a str,
+    pub base_dn: &'a str,
     /// Look only at the base itself.
     pub only_base: bool,
     /// The filter.
@@ -314,7 +314,7 @@ impl Connection {
         self.ldap.with_search_options(SearchOptions::new().deref(aliases));
         let mut found = self
             .ldap
-            .streaming_search_with(adapters, search.base, scope, search.filter, attributes)
+            .streaming_search_with(adapters, search.base_dn, scope, search.filter, attributes)
             .await?;
         let mut entries = Vec::new();
         while let Some(entry) = found.next().await? {

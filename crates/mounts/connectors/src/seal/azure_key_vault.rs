@@ -167,8 +167,8 @@ struct Access {
 
 impl Access {
     async fn client(&self) -> Result<Client<'_>, Error> {
-        let base = self.tenant.address_of(&self.vault);
-        Ok(self.tenant.client_for(&self.audience, base).await?)
+        let base_url = self.tenant.address_of(&self.vault);
+        Ok(self.tenant.client_for(&self.audience, base_url).await?)
     }
 }
 

@@ -105,7 +105,7 @@ impl GcpKms {
         data: &[u8],
     ) -> Result<Json, Error> {
         let token = self.token().await?;
-        let base = match self.endpoint.trim_end_matches('/') {
+        let base_url = match self.endpoint.trim_end_matches('/') {
             "" => format!("https://cloudkms.{}", token.domain),
             own => own.to_owned(),
         };
@@ -115,7 +115,7 @@ impl GcpKms {
             body[name] = STANDARD.encode(bytes).into();
             body[format!("{name}Crc32c")] = checksum(bytes).into();
         }
-        let request = Request::post(format!("{base}/v1/projects/{project}/{key}:{action}"));
+        let request = Request::post(format!("{base_url}/v1/projects/{project}/{key}:{action}"));
         let request = request.bearer(&token.secret).json(&body).idempotent();
         Ok(request.send().await?.accepted()?.json()?)
     }

@@ -146,12 +146,12 @@ async fn find(
             format!("({}={})", config.userattr, escape_filter(&*name))
         }
     };
-    let base = match account {
+    let base_dn = match account {
         Account::Dn(dn) => dn,
         Account::Name(_) => &config.userdn,
     };
     let search = Search {
-        base,
+        base_dn,
         only_base: matches!(account, Account::Dn(_)),
         filter: &filter,
         // No attributes.

@@ -217,15 +217,15 @@ fn has_path_for(chain: &[&Certificate], names: &[GeneralName]) -> bool {
 }
 
 fn allows(constraints: &NameConstraints, name: &GeneralName) -> bool {
-    let has_type = |base: &&GeneralName| match (name, base) {
-        (GeneralName::OtherName(name), GeneralName::OtherName(base)) => {
-            name.type_id == base.type_id
+    let has_type = |constraint: &&GeneralName| match (name, constraint) {
+        (GeneralName::OtherName(name), GeneralName::OtherName(constraint)) => {
+            name.type_id == constraint.type_id
         }
-        _ => discriminant(name) == discriminant(*base),
+        _ => discriminant(name) == discriminant(*constraint),
     };
     let results = |subtrees: &Option<Vec<GeneralSubtree>>| -> Vec<Option<bool>> {
-        let bases = subtrees.iter().flatten().map(|subtree| &subtree.base);
-        bases.filter(has_type).map(|base| is_within(name, base)).collect()
+        let bounds = subtrees.iter().flatten().map(|subtree| &subtree.base);
+        bounds.filter(has_type).map(|constraint| is_within(name, constraint)).collect()
     };
     let permitted = results(&constraints.permitted_subtrees);
     (permitted.is_empty() || permitted.contains(&Some(true)))
@@ -233,29 +233,32 @@ fn allows(constraints: &NameConstraints, name: &GeneralName) -> bool {
 }
 
 /// `None` if the name cannot be compared with a subtree of its type, or is only partly within it.
-fn is_within(name: &GeneralName, base: &GeneralName) -> Option<bool> {
+fn is_within(name: &GeneralName, constraint: &GeneralName) -> Option<bool> {
     use GeneralName::{
         DirectoryName, DnsName, IpAddress, Rfc822Name, UniformResourceIdentifier as Uri,
     };
-    match (name, base) {
-        (DnsName(name), DnsName(base)) => is_host_within(name.as_str(), base.as_str()),
-        (Rfc822Name(name), Rfc822Name(base)) if base.as_str().contains('@') => {
+    match (name, constraint) {
+        (DnsName(name), DnsName(constraint)) => is_host_within(name.as_str(), constraint.as_str()),
+        (Rfc822Name(name), Rfc822Name(constraint)) if constraint.as_str().contains('@') => {
             // Only the mail server knows whether the case of a user name matters.
-            let (name, base) = (email(name.as_str())?, email(base.as_str())?);
-            (name == base || !name.eq_ignore_ascii_case(&base)).then_some(name == base)
+            let (name, constraint) = (email(name.as_str())?, email(constraint.as_str())?);
+            (name == constraint || !name.eq_ignore_ascii_case(&constraint))
+                .then_some(name == constraint)
         }
-        (Rfc822Name(name), Rfc822Name(base)) => {
-            is_host_within(name.as_str().split_once('@')?.1, base.as_str())
+        (Rfc822Name(name), Rfc822Name(constraint)) => {
+            is_host_within(name.as_str().split_once('@')?.1, constraint.as_str())
         }
-        (Uri(name), Uri(base)) => {
-            is_host_within(Url::parse(name.as_str()).ok()?.domain()?, base.as_str())
+        (Uri(name), Uri(constraint)) => {
+            is_host_within(Url::parse(name.as_str()).ok()?.domain()?, constraint.as_str())
         }
-        (IpAddress(name), IpAddress(base)) => is_in_range(name.as_bytes(), base.as_bytes()),
-        (DirectoryName(name), DirectoryName(base)) => {
+        (IpAddress(name), IpAddress(constraint)) => {
+            is_in_range(name.as_bytes(), constraint.as_bytes())
+        }
+        (DirectoryName(name), DirectoryName(constraint)) => {
             let parts = |name: &Name| -> Vec<String> {
                 name.iter().map(|part| part.to_string().to_lowercase()).collect()
             };
-            Some(parts(name).starts_with(&parts(base)))
+            Some(parts(name).starts_with(&parts(constraint)))
         }
         _ => None,
     }
@@ -302,7 +305,7 @@ mod tests {
         let text = |text: &str| Ia5String::new(text).unwrap();
         let ip = |text: &str| GeneralName::from(text.parse::<std::net::IpAddr>().unwrap());
         let directory = |text: &str| DirectoryName(text.parse().unwrap());
-        for (name, base, is_within) in [
+        for (name, constraint, is_within) in [
             (DnsName(text("*.A.test")), dns_name("a.test"), Some(true)),
             (DnsName(text("*.a.test")), dns_name("c.b.a.test"), Some(false)),
             (DnsName(text("*.a.test")), dns_name("b.a.test"), None),
@@ -317,8 +320,9 @@ mod tests {
             (directory("CN=a,O=One"), Some(directory("O=one")), Some(true)),
             (directory("CN=a,O=Two"), Some(directory("O=one")), Some(false)),
         ] {
-            let subtrees =
-                base.map(|base| vec![GeneralSubtree { base, minimum: 0, maximum: None }]);
+            let subtrees = constraint.map(|constraint| {
+                vec![GeneralSubtree { base: constraint, minimum: 0, maximum: None }]
+            });
             let permits =
                 NameConstraints { permitted_subtrees: subtrees.clone(), excluded_subtrees: None };
             let excludes =

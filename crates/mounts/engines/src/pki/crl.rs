@@ -361,12 +361,12 @@ pub(super) fn try_build(
         Err(why) => return Ok(Some(format!("the revocation list was not updated: {why}"))),
     };
     let complete = Kind::Complete.name(ctx, &publisher.signer);
-    let base = ctx.txn.load::<Head>(&complete)?;
-    let since_ms = match (kind, &base) {
-        (Kind::Delta, Some(base)) if base.predates_correction(ctx) => {
+    let base_crl = ctx.txn.load::<Head>(&complete)?;
+    let since_ms = match (kind, &base_crl) {
+        (Kind::Delta, Some(base_crl)) if base_crl.predates_correction(ctx) => {
             return try_build(ctx, Kind::Complete, publisher);
         }
-        (Kind::Delta, Some(base)) => base.built_ms.saturating_sub(DELTA_MARGIN_MS),
+        (Kind::Delta, Some(base_crl)) => base_crl.built_ms.saturating_sub(DELTA_MARGIN_MS),
         (Kind::Delta, None) => return Ok(None),
         (Kind::Complete, _) => 0,
     };
@@ -443,7 +443,7 @@ fn write(
     };
     let content = Content {
         number: head.number,
-        base: (kind == Kind::Delta).then_some(complete),
+        base_crl_number: (kind == Kind::Delta).then_some(complete),
         this_update_s: head.built_ms / 1000,
         next_update_s: head.next_ms / 1000,
         entries: entries.iter().map(entry).collect::<Result<_, Refusal>>()?,
@@ -475,7 +475,7 @@ fn write(
 pub(super) struct Content {
     pub(super) number: u64,
     /// For a delta list, the number of its complete list.
-    pub(super) base: Option<u64>,
+    pub(super) base_crl_number: Option<u64>,
     pub(super) this_update_s: u64,
     pub(super) next_update_s: u64,
     pub(super) entries: Vec<RevokedCert>,
@@ -509,8 +509,8 @@ pub(super) fn sign(
         authority_key_id(own_key_id(&issuer.parsed()?))?,
         extension(false, &CrlNumber(number(content.number)?))?,
     ];
-    if let Some(base) = content.base {
-        extensions.push(extension(true, &BaseCrlNumber(number(base)?))?);
+    if let Some(base_crl_number) = content.base_crl_number {
+        extensions.push(extension(true, &BaseCrlNumber(number(base_crl_number)?))?);
     }
     extensions.extend(content.extensions);
     let list = TbsCertList {

@@ -179,11 +179,12 @@ fn signed(
         return Err(Refusal::field("next_update", "must be greater than 0"));
     }
     let number = u64::try_from(fields.integer("crl_number").unwrap_or(0));
-    let base = fields.integer("delta_crl_base_number").filter(|base| *base != -1);
+    let base_crl_number =
+        fields.integer("delta_crl_base_number").filter(|base_crl_number| *base_crl_number != -1);
     let now_s = request_ms(ctx)? / 1000;
     let content = Content {
         number: number.map_err(|_| Refusal::field("crl_number", "must be 0 or greater"))?,
-        base: base
+        base_crl_number: base_crl_number
             .map(u64::try_from)
             .transpose()
             .map_err(|_| Refusal::field("delta_crl_base_number", "must be -1 or greater"))?,

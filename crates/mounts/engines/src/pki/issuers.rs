@@ -201,10 +201,10 @@ fn changed_settings(
     ctx: &mut Context<'_>,
     authority: &Authority,
     issuer: &Issuer,
-    base: &IssuerSettings,
+    initial: &IssuerSettings,
     fields: &Fields,
 ) -> Result<IssuerSettings, Refusal> {
-    let mut settings = updated(base, fields)?;
+    let mut settings = updated(initial, fields)?;
     if let Some(given) = fields.text("revocation_signature_algorithm") {
         settings.revocation_signature_algorithm = algorithm_for(issuer, given)?;
     }
@@ -243,7 +243,7 @@ fn change(ctx: &mut Context<'_>, call: &Call, keep: bool) -> Result<Reply, Refus
     let mut authority = (*catalog::load(ctx)?).clone();
     let mut issuer = authority.issuer(ctx, call.param("issuer_ref"))?.ok_or(Refusal::NotFound)?;
     let could_sign_crls = issuer.may(SIGN_CRL);
-    let base = if keep {
+    let initial = if keep {
         IssuerSettings {
             manual_chain: manual_chain(&issuer, &authority.chain(ctx, &issuer)?),
             ..issuer.settings.clone()
@@ -251,7 +251,7 @@ fn change(ctx: &mut Context<'_>, call: &Call, keep: bool) -> Result<Reply, Refus
     } else {
         IssuerSettings::default()
     };
-    issuer.settings = changed_settings(ctx, &authority, &issuer, &base, &call.fields)?;
+    issuer.settings = changed_settings(ctx, &authority, &issuer, &initial, &call.fields)?;
     let kept = keep && issuer.is_unconstrained;
     issuer.is_unconstrained = call.fields.boolean(DISABLE_CHECKS.name).unwrap_or(kept);
     match call.fields.text("issuer_name") {

@@ -438,9 +438,9 @@ fn with_policy_entries(fields: &Fields) -> Result<Fields, Refusal> {
     Ok(Fields::new(values, Object::new()))
 }
 
-fn replace(ctx: &mut Context<'_>, call: &Call, base: &Role) -> Result<Reply, Refusal> {
+fn replace(ctx: &mut Context<'_>, call: &Call, initial: &Role) -> Result<Reply, Refusal> {
     check_length("name", call.param("name"), NAME_BYTES_MAX)?;
-    let mut role = updated(base, &with_policy_entries(&call.fields)?)?;
+    let mut role = updated(initial, &with_policy_entries(&call.fields)?)?;
     let takes_default = match call.fields.text("serial_number_source") {
         None => call.operation != Operation::Patch,
         Some(source) => source.is_empty(),

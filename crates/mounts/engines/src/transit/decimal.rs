@@ -4,7 +4,7 @@ use zeroize::Zeroizing;
 
 /// Digits that are converted at once.
 const DIGITS: usize = 9;
-const BASE: u64 = 1_000_000_000;
+const RADIX: u64 = 1_000_000_000;
 /// Maximum number of decimal digits of a number in a transit backup, enough for RSA-4096.
 const DIGITS_MAX: usize = 1_240;
 
@@ -21,7 +21,7 @@ pub(super) fn parse(text: &str) -> Option<Zeroizing<Vec<u8>>> {
         let digits = digits.iter().map(|digit| u64::from(digit - b'0'));
         let mut carry = digits.fold(0, |sum, digit| sum * 10 + digit);
         for group in groups.iter_mut() {
-            carry += u64::from(*group) * BASE;
+            carry += u64::from(*group) * RADIX;
             *group = low(carry);
             carry >>= 32;
         }
@@ -50,9 +50,9 @@ pub(super) fn format(number: &[u8]) -> Zeroizing<String> {
         let mut remainder = 0_u64;
         for byte in rest.iter_mut() {
             remainder = remainder << 8 | u64::from(*byte);
-            let [.., quotient] = (remainder / BASE).to_be_bytes();
+            let [.., quotient] = (remainder / RADIX).to_be_bytes();
             *byte = quotient;
-            remainder %= BASE;
+            remainder %= RADIX;
         }
         groups.push(remainder);
     }

@@ -68,7 +68,7 @@ async fn accounts(directory: &Directory) -> (usize, usize) {
     let bound = connection.bind("cn=search,dc=example", "canary-search");
     assert!(bound.await.unwrap());
     let search = Search {
-        base: "dc=example",
+        base_dn: "dc=example",
         filter: "(|(cn=v_*)(cn=Other))",
         attributes: &["member"],
         limit: 100,

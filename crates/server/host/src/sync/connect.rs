@@ -136,7 +136,7 @@ pub(super) fn gcp_sm(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
 }
 
 pub(super) fn github(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
-    let base = match settings.address("enterprise_url")? {
+    let base_url = match settings.address("enterprise_url")? {
         "" => "https://api.github.com".to_owned(),
         url => format!("{url}/api/v3"),
     };
@@ -149,7 +149,7 @@ pub(super) fn github(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
             none if none.is_empty() => "actions".to_owned(),
             environment => format!("environments/{environment}"),
         };
-        (format!("{base}/repos/{owner}/{name}/{inner}/secrets"), "")
+        (format!("{base_url}/repos/{owner}/{name}/{inner}/secrets"), "")
     } else {
         let visibility = match settings.get("organization_visibility") {
             "" | "private" => "private",
@@ -159,7 +159,7 @@ pub(super) fn github(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
                 return Err(Refusal::field("organization_visibility", text));
             }
         };
-        (format!("{base}/orgs/{organization}/actions/secrets"), visibility)
+        (format!("{base_url}/orgs/{organization}/actions/secrets"), visibility)
     };
     settings.required("access_token")?;
     Ok(SecretStore::GitHub(Repository {
@@ -171,7 +171,7 @@ pub(super) fn github(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
 }
 
 pub(super) fn gitlab(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
-    let base = match settings.address("url")? {
+    let base_url = match settings.address("url")? {
         "" => "https://gitlab.com",
         url => url,
     };
@@ -188,7 +188,7 @@ pub(super) fn gitlab(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
         return Err(Refusal::field("variable_type", text));
     }
     Ok(SecretStore::GitLab(Variables {
-        url: format!("{base}/api/v4/{place}/variables"),
+        url: format!("{base_url}/api/v4/{place}/variables"),
         token: settings.secret("access_token"),
         scope: match settings.get("environment_scope") {
             "" => "*".to_owned(),

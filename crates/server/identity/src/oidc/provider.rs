@@ -307,9 +307,9 @@ impl Provider {
         ctx: &mut SysContext<'_>,
         name: &str,
     ) -> Result<String, Refusal> {
-        let base =
+        let prefix =
             if self.issuer.is_empty() { base_url(ctx)? } else { url_below(ctx, &self.issuer) };
-        Ok(format!("{base}/provider/{name}"))
+        Ok(format!("{prefix}/provider/{name}"))
     }
 
     /// Vault returns the whole URL as `issuer`, and clients are configured with it.

@@ -79,15 +79,15 @@ fn upgrade(record: &mut Record, body: &mut Json) -> Result<(), Error> {
         let text = texts.into_iter().find(|text| seconds == 0 && !text.is_empty());
         body[name] = text.map_or_else(|| Json::from(seconds), Json::from);
     }
-    let base = record.text("allowed_base_domain")?;
+    let base_domain = record.text("allowed_base_domain")?;
     for name in ["allowed_domains", "key_usage", "ou", "organization"] {
         let mut list: Vec<String> = record.get(&format!("{name}_list"))?;
         let old = record.text(name)?;
         if !old.is_empty() {
             list = old.split(',').map(str::to_owned).collect();
         }
-        if name == "allowed_domains" && !base.is_empty() && !list.contains(&base) {
-            list.push(base.clone());
+        if name == "allowed_domains" && !base_domain.is_empty() && !list.contains(&base_domain) {
+            list.push(base_domain.clone());
         }
         body[name] = list.into();
     }
