@@ -19,19 +19,40 @@ const BYTES_MAX: u64 = 64 * 1024;
 pub(crate) fn read(home: &Path, dialect: Dialect) -> Option<Token> {
     let file = || token_in(&home.join(VAULT_FILE));
     if dialect.is_vault() {
-        return from_helper(home, dialect).unwrap_or_else(file);
+        return match from_helper(home, dialect) {
+            FromHelper::NoHelper => file(),
+            answer => answer.token(),
+        };
     }
-    read_own(home).or_else(|| from_helper(home, dialect).flatten()).or_else(file)
+    read_own(home).or_else(|| from_helper(home, dialect).token()).or_else(file)
 }
 
-/// The token of the helper; `None` without a helper. A failure causes only a warning, because the
-/// command may need no token.
-fn from_helper(home: &Path, dialect: Dialect) -> Option<Option<Token>> {
-    let token = TokenHelper::configured(home, dialect)
-        .transpose()?
+/// What Vault's token helper has answered.
+enum FromHelper {
+    NoHelper,
+    /// The helper has no token, or has failed.
+    NoToken,
+    Token(Token),
+}
+
+impl FromHelper {
+    fn token(self) -> Option<Token> {
+        match self {
+            Self::Token(token) => Some(token),
+            Self::NoHelper | Self::NoToken => None,
+        }
+    }
+}
+
+/// Asks the token helper. A failure causes only a warning, because the command may need no token.
+fn from_helper(home: &Path, dialect: Dialect) -> FromHelper {
+    let Some(helper) = TokenHelper::configured(home, dialect).transpose() else {
+        return FromHelper::NoHelper;
+    };
+    let token = helper
         .and_then(|helper| helper.get())
         .inspect_err(|failure| print_stderr(&format!("warning: {}", failure.text)));
-    Some(token.ok().filter(|token| !token.is_empty()))
+    token.ok().filter(|token| !token.is_empty()).map_or(FromHelper::NoToken, FromHelper::Token)
 }
 
 /// Reads the token that `login` has stored under the program's current name.

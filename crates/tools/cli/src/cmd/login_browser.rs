@@ -182,8 +182,10 @@ async fn receive(listener: &TcpListener, state: &str) -> Result<(Fields, TcpStre
 async fn read_request(stream: &mut TcpStream) -> Option<Fields> {
     let mut bytes = Vec::new();
     loop {
-        if let Some(fields) = parse_request(std::str::from_utf8(&bytes).ok()?) {
-            return fields;
+        match parse_request(std::str::from_utf8(&bytes).ok()?) {
+            Parsed::Callback(fields) => return Some(fields),
+            Parsed::OtherPath => return None,
+            Parsed::Incomplete => {}
         }
         let mut buffer = [0; 4096];
         let count = stream.read(&mut buffer).await.ok()?;
@@ -194,26 +196,37 @@ async fn read_request(stream: &mut TcpStream) -> Option<Fields> {
     }
 }
 
-/// Parses a request. Returns `None` if it is incomplete, and `Some(None)` if it is for another address.
-#[expect(clippy::option_option, reason = "incomplete and invalid are different")]
-fn parse_request(text: &str) -> Option<Option<Fields>> {
-    let (head, body) = text.split_once("\r\n\r\n")?;
+/// What a browser has sent so far.
+#[cfg_attr(test, derive(Debug, PartialEq))]
+enum Parsed {
+    /// More bytes must follow.
+    Incomplete,
+    /// A request for another path than the callback.
+    OtherPath,
+    /// A request for the callback, with the fields of its query or form.
+    Callback(Fields),
+}
+
+fn parse_request(text: &str) -> Parsed {
+    let Some((head, body)) = text.split_once("\r\n\r\n") else {
+        return Parsed::Incomplete;
+    };
     let mut lines = head.lines();
     let mut words = lines.next().unwrap_or_default().split(' ');
     let (method, target) = (words.next(), words.next().unwrap_or_default());
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     if path != "/oidc/callback" {
-        return Some(None);
+        return Parsed::OtherPath;
     }
     let length = lines.find_map(|line| {
         let (name, value) = line.split_once(':')?;
         name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>().ok())?
     });
     if body.len() < length.unwrap_or(0) {
-        return None;
+        return Parsed::Incomplete;
     }
     let fields = if method == Some("POST") { body } else { query };
-    Some(Some(form_urlencoded::parse(fields.as_bytes()).into_owned().collect()))
+    Parsed::Callback(form_urlencoded::parse(fields.as_bytes()).into_owned().collect())
 }
 
 async fn respond(stream: &mut TcpStream, status: &str, text: &str) {
@@ -236,11 +249,11 @@ mod tests {
     fn callbacks_are_read_from_query_or_form() {
         let expected = vec![("state".to_owned(), "a b".to_owned())];
         let get = "GET /oidc/callback?state=a+b HTTP/1.1\r\nHost: x\r\n\r\n";
-        assert_eq!(parse_request(get), Some(Some(expected.clone())));
+        assert_eq!(parse_request(get), Parsed::Callback(expected.clone()));
         let post = "POST /oidc/callback HTTP/1.1\r\nContent-Length: 11\r\n\r\nstate=a%20b";
-        assert_eq!(parse_request(post), Some(Some(expected)));
-        assert_eq!(parse_request(&post[..60]), None);
-        assert_eq!(parse_request("GET /favicon.ico HTTP/1.1\r\n\r\n"), Some(None));
+        assert_eq!(parse_request(post), Parsed::Callback(expected));
+        assert_eq!(parse_request(&post[..60]), Parsed::Incomplete);
+        assert_eq!(parse_request("GET /favicon.ico HTTP/1.1\r\n\r\n"), Parsed::OtherPath);
     }
 
     #[tokio::test]

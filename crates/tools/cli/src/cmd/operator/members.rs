@@ -154,7 +154,10 @@ pub(super) async fn list(session: &Session) -> Result<(), Failure> {
         let holds = member.get("read_lease").and_then(Json::as_bool) == Some(true);
         let facts =
             members.iter().find(|one| member.get("node_id").is_some_and(|id| *id == one.node_id));
-        let mut row = member_row(member, facts.map(|one| health.fault(one)));
+        let state = facts.map_or(MemberState::Unknown, |one| {
+            health.fault(one).map_or(MemberState::Unsealed, MemberState::Faulty)
+        });
+        let mut row = member_row(member, state);
         row.extend(has_leases.then(|| if holds { "yes" } else { "no" }.to_owned()));
         let can_stop = facts.map(|one| health.without(&[one.node_id]).can_stop);
         row.push(can_stop.map_or("unknown", |can| if can { "yes" } else { "no" }).to_owned());
@@ -218,17 +221,29 @@ fn free_disk(member: &Map<String, Json>) -> String {
     format!("{free} of {total} GiB{room}")
 }
 
-/// `fault` is `None` if it is not known.
-fn member_row(member: &Map<String, Json>, fault: Option<Option<NodeFault>>) -> Vec<String> {
+/// What the column "State" says about a member.
+#[derive(Clone, Copy, PartialEq)]
+enum MemberState {
+    /// The server has not reported the member's health.
+    Unknown,
+    Unsealed,
+    Faulty(NodeFault),
+}
+
+fn member_row(member: &Map<String, Json>, state: MemberState) -> Vec<String> {
     let text = |name: &str| member.get(name).filter(|value| !value.is_null()).map(plain_text);
     let is = |name: &str| member.get(name).and_then(Json::as_bool);
-    let is_reachable = fault != Some(Some(NodeFault::Unreachable));
+    let is_reachable = state != MemberState::Faulty(NodeFault::Unreachable);
     let role = match (is("active_node"), is("voter")) {
         (Some(true), _) if is_reachable => "leader",
         (_, Some(false)) => "learner",
         _ => "follower",
     };
-    let state = fault.map_or("unknown", |fault| fault.map_or("unsealed", NodeFault::label));
+    let state = match state {
+        MemberState::Unknown => "unknown",
+        MemberState::Unsealed => "unsealed",
+        MemberState::Faulty(fault) => fault.label(),
+    };
     vec![
         text("node_id").or_else(|| text("hostname")).unwrap_or_default(),
         role.to_owned(),
