@@ -34,7 +34,7 @@ pub enum HeldSince {
     Values(Vec<Zeroizing<Vec<u8>>>),
 }
 
-/// Has no `Debug`, because it can contain the secret.
+/// A secret that a mount holds. Has no `Debug`, because it can contain the secret.
 #[derive(Clone)]
 pub struct HeldSecret {
     pub kind: StolenKind,

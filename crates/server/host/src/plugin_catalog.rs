@@ -21,7 +21,7 @@ const NAME_BYTES_MAX: usize = 128;
 /// Maximum total size of the command, arguments and environment of a database plugin in bytes.
 const COMMAND_BYTES_MAX: usize = 32 * 1024;
 
-/// Has no `Debug`, because environments may contain secrets.
+/// An entry of the plugin catalog. Has no `Debug`, because environments may contain secrets.
 #[derive(Serialize, Deserialize)]
 struct Plugin {
     /// Sorted: the one without a version, then from the lowest to the highest.

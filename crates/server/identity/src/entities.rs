@@ -142,8 +142,9 @@ impl Managed for Entity {
     }
 }
 
-/// Vault answers an update with 200 and null as data. Terraform's provider crashes on that if it
-/// meant to create the entity, and reports the conflict after a 204.
+/// The response to the change of an existing entity. Vault answers an update with 200 and null as
+/// data. Terraform's provider crashes on that if it meant to create the entity, and reports the
+/// conflict after a 204.
 fn updated(call: &Call) -> Reply {
     let names_entity = !call.params.is_empty() || text(call, "id").is_some();
     Reply {

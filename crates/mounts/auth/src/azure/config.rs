@@ -69,7 +69,7 @@ pub(super) static ROUTES: &[Route] = &[Route::new(
 )
 .exists(|ctx, _| CONFIG.exists(ctx))];
 
-/// Has no `Debug`, because it contains a secret.
+/// The method's settings. Has no `Debug`, because it contains a secret.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Config {
     tenant_id: String,

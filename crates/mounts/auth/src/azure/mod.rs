@@ -48,7 +48,8 @@ static ROUTES: &[Route] =
     &[Route::new("login", "Logs in with an access token.", &LOGIN, &[Method::write(login)])
         .guard(Guard::Open)];
 
-/// Only the log says why: anyone can ask for a login.
+/// Logs a failed request, and returns an error without its reason. Only the log says why: anyone
+/// can ask for a login.
 fn unavailable(error: Error) -> LookupError {
     tracing::warn!(%error, "request to azure failed");
     LookupError::Failed("a request to Azure failed; the reason is in the node's log".to_owned())

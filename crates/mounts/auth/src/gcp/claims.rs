@@ -81,7 +81,8 @@ pub(super) fn check(
     })
 }
 
-/// Without an audience, any JWT that the account has signed for another service would log in.
+/// Whether the audience of a JWT names this role. Without an audience, any JWT that the account has
+/// signed for another service would log in.
 fn is_for_role(audience: &Json, name: &str) -> bool {
     let is_it = |one: &Json| {
         let parts = one.as_str().and_then(|text| text.rsplit_once("vault/"));

@@ -8,7 +8,8 @@ use holdfast_connectors::jwt::Claims;
 use holdfast_contract::{BoxFuture, Lookup, LookupError, Work};
 use zeroize::Zeroizing;
 
-/// Only the log says why: anyone can ask for a login.
+/// Logs a failed request, and returns an error without its reason. Only the log says why: anyone
+/// can ask for a login.
 fn unavailable(error: Error) -> LookupError {
     tracing::warn!(%error, "request to Google Cloud failed");
     let text = "the auth method cannot query Google Cloud; the reason is in the node's log";

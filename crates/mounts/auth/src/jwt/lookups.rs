@@ -26,7 +26,8 @@ impl Source {
     }
 }
 
-/// Only the log says why: anyone can ask for a login.
+/// Logs a failed request, and returns an error without its reason. Only the log says why: anyone
+/// can ask for a login.
 pub(super) fn unavailable(error: impl Display) -> LookupError {
     tracing::warn!(%error, "request to the identity provider failed");
     LookupError::Failed("the identity provider does not answer as expected".to_owned())

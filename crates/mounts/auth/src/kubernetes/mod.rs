@@ -351,7 +351,8 @@ impl Lookup for Labels {
     }
 }
 
-/// Only the log says why: anyone can ask for a login.
+/// Logs a failed request, and returns an error without its reason. Only the log says why: anyone
+/// can ask for a login.
 fn unavailable(error: Error) -> LookupError {
     tracing::warn!(%error, "request to the Kubernetes API server failed");
     LookupError::Failed("the Kubernetes API server does not answer as expected".to_owned())

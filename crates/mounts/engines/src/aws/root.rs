@@ -48,7 +48,7 @@ const OWN_FIELDS: [Field; 11] = [
     list("sts_fallback_regions", "The region of each fallback endpoint."),
 ];
 
-/// Has no `Debug`, because it contains secrets.
+/// The access key and the endpoints of the mount. Has no `Debug`, because it contains secrets.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Root {
     access_key: String,
@@ -94,7 +94,7 @@ impl Stored for Root {
 
 pub(super) const ROOT: Singleton<Root> = Singleton::new("root");
 
-/// Seconds; 0 = those of the mount.
+/// The TTLs of leases in seconds; 0 stands for those of the mount.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Terms {
     pub(super) ttl_s: u64,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 const OWN_FIELDS: [Field; 2] = [ROLE, text("username", "Name of the user in AWS.")];
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, static_role::FIELDS];
 
-/// Has no `Debug`, because it contains secrets.
+/// An IAM user whose access key is rotated. Has no `Debug`, because it contains secrets.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct StaticRole {
     username: String,

@@ -49,7 +49,7 @@ const OBSOLETE: [Field; 2] = [
 ];
 const OTHER_FIELDS: &[Field] = joined![OBSOLETE, FEDERATION, ROOT_ROTATION];
 
-/// Has no `Debug`, because it contains a secret.
+/// The application with which the mount calls Azure. Has no `Debug`, because it contains a secret.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Config {
     subscription_id: String,

@@ -55,7 +55,7 @@ const SECRET_WORDS: [&str; 9] = [
 
 const MASK: &str = "xxxxx";
 
-/// Has no `Debug`, because it contains secrets.
+/// The settings that are passed to an external plugin. Has no `Debug`, because it contains secrets.
 pub(super) struct PluginSettings(Object);
 
 impl PluginSettings {

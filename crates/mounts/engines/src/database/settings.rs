@@ -227,7 +227,8 @@ impl Connection {
         }
     }
 
-    /// Without TLS, Vault does not read the CA, and Terraform sends `0` for it.
+    /// Whether the connection may use TLS. Without TLS, Vault does not read the CA, and Terraform
+    /// sends `0` for it.
     fn may_use_tls(&self) -> bool {
         self.tls || !self.connection_url.is_empty() || self.system() != Some(System::Redis)
     }

@@ -39,7 +39,7 @@ const OWN_FIELDS: [Field; 10] = [
 ];
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, static_role::FIELDS];
 
-/// Has no `Debug`, because it contains passwords.
+/// A database account whose password is rotated. Has no `Debug`, because it contains passwords.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct StaticRole {
     connection: String,
@@ -80,8 +80,8 @@ impl Rotating for StaticRole {
         &mut self.rotation
     }
 
-    /// As soon as another password is chosen, it is not certain that the current one is valid. This must not happen while the
-    /// database does not answer.
+    /// Checks that the database answers. As soon as another password is chosen, it is not certain
+    /// that the current one is valid. This must not happen while the database does not answer.
     fn begin(&mut self, ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
         let connection = connection::of_role(ctx, &self.connection, name)?;
         upstream::check_account(ctx, &connection, &self.username, &self.statements).map(drop)

@@ -35,7 +35,8 @@ const OWN_FIELDS: [Field; 6] = [
     inert("service_account_email", FieldKind::Text, FOR_FEDERATION),
 ];
 
-/// Has no `Debug`, because it contains keys.
+/// The service account with which the mount calls Google Cloud. Has no `Debug`, because it contains
+/// keys.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Config {
     email: String,

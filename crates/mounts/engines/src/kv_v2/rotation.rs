@@ -35,7 +35,8 @@ const OWN_FIELDS: [Field; 5] = [
     text("password_policy", "Password policy for new values."),
 ];
 
-/// Has no `Debug`, because it contains values. Between changes it contains none: versions can be destroyed.
+/// The rotation of a KV secret through a webhook. Has no `Debug`, because it contains values.
+/// Between changes it contains none: versions can be destroyed.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct KvRotation {
     key: String,

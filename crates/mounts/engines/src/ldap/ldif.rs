@@ -103,7 +103,7 @@ impl<'a> Line<'a> {
     }
 }
 
-/// As in Vault, the controls before `changetype` are not sent.
+/// Whether a line is an LDAP control. As in Vault, the controls before `changetype` are not sent.
 pub(crate) fn is_control(line: &str) -> bool {
     Line::parse(line).is_ok_and(|line| line.is("control"))
 }

@@ -21,7 +21,8 @@ const OWN_FIELDS: [Field; 5] = [
 ];
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, static_role::FIELDS];
 
-/// Has no `Debug`, because it contains passwords.
+/// An account in the directory whose password is rotated. Has no `Debug`, because it contains
+/// passwords.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct StaticRole {
     username: String,
@@ -64,8 +65,8 @@ impl Rotating for StaticRole {
         &mut self.rotation
     }
 
-    /// As soon as another password is chosen, it is not certain that the current one is valid. This must not happen while the
-    /// directory does not answer.
+    /// Checks that the directory answers. As soon as another password is chosen, it is not certain
+    /// that the current one is valid. This must not happen while the directory does not answer.
     fn begin(&mut self, ctx: &mut Context<'_>, _: &str) -> Result<(), Refusal> {
         // With two accounts, the previous password belongs to the other one.
         if self.alternate_username.is_empty() && ctx.txn.supports(FormatGate::LDAP_LAST_PASSWORD)? {

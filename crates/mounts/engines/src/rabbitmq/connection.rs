@@ -16,7 +16,8 @@ use zeroize::Zeroizing;
 const PASSWORD_LENGTH: usize = 36;
 const USUAL_NAME: &str = "{{ printf \"%s-%s\" (.DisplayName | truncate 64) (uuid) }}";
 
-/// Has no `Debug`, because it contains a password.
+/// The address of the server and the account that manages the others. Has no `Debug`, because it
+/// contains a password.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Connection {
     uri: String,
@@ -32,7 +33,7 @@ impl Stored for Connection {
 
 pub(super) const CONNECTION: Singleton<Connection> = Singleton::new("connection");
 
-/// Seconds; 0 = those of the mount.
+/// The TTLs of leases in seconds; 0 stands for those of the mount.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Terms {
     pub(super) ttl_s: u64,

@@ -57,7 +57,8 @@ fn algorithm(number: u64, key_size: u32) -> Option<Algorithm> {
     }
 }
 
-/// Vault refuses these requests with 500, and callers of hvac catch the exception of that status.
+/// A response with status 500. Vault refuses these requests with 500, and callers of hvac catch the
+/// exception of that status.
 fn server_error(text: &str) -> Reply {
     Reply { status: Some(500), ..Reply::bare(json!({ "errors": [text] })) }
 }

@@ -186,7 +186,8 @@ impl History {
     }
 }
 
-/// Otherwise a secret that is in use would be listed as unused after a move.
+/// Copies the time of the last read to the new path. Otherwise a secret that is in use would be
+/// listed as unused after a move.
 pub(super) fn carry_last_read(
     ctx: &mut SysContext<'_>,
     from: &Place,

@@ -91,7 +91,7 @@ pub static ROUTES: &[Route] = &[
     ),
 ];
 
-/// Has no `Debug`, because it contains a credential.
+/// Another system to which secrets are synced. Has no `Debug`, because it contains a credential.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Destination {
     kind: String,

@@ -312,7 +312,8 @@ impl Provider {
         Ok(format!("{prefix}/provider/{name}"))
     }
 
-    /// Vault returns the whole URL as `issuer`, and clients are configured with it.
+    /// The settings with the full issuer URL. Vault returns the whole URL as `issuer`, and clients
+    /// are configured with it.
     fn show_with_url(&self, ctx: &mut SysContext<'_>, name: &str) -> Result<Object, Refusal> {
         let mut data = self.show(false);
         data.insert("issuer".to_owned(), self.issuer_url(ctx, name)?.into());

@@ -58,7 +58,7 @@ pub(super) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
     })
 }
 
-/// Vault keeps only the serial numbers of a CRL. Returns the keys of the parts.
+/// Converts a CRL. Vault keeps only the serial numbers of a CRL. Returns the keys of the parts.
 fn crl(key: &str, mut record: Record, out: &mut Out<'_>) -> Result<Vec<String>, Error> {
     if !is_zero(&record.take("cdp")) {
         return Err(refused(

@@ -166,7 +166,8 @@ fn gcp_config(mut record: Record, out: &mut Out<'_>) -> Result<Json, Error> {
     finished(record, fields, GCP_CONFIG)
 }
 
-/// Vault leaves out the fields that are not set, and the route refuses those of the other type.
+/// Converts a role of the Google Cloud method. Vault leaves out the fields that are not set, and
+/// the route refuses those of the other type.
 fn gcp_role(mut record: Record, needs: &Needs) -> Result<Json, Error> {
     let mut fields = token_fields(&mut record)?;
     for (name, older) in GCP_LISTS {

@@ -67,7 +67,8 @@ pub(super) fn token_fields(record: &mut Record) -> Result<Json, Error> {
     Ok(fields)
 }
 
-/// Vault stores the port of an address, but does not compare it.
+/// Removes the port from a bound address. Vault stores the port of an address, but does not compare
+/// it.
 fn remove_port(network: &mut Json) {
     let text = network.as_str().unwrap_or_default();
     if let Ok(address) = text.parse::<SocketAddr>() {

@@ -133,7 +133,8 @@ fn status(mount: &Mount<'_>, account: &str) -> Result<Json, Error> {
     Ok(json!({ "checked_out": { "id": check_out_id(&password), "entity_id": entity_id } }))
 }
 
-/// Vault keeps a lease after a check-in. Only the password tells whose check-out is the current one.
+/// The ID of an imported check-out. Vault keeps a lease after a check-in. Only the password tells
+/// whose check-out is the current one.
 fn check_out_id(password: &str) -> String {
     format!("imported-{}", HEXLOWER.encode(&Sha256::digest(password)))
 }

@@ -23,7 +23,8 @@ pub(crate) fn rewritten(text: &str) -> Option<String> {
     parse_policy(&text).is_ok().then_some(text)
 }
 
-/// Vault drops a rule with an unknown template, also one that denies. Unlike Holdfast, it knows `time.now`.
+/// Whether Vault ignores the rule for this path. Vault drops a rule with an unknown template, also
+/// one that denies. Unlike Holdfast, it knows `time.now`.
 fn is_dropped(path: &str) -> bool {
     let parsed = parse_policy(&json!({ "path": { path: {} } }).to_string());
     matches!(parsed, Err(PolicyError::Pattern { why: PatternError::Template(_), .. }))

@@ -56,7 +56,8 @@ struct Listed {
     obstacle: Option<&'static str>,
 }
 
-/// Without a table, its mounts would count as deleted, so nothing may be written.
+/// Makes the error of a mount table end the migration. Without a table, its mounts would count as
+/// deleted, so nothing may be written.
 fn fatal(table: &str, why: Error) -> Error {
     match why {
         Error::Record(why) => {

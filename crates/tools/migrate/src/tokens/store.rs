@@ -164,8 +164,8 @@ pub(super) fn load(namespace: &Namespace<'_>, salted: &str) -> Result<Option<Tok
     }
 }
 
-/// Vault stores a token's creation in seconds, and then its lease, which may be in a later second. Holdfast keeps one
-/// time for both.
+/// The creation time of a token. Vault stores a token's creation in seconds, and then its lease,
+/// which may be in a later second. Holdfast keeps one time for both.
 fn created_ms(created_s: u64, issued_ms: u64) -> u64 {
     match created_s.saturating_mul(1000) {
         0 => issued_ms,

@@ -104,7 +104,8 @@ pub(super) fn fingerprints(holders: &[Holder]) -> Json {
     holders.iter().map(|holder| holder.fingerprint.as_str()).collect()
 }
 
-/// Vault accepts a recipient twice, and some teams want it, so it is not refused.
+/// Warns if a recipient gets several shares. Vault accepts a recipient twice, and some teams want
+/// it, so it is not refused.
 pub(super) fn warn_of_repeats(ceremony: &Json) {
     for warning in repeated_recipients(ceremony) {
         print_stderr(&warning);

@@ -75,7 +75,7 @@ fn cell(text: &str) -> String {
     text.chars().take(CELL_CHARS_MAX).collect()
 }
 
-/// Vault does not hash paths, and clients put tokens into some.
+/// A path without the secrets in it. Vault does not hash paths, and clients put tokens into some.
 fn without_secrets(path: &str) -> String {
     let mut shown = String::new();
     for segment in cell(path).split_inclusive('/') {

@@ -99,7 +99,8 @@ impl Rules {
     }
 }
 
-/// Vault returns a connection string with percent-encoding, and masks a password only before an `@`.
+/// Whether two connection strings name the same database. Vault returns a connection string with
+/// percent-encoding, and masks a password only before an `@`.
 fn is_same_address(source: &str, target: &str) -> bool {
     let hides_password = |source: &str| {
         let (before, after) = target.split_once("password=xxxxx")?;
