@@ -177,15 +177,20 @@ fn entry(version: Option<&Version>) -> Result<Json, Refusal> {
         let chain = version.certificate_chain.iter();
         entry["certificate_chain"] = chain.map(|der| BASE64.encode(der)).collect();
     }
+    add_material(&mut entry, &version.material)?;
+    Ok(entry)
+}
+
+/// Adds the key of a version to its entry.
+fn add_material(entry: &mut Json, material: &Material) -> Result<(), Refusal> {
     let wrong = || Refusal::Internal("stored key is invalid");
-    let material = &*version.material;
     if let Material::Symmetric(secret) = material {
         entry["key"] = BASE64.encode(&secret.0).into();
         // Only convergent keys use it.
         entry["convergent_version"] = 3.into();
     }
     let Some(public) = material.public() else {
-        return Ok(entry);
+        return Ok(());
     };
     if let Some(bytes) = public.ed25519_bytes() {
         entry["public_key"] = BASE64.encode(bytes).into();
@@ -222,7 +227,7 @@ fn entry(version: Option<&Version>) -> Result<Json, Refusal> {
         let numbers = read_integers(&der).filter(|numbers| numbers.len() == 2).ok_or_else(wrong)?;
         entry["rsa_public_key"] = json!({ "N": number(numbers[0])?, "E": number(numbers[1])? });
     }
-    Ok(entry)
+    Ok(())
 }
 
 fn invalid() -> Refusal {

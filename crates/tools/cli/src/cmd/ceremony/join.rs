@@ -17,6 +17,7 @@ use crate::session::Session;
 use clap::Args;
 use holdfast_wire::CeremonyOverview;
 use serde_json::{Value as Json, json};
+use std::path::Path;
 
 /// What waits for key holders. Anyone may ask for it.
 pub(crate) const STATE: &str = "sys/ceremonies";
@@ -59,18 +60,9 @@ pub(super) struct JoinFlags {
 impl JoinFlags {
     pub(super) async fn run(self, session: &Session, given: Option<&str>) -> Result<(), Failure> {
         let kind = self.kind.as_deref();
-        let flags = TypedFlags::default().with("--nonce", "id", self.nonce);
+        let flags = TypedFlags::default().with("--nonce", "id", self.nonce.clone());
         if let Some(key) = &self.holder.key {
-            let channel = HolderChannel::open(session, key).await?;
-            if session.out.is_json() && !self.holder.yes {
-                return session.out.json(&channel.status);
-            }
-            let mut intent = self.holder.intent(kind, false);
-            (intent.follows, intent.typed) = (!self.no_wait, flags);
-            if self.withdraw {
-                intent.verb = HolderVerb::Withdraw;
-            }
-            return intent.run(channel).await;
+            return self.run_with_key(session, key, flags).await;
         }
         let mut state = session.get(STATE).await?;
         let facts: CeremonyOverview = typed(STATE, &state)?;
@@ -128,6 +120,25 @@ impl JoinFlags {
             return Ok(());
         }
         follow(session, pending, &names).await
+    }
+
+    /// Takes part as a named key holder, whose key replaces the typed share.
+    async fn run_with_key(
+        &self,
+        session: &Session,
+        key: &Path,
+        flags: TypedFlags,
+    ) -> Result<(), Failure> {
+        let channel = HolderChannel::open(session, key).await?;
+        if session.out.is_json() && !self.holder.yes {
+            return session.out.json(&channel.status);
+        }
+        let mut intent = self.holder.intent(self.kind.as_deref(), false);
+        (intent.follows, intent.typed) = (!self.no_wait, flags);
+        if self.withdraw {
+            intent.verb = HolderVerb::Withdraw;
+        }
+        intent.run(channel).await
     }
 }
 
