@@ -1,6 +1,8 @@
 //! What a conversion produces: items for the server, and omissions for the report.
 
 use crate::Error;
+use crate::record::Record;
+use crate::view::View;
 use serde_json::Value as Json;
 
 /// How the server stores an item.
@@ -118,6 +120,16 @@ impl<'a> Out<'a> {
             }
             result => result,
         }
+    }
+
+    /// [`Self::attempt`] for the JSON record with this key, if it exists.
+    pub(crate) fn with_record(
+        &mut self,
+        view: &View<'_>,
+        key: &str,
+        convert: impl FnOnce(Record, &mut Self) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.attempt(key, |out| view.record(key)?.map_or(Ok(()), |record| convert(record, out)))
     }
 
     /// [`Self::attempt`] for a record without which clients may have more access.

@@ -1,6 +1,6 @@
 //! The AWS secrets engine.
 
-use super::dynamic::{self, CONFIGS, ROLES, STATIC_ROLES, body, each, one, required, role_of};
+use super::dynamic::{self, CONFIGS, ROLES, STATIC_ROLES, body, each, required, role_of};
 use crate::Error;
 use crate::item::Out;
 use crate::record::Record;
@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     dynamic::unfinished(mount, out, &[])?;
     dynamic::cloud_config(mount, out, "config/root", &["role/", "static-roles/"], root)?;
-    one(mount, out, "config/lease", |mut record, out| {
+    out.with_record(&mount.view, "config/lease", |mut record, out| {
         let settings = body(&mut record, json!({}), &["Lease:lease/ns", "LeaseMax:lease_max/ns"])?;
         record.report_rest("config/lease", out);
         out.import(CONFIGS, "lease", "config/lease", settings)

@@ -22,22 +22,9 @@ pub(super) fn each(
 ) -> Result<(), Error> {
     for name in mount.view.names(prefix) {
         let key = format!("{prefix}{name}");
-        one(mount, out, &key, |record, out| convert(name, record, out))?;
+        out.with_record(&mount.view, &key, |record, out| convert(name, record, out))?;
     }
     Ok(())
-}
-
-/// Converts a record, if it exists.
-pub(super) fn one(
-    mount: &Mount<'_>,
-    out: &mut Out<'_>,
-    key: &str,
-    convert: impl FnOnce(Record, &mut Out<'_>) -> Result<(), Error>,
-) -> Result<(), Error> {
-    out.attempt(key, |out| match mount.view.record(key)? {
-        Some(record) => convert(record, out),
-        None => Ok(()),
-    })
 }
 
 /// Converts the root configuration of a cloud. A mount that has records below one of `roles` but no

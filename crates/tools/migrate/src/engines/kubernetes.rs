@@ -1,6 +1,6 @@
 //! The Kubernetes secrets engine.
 
-use super::dynamic::{self, CONFIGS, ROLES, body, each, one, required};
+use super::dynamic::{self, CONFIGS, ROLES, body, each, required};
 use crate::Error;
 use crate::item::Out;
 use crate::record::Record;
@@ -8,7 +8,7 @@ use crate::source::Mount;
 use serde_json::{Value as Json, json};
 
 pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
-    one(mount, out, "config", |mut record, out| {
+    out.with_record(&mount.view, "config", |mut record, out| {
         let settings = body(
             &mut record,
             json!({}),

@@ -1,6 +1,6 @@
 //! The LDAP secrets engine.
 
-use super::dynamic::{self, CONFIGS, ROLES, STATIC_ROLES, STATIC_WAL, body, each, one, required};
+use super::dynamic::{self, CONFIGS, ROLES, STATIC_ROLES, STATIC_WAL, body, each, required};
 use crate::Error;
 use crate::item::Out;
 use crate::record::Record;
@@ -44,7 +44,7 @@ const CONNECTION: &[&str] = &[
 
 pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     let wal = dynamic::unfinished(mount, out, &[STATIC_WAL])?;
-    one(mount, out, "config", config)?;
+    out.with_record(&mount.view, "config", config)?;
     each(mount, out, "role/", role)?;
     each(mount, out, "static-role/", |name, mut record, out| {
         let mut account = record.nested("static_account")?;

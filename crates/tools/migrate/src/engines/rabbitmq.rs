@@ -1,6 +1,6 @@
 //! The RabbitMQ secrets engine.
 
-use super::dynamic::{CONFIGS, ROLES, body, each, one, required, role_of};
+use super::dynamic::{CONFIGS, ROLES, body, each, required, role_of};
 use crate::Error;
 use crate::item::Out;
 use crate::record::Record;
@@ -14,7 +14,7 @@ pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
         [("connection", &connection[..]), ("lease", &["ttl/ns", "max_ttl/ns"][..])]
     {
         let key = format!("config/{import}");
-        one(mount, out, &key, |mut record, out| {
+        out.with_record(&mount.view, &key, |mut record, out| {
             let settings = body(&mut record, json!({}), names)?;
             record.report_rest(&key, out);
             out.import(CONFIGS, import, &key, settings)

@@ -1,6 +1,6 @@
 //! ACME: the settings, accounts and unused EAB keys.
 
-use super::{LABEL, serial, with_record};
+use super::{LABEL, serial};
 use crate::Error;
 use crate::item::Out;
 use crate::record::Record;
@@ -9,14 +9,14 @@ use data_encoding::BASE64;
 use serde_json::{Value as Json, json};
 
 pub(super) fn convert(view: &View<'_>, out: &mut Out<'_>) -> Result<(), Error> {
-    with_record(view, "config/acme", out, |record, out| {
+    out.with_record(view, "config/acme", |record, out| {
         out.write(LABEL, "config/acme", config(record)?)
     })?;
     let mut has_orders = false;
     for name in view.names("acme/accounts/") {
         let key = format!("acme/accounts/{name}");
         match name.split('/').collect::<Vec<_>>()[..] {
-            [id] => with_record(view, &key, out, |record, out| {
+            [id] => out.with_record(view, &key, |record, out| {
                 out.import("ACME accounts", "acme-account", id, account(record)?)
             })?,
             [id, "certs", number] => {
@@ -44,7 +44,7 @@ pub(super) fn convert(view: &View<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     view.ignore("acme/account-thumbprints/");
     view.ignore("acme/validations/");
     for id in view.names("acme/eab/") {
-        with_record(view, &format!("acme/eab/{id}"), out, |mut record, out| {
+        out.with_record(view, &format!("acme/eab/{id}"), |mut record, out| {
             record.ignore(&["key-id", "key-type"]);
             let data = json!({
                 "key": record.text("private-bytes")?,

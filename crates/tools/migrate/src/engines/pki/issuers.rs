@@ -1,7 +1,7 @@
 //! Keys, issuers and their defaults, also from the single CA bundle of Vault before 1.11.
 
 use super::order::Order;
-use super::{LABEL, revoked_ms, serial, urls, with_record};
+use super::{LABEL, revoked_ms, serial, urls};
 use crate::Error;
 use crate::item::Out;
 use crate::record::Record;
@@ -44,15 +44,15 @@ pub(super) fn convert(view: &View<'_>, out: &mut Out<'_>) -> Result<Issuers, Err
     let mut issuers = Issuers::default();
     let order = Order::of(view, out);
     for id in order.keys {
-        with_record(view, &format!("config/key/{id}"), out, |record, out| key(id, record, out))?;
+        out.with_record(view, &format!("config/key/{id}"), |record, out| key(id, record, out))?;
     }
     for id in order.issuers {
-        with_record(view, &format!("config/issuer/{id}"), out, |record, out| {
+        out.with_record(view, &format!("config/issuer/{id}"), |record, out| {
             issuers.add(id, record, out)
         })?;
     }
     let mut legacy = None;
-    with_record(view, BUNDLE, out, |record, out| {
+    out.with_record(view, BUNDLE, |record, out| {
         legacy = issuers.add_bundle(view, record, out)?;
         Ok(())
     })?;

@@ -60,7 +60,7 @@ pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
         ("config/auto-tidy", "config/auto-tidy", auto_tidy),
     ];
     for (key, path, body) in settings {
-        with_record(view, key, out, |mut record, out| {
+        out.with_record(view, key, |mut record, out| {
             out.write(LABEL, path, body(&mut record)?)?;
             record.report_rest(path, out);
             Ok(())
@@ -100,19 +100,6 @@ pub(crate) fn lease_data(_: &Mount<'_>, lease: &Json) -> Result<Option<Json>, Er
         .as_str()
         .ok_or_else(|| Error::Record("it has no serial number".to_owned()))?;
     Ok(Some(json!({ "serial": serial(number) })))
-}
-
-/// Converts a record if it exists.
-fn with_record(
-    view: &View<'_>,
-    key: &str,
-    out: &mut Out<'_>,
-    convert: impl FnOnce(Record, &mut Out<'_>) -> Result<(), Error>,
-) -> Result<(), Error> {
-    out.attempt(key, |out| match view.record(key)? {
-        Some(record) => convert(record, out),
-        None => Ok(()),
-    })
 }
 
 fn serial(name: &str) -> String {
@@ -205,7 +192,7 @@ fn revocations(
     let mut unlisted = issuers.clone();
     for name in serials(view, "revoked/") {
         let key = format!("revoked/{name}");
-        with_record(view, &key, out, |mut record, out| {
+        out.with_record(view, &key, |mut record, out| {
             record.ignore(&["issuer_id"]);
             let data = json!({
                 "certificate": record.text("certificate_bytes")?,

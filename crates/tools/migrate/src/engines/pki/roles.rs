@@ -1,6 +1,5 @@
 //! PKI roles, with the fields of old versions.
 
-use super::with_record;
 use crate::Error;
 use crate::item::Out;
 use crate::record::Record;
@@ -18,7 +17,7 @@ const LISTS: &str = "country locality province street_address postal_code cn_val
 pub(super) fn convert(view: &View<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     for name in view.names("role/") {
         let path = format!("roles/{name}");
-        with_record(view, &format!("role/{name}"), out, |mut record, out| {
+        out.with_record(view, &format!("role/{name}"), |mut record, out| {
             // Without this permission of OpenBao, the role allows less.
             let allows_globs: bool = record.get("allow_globs_in_identity_templates")?;
             out.write("PKI roles", &path, role(record)?)?;
