@@ -55,6 +55,33 @@ pub(crate) struct NewToken {
 }
 
 impl NewToken {
+    /// A service token without a parent, policies, restrictions or an identity. It cannot be renewed.
+    pub(super) fn bare(
+        namespace: NamespaceId,
+        path: String,
+        lifetime: Lifetime,
+        created_ms: u64,
+    ) -> Self {
+        Self {
+            id: None,
+            batch: false,
+            namespace,
+            role: String::new(),
+            parent: None,
+            policies: Vec::new(),
+            meta: Vec::new(),
+            display_name: String::new(),
+            path,
+            lifetime,
+            created_ms,
+            num_uses: 0,
+            renewable: false,
+            entity_id: String::new(),
+            bound_cidrs: Vec::new(),
+            issuer: None,
+        }
+    }
+
     /// The record, without accessor and depth.
     fn into_record(self) -> TokenRecord {
         TokenRecord {
@@ -351,21 +378,10 @@ pub fn create_wrapping_token(
     };
     let new = NewToken {
         id,
-        batch: false,
-        namespace,
-        role: String::new(),
         parent,
         policies: vec![WRAPPING_POLICY.to_owned()],
-        meta: Vec::new(),
         display_name: "response-wrapping".to_owned(),
-        path,
-        lifetime,
-        created_ms,
-        num_uses: 0,
-        renewable: false,
-        entity_id: String::new(),
-        bound_cidrs: Vec::new(),
-        issuer: None,
+        ..NewToken::bare(namespace, path, lifetime, created_ms)
     };
     create(txn, new)
 }
@@ -432,21 +448,9 @@ fn create_root(
     };
     let new = NewToken {
         id,
-        batch: false,
-        namespace: NamespaceId::ROOT,
-        role: String::new(),
-        parent: None,
         policies: vec!["root".to_owned()],
-        meta: Vec::new(),
         display_name: "root".to_owned(),
-        path: ROOT_PATH.to_owned(),
-        lifetime,
-        created_ms,
-        num_uses: 0,
-        renewable: false,
-        entity_id: String::new(),
-        bound_cidrs: Vec::new(),
-        issuer: None,
+        ..NewToken::bare(NamespaceId::ROOT, ROOT_PATH.to_owned(), lifetime, created_ms)
     };
     create(txn, new).map(|created| created.token)
 }

@@ -25,22 +25,11 @@ fn make(txn: &mut Txn, parent: &str, end_ms: u64) -> Created {
         warnings: vec![],
     };
     let new = NewToken {
-        id: None,
-        batch: false,
-        namespace: NS,
-        role: String::new(),
         parent: Some(token_key(txn, parent)),
         policies: vec!["default".to_owned()],
-        meta: vec![],
         display_name: "token".to_owned(),
-        path: "auth/token/create".to_owned(),
-        lifetime,
-        created_ms: txn.now_ms(),
-        num_uses: 0,
         renewable: true,
-        entity_id: String::new(),
-        bound_cidrs: vec![],
-        issuer: None,
+        ..NewToken::bare(NS, "auth/token/create".to_owned(), lifetime, txn.now_ms())
     };
     create(txn, new).unwrap_or_else(|refusal| panic!("{refusal}"))
 }
