@@ -5,7 +5,6 @@ use crate::api::{Ask, Client, Failure, names};
 use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::kit::{Action, Editor, Facts, Input, List, Note, Page, Row, correctable, done, url};
-use crate::pages::access::texts;
 use crate::reply::Reply;
 use crate::text::{elements, plain};
 use askama::Template;
@@ -132,12 +131,12 @@ async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failur
         .intro("Once it is approved, make the same request again, or enter its wrapping token here. Both work only in the session that made it.")
         .input(Input::text("token", "Wrapping token").secret().required())
         .failed(failure.as_ref());
-    let mut page = Page::new("Approvals")
-        .intro("Requests that wait because a policy has a control group for their path.");
-    for warning in texts(&answer["warnings"]) {
-        page = page.with(&Note::new("warn", &warning));
-    }
-    page.with(&list.rows(rows)).beside_if(true, &form).show(browser)
+    Page::new("Approvals")
+        .intro("Requests that wait because a policy has a control group for their path.")
+        .with_warnings(&answer)
+        .with(&list.rows(rows))
+        .beside_if(true, &form)
+        .show(browser)
 }
 
 /// The requester chooses the path, and can influence the names.

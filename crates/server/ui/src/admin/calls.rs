@@ -2,10 +2,9 @@
 
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
-use crate::kit::{Note, Page, Rights, done};
-use crate::pages::access::texts;
+use crate::kit::{Page, Rights, done};
 use crate::reply::Reply;
-use crate::text::When;
+use crate::text::{When, elements};
 use futures::future::join_all;
 use serde_json::{Value as Json, json};
 
@@ -126,13 +125,18 @@ pub(super) fn finish(
     next: &str,
     code: &str,
 ) -> Result<Reply, Failure> {
-    let warnings = texts(&answer["warnings"]);
-    if warnings.is_empty() {
+    finish_as(browser, answer, next, (code, "Done, with warnings"))
+}
+
+/// [`finish`] with another title for the page of warnings.
+pub(super) fn finish_as(
+    browser: &Browser<'_>,
+    answer: &Json,
+    next: &str,
+    (code, title): (&str, &str),
+) -> Result<Reply, Failure> {
+    if elements(&answer["warnings"]).is_empty() {
         return done(next, code);
     }
-    let mut page = Page::new("Done, with warnings").button_if(true, "Continue", next);
-    for warning in &warnings {
-        page = page.with(&Note::new("warn", warning));
-    }
-    page.show(browser)
+    Page::new(title).button_if(true, "Continue", next).with_warnings(answer).show(browser)
 }

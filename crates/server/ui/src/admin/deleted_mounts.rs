@@ -1,5 +1,6 @@
 //! Disabled secrets engines and auth methods: undelete and purge.
 
+use super::calls::finish_as;
 use super::mounts::{Class, new_path};
 use super::state::may_sudo;
 use crate::api::{Ask, Client, Failure};
@@ -8,9 +9,9 @@ use crate::kit::{
     Command, Editor, Facts, Input, List, Note, Page, Rights, Row, confirmed, correctable, done, url,
 };
 use crate::reply::Reply;
-use crate::text::{When, elements, plain, span};
+use crate::text::{When, span};
 use holdfast_wire::undo::{DeletedMount, DeletedMounts};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
 async fn read(client: Client<'_>, class: &Class) -> Result<DeletedMounts, Failure> {
     holdfast_readiness::parse(class.deleted, &client.read(class.deleted).await?)
@@ -41,24 +42,6 @@ pub(super) async fn list(client: Client<'_>, class: &Class) -> Option<List> {
     }
 }
 
-/// Goes to the next page, after the warnings of a response if it has any.
-pub(super) fn finished(
-    browser: &Browser<'_>,
-    body: &Json,
-    next: &str,
-    (code, title): (&str, &str),
-) -> Result<Reply, Failure> {
-    let warnings = elements(&body["warnings"]);
-    if warnings.is_empty() {
-        return done(next, code);
-    }
-    let page = Page::new(title).button_if(true, "Continue", next);
-    warnings
-        .iter()
-        .fold(page, |page, warning| page.with(&Note::new("warn", &plain(warning))))
-        .show(browser)
-}
-
 /// The page of one deleted mount.
 pub(super) async fn answer(
     browser: &Browser<'_>,
@@ -79,7 +62,7 @@ pub(super) async fn answer(
         let to = new_path(browser, "to")?;
         let body =
             client.send(Ask::new("POST", &route).body(json!({ "id": mount.id, "to": to }))).await?;
-        finished(browser, &body, &class.url(to), ("remounted", "Undeleted"))
+        finish_as(browser, &body, &class.url(to), ("remounted", "Undeleted"))
     };
     let mut failure = None;
     if matches!(browser.action(), "undelete" | "purge") {

@@ -8,7 +8,7 @@ use crate::kit::{
     Editor, Facts, Input, List, Listing, Note, Page, Rights, Row, confirmed, correctable, done, url,
 };
 use crate::reply::Reply;
-use crate::text::{elements, members_of};
+use crate::text::members_of;
 use serde_json::{Value as Json, json};
 
 const PAGE: &str = "/ui/admin/leases";
@@ -153,13 +153,11 @@ async fn revoke_prefix(
     confirmed(browser, prefix)?;
     let answer = client.write(path, json!({ "count": true })).await?;
     let count = answer["data"]["lease_count"].as_u64().unwrap_or_default();
-    let mut page = page(prefix)
+    page(prefix)
         .button_if(true, "Continue", &address(split(prefix).0))
-        .with(&Note::new("good", &format!("Leases revoked: {count}.")));
-    for warning in elements(&answer["warnings"]) {
-        page = page.with(&Note::new("warn", text(warning)));
-    }
-    page.show(browser)
+        .with(&Note::new("good", &format!("Leases revoked: {count}.")))
+        .with_warnings(&answer)
+        .show(browser)
 }
 
 /// Where the user may renew or revoke a lease. Policies can grant either form of the route.

@@ -1,5 +1,6 @@
 //! Secrets engines and auth methods: enable, tune, move and disable.
 
+use super::calls::finish_as;
 use super::deleted_mounts;
 use crate::api::{Ask, Client, Failure, encoded};
 use crate::api_pages::{Field, Fields, Kind, Mount, typed_name};
@@ -369,8 +370,7 @@ impl One<'_> {
             "disable" => {
                 confirmed(browser, name)?;
                 let body = client.send(Ask::new("DELETE", &self.path())).await?;
-                return deleted_mounts::finished(browser, &body, class.page, ("gone", "Disabled"))
-                    .map(Some);
+                return finish_as(browser, &body, class.page, ("gone", "Disabled")).map(Some);
             }
             _ => return Ok(None),
         };

@@ -265,21 +265,18 @@ async fn create(client: Client<'_>, form: &Form) -> Result<Json, Failure> {
     client.write(&path, body).await
 }
 
-fn created(mut page: Page, answer: &Json) -> Page {
+fn created(page: Page, answer: &Json) -> Page {
     let auth = &answer["auth"];
     let ttl = match auth["lease_duration"].as_u64() {
         None | Some(0) => "does not expire".to_owned(),
         Some(seconds) => span(seconds),
     };
-    page = page.with(&Note::new("good", "Created. Copy the token now: it is shown only once."));
-    for warning in texts(&answer["warnings"]) {
-        page = page.with(&Note::new("warn", &warning));
-    }
+    let note = Note::new("good", "Created. Copy the token now: it is shown only once.");
     let facts = Facts::new("")
         .secret("Token", text(&auth["client_token"]))
         .copy("Accessor", text(&auth["accessor"]))
         .text("Policies", &plain(&auth["policies"]))
         .text("TTL", &ttl)
         .text("Orphan", if auth["orphan"] == true { "yes" } else { "no" });
-    page.with(&facts)
+    page.with(&note).with_warnings(answer).with(&facts)
 }

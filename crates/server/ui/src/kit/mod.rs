@@ -22,9 +22,11 @@ use crate::api::{Failure, encoded};
 use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::reply::{Reply, redirect};
+use crate::text::{elements, plain};
 use askama::Template;
 use askama::filters::HtmlSafe;
 use http::StatusCode;
+use serde_json::Value as Json;
 use std::fmt::{Display, Formatter, Result as Written};
 use url::form_urlencoded;
 
@@ -123,6 +125,13 @@ impl Page {
             self.parts.push(Html::of(part));
         }
         self
+    }
+
+    /// Adds a note for each warning in a response.
+    pub(crate) fn with_warnings(self, answer: &Json) -> Self {
+        let notes =
+            elements(&answer["warnings"]).iter().map(|text| Note::new("warn", &plain(text)));
+        notes.fold(self, |page, note| page.with(&note))
     }
 
     /// Adds a part to the narrow column.
