@@ -5,6 +5,7 @@ mod collect;
 
 use super::monitor::{FORMATS, LEVELS};
 use crate::cli::EXIT_INCOMPLETE;
+use crate::cmd::policy::now_ms;
 use crate::dialect::Dialect;
 use crate::failure::Failure;
 use crate::output::{one_line, print_stderr};
@@ -21,7 +22,7 @@ use serde_json::{Value as Json, json};
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Maximum number of samples that `holdfast debug` takes of a target. They are in memory until the end.
@@ -72,11 +73,6 @@ fn parse_time(text: &str) -> Result<Duration, &'static str> {
     let time = parse_duration(text).ok();
     time.filter(|time| time.as_secs() > 0)
         .ok_or("must be a duration of at least a second, such as 30s or 5m")
-}
-
-fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 
 impl DebugArgs {
