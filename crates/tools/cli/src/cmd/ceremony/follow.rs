@@ -106,14 +106,7 @@ pub(super) async fn follow(
             continue;
         }
         for share in now.difference(&seen).flatten() {
-            let name = names.of(&json!(share));
-            let name = name.map_or_else(String::new, |name| format!(" ({name})"));
-            session.out.done(&format!(
-                "Share {share}{name} was submitted: {} of {}.{}",
-                now.len(),
-                plain_text(&pending["required"]),
-                names.to_call(elements(&pending["participants"]))
-            ))?;
+            session.out.done(&submitted_line(*share, now.len(), pending, names))?;
         }
         seen = now;
         if std::mem::take(&mut is_first) && !session.out.is_json() {
@@ -123,6 +116,14 @@ pub(super) async fn follow(
         }
         tokio::time::sleep(INTERVAL).await;
     }
+}
+
+/// The line about a share that another holder has submitted. `count` includes it.
+fn submitted_line(share: u64, count: usize, pending: &Json, names: &Holders) -> String {
+    let name = names.of(&json!(share)).map_or_else(String::new, |name| format!(" ({name})"));
+    let required = plain_text(&pending["required"]);
+    let absent = names.to_call(elements(&pending["participants"]));
+    format!("Share {share}{name} was submitted: {count} of {required}.{absent}")
 }
 
 /// While two share sets are valid, shows the progress of the one that the holder saw.
