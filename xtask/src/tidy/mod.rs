@@ -25,9 +25,9 @@ const ROOT: &str = "\
     LICENSE README.md RELEASING.md SECURITY.md benches changelog chaos clippy.toml cluster-config crates deny.toml docs \
     fuzz packaging proto rustfmt.toml tests xtask";
 /// Most lines of a file, without inline tests.
-const LINES_MAX: usize = 800;
-const LIB_LINES_MAX: usize = 100;
-const MAIN_LINES_MAX: usize = 80;
+const LINES_MAX: usize = 736;
+const LIB_LINES_MAX: usize = 92;
+const MAIN_LINES_MAX: usize = 73;
 /// Scans that return one page.
 const CURSOR_SCANS: [&str; 5] =
     ["read_below", "read_paths_below", "next_below", "read_next", "scan_ordered_after"];
