@@ -247,7 +247,7 @@ impl Barrier {
             shares,
             progress,
             nonce: attempt.nonce.clone(),
-            automatic: self.automatic.shown_kind(seals).to_owned(),
+            automatic: self.automatic.shown_kind(seals).map(str::to_owned),
             depends_on: automatic_seals::dependencies(seals.unwrap_or_default()),
             sealed_by_hand,
             cluster: config.map(|config| (config.cluster, config.cluster_name)),

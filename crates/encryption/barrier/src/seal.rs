@@ -200,9 +200,8 @@ pub struct SealStatus {
     pub nonce: String,
     /// The cluster, once initialised.
     pub cluster: Option<(ClusterId, String)>,
-    /// Kind of the first automatic seal; before the initialisation, of the first that this node would add. Empty if there
-    /// is none.
-    pub automatic: String,
+    /// Kind of the first automatic seal; before the initialisation, of the first that this node would add.
+    pub automatic: Option<String>,
     /// Ids of the clusters on whose transit engines the automatic seals depend.
     pub depends_on: Vec<String>,
     /// An operator has sealed the cluster, and key holders have not unsealed a node since.

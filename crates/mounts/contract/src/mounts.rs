@@ -5,7 +5,7 @@
 //! id/<mount id>    Place        the mount's path; for a removed mount, its entry until its data is deleted
 //! imported/<accessor>           empty; `holdfast migrate` brought the mount with this accessor
 //! generation       Generation   overwritten by every change of the table
-//! count            MountCount   the base of the number of mounts, since format 9
+//! count            MountCount   the settled number of mounts, since format 9
 //! nesting/<slot>                empty; touched by a new mount for each path above it, since format 9
 //! ```
 //! Mounts cannot be nested. Of two concurrent changes that would nest mounts, the inner one has read that the outer path is

@@ -31,18 +31,14 @@ pub fn seal_status(core: &Core) -> Result<Reply, Refusal> {
 }
 
 pub(crate) fn shown_seal(core: &Core, status: &SealStatus) -> Result<Json, Refusal> {
-    let kind = match status.automatic.as_str() {
-        "" => "shamir",
-        automatic => automatic,
-    };
     let mut shown = json!({
-        "type": kind,
+        "type": status.automatic.as_deref().unwrap_or("shamir"),
         "progress": status.progress,
         "nonce": status.nonce,
         "version": api_version(&core.info.version),
         "build_date": "",
         "migration": false,
-        "recovery_seal": !status.automatic.is_empty(),
+        "recovery_seal": status.automatic.is_some(),
         "storage_type": "raft",
     });
     if let Some((cluster, name)) = &status.cluster {

@@ -9,7 +9,7 @@
 //! Config  "lease limit"                            → LeaseLimits   for all leases of the namespace
 //! Config  "lease limit below"                      → LeaseLimits   also for those of the namespaces below it
 //! ```
-//! Such a record contains a limit of each namespace that has set one, and the base of a [`ShardedCounter`]. Each transaction
+//! Such a record contains a limit of each namespace that has set one, and the settled count of a [`ShardedCounter`]. Each transaction
 //! that creates or deletes a lease changes that count, so the limit is never exceeded. Without a limit there is no record.
 //! Limits of namespaces do not count tokens.
 
@@ -90,7 +90,7 @@ impl LeaseLimits {
         ShardedCounter::new(name, self.used, seed)
     }
 
-    fn store_base(&self, txn: &mut Txn, name: &Name, used: u64) -> Result<(), TxnError> {
+    fn store_settled(&self, txn: &mut Txn, name: &Name, used: u64) -> Result<(), TxnError> {
         if used == self.used {
             return Ok(());
         }
@@ -316,7 +316,7 @@ fn increase(
             } else if !counter.take(txn, max)? {
                 return Ok(false);
             }
-            known.store_base(txn, &name, counter.settled)?;
+            known.store_settled(txn, &name, counter.settled)?;
         }
     }
     Ok(true)
@@ -353,5 +353,5 @@ fn subtract(txn: &mut Txn, name: &Name, leases: u64) -> Result<(), TxnError> {
     };
     let mut counter = known.counter(txn, name);
     counter.subtract(txn, leases)?;
-    known.store_base(txn, name, counter.settled)
+    known.store_settled(txn, name, counter.settled)
 }

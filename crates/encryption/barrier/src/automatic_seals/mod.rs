@@ -150,10 +150,10 @@ impl Automatic {
     }
 
     /// The kind that `sys/seal-status` shows: of the cluster's first seal, or of the one that an initialisation would add.
-    pub(crate) fn shown_kind<'a>(&'a self, seals: Option<&'a [AutomaticSeal]>) -> &'a str {
+    pub(crate) fn shown_kind<'a>(&'a self, seals: Option<&'a [AutomaticSeal]>) -> Option<&'a str> {
         match seals {
-            Some(seals) => seals.first().map_or("", |seal| &seal.kind),
-            None => self.providers().first().map_or("", |first| first.kind()),
+            Some(seals) => seals.first().map(|seal| &*seal.kind),
+            None => self.providers().first().map(|first| first.kind()),
         }
     }
 }

@@ -45,7 +45,7 @@ static RECOVERY: ShareNames = ShareNames {
 
 /// Adds to a seal status what concerns automatic seals.
 pub(crate) fn show(status: &SealStatus, shown: &mut Json) {
-    if status.automatic.is_empty() {
+    if status.automatic.is_none() {
         return;
     }
     shown["recovery_seal_type"] = Json::from("shamir");
