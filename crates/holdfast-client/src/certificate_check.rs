@@ -37,9 +37,9 @@ struct Issuer {
 
 impl IssuingPath {
     pub(crate) fn parse(path: &str) -> Option<Self> {
-        let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
+        let components: Vec<&str> = path.trim_matches('/').split('/').collect();
         let ([start @ .., "issue" | "sign" | "sign-verbatim", _] | [start @ .., "sign-verbatim"]) =
-            &segments[..]
+            &components[..]
         else {
             return None;
         };

@@ -191,12 +191,12 @@ impl Lifetime {
         }
     }
 
-    /// Notes the path of the request that has issued the lease. An ID is that path from the mount on, and a random segment.
+    /// Notes the path of the request that has issued the lease. An ID is that path from the mount on, and a random component.
     pub(crate) fn issued_at(mut self, path: &str) -> Self {
         let id = self.lease_id.as_deref().unwrap_or_default();
-        let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
-        let count = segments.len().saturating_sub(id.matches('/').count());
-        if let Some((namespaces, [mount, ..])) = segments.split_at_checked(count)
+        let components: Vec<&str> = path.trim_matches('/').split('/').collect();
+        let count = components.len().saturating_sub(id.matches('/').count());
+        if let Some((namespaces, [mount, ..])) = components.split_at_checked(count)
             && id.split('/').next() == Some(mount)
         {
             self.lease_namespace = namespaces.iter().flat_map(|name| [name, "/"]).collect();

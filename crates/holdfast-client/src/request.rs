@@ -44,8 +44,8 @@ impl Replay {
     /// KV secret. It gets an idempotency key, and the server runs it again if its route is repeatable. Typed calls declare
     /// more, for servers without keys.
     pub(crate) fn of(method: &reqwest::Method, path: &str) -> Self {
-        let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
-        match (method.as_str(), &segments[..]) {
+        let components: Vec<&str> = path.trim_matches('/').split('/').collect();
+        match (method.as_str(), &components[..]) {
             ("GET", [_, "data" | "metadata", ..]) => Self::Safe,
             // These reads create credentials.
             (
@@ -211,15 +211,15 @@ impl Request {
     /// The encoded path, `/v1/` included.
     pub(crate) fn encoded_path(&self) -> Result<String, CallError> {
         let path = self.path.trim_start_matches('/');
-        if path.split('/').any(|segment| matches!(segment, "." | "..")) {
+        if path.split('/').any(|component| matches!(component, "." | "..")) {
             return Err(CallError::InvalidRequest("a path must not contain \".\" or \"..\""));
         }
         let mut out = String::from("/v1/");
-        for (at, segment) in path.split('/').enumerate() {
+        for (at, component) in path.split('/').enumerate() {
             if at > 0 {
                 out.push('/');
             }
-            out.extend(utf8_percent_encode(segment, ESCAPED));
+            out.extend(utf8_percent_encode(component, ESCAPED));
         }
         Ok(out)
     }
@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn path_segments_are_encoded() {
+    fn path_components_are_encoded() {
         let encoded = |path: &str| Request::get(path).encoded_path().unwrap();
         assert_eq!(encoded("secret/data/a b"), "/v1/secret/data/a%20b");
         assert_eq!(encoded("/secret/a?b#c%2f/"), "/v1/secret/a%3Fb%23c%252f/");

@@ -7,7 +7,7 @@
 
 use crate::barrier::{Barrier, BeginError};
 use crate::hmac::HmacPurpose;
-use crate::keys::{decrypt_segments, segments_start};
+use crate::keys::{components_start, decrypt_components};
 use crate::name::Name;
 use crate::restore_effects::Restored;
 use crate::rotate_records::place_of;
@@ -41,8 +41,8 @@ pub struct CommittedChanges {
 pub struct ChangedRecord {
     /// Its name.
     pub name: Name,
-    /// The segments of that name.
-    pub segments: Vec<String>,
+    /// The components of that name.
+    pub components: Vec<String>,
     /// What happened to it.
     pub change: RecordChange,
     key: Key,
@@ -146,7 +146,7 @@ impl Txn {
             };
             records.push(match write {
                 Write::Put(put) => ChangedRecord {
-                    segments: name.segments().map(str::to_owned).collect(),
+                    components: name.components().map(str::to_owned).collect(),
                     name,
                     change: match put.replaces {
                         0 => RecordChange::Created,
@@ -156,7 +156,7 @@ impl Txn {
                     row: Some(Row { written_at: index, value: put.value }),
                 },
                 Write::Delete(delete) => ChangedRecord {
-                    segments: name.segments().map(str::to_owned).collect(),
+                    components: name.components().map(str::to_owned).collect(),
                     name,
                     change: RecordChange::Deleted,
                     key: delete.key,
@@ -171,8 +171,8 @@ impl Txn {
         let name = place_of(key).ok_or(TxnError::Corrupt("key"))?;
         let keys = self.namespace_keys(name.namespace)?;
         let root = keys.names.root(name.namespace, name.class);
-        let segments = decrypt_segments(&keys.names, root, key, segments_start(name.class))?;
-        Ok(segments.iter().fold(name, Name::with))
+        let components = decrypt_components(&keys.names, root, key, components_start(name.class))?;
+        Ok(components.iter().fold(name, Name::with))
     }
 
     /// The value that a changed record got. `None` if it was deleted, or its key was erased after a rotation.

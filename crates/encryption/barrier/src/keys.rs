@@ -1,9 +1,9 @@
 //! Converts plain names to encrypted keys and back.
 //!
 //! ```text
-//! 1 ‖ namespace (16) ‖ class (2) ‖ [order (8), ordered classes only] ‖ (length (2) ‖ encrypted segment)*
+//! 1 ‖ namespace (16) ‖ class (2) ‖ [order (8), ordered classes only] ‖ (length (2) ‖ encrypted component)*
 //! ```
-//! Because each segment has a length, the keys below a name are exactly those that begin with the name's key.
+//! Because each component has a length, the keys below a name are exactly those that begin with the name's key.
 
 use crate::name::Name;
 use crate::txn::TxnError;
@@ -14,7 +14,7 @@ use holdfast_types::{Class, NamespaceId};
 
 pub(crate) const CLASS_END: usize = 1 + 16 + 2;
 
-/// An encrypted key, with the IV for its child segments.
+/// An encrypted key, with the IV for its child components.
 pub(crate) struct KeyPath {
     pub(crate) key: Key,
     pub(crate) iv: ParentIv,
@@ -35,13 +35,13 @@ pub(crate) fn class_prefix(namespace: NamespaceId, class: Class) -> Key {
     key
 }
 
-/// The offset of the first segment in keys of this class.
-pub(crate) const fn segments_start(class: Class) -> usize {
+/// The offset of the first component in keys of this class.
+pub(crate) const fn components_start(class: Class) -> usize {
     if class.is_ordered() { CLASS_END + 8 } else { CLASS_END }
 }
 
 impl KeyPath {
-    /// The path of a name without its segments.
+    /// The path of a name without its components.
     pub(crate) fn root(cipher: &NameCipher, name: &Name) -> Self {
         let mut key = class_prefix(name.namespace, name.class);
         if name.class.is_ordered() {
@@ -51,9 +51,9 @@ impl KeyPath {
         Self { key, iv }
     }
 
-    /// The path with one more segment.
-    pub(crate) fn child(&self, cipher: &NameCipher, segment: &str) -> Result<Self, TxnError> {
-        let (ciphertext, iv) = cipher.encrypt_segment(&self.iv, segment.as_bytes());
+    /// The path with one more component.
+    pub(crate) fn child(&self, cipher: &NameCipher, component: &str) -> Result<Self, TxnError> {
+        let (ciphertext, iv) = cipher.encrypt_component(&self.iv, component.as_bytes());
         let length = u16::try_from(ciphertext.len()).map_err(|_| TxnError::TooLarge("name"))?;
         let key = [&self.key[..], &length.to_be_bytes(), &ciphertext].concat();
         if key.len() > KEY_BYTES_MAX {
@@ -63,8 +63,8 @@ impl KeyPath {
     }
 }
 
-/// The encrypted segment at an offset, and the offset of the next one.
-pub(crate) fn segment_at(key: &[u8], start: usize) -> Result<(&[u8], usize), TxnError> {
+/// The encrypted component at an offset, and the offset of the next one.
+pub(crate) fn component_at(key: &[u8], start: usize) -> Result<(&[u8], usize), TxnError> {
     let body = start.checked_add(2).ok_or(TxnError::Corrupt("key"))?;
     let length = key.get(start..body).ok_or(TxnError::Corrupt("key"))?;
     let end = body + usize::from(u16::from_be_bytes([length[0], length[1]]));
@@ -72,33 +72,33 @@ pub(crate) fn segment_at(key: &[u8], start: usize) -> Result<(&[u8], usize), Txn
     Ok((ciphertext, end))
 }
 
-/// Decrypts a segment.
-pub(crate) fn decrypt_segment(
+/// Decrypts a component.
+pub(crate) fn decrypt_component(
     cipher: &NameCipher,
     parent: &ParentIv,
     ciphertext: &[u8],
 ) -> Result<(String, ParentIv), TxnError> {
     let (plain, iv) =
-        cipher.decrypt_segment(parent, ciphertext).map_err(|_| TxnError::Corrupt("key"))?;
+        cipher.decrypt_component(parent, ciphertext).map_err(|_| TxnError::Corrupt("key"))?;
     let text = std::str::from_utf8(&plain).map_err(|_| TxnError::Corrupt("key"))?;
     Ok((text.to_owned(), iv))
 }
 
-/// Decrypts all segments of a key from offset `at`, below `parent`.
-pub(crate) fn decrypt_segments(
+/// Decrypts all components of a key from offset `at`, below `parent`.
+pub(crate) fn decrypt_components(
     cipher: &NameCipher,
     mut parent: ParentIv,
     key: &[u8],
     mut at: usize,
 ) -> Result<Vec<String>, TxnError> {
-    let mut segments = Vec::new();
+    let mut components = Vec::new();
     while at < key.len() {
-        let (ciphertext, end) = segment_at(key, at)?;
-        let (segment, next) = decrypt_segment(cipher, &parent, ciphertext)?;
-        segments.push(segment);
+        let (ciphertext, end) = component_at(key, at)?;
+        let (component, next) = decrypt_component(cipher, &parent, ciphertext)?;
+        components.push(component);
         (at, parent) = (end, next);
     }
-    Ok(segments)
+    Ok(components)
 }
 
 /// The first key after all keys that begin with `prefix`.

@@ -6,8 +6,8 @@
 //! A scan reads everything, or advances a cursor, or returns [`Bounded`]. `tidy` refuses a cursor that is thrown away.
 
 use crate::keys::{
-    KeyPath, after_prefix, class_prefix, decrypt_segment, decrypt_segments, segment_at,
-    segments_start,
+    KeyPath, after_prefix, class_prefix, component_at, components_start, decrypt_component,
+    decrypt_components,
 };
 use crate::name::{Child, Name};
 use crate::scan_guard::ScanGuard;
@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 pub(crate) const PAGE: usize = 128;
 const COUNTED_AT_ONCE: usize = 4_096;
 
-/// The order and the segments of a name.
+/// The order and the components of a name.
 type OrderedName = (u64, Vec<String>);
 
 /// The first key to read after `cursor`, which is empty at first.
@@ -62,13 +62,13 @@ impl Txn {
                 if *key == path.key {
                     continue;
                 }
-                let (ciphertext, end) = segment_at(key, path.key.len())?;
+                let (ciphertext, end) = component_at(key, path.key.len())?;
                 let leaf = end == key.len();
                 last_below = !leaf;
                 if key.get(..end) != Some(current.as_slice()) {
-                    let (segment, _) = decrypt_segment(&keys.names, &path.iv, ciphertext)?;
+                    let (component, _) = decrypt_component(&keys.names, &path.iv, ciphertext)?;
                     current = key.get(..end).unwrap_or_default().to_vec();
-                    children.push(Child { segment, leaf, folder: !leaf });
+                    children.push(Child { component, leaf, folder: !leaf });
                 } else if let Some(child) = children.last_mut() {
                     child.leaf |= leaf;
                     child.folder |= !leaf;
@@ -109,9 +109,9 @@ impl Txn {
         loop {
             let rows = self.view.scan_keys(&path.key, &from, PAGE)?;
             for key in &rows {
-                let segments = decrypt_segments(&keys.names, path.iv, key, path.key.len())?;
-                let first = segments.iter().position(|segment| !segment.is_empty());
-                found.extend(first.map(|first| segments[first..].join("/")));
+                let components = decrypt_components(&keys.names, path.iv, key, path.key.len())?;
+                let first = components.iter().position(|component| !component.is_empty());
+                found.extend(first.map(|first| components[first..].join("/")));
             }
             if found.len() > limit.min(LIST_KEYS_MAX) {
                 return Err(TxnError::TooLarge("directory"));
@@ -125,13 +125,13 @@ impl Txn {
         Ok(found)
     }
 
-    /// The last segments of the names below a name that this transaction has written or deleted.
+    /// The last components of the names below a name that this transaction has written or deleted.
     pub fn written_below(&mut self, name: &Name) -> Result<BTreeSet<String>, TxnError> {
         let keys = self.namespace_keys(name.namespace)?;
         let path = self.encrypt_name(name)?;
         let mut found = BTreeSet::new();
         for key in self.writes.keys().filter(|key| key.starts_with(&path.key)) {
-            found.extend(decrypt_segments(&keys.names, path.iv, key, path.key.len())?.pop());
+            found.extend(decrypt_components(&keys.names, path.iv, key, path.key.len())?.pop());
         }
         Ok(found)
     }
@@ -166,7 +166,7 @@ impl Txn {
         Ok(found.pop().map(|(_, value)| value))
     }
 
-    /// Like [`Txn::read_paths_below`], with only the last segments of the names.
+    /// Like [`Txn::read_paths_below`], with only the last components of the names.
     pub fn read_below<T: Stored>(
         &mut self,
         name: &Name,
@@ -179,7 +179,7 @@ impl Txn {
         Ok(found.map(last).collect())
     }
 
-    /// Reads up to `limit` committed values below a name, in arbitrary order, with the segments that follow the name. Starts
+    /// Reads up to `limit` committed values below a name, in arbitrary order, with the components that follow the name. Starts
     /// after `cursor`, which is empty at first, and sets it to the last value; it may be stored. Fewer than `limit`
     /// values mean that none are left.
     ///
@@ -201,10 +201,10 @@ impl Txn {
             let rows = self.view.scan(&path.key, &from, page)?;
             let full = rows.len() == page;
             for (key, row) in rows {
-                let segments = decrypt_segments(&keys.names, path.iv, &key, path.key.len())?;
+                let components = decrypt_components(&keys.names, path.iv, &key, path.key.len())?;
                 let plain = self.decrypt(name.namespace, name.class, &key, &row)?;
                 let value = serialization::decode(&plain).ok_or(TxnError::Corrupt("value"))?;
-                found.push((segments, value));
+                found.push((components, value));
                 *cursor = key;
             }
             if !full {
@@ -214,7 +214,7 @@ impl Txn {
         Ok(found)
     }
 
-    /// Up to `limit` committed records below a name, as relative segments in arbitrary order. Does not read the other
+    /// Up to `limit` committed records below a name, as relative components in arbitrary order. Does not read the other
     /// records.
     pub fn first_below(
         &mut self,
@@ -240,8 +240,8 @@ impl Txn {
         let from = after(cursor, &path.key);
         let mut found = Vec::new();
         for key in self.view.scan_keys(&path.key, &from, limit)? {
-            let segments = decrypt_segments(&keys.names, path.iv, &key, path.key.len())?;
-            found.push(segments);
+            let components = decrypt_components(&keys.names, path.iv, &key, path.key.len())?;
+            found.push(components);
             *cursor = key;
         }
         Ok(found)
@@ -275,7 +275,7 @@ impl Txn {
         self.note_scan(guard)?;
         let keys = self.namespace_keys(namespace)?;
         let prefix = class_prefix(namespace, class);
-        let start = segments_start(class);
+        let start = components_start(class);
         let from = after(cursor, &prefix);
         let mut found = Vec::new();
         for key in self.view.scan_keys(&prefix, &from, limit)? {
@@ -285,7 +285,7 @@ impl Txn {
                 break;
             }
             let root = keys.names.root(namespace, class);
-            found.push((order, decrypt_segments(&keys.names, root, &key, start)?));
+            found.push((order, decrypt_components(&keys.names, root, &key, start)?));
             *cursor = key;
         }
         Ok(found)
@@ -313,8 +313,8 @@ impl Txn {
         guard: ScanGuard<'_>,
     ) -> Result<usize, TxnError> {
         self.note_scan(guard)?;
-        // Without segments nothing is encrypted, so the namespace's keys are not read.
-        let prefix = if name.segments.is_empty() && !name.class.is_ordered() {
+        // Without components nothing is encrypted, so the namespace's keys are not read.
+        let prefix = if name.components.is_empty() && !name.class.is_ordered() {
             class_prefix(name.namespace, name.class)
         } else {
             self.encrypt_name(name)?.key.clone()
@@ -348,10 +348,10 @@ impl Txn {
         let mut is_all = true;
         for key in Bounded::first(rows, limit).reported(&mut is_all) {
             if key.len() > path.key.len() {
-                let (ciphertext, _) = segment_at(&key, path.key.len())?;
-                let (segment, _) = decrypt_segment(&keys.names, &path.iv, ciphertext)?;
-                if found.last() != Some(&segment) {
-                    found.push(segment);
+                let (ciphertext, _) = component_at(&key, path.key.len())?;
+                let (component, _) = decrypt_component(&keys.names, &path.iv, ciphertext)?;
+                if found.last() != Some(&component) {
+                    found.push(component);
                 }
             }
         }

@@ -16,12 +16,12 @@ const BYTES_MAX: usize = 4 << 20;
 /// Estimated overhead of an entry.
 const OVERHEAD_BYTES: usize = 192;
 
-/// Number of encrypted segments that a transaction remembers.
-const RECENT_SEGMENTS: usize = 8;
+/// Number of encrypted components that a transaction remembers.
+const RECENT_COMPONENTS: usize = 8;
 
 /// The fingerprint of a name's key, its namespace and its class.
 type NameRoot = ([u8; 16], NamespaceId, Class);
-/// With the first of [`Name::segments`].
+/// With the first of [`Name::components`].
 type Flat = (NameRoot, Box<[u8]>);
 
 /// Hashes as [`Flat`] does.
@@ -34,30 +34,32 @@ impl Equivalent<Flat> for BorrowedFlat<'_> {
     }
 }
 
-/// The last segments that a transaction has encrypted below the cached ones, each between its parent and the result. A write
+/// The last components that a transaction has encrypted below the cached ones, each between its parent and the result. A write
 /// names its record three times: for the policy check, to load it and to store it.
 #[derive(Default)]
-pub(crate) struct RecentSegments(Vec<(Arc<KeyPath>, Box<str>, Arc<KeyPath>)>);
+pub(crate) struct RecentComponents(Vec<(Arc<KeyPath>, Box<str>, Arc<KeyPath>)>);
 
-impl RecentSegments {
+impl RecentComponents {
     fn child(
         &mut self,
         keys: &NamespaceKeys,
         parent: Arc<KeyPath>,
-        segment: &str,
+        component: &str,
     ) -> Result<Arc<KeyPath>, TxnError> {
         // Equal paths can have different keys, but one allocation cannot.
-        if let Some((.., child)) =
-            self.0.iter().find(|(known, text, _)| Arc::ptr_eq(known, &parent) && **text == *segment)
+        if let Some((.., child)) = self
+            .0
+            .iter()
+            .find(|(known, text, _)| Arc::ptr_eq(known, &parent) && **text == *component)
         {
             return Ok(Arc::clone(child));
         }
-        let child = Arc::new(parent.child(&keys.names, segment)?);
-        if self.0.len() == RECENT_SEGMENTS {
+        let child = Arc::new(parent.child(&keys.names, component)?);
+        if self.0.len() == RECENT_COMPONENTS {
             self.0.remove(0);
         }
-        self.0.reserve_exact(RECENT_SEGMENTS - self.0.len());
-        self.0.push((parent, segment.into(), Arc::clone(&child)));
+        self.0.reserve_exact(RECENT_COMPONENTS - self.0.len());
+        self.0.push((parent, component.into(), Arc::clone(&child)));
         Ok(child)
     }
 }
@@ -80,38 +82,38 @@ impl NameCache {
         Self(Cache::with_weighter(entries, BYTES_MAX as u64, ByBytes))
     }
 
-    /// Encrypts the segments after the longest prefix of the name that is known.
+    /// Encrypts the components after the longest prefix of the name that is known.
     pub(crate) fn encrypt(
         &self,
         keys: &NamespaceKeys,
         name: &Name,
-        recent: &mut RecentSegments,
+        recent: &mut RecentComponents,
     ) -> Result<Arc<KeyPath>, TxnError> {
         let root = (keys.fingerprint, name.namespace, name.class);
         let first = |count| {
-            let lengths = name.segment_bytes().take(count).map(|it| LENGTH_BYTES + it.len());
-            &name.segments[..lengths.sum()]
+            let lengths = name.component_bytes().take(count).map(|it| LENGTH_BYTES + it.len());
+            &name.components[..lengths.sum()]
         };
-        let count = name.segment_bytes().count();
+        let count = name.component_bytes().count();
         let cached = depth(name).min(count);
         let (known, mut path) = (1..=cached)
             .rev()
             .find_map(|known| Some((known, self.0.get(&BorrowedFlat(root, first(known)))?)))
             .unwrap_or_else(|| (0, Arc::new(KeyPath::root(&keys.names, name))));
-        for (at, segment) in name.segment_bytes().enumerate().skip(known) {
-            let segment = str::from_utf8(segment).expect("segments are text");
+        for (at, component) in name.component_bytes().enumerate().skip(known) {
+            let component = str::from_utf8(component).expect("segments are text");
             if at < cached {
-                path = Arc::new(path.child(&keys.names, segment)?);
+                path = Arc::new(path.child(&keys.names, component)?);
                 self.0.insert((root, first(at + 1).into()), Arc::clone(&path));
             } else {
-                path = recent.child(keys, path, segment)?;
+                path = recent.child(keys, path, component)?;
             }
         }
         Ok(path)
     }
 }
 
-/// How many segments of a name are cached. The others are too many to be found again, and adding one to the cache costs
+/// How many components of a name are cached. The others are too many to be found again, and adding one to the cache costs
 /// as much as encrypting it.
 const fn depth(name: &Name) -> usize {
     match name.class {
@@ -129,13 +131,13 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Few and short segments, so that names share prefixes and differ only in where they are divided.
+        /// Few and short components, so that names share prefixes and differ only in where they are divided.
         #[test]
         fn cached_name_equals_the_one_encrypted_afresh(
             names in prop::collection::vec((0..2_u8, 0..2_u8, 0..5_u64, prop::collection::vec("[ab]{0,2}", 0..6)), 1..60),
         ) {
-            let (cache, mut recent) = (NameCache::new(), RecentSegments::default());
-            for (key, namespace, order, segments) in names {
+            let (cache, mut recent) = (NameCache::new(), RecentComponents::default());
+            for (key, namespace, order, components) in names {
                 let keys = NamespaceKeys::new(&SecretKey::from_bytes(&mut [key; 32]), None);
                 let namespace = NamespaceId([namespace; 16]);
                 let name = match order {
@@ -144,11 +146,11 @@ mod tests {
                     2 => Name::new(namespace, Class::Engine).recurring(),
                     order => Name::ordered(namespace, Class::Expiry, order),
                 };
-                let name = name.with_all(segments.iter().map(String::as_str));
-                prop_assert!(name.segments().eq(&segments));
+                let name = name.with_all(components.iter().map(String::as_str));
+                prop_assert!(name.components().eq(&components));
                 let mut afresh = KeyPath::root(&keys.names, &name);
-                for segment in &segments {
-                    afresh = afresh.child(&keys.names, segment).unwrap();
+                for component in &components {
+                    afresh = afresh.child(&keys.names, component).unwrap();
                 }
                 let cached = cache.encrypt(&keys, &name, &mut recent).unwrap();
                 prop_assert_eq!((&cached.key, cached.iv), (&afresh.key, afresh.iv));

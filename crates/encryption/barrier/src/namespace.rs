@@ -27,7 +27,7 @@ impl NamespaceKeys {
     pub(crate) fn new(name_key: &SecretKey, seed: Option<SecretKey>) -> Self {
         let names = NameCipher::new(name_key);
         let (empty, _) =
-            names.encrypt_segment(&names.root(NamespaceId::ROOT, Class::Namespace), &[]);
+            names.encrypt_component(&names.root(NamespaceId::ROOT, Class::Namespace), &[]);
         let fingerprint = *empty.first_chunk().expect("an encrypted segment begins with its IV");
         Self { names, seed, fingerprint }
     }

@@ -5,7 +5,7 @@
 //! the log which keys were written in between, and looks each of them up in its own view. So a page
 //! is exactly what a whole listing of that view would contain, and nothing is stored for it.
 
-use crate::keys::{KeyPath, decrypt_segment, decrypt_segments, segment_at};
+use crate::keys::{KeyPath, component_at, decrypt_component, decrypt_components};
 use crate::name::Name;
 use crate::scan_guard::ScanGuard;
 use crate::txn::{Txn, TxnError};
@@ -94,10 +94,10 @@ impl Txn {
         let mut names = Vec::new();
         for child in self.list(name, guard)? {
             if child.folder {
-                names.push(format!("{}/", child.segment));
+                names.push(format!("{}/", child.component));
             }
             if child.leaf {
-                names.push(child.segment);
+                names.push(child.component);
             }
         }
         // Again because of the slashes: "a/" sorts after "a-b".
@@ -162,18 +162,18 @@ impl Txn {
         let mut changes = Vec::new();
         for mut key in written {
             let text = if depth == Depth::Children {
-                let (ciphertext, end) = segment_at(&key, start)?;
-                let (segment, _) = decrypt_segment(&keys.names, &path.iv, ciphertext)?;
+                let (ciphertext, end) = component_at(&key, start)?;
+                let (component, _) = decrypt_component(&keys.names, &path.iv, ciphertext)?;
                 key.truncate(end);
                 let first_below = [key.as_slice(), &[0]].concat();
                 let is_folder = !self.view.scan_keys(&key, &first_below, 1)?.is_empty();
-                changes.push((format!("{segment}/"), is_folder));
-                segment
+                changes.push((format!("{component}/"), is_folder));
+                component
             } else {
-                let segments = decrypt_segments(&keys.names, path.iv, &key, start)?;
-                let first = segments.iter().position(|segment| !segment.is_empty());
+                let components = decrypt_components(&keys.names, path.iv, &key, start)?;
+                let first = components.iter().position(|component| !component.is_empty());
                 let Some(first) = first else { continue };
-                segments[first..].join("/")
+                components[first..].join("/")
             };
             changes.push((text, self.view.written_at(&key)? != 0));
         }

@@ -72,7 +72,7 @@ impl KeyAdmin<'_> {
     }
 }
 
-/// The namespace and class of a stored key, as a name without segments.
+/// The namespace and class of a stored key, as a name without components.
 pub(crate) fn place_of(key: &[u8]) -> Option<Name> {
     let (namespace, rest) = key.get(1..)?.split_first_chunk()?;
     let (class, _) = rest.split_first_chunk()?;

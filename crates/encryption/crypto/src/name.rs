@@ -1,12 +1,12 @@
 //! Encryption of the names in record keys.
 //!
-//! Each path segment is encrypted with AES-256-SIV, with the parent's synthetic IV as associated data. This is
-//! deterministic, so that names can be looked up, but equal names under different parents differ. Segments are padded
+//! Each path component is encrypted with AES-256-SIV, with the parent's synthetic IV as associated data. This is
+//! deterministic, so that names can be looked up, but equal names under different parents differ. Components are padded
 //! to a multiple of 16 bytes (ISO 7816-4: 0x80, then zeros) to hide their exact length.
 //!
 //! ```text
-//! encrypted segment = synthetic IV (16) ‖ AES-CTR(segment ‖ 0x80 ‖ zeros)
-//! associated data = parent's synthetic IV (16), or for a first segment
+//! encrypted component = synthetic IV (16) ‖ AES-CTR(component ‖ 0x80 ‖ zeros)
+//! associated data = parent's synthetic IV (16), or for a first component
 //!                   "holdfast/name/v1" ‖ namespace (16) ‖ class (2)
 //! ```
 //!
@@ -34,7 +34,7 @@ pub struct NameCipher {
     key: SecretBytes<KEY_LEN>,
 }
 
-/// The position of a segment in the tree. Not secret: it is part of stored keys.
+/// The position of a component in the tree. Not secret: it is part of stored keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ParentIv(Parent);
 
@@ -42,7 +42,7 @@ pub struct ParentIv(Parent);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Parent {
     Root([u8; ROOT_LEN]),
-    Segment([u8; IV_LEN]),
+    Component([u8; IV_LEN]),
 }
 
 /// Why a name cannot be decrypted.
@@ -73,7 +73,7 @@ impl NameCipher {
         Siv::new(self.key.expose().into())
     }
 
-    /// The parent of the first segments of a class in a namespace.
+    /// The parent of the first components of a class in a namespace.
     #[must_use]
     pub fn root(&self, namespace: NamespaceId, class: Class) -> ParentIv {
         let mut root = [0; ROOT_LEN];
@@ -83,13 +83,13 @@ impl NameCipher {
         ParentIv(Parent::Root(root))
     }
 
-    /// Encrypts a segment. Also returns the parent for the segments below it.
+    /// Encrypts a component. Also returns the parent for the components below it.
     #[must_use]
-    pub fn encrypt_segment(&self, parent: &ParentIv, segment: &[u8]) -> (Vec<u8>, ParentIv) {
-        let padded = (segment.len() / IV_LEN + 1) * IV_LEN;
+    pub fn encrypt_component(&self, parent: &ParentIv, component: &[u8]) -> (Vec<u8>, ParentIv) {
+        let padded = (component.len() / IV_LEN + 1) * IV_LEN;
         let mut ciphertext = Vec::with_capacity(IV_LEN + padded);
         ciphertext.resize(IV_LEN, 0);
-        ciphertext.extend_from_slice(segment);
+        ciphertext.extend_from_slice(component);
         ciphertext.push(0x80);
         ciphertext.resize(IV_LEN + padded, 0);
         let body = &mut ciphertext[IV_LEN..];
@@ -99,14 +99,14 @@ impl NameCipher {
             .expect("one string of associated data is within the limit")
             .into();
         ciphertext[..IV_LEN].copy_from_slice(&iv);
-        (ciphertext, ParentIv(Parent::Segment(iv)))
+        (ciphertext, ParentIv(Parent::Component(iv)))
     }
 
-    /// Decrypts a segment. Also returns the parent for the segments below it.
+    /// Decrypts a component. Also returns the parent for the components below it.
     ///
     /// # Errors
     /// If it was not encrypted with this key under this parent.
-    pub fn decrypt_segment(
+    pub fn decrypt_component(
         &self,
         parent: &ParentIv,
         ciphertext: &[u8],
@@ -116,31 +116,31 @@ impl NameCipher {
             return Err(NameError::Malformed);
         }
         let padded = self.siv().decrypt([parent.as_bytes()], ciphertext);
-        let mut segment = Zeroizing::new(padded.map_err(|_| NameError::NotAuthentic)?);
-        // The segment is authentic here, so the time of this search reveals nothing to an attacker.
-        let mark = segment.iter().rposition(|byte| *byte != 0).ok_or(NameError::Malformed)?;
-        if segment[mark] != 0x80 || segment.len() - mark > IV_LEN {
+        let mut component = Zeroizing::new(padded.map_err(|_| NameError::NotAuthentic)?);
+        // The component is authentic here, so the time of this search reveals nothing to an attacker.
+        let mark = component.iter().rposition(|byte| *byte != 0).ok_or(NameError::Malformed)?;
+        if component[mark] != 0x80 || component.len() - mark > IV_LEN {
             return Err(NameError::Malformed);
         }
-        segment.truncate(mark);
-        Ok((segment, ParentIv(Parent::Segment(*iv))))
+        component.truncate(mark);
+        Ok((component, ParentIv(Parent::Component(*iv))))
     }
 
-    /// Encrypts all segments of a path.
+    /// Encrypts all components of a path.
     #[must_use]
     pub fn encrypt_path(
         &self,
         namespace: NamespaceId,
         class: Class,
-        segments: &[&str],
+        components: &[&str],
     ) -> Vec<Vec<u8>> {
         let mut parent = self.root(namespace, class);
-        let encrypt = |segment: &&str| {
-            let (ciphertext, child) = self.encrypt_segment(&parent, segment.as_bytes());
+        let encrypt = |component: &&str| {
+            let (ciphertext, child) = self.encrypt_component(&parent, component.as_bytes());
             parent = child;
             ciphertext
         };
-        segments.iter().map(encrypt).collect()
+        components.iter().map(encrypt).collect()
     }
 }
 
@@ -148,7 +148,7 @@ impl ParentIv {
     const fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Parent::Root(root) => root,
-            Parent::Segment(iv) => iv,
+            Parent::Component(iv) => iv,
         }
     }
 }
@@ -169,11 +169,11 @@ mod tests {
     #[test]
     fn equal_names_differ_under_different_parents() {
         let cipher = cipher(1);
-        let (a, under_a) = cipher.encrypt_segment(&root(&cipher), b"a");
-        let (b, under_b) = cipher.encrypt_segment(&root(&cipher), b"b");
+        let (a, under_a) = cipher.encrypt_component(&root(&cipher), b"a");
+        let (b, under_b) = cipher.encrypt_component(&root(&cipher), b"b");
         assert_ne!(a, b);
-        assert_eq!(cipher.encrypt_segment(&root(&cipher), b"a").0, a);
-        let below = |parent: &ParentIv| cipher.encrypt_segment(parent, b"db").0;
+        assert_eq!(cipher.encrypt_component(&root(&cipher), b"a").0, a);
+        let below = |parent: &ParentIv| cipher.encrypt_component(parent, b"db").0;
         assert_ne!(below(&under_a), below(&under_b));
         assert_ne!(below(&under_a), below(&root(&cipher)));
         let elsewhere = [
@@ -181,8 +181,8 @@ mod tests {
             cipher.root(NamespaceId::ROOT, Class::Auth),
         ];
         for other in elsewhere {
-            assert_ne!(cipher.encrypt_segment(&other, b"a").0, a);
-            assert_eq!(cipher.decrypt_segment(&other, &a).err(), Some(NameError::NotAuthentic));
+            assert_ne!(cipher.encrypt_component(&other, b"a").0, a);
+            assert_eq!(cipher.decrypt_component(&other, &a).err(), Some(NameError::NotAuthentic));
         }
     }
 
@@ -190,15 +190,15 @@ mod tests {
     fn length_is_padded_to_multiple_of_16() {
         let cipher = cipher(1);
         for (length, expected) in [(0, 32), (1, 32), (15, 32), (16, 48), (31, 48), (32, 64)] {
-            let (bytes, _) = cipher.encrypt_segment(&root(&cipher), &vec![b'x'; length]);
+            let (bytes, _) = cipher.encrypt_component(&root(&cipher), &vec![b'x'; length]);
             assert_eq!(bytes.len(), expected, "length {length}");
         }
     }
 
     #[test]
     fn wrong_key_does_not_decrypt_name() {
-        let (ciphertext, _) = cipher(1).encrypt_segment(&root(&cipher(1)), b"name");
-        let refused = cipher(2).decrypt_segment(&root(&cipher(2)), &ciphertext).err();
+        let (ciphertext, _) = cipher(1).encrypt_component(&root(&cipher(1)), b"name");
+        let refused = cipher(2).decrypt_component(&root(&cipher(2)), &ciphertext).err();
         assert_eq!(refused, Some(NameError::NotAuthentic));
     }
 
@@ -206,19 +206,19 @@ mod tests {
     fn invalid_lengths_are_refused() {
         let cipher = cipher(1);
         for length in [0, 15, 16, 17, 33, 47] {
-            let refused = cipher.decrypt_segment(&root(&cipher), &vec![0; length]).err();
+            let refused = cipher.decrypt_component(&root(&cipher), &vec![0; length]).err();
             assert_eq!(refused, Some(NameError::Malformed), "length {length}");
         }
     }
 
     #[test]
-    fn path_decrypts_segment_by_segment() {
+    fn path_decrypts_component_by_component() {
         let cipher = cipher(3);
         let path = cipher.encrypt_path(NamespaceId::ROOT, Class::Engine, &["team", "prod", "db"]);
         let mut parent = root(&cipher);
         let mut names = Vec::new();
         for ciphertext in &path {
-            let (name, child) = cipher.decrypt_segment(&parent, ciphertext).unwrap();
+            let (name, child) = cipher.decrypt_component(&parent, ciphertext).unwrap();
             names.push(String::from_utf8(name.to_vec()).unwrap());
             parent = child;
         }
@@ -227,25 +227,25 @@ mod tests {
 
     proptest! {
         #[test]
-        fn segment_round_trips(segment in prop::collection::vec(any::<u8>(), 0..100)) {
+        fn component_round_trips(component in prop::collection::vec(any::<u8>(), 0..100)) {
             let cipher = cipher(4);
-            let (ciphertext, child) = cipher.encrypt_segment(&root(&cipher), &segment);
-            let (decrypted, again) = cipher.decrypt_segment(&root(&cipher), &ciphertext).unwrap();
-            prop_assert_eq!(decrypted.as_slice(), segment.as_slice());
+            let (ciphertext, child) = cipher.encrypt_component(&root(&cipher), &component);
+            let (decrypted, again) = cipher.decrypt_component(&root(&cipher), &ciphertext).unwrap();
+            prop_assert_eq!(decrypted.as_slice(), component.as_slice());
             prop_assert_eq!(child, again);
         }
 
         #[test]
-        fn modified_segment_is_detected(
-            segment in prop::collection::vec(any::<u8>(), 0..40),
+        fn modified_component_is_detected(
+            component in prop::collection::vec(any::<u8>(), 0..40),
             at in any::<prop::sample::Index>(),
             bit in 0..8u8,
         ) {
             let cipher = cipher(4);
-            let (mut ciphertext, _) = cipher.encrypt_segment(&root(&cipher), &segment);
+            let (mut ciphertext, _) = cipher.encrypt_component(&root(&cipher), &component);
             let at = at.index(ciphertext.len());
             ciphertext[at] ^= 1 << bit;
-            let refused = cipher.decrypt_segment(&root(&cipher), &ciphertext).err();
+            let refused = cipher.decrypt_component(&root(&cipher), &ciphertext).err();
             prop_assert_eq!(refused, Some(NameError::NotAuthentic));
         }
     }

@@ -98,15 +98,15 @@ fn golden_wrap() {
 #[test]
 fn golden_name() {
     let cipher = NameCipher::new(&key(4));
-    let segments = ["secret", "data", "a-segment-longer-than-sixteen-bytes"];
-    let made = cipher.encrypt_path(NamespaceId([7; 16]), Class::Engine, &segments);
+    let components = ["secret", "data", "a-segment-longer-than-sixteen-bytes"];
+    let made = cipher.encrypt_path(NamespaceId([7; 16]), Class::Engine, &components);
     let bytes = golden("name.hex", &made.concat());
     let mut parent = cipher.root(NamespaceId([7; 16]), Class::Engine);
     let mut at = 0;
-    for (segment, ciphertext) in segments.iter().zip(&made) {
+    for (component, ciphertext) in components.iter().zip(&made) {
         let (decrypted, child) =
-            cipher.decrypt_segment(&parent, &bytes[at..at + ciphertext.len()]).unwrap();
-        assert_eq!(decrypted.as_slice(), segment.as_bytes());
+            cipher.decrypt_component(&parent, &bytes[at..at + ciphertext.len()]).unwrap();
+        assert_eq!(decrypted.as_slice(), component.as_bytes());
         at += ciphertext.len();
         parent = child;
     }

@@ -1,11 +1,11 @@
 //! The only path type. A path is parsed once at the edge; router, policy, audit and storage use the parsed form.
 //!
 //! Rules: percent-decoded once; UTF-8, normalised to NFC, so that two spellings of one text are one path; no empty
-//! segment, `.` or `..`, control character or invisible character; at most [`PATH_BYTES_MAX`] bytes
-//! and [`PATH_SEGMENTS_MAX`] segments. `%2F` is a slash like any other. A trailing slash marks a
+//! component, `.` or `..`, control character or invisible character; at most [`PATH_BYTES_MAX`] bytes
+//! and [`PATH_COMPONENTS_MAX`] components. `%2F` is a slash like any other. A trailing slash marks a
 //! directory and is kept as a flag. `Display` parses back to the same value.
 
-use crate::limits::{PATH_BYTES_MAX, PATH_SEGMENTS_MAX};
+use crate::limits::{PATH_BYTES_MAX, PATH_COMPONENTS_MAX};
 use std::borrow::Cow;
 use std::fmt;
 use unicode_normalization::{UnicodeNormalization as _, is_nfc};
@@ -23,15 +23,15 @@ pub enum PathError {
     /// More than 4096 bytes.
     #[error("path is longer than 4096 bytes")]
     TooLong,
-    /// More than 64 segments.
+    /// More than 64 components.
     #[error("path has more than 64 segments")]
     TooDeep,
     /// Two slashes in a row, or a leading one.
     #[error("path has an empty segment")]
-    EmptySegment,
+    EmptyComponent,
     /// `.` or `..`.
     #[error("path has a relative segment")]
-    RelativeSegment,
+    RelativeComponent,
     /// A character that is not allowed in a path.
     #[error(
         "path has a control character or an invisible character; unlike Vault, Holdfast also refuses those such as U+200B: remove it"
@@ -86,17 +86,17 @@ impl CanonPath {
         };
         if body.is_empty() {
             return if directory {
-                Err(PathError::EmptySegment)
+                Err(PathError::EmptyComponent)
             } else {
                 Ok(Self { text: String::new(), directory })
             };
         }
         let mut count = 0;
-        for segment in body.split('/') {
+        for component in body.split('/') {
             count += 1;
-            check_segment(segment)?;
+            check_component(component)?;
         }
-        if count > PATH_SEGMENTS_MAX {
+        if count > PATH_COMPONENTS_MAX {
             return Err(PathError::TooDeep);
         }
         Ok(Self { text: body.to_owned(), directory })
@@ -124,9 +124,9 @@ impl CanonPath {
         self.directory
     }
 
-    /// The segments, in order; none for the empty path.
-    pub fn segments(&self) -> impl Iterator<Item = &str> {
-        self.text.split('/').filter(|segment| !segment.is_empty())
+    /// The components, in order; none for the empty path.
+    pub fn components(&self) -> impl Iterator<Item = &str> {
+        self.text.split('/').filter(|component| !component.is_empty())
     }
 
     /// The same path marked as a directory, as LIST needs it.
@@ -136,7 +136,7 @@ impl CanonPath {
         self
     }
 
-    /// The path after `prefix` (whole segments), with the directory flag kept.
+    /// The path after `prefix` (whole components), with the directory flag kept.
     #[must_use]
     pub fn strip_prefix(&self, prefix: &str) -> Option<Self> {
         let rest = self.text.strip_prefix(prefix)?;
@@ -146,13 +146,13 @@ impl CanonPath {
     }
 }
 
-fn check_segment(segment: &str) -> Result<(), PathError> {
-    match segment {
-        "" => return Err(PathError::EmptySegment),
-        "." | ".." => return Err(PathError::RelativeSegment),
+fn check_component(component: &str) -> Result<(), PathError> {
+    match component {
+        "" => return Err(PathError::EmptyComponent),
+        "." | ".." => return Err(PathError::RelativeComponent),
         _ => {}
     }
-    if segment.chars().any(|c| c.is_control() || is_invisible(c)) {
+    if component.chars().any(|c| c.is_control() || is_invisible(c)) {
         return Err(PathError::ForbiddenCharacter);
     }
     Ok(())
@@ -199,12 +199,12 @@ mod tests {
             assert_eq!(path.to_string(), decoded);
         }
         for (bad, why) in [
-            ("a//b", PathError::EmptySegment),
-            ("/a", PathError::EmptySegment),
-            ("a/../b", PathError::RelativeSegment),
-            ("a/%2e%2e/b", PathError::RelativeSegment),
-            ("a%2f..%2fb", PathError::RelativeSegment),
-            ("a%2f/b", PathError::EmptySegment),
+            ("a//b", PathError::EmptyComponent),
+            ("/a", PathError::EmptyComponent),
+            ("a/../b", PathError::RelativeComponent),
+            ("a/%2e%2e/b", PathError::RelativeComponent),
+            ("a%2f..%2fb", PathError::RelativeComponent),
+            ("a%2f/b", PathError::EmptyComponent),
             ("a%00b", PathError::ForbiddenCharacter),
             ("a%zz", PathError::Encoding),
             ("a%ff", PathError::Encoding),

@@ -3,8 +3,8 @@
 
 /// Maximum length of a request path after `/v1/` in bytes.
 pub const PATH_BYTES_MAX: usize = 4096;
-/// Maximum number of segments per request path.
-pub const PATH_SEGMENTS_MAX: usize = 64;
+/// Maximum number of components per request path.
+pub const PATH_COMPONENTS_MAX: usize = 64;
 /// Maximum size of an HTTP request body in bytes. Larger requests get status 413.
 pub const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Maximum nesting depth of a JSON body.
@@ -15,7 +15,7 @@ pub const JSON_NODES_MAX: usize = 100_000;
 pub const TOKEN_BYTES_MAX: usize = 8 * 1024;
 /// Maximum size in bytes of one storage entry, such as a secret, before encryption.
 pub const RECORD_PLAINTEXT_BYTES_MAX: usize = 1024 * 1024;
-/// Maximum size of a storage key in bytes, with all segments encrypted and padded.
+/// Maximum size of a storage key in bytes, with all components encrypted and padded.
 pub const KEY_BYTES_MAX: usize = 16 * 1024;
 /// Maximum number of entries in the read set of a transaction.
 pub const TXN_ASSERTS_MAX: usize = 4096;

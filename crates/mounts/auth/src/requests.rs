@@ -45,7 +45,7 @@ pub(crate) fn names_below(
     directory: &MountName,
 ) -> Result<Vec<String>, Refusal> {
     let found = ctx.txn.list(directory, ScanGuard::PointInTime)?;
-    Ok(found.into_iter().map(|child| child.segment).collect())
+    Ok(found.into_iter().map(|child| child.component).collect())
 }
 
 /// Lists the roles of a method that stores them as `role/<name>`.

@@ -126,13 +126,13 @@ impl Api {
         Err(Error::TooMany)
     }
 
-    fn url(&self, segments: &[&str]) -> Result<String, http::Error> {
+    fn url(&self, components: &[&str]) -> Result<String, http::Error> {
         let base_url = match self.base_url.as_str() {
             "" => PUBLIC_API,
             base_url => base_url,
         };
         let mut url = Url::parse(base_url).map_err(|_| http::Error::Url)?;
-        url.path_segments_mut().map_err(|()| http::Error::Url)?.pop_if_empty().extend(segments);
+        url.path_segments_mut().map_err(|()| http::Error::Url)?.pop_if_empty().extend(components);
         Ok(url.into())
     }
 }

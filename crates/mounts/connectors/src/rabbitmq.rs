@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_single_segments_of_addresses() {
+    fn names_are_single_components_of_addresses() {
         let path = ["permissions", "/", "a/b?c"];
         for uri in ["https://h:1/rabbit", "https://h:1/rabbit/"] {
             let url = server(uri).url(&path).unwrap();

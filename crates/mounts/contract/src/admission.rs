@@ -43,13 +43,13 @@ impl RequestSlot {
 /// in which requests are served, and never what they may do.
 #[must_use]
 pub fn is_revocation(operation: Operation, path: &str) -> bool {
-    let mut segments = path.split('/');
+    let mut components = path.split('/');
     match operation {
         Operation::Write => {
             path == "sys/seal"
-                || segments.any(|name| name.starts_with("revoke") || name == "destroy")
+                || components.any(|name| name.starts_with("revoke") || name == "destroy")
         }
-        Operation::Delete => segments.any(|name| matches!(name, "sys" | "auth" | "identity")),
+        Operation::Delete => components.any(|name| matches!(name, "sys" | "auth" | "identity")),
         _ => false,
     }
 }

@@ -62,8 +62,8 @@ pub struct Client {
     pub inline_auth: InlineAuth,
     /// The client gets only the status and the headers of the response: the method is HEAD.
     pub is_head: bool,
-    /// For gRPC's `KvV2` service: this many segments at the start of the path must name a KV version 2 mount.
-    pub kv_v2_mount_segments: Option<u16>,
+    /// For gRPC's `KvV2` service: this many components at the start of the path must name a KV version 2 mount.
+    pub kv_v2_mount_components: Option<u16>,
     /// Exists as long as the client waits for the response. `None` if this is not known.
     pub waits: Option<Weak<()>>,
     /// What the request occupies on this node.

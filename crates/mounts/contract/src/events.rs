@@ -28,9 +28,9 @@ impl<'a> MountChange<'a> {
         records.iter().map(|record| Self(txn, record)).collect()
     }
 
-    /// The segments of its name below the mount's prefix.
+    /// The components of its name below the mount's prefix.
     pub fn path(&self) -> &[String] {
-        self.1.segments.get(1..).unwrap_or_default()
+        self.1.components.get(1..).unwrap_or_default()
     }
 
     pub const fn change(&self) -> RecordChange {

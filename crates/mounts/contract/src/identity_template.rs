@@ -9,8 +9,8 @@ use std::cell::Cell;
 const POLICY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Maximum number of bytes that identity templates insert into one secrets engine setting.
 const SETTING_BYTES_MAX: usize = 64 * 1024;
-/// Maximum number of path segments that an identity template can ask for with `| segments N`.
-const SEGMENTS_MAX: usize = 32;
+/// Maximum number of path components that an identity template can ask for with `| components N`.
+const COMPONENTS_MAX: usize = 32;
 
 /// The values of a caller, with a limit on the bytes that are inserted. A value beyond the limit counts as missing, so a
 /// rule that grants matches nothing and a rule that denies applies.
@@ -45,30 +45,32 @@ impl<'a> Substitution<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template {
     /// Each selector with the text before it.
-    parts: Vec<(String, Selector, Segments)>,
+    parts: Vec<(String, Selector, Components)>,
     /// The text after the last selector.
     tail: String,
 }
 
 /// Whether a value is a path, in which `/` is not forbidden.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Segments {
+enum Components {
     Unspecified,
-    /// `| segments N`. With a fixed number, no caller's path lies below that of another.
+    /// `| components N`. With a fixed number, no caller's path lies below that of another.
     Exactly(usize),
     Any,
 }
 
-impl Segments {
+impl Components {
     fn admits(self, value: &str, forbidden: &[char]) -> bool {
         let is_usable = |text: &str| {
             !text.is_empty() && !text.contains(|c: char| c.is_control() || forbidden.contains(&c))
         };
-        let mut segments = value.split('/');
+        let mut components = value.split('/');
         match self {
             Self::Unspecified => is_usable(value),
-            Self::Exactly(count) if segments.clone().count() != count => false,
-            _ => segments.all(|segment| is_usable(segment) && !matches!(segment, "." | "..")),
+            Self::Exactly(count) if components.clone().count() != count => false,
+            _ => {
+                components.all(|component| is_usable(component) && !matches!(component, "." | ".."))
+            }
         }
     }
 }
@@ -98,7 +100,7 @@ enum Part {
 /// A template is not closed, or its name is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "unlike Vault, Holdfast refuses unknown templates: a template must be {{{{identity.entity.…}}}} or {{{{identity.groups.…}}}}, ending in id, name or metadata.<key>; only metadata can be followed by `| segments N`, with N from 1 to {SEGMENTS_MAX}"
+    "unlike Vault, Holdfast refuses unknown templates: a template must be {{{{identity.entity.…}}}} or {{{{identity.groups.…}}}}, ending in id, name or metadata.<key>; only metadata can be followed by `| segments N`, with N from 1 to {COMPONENTS_MAX}"
 )]
 pub struct TemplateError;
 
@@ -111,16 +113,16 @@ impl Template {
             let (name, tail) = after.split_once("}}").ok_or(TemplateError)?;
             // With its modifier, the name must be that of a metadata key. An older node then finds no value, and fails closed.
             let mut selector = Selector::parse(name.trim()).ok_or(TemplateError)?;
-            let mut segments = Segments::Unspecified;
+            let mut components = Components::Unspecified;
             if let Some((name, modifier)) = name.rsplit_once('|')
                 && let Some(count) = modifier.trim_start().strip_prefix("segments ")
             {
                 let count =
-                    count.trim().parse().ok().filter(|count| (1..=SEGMENTS_MAX).contains(count));
-                segments = Segments::Exactly(count.ok_or(TemplateError)?);
+                    count.trim().parse().ok().filter(|count| (1..=COMPONENTS_MAX).contains(count));
+                components = Components::Exactly(count.ok_or(TemplateError)?);
                 selector = Selector::parse(name.trim()).ok_or(TemplateError)?;
             }
-            parts.push((before.to_owned(), selector, segments));
+            parts.push((before.to_owned(), selector, components));
             rest = tail;
         }
         let tail = rest.to_owned();
@@ -128,13 +130,13 @@ impl Template {
     }
 
     /// Lets an administrator's value before the final glob of a pattern be a path. It then names a part of the subtree
-    /// that its first segment would name.
+    /// that its first component would name.
     pub fn allow_subtree(&mut self) {
-        if let Some((_, selector, segments @ Segments::Unspecified)) = self.parts.last_mut()
+        if let Some((_, selector, components @ Components::Unspecified)) = self.parts.last_mut()
             && selector.is_administered()
             && matches!(self.tail.as_str(), "/*" | "*")
         {
-            *segments = Segments::Any;
+            *components = Components::Any;
         }
     }
 
@@ -151,18 +153,20 @@ impl Template {
         values: &'a Substitution<'a>,
         forbidden: &'static [char],
     ) -> impl Iterator<Item = Option<&'a str>> {
-        let pieces = self.parts.iter().flat_map(move |(before, selector, segments)| {
-            let usable = |value: &&str| segments.admits(value, forbidden);
+        let pieces = self.parts.iter().flat_map(move |(before, selector, components)| {
+            let usable = |value: &&str| components.admits(value, forbidden);
             [Some(before.as_str()), values.value(selector).filter(usable)]
         });
         pieces.chain([Some(self.tail.as_str())])
     }
 
-    /// The text with the same replacement for every template, or for each of its segments.
+    /// The text with the same replacement for every template, or for each of its components.
     pub fn with_each(&self, replacement: &str) -> String {
         let parts = self.parts.iter();
-        let pieces = parts.map(|(before, _, segments)| match segments {
-            Segments::Exactly(count) => format!("{before}{}", vec![replacement; *count].join("/")),
+        let pieces = parts.map(|(before, _, components)| match components {
+            Components::Exactly(count) => {
+                format!("{before}{}", vec![replacement; *count].join("/"))
+            }
             _ => format!("{before}{replacement}"),
         });
         pieces.chain([self.tail.clone()]).collect()

@@ -55,7 +55,7 @@ pub struct Kind {
     pub login_role: Option<LoginRole>,
     /// For kinds that call [`MountTxn::has_ended`]: the folder of their credentials, and what deletes one that has ended.
     pub revived: Option<(&'static str, DeleteRevived)>,
-    /// What its records are, by the first segment of their names, to say what a restore changes. Others are settings.
+    /// What its records are, by the first component of their names, to say what a restore changes. Others are settings.
     pub topics: &'static [(&'static str, RecordTopic)],
     /// For folders whose records can be revoked, replaced or disabled in place: what going back to an earlier one does.
     pub meanings: &'static [(&'static str, RecordMeaning)],

@@ -52,7 +52,7 @@ impl NewLease {
 pub struct Lease {
     /// The mount that issued it.
     pub mount: MountId,
-    /// The path of the request within the mount, followed by a random segment.
+    /// The path of the request within the mount, followed by a random component.
     pub path: String,
     /// Keyed hash of the token that requested the lease. Revoking the token revokes the lease.
     pub token_key: String,

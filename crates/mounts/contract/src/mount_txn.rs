@@ -16,16 +16,16 @@ use zeroize::Zeroizing;
 pub struct MountName(Name, MountId);
 
 impl MountName {
-    /// Appends a segment, which may contain any text.
+    /// Appends a component, which may contain any text.
     #[must_use]
-    pub fn with(self, segment: impl AsRef<str>) -> Self {
-        Self(self.0.with(segment), self.1)
+    pub fn with(self, component: impl AsRef<str>) -> Self {
+        Self(self.0.with(component), self.1)
     }
 
-    /// Appends several segments.
+    /// Appends several components.
     #[must_use]
-    pub fn with_all<'a>(self, segments: impl IntoIterator<Item = &'a str>) -> Self {
-        Self(self.0.with_all(segments), self.1)
+    pub fn with_all<'a>(self, components: impl IntoIterator<Item = &'a str>) -> Self {
+        Self(self.0.with_all(components), self.1)
     }
 }
 

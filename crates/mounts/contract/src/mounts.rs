@@ -1,7 +1,7 @@
 //! The mount table, which contains secrets engines, auth methods and built-in mounts.
 //!
 //! ```text
-//! path/<segments>  MountEntry   the mount at this path; finding a mount reads one record per path segment
+//! path/<components>  MountEntry   the mount at this path; finding a mount reads one record per path component
 //! id/<mount id>    Place        the mount's path; for a removed mount, its entry until its data is deleted
 //! imported/<accessor>           empty; `holdfast migrate` brought the mount with this accessor
 //! generation       Generation   overwritten by every change of the table
@@ -20,7 +20,7 @@ use crate::refusal::Refusal;
 use holdfast_barrier::{
     Appended, Bounded, FormatGate, Name, ScanGuard, ShardedCounter, Stored, Txn, TxnError,
 };
-use holdfast_types::limits::{PATH_SEGMENTS_MAX, TXN_ASSERTS_MAX};
+use holdfast_types::limits::{PATH_COMPONENTS_MAX, TXN_ASSERTS_MAX};
 use holdfast_types::{CanonPath, Class, MountId, NamespaceId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -40,9 +40,9 @@ pub const IDENTITY: MountId = MountId([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
 /// All built-in mounts.
 pub const BUILTIN: [MountId; 4] = [SYSTEM, TOKEN, CUBBYHOLE, IDENTITY];
 
-/// Maximum number of segments in a mount path.
-const MOUNT_SEGMENTS_MAX: usize = 16;
-const _: () = assert!(MOUNT_SEGMENTS_MAX < PATH_SEGMENTS_MAX);
+/// Maximum number of components in a mount path.
+const MOUNT_COMPONENTS_MAX: usize = 16;
+const _: () = assert!(MOUNT_COMPONENTS_MAX < PATH_COMPONENTS_MAX);
 /// Maximum number of mounts per namespace.
 const MOUNTS_MAX: u64 = 20_000;
 /// Number of nesting rows per namespace. Paths share them, so that they need not be deleted.
@@ -313,7 +313,7 @@ fn table(namespace: NamespaceId) -> Name {
 }
 
 fn entry_name(namespace: NamespaceId, path: &str) -> Name {
-    table(namespace).with_all(path.split('/').filter(|segment| !segment.is_empty()))
+    table(namespace).with_all(path.split('/').filter(|component| !component.is_empty()))
 }
 
 fn places(namespace: NamespaceId) -> Name {
@@ -331,11 +331,11 @@ pub fn find(
     path: &CanonPath,
 ) -> Result<Option<(Arc<MountEntry>, CanonPath)>, TxnError> {
     let mut prefix = String::new();
-    for segment in path.segments().take(MOUNT_SEGMENTS_MAX) {
+    for component in path.components().take(MOUNT_COMPONENTS_MAX) {
         if !prefix.is_empty() {
             prefix.push('/');
         }
-        prefix.push_str(segment);
+        prefix.push_str(component);
         if let Some(entry) = at(txn, namespace, &prefix)? {
             let rest = path.strip_prefix(&prefix);
             return Ok(Some((entry, rest.ok_or(TxnError::Corrupt("mount"))?)));
@@ -354,7 +354,7 @@ pub fn enclosing(
         .match_indices('/')
         .map(|(end, _)| &text[..end])
         .take_while(|prefix| CanonPath::parse(prefix).is_ok());
-    for prefix in prefixes.take(MOUNT_SEGMENTS_MAX) {
+    for prefix in prefixes.take(MOUNT_COMPONENTS_MAX) {
         let first =
             txn.read_any::<MountEntry>(&entry_name(namespace, prefix), ScanGuard::PointInTime)?;
         if first.as_ref().is_none_or(|one| text.starts_with(&one.path)) {
@@ -554,7 +554,7 @@ pub fn relocate(
 /// [`Refusal::Invalid`] when the path is in use.
 pub fn check_free(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<(), Refusal> {
     let canon = CanonPath::parse(path).map_err(|why| Refusal::field("path", &why.to_string()))?;
-    if canon.segments().count() > MOUNT_SEGMENTS_MAX {
+    if canon.components().count() > MOUNT_COMPONENTS_MAX {
         return Err(Refusal::field("path", "has too many segments for a mount"));
     }
     if let Some((taken, _)) = find(txn, namespace, &canon)? {
@@ -564,7 +564,8 @@ pub fn check_free(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<(
         return Err(Refusal::Invalid(text));
     }
     // Mounts are found before namespaces, so this one would receive the namespace's requests.
-    if let (Some(own), Some(first)) = (namespaces::by_id(txn, namespace)?, canon.segments().next())
+    if let (Some(own), Some(first)) =
+        (namespaces::by_id(txn, namespace)?, canon.components().next())
         && namespaces::at(txn, &format!("{}{first}", own.path))?.is_some()
     {
         let text = format!("path is already in use by the namespace {first}/");

@@ -1,7 +1,7 @@
 //! The registry of namespaces, stored in the root namespace.
 //!
 //! ```text
-//! path/<segments>      Namespace   the namespace at this path
+//! path/<components>      Namespace   the namespace at this path
 //! id/<namespace id>    its path
 //! locker/<id>          who has locked it
 //! removed/<id>         empty: a removed namespace whose data is being deleted
@@ -18,8 +18,8 @@ use zeroize::Zeroizing;
 
 /// Maximum nesting depth of namespaces.
 const DEPTH_MAX: usize = 16;
-/// Maximum size of one segment of a namespace path in bytes.
-const SEGMENT_BYTES_MAX: usize = 128;
+/// Maximum size of one component of a namespace path in bytes.
+const COMPONENT_BYTES_MAX: usize = 128;
 /// Maximum number of namespaces per cluster.
 const NAMESPACES_MAX: usize = 10_000;
 /// Names that a namespace cannot have, because they are mounts of every namespace or mean the root.
@@ -92,7 +92,7 @@ pub fn removed() -> Name {
 }
 
 fn path_name(path: &str) -> Name {
-    registry("path").with_all(path.split('/').filter(|segment| !segment.is_empty()))
+    registry("path").with_all(path.split('/').filter(|component| !component.is_empty()))
 }
 
 /// The namespace at a path; slashes around the path are ignored.
@@ -129,7 +129,7 @@ pub fn find_mount(
         if let Some((mount, rest)) = mounts::find(txn, namespace.id, &path)? {
             return Ok(Ok((namespace, mount, rest)));
         }
-        let Some(first) = path.segments().next().map(str::to_owned) else {
+        let Some(first) = path.components().next().map(str::to_owned) else {
             return Ok(Err(namespace));
         };
         let below = format!("{}{first}", namespace.path);
@@ -227,7 +227,7 @@ pub fn with_root(txn: &mut Txn) -> Result<Vec<Namespace>, TxnError> {
 /// The namespaces directly below a path, by name.
 pub fn children(txn: &mut Txn, path: &str, guard: ScanGuard<'_>) -> Result<Vec<String>, TxnError> {
     let found = txn.list(&path_name(path), guard)?;
-    Ok(found.into_iter().map(|child| child.segment).collect())
+    Ok(found.into_iter().map(|child| child.component).collect())
 }
 
 /// Creates a namespace and its keys. The caller creates its mounts.
@@ -240,15 +240,15 @@ pub fn create(
     custom_metadata: Vec<(String, String)>,
     limits: NamespaceLimits,
 ) -> Result<Namespace, Refusal> {
-    let segments: Vec<&str> = path.split('/').collect();
-    let is_valid = |segment: &&str| {
-        !segment.is_empty()
-            && segment.len() <= SEGMENT_BYTES_MAX
-            && !RESERVED.contains(segment)
-            && !segment.starts_with(' ')
-            && !segment.ends_with(' ')
+    let components: Vec<&str> = path.split('/').collect();
+    let is_valid = |component: &&str| {
+        !component.is_empty()
+            && component.len() <= COMPONENT_BYTES_MAX
+            && !RESERVED.contains(component)
+            && !component.starts_with(' ')
+            && !component.ends_with(' ')
     };
-    if segments.len() > DEPTH_MAX || !segments.iter().all(is_valid) {
+    if components.len() > DEPTH_MAX || !components.iter().all(is_valid) {
         let text = format!(
             "must have at most {DEPTH_MAX} segments, none of which is reserved, such as sys or auth"
         );

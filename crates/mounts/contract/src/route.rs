@@ -48,9 +48,9 @@ pub enum Rewrite {
 /// A path pattern with its operations.
 #[derive(Debug)]
 pub struct Route {
-    /// Segments joined by `/`. `{name}` matches one segment. `{name*}` at the end matches the
-    /// rest of the path, which may be empty; before literal segments, it matches at least one
-    /// segment. The first matching route applies.
+    /// Components joined by `/`. `{name}` matches one component. `{name*}` at the end matches the
+    /// rest of the path, which may be empty; before literal components, it matches at least one
+    /// component. The first matching route applies.
     pub pattern: &'static str,
     /// A description in one sentence.
     pub summary: &'static str,

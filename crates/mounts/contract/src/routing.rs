@@ -17,7 +17,7 @@ pub const WRITTEN_NAME: &str = ":written";
 ///
 /// # Errors
 /// [`Refusal::NotFound`] when no pattern matches; [`Refusal::Unsupported`] when the matching routes do not have the
-/// operation; [`Refusal::Invalid`] when a normalised name is not a valid path segment.
+/// operation; [`Refusal::Invalid`] when a normalised name is not a valid path component.
 pub fn route_call(
     tables: &'static [&'static [Route]],
     operation: Operation,
@@ -71,7 +71,7 @@ fn is_name(route: &Route, param: &str) -> bool {
 }
 
 impl Matched {
-    /// Which segments of the whole path are names without regard to case, counted from 0. `mount` is the path of the mount,
+    /// Which components of the whole path are names without regard to case, counted from 0. `mount` is the path of the mount,
     /// with a trailing slash.
     #[must_use]
     pub fn names(&self, mount: &str) -> Vec<usize> {
@@ -107,9 +107,9 @@ fn fill(
     let parts: Vec<String> = pattern.split('/').map(part).collect();
     let path =
         CanonPath::parse(&parts.join("/")).map_err(|why| Refusal::Invalid(why.to_string()))?;
-    // The last segment had only spaces.
+    // The last component had only spaces.
     if path.is_directory() || path.as_str().is_empty() {
-        return Err(Refusal::Invalid(PathError::EmptySegment.to_string()));
+        return Err(Refusal::Invalid(PathError::EmptyComponent.to_string()));
     }
     Ok(if directory { path.into_directory() } else { path })
 }
@@ -120,8 +120,8 @@ fn fit(pattern: &'static str, path: &CanonPath) -> Option<Vec<(&'static str, Str
     let mut rest = path.as_str();
     for part in pattern.split('/').filter(|part| !part.is_empty()) {
         let Some(name) = part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) else {
-            rest =
-                take_segment(rest).and_then(|(segment, rest)| (segment == part).then_some(rest))?;
+            rest = take_component(rest)
+                .and_then(|(component, rest)| (component == part).then_some(rest))?;
             continue;
         };
         if let Some(name) = name.strip_suffix('*') {
@@ -129,14 +129,14 @@ fn fit(pattern: &'static str, path: &CanonPath) -> Option<Vec<(&'static str, Str
             params.push((name, rest.strip_suffix(tail)?.to_owned()));
             return Some(params);
         }
-        let (segment, after) = take_segment(rest)?;
-        params.push((name, segment.to_owned()));
+        let (component, after) = take_component(rest)?;
+        params.push((name, component.to_owned()));
         rest = after;
     }
     rest.is_empty().then_some(params)
 }
 
-fn take_segment(path: &str) -> Option<(&str, &str)> {
+fn take_component(path: &str) -> Option<(&str, &str)> {
     if path.is_empty() { None } else { Some(path.split_once('/').unwrap_or((path, ""))) }
 }
 
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_match_segments_and_remaining_path() {
+    fn patterns_match_components_and_remaining_path() {
         assert_eq!(fits("config", "config"), Some(vec![]));
         assert_eq!(fits("config", "config/x"), None);
         assert_eq!(fits("acl/{name}", "acl/a"), Some(vec![("name", "a".to_owned())]));

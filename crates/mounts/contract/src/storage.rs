@@ -62,7 +62,7 @@ impl<T: Stored> Collection<T> {
         guard: ScanGuard<'_>,
     ) -> Result<Vec<String>, Refusal> {
         let children = ctx.txn.list(&self.parent(ctx), guard)?;
-        Ok(children.into_iter().map(|child| child.segment).collect())
+        Ok(children.into_iter().map(|child| child.component).collect())
     }
 
     pub fn has_at_least(&self, ctx: &mut Context<'_>, count: usize) -> Result<bool, Refusal> {

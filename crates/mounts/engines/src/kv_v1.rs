@@ -1,10 +1,10 @@
 //! KV v1: JSON objects without versions. A write replaces the whole object.
 //!
-//! An object's name consists of `object` and the segments of its path, so listing a directory decrypts no object.
+//! An object's name consists of `object` and the components of its path, so listing a directory decrypts no object.
 
 use crate::support::fields::{SNAPSHOT, in_path};
 use crate::support::object;
-use crate::support::place::{readable, segments, writable};
+use crate::support::place::{components, readable, writable};
 use holdfast_contract::listing::{self, AFTER, LIMIT};
 use holdfast_contract::{
     Call, Class, Context, Events, Import, Kind, LeaseReply, Method, MountChange, MountEvent,
@@ -96,12 +96,12 @@ pub(crate) fn put_text(
     Ok(txn.put(name, Zeroizing::new(text.as_bytes().to_vec()))?)
 }
 
-/// The segment below the mount's name that contains the objects.
+/// The component below the mount's name that contains the objects.
 pub(crate) const OBJECTS: &str = "object";
 
 /// The name of an object or directory. `root` is the name of the mount.
 pub fn name(root: MountName, path: &str) -> MountName {
-    root.with(OBJECTS).with_all(segments(path))
+    root.with(OBJECTS).with_all(components(path))
 }
 
 fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {

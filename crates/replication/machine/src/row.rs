@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Space {
-    /// Encrypted records: `1 ‖ namespace (16) ‖ class (2) ‖ [order (8)] ‖ (length (2) ‖ encrypted segment)*`.
+    /// Encrypted records: `1 ‖ namespace (16) ‖ class (2) ‖ [order (8)] ‖ (length (2) ‖ encrypted component)*`.
     Record = 1,
     /// Unencrypted system rows: `2 ‖ name`, see [`SystemKey`].
     System = 2,

@@ -45,9 +45,9 @@ impl MountedRoutes {
     }
 
     fn first(&self, namespace: &str, pattern: &Pattern, to_create: bool) -> Option<&str> {
-        // Of a route, only the first segment is never a parameter.
-        let segment = pattern.start().split_inclusive('/').next();
-        let start = format!("{namespace}{}", segment.unwrap_or_default());
+        // Of a route, only the first component is never a parameter.
+        let component = pattern.start().split_inclusive('/').next();
+        let start = format!("{namespace}{}", component.unwrap_or_default());
         (self.0.range(start.clone()..))
             .take_while(|(route, _)| route.starts_with(&start))
             .filter(|(_, creates)| **creates == to_create)
@@ -80,9 +80,9 @@ fn effects(rule: &Rule, to_create: bool) -> impl Iterator<Item = SwitchEffect> {
 /// Whether a rule matches a path of a route. Each parameter gets the value that the rule has in its place.
 fn overlaps(pattern: &Pattern, route: &str) -> bool {
     let (mut parts, mut path) = (pattern.body().split('/'), Vec::new());
-    for segment in route.split('/') {
+    for component in route.split('/') {
         let part = parts.next().filter(|part| !part.is_empty());
-        path.push(part.filter(|_| segment.starts_with('{')).unwrap_or(segment));
+        path.push(part.filter(|_| component.starts_with('{')).unwrap_or(component));
     }
     path.extend(parts.filter(|_| route.ends_with("*}")));
     pattern.matches(&path.join("/"))

@@ -5,9 +5,9 @@ use holdfast_access::{Capability, CapabilitySet, parse_policy};
 use proptest::prelude::*;
 
 fn any_path() -> impl Strategy<Value = String> {
-    let segment = "[a-zA-Z0-9 _.#/\"\\\\é-]{1,8}";
-    (prop::collection::vec(segment, 1..4), prop::sample::select(vec!["", "*"]))
-        .prop_map(|(segments, end)| format!("p{}{end}", segments.join("/+/")))
+    let component = "[a-zA-Z0-9 _.#/\"\\\\é-]{1,8}";
+    (prop::collection::vec(component, 1..4), prop::sample::select(vec!["", "*"]))
+        .prop_map(|(components, end)| format!("p{}{end}", components.join("/+/")))
 }
 
 fn any_capabilities() -> impl Strategy<Value = Vec<Capability>> {

@@ -89,7 +89,7 @@ pub(crate) fn client(mut headers: HeaderMap, origin: &Origin) -> Client {
         upload: None,
         inline_auth: InlineAuth::No,
         is_head: false,
-        kv_v2_mount_segments: None,
+        kv_v2_mount_components: None,
         waits: None,
         slot: holdfast_contract::RequestSlot::default(),
     }

@@ -170,10 +170,10 @@ fn matches(template: &str, path: &str) -> bool {
     let mut given = path.trim_end_matches('/').split('/');
     let mut parts = template.trim_end_matches('/').split('/').peekable();
     while let Some(part) = parts.next() {
-        let Some(segment) = given.next() else {
+        let Some(component) = given.next() else {
             return false;
         };
-        if part == segment {
+        if part == component {
             continue;
         }
         if !part.starts_with('{') || part.ends_with("_mount_path}") {

@@ -47,7 +47,7 @@ impl InlineLogin {
             }
         };
         let path = text("path", "Path")?.ok_or_else(|| invalid("Path", "is required"))?;
-        let path = if path.split('/').any(|segment| segment == "auth") {
+        let path = if path.split('/').any(|component| component == "auth") {
             path
         } else {
             format!("auth/{path}")

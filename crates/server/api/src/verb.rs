@@ -215,7 +215,7 @@ mod tests {
             if let Ok(line) = read(&method, &uri) {
                 let text = line.path.to_string();
                 prop_assert_eq!(CanonPath::parse(&text).unwrap(), line.path);
-                prop_assert!(!text.split('/').any(|segment| segment == ".." || segment == "."));
+                prop_assert!(!text.split('/').any(|component| component == ".." || component == "."));
                 prop_assert!(line.query.iter().all(|(name, _)| !["list", "scan", "help"].contains(&name.as_str())));
             }
         }

@@ -20,7 +20,8 @@ pub fn may_run_at_home(request: &Request) -> bool {
     // A wrapping token reads `response`, and must not be used up before.
     !request.given_namespace().is_empty()
         && (path.strip_prefix("auth/token/").is_some_and(is_own)
-            || request.path.segments().next() == Some("cubbyhole") && path != "cubbyhole/response")
+            || request.path.components().next() == Some("cubbyhole")
+                && path != "cubbyhole/response")
 }
 
 /// Whether the request runs in the token's namespace, although its header names one below it. The answer depends only on
@@ -31,7 +32,7 @@ pub fn runs_at_home(txn: &mut Txn, request: &Request, caller: &Caller) -> Result
         return Ok(false);
     }
     let at_home = acl_of_caller(txn, caller, &caller.home.path)?;
-    if request.path.segments().next() == Some("auth") {
+    if request.path.components().next() == Some("auth") {
         return Ok(at_home.capabilities(&request.path) != ["deny"]);
     }
     // A token that may use the cubbyhole of that namespace can have secrets in it.

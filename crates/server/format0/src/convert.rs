@@ -53,7 +53,7 @@ pub(crate) struct Mount {
     created_ms: u64,
 }
 
-/// The first two segments of a secret's name, and its path.
+/// The first two components of a secret's name, and its path.
 type SecretPath = ([String; 2], String);
 
 pub(crate) struct Converter<'a> {
@@ -121,7 +121,7 @@ impl<'a> Converter<'a> {
             .keys
             .decrypt(name.class, key, &row.value)
             .ok_or(MigrateError::Corrupt("a record"))?;
-        match (name.class, name.segments.first().map(String::as_str)) {
+        match (name.class, name.components.first().map(String::as_str)) {
             (Class::Mount, Some("logical" | "generation")) | (Class::Config, Some("sweep")) => {
                 return Ok(None);
             }
@@ -135,24 +135,24 @@ impl<'a> Converter<'a> {
                 let Some(id) = self.mounts.get(old_id).map(|mount| mount.id) else {
                     return Ok(None);
                 };
-                self.normalize_secret(&mut name.segments)?;
-                name.segments[0] = id.to_string();
+                self.normalize_secret(&mut name.components)?;
+                name.components[0] = id.to_string();
             }
             _ => return Err(MigrateError::Corrupt("the name of a record")),
         }
         Ok(Some(Record { name, plaintext }))
     }
 
-    /// Names are `mount/("object" | "meta" | token)/segments…`, `mount/"data"/path/version` and `mount/"config"`.
-    fn normalize_secret(&mut self, segments: &mut Vec<String>) -> Result<(), MigrateError> {
-        match segments.as_mut_slice() {
+    /// Names are `mount/("object" | "meta" | token)/components…`, `mount/"data"/path/version` and `mount/"config"`.
+    fn normalize_secret(&mut self, components: &mut Vec<String>) -> Result<(), MigrateError> {
+        match components.as_mut_slice() {
             [mount, scope, path, _] if scope == "data" => {
                 *path = self.new_path(([mount.clone(), "meta".to_owned()], path.clone()))?;
             }
             [mount, scope, path @ ..] if !path.is_empty() => {
                 let path = self.new_path(([mount.clone(), scope.clone()], path.join("/")))?;
-                segments.truncate(2);
-                segments.extend(path.split('/').map(str::to_owned));
+                components.truncate(2);
+                components.extend(path.split('/').map(str::to_owned));
             }
             _ => {}
         }
@@ -187,8 +187,8 @@ impl<'a> Converter<'a> {
     }
 
     fn exists(&self, scope: &[String; 2], path: &str) -> Result<bool, MigrateError> {
-        let segments = scope.iter().map(String::as_str).chain(path.split('/'));
-        let key = self.keys.encrypt_name(&PlainName::new(Class::Engine, segments));
+        let components = scope.iter().map(String::as_str).chain(path.split('/'));
+        let key = self.keys.encrypt_name(&PlainName::new(Class::Engine, components));
         Ok(self.node.get(&key)?.is_some())
     }
 }
@@ -215,7 +215,7 @@ fn builtin_mounts(created_ms: u64) -> [Mount; 3] {
     })
 }
 
-/// Normalizes the paths. Where mounts would then be nested, the first segment of one gets a number. Returns warnings.
+/// Normalizes the paths. Where mounts would then be nested, the first component of one gets a number. Returns warnings.
 fn normalize_mounts(mounts: &mut BTreeMap<String, Mount>) -> Vec<String> {
     let mut paths: Vec<String> = mounts.values().map(|mount| mount.path.clone()).collect();
     let mut warnings = Vec::new();

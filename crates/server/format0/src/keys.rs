@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! record   1 ‖ 1 ‖ term (4) ‖ revision (8) ‖ nonce (24) ‖ XChaCha20-Poly1305(length (4) ‖ plaintext ‖ zeros) ‖ tag (16)
-//! key      1 ‖ namespace (16) ‖ class (2) ‖ [order (8)] ‖ (length (2) ‖ encrypted segment)*
+//! key      1 ‖ namespace (16) ‖ class (2) ‖ [order (8)] ‖ (length (2) ‖ encrypted component)*
 //! ```
 //! The root key and the key ring stay the same, so shares and the keyed hashes of tokens stay valid.
 
@@ -64,13 +64,13 @@ pub(crate) struct PlainName {
     pub(crate) class: Class,
     /// The time of an entry of the expiry index; 0 in other classes.
     pub(crate) order: u64,
-    pub(crate) segments: Vec<String>,
+    pub(crate) components: Vec<String>,
 }
 
 impl PlainName {
-    pub(crate) fn new<'a>(class: Class, segments: impl IntoIterator<Item = &'a str>) -> Self {
-        let segments = segments.into_iter().map(str::to_owned).collect();
-        Self { class, order: 0, segments }
+    pub(crate) fn new<'a>(class: Class, components: impl IntoIterator<Item = &'a str>) -> Self {
+        let components = components.into_iter().map(str::to_owned).collect();
+        Self { class, order: 0, components }
     }
 }
 
@@ -116,15 +116,15 @@ impl Keys {
             key.strip_prefix(&[Space::Record as u8])?.strip_prefix(&ROOT.0)?.split_first_chunk()?;
         let mut name = PlainName::new(Class::from_number(u16::from_be_bytes(*class))?, []);
         if name.class.is_ordered() {
-            let (order, segments) = rest.split_first_chunk()?;
-            (name.order, rest) = (u64::from_be_bytes(*order), segments);
+            let (order, components) = rest.split_first_chunk()?;
+            (name.order, rest) = (u64::from_be_bytes(*order), components);
         }
         let mut parent = self.names.root(ROOT, name.class);
         while !rest.is_empty() {
             let (length, tail) = rest.split_first_chunk()?;
-            let (segment, tail) = tail.split_at_checked(u16::from_be_bytes(*length).into())?;
-            let (plain, iv) = self.names.decrypt_segment(&parent, segment).ok()?;
-            name.segments.push(std::str::from_utf8(&plain).ok()?.to_owned());
+            let (component, tail) = tail.split_at_checked(u16::from_be_bytes(*length).into())?;
+            let (plain, iv) = self.names.decrypt_component(&parent, component).ok()?;
+            name.components.push(std::str::from_utf8(&plain).ok()?.to_owned());
             (parent, rest) = (iv, tail);
         }
         Some(name)
@@ -138,8 +138,8 @@ impl Keys {
             key.extend(name.order.to_be_bytes());
         }
         let mut parent = self.names.root(ROOT, name.class);
-        for segment in &name.segments {
-            let (encrypted, iv) = self.names.encrypt_segment(&parent, segment.as_bytes());
+        for component in &name.components {
+            let (encrypted, iv) = self.names.encrypt_component(&parent, component.as_bytes());
             let length = u16::try_from(encrypted.len()).expect("keys are shorter than 64 KiB");
             key.extend(length.to_be_bytes());
             key.extend(encrypted);

@@ -117,12 +117,12 @@ pub(crate) fn read_back(
 
 /// Returns a warning for a policy that this version cannot parse.
 fn compare(txn: &mut Txn, record: &Record) -> Result<Option<String>, MigrateError> {
-    let (class, segments) = (record.name.class, &record.name.segments);
+    let (class, components) = (record.name.class, &record.name.components);
     let root = match class.is_ordered() {
         true => Name::ordered(NamespaceId::ROOT, class, record.name.order),
         false => Name::new(NamespaceId::ROOT, class),
     };
-    let name = root.with_all(segments.iter().map(String::as_str));
+    let name = root.with_all(components.iter().map(String::as_str));
     if txn.get(&name).map_err(failed)?.as_ref() != Some(&record.plaintext) {
         return Err(failed("a record differs"));
     }
@@ -133,7 +133,7 @@ fn compare(txn: &mut Txn, record: &Record) -> Result<Option<String>, MigrateErro
             if stored.is_some_and(|stored| stored.policy().is_none()) {
                 return Ok(Some(format!(
                     "this version cannot parse the policy {}; tokens that have it are denied until you rewrite it",
-                    segments.concat()
+                    components.concat()
                 )));
             }
         }

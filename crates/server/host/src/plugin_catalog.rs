@@ -75,7 +75,7 @@ fn normal_version(text: &str) -> Option<String> {
 pub fn all(ctx: &mut SysContext<'_>) -> Result<Vec<Program>, Refusal> {
     let mut all = Vec::new();
     for child in ctx.txn.list(&folder(), ScanGuard::PointInTime)? {
-        all.extend(versions(ctx, &child.segment)?);
+        all.extend(versions(ctx, &child.component)?);
     }
     Ok(all)
 }

@@ -172,7 +172,7 @@ fn list<T: Record>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
     let store = Store::of(ctx);
     let names = store.names::<T>("-alias");
     let all = store.txn.list(&names, ScanGuard::PointInTime)?;
-    let mut ids: BTreeSet<String> = all.into_iter().map(|child| child.segment).collect();
+    let mut ids: BTreeSet<String> = all.into_iter().map(|child| child.component).collect();
     for mount in mounts::removed(ctx.txn, ctx.namespace)?.iter().filter(|mount| mount.is_auth()) {
         let logins = Store::of(ctx).names::<T>("-login").with(&mount.accessor);
         for (_, Id(owner)) in ctx.txn.read_all_below(&logins, ScanGuard::PointInTime)? {

@@ -218,7 +218,7 @@ pub(crate) fn page(
     name: &holdfast_barrier::Name,
 ) -> Result<Vec<String>, Refusal> {
     let found = store.txn.list(name, ScanGuard::PointInTime)?;
-    Ok(listing::page(call, found.into_iter().map(|child| child.segment).collect()))
+    Ok(listing::page(call, found.into_iter().map(|child| child.component).collect()))
 }
 
 /// The response to LIST, with details of each key if there are not too many.

@@ -46,7 +46,7 @@ pub(crate) fn all(store: &mut Store<'_>, group: &Group) -> Result<Vec<String>, T
     let name = directory(store, group);
     let record = store.names::<Group>("").with(&group.subject.id);
     let found = store.txn.list(&name, ScanGuard::Row(&record))?;
-    Ok(found.into_iter().map(|child| child.segment).collect())
+    Ok(found.into_iter().map(|child| child.component).collect())
 }
 
 pub(crate) fn count(store: &mut Store<'_>, group: &Group) -> Result<usize, TxnError> {

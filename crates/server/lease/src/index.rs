@@ -2,7 +2,7 @@
 //! scan decrypts only names.
 //!
 //! All namespaces share one index, which is stored in the root namespace. Entries of other namespaces have the
-//! namespace as a third segment.
+//! namespace as a third component.
 
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_types::{Class, NamespaceId};
@@ -39,7 +39,7 @@ pub enum Expiring {
     /// Records of a mount that are deleted at this time, with all records below them. Whoever deletes or replaces them earlier
     /// also moves this entry.
     Records {
-        /// Mount id and the segments below [`holdfast_contract::Context::root`], joined by `/`.
+        /// Mount id and the components below [`holdfast_contract::Context::root`], joined by `/`.
         id: String,
     },
     /// The data of a mount that is at no path.
@@ -172,10 +172,10 @@ pub fn due_after(
     )?;
     found
         .into_iter()
-        .map(|(at_ms, segments)| {
-            let mut segments = segments.into_iter();
+        .map(|(at_ms, components)| {
+            let mut components = components.into_iter();
             let (Some(tag), Some(id), namespace, None) =
-                (segments.next(), segments.next(), segments.next(), segments.next())
+                (components.next(), components.next(), components.next(), components.next())
             else {
                 return Err(corrupt());
             };

@@ -105,7 +105,7 @@ pub fn report_failure(
 /// Makes the scheduled jobs of a mount due.
 pub fn wake(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(), TxnError> {
     for job in txn.list(&jobs(namespace, mount), ScanGuard::PointInTime)? {
-        run_by(txn, namespace, mount, &job.segment, txn.now_ms())?;
+        run_by(txn, namespace, mount, &job.component, txn.now_ms())?;
     }
     Ok(())
 }
@@ -114,12 +114,12 @@ pub fn wake(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(),
 pub fn remove(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(), TxnError> {
     let all = jobs(namespace, mount);
     for job in txn.list(&all, ScanGuard::Tolerated("the job of a removed mount does not run"))? {
-        let name = all.clone().with(&*job.segment);
+        let name = all.clone().with(&*job.component);
         let record = txn.load::<JobRecord>(&name)?;
-        let entry = Expiring::Job { id: format!("{mount}/{}", job.segment) };
+        let entry = Expiring::Job { id: format!("{mount}/{}", job.component) };
         let due_ms = record.map(|record| record.due_ms);
         reschedule(txn, namespace, due_ms, None, &entry)?;
-        txn.delete(&new_work(namespace, mount, &job.segment))?;
+        txn.delete(&new_work(namespace, mount, &job.component))?;
         txn.delete(&name)?;
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Stores leases, with an index by token.
 //!
 //! ```text
-//! Lease       mount id, path segments          → Lease
+//! Lease       mount id, path components          → Lease
 //! TokenLease  token key, "mount id/path"       → empty (in the root namespace, like all tokens)
 //! Expiry      time, "lease", "mount id/path"   → empty
 //! ```
@@ -57,8 +57,8 @@ impl LeaseId {
 
 /// The parent name of a mount's leases below a path.
 fn below(namespace: NamespaceId, mount: MountId, path: &str) -> Name {
-    let segments = path.split('/').filter(|segment| !segment.is_empty());
-    Name::new(namespace, Class::Lease).with(mount.to_string()).with_all(segments)
+    let components = path.split('/').filter(|component| !component.is_empty());
+    Name::new(namespace, Class::Lease).with(mount.to_string()).with_all(components)
 }
 
 fn lease_name(namespace: NamespaceId, id: &LeaseId) -> Name {
@@ -69,7 +69,7 @@ fn of_token(token_key: &str) -> Name {
     Name::new(NamespaceId::ROOT, Class::TokenLease).with(token_key)
 }
 
-/// The link from a token to its lease. In other namespaces than the root it has the namespace as a further segment.
+/// The link from a token to its lease. In other namespaces than the root it has the namespace as a further component.
 fn link(namespace: NamespaceId, token_key: &str, id: &LeaseId) -> Name {
     let name = of_token(token_key).with(id.to_string());
     if namespace == NamespaceId::ROOT {
@@ -142,10 +142,10 @@ fn end_loaded(txn: &mut Txn, namespace: NamespaceId, mut lease: Lease) -> Result
 }
 
 /// The namespace and id in a link from a token to its lease.
-fn linked(segments: &[String]) -> Result<(NamespaceId, LeaseId), TxnError> {
+fn linked(components: &[String]) -> Result<(NamespaceId, LeaseId), TxnError> {
     let corrupt = || TxnError::Corrupt("lease of a token");
-    let id = segments.first().ok_or_else(corrupt)?.parse()?;
-    let namespace = match segments.get(1) {
+    let id = components.first().ok_or_else(corrupt)?.parse()?;
+    let namespace = match components.get(1) {
         None => NamespaceId::ROOT,
         Some(text) => text.parse().map_err(|_| corrupt())?,
     };
@@ -159,7 +159,7 @@ pub fn some_of_token(
     limit: usize,
 ) -> Result<Bounded<Vec<(NamespaceId, LeaseId)>>, TxnError> {
     let found = txn.first_below(&of_token(token_key), limit, ScanGuard::PointInTime)?;
-    found.try_map(|found| found.iter().map(|segments| linked(segments)).collect())
+    found.try_map(|found| found.iter().map(|components| linked(components)).collect())
 }
 
 /// The owners of the next `limit` leases that have one, after `cursor`, which is empty at first.
@@ -183,9 +183,9 @@ pub fn end_of_token(
 ) -> Result<usize, TxnError> {
     let links = of_token(token_key);
     let found = txn.first_below(&links, limit, guard)?.batch();
-    for segments in &found {
-        txn.delete(&links.clone().with_all(segments.iter().map(String::as_str)))?;
-        let (namespace, id) = linked(segments)?;
+    for components in &found {
+        txn.delete(&links.clone().with_all(components.iter().map(String::as_str)))?;
+        let (namespace, id) = linked(components)?;
         if !txn.has_namespace(namespace)? {
             continue;
         }
@@ -250,9 +250,9 @@ pub fn next_below(
     let found =
         txn.next_below(&below(namespace, mount, path), cursor, limit, ScanGuard::PointInTime)?;
     let prefix = path.trim_matches('/');
-    let id = |segments: Vec<String>| {
+    let id = |components: Vec<String>| {
         let parts: Vec<String> = std::iter::once(prefix.to_owned())
-            .chain(segments)
+            .chain(components)
             .filter(|part| !part.is_empty())
             .collect();
         LeaseId { mount, path: parts.join("/") }
@@ -270,7 +270,7 @@ pub fn list(
     let children = txn.list(&below(namespace, mount, path), ScanGuard::PointInTime)?;
     let shown = |child: holdfast_barrier::Child| {
         let slash = if child.folder { "/" } else { "" };
-        format!("{}{slash}", child.segment)
+        format!("{}{slash}", child.component)
     };
     Ok(children.into_iter().map(shown).collect())
 }
@@ -330,9 +330,9 @@ pub fn pass_on(
     let links = of_token(token_key);
     let found =
         txn.first_below(&links, limit, ScanGuard::Mark("a restore has revoked the token"))?.batch();
-    for segments in &found {
-        txn.delete(&links.clone().with_all(segments.iter().map(String::as_str)))?;
-        let (namespace, id) = linked(segments)?;
+    for components in &found {
+        txn.delete(&links.clone().with_all(components.iter().map(String::as_str)))?;
+        let (namespace, id) = linked(components)?;
         if txn.has_namespace(namespace)?
             && let Some(lease) = load(txn, namespace, &id)?
         {

@@ -248,7 +248,7 @@ pub fn count(txn: &mut Txn, namespace: NamespaceId, scope: &Scope) -> Result<u64
             while let page @ [_, ..] =
                 &txn.next_below(&of(mount), &mut cursor, PAGE, ScanGuard::SoftLimit)?[..]
             {
-                let paths = page.iter().map(|segments| segments.join("/").to_lowercase());
+                let paths = page.iter().map(|components| components.join("/").to_lowercase());
                 count += paths.filter(|found| covers(path, found)).count();
             }
             count

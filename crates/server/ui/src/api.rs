@@ -29,7 +29,7 @@ pub struct Download;
 const HELD: u16 = 202;
 /// The header that asks for a wrapped response.
 const WRAP_TTL: &str = "x-vault-wrap-ttl";
-/// What has to be encoded in a path. Slashes separate its segments, which never contain any.
+/// What has to be encoded in a path. Slashes separate its components, which never contain any.
 const PATH: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'/').remove(b'_').remove(b'~');
 

@@ -3,7 +3,7 @@
 use holdfast_access::{Acl, Capability, Pattern, Policy, format_policy, lint_policy, parse_policy};
 use holdfast_contract::Identity;
 use holdfast_hcl::{Member, Node};
-use holdfast_types::limits::{PATH_BYTES_MAX, PATH_SEGMENTS_MAX};
+use holdfast_types::limits::{PATH_BYTES_MAX, PATH_COMPONENTS_MAX};
 use holdfast_types::{CanonPath, format_go_duration, parse_duration};
 use serde_json::{Map, Value as Json, json};
 use std::sync::Arc;
@@ -96,11 +96,11 @@ pub(crate) fn path(input: &[u8]) {
         };
         let encoded: String = shown.bytes().map(encode).collect();
         assert_eq!(CanonPath::parse_encoded(&encoded).as_ref(), Ok(&path));
-        assert!(shown.len() <= PATH_BYTES_MAX && path.segments().count() <= PATH_SEGMENTS_MAX);
+        assert!(shown.len() <= PATH_BYTES_MAX && path.components().count() <= PATH_COMPONENTS_MAX);
         assert!(
             !shown.starts_with('/') && !shown.contains("//") && !shown.contains(char::is_control)
         );
-        assert!(path.segments().all(|segment| segment != "." && segment != ".."));
+        assert!(path.components().all(|component| component != "." && component != ".."));
         if let Ok(pattern) = Pattern::parse(&shown) {
             assert!(pattern.matches(&shown));
         }

@@ -73,7 +73,7 @@ fn violations(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
         expected.extend(lease.due_ms.map(|at_ms| format!("Expiry {at_ms} lease {id}")));
     }
     for child in txn.list(&all(Class::Engine).with(mounts::CUBBYHOLE.to_string()), VIEW)? {
-        owners.push(("a cubbyhole".to_owned(), child.segment));
+        owners.push(("a cubbyhole".to_owned(), child.component));
     }
     let keys: BTreeSet<&String> = tokens.iter().map(|(key, _)| key).collect();
     owners.retain(|(_, owner)| !keys.contains(owner));
@@ -92,13 +92,13 @@ fn violations(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
 fn index_entries(txn: &mut Txn) -> Result<BTreeSet<String>, TxnError> {
     let mut entries = BTreeSet::new();
     for class in [Class::TokenChild, Class::Accessor, Class::TokenLease] {
-        for segments in txn.first_below(&Name::new(ROOT, class), ALL, VIEW)?.batch() {
-            entries.insert(format!("{class:?} {}", segments.join(" ")));
+        for components in txn.first_below(&Name::new(ROOT, class), ALL, VIEW)?.batch() {
+            entries.insert(format!("{class:?} {}", components.join(" ")));
         }
     }
-    for (at_ms, segments) in txn.scan_ordered(ROOT, Class::Expiry, u64::MAX, ALL, VIEW)?.batch() {
-        if segments.first().is_some_and(|tag| tag == "token" || tag == "lease") {
-            entries.insert(format!("Expiry {at_ms} {}", segments.join(" ")));
+    for (at_ms, components) in txn.scan_ordered(ROOT, Class::Expiry, u64::MAX, ALL, VIEW)?.batch() {
+        if components.first().is_some_and(|tag| tag == "token" || tag == "lease") {
+            entries.insert(format!("Expiry {at_ms} {}", components.join(" ")));
         }
     }
     Ok(entries)

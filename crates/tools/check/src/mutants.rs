@@ -50,7 +50,7 @@ pub static MUTANTS: [Mutant; 45] = [
     mutant("policies-unasserted", "policies"),
     // The root key is stored in plaintext.
     mutant("key-in-clear", "canaries"),
-    // The segments of a record's name are stored in plaintext.
+    // The components of a record's name are stored in plaintext.
     mutant("name-in-clear", "canaries"),
     // Nonces start from zero after each unseal.
     mutant("nonce-reused", "nonces"),

@@ -64,13 +64,14 @@ impl Dialect {
         }
     }
 
-    /// An API path from an argument. Vault's CLI removes empty segments and `.` from it.
+    /// An API path from an argument. Vault's CLI removes empty components and `.` from it.
     pub(crate) fn path(self, given: &str) -> String {
         if !self.is_vault() {
             return given.to_owned();
         }
-        let segments = given.trim().split('/').filter(|segment| !matches!(*segment, "" | "."));
-        segments.collect::<Vec<_>>().join("/")
+        let components =
+            given.trim().split('/').filter(|component| !matches!(*component, "" | "."));
+        components.collect::<Vec<_>>().join("/")
     }
 
     /// A variable that begins with `HOLDFAST_`, or else with `VAULT_`, unless it is empty. As `bao`,

@@ -63,8 +63,8 @@ const ENGINES: [&str; 11] = [
 
 /// Whether a path is `auth/MOUNT/login`, or that with a user name.
 fn is_login(path: &str) -> bool {
-    let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
-    match segments[..] {
+    let components: Vec<&str> = path.trim_matches('/').split('/').collect();
+    match components[..] {
         ["auth", .., "role" | "roles" | "users" | "groups" | "certs", "login"] => false,
         ["auth", _, .., "login"] | ["auth", _, .., "login", _] => true,
         _ => false,

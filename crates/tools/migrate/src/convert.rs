@@ -8,7 +8,7 @@ use crate::{Error, Options, Remark, Sink, identity, leases, sys, tokens};
 use std::collections::BTreeMap;
 
 /// Maximum number of directories that the report shows of a key that no conversion has read.
-const SHOWN_SEGMENTS_MAX: usize = 2;
+const SHOWN_COMPONENTS_MAX: usize = 2;
 
 pub(crate) fn all(
     storage: &dyn Storage,
@@ -65,15 +65,15 @@ fn directory(key: &str, places: &Places) -> String {
     let mut ends = key.rmatch_indices('/').map(|(at, _)| at + 1);
     let place = ends.find_map(|end| Some((places.get(&key[..end])?.as_str(), &key[end..])));
     let (path, rest) = place.unwrap_or(("", key));
-    let is_word = |segment: &&str| {
-        segment.len() <= 32
-            && segment.bytes().all(|byte| byte.is_ascii_lowercase() || b"-_".contains(&byte))
+    let is_word = |component: &&str| {
+        component.len() <= 32
+            && component.bytes().all(|byte| byte.is_ascii_lowercase() || b"-_".contains(&byte))
     };
     let (parent, name) = rest.rsplit_once('/').unwrap_or(("", rest));
     if matches!(parent, "" | "core" | "config") && is_word(&name) {
         return format!("{path}{rest}");
     }
-    let words = parent.split_terminator('/').take(SHOWN_SEGMENTS_MAX).take_while(is_word);
+    let words = parent.split_terminator('/').take(SHOWN_COMPONENTS_MAX).take_while(is_word);
     let shown = words.fold(path.to_owned(), |shown, word| shown + word + "/");
     shown + "*"
 }

@@ -33,7 +33,7 @@ impl<'a> View<'a> {
     }
 
     /// The last directory of the prefix, such as the UUID of a mount.
-    pub(crate) fn last_segment(&self) -> &str {
+    pub(crate) fn last_component(&self) -> &str {
         self.prefix.rsplit('/').nth(1).unwrap_or_default()
     }
 

@@ -35,19 +35,19 @@ impl CanaryText {
         (self.value(number) == text).then_some(number)
     }
 
-    /// A path segment with the canary.
+    /// A path component with the canary.
     pub(crate) fn name(&self, what: &str) -> String {
         format!("{what}-{}", self.name)
     }
 
-    /// The path segment of a key.
+    /// The path component of a key.
     pub(crate) fn key(&self, key: u64) -> String {
         format!("{}-{key}", self.name)
     }
 
-    /// The key of a path segment.
-    pub(crate) fn key_of(&self, segment: &str) -> Option<u64> {
-        segment.strip_prefix(&self.name)?.strip_prefix('-')?.parse().ok()
+    /// The key of a path component.
+    pub(crate) fn key_of(&self, component: &str) -> Option<u64> {
+        component.strip_prefix(&self.name)?.strip_prefix('-')?.parse().ok()
     }
 
     /// The canaries themselves.

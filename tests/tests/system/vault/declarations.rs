@@ -52,11 +52,11 @@ fn at_default_mount(path: &str) -> String {
 }
 
 fn serves(own: &str, pattern: &str) -> bool {
-    // Holdfast declares tuning with the mount, whose path can have any number of segments.
+    // Holdfast declares tuning with the mount, whose path can have any number of components.
     let pattern = pattern.trim_end_matches("/tune").replace("mounts/auth/", "mounts/");
-    let mut segments = own.split('/').zip(pattern.split('/'));
+    let mut components = own.split('/').zip(pattern.split('/'));
     own.matches('/').count() == pattern.matches('/').count()
-        && segments.all(|(own, other)| own == other || own.starts_with('{'))
+        && components.all(|(own, other)| own == other || own.starts_with('{'))
 }
 
 fn methods(item: &Value) -> Vec<&'static str> {

@@ -124,15 +124,15 @@ impl Plan {
     /// The path of a route. `last` replaces a final parameter for which no line has a value.
     pub(super) fn path(&self, route: &Route, last: &str) -> String {
         let count = route.pattern.split('/').count();
-        let segments = route.pattern.split('/').enumerate().map(|(at, segment)| {
-            let Some(name) = segment.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'))
+        let components = route.pattern.split('/').enumerate().map(|(at, component)| {
+            let Some(name) = component.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'))
             else {
-                return segment;
+                return component;
             };
             let default = if at + 1 == count { last } else { "main" };
             self.named("path", route, name).unwrap_or(default)
         });
-        segments.collect::<Vec<_>>().join("/")
+        components.collect::<Vec<_>>().join("/")
     }
 
     /// Every method of the route, and a write of each field. What can be read is read after each

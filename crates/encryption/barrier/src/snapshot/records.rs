@@ -1,7 +1,7 @@
 //! Copies records from a snapshot, and compares them with the live state.
 
 use super::format::PART_BYTES;
-use crate::keys::decrypt_segments;
+use crate::keys::decrypt_components;
 use crate::name::Name;
 use crate::seal::SealConfig;
 use crate::txn::{Txn, TxnError};
@@ -59,9 +59,9 @@ impl Txn {
             PART_BYTES,
         )?;
         for (key, row) in &rows {
-            let segments = decrypt_segments(&keys.names, path.iv, key, path.key.len())?;
-            if segments.first().is_none_or(|folder| !except.contains(&folder.as_str())) {
-                let name = to.clone().with_all(segments.iter().map(String::as_str));
+            let components = decrypt_components(&keys.names, path.iv, key, path.key.len())?;
+            if components.first().is_none_or(|folder| !except.contains(&folder.as_str())) {
+                let name = to.clone().with_all(components.iter().map(String::as_str));
                 self.put(&name, saved.decrypt(from.namespace, from.class, key, row)?)?;
             }
             *cursor = [key.as_slice(), &[0]].concat();
@@ -69,7 +69,7 @@ impl Txn {
         Ok(rows.len())
     }
 
-    /// Visits the records below a name that differ in a snapshot of this cluster, with the segments after the name. Each
+    /// Visits the records below a name that differ in a snapshot of this cluster, with the components after the name. Each
     /// record takes one from `budget`, and at 0 the comparison is incomplete. It blocks.
     pub fn compare_with(
         &mut self,
@@ -114,7 +114,7 @@ impl Txn {
                     (key, RecordDifference::Changed)
                 }
             };
-            visit(difference, &decrypt_segments(&keys.names, path.iv, &key, path.key.len())?);
+            visit(difference, &decrypt_components(&keys.names, path.iv, &key, path.key.len())?);
         }
         Ok(())
     }

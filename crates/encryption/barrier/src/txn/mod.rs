@@ -10,7 +10,7 @@ use crate::environment::Entropy;
 use crate::keys::{KeyPath, namespace_prefix};
 use crate::listing::PAGE;
 use crate::name::Name;
-use crate::name_cache::RecentSegments;
+use crate::name_cache::RecentComponents;
 use crate::namespace::NamespaceKeys;
 use crate::open::OpenKeys;
 use crate::rotate_records::place_of;
@@ -137,7 +137,7 @@ pub struct Txn {
     pub(crate) next_keyring: Option<Box<Keyring>>,
     /// The keys of namespaces that were used.
     pub(crate) namespaces: BTreeMap<NamespaceId, Arc<NamespaceKeys>>,
-    recent_segments: RecentSegments,
+    recent_components: RecentComponents,
     pub(crate) asserts: Reads,
     /// See [`Txn::assert_on_use`].
     pub(crate) optional: Vec<Arc<OptionalRead>>,
@@ -185,7 +185,7 @@ impl Txn {
             keys,
             next_keyring: None,
             namespaces: BTreeMap::new(),
-            recent_segments: RecentSegments::default(),
+            recent_components: RecentComponents::default(),
             asserts: BTreeMap::new(),
             optional: Vec::new(),
             derived: Vec::new(),
@@ -464,7 +464,7 @@ impl Txn {
 
     pub(crate) fn encrypt_name(&mut self, name: &Name) -> Result<Arc<KeyPath>, TxnError> {
         let keys = self.namespace_keys(name.namespace)?;
-        self.keys.names.encrypt(&keys, name, &mut self.recent_segments)
+        self.keys.names.encrypt(&keys, name, &mut self.recent_components)
     }
 
     fn keyring(&self) -> &Keyring {

@@ -14,8 +14,8 @@ pub(crate) const SOON: Duration = Duration::from_secs(10);
 pub(crate) const THREE_OF_FIVE: InitOptions =
     InitOptions { cluster_name: String::new(), shares: 5, threshold: 3 };
 
-pub(crate) fn name(segments: &[&str]) -> Name {
-    Name::new(NamespaceId::ROOT, Class::Engine).with_all(segments.iter().copied())
+pub(crate) fn name(components: &[&str]) -> Name {
+    Name::new(NamespaceId::ROOT, Class::Engine).with_all(components.iter().copied())
 }
 
 pub(crate) fn bytes(text: &str) -> Zeroizing<Vec<u8>> {

@@ -168,7 +168,7 @@ async fn listings_do_not_read_values() {
     let mut txn = node.begin_local().unwrap();
     let listed = txn.list(&name(&["dir"]), ScanGuard::PointInTime).unwrap();
     let shown: Vec<(&str, bool, bool)> =
-        listed.iter().map(|child| (child.segment.as_str(), child.leaf, child.folder)).collect();
+        listed.iter().map(|child| (child.component.as_str(), child.leaf, child.folder)).collect();
     assert_eq!(shown, [("f", false, true), ("large", true, true), ("leaf", true, false)]);
     assert_eq!(txn.walk(&name(&["dir"]), 1_000, ScanGuard::PointInTime).unwrap().len(), 303);
     assert_eq!(txn.count_below(&name(&["dir"]), ScanGuard::PointInTime).unwrap(), 303);

@@ -43,8 +43,8 @@ impl Cluster {
     }
 }
 
-fn name(namespace: NamespaceId, segment: &str) -> Name {
-    Name::new(namespace, Class::Engine).with("mount").with(segment)
+fn name(namespace: NamespaceId, component: &str) -> Name {
+    Name::new(namespace, Class::Engine).with("mount").with(component)
 }
 
 async fn change(node: &Barrier, change: impl FnOnce(&mut Txn)) -> Result<Committed, CommitError> {
@@ -53,8 +53,8 @@ async fn change(node: &Barrier, change: impl FnOnce(&mut Txn)) -> Result<Committ
     node.commit(txn, SOON).await
 }
 
-async fn put(node: &Barrier, namespace: NamespaceId, segment: &str) {
-    let write = |txn: &mut Txn| txn.put(&name(namespace, segment), bytes(segment)).unwrap();
+async fn put(node: &Barrier, namespace: NamespaceId, component: &str) {
+    let write = |txn: &mut Txn| txn.put(&name(namespace, component), bytes(component)).unwrap();
     change(node, write).await.unwrap();
 }
 
@@ -85,9 +85,9 @@ async fn all_nodes_use_a_new_term_at_once() {
     assert_eq!(cluster.terms(), BTreeSet::from([1, 2]));
     for node in [&one, &two, &cluster.node().await] {
         let mut txn = node.begin_local().unwrap();
-        for segment in ["old", "new"] {
-            let found = txn.get(&name(NamespaceId::ROOT, segment)).unwrap();
-            assert_eq!(found.unwrap().as_slice(), segment.as_bytes());
+        for component in ["old", "new"] {
+            let found = txn.get(&name(NamespaceId::ROOT, component)).unwrap();
+            assert_eq!(found.unwrap().as_slice(), component.as_bytes());
         }
     }
 }
@@ -119,12 +119,12 @@ async fn old_keys_are_erased_when_no_record_uses_them() {
     change(&one, |txn| txn.create_namespace(TENANT).unwrap()).await.unwrap();
     assert!(one.begin_local().unwrap().create_namespace(TENANT).is_err());
     let many: Vec<String> = (0..300).map(|at| format!("record {at}")).collect();
-    let namespace = |segment: &str| match segment.ends_with('7') {
+    let namespace = |component: &str| match component.ends_with('7') {
         true => TENANT,
         false => NamespaceId::ROOT,
     };
-    for segment in &many {
-        put(&one, namespace(segment), segment).await;
+    for component in &many {
+        put(&one, namespace(component), component).await;
     }
     rotate(&one).await;
     rotate(&one).await;
@@ -150,9 +150,9 @@ async fn old_keys_are_erased_when_no_record_uses_them() {
         let mut txn = node.begin_local().unwrap();
         let in_use = txn.key_terms().into_iter().filter(|term| term.is_in_use());
         assert_eq!(in_use.map(|term| term.term).collect::<Vec<_>>(), [3]);
-        for segment in &many {
-            let found = txn.get(&name(namespace(segment), segment)).unwrap();
-            assert_eq!(found.unwrap().as_slice(), segment.as_bytes());
+        for component in &many {
+            let found = txn.get(&name(namespace(component), component)).unwrap();
+            assert_eq!(found.unwrap().as_slice(), component.as_bytes());
         }
     }
 }

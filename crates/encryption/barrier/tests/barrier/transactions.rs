@@ -17,9 +17,9 @@ impl Stored for Thing {
     const VERSION: u8 = 1;
 }
 
-async fn put(barrier: &Barrier, segments: &[&str], text: &str) -> Result<Committed, CommitError> {
+async fn put(barrier: &Barrier, components: &[&str], text: &str) -> Result<Committed, CommitError> {
     let mut txn = begin(barrier).await;
-    txn.put(&name(segments), bytes(text)).unwrap();
+    txn.put(&name(components), bytes(text)).unwrap();
     barrier.commit(txn, SOON).await
 }
 
@@ -82,7 +82,7 @@ async fn cached_values_are_never_stale() {
 async fn listings_are_sorted_and_distinguish_records_and_directories() {
     let (_, barrier, _) = opened().await;
     let mut txn = begin(&barrier).await;
-    for segments in [
+    for components in [
         &["d", "b"][..],
         &["d", "a", "x"],
         &["d", "a", "y", "z"],
@@ -90,7 +90,7 @@ async fn listings_are_sorted_and_distinguish_records_and_directories() {
         &["e"],
         &["d", "c", "1"],
     ] {
-        txn.put(&name(segments), bytes("v")).unwrap();
+        txn.put(&name(components), bytes("v")).unwrap();
     }
     for n in 0..400 {
         txn.put(&name(&["many", &format!("k{n:03}"), "deep"]), bytes("v")).unwrap();
@@ -101,7 +101,7 @@ async fn listings_are_sorted_and_distinguish_records_and_directories() {
         .list(&name(&["d"]), ScanGuard::PointInTime)
         .unwrap()
         .into_iter()
-        .map(|child| (child.segment, child.leaf, child.folder))
+        .map(|child| (child.component, child.leaf, child.folder))
         .collect();
     assert_eq!(
         shown,

@@ -98,7 +98,7 @@ const NEW_SECRET_ID: [Field; 6] = [
 ];
 static CUSTOM_SECRET_ID: [Field; 7] = join([SECRET_ID], NEW_SECRET_ID);
 
-/// A route for one setting of a role. Its handlers find the field by the last segment of the path.
+/// A route for one setting of a role. Its handlers find the field by the last component of the path.
 const fn setting(pattern: &'static str, fields: &'static [Field]) -> Route {
     const METHODS: &[Method] = &[
         Method::read(role::read_setting),

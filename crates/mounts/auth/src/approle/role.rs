@@ -296,7 +296,7 @@ fn setting(call: &Call) -> String {
     match path.rsplit('/').next().unwrap_or_default() {
         "policies" => "token_policies".to_owned(),
         "period" => "token_period".to_owned(),
-        segment => segment.replace('-', "_"),
+        component => component.replace('-', "_"),
     }
 }
 

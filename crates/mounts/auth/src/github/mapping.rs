@@ -69,7 +69,7 @@ pub(super) fn policies(
 
 /// The directory of the map in the call's path.
 fn directory(ctx: &Context<'_>, call: &Call) -> MountName {
-    ctx.root().with(call.path.segments().nth(1).unwrap_or_default())
+    ctx.root().with(call.path.components().nth(1).unwrap_or_default())
 }
 
 fn stored_name(ctx: &Context<'_>, call: &Call) -> MountName {

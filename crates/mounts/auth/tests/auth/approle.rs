@@ -153,7 +153,7 @@ async fn deleted_role_ends_secret_ids_and_renewals() {
 #[tokio::test]
 async fn single_settings_are_shown_changed_and_reset() {
     let cluster = cluster_with_role(json!({})).await;
-    for (segment, name, value, fresh) in [
+    for (component, name, value, fresh) in [
         ("policies", "token_policies", json!(["a", "b"]), json!([])),
         ("token-ttl", "token_ttl", json!(60), json!(0)),
         ("token-max-ttl", "token_max_ttl", json!(90), json!(0)),
@@ -165,11 +165,11 @@ async fn single_settings_are_shown_changed_and_reset() {
         ("bound-cidr-list", "bound_cidr_list", json!(["10.0.0.0/8"]), Json::Null),
         ("bind-secret-id", "bind_secret_id", json!(true), json!(true)),
     ] {
-        let path = format!("{ROLE}/{segment}");
+        let path = format!("{ROLE}/{component}");
         cluster.post(&path, json!({ name: value })).await;
-        assert_eq!(cluster.data(&path).await[name], value, "{segment}");
+        assert_eq!(cluster.data(&path).await[name], value, "{component}");
         expect_ok(cluster.delete(&path).await);
-        assert_eq!(cluster.data(&path).await[name], fresh, "{segment}");
+        assert_eq!(cluster.data(&path).await[name], fresh, "{component}");
     }
 }
 

@@ -16,11 +16,11 @@ const PAGES_MAX: usize = 100;
 const MACHINES: [&str; 2] = ["Microsoft.Compute", "virtualMachines"];
 const SCALE_SETS: [&str; 2] = ["Microsoft.Compute", "virtualMachineScaleSets"];
 const IDENTITIES: [&str; 2] = ["Microsoft.ManagedIdentity", "userAssignedIdentities"];
-/// The segments of an ID without child resources.
+/// The components of an ID without child resources.
 const TOP_LEVEL: usize = 8;
 
 /// `/subscriptions/ID/resourceGroups/GROUP/providers/PROVIDER/TYPE/NAME`, and a type and a name for each level of child
-/// resources. Azure ignores the case of all segments.
+/// resources. Azure ignores the case of all components.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceId(Vec<String>);
 
@@ -35,8 +35,8 @@ pub struct Resource {
     pub scale_set: Option<ResourceId>,
 }
 
-/// Whether a text stays one segment of a URL.
-fn is_segment(text: &str) -> bool {
+/// Whether a text stays one component of a URL.
+fn is_component(text: &str) -> bool {
     !matches!(text, "" | "." | "..") && !text.contains(|c: char| c == '/' || c.is_control())
 }
 
@@ -52,14 +52,14 @@ impl ResourceId {
         if text.len() > ID_BYTES_MAX {
             return None;
         }
-        let segments: Vec<&str> = text.strip_prefix('/')?.split('/').collect();
+        let components: Vec<&str> = text.strip_prefix('/')?.split('/').collect();
         let mut words =
-            segments.iter().step_by(2).zip(["subscriptions", "resourceGroups", "providers"]);
-        let is_valid = segments.len() >= TOP_LEVEL
-            && segments.len().is_multiple_of(2)
-            && segments.iter().all(|segment| is_segment(segment))
+            components.iter().step_by(2).zip(["subscriptions", "resourceGroups", "providers"]);
+        let is_valid = components.len() >= TOP_LEVEL
+            && components.len().is_multiple_of(2)
+            && components.iter().all(|component| is_component(component))
             && words.all(|(found, word)| found.eq_ignore_ascii_case(word));
-        is_valid.then(|| Self(segments.iter().map(|&segment| segment.to_owned()).collect()))
+        is_valid.then(|| Self(components.iter().map(|&component| component.to_owned()).collect()))
     }
 
     /// The ID of its subscription.
@@ -115,8 +115,8 @@ impl ResourceId {
     }
 
     fn path(&self) -> String {
-        let segments: Vec<String> = self.0.iter().map(|segment| escape(segment)).collect();
-        format!("/{}", segments.join("/"))
+        let components: Vec<String> = self.0.iter().map(|component| escape(component)).collect();
+        format!("/{}", components.join("/"))
     }
 }
 
@@ -179,7 +179,7 @@ impl Client<'_> {
         group: &str,
         principal: &str,
     ) -> Result<bool, Error> {
-        if !is_segment(subscription) || !is_segment(group) {
+        if !is_component(subscription) || !is_component(group) {
             return Ok(false);
         }
         let (subscription, group, kind) =
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_compared_by_whole_segments_without_case() {
+    fn ids_are_compared_by_whole_components_without_case() {
         let (app, slot) = (site("/app").unwrap(), site("/APP/slots/a").unwrap());
         assert!(slot.is_within(&app) && !app.is_within(&slot));
         assert!(!site("/app-2").unwrap().is_within(&app));

@@ -26,9 +26,9 @@ pub struct Instance {
 }
 
 impl Client<'_> {
-    fn compute_url(&self, project: &str, segments: &[&str]) -> String {
-        let segments: Vec<String> = segments.iter().copied().map(escape).collect();
-        let path = format!("compute/v1/projects/{}/{}", escape(project), segments.join("/"));
+    fn compute_url(&self, project: &str, components: &[&str]) -> String {
+        let components: Vec<String> = components.iter().copied().map(escape).collect();
+        let path = format!("compute/v1/projects/{}/{}", escape(project), components.join("/"));
         self.host("compute", &path)
     }
 
@@ -55,8 +55,8 @@ impl Client<'_> {
         group: &str,
         instance: &Instance,
     ) -> Result<bool, Error> {
-        let segments = [place[0], place[1], "instanceGroups", group, "listInstances"];
-        let url = self.compute_url(project, &segments);
+        let components = [place[0], place[1], "instanceGroups", group, "listInstances"];
+        let url = self.compute_url(project, &components);
         let filter = escape(&format!("instance eq {}", instance.self_link));
         let (mut url_of_page, all) = (format!("{url}?filter={filter}"), json!({}));
         for _ in 0..PAGES_MAX {

@@ -57,14 +57,14 @@ impl Resource {
         if name.len() > NAME_MAX || !path.chars().all(plain) || path.contains("..") {
             return None;
         }
-        let segments: Vec<&str> = path.split('/').collect();
-        if segments.contains(&"") {
+        let components: Vec<&str> = path.split('/').collect();
+        if components.contains(&"") {
             return None;
         }
-        let kind: Vec<&str> = segments.iter().copied().step_by(2).collect();
+        let kind: Vec<&str> = components.iter().copied().step_by(2).collect();
         let kind = kind.join("/");
         let is_among = |kinds: &str| {
-            segments.len().is_multiple_of(2) && kinds.split(' ').any(|known| known == kind)
+            components.len().is_multiple_of(2) && kinds.split(' ').any(|known| known == kind)
         };
         let known = SERVICES.iter().find(|(own, .., kinds)| match named {
             Some(named) => *own == named,
@@ -74,14 +74,14 @@ impl Resource {
         // Most services have more types than those, all with policies of the same form.
         let is_other = match service {
             MANAGER | "bigquery" => false,
-            "storage" => matches!(segments[..], [.., "buckets", _]),
+            "storage" => matches!(components[..], [.., "buckets", _]),
             _ => path.starts_with("projects/"),
         };
         if !is_among(kinds) && !is_other {
             return None;
         }
         let (path, reading) = match reading {
-            Reading::Bucket => (format!("{version}/b/{}/iam", segments.last()?), reading),
+            Reading::Bucket => (format!("{version}/b/{}/iam", components.last()?), reading),
             Reading::Dataset if kind.ends_with("/tables") => {
                 (format!("{version}/{path}"), Reading::Table)
             }

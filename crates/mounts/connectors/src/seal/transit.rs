@@ -58,14 +58,14 @@ impl Transit {
         if !self.addresses().all(http::is_protected) {
             return Err("address must be a URL such as https://10.0.0.1:8200".to_owned());
         }
-        let is_segment = |text: &str| {
+        let is_component = |text: &str| {
             let valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./".contains(&byte);
             !text.is_empty() && text.bytes().all(valid) && !text.contains("..")
         };
-        if !is_segment(&self.key_name) || self.key_name.contains('/') {
+        if !is_component(&self.key_name) || self.key_name.contains('/') {
             return Err("key_name must be the name of a key".to_owned());
         }
-        if !is_segment(&self.mount_path) {
+        if !is_component(&self.mount_path) {
             return Err("mount_path must be the path of a transit engine".to_owned());
         }
         if self.token_file.is_some() == self.token_env.is_some() {

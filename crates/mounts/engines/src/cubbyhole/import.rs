@@ -4,7 +4,7 @@
 //! state only while it differs from what was imported, and that is noted in a record which is deleted with the token.
 
 use crate::support::object;
-use crate::support::place::segments;
+use crate::support::place::components;
 use holdfast_contract::{Context, Import, MountName, Object, Refusal, Stored, described};
 use holdfast_types::CanonPath;
 use serde::{Deserialize, Serialize};
@@ -52,7 +52,7 @@ fn place(ctx: &mut Context<'_>, key: &str) -> Result<Option<Place>, Refusal> {
     let cubbyhole = ctx.root().with(token);
     let imported = ctx.txn.load::<ImportedSecrets>(&cubbyhole)?;
     Ok(Some(Place {
-        secret: cubbyhole.clone().with_all(segments(path)),
+        secret: cubbyhole.clone().with_all(components(path)),
         cubbyhole,
         path: path.to_owned(),
         imported: imported.as_deref().cloned().unwrap_or_default(),

@@ -7,7 +7,7 @@ mod import;
 
 use crate::support::fields::in_path;
 use crate::support::object;
-use crate::support::place::{readable, segments, writable};
+use crate::support::place::{components, readable, writable};
 use holdfast_contract::listing::{self, AFTER, LIMIT};
 use holdfast_contract::{Call, Class, Context, Kind, Method, MountName, Refusal, Reply, Route};
 
@@ -38,7 +38,7 @@ fn name(ctx: &Context<'_>, path: &str) -> Result<MountName, Refusal> {
         return Err(Refusal::Invalid(text.to_owned()));
     }
     let root = ctx.root().with(caller.token_key.as_str());
-    Ok(root.with_all(segments(path)))
+    Ok(root.with_all(components(path)))
 }
 
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {

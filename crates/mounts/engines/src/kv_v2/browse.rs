@@ -45,7 +45,7 @@ fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
 /// The custom metadata that names the class of a secret.
 const CLASS: &str = "class";
 
-/// The next secrets with the segments of their paths, the inherited ones last. The last byte of the
+/// The next secrets with the components of their paths, the inherited ones last. The last byte of the
 /// cursor tells whether it has reached those.
 fn next_secrets(
     ctx: &mut Context<'_>,
@@ -66,7 +66,7 @@ fn next_secrets(
         None => Vec::new(),
     };
     cursor.push(1);
-    let with_record = |segments| (segments, v1_secrets::record(ctx));
+    let with_record = |components| (components, v1_secrets::record(ctx));
     Ok(found.into_iter().map(with_record).collect())
 }
 
@@ -81,12 +81,12 @@ fn inventory(
     }
     let now_ms = ctx.now_ms();
     let mut ages = Vec::new();
-    for (segments, secret) in found {
+    for (components, secret) in found {
         let current = secret.version(secret.current);
         let Some(current) = current.filter(|current| current.is_readable(now_ms)) else {
             continue;
         };
-        let name = names::last_read(ctx, &segments.join("/"));
+        let name = names::last_read(ctx, &components.join("/"));
         let read = ctx.txn.load::<LastRead>(&name)?;
         let class = secret.custom_metadata.iter().find(|(key, _)| key == CLASS);
         ages.push(SecretAge {
@@ -152,9 +152,9 @@ fn deleted_below(ctx: &mut Context<'_>, name: &MountName) -> Result<BTreeSet<Str
             RECORDS_AT_ONCE,
             ScanGuard::PointInTime,
         )?;
-        for (segments, secret) in &page {
+        for (components, secret) in &page {
             if secret.version(secret.current).is_some_and(|current| current.is_deleted(now_ms)) {
-                deleted.insert(segments.join("/"));
+                deleted.insert(components.join("/"));
             }
         }
         if page.len() < RECORDS_AT_ONCE {

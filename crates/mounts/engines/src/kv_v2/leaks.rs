@@ -99,7 +99,7 @@ pub(crate) fn held_unversioned(
         scan.cursor.clear();
     }
     let mut found = Vec::new();
-    for path in page.iter().map(|segments| segments.join("/")) {
+    for path in page.iter().map(|components| components.join("/")) {
         let text = ctx.txn.peek(&kv_v1::name(ctx.root(), &path))?;
         let value = parsed(text.as_deref())?;
         let mut values = scalars(&value, &|key| !is_address(key));

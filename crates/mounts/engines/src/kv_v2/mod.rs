@@ -3,11 +3,11 @@
 //! # Records below the mount's name
 //! ```text
 //! config                      MountConfig    settings of the mount
-//! meta/<segment>/…            SecretRecord   metadata of a secret; LIST and SCAN only read the names
+//! meta/<component>/…            SecretRecord   metadata of a secret; LIST and SCAN only read the names
 //! data/<whole path>/<version> JSON text      the value of a version
 //! read/<whole path>           LastRead       when the secret was last read
 //! rotation/<whole path>       KvRotation     how a value of the secret is changed regularly
-//! object/<segment>/…          JSON text      a secret from before an upgrade, see `v1_secrets`
+//! object/<component>/…          JSON text      a secret from before an upgrade, see `v1_secrets`
 //! ```
 //! Invariants, checked by the model test:
 //! - the value of a version exists if and only if the secret's record contains the version and it is not destroyed;

@@ -3,18 +3,18 @@
 use super::record::SecretRecord;
 use super::v1_secrets;
 use crate::kv_v1;
-use crate::support::place::{segments, writable};
+use crate::support::place::{components, writable};
 use holdfast_contract::{Call, Context, MountName, MountTxn, Refusal, TxnError};
 use std::sync::Arc;
 
 /// The name of a secret's record, or of a directory.
 pub fn record(ctx: &Context<'_>, path: &str) -> MountName {
-    ctx.root().with("meta").with_all(segments(path))
+    ctx.root().with("meta").with_all(components(path))
 }
 
 /// Number of the latest version of a secret; 0 if it cannot be read.
 pub fn readable_version(txn: &mut MountTxn<'_>, path: &str) -> Result<u64, TxnError> {
-    let name = txn.root().with("meta").with_all(segments(path));
+    let name = txn.root().with("meta").with_all(components(path));
     let secret = txn.load::<SecretRecord>(&name)?;
     if secret.is_none() && txn.contains(&kv_v1::name(txn.root(), path))? {
         return Ok(1);
@@ -27,7 +27,7 @@ pub fn readable_version(txn: &mut MountTxn<'_>, path: &str) -> Result<u64, TxnEr
     Ok(readable.map_or(0, |secret| secret.current))
 }
 
-/// The name of a version's value. The whole path is one segment, so that versions cannot be confused with nested
+/// The name of a version's value. The whole path is one component, so that versions cannot be confused with nested
 /// secrets.
 pub fn value(ctx: &Context<'_>, path: &str, version: u64) -> MountName {
     ctx.root().with("data").with(path).with(version.to_string())

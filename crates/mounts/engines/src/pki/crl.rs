@@ -238,7 +238,7 @@ fn can_share_build(ctx: &mut Context<'_>, signer: &str) -> Result<bool, Refusal>
 }
 
 fn publish_pending(ctx: &mut Context<'_>, pending: &MountName) -> Result<Option<String>, Refusal> {
-    match pending.segments().collect::<Vec<_>>()[..] {
+    match pending.components().collect::<Vec<_>>()[..] {
         [.., signer, _] => publish(ctx, signer),
         _ => Err(Refusal::Internal("a revocation has no signer")),
     }

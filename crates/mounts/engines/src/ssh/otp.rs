@@ -90,7 +90,7 @@ impl Stored for Unused {
 
 #[derive(Serialize, Deserialize)]
 struct LeaseData {
-    /// The last segment of the record's name.
+    /// The last component of the record's name.
     hash: String,
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn writable(call: &Call) -> Result<&str, Refusal> {
     Ok(path)
 }
 
-/// The segments of a path within a mount.
-pub(crate) fn segments(path: &str) -> impl Iterator<Item = &str> {
-    path.split('/').filter(|segment| !segment.is_empty())
+/// The components of a path within a mount.
+pub(crate) fn components(path: &str) -> impl Iterator<Item = &str> {
+    path.split('/').filter(|component| !component.is_empty())
 }

@@ -21,7 +21,7 @@ pub(super) fn highest(ctx: &mut Context<'_>, name: &str) -> Result<u32, Refusal>
         let guard = ScanGuard::Tolerated("a restored backup with gaps writes the key too");
         numbers.extend(ctx.txn.list(&folder, guard)?);
     }
-    Ok(numbers.into_iter().filter_map(|child| child.segment.parse().ok()).max().unwrap_or(0))
+    Ok(numbers.into_iter().filter_map(|child| child.component.parse().ok()).max().unwrap_or(0))
 }
 
 pub(super) fn note(ctx: &mut Context<'_>, name: &str, number: u32) -> Result<(), Refusal> {

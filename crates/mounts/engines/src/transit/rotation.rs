@@ -147,7 +147,7 @@ fn rotate_due(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     // Sorted by time.
     for (count, entry) in ctx.txn.list(&directory, ScanGuard::Repeated)?.into_iter().enumerate() {
         let parts = entry
-            .segment
+            .component
             .split_once('-')
             .and_then(|(at, name)| Some((u64::from_str_radix(at, 16).ok()?, name)));
         let (at_ms, name) = parts.ok_or(Refusal::Internal("invalid entry for a rotation"))?;
@@ -159,7 +159,7 @@ fn rotate_due(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
         }
         let found = KEYS.load(ctx, name)?.filter(|key| key.rotate_at_ms == at_ms);
         let Some(found) = found else {
-            ctx.txn.delete(&directory.clone().with(&entry.segment))?;
+            ctx.txn.delete(&directory.clone().with(&entry.component))?;
             continue;
         };
         let mut key = (*found).clone();
@@ -188,7 +188,7 @@ pub(super) fn list(ctx: &mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal
     let directory = ctx.root().with("rotation");
     let mut shown = Vec::new();
     for entry in ctx.txn.list(&directory, ScanGuard::PointInTime)? {
-        let Some((_, name)) = entry.segment.split_once('-') else {
+        let Some((_, name)) = entry.component.split_once('-') else {
             continue;
         };
         let Some(key) = ctx.unverified(|ctx| KEYS.load(ctx, name))? else {

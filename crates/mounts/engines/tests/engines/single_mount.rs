@@ -228,13 +228,13 @@ impl Mounted {
         exists.exists(&mut ctx, &routed.call).unwrap_or_else(|why| panic!("existence: {why}"))
     }
 
-    /// The number of records below a segment of the mount.
-    pub(crate) fn records_below(&self, segment: &str) -> usize {
+    /// The number of records below a component of the mount.
+    pub(crate) fn records_below(&self, component: &str) -> usize {
         let mut txn = self.barrier.begin_local().expect("the node is open");
         let caller = caller("token-a");
         let mut lookups = Lookups::default();
         let ctx = self.context(&mut txn, &caller, &mut lookups, &|_| false);
-        let name = ctx.root().with(segment);
+        let name = ctx.root().with(component);
         txn.count_below(&name, ScanGuard::PointInTime).expect("the table in memory is sound")
     }
 

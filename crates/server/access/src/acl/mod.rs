@@ -28,8 +28,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Stands for the empty last segment of a directory. No pattern contains it, so only wildcards match it.
-const EMPTY_SEGMENT: char = '\u{1}';
+/// Stands for the empty last component of a directory. No pattern contains it, so only wildcards match it.
+const EMPTY_COMPONENT: char = '\u{1}';
 
 /// The rights of a caller.
 #[derive(Clone)]
@@ -201,7 +201,7 @@ impl Acl {
         Self { prefix: prefix.to_owned(), ..self }
     }
 
-    /// The same rights for requests in whose paths these segments are names that ignore case, counted from 0. See
+    /// The same rights for requests in whose paths these components are names that ignore case, counted from 0. See
     /// [`holdfast_contract::Matched::names`].
     ///
     /// Such a path has the names in lower case. A rule with a capital letter there would never apply, but a wider one that
@@ -481,7 +481,7 @@ impl Acl {
             return self.rules_for_text(&plain);
         }
         let found = self.rules_for_directory(&plain);
-        let with_plus = self.rules_for_text(&format!("{plain}/{EMPTY_SEGMENT}"));
+        let with_plus = self.rules_for_text(&format!("{plain}/{EMPTY_COMPONENT}"));
         let is_more_specific =
             with_plus.first().map(|rule| &rule.pattern) > found.first().map(|rule| &rule.pattern);
         if !is_more_specific {

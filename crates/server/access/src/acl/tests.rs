@@ -206,12 +206,12 @@ mod oracle {
         pub(super) bits: u8,
     }
 
-    fn fits(pattern: &[u8], path: &[u8], at_segment_start: bool) -> bool {
+    fn fits(pattern: &[u8], path: &[u8], at_component_start: bool) -> bool {
         match pattern {
             [] => path.is_empty(),
             [b'*'] => true,
-            [b'+'] if at_segment_start => !path.is_empty() && !path.contains(&b'/'),
-            [b'+', b'/', rest @ ..] if at_segment_start => {
+            [b'+'] if at_component_start => !path.is_empty() && !path.contains(&b'/'),
+            [b'+', b'/', rest @ ..] if at_component_start => {
                 let Some(slash) = path.iter().position(|byte| *byte == b'/') else {
                     return false;
                 };
@@ -241,8 +241,8 @@ mod oracle {
     }
 
     /// Like `fits`, but the template and wildcards match any text.
-    fn fits_loosely(pattern: &[u8], path: &[u8], at_segment_start: bool) -> bool {
-        let is_plus = at_segment_start && matches!(pattern, [b'+'] | [b'+', b'/', ..]);
+    fn fits_loosely(pattern: &[u8], path: &[u8], at_component_start: bool) -> bool {
+        let is_plus = at_component_start && matches!(pattern, [b'+'] | [b'+', b'/', ..]);
         match pattern {
             [] => path.is_empty(),
             [first, rest @ ..] if is_plus || matches!(first, b'@' | b'*') => {
@@ -330,10 +330,10 @@ const BITS: [Capability; 3] = [Capability::Read, Capability::List, Capability::U
 const NEEDS_KEY: u8 = 8;
 
 fn any_pattern() -> impl Strategy<Value = String> {
-    let segment = prop::sample::select(vec!["a", "A", "b", "ab", "+", "+", "@", "a@"]);
+    let component = prop::sample::select(vec!["a", "A", "b", "ab", "+", "+", "@", "a@"]);
     let end = prop::sample::select(vec!["", "", "/", "*", "/*", "a*"]);
-    (prop::collection::vec(segment, 0..4), end)
-        .prop_map(|(segments, end)| format!("{}{end}", segments.join("/")))
+    (prop::collection::vec(component, 0..4), end)
+        .prop_map(|(components, end)| format!("{}{end}", components.join("/")))
         .prop_filter("a pattern", |text| {
             let sample = text.replace(oracle::NAME, "x");
             crate::policy::Pattern::parse(&sample).is_ok() && !text.starts_with('/')
@@ -346,8 +346,8 @@ fn any_rule() -> impl Strategy<Value = oracle::Rule> {
 }
 
 fn any_path() -> impl Strategy<Value = String> {
-    let segment = prop::sample::select(vec!["a", "A", "b", "ab", "aB", "+"]);
-    (prop::collection::vec(segment, 1..5), prop::sample::select(vec!["", "/"]))
+    let component = prop::sample::select(vec!["a", "A", "b", "ab", "aB", "+"]);
+    (prop::collection::vec(component, 1..5), prop::sample::select(vec!["", "/"]))
         .prop_map(|(parts, end)| parts.join("/") + end)
 }
 

@@ -217,7 +217,7 @@ fn root(namespace: NamespaceId) -> Name {
 /// The names of all password policies, sorted.
 pub(crate) fn list(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<String>, TxnError> {
     let stored = txn.list(&root(namespace), ScanGuard::PointInTime)?;
-    Ok(stored.into_iter().map(|child| child.segment).collect())
+    Ok(stored.into_iter().map(|child| child.component).collect())
 }
 
 /// Loads a password policy.

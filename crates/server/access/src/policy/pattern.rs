@@ -1,7 +1,7 @@
-//! Path patterns: literal segments, `+` for one whole segment, `*` at the end for any suffix.
+//! Path patterns: literal components, `+` for one whole component, `*` at the end for any suffix.
 //! Elsewhere, `*` is a literal.
 //!
-//! The last segment of a directory path is empty: `a/` has the segments `a` and an empty one.
+//! The last component of a directory path is empty: `a/` has the components `a` and an empty one.
 //!
 //! A pattern with templates is resolved for each caller. If the caller has no usable value, a rule that grants matches
 //! nothing, and a rule that denies applies to every path that some value could have produced.
@@ -84,10 +84,10 @@ impl Pattern {
             None => text.into_owned(),
         };
         let gap = GAP.to_string();
-        let segments = text.split('/').map(|part| if part == "+" { &gap } else { part });
+        let components = text.split('/').map(|part| if part == "+" { &gap } else { part });
         Self {
             text: shown.to_owned(),
-            body: segments.collect::<Vec<_>>().join("/"),
+            body: components.collect::<Vec<_>>().join("/"),
             glob: false,
             rank: Rank {
                 unresolved: true,
@@ -99,16 +99,16 @@ impl Pattern {
         }
     }
 
-    /// The pattern with these segments in lower case, counted from 0; `None` if it is the same.
+    /// The pattern with these components in lower case, counted from 0; `None` if it is the same.
     pub(crate) fn with_names(&self, names: &[usize]) -> Option<Self> {
         let is_lower = |byte: u8| byte.is_ascii() && !byte.is_ascii_uppercase();
         if self.rank.unresolved || self.body.bytes().all(is_lower) {
             return None;
         }
-        let segments = self.body.split('/').enumerate().map(|(at, part)| {
+        let components = self.body.split('/').enumerate().map(|(at, part)| {
             if names.contains(&at) { part.to_lowercase() } else { part.to_owned() }
         });
-        let body = segments.collect::<Vec<_>>().join("/");
+        let body = components.collect::<Vec<_>>().join("/");
         let body = CanonPath::normalise(&body).into_owned();
         let end = if self.glob { "*" } else { "" };
         (body != self.body).then(|| Self {
@@ -169,7 +169,7 @@ impl Pattern {
     /// Whether the pattern matches a path.
     #[must_use]
     pub fn matches(&self, path: &str) -> bool {
-        // Most rules are for other paths, and splitting them into segments is slow.
+        // Most rules are for other paths, and splitting them into components is slow.
         path.starts_with(self.start()) && self.matches_with(&self.body, path)
     }
 
@@ -188,9 +188,10 @@ impl Pattern {
         directory.is_empty() || self.covers(directory) || {
             let mut pattern = self.body.split('/');
             let mut wanted = directory.trim_end_matches('/').split('/');
-            // The first segments must match the directory, and the pattern must continue after them.
-            wanted.all(|segment| pattern.next().is_some_and(|part| segment_matches(part, segment)))
-                && pattern.next().is_some_and(|rest| self.glob || !rest.is_empty())
+            // The first components must match the directory, and the pattern must continue after them.
+            wanted.all(|component| {
+                pattern.next().is_some_and(|part| component_matches(part, component))
+            }) && pattern.next().is_some_and(|rest| self.glob || !rest.is_empty())
         }
     }
 
@@ -222,7 +223,7 @@ pub(crate) struct PatternTemplate {
 
 /// Stands for any text in the body of an unresolved pattern. No path contains it.
 const GAP: char = '\0';
-/// Characters with which a value could act as a pattern or as several segments.
+/// Characters with which a value could act as a pattern or as several components.
 const PATTERN_CHARACTERS: &[char] = &['/', '*', '+'];
 
 impl PatternTemplate {
@@ -256,17 +257,17 @@ impl PatternTemplate {
             && self.resolve(values, false).is_none()
     }
 
-    /// A pattern that matches at least every path that the rule can apply to: `+` replaces segments with a template.
+    /// A pattern that matches at least every path that the rule can apply to: `+` replaces components with a template.
     pub(crate) fn outline(&self) -> Option<Pattern> {
         let text = self.template.with_each(&GAP.to_string());
         let last = text.matches('/').count();
-        let segment = |(at, part): (usize, &str)| match part.contains(GAP) {
+        let component = |(at, part): (usize, &str)| match part.contains(GAP) {
             false => part.to_owned(),
             true if at == last && part.ends_with('*') => "*".to_owned(),
             true => "+".to_owned(),
         };
-        let segments: Vec<String> = text.split('/').enumerate().map(segment).collect();
-        let pattern = Pattern::parse(&segments.join("/")).ok()?;
+        let components: Vec<String> = text.split('/').enumerate().map(component).collect();
+        let pattern = Pattern::parse(&components.join("/")).ok()?;
         Some(Pattern { text: self.text.clone(), ..pattern })
     }
 }
@@ -299,11 +300,11 @@ fn matches_path(body: &str, glob: bool, path: &str) -> bool {
         if glob && parts.peek().is_none() {
             return text.starts_with(part);
         }
-        let (segment, after) = match text.split_once('/') {
-            Some((segment, after)) => (segment, Some(after)),
+        let (component, after) = match text.split_once('/') {
+            Some((component, after)) => (component, Some(after)),
             None => (text, None),
         };
-        if !segment_matches(part, segment) {
+        if !component_matches(part, component) {
             return false;
         }
         rest = after;
@@ -311,8 +312,8 @@ fn matches_path(body: &str, glob: bool, path: &str) -> bool {
     rest.is_none()
 }
 
-fn segment_matches(part: &str, segment: &str) -> bool {
-    if part == "+" { !segment.is_empty() } else { part == segment }
+fn component_matches(part: &str, component: &str) -> bool {
+    if part == "+" { !component.is_empty() } else { part == component }
 }
 
 fn rank(body: &str, glob: bool) -> Rank {
@@ -345,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_match_whole_segments() {
+    fn patterns_match_whole_components() {
         for (text, matching, others) in [
             ("a/b", vec!["a/b"], vec!["a", "a/b/", "a/bc", "a/b/c"]),
             ("a/b/", vec!["a/b/"], vec!["a/b", "a/b/c"]),
@@ -416,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn slashes_need_an_administered_subtree_or_a_fixed_number_of_segments() {
+    fn slashes_need_an_administered_subtree_or_a_fixed_number_of_components() {
         for (end, value, granted) in [
             ("metadata.p}}/*", "a/b", true),
             ("metadata.p}}/c", "a/b", false),

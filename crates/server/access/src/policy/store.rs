@@ -184,7 +184,7 @@ pub fn expire(
 /// When the disk fails, or there are too many to list.
 pub fn list(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<String>, TxnError> {
     let stored = txn.list(&Name::new(namespace, Class::Policy), ScanGuard::PointInTime)?;
-    let mut names: Vec<String> = stored.into_iter().map(|child| child.segment).collect();
+    let mut names: Vec<String> = stored.into_iter().map(|child| child.component).collect();
     names.extend([PolicyName::root().to_string(), CEILING.to_owned()]);
     names.sort_unstable();
     names.dedup();

@@ -99,7 +99,7 @@ pub(super) fn with_role(
     let settings = &role.settings;
     let lifetime = requested_lifetime(fields);
     if has_id(fields) || !lifetime.period.is_zero() && settings.period_s == 0 {
-        // The fourth segment is the role's name.
+        // The fourth component is the role's name.
         let acl = super::caller_acl(ctx)?.with_names(&[3]);
         let sudo = acl.has_sudo(&role.path(name));
         check_privileges(fields, sudo, false, lifetime)?;

@@ -240,7 +240,7 @@ fn exists(ctx: &mut SysContext<'_>, call: &Call) -> Result<bool, Refusal> {
 fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let names = roles(ctx);
     let found = ctx.txn.list(&names, ScanGuard::PointInTime)?;
-    Reply::keys(found.into_iter().map(|child| child.segment).collect())
+    Reply::keys(found.into_iter().map(|child| child.component).collect())
 }
 
 fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {

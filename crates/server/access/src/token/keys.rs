@@ -107,5 +107,5 @@ pub(crate) fn by_accessor(
 pub(crate) fn accessors(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<String>, TxnError> {
     let all = txn.list(&accessors_name(namespace), ScanGuard::PointInTime)?;
     let accessors = all.into_iter().filter(|child| child.leaf);
-    Ok(accessors.map(|child| child.segment).collect())
+    Ok(accessors.map(|child| child.component).collect())
 }

@@ -25,8 +25,8 @@ pub(super) struct Call {
     pub(super) query: Vec<(String, String)>,
     pub(super) body: Map<String, Json>,
     pub(super) consistency: Option<Consistency>,
-    /// See [`Client::kv_v2_mount_segments`].
-    pub(super) kv_v2_mount_segments: Option<u16>,
+    /// See [`Client::kv_v2_mount_components`].
+    pub(super) kv_v2_mount_components: Option<u16>,
 }
 
 impl Call {
@@ -37,7 +37,7 @@ impl Call {
             query: Vec::new(),
             body: Map::new(),
             consistency: None,
-            kv_v2_mount_segments: None,
+            kv_v2_mount_components: None,
         }
     }
 
@@ -109,7 +109,7 @@ fn incoming(caller: &Caller, call: Call) -> Result<Incoming, Refusal> {
         body: call.body,
         query: call.query,
         client: Client {
-            kv_v2_mount_segments: call.kv_v2_mount_segments,
+            kv_v2_mount_components: call.kv_v2_mount_components,
             ..headers::client(caller.headers.clone(), &caller.origin)
         },
         freshness: match call.consistency.and_then(|consistency| consistency.want) {

@@ -95,7 +95,7 @@ fn at(operation: Operation, mount: &str, kind: &str, path: &str) -> Result<Call,
     let mount = CanonPath::parse(mount)
         .map_err(|why| status_of(&Refusal::field("mount", &why.to_string())))?;
     Ok(Call {
-        kv_v2_mount_segments: Some(mount.segments().count().try_into().unwrap_or(u16::MAX)),
+        kv_v2_mount_components: Some(mount.components().count().try_into().unwrap_or(u16::MAX)),
         ..Call::new(operation, path)
     })
 }

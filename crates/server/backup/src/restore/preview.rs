@@ -127,7 +127,13 @@ struct Differences {
 }
 
 impl Differences {
-    fn add(&mut self, topic: RecordTopic, effect: RestoreEffect, path: &str, segments: &[String]) {
+    fn add(
+        &mut self,
+        topic: RecordTopic,
+        effect: RestoreEffect,
+        path: &str,
+        components: &[String],
+    ) {
         let new = || RestoreDifference {
             topic,
             effect,
@@ -137,7 +143,7 @@ impl Differences {
         };
         let known = self.listed.entry((topic, effect, path.to_owned())).or_insert_with(new);
         // A revoked intermediate CA is also a revoked certificate, whose serial number begins its name.
-        let serial = segments
+        let serial = components
             .first()
             .and_then(|name| name.split_once(' '))
             .filter(|_| topic == RecordTopic::Revocations);
@@ -148,7 +154,7 @@ impl Differences {
             known.count -= 1;
         }
         known.count += 1;
-        if known.names.len() < NAMES_MAX && !segments.is_empty() {
+        if known.names.len() < NAMES_MAX && !components.is_empty() {
             known.names.extend(match topic {
                 // Lease IDs and role IDs grant something, and policies can hide the paths of secrets.
                 RecordTopic::Leases
@@ -156,9 +162,9 @@ impl Differences {
                 | RecordTopic::Secrets
                 | RecordTopic::Mfa
                 | RecordTopic::Settings => None,
-                RecordTopic::Revocations => segments.last().cloned(),
-                RecordTopic::KeyVersions => Some(segments.join(" v")),
-                _ => Some(segments.join("/")),
+                RecordTopic::Revocations => components.last().cloned(),
+                RecordTopic::KeyVersions => Some(components.join(" v")),
+                _ => Some(components.join("/")),
             });
             known.names.sort_unstable();
         }
@@ -244,10 +250,10 @@ impl StateComparison {
                 &mut self.saved,
                 &name,
                 &mut self.budget,
-                |difference, segments| {
-                    self.found.add(topic, effect_of(difference), path, segments);
+                |difference, components| {
+                    self.found.add(topic, effect_of(difference), path, components);
                     if topic == RecordTopic::Policies && difference != RecordDifference::OnlyLive {
-                        self.found.partial.insert(format!("policy {path}{}", segments.concat()));
+                        self.found.partial.insert(format!("policy {path}{}", components.concat()));
                     }
                 },
             )?;
@@ -314,8 +320,8 @@ impl StateComparison {
             &mut self.saved,
             &root,
             &mut self.budget,
-            |difference, segments| {
-                let Some((folder, rest)) = segments.split_first() else {
+            |difference, components| {
+                let Some((folder, rest)) = components.split_first() else {
                     return;
                 };
                 let effect = effect_of(difference);
@@ -336,16 +342,16 @@ impl StateComparison {
                 }
                 has_older_records |= effect != Discarded;
                 match meanings.iter().find(|(known, _)| known == folder && effect == Reverted) {
-                    Some((_, meaning)) => changed.push((*meaning, segments.to_vec())),
+                    Some((_, meaning)) => changed.push((*meaning, components.to_vec())),
                     None => self.found.add(topic, effect, path, rest),
                 }
             },
         )?;
-        for (meaning, segments) in changed {
-            let name = root.clone().with_all(segments.iter().map(String::as_str));
+        for (meaning, components) in changed {
+            let name = root.clone().with_all(components.iter().map(String::as_str));
             let undone = mount_copies::undone(
                 meaning,
-                &segments[1..],
+                &components[1..],
                 self.saved.peek(&name)?,
                 self.live.peek(&name)?,
             )?;

@@ -64,7 +64,7 @@ pub(crate) fn load(txn: &mut Txn, name: &str) -> Result<Option<Arc<Schedule>>, T
 
 pub(crate) fn names(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
     let found = txn.list(&configs(), ScanGuard::PointInTime)?;
-    Ok(found.into_iter().map(|child| child.segment).collect())
+    Ok(found.into_iter().map(|child| child.component).collect())
 }
 
 /// The schedule whose next snapshot has been due for the longest time. So one that is always due does not stop the others.

@@ -173,7 +173,7 @@ pub(super) fn name(namespace: NamespaceId, id: &(String, String)) -> Name {
 
 /// Type and name of the destination in the path.
 pub(super) fn id(call: &Call) -> Result<(String, String), Refusal> {
-    let kind = call.path.segments().nth(2).unwrap_or_default();
+    let kind = call.path.components().nth(2).unwrap_or_default();
     let name = call.param("name");
     check_length("name", name, NAME_BYTES_MAX)?;
     Ok((kinds::find(kind)?.name.to_owned(), name.to_owned()))
@@ -214,12 +214,12 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     for kind in ctx.txn.list(&all(ctx.namespace), ScanGuard::PointInTime)? {
         let names: Vec<String> = ctx
             .txn
-            .list(&all(ctx.namespace).with(&*kind.segment), ScanGuard::PointInTime)?
+            .list(&all(ctx.namespace).with(&*kind.component), ScanGuard::PointInTime)?
             .into_iter()
-            .map(|name| name.segment)
+            .map(|name| name.component)
             .collect();
         total += names.len();
-        kinds.insert(format!("{}/", kind.segment), names.into());
+        kinds.insert(format!("{}/", kind.component), names.into());
     }
     Ok(Reply::keys(kinds.keys().cloned().collect())?
         .with("key_info", kinds)
@@ -231,7 +231,7 @@ fn list_kind(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         .txn
         .list(&all(ctx.namespace).with(call.param("type")), ScanGuard::PointInTime)?
         .into_iter()
-        .map(|name| name.segment)
+        .map(|name| name.component)
         .collect();
     let total = names.len();
     Ok(Reply::keys(names)?.with("total_destinations", total))

@@ -69,7 +69,7 @@ pub struct Due {
 /// The namespaces that have, or had, secrets with copies.
 pub fn namespaces(txn: &mut Txn) -> Result<Vec<NamespaceId>, TxnError> {
     let ids = txn.list(&used(), ScanGuard::Repeated)?.into_iter();
-    let parsed: Result<Vec<_>, _> = ids.map(|id| id.segment.parse::<NamespaceId>()).collect();
+    let parsed: Result<Vec<_>, _> = ids.map(|id| id.component.parse::<NamespaceId>()).collect();
     parsed.map_err(|_| TxnError::Corrupt("namespace"))
 }
 

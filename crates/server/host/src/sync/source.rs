@@ -59,7 +59,7 @@ pub(super) fn find(
     });
     let Some((entry, rest)) = found else {
         // Only callers who could read a secret there learn that there is no such engine.
-        let first = whole.segments().next().unwrap_or_default();
+        let first = whole.components().next().unwrap_or_default();
         let meant = match mount.trim_matches('/') {
             "" => first,
             mount => mount,

@@ -67,7 +67,7 @@ pub(crate) fn save<T: Setting>(
 pub(crate) fn all<T: Setting>(ctx: &mut SysContext<'_>) -> Result<Vec<String>, Refusal> {
     let names = names(ctx, T::KIND);
     let found = ctx.txn.list(&names, ScanGuard::PointInTime)?;
-    let mut names: Vec<String> = found.into_iter().map(|child| child.segment).collect();
+    let mut names: Vec<String> = found.into_iter().map(|child| child.component).collect();
     names.extend(T::BUILTIN.map(str::to_owned));
     names.sort_unstable();
     names.dedup();

@@ -50,7 +50,7 @@ fn waiting() -> Name {
     Name::new(NamespaceId::ROOT, Class::Config).with("removal")
 }
 
-/// A mount's entry in that list. In other namespaces than the root it has the namespace as a further segment.
+/// A mount's entry in that list. In other namespaces than the root it has the namespace as a further component.
 fn entry(namespace: NamespaceId, mount: MountId) -> Name {
     let name = waiting().with(mount.to_string());
     if namespace == NamespaceId::ROOT {
@@ -114,11 +114,11 @@ fn in_turn(
     step: impl Fn(&mut Txn, &[String]) -> Result<bool, TxnError>,
 ) -> Result<bool, TxnError> {
     for _ in 0..EXAMINED_AT_ONCE {
-        let Some(segments) = txn.next_below(list, &mut turn.last, 1, ScanGuard::Repeated)?.pop()
+        let Some(components) = txn.next_below(list, &mut turn.last, 1, ScanGuard::Repeated)?.pop()
         else {
             return Ok(std::mem::take(turn).progress);
         };
-        if step(txn, &segments)? {
+        if step(txn, &components)? {
             turn.progress = true;
             return Ok(true);
         }
@@ -128,11 +128,11 @@ fn in_turn(
 
 /// Does the next step for one removed mount: see [`in_turn`].
 pub(crate) fn mounts_step(txn: &mut Txn, turn: &mut Turn) -> Result<bool, TxnError> {
-    in_turn(txn, &waiting(), turn, |txn, segments| {
+    in_turn(txn, &waiting(), turn, |txn, components| {
         let corrupt = || TxnError::Corrupt("removal");
         let mount: MountId =
-            segments.first().ok_or_else(corrupt)?.parse().map_err(|_| corrupt())?;
-        let namespace = match segments.get(1) {
+            components.first().ok_or_else(corrupt)?.parse().map_err(|_| corrupt())?;
+        let namespace = match components.get(1) {
             None => NamespaceId::ROOT,
             Some(text) => text.parse().map_err(|_| corrupt())?,
         };
@@ -142,9 +142,9 @@ pub(crate) fn mounts_step(txn: &mut Txn, turn: &mut Turn) -> Result<bool, TxnErr
 
 /// Does the next step for one removed namespace: see [`in_turn`].
 pub(crate) fn namespaces_step(txn: &mut Txn, turn: &mut Turn) -> Result<bool, TxnError> {
-    in_turn(txn, &namespaces::removed(), turn, |txn, segments| {
+    in_turn(txn, &namespaces::removed(), turn, |txn, components| {
         let corrupt = || TxnError::Corrupt("namespace");
-        let namespace = segments.first().ok_or_else(corrupt)?;
+        let namespace = components.first().ok_or_else(corrupt)?;
         namespace_step(txn, namespace.parse().map_err(|_| corrupt())?)
     })
 }

@@ -308,7 +308,7 @@ impl Idempotent {
             .ok_or_else(unreadable)?;
         // The request may also have changed records of built-in mounts, which the engine must not see.
         changes.records.retain(|record| {
-            let id = record.segments.first();
+            let id = record.components.first();
             id.is_some_and(|id| id.parse().is_ok_and(|id| !mounts::BUILTIN.contains(&id)))
         });
         match (events.response)(txn.calendar(), &MountChange::all(&txn, &changes.records)) {

@@ -481,9 +481,10 @@ impl Evaluation<'_, '_> {
 /// Whether the request was routed to the mount that its client requires. The transaction has read
 /// the mount, so the commit fails if it is replaced meanwhile.
 fn fits_mount(request: &Request, kind: &Kind, rest: &CanonPath) -> bool {
-    request.client.kv_v2_mount_segments.is_none_or(|segments| {
+    request.client.kv_v2_mount_components.is_none_or(|components| {
         (kind.name, kind.version) == ("kv", "2")
-            && usize::from(segments) + rest.segments().count() == request.path.segments().count()
+            && usize::from(components) + rest.components().count()
+                == request.path.components().count()
     })
 }
 

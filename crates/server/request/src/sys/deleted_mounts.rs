@@ -44,7 +44,7 @@ type DeletedEntry = (Arc<MountEntry>, RetainedMount);
 
 /// What the paths of the call's mounts begin with, and the route that enables them.
 fn class(call: &Call) -> (&'static str, &'static str) {
-    match call.path.segments().next() {
+    match call.path.components().next() {
         Some("deleted-auth") => ("auth/", "sys/auth"),
         _ => ("", "sys/mounts"),
     }

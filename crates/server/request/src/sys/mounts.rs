@@ -169,7 +169,7 @@ fn target(ctx: &SysContext<'_>, call: &Call) -> Result<(String, bool), Refusal> 
 
 /// Whether the call is about auth methods.
 fn is_auth(call: &Call) -> bool {
-    call.path.segments().next() == Some("auth")
+    call.path.components().next() == Some("auth")
 }
 
 /// The error has Vault's words too: Terraform takes them to mean that it must create the mount.

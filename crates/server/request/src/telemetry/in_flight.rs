@@ -8,8 +8,8 @@ use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// The segments of a path that are shown. Later ones can be a token or the name of a secret.
-const SEGMENTS: usize = 3;
+/// The components of a path that are shown. Later ones can be a token or the name of a secret.
+const COMPONENTS: usize = 3;
 
 struct Entry {
     started_ms: u64,
@@ -28,7 +28,7 @@ pub(crate) struct Listed<'a>(&'a InFlight, &'a str);
 impl InFlight {
     pub(crate) fn add<'a>(&'a self, id: &'a str, request: &Request, now_ms: u64) -> Listed<'a> {
         let path = request.path.as_str();
-        let cut = path.match_indices('/').nth(SEGMENTS - 1);
+        let cut = path.match_indices('/').nth(COMPONENTS - 1);
         let entry = Entry {
             started_ms: now_ms,
             client: request.client.address,

@@ -107,8 +107,8 @@ pub(crate) async fn check_new(client: Client<'_>, path: &str, field: &str) -> Re
     }
 }
 
-/// A name that is one segment of a path. With a slash, it would choose another route.
-pub(super) fn segment(name: &str) -> Result<&str, Failure> {
+/// A name that is one component of a path. With a slash, it would choose another route.
+pub(super) fn component(name: &str) -> Result<&str, Failure> {
     if name.is_empty() {
         return Err(Failure::field("name", "is required"));
     }

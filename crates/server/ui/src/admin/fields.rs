@@ -137,8 +137,8 @@ pub(super) fn body(browser: &Browser<'_>, fields: &[Field]) -> Json {
     Json::Object(body)
 }
 
-/// A field that becomes one segment of a path. With a slash, the request would reach another route.
-pub(super) fn segment<'a>(browser: &'a Browser<'_>, name: &str) -> Result<&'a str, Failure> {
+/// A field that becomes one component of a path. With a slash, the request would reach another route.
+pub(super) fn component<'a>(browser: &'a Browser<'_>, name: &str) -> Result<&'a str, Failure> {
     match browser.form.trimmed(name) {
         "" => Err(Failure::field(name, "is required")),
         value if value.contains('/') => Err(Failure::field(name, "must not contain a slash")),

@@ -32,7 +32,7 @@ pub(super) fn address(prefix: &str) -> String {
     url(PAGE, &[("prefix", prefix.trim_end_matches('/'))])
 }
 
-/// The part of an ID or prefix above its last segment, and that segment.
+/// The part of an ID or prefix above its last component, and that component.
 fn split(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or(("", path))
 }

@@ -1,6 +1,6 @@
 //! Namespaces below the session's: create, lock, delete, and switch to one.
 
-use super::calls::{check_new, may_create, optional, segment, text};
+use super::calls::{check_new, component, may_create, optional, text};
 use crate::api::{Ask, Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{
@@ -25,7 +25,7 @@ pub(super) async fn answer(
 ) -> Result<Reply, Failure> {
     match (rest, browser.query.get("name")) {
         ("", "") => overview(browser, client).await,
-        ("", name) => show(browser, client, segment(name)?).await,
+        ("", name) => show(browser, client, component(name)?).await,
         _ => Err(Failure::no_page()),
     }
 }
@@ -117,7 +117,7 @@ async fn children(
 }
 
 async fn create(client: Client<'_>, name: &str) -> Result<Reply, Failure> {
-    let path = format!("{API}/{}", segment(name)?);
+    let path = format!("{API}/{}", component(name)?);
     check_new(client, &path, "name").await?;
     client.write(&path, json!({})).await?;
     done(PAGE, "made")

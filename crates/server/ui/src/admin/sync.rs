@@ -1,7 +1,7 @@
 //! Secrets sync: the destinations, and the state of the copies in each.
 
 use super::calls::time;
-use super::fields::segment;
+use super::fields::component;
 use super::state::{AT_ONCE, Engine, allowed, paged, with_failure};
 use crate::api::{Ask, Client, Failure};
 use crate::browser::Browser;
@@ -122,7 +122,7 @@ async fn act(
     let form = &browser.form;
     match browser.action() {
         "new" => {
-            let (kind, name) = (segment(browser, "type")?, segment(browser, "name")?);
+            let (kind, name) = (component(browser, "type")?, component(browser, "name")?);
             Ok(redirect(&generated(&format!("{ROUTE}/{kind}/{name}"))))
         }
         "add" => {

@@ -1,7 +1,7 @@
 //! The transit engine: keys, and encrypting, decrypting and signing with them.
 
 use super::calls::optional;
-use super::fields::{self, Field, field, segment};
+use super::fields::{self, Field, component, field};
 use super::state::{Engine, allowed};
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
@@ -32,7 +32,7 @@ static SCHEDULE: &[Field] = &[PERIOD.required()];
 
 /// Something that a key does with data.
 struct Operation {
-    /// The segment in the API's path, and the ID of the form.
+    /// The component in the API's path, and the ID of the form.
     id: &'static str,
     title: &'static str,
     /// The field of the key that says whether it can.
@@ -196,7 +196,7 @@ async fn create_or_open(
     client: Client<'_>,
     engine: &Engine,
 ) -> Result<Reply, Failure> {
-    let name = segment(browser, "name")?;
+    let name = component(browser, "name")?;
     if browser.action() != "create" {
         return Ok(redirect(&key_url(engine, name)));
     }

@@ -107,7 +107,7 @@ pub(super) async fn related(at: &At<'_>, own: &Route) -> Option<List> {
     (!found.is_empty()).then(|| List::new("Related", "").rows(rows))
 }
 
-/// The first segment of an operation whose only parameter is described as that of the object is.
+/// The first component of an operation whose only parameter is described as that of the object is.
 fn sibling<'a>(own: &Route, route: &'a Route) -> Option<&'a str> {
     let is_short = |route: &Route| route.pattern.matches('/').count() == 1;
     let is_same = own.parameter().is_some() && own.parameter_help() == route.parameter_help();

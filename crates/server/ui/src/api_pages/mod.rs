@@ -31,8 +31,8 @@ struct At<'a> {
 
 pub(crate) async fn answer(browser: &Browser<'_>, path: &str) -> Result<Reply, Failure> {
     let client = browser.client()?;
-    let mut segments = path.split('/');
-    match (segments.next(), segments.next()) {
+    let mut components = path.split('/');
+    match (components.next(), components.next()) {
         (Some(""), _) => return Ok(redirect("/ui/admin/")),
         (Some("sys"), Some("mounts")) => return Ok(redirect("/ui/admin/engines")),
         (Some("sys"), Some("auth")) => return Ok(redirect("/ui/admin/auth")),
@@ -43,7 +43,7 @@ pub(crate) async fn answer(browser: &Browser<'_>, path: &str) -> Result<Reply, F
         }
         // Only that page shows what a share approves.
         (Some("sys"), Some("rekey" | "generate-root" | "generate-root-token"))
-            if segments.next() == Some("update") =>
+            if components.next() == Some("update") =>
         {
             return Ok(redirect("/ui/key-holders"));
         }
@@ -90,7 +90,7 @@ impl At<'_> {
         generated(&self.full(rest))
     }
 
-    /// The last segment of the path.
+    /// The last component of the path.
     fn name(&self) -> &str {
         let rest = self.rest.trim_end_matches('/');
         rest.rsplit('/').next().unwrap_or(rest)

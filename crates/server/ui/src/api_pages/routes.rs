@@ -167,8 +167,8 @@ impl Route {
                 let tail = self.pattern.rsplit('}').next().unwrap_or_default();
                 return rest.ends_with(tail);
             }
-            let (segment, after) = rest.split_once('/').unwrap_or((rest, ""));
-            if rest.is_empty() || (!part.starts_with('{') && part != segment) {
+            let (component, after) = rest.split_once('/').unwrap_or((rest, ""));
+            if rest.is_empty() || (!part.starts_with('{') && part != component) {
                 return false;
             }
             rest = after;
@@ -235,9 +235,9 @@ impl<'a> Target<'a> {
     }
 }
 
-/// The name in a segment of a pattern, if it is a parameter.
-pub(super) fn parameter(segment: &str) -> Option<&str> {
-    let name = segment.strip_prefix('{')?.strip_suffix('}')?;
+/// The name in a component of a pattern, if it is a parameter.
+pub(super) fn parameter(component: &str) -> Option<&str> {
+    let name = component.strip_prefix('{')?.strip_suffix('}')?;
     Some(name.trim_end_matches('*'))
 }
 

@@ -17,7 +17,7 @@ const AT_ONCE: usize = 8;
 
 /// The words in which moving and copying differ.
 pub(super) struct Verb {
-    /// The last segment of the route, the parameter of the page, and the ID of the form.
+    /// The last component of the route, the parameter of the page, and the ID of the form.
     pub(super) id: &'static str,
     label: &'static str,
     past: &'static str,

@@ -48,8 +48,8 @@ fn resource_of(token: &str) -> Option<Json> {
     let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     let claims: Json = serde_json::from_slice(&claims).ok()?;
     let id = claims["xms_az_rid"].as_str().or(claims["xms_mirid"].as_str())?;
-    let mut segments = id.split('/');
-    let (subscription, group) = (segments.nth(2)?, segments.nth(1)?);
+    let mut components = id.split('/');
+    let (subscription, group) = (components.nth(2)?, components.nth(1)?);
     Some(
         json!({ "subscription_id": subscription, "resource_group_name": group, "resource_id": id }),
     )

@@ -276,11 +276,11 @@ impl Sources {
     }
 
     fn is_static_role(&self, query: &Query, entry: &Entry) -> bool {
-        let mut segments = query.path().split('/');
+        let mut components = query.path().split('/');
         matches!(query, Query::Read(_) | Query::Get(..))
             && entry.lease.is_none()
             && self.secret(query).is_none()
-            && segments.any(|name| matches!(name, "static-creds" | "static-cred"))
+            && components.any(|name| matches!(name, "static-creds" | "static-cred"))
     }
 
     async fn request(

@@ -44,7 +44,7 @@ impl Host {
     }
 }
 
-/// A path without white space around it, and without empty or `.` segments.
+/// A path without white space around it, and without empty or `.` components.
 fn path(text: &str) -> Result<String, &'static str> {
     let path = clean_path(&format!("/{}", text.trim()));
     let path = Some(&path[1..]).filter(|path| !path.is_empty());

@@ -140,7 +140,7 @@ pub(super) fn static_role(
     }))
 }
 
-/// The last segment of the path that issued a lease, which is usually the name of its role.
+/// The last component of the path that issued a lease, which is usually the name of its role.
 pub(super) fn role_of(lease: &Json) -> &str {
     lease["path"].as_str().unwrap_or_default().rsplit('/').next().unwrap_or_default()
 }

@@ -81,7 +81,7 @@ pub(super) fn lease(mut internal: Record) -> Result<Json, Error> {
     )
 }
 
-/// Checks a name that becomes a segment of the URL that is deleted.
+/// Checks a name that becomes a component of the URL that is deleted.
 fn in_url(name: String) -> Result<String, Error> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-._:".contains(c);
     if name.starts_with('.') || !name.chars().all(plain) {

@@ -18,7 +18,7 @@ impl<'a> Cubbyhole<'a> {
         Self(mounts.find(|mount| mount.kind == "cubbyhole").map(|mount| {
             // Only tokens whose ID a client chose, and very old ones, have none.
             let id = match token.cubbyhole_id.as_str() {
-                "" => salted_sha1(mount.view.last_segment().as_bytes(), salted),
+                "" => salted_sha1(mount.view.last_component().as_bytes(), salted),
                 id => id.to_owned(),
             };
             mount.view.below(&format!("{id}/"))

@@ -5,8 +5,8 @@ use fastrand::Rng;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-/// The segments of paths, and the templates that have these values for the entity.
-const SEGMENTS: [(&str, &str); 3] = [
+/// The components of paths, and the templates that have these values for the entity.
+const COMPONENTS: [(&str, &str); 3] = [
     ("a", "{{identity.entity.name}}"),
     ("b", "{{identity.entity.metadata.team}}"),
     ("ab", "{{identity.groups.names.g.metadata.unit}}"),
@@ -87,9 +87,9 @@ impl PolicyArea {
     }
 
     fn path(&self, rng: &mut Rng) -> String {
-        let segments: Vec<&str> =
-            (0..rng.usize(1..=self.depth)).map(|_| pick(rng, &SEGMENTS).0).collect();
-        format!("{}/{}", self.prefix, segments.join("/"))
+        let components: Vec<&str> =
+            (0..rng.usize(1..=self.depth)).map(|_| pick(rng, &COMPONENTS).0).collect();
+        format!("{}/{}", self.prefix, components.join("/"))
     }
 
     async fn reset(&self, root: &Caller, path: &str, exists: bool) {
@@ -143,7 +143,7 @@ fn pattern_near(rng: &mut Rng, path: &str) -> String {
         ends[1..4].copy_from_slice(&["/*", "/+", "/a*"]);
     }
     for part in &mut parts {
-        let template = SEGMENTS.iter().find(|(value, _)| value == part);
+        let template = COMPONENTS.iter().find(|(value, _)| value == part);
         match (rng.u8(..5), template) {
             (0, _) => *part = "+",
             (1, Some((_, template))) => *part = template,
@@ -166,15 +166,15 @@ impl GeneratedRule {
 
     fn matches(&self, path: &str) -> bool {
         let fill = |text: String, (value, template): &(&str, &str)| text.replace(template, value);
-        let pattern = SEGMENTS.iter().fold(self.pattern.clone(), fill);
-        let mut segments = path.split('/');
+        let pattern = COMPONENTS.iter().fold(self.pattern.clone(), fill);
+        let mut components = path.split('/');
         let fits = pattern.split('/').all(|part| {
-            segments.next().is_some_and(|segment| match part.strip_suffix('*') {
-                Some(start) => segment.starts_with(start),
-                None => part == "+" || part == segment,
+            components.next().is_some_and(|component| match part.strip_suffix('*') {
+                Some(start) => component.starts_with(start),
+                None => part == "+" || part == component,
             })
         });
-        fits && (pattern.ends_with('*') || segments.next().is_none())
+        fits && (pattern.ends_with('*') || components.next().is_none())
     }
 }
 

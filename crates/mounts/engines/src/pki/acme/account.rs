@@ -281,7 +281,7 @@ pub(super) fn list_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
         .txn
         .list(&below, ScanGuard::PointInTime)?
         .into_iter()
-        .map(|child| child.segment)
+        .map(|child| child.component)
         .collect();
     let ids = page(call, ids);
     let mut details = Object::new();

@@ -68,7 +68,7 @@ impl Policy {
         (!resolved.is_empty()).then(|| Self::new(resolved, Vec::new()))
     }
 
-    /// [`Self::rules`] with these segments of their patterns in lower case, counted from 0. `None` if they are the same.
+    /// [`Self::rules`] with these components of their patterns in lower case, counted from 0. `None` if they are the same.
     pub(crate) fn with_names(&self, names: &[usize]) -> Option<Self> {
         let changed = |rule: &Rule| rule.pattern.with_names(names);
         if !self.has_capitals || !self.rules.iter().any(|rule| changed(rule).is_some()) {

@@ -117,14 +117,14 @@ fn overlap(one: &str, other: &str) -> Option<String> {
         (Some(start), _) => other_first.starts_with(start).then(|| other.to_owned()),
         (None, Some(_)) => overlap(other, one),
         (None, None) => {
-            let segment = match (first, other_first) {
-                ("+", segment) | (segment, "+") if !segment.is_empty() => segment,
+            let component = match (first, other_first) {
+                ("+", component) | (component, "+") if !component.is_empty() => component,
                 _ if first == other_first => first,
                 _ => return None,
             };
             match (rest, other_rest) {
-                (None, None) => Some(segment.to_owned()),
-                (Some(rest), Some(other)) => Some(format!("{segment}/{}", overlap(rest, other)?)),
+                (None, None) => Some(component.to_owned()),
+                (Some(rest), Some(other)) => Some(format!("{component}/{}", overlap(rest, other)?)),
                 _ => None,
             }
         }

@@ -306,7 +306,7 @@ fn routed(
     Ok((full, Some(matched)))
 }
 
-/// Which segments of a path that [`routed`] has found are names, see [`Acl::with_names`].
+/// Which components of a path that [`routed`] has found are names, see [`Acl::with_names`].
 fn names(path: &CanonPath, matched: Option<&Matched>) -> Vec<usize> {
     let names = matched.and_then(|matched| {
         let mount = path.as_str().strip_suffix(matched.path.as_str())?;

@@ -174,7 +174,7 @@ impl Feed {
         let mut events = Vec::new();
         for transaction in &changes.transactions {
             let mount = |record: &ChangedRecord| {
-                let id = record.segments.first().cloned();
+                let id = record.components.first().cloned();
                 (record.name.namespace(), id)
             };
             let by_mount = transaction.records.chunk_by(|one, next| mount(one) == mount(next));
@@ -200,7 +200,7 @@ impl Feed {
             return Ok(Vec::new());
         };
         let id: MountId = name
-            .segments()
+            .components()
             .next()
             .and_then(|id| id.parse().ok())
             .ok_or(TxnError::Corrupt("key"))?;

@@ -83,7 +83,7 @@ pub(super) fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
             };
             let below = namespace.below(ctx.namespace_path).unwrap_or_default();
             let found = ctx.txn.list(&of_namespace(id), ScanGuard::PointInTime)?;
-            keys.extend(found.iter().map(|child| format!("{below}{}", child.segment)));
+            keys.extend(found.iter().map(|child| format!("{below}{}", child.component)));
             Ok(())
         })?;
     }

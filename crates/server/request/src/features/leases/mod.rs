@@ -265,14 +265,14 @@ pub(crate) fn find_correctable(
     path: &CanonPath,
 ) -> Result<Option<(Arc<MountEntry>, CanonPath)>, Refusal> {
     const SETTINGS: [&str; 3] = ["config", "role", "roles"];
-    if !path.segments().any(|segment| SETTINGS.contains(&segment)) {
+    if !path.components().any(|component| SETTINGS.contains(&component)) {
         return Ok(None);
     }
     for mount in mounts::removed(txn, namespace)? {
         let Some(rest) = path.strip_prefix(mount.path.trim_end_matches('/')) else {
             continue;
         };
-        let is_setting = rest.segments().next().is_some_and(|first| SETTINGS.contains(&first))
+        let is_setting = rest.components().next().is_some_and(|first| SETTINGS.contains(&first))
             && rest.as_str() != "config/rotate-root";
         // The commit verifies that a lease is left, so nothing is written after the deletion of the mount's data has begun.
         if is_setting

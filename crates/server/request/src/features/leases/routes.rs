@@ -216,7 +216,7 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     {
         keys = leases::list(ctx.txn, ctx.namespace, mount.id, &path)?;
     } else {
-        // The prefix is above the mounts: list the next path segment of each mount that has leases.
+        // The prefix is above the mounts: list the next path component of each mount that has leases.
         let above = match prefix {
             "" => String::new(),
             prefix => format!("{prefix}/"),

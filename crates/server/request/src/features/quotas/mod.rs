@@ -319,17 +319,17 @@ impl RateQuota {
     }
 }
 
-/// The path of a request with its namespace. Empty segments are removed, because namespaces are found without them.
+/// The path of a request with its namespace. Empty components are removed, because namespaces are found without them.
 fn full_path(request: &Request) -> Cow<'_, str> {
     match request.given_namespace() {
         "" => request.path.as_str().into(),
         namespace => {
-            let segments: Vec<&str> = namespace
+            let components: Vec<&str> = namespace
                 .split('/')
-                .filter(|segment| !segment.is_empty())
+                .filter(|component| !component.is_empty())
                 .chain([request.path.as_str()])
                 .collect();
-            segments.join("/").into()
+            components.join("/").into()
         }
     }
 }
@@ -510,7 +510,7 @@ fn read_quotas(barrier: &Barrier) -> Option<ByNamespace> {
     let mut found = ByNamespace::new();
     found.insert(String::new(), (NamespaceId::ROOT, global));
     for id in txn.list(&limited(), ScanGuard::Repeated).ok()? {
-        let id: NamespaceId = id.segment.parse().ok()?;
+        let id: NamespaceId = id.component.parse().ok()?;
         let mut txn = barrier.begin_local().ok()?;
         if let Some(namespace) = namespaces::by_id(&mut txn, id).ok()? {
             let quotas = load(&mut txn, id).ok()?;
@@ -572,8 +572,8 @@ fn is_operator(barrier: &Barrier, request: &Request, namespace: &str, path: &str
 
 /// A path in the form that [`covers`] expects.
 fn normal_path(path: &str) -> String {
-    let segments: Vec<String> = path.split('/').map(normal_name).collect();
-    segments.join("/")
+    let components: Vec<String> = path.split('/').map(normal_name).collect();
+    components.join("/")
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ async fn names_and_policies_are_read_back_as_written() {
 }
 
 #[tokio::test]
-async fn rule_with_capitals_applies_to_every_segment_of_a_name() {
+async fn rule_with_capitals_applies_to_every_component_of_a_name() {
     let cluster = TestCluster::open().await;
     let policy = r#"path "identity/group/*" { capabilities = ["read", "update"] }
         path "identity/group/name/Acme/Admins" { capabilities = ["read"] }"#;

@@ -2,7 +2,7 @@
 
 use super::grants::Grants;
 use super::{PAGE, address, aliases, members, section};
-use crate::admin::calls::{check_new, may_create, optional, segment, text, time};
+use crate::admin::calls::{check_new, component, may_create, optional, text, time};
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{
@@ -168,7 +168,7 @@ pub(super) async fn show(
     client: Client<'_>,
     kind: &Kind,
 ) -> Result<Reply, Failure> {
-    let id = segment(browser.query.get("id")).map_err(|_| Failure::no_page())?;
+    let id = component(browser.query.get("id")).map_err(|_| Failure::no_page())?;
     let record = client.read(&kind.path(id)).await?;
     let path = kind.path(text(&record["id"]));
     let mut failure = None;
@@ -261,7 +261,7 @@ async fn grants_of(client: Client<'_>, entity: &Json) -> Result<Grants, Failure>
     for alias in aliases::of(entity) {
         let (mount, name) = (text(&alias["mount_path"]), text(&alias["name"]));
         let mut user = None;
-        if alias["mount_type"] == "userpass" && segment(name).is_ok() {
+        if alias["mount_type"] == "userpass" && component(name).is_ok() {
             user = optional(client.read(&format!("{mount}users/{name}")).await)?;
         }
         match user {

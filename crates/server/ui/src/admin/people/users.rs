@@ -3,7 +3,7 @@
 use super::grants::Grants;
 use super::records::{ENTITY, GROUP, find, switch};
 use super::{Method, PAGE, address, aliases, members, methods, section};
-use crate::admin::calls::{check_new, may_create, optional, segment, text};
+use crate::admin::calls::{check_new, component, may_create, optional, text};
 use crate::admin::leases;
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
@@ -86,7 +86,7 @@ async fn create(
     mount: &Method,
 ) -> Result<Reply, Failure> {
     let form = &browser.form;
-    let name = segment(form.trimmed("name"))?;
+    let name = component(form.trimmed("name"))?;
     let path = format!("auth/{}/users/{name}", mount.path);
     check_new(client, &path, "name").await?;
     let policies = lines(form.get("token_policies"));
@@ -118,7 +118,7 @@ pub(super) async fn show(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
         .iter()
         .find(|mount| mount.path == browser.query.get("mount"))
         .ok_or_else(Failure::no_page)?;
-    let name = segment(browser.query.trimmed("name"))?.to_lowercase();
+    let name = component(browser.query.trimmed("name"))?.to_lowercase();
     let path = format!("auth/{}/users/{name}", mount.path);
     let settings = match client.read(&path).await {
         Err(failure) if failure.is_denied() => None,

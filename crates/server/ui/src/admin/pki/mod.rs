@@ -3,7 +3,7 @@
 mod authority;
 mod certificates;
 
-use super::fields::{self, Field, field, segment};
+use super::fields::{self, Field, component, field};
 use super::state::{Engine, allowed};
 use crate::api::{Ask, Client, Failure, names};
 use crate::browser::Browser;
@@ -146,11 +146,11 @@ async fn act(browser: &Browser<'_>, client: Client<'_>, engine: &Engine) -> Resu
         "issue" => ("issue", ISSUE),
         "sign" => ("sign", SIGN),
         "find" => {
-            return Ok(redirect(&certificates::url_of(engine, segment(browser, "serial")?)));
+            return Ok(redirect(&certificates::url_of(engine, component(browser, "serial")?)));
         }
         _ => return Err(Failure::no_page()),
     };
-    let path = engine.at(&format!("{verb}/{}", segment(browser, "role")?));
+    let path = engine.at(&format!("{verb}/{}", component(browser, "role")?));
     let answer = client.write(&path, fields::body(browser, all)).await?;
     let intro = match verb {
         "issue" => "Save the private key now. It is not stored, and is not shown again.",

@@ -3,7 +3,7 @@
 mod restore;
 
 use super::calls::{check_new, time};
-use super::fields::{self, Field, field, segment};
+use super::fields::{self, Field, component, field};
 use super::state::{AT_ONCE, may_sudo, require_root_namespace, seal_status, with_failure};
 use crate::api::{Ask, Client, Failure};
 use crate::browser::{Browser, now_s};
@@ -141,20 +141,20 @@ async fn act(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure
             client.download(Ask::new("GET", SNAPSHOT), &file).await
         }
         "schedule" => {
-            let path = format!("{CONFIG}/{}", segment(browser, "name")?);
+            let path = format!("{CONFIG}/{}", component(browser, "name")?);
             check_new(client, &path, "name").await?;
             client.write(&path, fields::body(browser, SCHEDULE)).await?;
             done(HOME, "made")
         }
         "retention" => change_retention(browser, client).await,
         "run" => {
-            let path = format!("{RUN}/{}", segment(browser, "name")?);
+            let path = format!("{RUN}/{}", component(browser, "name")?);
             client.write(&path, json!({})).await?;
             done(HOME, "started")
         }
         "resume" => {
             // Any write resumes a schedule. This one fails for a schedule that was deleted, because it has no interval.
-            let path = format!("{CONFIG}/{}", segment(browser, "name")?);
+            let path = format!("{CONFIG}/{}", component(browser, "name")?);
             client.write(&path, json!({})).await?;
             done(HOME, "started")
         }
@@ -170,7 +170,7 @@ async fn act(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure
 
 /// A change that deletes history is refused with its effect, until the form has confirmed it.
 async fn change_retention(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
-    let name = segment(browser, "name")?;
+    let name = component(browser, "name")?;
     let path = format!("{CONFIG}/{name}");
     let old = ScheduleRetention::deserialize(&client.read(&path).await?)
         .map_err(|_| Failure::field("name", "is not the name of a schedule"))?;

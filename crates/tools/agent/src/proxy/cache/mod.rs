@@ -365,8 +365,8 @@ impl Answers {
         let depth =
             header(forward, "x-vault-namespace").split('/').filter(|part| !part.is_empty()).count();
         self.kept.retain(|_, kept| {
-            let mut segments = kept.path.split('/').zip(path.split('/')).take(depth + 1);
-            !ends_something && (kept.lease.is_some() || segments.any(|(one, other)| one != other))
+            let mut components = kept.path.split('/').zip(path.split('/')).take(depth + 1);
+            !ends_something && (kept.lease.is_some() || components.any(|(one, other)| one != other))
         });
     }
 }

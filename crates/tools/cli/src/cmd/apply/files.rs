@@ -296,7 +296,7 @@ fn rank(path: &str) -> u8 {
         6
     } else if begins(&["identity/"]) {
         5
-    } else if path.split('/').any(|segment| segment == "config") {
+    } else if path.split('/').any(|component| component == "config") {
         3
     } else {
         4

@@ -132,7 +132,7 @@ impl Schema {
             let is_configuration = if is_list {
                 can(&format!("{prefix}/{list}"), "get")
             } else {
-                rest.split('/').any(|segment| segment == "config")
+                rest.split('/').any(|component| component == "config")
             };
             let is_object = can(template, "get") && can(template, "post") && !list.contains('{');
             let is_of_cluster = NOT_PORTABLE.contains(&template.as_str());
@@ -154,7 +154,7 @@ impl Schema {
         let scored = self
             .paths
             .iter()
-            .filter_map(|(template, shown)| Some((literal_segments(template, &wanted)?, shown)));
+            .filter_map(|(template, shown)| Some((literal_components(template, &wanted)?, shown)));
         scored.max_by_key(|(score, _)| *score).map(|(_, shown)| shown)
     }
 
@@ -256,16 +256,16 @@ fn template_prefix(table: &str, kind: &str, version: Option<&Json>) -> String {
     }
 }
 
-/// How many segments of a template are not parameters, if it matches a path. The last parameter matches the rest of the path.
-fn literal_segments(template: &str, path: &str) -> Option<usize> {
+/// How many components of a template are not parameters, if it matches a path. The last parameter matches the rest of the path.
+fn literal_components(template: &str, path: &str) -> Option<usize> {
     let mut given = path.split('/');
     let mut parts = template.split('/').peekable();
     let mut count = 0;
     while let Some(part) = parts.next() {
-        let segment = given.next()?;
-        if part == segment {
+        let component = given.next()?;
+        if part == component {
             count += 1;
-        } else if !part.starts_with('{') || part.ends_with("_mount_path}") || segment.is_empty() {
+        } else if !part.starts_with('{') || part.ends_with("_mount_path}") || component.is_empty() {
             return None;
         } else if parts.peek().is_none() {
             return Some(count);
@@ -281,10 +281,10 @@ mod tests {
     #[test]
     fn most_literal_template_describes_a_path() {
         let path = "/auth/approle/role/web/secret-id";
-        assert_eq!(literal_segments("/auth/approle/role/{name}", path), Some(4));
+        assert_eq!(literal_components("/auth/approle/role/{name}", path), Some(4));
         let exact = "/auth/approle/role/{name}/secret-id";
-        assert_eq!(literal_segments(exact, path), Some(5));
-        assert_eq!(literal_segments("/auth/approle/login", path), None);
-        assert_eq!(literal_segments("/{kv_v2_mount_path}/data/{path}", path), None);
+        assert_eq!(literal_components(exact, path), Some(5));
+        assert_eq!(literal_components("/auth/approle/login", path), None);
+        assert_eq!(literal_components("/{kv_v2_mount_path}/data/{path}", path), None);
     }
 }

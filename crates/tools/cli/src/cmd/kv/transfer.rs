@@ -50,7 +50,7 @@ pub(crate) struct Transfer {
 
 /// The words in which moving and copying differ.
 pub(super) struct Verb {
-    /// The last segment of the route.
+    /// The last component of the route.
     present: &'static str,
     /// The status of a secret for which it was done.
     past: &'static str,

@@ -176,7 +176,7 @@ async fn unknown_target_is_searched_in_more_namespaces_than_one_read_set_holds()
     for number in 0..250 {
         cluster.post(&format!("sys/namespaces/n{number}"), json!({})).await;
     }
-    // The search for its mount reads a record for each segment.
+    // The search for its mount reads a record for each component.
     let id = json!({ "lease_id": "a/".repeat(24) + "b" });
     assert_eq!(count(&cluster, "sys/leases/revoke", id).await, 0);
 }

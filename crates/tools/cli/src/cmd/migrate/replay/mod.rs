@@ -78,17 +78,17 @@ fn cell(text: &str) -> String {
 /// A path without the secrets in it. Vault does not hash paths, and clients put tokens into some.
 fn without_secrets(path: &str) -> String {
     let mut shown = String::new();
-    for segment in cell(path).split_inclusive('/') {
+    for component in cell(path).split_inclusive('/') {
         let is_token = |(at, _): (usize, &str)| {
-            let prefix = segment[..at].rsplit(|c: char| !c.is_alphanumeric()).next();
-            segment.len() - at > 24
+            let prefix = component[..at].rsplit(|c: char| !c.is_alphanumeric()).next();
+            component.len() - at > 24
                 && matches!(prefix, Some("hvs" | "hvb" | "hvr" | "hfs" | "hfb" | "s" | "b" | "r"))
         };
         let follows = |pattern| matches(pattern, shown.trim_end_matches('/'));
-        if segment.match_indices('.').any(is_token) || BEFORE_SECRET.split(' ').any(follows) {
+        if component.match_indices('.').any(is_token) || BEFORE_SECRET.split(' ').any(follows) {
             return shown + "(hidden)";
         }
-        shown.push_str(segment);
+        shown.push_str(component);
     }
     shown
 }

@@ -109,8 +109,8 @@ mod tests {
             let path = row.read.unwrap_or(row.path);
             assert!(!row.kinds.is_empty(), "{path}");
             assert!(row.post.is_none() || path.contains("lookup"), "{path}");
-            let issues = |segment: &str| {
-                ["creds", "code", "token", "generate", "rotate", "crl"].contains(&segment)
+            let issues = |component: &str| {
+                ["creds", "code", "token", "generate", "rotate", "crl"].contains(&component)
                     && path != "config/crl"
             };
             assert!(!path.split('/').any(issues), "{path}");
