@@ -57,8 +57,7 @@ fn disk_counter(column: usize) -> f64 {
     let disks = std::fs::read_dir("/sys/block").into_iter().flatten().flatten();
     let real = disks.map(|disk| disk.path()).filter(|disk| disk.join("device").exists());
     let count = |disk: PathBuf| -> Option<f64> {
-        let stat = read_to_string(disk.join("stat")).ok()?;
-        stat.split_whitespace().nth(column)?.parse().ok()
+        read_to_string(disk.join("stat")).ok()?.split_whitespace().nth(column)?.parse().ok()
     };
     real.filter_map(count).sum()
 }

@@ -48,8 +48,7 @@ fn text(output: &Output) -> String {
 }
 
 fn run(cluster: &Cluster, id: usize, args: &[&str], share: &str) -> Output {
-    let child = start(cluster, id, args, share);
-    child.wait_with_output().expect("an output")
+    start(cluster, id, args, share).wait_with_output().expect("an output")
 }
 
 const JOIN: [&str; 3] = ["ceremony", "join", "-"];

@@ -249,8 +249,7 @@ impl Browser {
         self.find(selector).await;
         let script = "const element = document.querySelector(arguments[0]);
             return element.matches('input, textarea, select') ? element.value : element.textContent";
-        let text = self.run(script, json!([selector])).await;
-        text.as_str().unwrap_or_default().to_owned()
+        self.run(script, json!([selector])).await.as_str().unwrap_or_default().to_owned()
     }
 
     /// Saves later downloads in a directory.

@@ -155,8 +155,7 @@ impl Node {
     /// # Panics
     /// If it is not running.
     pub async fn wait_for_exit(&mut self) -> Option<i32> {
-        let mut process = self.process.take().expect("the process is not running");
-        process.exit_code().await
+        self.process.take().expect("the process is not running").exit_code().await
     }
 
     /// Sends a signal by name.

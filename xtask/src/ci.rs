@@ -163,8 +163,7 @@ fn choose(args: &mut Args, is_full: bool) -> Result<Vec<Step>> {
 
 /// Runs a command that must succeed. Returns an empty note for the summary.
 fn check(progress: &mut Progress, log: &str, command: &mut Command) -> Result<String> {
-    let outcome = progress.run(log, cargo::LIMIT, command)?;
-    outcome.require_success().map(|()| String::new())
+    progress.run(log, cargo::LIMIT, command)?.require_success().map(|()| String::new())
 }
 
 impl Ci {

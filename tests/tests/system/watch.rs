@@ -34,10 +34,8 @@ async fn leader_loss_costs_no_write_and_no_event() {
     let mut cluster = Cluster::ready(3).await;
     let token = cluster.root(1).token_with_policy("test", WATCHER).await;
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);
-    let mut watches = [leader, followers[0]].map(|id| {
-        let client = client(&cluster, id, &token).build().expect("a client");
-        client.watch("secret/")
-    });
+    let mut watches = [leader, followers[0]]
+        .map(|id| client(&cluster, id, &token).build().expect("a client").watch("secret/"));
     for watch in &mut watches {
         watch.connect().await.expect("a subscription");
     }

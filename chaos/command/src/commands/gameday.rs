@@ -60,6 +60,5 @@ pub(super) fn run(args: Gameday) -> anyhow::Result<Exit> {
     };
     let tool =
         Invocation { name: command_name(), connection, json: args.json, prefers_shell: true };
-    let runtime = tokio::runtime::Runtime::new().context("starting a runtime")?;
-    runtime.block_on(args.command.run(&tool))
+    tokio::runtime::Runtime::new().context("starting a runtime")?.block_on(args.command.run(&tool))
 }

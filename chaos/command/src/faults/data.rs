@@ -201,10 +201,8 @@ pub(crate) fn flip_bits(
     let mut files = Vec::new();
     list(&target.data, &mut files)?;
     files.sort();
-    let relative = |path: &Path| {
-        let path = path.strip_prefix(&target.data).unwrap_or(path);
-        path.display().to_string()
-    };
+    let relative =
+        |path: &Path| path.strip_prefix(&target.data).unwrap_or(path).display().to_string();
     // RocksDB preallocates files with zeros, where a flipped bit has no effect.
     let written = |path: &PathBuf| {
         let bytes = fs::read(path).ok()?;

@@ -74,8 +74,7 @@ fn calls_fail_until_healed() {
 }
 
 fn now_s() -> u64 {
-    let now = std::time::SystemTime::now();
-    now.duration_since(std::time::UNIX_EPOCH).unwrap().as_secs()
+    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs()
 }
 
 #[test]
@@ -278,10 +277,8 @@ fn disk_is_removed_after_its_harness_was_killed() {
         return hang_until_killed(Path::new(&ready));
     }
     let Some(own) = disk() else { return };
-    let is_mounted = |mount_point: &str| {
-        let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
-        mounts.contains(mount_point)
-    };
+    let is_mounted =
+        |mount_point: &str| fs::read_to_string("/proc/self/mounts").unwrap().contains(mount_point);
     let dir = tempfile::tempdir().unwrap();
     for has_watchdog in [true, false] {
         let (mut victim, mount_point) = start_victim(&dir.path().join(has_watchdog.to_string()));

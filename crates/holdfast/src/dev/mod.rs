@@ -92,8 +92,7 @@ pub(crate) fn run(mut args: DevArgs, dialect: Dialect) -> anyhow::Result<ExitCod
     args.vault.complete(dialect)?;
     holdfast_memory::keep_new_files_private();
     // The servers exit with the thread that started them. With a single-threaded runtime that is the main thread.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(serve(&args))
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(serve(&args))
 }
 
 async fn serve(args: &DevArgs) -> anyhow::Result<ExitCode> {

@@ -24,8 +24,7 @@ fn commands(dialect: Dialect) -> Vec<(String, Command)> {
 fn uniform(arg: &Arg) -> Arg {
     let id: &'static str = arg.get_id().to_string().leak();
     let named = arg.clone().long(id).alias(None).env(None).last(false);
-    let text = named.action(ArgAction::Set).num_args(1);
-    text.value_parser(value_parser!(String))
+    named.action(ArgAction::Set).num_args(1).value_parser(value_parser!(String))
 }
 
 /// The arguments that clap misses beside these; `None` if these conflict.

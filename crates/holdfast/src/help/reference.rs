@@ -110,8 +110,7 @@ fn overview() -> String {
         }
         None => format!("\n{}\n", text.trim_end()),
     };
-    let unwrapped = OVERVIEW.replace("\n       ", " ");
-    unwrapped.split("\n\n").map(paragraph).collect()
+    OVERVIEW.replace("\n       ", " ").split("\n\n").map(paragraph).collect()
 }
 
 #[test]

@@ -13,10 +13,7 @@ fn ctrl_c_at_a_hidden_prompt_restores_the_echo() {
     let keyboard = openpt(flags).unwrap();
     unlockpt(&keyboard).unwrap();
     let terminal = ioctl_tiocgptpeer(&keyboard, flags).unwrap();
-    let echoes = || {
-        let modes = tcgetattr(&terminal).unwrap().local_modes;
-        modes.contains(LocalModes::ECHO)
-    };
+    let echoes = || tcgetattr(&terminal).unwrap().local_modes.contains(LocalModes::ECHO);
     // The prompt uses the controlling terminal.
     let mut login = Command::new("/usr/bin/setsid")
         .args(["--ctty", env!("CARGO_BIN_EXE_holdfast"), "login"])

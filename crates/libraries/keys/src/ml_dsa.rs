@@ -41,8 +41,7 @@ impl MlDsaType {
     /// Whether a signature is valid. The public key is a `SubjectPublicKeyInfo`.
     #[must_use]
     pub fn verify(self, public_key: &[u8], message: &[u8], signature: &[u8]) -> bool {
-        let algorithm = self.verifying();
-        algorithm.verify_sig(public_key, message, signature).is_ok()
+        self.verifying().verify_sig(public_key, message, signature).is_ok()
     }
 }
 

@@ -250,8 +250,7 @@ impl PrivateKey {
         let der: Result<PublicKeyX509Der<'_>, _> = match self.key_type {
             KeyType::Ed25519 => self.ed25519_pair()?.public_key().as_der(),
             KeyType::EcdsaP256 | KeyType::EcdsaP384 | KeyType::EcdsaP521 => {
-                let pair = ecdsa_pair(self.key_type, crate::Hash::Sha256, &self.der)?;
-                pair.public_key().as_der()
+                ecdsa_pair(self.key_type, crate::Hash::Sha256, &self.der)?.public_key().as_der()
             }
             KeyType::Rsa2048 | KeyType::Rsa3072 | KeyType::Rsa4096 => {
                 self.rsa_pair()?.public_key().as_der()

@@ -54,14 +54,12 @@ pub(crate) fn is_device_path(path: &Path) -> bool {
 
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn create_private(path: &Path) -> io::Result<File> {
-    let mut options = File::options();
-    options.write(true).create_new(true).mode(0o600).open(path)
+    File::options().write(true).create_new(true).mode(0o600).open(path)
 }
 
 /// Creates a directory for this user alone. If `recursive`, it may exist, and its parents need not.
 pub fn create_private_dir(path: &Path, recursive: bool) -> io::Result<()> {
-    let mut builder = DirBuilder::new();
-    builder.recursive(recursive).mode(0o700).create(path)
+    DirBuilder::new().recursive(recursive).mode(0o700).create(path)
 }
 
 /// A temporary directory for this user's sockets or files in memory.

@@ -274,8 +274,7 @@ fn has_signed(
     let oid = certificate.signature_algorithm.algorithm.as_bytes();
     let named = algorithms.iter().copied().filter(|algorithm| {
         // An identifier begins with the tag and the length of its OID.
-        let id = algorithm.signature_alg_id();
-        id.get(2..).is_some_and(|rest| rest.starts_with(oid))
+        algorithm.signature_alg_id().get(2..).is_some_and(|rest| rest.starts_with(oid))
     });
     let key = SubjectPublicKeyInfoDer::from(ca.public_key().raw);
     let message: &[u8] = certificate.tbs_certificate.as_ref();

@@ -74,8 +74,7 @@ pub async fn alpn_digest(
         config.alpn_protocols = vec![ALPN_PROTOCOL.to_vec()];
         let name = ServerName::try_from(host.to_owned()).ok()?;
         let stream = TcpStream::connect(&sockets[..]).await.ok()?;
-        let connector = TlsConnector::from(Arc::new(config));
-        connector.connect(name, stream).await.ok()
+        TlsConnector::from(Arc::new(config)).connect(name, stream).await.ok()
     };
     let (_, session) = timeout(time, handshake).await.ok()??.into_inner();
     let der = session.peer_certificates()?.first()?;

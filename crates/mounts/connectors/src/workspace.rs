@@ -169,7 +169,6 @@ impl Session<'_> {
             }
         }
         let request = Request::get(url).trust(&self.directory.ca_pem);
-        let answer = request.bearer(&self.token).send().await?;
-        answer.accepted()?.json()
+        request.bearer(&self.token).send().await?.accepted()?.json()
     }
 }

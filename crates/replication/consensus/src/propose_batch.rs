@@ -105,8 +105,7 @@ async fn to_leader(inner: &Inner, leader: u64, batch: &[Queued], time: Duration)
 pub(crate) async fn propose_here(inner: &Inner, command: &Command, time: Duration) -> Attempt {
     let encoded = command.to_bytes();
     let command = Command::borrow_from(&encoded).expect("it was just encoded");
-    let mut attempts = write(inner, vec![command], time).await;
-    attempts.pop().unwrap_or(Attempt::Unknown)
+    write(inner, vec![command], time).await.pop().unwrap_or(Attempt::Unknown)
 }
 
 /// Proposes a node's commands, except those that take turns and must wait for a reservation.

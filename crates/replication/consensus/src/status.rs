@@ -90,10 +90,8 @@ fn running(inner: &Inner, metrics: &Metrics, status: &mut ReplicaStatus) {
 
 fn members(inner: &Inner, membership: &Membership, metrics: &Metrics) -> Vec<MemberStatus> {
     let voters: Vec<u64> = membership.voter_ids().collect();
-    let matched = |id: u64| {
-        let replication = metrics.replication.as_ref()?;
-        replication.get(&id).copied().flatten().map(|id| id.index)
-    };
+    let matched =
+        |id: u64| metrics.replication.as_ref()?.get(&id).copied().flatten().map(|id| id.index);
     let mut members: Vec<MemberStatus> = membership
         .nodes()
         .map(|(id, info)| MemberStatus {

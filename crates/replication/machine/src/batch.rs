@@ -70,8 +70,7 @@ impl Batch {
 
     /// The same, decoded.
     pub(crate) fn row(&self, table: &impl Table, key: &[u8]) -> Result<Option<Row>, StorageFault> {
-        let row = self.get(table, key)?;
-        row.as_deref().map(Row::decode).transpose()
+        self.get(table, key)?.as_deref().map(Row::decode).transpose()
     }
 
     /// Like [`Batch::get`], without a copy, for a row that is then put again.

@@ -60,8 +60,7 @@ fn note(dir: &Path, line: &str) {
 }
 
 fn noted(dir: &Path) -> Vec<String> {
-    let notes = fs::read_to_string(dir.join("notes")).unwrap_or_default();
-    notes.lines().map(str::to_owned).collect()
+    fs::read_to_string(dir.join("notes")).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
 fn open_in(dir: &Path) -> Stores {

@@ -52,8 +52,7 @@ pub(crate) fn token(headers: &HeaderMap) -> Result<Option<String>, Refusal> {
 /// Basic credentials, for fields that are declared to read them.
 pub(crate) fn basic(headers: &HeaderMap) -> Option<(String, String)> {
     let value = headers.get(AUTHORIZATION)?.to_str().ok()?;
-    let scheme = value.get(..6)?;
-    scheme.eq_ignore_ascii_case("basic ").then(|| (BASIC.to_owned(), value.to_owned()))
+    value.get(..6)?.eq_ignore_ascii_case("basic ").then(|| (BASIC.to_owned(), value.to_owned()))
 }
 
 /// The headers with the URL that the client used: `host`, which HTTP/2 sends in another place, and `x-forwarded-proto`,

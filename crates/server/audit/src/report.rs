@@ -75,8 +75,7 @@ impl ReportSignature {
         else {
             return false;
         };
-        let key = UnparsedPublicKey::new(&ED25519, key);
-        key.verify(text.as_bytes(), &signature).is_ok()
+        UnparsedPublicKey::new(&ED25519, key).verify(text.as_bytes(), &signature).is_ok()
     }
 }
 

@@ -101,8 +101,7 @@ pub(crate) async fn pending(host: &dyn CeremonyHost) -> Result<Json, Refusal> {
         let transcripts = txn.transcripts()?;
         let newest = transcripts.iter().rev();
         let ids = newest.filter_map(|transcript| {
-            let ceremony = serde_json::from_str::<Json>(&transcript.ceremony).ok()?;
-            ceremony.get("id").cloned()
+            serde_json::from_str::<Json>(&transcript.ceremony).ok()?.get("id").cloned()
         });
         ended = ids.take(ENDED_MAX).collect();
     }

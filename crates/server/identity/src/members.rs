@@ -34,8 +34,7 @@ pub(crate) fn unknown_member(store: &Store<'_>, field: &str, text: &str) -> Refu
 }
 
 fn directory(store: &Store<'_>, group: &Group) -> Name {
-    let members = store.root().with("member").with(group.subject.id.clone());
-    members.with(group.generation.to_string())
+    store.root().with("member").with(group.subject.id.clone()).with(group.generation.to_string())
 }
 
 /// The IDs of the members, sorted.

@@ -209,10 +209,7 @@ async fn admit(
         return outdated();
     }
     let replica = core.barrier.replica();
-    let is_member = || {
-        let members = replica.status().members;
-        members.iter().any(|member| member.id.0 == guest.node)
-    };
+    let is_member = || replica.status().members.iter().any(|member| member.id.0 == guest.node);
     let added = MemberChange::Add(guest.member());
     let refused = match replica.change_members(added, CHANGE_TIME).await {
         Ok(()) => {

@@ -405,8 +405,7 @@ impl NodeService {
 
     /// Counts the secrets of all engines for the metrics.
     pub async fn count_secrets(&self) -> Result<(), Refusal> {
-        let inventory = self.barrier().memory::<Inventory>();
-        inventory.count_secrets(&self.core).await
+        self.barrier().memory::<Inventory>().count_secrets(&self.core).await
     }
 
     /// Stores the times of all reads since the last call.

@@ -313,8 +313,7 @@ impl<'a> Client<'a> {
 
 /// The names in a list.
 pub(crate) fn names(data: &Json) -> Vec<String> {
-    let keys = elements(&data["keys"]).iter();
-    keys.filter_map(Json::as_str).map(str::to_owned).collect()
+    elements(&data["keys"]).iter().filter_map(Json::as_str).map(str::to_owned).collect()
 }
 
 /// Whether one of these capabilities, or all, are granted.

@@ -11,8 +11,7 @@ const ICON: &str = include_str!("../assets/icon.svg");
 
 /// Changes with the files, so that browsers can keep them.
 pub(crate) static VERSION: LazyLock<String> = LazyLock::new(|| {
-    let hash = blake3::hash([STYLES, SCRIPT, ICON].concat().as_bytes());
-    hash.to_hex().chars().take(12).collect()
+    blake3::hash([STYLES, SCRIPT, ICON].concat().as_bytes()).to_hex().chars().take(12).collect()
 });
 
 pub(crate) fn get(name: &str, version: &str) -> Reply {

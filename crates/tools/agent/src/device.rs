@@ -170,8 +170,7 @@ fn now_s() -> u64 {
 }
 
 fn data(response: holdfast_client::Response) -> Json {
-    let body = response.body.unwrap_or_default();
-    body.get("data").cloned().unwrap_or_default()
+    response.body.unwrap_or_default().get("data").cloned().unwrap_or_default()
 }
 
 impl Device {

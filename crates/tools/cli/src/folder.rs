@@ -191,8 +191,7 @@ impl Unread {
 }
 
 fn name_of(path: &Path) -> String {
-    let name = path.file_name().unwrap_or_default();
-    name.to_string_lossy().into_owned()
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 fn unreadable(directory: &Path, error: &std::io::Error) -> Failure {

@@ -70,8 +70,7 @@ fn error(status: u16, message: &str) -> Answer {
 
 fn public_key(certificate: &str) -> Vec<u8> {
     let pem = Pem::iter_from_buffer(certificate.as_bytes()).next().unwrap().unwrap();
-    let certificate = pem.parse_x509().unwrap();
-    certificate.public_key().subject_public_key.data.to_vec()
+    pem.parse_x509().unwrap().public_key().subject_public_key.data.to_vec()
 }
 
 impl Google {

@@ -202,8 +202,7 @@ async fn await_trust(machine: &Machine, ca_file: &Path) {
     let base_url = format!("https://{}", machine.address);
     let ca = std::fs::read_to_string(ca_file).expect("a CA");
     until("the CA to verify the node", Duration::from_secs(20), || async {
-        let http = Http::trusting(&base_url, Some(&ca));
-        http.try_send("GET", "sys/seal-status", None).await
+        Http::trusting(&base_url, Some(&ca)).try_send("GET", "sys/seal-status", None).await
     })
     .await;
     if are_installed(&[CURL]) {

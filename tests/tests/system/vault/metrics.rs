@@ -14,8 +14,7 @@ fn shapes(scrape: &str) -> BTreeSet<String> {
 
 /// Only the leader has all metrics, and leadership can move.
 async fn scrape(cluster: &Cluster) -> String {
-    let leader = cluster.root(cluster.leader().await);
-    leader.get("sys/metrics").await.text
+    cluster.root(cluster.leader().await).get("sys/metrics").await.text
 }
 
 async fn shows(cluster: &Cluster, text: &str) {

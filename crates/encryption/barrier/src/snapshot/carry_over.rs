@@ -39,8 +39,7 @@ pub(super) fn wrap(
     data: &[u8],
     entropy: &mut Entropy<'_>,
 ) -> Option<Vec<u8>> {
-    let recipient = Recipient::from_bytes(&header.recipient)?;
-    recipient.wrap(&context(header.cluster), data, entropy).ok()
+    Recipient::from_bytes(&header.recipient)?.wrap(&context(header.cluster), data, entropy).ok()
 }
 
 impl Txn {

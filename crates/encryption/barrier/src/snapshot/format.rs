@@ -134,8 +134,7 @@ impl SnapshotHeader {
 }
 
 pub(super) fn fingerprint(cluster: ClusterId, instance: [u8; 16]) -> String {
-    let hash = blake3::hash(&[cluster.0, instance].concat());
-    hash.to_hex().chars().take(12).collect()
+    blake3::hash(&[cluster.0, instance].concat()).to_hex().chars().take(12).collect()
 }
 
 /// The end of a snapshot.

@@ -109,8 +109,7 @@ impl Cluster {
 
     /// Gives a share to a node.
     pub(crate) async fn submit(&self, node: u64, share: usize) -> SealStatus {
-        let node = self.node(node);
-        node.submit_share(&self.shares[share], None).await.unwrap()
+        self.node(node).submit_share(&self.shares[share], None).await.unwrap()
     }
 
     /// Unseals all nodes.

@@ -315,8 +315,7 @@ async fn only_unsealed_nodes_exchange_questions() {
     let echo: Arc<dyn PeerHandler> = Arc::new(Echo(2));
     cluster.node(2).set_pipeline(Arc::downgrade(&echo));
     let ask = async |from: u64, to: u64| {
-        let asked = cluster.node(from);
-        asked.ask_pipeline(NodeId(to), b"canary", SOON).await
+        cluster.node(from).ask_pipeline(NodeId(to), b"canary", SOON).await
     };
     assert!(ask(1, 2).await.is_err());
     cluster.unseal().await;

@@ -30,8 +30,7 @@ impl Cluster {
 
     /// The encrypted key ring.
     fn keyring(&self) -> Vec<u8> {
-        let view = self.replica.view().unwrap();
-        view.get(&SystemKey::Keyring.to_bytes()).unwrap().unwrap().value
+        self.replica.view().unwrap().get(&SystemKey::Keyring.to_bytes()).unwrap().unwrap().value
     }
 
     /// The terms of all stored records.

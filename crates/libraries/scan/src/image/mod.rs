@@ -105,8 +105,7 @@ fn beginning(from: &mut dyn Read) -> io::Result<Vec<u8>> {
 /// `ID/layer.tar` or `blobs/sha256/ID`, shortened as Docker shows it.
 fn layer_name(file: &str) -> String {
     let id = file.strip_suffix("/layer.tar").unwrap_or(file);
-    let id = id.rsplit('/').next().unwrap_or(id);
-    id.chars().take(LAYER_CHARS).collect()
+    id.rsplit('/').next().unwrap_or(id).chars().take(LAYER_CHARS).collect()
 }
 
 #[cfg(test)]

@@ -111,8 +111,7 @@ impl Hashes {
     }
 
     fn hash(&self, domain: &[u8; 3], value: &[u8]) -> blake3::Hash {
-        let mut hasher = blake3::Hasher::new_keyed(&self.salt);
-        hasher.update(domain).update(value).finalize()
+        blake3::Hasher::new_keyed(&self.salt).update(domain).update(value).finalize()
     }
 
     fn tag(&self, value: &[u8]) -> Tag {

@@ -84,8 +84,7 @@ fn examples() -> Vec<(&'static str, String)> {
 }
 
 fn names(text: &[u8]) -> Vec<&'static str> {
-    let hits = Scanner::new(None).find(text);
-    hits.iter().filter_map(|hit| Some(hit.kind.rule()?.name)).collect()
+    Scanner::new(None).find(text).iter().filter_map(|hit| Some(hit.kind.rule()?.name)).collect()
 }
 
 #[test]

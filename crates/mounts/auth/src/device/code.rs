@@ -50,8 +50,7 @@ impl Code {
 
     /// Whether this cluster made the code. Reads no state.
     pub(super) fn is_genuine(&self, ctx: &Context<'_>) -> bool {
-        let own = proof(ctx, &self.id, &self.name);
-        own.ct_eq(&self.proof).into()
+        proof(ctx, &self.id, &self.name).ct_eq(&self.proof).into()
     }
 }
 

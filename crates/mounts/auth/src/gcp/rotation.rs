@@ -88,8 +88,7 @@ struct Delete {
 
 impl Delete {
     async fn send(&self) -> Result<(), Error> {
-        let client = self.by.client().await?;
-        client.delete_own_key(&self.project, &self.id).await
+        self.by.client().await?.delete_own_key(&self.project, &self.id).await
     }
 }
 

@@ -74,15 +74,13 @@ impl Client<'_> {
     /// When it does not exist, or Microsoft does not answer. The latter applies to all functions.
     pub async fn application(&self, id: &str) -> Result<Application, Error> {
         let path = format!("/v1.0/applications/{}", escape(id));
-        let answer = self.call(Method::GET, &path, None).await?;
-        answer.accepted()?.json()
+        self.call(Method::GET, &path, None).await?.accepted()?.json()
     }
 
     /// The application with a client id.
     async fn application_of_client(&self, client_id: &str) -> Result<Application, Error> {
         let path = format!("/v1.0/applications(appId='{}')", escape(client_id));
-        let answer = self.call(Method::GET, &path, None).await?;
-        answer.accepted()?.json()
+        self.call(Method::GET, &path, None).await?.accepted()?.json()
     }
 
     /// Creates an application, unless it exists.
@@ -98,8 +96,10 @@ impl Client<'_> {
             None => {
                 let audience = if audience.is_empty() { "AzureADMyOrg" } else { audience };
                 let new = json!({ "displayName": name, "signInAudience": audience, "tags": tags });
-                let answer = self.call(Method::POST, "/v1.0/applications", Some(&new)).await?;
-                answer.accepted()?.json()?
+                self.call(Method::POST, "/v1.0/applications", Some(&new))
+                    .await?
+                    .accepted()?
+                    .json()?
             }
         };
         serde_json::from_value(application).map_err(|_| self.malformed())
@@ -240,8 +240,7 @@ impl Client<'_> {
         let body = json!({ "keyId": key_id });
         let lock = self.lock_of(id);
         let _changing = lock.lock().await;
-        let answer = self.call(Method::POST, &path, Some(&body)).await?;
-        answer.accepted().map(drop)
+        self.call(Method::POST, &path, Some(&body)).await?.accepted().map(drop)
     }
 
     /// The ids and names of the groups with this name, or of the one with this id.

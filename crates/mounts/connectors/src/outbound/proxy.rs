@@ -291,8 +291,7 @@ impl Filter {
         let is_judged = self.proxies.of(url, &[]).is_some() && !self.proxies.leaves_to_proxy(url);
         let found: Vec<IpAddr> = match url.domain() {
             Some(name) if is_judged => {
-                let found = resolve(name, 0, RESOLVE_TIME_MAX).await;
-                found.iter().map(SocketAddr::ip).collect()
+                resolve(name, 0, RESOLVE_TIME_MAX).await.iter().map(SocketAddr::ip).collect()
             }
             _ => Vec::new(),
         };

@@ -122,10 +122,7 @@ impl GcpKms {
 
     async fn token(&self) -> Result<Arc<Expiring<Token>>, Error> {
         let token = match &self.credentials {
-            Some(path) => {
-                let chain = identity::new_chain().with_credentials(read_secret(path)?);
-                chain.token().await
-            }
+            Some(path) => identity::new_chain().with_credentials(read_secret(path)?).token().await,
             None => identity::chain_for(&self.endpoint, "")?.token().await,
         };
         Ok(token.map_err(failed)?)
@@ -134,8 +131,7 @@ impl GcpKms {
 
 /// CRC32C in decimal, as JSON has 64-bit numbers. Without a table, its time does not depend on the key.
 fn checksum(bytes: &[u8]) -> String {
-    let crc = Crc::<u32, NoTable>::new(&CRC_32_ISCSI);
-    crc.checksum(bytes).to_string()
+    Crc::<u32, NoTable>::new(&CRC_32_ISCSI).checksum(bytes).to_string()
 }
 
 /// The bytes in a field of a response, if they have the checksum beside them.

@@ -91,8 +91,7 @@ impl Task<Tenant> for Remove {
     const WORK: Work = Work::Change;
 
     async fn run(&self, tenant: &Tenant) -> Result<bool, Error> {
-        let client = tenant.client(Api::Graph).await?;
-        client.remove_secret(&self.application, &self.name).await
+        tenant.client(Api::Graph).await?.remove_secret(&self.application, &self.name).await
     }
 }
 
@@ -128,8 +127,7 @@ impl Task<Tenant> for CreatePrincipal {
     const WORK: Work = Work::Change;
 
     async fn run(&self, tenant: &Tenant) -> Result<Self::Answer, Error> {
-        let client = tenant.client(Api::Graph).await?;
-        client.create_principal(&self.client_id).await
+        tenant.client(Api::Graph).await?.create_principal(&self.client_id).await
     }
 }
 

@@ -205,8 +205,7 @@ pub(super) fn check_email(field: &str, email: &str) -> Result<(), Refusal> {
 
 /// `{account}/token`.
 pub(super) fn token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let account = of_call(ctx, call)?;
-    account.token(ctx, all(call).folder, call.param("name"), false)
+    of_call(ctx, call)?.token(ctx, all(call).folder, call.param("name"), false)
 }
 
 impl Account {

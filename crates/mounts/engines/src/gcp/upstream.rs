@@ -21,8 +21,7 @@ impl Task<ServiceAccount> for Impersonate {
     const WORK: Work = Work::Network;
 
     async fn run(&self, by: &ServiceAccount) -> Result<AccessToken, Error> {
-        let client = by.client().await?;
-        client.impersonate(&self.email, &self.scopes, self.ttl_s, self.is_new).await
+        by.client().await?.impersonate(&self.email, &self.scopes, self.ttl_s, self.is_new).await
     }
 }
 
@@ -81,8 +80,7 @@ impl Task<ServiceAccount> for Upload {
     const WORK: Work = Work::Change;
 
     async fn run(&self, by: &ServiceAccount) -> Result<String, Error> {
-        let client = by.client().await?;
-        client.upload_key(&self.email, &self.certificate).await
+        by.client().await?.upload_key(&self.email, &self.certificate).await
     }
 }
 
@@ -99,8 +97,7 @@ impl Task<ServiceAccount> for Remove {
     const WORK: Work = Work::Change;
 
     async fn run(&self, by: &ServiceAccount) -> Result<bool, Error> {
-        let client = by.client().await?;
-        client.remove_key(&self.project, &self.email, &self.digest).await
+        by.client().await?.remove_key(&self.project, &self.email, &self.digest).await
     }
 }
 
@@ -117,8 +114,7 @@ impl Task<ServiceAccount> for RemoveById {
     const WORK: Work = Work::Change;
 
     async fn run(&self, by: &ServiceAccount) -> Result<(), Error> {
-        let client = by.client().await?;
-        client.delete_key(&self.project, &self.email, &self.id).await
+        by.client().await?.delete_key(&self.project, &self.email, &self.id).await
     }
 }
 
@@ -134,8 +130,7 @@ impl Task<ServiceAccount> for RemoveOwn {
     const WORK: Work = Work::Change;
 
     async fn run(&self, by: &ServiceAccount) -> Result<(), Error> {
-        let client = by.client().await?;
-        client.delete_own_key(&self.project, &self.id).await
+        by.client().await?.delete_own_key(&self.project, &self.id).await
     }
 }
 

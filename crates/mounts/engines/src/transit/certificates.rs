@@ -99,8 +99,7 @@ fn sign(
         };
     }
     let missing = || Refusal::Invalid("the key version has no private key".to_owned());
-    let private = material.private().ok_or_else(missing)?;
-    private.sign(scheme, message).map_err(failed)
+    material.private().ok_or_else(missing)?.sign(scheme, message).map_err(failed)
 }
 
 pub(super) fn csr(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -58,8 +58,7 @@ async fn connection(directory: &Directory) -> Connection {
 
 /// Whether the directory accepts a password.
 async fn accepts(directory: &Directory, dn: &str, password: &str) -> bool {
-    let mut connection = connection(directory).await;
-    connection.bind(dn, password).await.unwrap()
+    connection(directory).await.bind(dn, password).await.unwrap()
 }
 
 /// The number of accounts that the engine has created, and of their groups' members.

@@ -36,8 +36,7 @@ async fn full_disks_are_reported_until_there_is_room() {
     let cluster = cluster.up().await;
     set(&free, 1, FULL);
     eventually("the others know the disk of node 1", async || {
-        let disks = cluster.node(2).disks();
-        disks.iter().any(|(id, disk)| id.0 == 1 && disk.free == FULL)
+        cluster.node(2).disks().iter().any(|(id, disk)| id.0 == 1 && disk.free == FULL)
     })
     .await;
     let full = cluster.node(2).full_disks();

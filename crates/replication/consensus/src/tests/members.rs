@@ -26,8 +26,7 @@ async fn node_accepts_a_leader_added_while_it_was_down() {
     cluster.change(via, MemberChange::Add(fourth)).await;
     cluster.change(via, MemberChange::Promote(NodeId(4))).await;
     eventually("node 4 is a voter", async || {
-        let members = cluster.node(4).status().members;
-        members.iter().any(|member| member.id == NodeId(4) && member.voter)
+        cluster.node(4).status().members.iter().any(|member| member.id == NodeId(4) && member.voter)
     })
     .await;
     cluster.change(2, MemberChange::Remove(NodeId(1))).await;

@@ -198,8 +198,7 @@ async fn quarantined_node_reports_to_its_last_members() {
     cluster.change(leader, MemberChange::Add(fourth)).await;
     let ((follower, _), store, reported) = follower_with_report(&cluster).await;
     eventually("the follower knows node 4", async || {
-        let members = cluster.node(follower).inner.members();
-        members.contains_key(&4)
+        cluster.node(follower).inner.members().contains_key(&4)
     })
     .await;
     let inner = &cluster.node(follower).inner;

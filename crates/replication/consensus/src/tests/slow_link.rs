@@ -40,10 +40,8 @@ async fn follower_behind_a_slow_link_catches_up() {
         Verdict::Deliver
     };
     cluster.memory_net().filter(slow);
-    let has = async |name: &str| {
-        let view = cluster.node(behind).view().unwrap();
-        view.get(&key(name)).unwrap().is_some()
-    };
+    let has =
+        async |name: &str| cluster.node(behind).view().unwrap().get(&key(name)).unwrap().is_some();
     eventually("the follower has caught up", async || has("k199").await).await;
     let (sent, most) = (&sent, largest.load(Ordering::Relaxed));
     assert!(sent.load(Ordering::Relaxed) > APPEND_MAX, "too few bytes for this test");

@@ -117,8 +117,7 @@ impl LogTable for RocksLog {
     }
 
     fn disk_bytes(&self, from: &[u8], to: &[u8]) -> u64 {
-        let sizes = self.db.get_approximate_sizes(&[Range::new(from, to)]);
-        sizes.iter().sum()
+        self.db.get_approximate_sizes(&[Range::new(from, to)]).iter().sum()
     }
 
     fn erase(&self, from: &[u8], to: &[u8]) -> Result<(), StorageFault> {

@@ -52,8 +52,7 @@ impl Invitation {
     #[must_use]
     pub fn fingerprint(authority_pem: &str) -> Option<[u8; PART]> {
         let certificate = CertificateDer::from_pem_slice(authority_pem.as_bytes()).ok()?;
-        let digest = Sha256::digest(&certificate);
-        digest.first_chunk().copied()
+        Sha256::digest(&certificate).first_chunk().copied()
     }
 
     /// The certificate of the authority in what a server showed, if it is the right one. Nothing else in the text is returned,

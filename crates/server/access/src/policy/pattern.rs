@@ -452,10 +452,8 @@ mod tests {
         for text in ["{{identity.entity.id}}/+*", "{{x}}"] {
             assert!(PatternTemplate::parse(text).is_err(), "{text}");
         }
-        let outline = |text: &str| {
-            let template = PatternTemplate::parse(text).unwrap().unwrap();
-            template.outline().unwrap().body
-        };
+        let outline =
+            |text: &str| PatternTemplate::parse(text).unwrap().unwrap().outline().unwrap().body;
         assert_eq!(outline("{{identity.entity.id}}*/a"), "+/a");
         assert_eq!(outline("a/x-{{identity.entity.id}}/b"), "a/+/b");
         assert_eq!(outline("a/{{identity.entity.id}}*"), "a/");

@@ -404,8 +404,7 @@ fn verifies(challenge: Option<&(String, bool)>, verifier: &str) -> bool {
         None => verifier.is_empty(),
         Some((challenge, true)) => {
             let hash = digest(&SHA256, verifier.as_bytes());
-            let hash = URL_SAFE_NO_PAD.encode(hash.as_ref());
-            hash.as_bytes().ct_eq(challenge.as_bytes()).into()
+            URL_SAFE_NO_PAD.encode(hash.as_ref()).as_bytes().ct_eq(challenge.as_bytes()).into()
         }
         Some((challenge, false)) => verifier.as_bytes().ct_eq(challenge.as_bytes()).into(),
     }

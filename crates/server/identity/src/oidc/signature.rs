@@ -240,12 +240,10 @@ impl PublicKey {
                 key.verify(parameters, message, signature).is_ok()
             }
             (Scheme::Ec(_, _, verifying), Self::Ec(point)) => {
-                let key = UnparsedPublicKey::new(verifying, point);
-                key.verify(message, signature).is_ok()
+                UnparsedPublicKey::new(verifying, point).verify(message, signature).is_ok()
             }
             (Scheme::Ed25519, Self::Ed25519(key)) => {
-                let key = UnparsedPublicKey::new(&ED25519, key);
-                key.verify(message, signature).is_ok()
+                UnparsedPublicKey::new(&ED25519, key).verify(message, signature).is_ok()
             }
             _ => false,
         }

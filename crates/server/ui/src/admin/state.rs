@@ -79,8 +79,7 @@ impl Engine {
     }
 
     pub(super) fn page(&self) -> Page {
-        let page = Page::in_tab(&self.path, Tab::Secrets);
-        page.under("Secrets", "/ui/secrets/").tag(&self.kind)
+        Page::in_tab(&self.path, Tab::Secrets).under("Secrets", "/ui/secrets/").tag(&self.kind)
     }
 
     /// A page below the engine's own, which is `home`.

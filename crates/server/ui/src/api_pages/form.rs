@@ -48,8 +48,7 @@ impl<'a> Fields<'a> {
         static NONE: Json = Json::Null;
         let current: &'a Json = self.current;
         let is_group = |name: &str| !self.all.iter().any(|field| field.name == name);
-        let members = members_of(current);
-        let groups = members.filter(|(name, _)| is_group(name.as_str()));
+        let groups = members_of(current).filter(|(name, _)| is_group(name.as_str()));
         let nested = groups.filter_map(|(_, group)| group.get(&field.name));
         let names = std::iter::once(&field.name).chain(&field.older);
         names.filter_map(|name| current.get(name)).chain(nested).next().unwrap_or(&NONE)

@@ -181,8 +181,7 @@ impl Operator {
         });
         let restoring = run_on(&handle, async move {
             let snapshot = Snapshot::check(&file[..]).map_err(RestoreError::from)?;
-            let barrier = service.barrier();
-            barrier.restore(&snapshot, &file[..], restorer, keep).await
+            service.barrier().restore(&snapshot, &file[..], restorer, keep).await
         });
         restoring.await
     }

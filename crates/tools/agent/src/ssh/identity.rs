@@ -108,8 +108,7 @@ impl Identity {
 
     /// The public key as a line of `authorized_keys`.
     pub(super) fn public_line(&self) -> Result<String, Error> {
-        let key = PublicKey::new(self.key.clone(), self.path.as_str());
-        key.to_openssh().map_err(broken)
+        PublicKey::new(self.key.clone(), self.path.as_str()).to_openssh().map_err(broken)
     }
 
     /// The same key with a new certificate.

@@ -148,8 +148,7 @@ pub(crate) fn real_time_violation<'a>(
 pub(crate) fn latest_start_ns(slots: &[Slot<'_>], number: u64) -> u64 {
     let at = slots.partition_point(|slot| slot.number < number);
     slots.get(at).map_or(u64::MAX, |slot| {
-        let here = slot.write.join(slot.reads).join(slot.deleted_reads).join(slot.after);
-        here.first_returned_ns()
+        slot.write.join(slot.reads).join(slot.deleted_reads).join(slot.after).first_returned_ns()
     })
 }
 

@@ -61,8 +61,7 @@ pub fn groups(root: &Command) -> [(&'static str, Vec<&Command>); GROUPS.len()] {
 }
 
 pub fn summary(command: &Command) -> String {
-    let about = command.get_about().unwrap_or_default().to_string();
-    about.trim_end_matches('.').to_owned()
+    command.get_about().unwrap_or_default().to_string().trim_end_matches('.').to_owned()
 }
 
 fn with_examples(mut command: Command, parent: &str) -> Command {

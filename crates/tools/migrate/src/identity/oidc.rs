@@ -93,8 +93,7 @@ fn lists(record: &mut Record, names: &[&str]) -> Result<Json, Error> {
 fn api_address(source: &Source<'_>) -> String {
     let leaders = source.root.below("core/leader/");
     let address = |name: &str| leaders.record(name).ok()??.text("redirect_addr").ok();
-    let found = leaders.names("").find_map(address).unwrap_or_default();
-    found.trim_end_matches('/').to_owned()
+    leaders.names("").find_map(address).unwrap_or_default().trim_end_matches('/').to_owned()
 }
 
 /// Keeps the `iss` of all tokens. Returns the issuer that providers without their own must be given: in Vault they use

@@ -160,8 +160,7 @@ fn loss_ends_if_the_old_leader_is_followed_again_in_its_term() {
 #[test]
 fn later_loss_is_not_attributed_to_an_earlier_fault() {
     let lost = |history: &History| -> Vec<bool> {
-        let faults = figures(history.clone()).faults;
-        faults.iter().map(|times: &FaultTimes| times.leader_lost).collect()
+        figures(history.clone()).faults.iter().map(|times: &FaultTimes| times.leader_lost).collect()
     };
     let mut history = leader_kill();
     history.faults.insert(0, kill(1, 500, Some(600), true));
@@ -264,8 +263,7 @@ fn number_of_intervals_is_limited() {
 #[test]
 fn outages_are_periods_with_attempts_but_without_success() {
     let outages = |operations: Vec<Operation>| -> Vec<(u64, u64)> {
-        let outages = after(operations).outages;
-        outages.iter().map(|one| (one.from_ns / MS, one.until_ns / MS)).collect()
+        after(operations).outages.iter().map(|one| (one.from_ns / MS, one.until_ns / MS)).collect()
     };
     let refused = (20..900).step_by(100).map(|ms| failed(ms, ms + 2, Outcome::Unavailable));
     let refused = [put(0, 10, 1)].into_iter().chain(refused).chain([put(905, 930, 3)]);

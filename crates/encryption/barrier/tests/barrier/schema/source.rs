@@ -137,8 +137,7 @@ impl Source {
         });
         let format = constants.find_map(|constant| match constant {
             ImplItem::Const(own) if own.ident == name => {
-                let value = text(&own.expr);
-                value.strip_prefix("Self::since(")?.strip_suffix(')')?.parse().ok()
+                text(&own.expr).strip_prefix("Self::since(")?.strip_suffix(')')?.parse().ok()
             }
             _ => None,
         });

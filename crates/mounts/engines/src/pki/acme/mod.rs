@@ -107,8 +107,7 @@ struct Directory {
 /// The path of a directory, without the resource.
 fn directory_path(call: &Call) -> String {
     let path = call.path.as_str().trim_end_matches('/');
-    let directory = path.strip_suffix(call.param("path")).unwrap_or(path);
-    directory.trim_end_matches('/').to_owned()
+    path.strip_suffix(call.param("path")).unwrap_or(path).trim_end_matches('/').to_owned()
 }
 
 impl Directory {

@@ -112,8 +112,7 @@ async fn settings_that_cannot_be_enforced_are_refused_by_name() {
         ("static-roles/app", "password", json!("canary")),
     ] {
         let body = json!({ field: value, "verify_connection": false });
-        let refusal = expect_refusal(cluster.write(&format!("db/{path}"), body).await);
-        let text = refusal.to_string();
+        let text = expect_refusal(cluster.write(&format!("db/{path}"), body).await).to_string();
         assert!(text.contains(field) && !text.contains("canary"), "{text}");
     }
     let in_url = json!({

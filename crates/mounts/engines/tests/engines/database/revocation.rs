@@ -33,8 +33,7 @@ impl User {
 
     async fn revoke(&self, cluster: &TestCluster) -> Result<(), String> {
         let body = self.lease.clone();
-        let revoked = cluster.write("sys/leases/revoke", body).await;
-        revoked.map(drop).map_err(|why| why.to_string())
+        cluster.write("sys/leases/revoke", body).await.map(drop).map_err(|why| why.to_string())
     }
 
     fn sql(&self, server: &DatabaseServer, statement: &str) -> Result<String, String> {

@@ -58,8 +58,7 @@ async fn crl(cluster: &TestCluster, issuer: &str) -> (u64, usize, bool) {
 }
 
 async fn count(cluster: &TestCluster, what: &str) -> usize {
-    let listed = cluster.list(&format!("pki/{what}")).await;
-    let info = listed.ok().and_then(|reply| reply.data);
+    let info = cluster.list(&format!("pki/{what}")).await.ok().and_then(|reply| reply.data);
     info.map_or(0, |data| data["key_info"].as_object().unwrap().len())
 }
 

@@ -43,8 +43,7 @@ impl Target {
     }
 
     async fn is_paused(&self) -> bool {
-        let status = self.node.data("", "sys/seal-status").await;
-        status.contains_key("outbound_paused")
+        self.node.data("", "sys/seal-status").await.contains_key("outbound_paused")
     }
 
     async fn resume(&self) {

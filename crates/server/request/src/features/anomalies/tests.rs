@@ -93,8 +93,7 @@ async fn compare(service: &NodeService) -> Result<(), Refusal> {
 async fn flood_cannot_grow_the_stored_state() {
     let (service, mount) = node().await;
     let count = |name: &holdfast_barrier::Name| {
-        let mut txn = service.barrier().begin_local().unwrap();
-        txn.count_below(name, ScanGuard::PointInTime).unwrap()
+        service.barrier().begin_local().unwrap().count_below(name, ScanGuard::PointInTime).unwrap()
     };
     let profiles = profile::profiles_of_mount(NamespaceId::ROOT, mount.id);
     for number in 0..250 {

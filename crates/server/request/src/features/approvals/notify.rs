@@ -195,8 +195,7 @@ impl Lookup for Message {
 
     fn run(&self) -> BoxFuture<'_, Result<(), LookupError>> {
         let post = |body: &Json| {
-            let request = Request::post(&self.url).trust(&self.ca_pem);
-            request.json(body).signed(&self.key).send()
+            Request::post(&self.url).trust(&self.ca_pem).json(body).signed(&self.key).send()
         };
         Box::pin(async move {
             let mut answer = post(&self.body).await;

@@ -241,8 +241,7 @@ async fn read_writes_both_records_at_once_and_leaves_no_trace_without_them() {
     node.post(root, "secret/data/a", json!({ "data": { "k": 1 } })).await;
     let is_known_as_read = async || {
         node.0.write_read_times().await.unwrap();
-        let shown = node.data(root, "secret/metadata/a").await;
-        shown.contains_key("last_read_time")
+        node.data(root, "secret/metadata/a").await.contains_key("last_read_time")
     };
     set(&audited.file, Some(Fault::Full));
     expect_unavailable(node.read(root, "secret/data/a").await);

@@ -203,8 +203,7 @@ fn shares_in(answer: &Json) -> Vec<Made> {
             None => Made::new(&label, &encrypted, true),
         }
     };
-    let shares = texts(&answer["keys"]);
-    shares.iter().enumerate().map(shown).collect()
+    texts(&answer["keys"]).iter().enumerate().map(shown).collect()
 }
 
 /// What to do with the result of [`shares_in`].

@@ -78,8 +78,7 @@ async fn record_the_corpus() {
     let temporary = tempfile::tempdir().unwrap();
     let (dir, files) = (temporary.path(), files());
     let listen = std::env::var("VAULT_DEV_LISTEN_ADDRESS").unwrap_or_else(|_| {
-        let free = TcpListener::bind("127.0.0.1:0").unwrap();
-        free.local_addr().unwrap().to_string()
+        TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
     });
     let flags = ["-dev-root-token-id=root", &format!("-dev-listen-address={listen}")];
     let _server = vault(dir, &["server", "-dev", "-dev-no-store-token", flags[0], flags[1]]);

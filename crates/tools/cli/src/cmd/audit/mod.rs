@@ -280,8 +280,7 @@ fn shown(line: &[u8]) -> Option<String> {
     }
     let text = |pointer: &str| {
         let value = record.pointer(pointer).and_then(Json::as_str);
-        let value = value.filter(|value| !value.is_empty()).unwrap_or("-");
-        value.escape_debug().to_string()
+        value.filter(|value| !value.is_empty()).unwrap_or("-").escape_debug().to_string()
     };
     let time = text("/time");
     let seconds = time.get(..19).unwrap_or(&time);

@@ -180,6 +180,5 @@ fn reason(error: &CallError) -> String {
     if error.status() == Some(403) {
         return DENIED.to_owned();
     }
-    let text = error.to_string();
-    text.lines().next().unwrap_or_default().to_owned()
+    error.to_string().lines().next().unwrap_or_default().to_owned()
 }

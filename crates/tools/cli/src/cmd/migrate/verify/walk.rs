@@ -487,8 +487,7 @@ fn policy(name: &str, source: &Data, target: &Data) -> Option<Rank> {
 fn audit_devices(rules: &Rules, both: &[Data; 2], done: &mut Done<'_>) {
     let discards = |device: &Data| {
         let file = |name| plain_text(&json!(device)["options"][name]).to_lowercase();
-        let files = ["file_path", "path"].map(file);
-        files.iter().any(|it| it == "discard" || it == "/dev/null")
+        ["file_path", "path"].map(file).iter().any(|it| it == "discard" || it == "/dev/null")
     };
     for name in both[0].keys() {
         let device = |all: &Data| all.get(name)?.as_object().cloned();

@@ -270,8 +270,7 @@ fn cut_short(error: CallError) -> Failure {
     };
     let hint = "The connection failed, or the node cannot read its data: see its log and `holdfast operator check`. Try another node.";
     let what = format!("{address} did not send the whole snapshot");
-    let failure = Failure::caused_by(&what, source).with_hint(hint);
-    failure.with_vault_code(EXIT_REFUSED)
+    Failure::caused_by(&what, source).with_hint(hint).with_vault_code(EXIT_REFUSED)
 }
 
 /// A snapshot as the body of a request, which shows its progress.
