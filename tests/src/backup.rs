@@ -99,9 +99,6 @@ impl Cluster {
     }
 
     /// Runs [`Self::snapshot_command`], and returns its output.
-    ///
-    /// # Errors
-    /// With the command's messages, if it fails.
     pub async fn snapshot(&self, args: &[&str]) -> anyhow::Result<Value> {
         let mut command = self.snapshot_command(args);
         let output = tokio::task::spawn_blocking(move || command.output()).await??;

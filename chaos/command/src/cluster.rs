@@ -201,9 +201,6 @@ fn configure_renewal(dir: &Path, node: &Node) -> anyhow::Result<()> {
 }
 
 /// Stops a node, and kills it if that takes too long. Succeeds if it is not running.
-///
-/// # Errors
-/// How it ended, if not properly.
 pub(crate) async fn stop(node: &mut Node) -> Result<(), String> {
     stop_within(node, STOP_MAX).await
 }

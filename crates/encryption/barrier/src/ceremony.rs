@@ -267,18 +267,12 @@ impl Barrier {
     }
 
     /// Whose share a text is.
-    ///
-    /// # Errors
-    /// When it is not a valid share of this cluster.
     pub fn participant_of(&self, text: &str) -> Result<Participant, UnsealError> {
         let config = self.config()?.ok_or(UnsealError::Uninitialized)?;
         Ok(Participant::from(&ValidShare::parse(&config, text)?))
     }
 
     /// Adds a share to the open ceremony of a kind and sends it to the other nodes. `nonce` must match unless it is empty.
-    ///
-    /// # Errors
-    /// When the share is not valid, or the ceremony is not open.
     pub async fn contribute(
         &self,
         kind: CeremonyKind,
@@ -324,9 +318,6 @@ impl Barrier {
     }
 
     /// Takes a share out of a ceremony. Returns what the other nodes answered.
-    ///
-    /// # Errors
-    /// As [`Self::contribute`].
     pub async fn withdraw(
         &self,
         kind: CeremonyKind,

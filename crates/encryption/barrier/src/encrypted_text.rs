@@ -29,17 +29,11 @@ impl Txn {
     }
 
     /// Encrypts data for a client. Only this cluster can decrypt it.
-    ///
-    /// # Errors
-    /// When the data is too large.
     pub fn encrypt_for_client(&self, plaintext: &[u8]) -> Result<Vec<u8>, TxnError> {
         self.encrypt_text(BATCH_TOKEN, plaintext).ok_or(TxnError::TooLarge("token"))
     }
 
     /// Encrypts a message to another node. It can decrypt it only while it is unsealed.
-    ///
-    /// # Errors
-    /// If the message is too large.
     pub fn encrypt_for_node(
         &self,
         from: NodeId,

@@ -87,9 +87,6 @@ impl Barrier {
 
     /// Like [`Barrier::initialize`], but `first` also gets the shares, to encrypt them to their holders. If it fails, the
     /// cluster is not initialised.
-    ///
-    /// # Errors
-    /// As [`Barrier::initialize`].
     pub async fn initialize_for(
         &self,
         options: &InitOptions,

@@ -67,9 +67,6 @@ impl Barrier {
     }
 
     /// Counts the approval of the key holder with this share.
-    ///
-    /// # Errors
-    /// When the share is not valid.
     pub fn approve_recovery(&self, plan: &str, share: &str) -> Result<Approved, UnsealError> {
         let config = self.config()?.ok_or(UnsealError::Uninitialized)?;
         let share = ValidShare::parse(&config, share)?;

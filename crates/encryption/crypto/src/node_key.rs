@@ -93,9 +93,6 @@ impl NodeKey {
 }
 
 /// Encrypts to another node's key.
-///
-/// # Errors
-/// If the key is not a valid point.
 pub fn encrypt_to_node<R: CryptoRng>(
     public: &[u8; PUBLIC_LEN],
     message: &NodeMessage,

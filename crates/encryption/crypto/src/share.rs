@@ -61,9 +61,6 @@ impl Share {
     }
 
     /// Parses a share in any text form. Ignores surrounding whitespace, and what was printed before it, such as `Share 11: `.
-    ///
-    /// # Errors
-    /// If the text is not a share.
     pub fn parse(text: &str) -> Result<Self, ShareTextError> {
         let text = without_label(text).trim_ascii().as_bytes();
         if text.len() > TEXT_LEN_MAX {

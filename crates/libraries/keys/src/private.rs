@@ -102,9 +102,6 @@ impl PrivateKey {
     }
 
     /// The private number of an ECDSA key, big-endian.
-    ///
-    /// # Errors
-    /// When it is another type of key.
     pub fn ecdsa_number(&self) -> Result<Zeroizing<Vec<u8>>, KeyError> {
         let pair = ecdsa_pair(self.key_type, crate::Hash::Sha256, &self.der)?;
         let number: EcPrivateKeyBin<'_> =
@@ -119,9 +116,6 @@ impl PrivateKey {
     }
 
     /// Parses PKCS#8, PKCS#1 or SEC1.
-    ///
-    /// # Errors
-    /// When the key is not valid or not of a supported type.
     pub fn from_der(der: &[u8]) -> Result<Self, KeyError> {
         if let Ok(pair) = Ed25519KeyPair::from_pkcs8(der) {
             return Self::from_ed25519(&pair);
@@ -137,9 +131,6 @@ impl PrivateKey {
 
     /// Like [`Self::from_der`], and also the forms in which hardware security modules export keys: RSA with the algorithm
     /// RSASSA-PSS, whose parameters are dropped, and Ed25519 as an EC key.
-    ///
-    /// # Errors
-    /// When the key is not valid or not of a supported type.
     pub fn from_exported_der(der: &[u8]) -> Result<Self, KeyError> {
         Self::from_der(der).or_else(|error| Self::from_unusual_der(der).ok_or(error))
     }
@@ -167,9 +158,6 @@ impl PrivateKey {
     }
 
     /// Parses PEM with a key that [`Self::from_der`] accepts.
-    ///
-    /// # Errors
-    /// When the key is not valid or not of a supported type.
     pub fn from_pem(text: &str) -> Result<Self, KeyError> {
         Self::from_der(&pem_decode(text, PemKind::PrivateKey)?)
     }

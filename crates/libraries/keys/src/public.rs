@@ -30,9 +30,6 @@ impl PublicKey {
     }
 
     /// Parses a `SubjectPublicKeyInfo`.
-    ///
-    /// # Errors
-    /// When the key is not valid or not of a supported type.
     pub fn from_spki_der(der: &[u8]) -> Result<Self, KeyError> {
         // The library also accepts keys without their algorithm.
         if der.first() != Some(&0x30) || der.len() < 44 {
@@ -72,9 +69,6 @@ impl PublicKey {
     }
 
     /// Parses a `SubjectPublicKeyInfo` in PEM.
-    ///
-    /// # Errors
-    /// When the key is not valid or not of a supported type.
     pub fn from_spki_pem(text: &str) -> Result<Self, KeyError> {
         Self::from_spki_der(&pem_decode(text, PemKind::PublicKey)?)
     }
@@ -107,9 +101,6 @@ impl PublicKey {
     }
 
     /// PKCS#1, for RSA.
-    ///
-    /// # Errors
-    /// When it is another type of key.
     pub fn rsa_pkcs1(&self) -> Result<Vec<u8>, KeyError> {
         if self.key_type.rsa_bits().is_none() {
             return Err(KeyError::Unsupported);

@@ -113,9 +113,6 @@ struct ScheduleNames {
 }
 
 /// Gives the response of a path its type.
-///
-/// # Errors
-/// If a field is missing or has another type.
 pub fn parse<T: DeserializeOwned>(path: &str, body: &Json) -> Fact<T> {
     T::deserialize(body.get("data").unwrap_or(body))
         .map_err(|why| Unknown::Unreadable(format!("{path}: unexpected response: {why}")))

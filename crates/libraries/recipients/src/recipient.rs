@@ -87,9 +87,6 @@ impl Recipient {
     }
 
     /// Encrypts up to [`PLAINTEXT_BYTES_MAX`] bytes. The result is a binary OpenPGP message or a binary age file.
-    ///
-    /// # Errors
-    /// If the plaintext is too long.
     pub fn encrypt(&self, plaintext: &[u8]) -> Result<Vec<u8>, EncryptError> {
         if plaintext.len() > PLAINTEXT_BYTES_MAX {
             return Err(EncryptError);

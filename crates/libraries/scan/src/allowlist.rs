@@ -27,9 +27,6 @@ impl Default for Allowed {
 
 impl Allowed {
     /// Reads the file in a directory. Nothing is allowed if there is none.
-    ///
-    /// # Errors
-    /// When it cannot be read, or a line is no pattern.
     pub fn read(directory: &Path) -> Result<Self, Error> {
         let path = directory.join(FILE_NAME);
         // In a hostile repository, it can be a link to a device, or to a file whose lines would appear in an error.

@@ -26,9 +26,6 @@ impl Budget {
     }
 
     /// Pays for a value. Call it before the value is allocated.
-    ///
-    /// # Errors
-    /// When fewer bytes are left.
     pub fn charge(&self, bytes: usize) -> Result<(), &'static str> {
         let mut left = self.0.get();
         left.bytes = left.bytes.checked_sub(bytes).ok_or(left.too_large)?;

@@ -99,9 +99,6 @@ impl Call<'_> {
     }
 
     /// Evaluates a template that `define` has named.
-    ///
-    /// # Errors
-    /// When there is none, or it fails.
     pub fn render(&self, name: &str, dot: &Value) -> Result<Vec<u8>, Fault> {
         let mut out = Vec::new();
         self.run.include(name, dot, &mut out)?.map_err(|error| error.to_string())?;

@@ -44,9 +44,6 @@ pub enum PathError {
 
 impl CanonPath {
     /// Parses the percent-encoded path of a URL, after `/v1/`.
-    ///
-    /// # Errors
-    /// When one of the rules above does not hold.
     pub fn parse_encoded(raw: &str) -> Result<Self, PathError> {
         if raw.len() > PATH_BYTES_MAX * 3 {
             return Err(PathError::TooLong);
@@ -68,9 +65,6 @@ impl CanonPath {
     }
 
     /// Parses a decoded path.
-    ///
-    /// # Errors
-    /// When one of the rules above does not hold.
     pub fn parse(text: &str) -> Result<Self, PathError> {
         if text.len() > PATH_BYTES_MAX {
             return Err(PathError::TooLong);

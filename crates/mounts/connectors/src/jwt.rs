@@ -67,9 +67,6 @@ struct Header {
 
 /// The claims of a token that one of the keys has signed; `None` if the token is invalid. An empty list of algorithms
 /// allows all.
-///
-/// # Errors
-/// When the keys are not available.
 pub async fn verify(
     token: &str,
     keys: &Keys,

@@ -139,9 +139,6 @@ impl Provider {
     }
 
     /// Exchanges a grant for the user's claims.
-    ///
-    /// # Errors
-    /// When the provider does not answer as specified.
     pub async fn exchange(&self, grant: &Grant) -> Result<Granted, Error> {
         #[derive(Deserialize)]
         struct Tokens {

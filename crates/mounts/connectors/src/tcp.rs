@@ -10,9 +10,6 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connects to the first address that accepts. With [`TcpStream::connect`], one that drops packets would use up the
 /// caller's timeout. This does not apply the [outbound rules](crate::outbound).
-///
-/// # Errors
-/// If the name does not resolve, or no address accepts.
 pub async fn connect(host: impl ToSocketAddrs) -> io::Result<TcpStream> {
     let mut addresses = lookup_host(host).await?;
     let mut attempts = FuturesUnordered::new();

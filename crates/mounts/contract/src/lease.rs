@@ -124,9 +124,6 @@ impl Lease {
     }
 
     /// The kind's own data.
-    ///
-    /// # Errors
-    /// When the data has another format.
     pub fn data<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
         serde_json::from_str(&self.data).map_err(|_| Refusal::Internal("invalid lease data"))
     }

@@ -209,9 +209,6 @@ pub enum TokenType {
 
 impl TokenType {
     /// Parses the field `token_type`.
-    ///
-    /// # Errors
-    /// When the type is unknown.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         match text {
             "" | "default" => Ok(Self::Default),
@@ -288,9 +285,6 @@ pub const TOKEN_POLICIES: Field =
 
 impl TokenSettings {
     /// Changes the settings for which the call has a field.
-    ///
-    /// # Errors
-    /// [`Refusal::Invalid`] when a value is invalid.
     pub fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
         let seconds = |name: &str| fields.duration(name).map(|duration| duration.as_secs());
         let texts = |name: &str| match fields.texts(name) {

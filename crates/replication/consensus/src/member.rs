@@ -80,9 +80,6 @@ impl NodeRecord {
     }
 
     /// Decodes the stored form.
-    ///
-    /// # Errors
-    /// When the format is unknown or the bytes are malformed.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, NodeRecordError> {
         match bytes.split_first() {
             Some((&FORMAT, rest)) => {

@@ -55,9 +55,6 @@ impl Calendar {
     }
 
     /// Decodes a calendar, and returns the bytes after it.
-    ///
-    /// # Errors
-    /// If the bytes do not begin with one.
     pub fn decode(bytes: &[u8]) -> Result<(Self, &[u8]), StorageFault> {
         let rest = bytes.strip_prefix(&[VERSION]).unwrap_or_default();
         postcard::take_from_bytes(rest)

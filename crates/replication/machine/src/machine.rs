@@ -33,9 +33,6 @@ pub struct Machine {
 
 impl Machine {
     /// Loads the scalars from a table. An empty table gives those of a new cluster.
-    ///
-    /// # Errors
-    /// If the disk fails, or the scalars or the outcomes are corrupt.
     pub fn load(table: &impl Table) -> Result<Self, StorageFault> {
         let scalars = match table.get(&Scalars::key())? {
             Some(row) => Scalars::decode(split_row(&row)?.1)?,

@@ -18,9 +18,6 @@ const _: () =
     assert!(VALUE_BYTES_MAX + KEY_BYTES_MAX < TXN_BYTES_MAX, "the largest row fits a transaction");
 
 /// Checks keys, counts, sizes and record headers. `has_revision` says whether [`REVISION`] may be asserted.
-///
-/// # Errors
-/// The first rule that is violated.
 pub(crate) fn check(
     txn: &Transaction<impl AsRef<[u8]>>,
     has_revision: bool,

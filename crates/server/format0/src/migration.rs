@@ -81,9 +81,6 @@ impl Migration {
     }
 
     /// Takes a share. A repeated one counts once.
-    ///
-    /// # Errors
-    /// If it is not a share of this cluster.
     pub fn add_share(&mut self, text: &str) -> Result<(), ShareError> {
         let Some((_, config)) = &self.source else {
             return Ok(());

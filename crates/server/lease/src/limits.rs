@@ -172,9 +172,6 @@ pub fn get(
 }
 
 /// Sets the limit of `owner`. Existing leases are kept, even if there are more. `count` finds their number.
-///
-/// # Errors
-/// Those of `count`, besides those of storage.
 pub fn set(
     txn: &mut Txn,
     owner: NamespaceId,

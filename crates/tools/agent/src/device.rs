@@ -357,9 +357,6 @@ impl Device {
     }
 
     /// Logs in and stores the token for other commands. The client must show the key of the device.
-    ///
-    /// # Errors
-    /// When the login fails, or the file cannot be written.
     pub async fn log_in(&self, client: &Client) -> Result<Token, Error> {
         let request = Request::post(&format!("{}/login", self.mount()), json!({}));
         let attempted = || Error::call("log in as this device");

@@ -65,9 +65,6 @@ impl History {
     }
 
     /// Reads a history. Event kinds may be mixed; the order within a kind is kept. Empty lines are skipped.
-    ///
-    /// # Errors
-    /// The first invalid line and field.
     pub fn from_ndjson(text: &str) -> Result<Self, NdjsonError> {
         let mut history = Self::default();
         for (at, line) in text.lines().enumerate() {

@@ -131,9 +131,6 @@ pub struct PlanError {
 
 impl Plan {
     /// Checks all values.
-    ///
-    /// # Errors
-    /// Names the first invalid field.
     pub fn validate(&self) -> Result<(), PlanError> {
         let clients = (1..=1024).contains(&self.clients);
         let rate = self.rate_per_client.unwrap_or(1.0);

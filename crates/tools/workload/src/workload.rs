@@ -87,9 +87,6 @@ impl Workload {
 
     /// Like [`start`](Self::start), for any nodes. `shares` are the shares and how many of them unseal a node; without
     /// any there are no key holders.
-    ///
-    /// # Errors
-    /// See [`start`](Self::start).
     pub async fn start_on(
         nodes: Arc<dyn Nodes>,
         shares: (Vec<Secret>, usize),

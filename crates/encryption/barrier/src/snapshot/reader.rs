@@ -28,9 +28,6 @@ pub struct SnapshotReader<R> {
 
 impl<R: Read> SnapshotReader<R> {
     /// Reads the header. The snapshot must not be in an archive: see [`unpacked`].
-    ///
-    /// # Errors
-    /// When the source is not a snapshot that this version can read.
     pub fn open(mut source: R) -> Result<Self, SnapshotError> {
         let mut start = Vec::new();
         let length = MAGIC.len() as u64 + 1;

@@ -42,9 +42,6 @@ pub enum CombineError {
 /// Splits a key into `count` shares. Any `threshold` of them are enough to rebuild it.
 ///
 /// A single share is the key itself, as in Vault.
-///
-/// # Errors
-/// If the number of shares or the threshold is invalid.
 pub fn split<R: CryptoRng>(
     key: &SecretKey,
     count: u8,

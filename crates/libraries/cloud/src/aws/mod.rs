@@ -71,9 +71,6 @@ impl Chain {
     }
 
     /// The region in `AWS_REGION`, `AWS_DEFAULT_REGION` or the profile.
-    ///
-    /// # Errors
-    /// When a shared file is malformed.
     pub async fn region(&self) -> Result<Option<String>, Error> {
         let files = SharedConfig::new();
         files.resolve_region(&self.context).await.map_err(|why| Error(why.to_string()))

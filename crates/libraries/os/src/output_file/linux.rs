@@ -95,9 +95,6 @@ impl OutputFile {
     }
 
     /// Removes the regular file that a path leads to. Links and streams stay.
-    ///
-    /// # Errors
-    /// When there is no file, or it cannot be removed.
     pub fn remove(path: &Path) -> io::Result<()> {
         let Destination { directory, name, entry } = Destination::find(path)?;
         match entry {

@@ -107,9 +107,6 @@ impl Client<'_> {
 
     /// Creates the principal of an application, and returns its id. The inner error means that Graph does not know the
     /// application yet, and that another call may succeed.
-    ///
-    /// # Errors
-    /// When Microsoft refuses for another reason.
     pub async fn create_principal(&self, app_id: &str) -> Result<Result<String, Error>, Error> {
         let new = json!({ "appId": app_id });
         let path = "/v1.0/servicePrincipals";

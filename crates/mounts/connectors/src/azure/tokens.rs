@@ -119,9 +119,6 @@ impl Tenant {
 
     /// The claims of a token that Entra ID has issued for this tenant; `None` for any other. The caller must check the
     /// audience and the times.
-    ///
-    /// # Errors
-    /// When the tenant's keys are not available.
     pub async fn verify(&self, token: &str) -> Result<Option<Claims>, Error> {
         let document = |url: String| Document { url, ca_pem: self.ca_pem.clone() };
         let pick = |json: &Json| {

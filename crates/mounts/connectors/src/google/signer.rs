@@ -22,9 +22,6 @@ pub enum Signer {
 
 /// The signer and the claims of a JWT; `None` if its signature is not valid. The caller must check the audience and the
 /// times. `endpoint` replaces `https://www.googleapis.com` unless it is empty.
-///
-/// # Errors
-/// When the keys are not available.
 pub async fn verify_jwt(token: &str, endpoint: &str) -> Result<Option<(Signer, Claims)>, Error> {
     let Some((signer, subject, key_id)) = claimed_signer(token) else {
         return Ok(None);

@@ -261,9 +261,6 @@ fn patterns(key: &'static str, texts: &[String]) -> Result<Vec<Pattern>, ProxyEr
 
 impl Rules {
     /// Validates the settings of the proxy. Reads neither files nor the environment.
-    ///
-    /// # Errors
-    /// Names the first invalid key.
     pub fn check_proxy(&self) -> Result<(), ProxyError> {
         Proxies::configured(self).map(drop)
     }

@@ -4,9 +4,6 @@ use holdfast_hcl::{Member, Node, read};
 
 /// Reads blocks of this kind that contain only this list. Returns them by label, in their order. The error contains nothing
 /// of the text.
-///
-/// # Errors
-/// When the text has a syntax error or contains anything else.
 pub(super) fn labelled_lists(
     text: &str,
     kind: &str,

@@ -36,9 +36,6 @@ impl SnapshotReader {
     }
 
     /// The next chunk; `None` at the end.
-    ///
-    /// # Errors
-    /// If the disk fails or a file is shorter than the header says.
     pub fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, StorageFault> {
         self.read().map_err(|error| failed("reading a snapshot", &error))
     }

@@ -99,9 +99,6 @@ impl SnapshotWriter {
     }
 
     /// Completes the snapshot, makes it durable, and [verifies](SnapshotHandle::verify) it.
-    ///
-    /// # Errors
-    /// If files are missing or damaged, or the disk fails.
     pub fn finish(self) -> Result<SnapshotHandle, ReceiveError> {
         if self.header.file(self.at.file).is_some() {
             return Err(ReceiveError::Incomplete);

@@ -179,9 +179,6 @@ pub fn expire(
 }
 
 /// The names of all committed policies and the built-in ones, sorted.
-///
-/// # Errors
-/// When the disk fails, or there are too many to list.
 pub fn list(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<String>, TxnError> {
     let stored = txn.list(&Name::new(namespace, Class::Policy), ScanGuard::PointInTime)?;
     let mut names: Vec<String> = stored.into_iter().map(|child| child.component).collect();

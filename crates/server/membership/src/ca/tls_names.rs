@@ -8,9 +8,6 @@ const TLS_NAMES_MAX: usize = 64;
 const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Checks further names for the certificates of a cluster's nodes.
-///
-/// # Errors
-/// Which name is wrong, and what it must be.
 pub fn check_tls_names(names: &[String], cluster: &str) -> Result<(), String> {
     if names.len() > TLS_NAMES_MAX {
         return Err(format!("must have at most {TLS_NAMES_MAX} names"));

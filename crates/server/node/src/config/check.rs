@@ -8,9 +8,6 @@ use std::net::SocketAddr;
 
 impl Config {
     /// Validates the values.
-    ///
-    /// # Errors
-    /// When a value is invalid. Names the first such key.
     pub fn check(&self) -> Result<(), ConfigError> {
         let refuse =
             |key, message: &str| Err(ConfigError::Value { key, message: message.to_owned() });

@@ -435,9 +435,6 @@ pub enum ConfigError {
 impl Config {
     /// Reads a file, overrides its keys with those in the environment, and validates the result.
     /// Resolves relative paths. The result must not be written back to the file.
-    ///
-    /// # Errors
-    /// When the file cannot be read, or a key or value is invalid.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let text = holdfast_text::read(path)
             .map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
@@ -472,9 +469,6 @@ impl Config {
     }
 
     /// Parses a configuration without the environment, and without validating its values.
-    ///
-    /// # Errors
-    /// A description of the error with its line.
     pub fn parse(text: &str) -> Result<Self, String> {
         toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())
     }

@@ -62,9 +62,6 @@ pub struct SshKeys {
 }
 
 /// The latest version of each key as a line of `authorized_keys`.
-///
-/// # Errors
-/// When a key cannot be read or is not one for SSH.
 pub async fn ssh_public_keys(client: &Client, paths: &[String]) -> Result<Vec<String>, Error> {
     let mut lines = Vec::new();
     for path in paths {

@@ -85,9 +85,6 @@ pub struct BundleStart {
 
 impl BundleStart {
     /// Reads a bundle up to the end of its anchor.
-    ///
-    /// # Errors
-    /// When the source is no bundle that this version can read.
     pub fn read(mut source: impl Read) -> Result<Self, SnapshotError> {
         let (mut magic, mut index) = ([0; MAGIC.len() + 1], [0; 8]);
         source.read_exact(&mut magic)?;
@@ -135,9 +132,6 @@ fn next_field(mut source: impl Read) -> Result<Vec<u8>, SnapshotError> {
 #[cfg(any(test, feature = "testing"))]
 impl RestorePlan {
     /// The bundle, from an archive in memory.
-    ///
-    /// # Errors
-    /// When a segment is refused.
     pub fn bundle_from(
         &self,
         files: &std::collections::BTreeMap<String, Vec<u8>>,

@@ -131,9 +131,6 @@ pub enum Error {
 
 impl Program {
     /// Checks the command and the environment, without reading the file.
-    ///
-    /// # Errors
-    /// The field that is wrong, and what to change.
     pub fn check(&self) -> Result<(), (&'static str, &'static str)> {
         if ["", ".", ".."].contains(&self.command.as_str()) || self.command.contains(['/', '\0']) {
             let why = "must be the name of a file in the plugin directory, without a path";
