@@ -34,7 +34,7 @@ pub fn set(txn: &mut Txn, retention: Duration) -> Result<(), TxnError> {
     txn.store(&name(), &RetentionSeconds(retention.as_secs()))
 }
 
-/// The parent name of the records of `background/retained.rs`.
+/// The parent name of the records of `request/background/retained_mounts.rs`.
 pub fn retained(namespace: NamespaceId) -> Name {
     Name::new(namespace, Class::Config).with("retained mount")
 }

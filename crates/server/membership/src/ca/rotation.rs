@@ -6,7 +6,7 @@
 //!    └─▶ rolled back ◀── rolling back
 //! ```
 //! Invariant: every member trusts the issuer of every member's certificate. A step that could break it waits until all have
-//! confirmed the one before from their own directories (`ca_follower.rs`). The record is encrypted, so a host without keys can
+//! confirmed the one before from their own directories (`follower.rs`). The record is encrypted, so a host without keys can
 //! neither add a CA nor confirm for a member.
 
 use super::authority::{self, Authority};
