@@ -9,7 +9,7 @@ mod apply;
 mod approvals;
 mod audit;
 mod auto_unseal;
-mod behaviour;
+mod behavior;
 mod ceremonies;
 mod cert;
 mod chart;

@@ -4,7 +4,7 @@ use crate::automatic_seals::{self, Automatic};
 use crate::ceremony::CeremonyShares;
 use crate::challenge::Challenges;
 use crate::environment::{Entropy, Environment};
-use crate::open::OpenKeys;
+use crate::open_keys::OpenKeys;
 use crate::peers::Peers;
 use crate::recovery::Approvals;
 use crate::seal::{SealConfig, SealStatus, seal_epoch};

@@ -3,7 +3,7 @@
 use crate::automatic_seals::changes::{AutomaticSealError, Prepared};
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
-use crate::open::OpenKeys;
+use crate::open_keys::OpenKeys;
 use crate::seal::{SealConfig, ShareSeal, seal_epoch};
 use crate::snapshot;
 use crate::txn::{Txn, TxnError};

@@ -32,7 +32,7 @@ mod listing;
 mod name;
 mod name_cache;
 mod namespace;
-mod open;
+mod open_keys;
 mod pages;
 mod peers;
 mod probe;

@@ -7,7 +7,7 @@
 //! Other credentials store a [`RestoreId`]. Their times do not tell whether they predate a restore, because clocks differ.
 
 use crate::name::Name;
-use crate::open::OpenKeys;
+use crate::open_keys::OpenKeys;
 use crate::time::STAMP_AHEAD_MS_MAX;
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::{StorageFault, SystemKey, View};

@@ -12,7 +12,7 @@ use crate::barrier::Barrier;
 use crate::environment::Entropy;
 use crate::key_admin::KeyAdmin;
 use crate::name_cache::NameCache;
-use crate::open::OpenKeys;
+use crate::open_keys::OpenKeys;
 use crate::pages::Directories;
 use crate::seal::{SealConfig, ShareSeal, last_seal, seal_epoch};
 use crate::txn::{Txn, TxnError};

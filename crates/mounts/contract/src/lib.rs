@@ -18,7 +18,7 @@ mod host;
 mod identity;
 pub mod identity_template;
 mod import;
-mod inert;
+mod inert_fields;
 mod kind;
 mod lease;
 pub mod listing;
@@ -57,7 +57,7 @@ pub use holdfast_wire::undo::{RecordTopic, RestoreEffect};
 pub use host::{Host, ManagedResults, ManagedTasks, NewHost, PluginEntry};
 pub use identity::{Alias, Group, Identity};
 pub use import::{Import, SysImport, described, described_with_dates};
-pub use inert::InertFields;
+pub use inert_fields::InertFields;
 pub use kind::{
     Class, CreateSecret, DeleteRevived, Job, JobFn, Kind, Kinds, LeaseHandlers, LimitedRoles,
     ListRotations, LoginRole, NextSecrets, RecordMeaning, RenewLogin, Replacement, ResumeLogin,

@@ -12,7 +12,7 @@
 //! free, and the outer one has read its nesting row, so the second one conflicts. Before format 9, all changes conflict on the
 //! generation.
 
-use crate::inert::InertFields;
+use crate::inert_fields::InertFields;
 use crate::kind::{Class as KindClass, Kind, Kinds};
 use crate::login::LockoutSettings;
 use crate::namespaces;

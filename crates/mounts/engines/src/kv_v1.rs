@@ -4,7 +4,7 @@
 
 use crate::support::fields::{SNAPSHOT, in_path};
 use crate::support::object;
-use crate::support::place::{components, readable, writable};
+use crate::support::secret_path::{components, readable, writable};
 use holdfast_contract::listing::{self, AFTER, LIMIT};
 use holdfast_contract::{
     Call, Class, Context, Events, Import, Kind, LeaseReply, Method, MountChange, MountEvent,

@@ -10,9 +10,9 @@
 
 mod acl;
 pub mod create_update;
-mod elsewhere;
 #[cfg(test)]
 mod fixture;
+mod foreign_revocations;
 mod policy;
 mod routes;
 mod token;
@@ -20,7 +20,7 @@ pub mod token_leases;
 pub mod tokens;
 
 pub use acl::{Acl, Decision, Explanation, acl_of, acl_of_caller, acl_with};
-pub use elsewhere::{TargetSearch, refuse_in_other_namespace};
+pub use foreign_revocations::{TargetSearch, refuse_in_other_namespace};
 pub use policy::{
     Capability, CapabilitySet, ControlGroup, DEFAULT_POLICY, Factor, Finding, Inputs, KV2_ROUTES,
     Missing, Pattern, PatternError, Policy, PolicyError, PolicyName, Rule, VariableRule,

@@ -5,9 +5,9 @@ use crate::connection::Running;
 use crate::events::Afterwards;
 use crate::limits::Limits;
 use crate::proxies::{self, Peer};
+use crate::request_task::ToItsEnd;
 use crate::slots::{Slot, SlotPool, Source};
 use crate::throttle::SlotThrottle;
-use crate::to_its_end::ToItsEnd;
 use futures::future::BoxFuture;
 use holdfast_barrier::{CommitError, Freshness};
 use holdfast_contract::{

@@ -3,7 +3,6 @@
 mod aliases;
 mod entities;
 mod groups;
-mod holders;
 mod import;
 mod input;
 mod login_metadata;
@@ -11,16 +10,17 @@ mod logins;
 mod members;
 mod mfa;
 mod oidc;
+mod policy_holders;
 mod records;
 mod spellings;
 mod store;
 
-pub use holders::{Holder, holders};
 pub use logins::{find, has_aliases, is_enabled, load, login, remove_aliases, update_groups};
 pub use mfa::{
     Codes, PendingLogin, Resumed, check as check_factors, check_request, lockout as mfa_lockout,
     resume_login,
 };
+pub use policy_holders::{Holder, holders};
 
 use holdfast_contract::{Class, Kind, RecordTopic};
 

@@ -21,7 +21,6 @@
 mod accounts;
 mod backup;
 mod ca_rotation;
-mod can_stop;
 mod clock_steps;
 mod cluster;
 mod committed_log;
@@ -47,6 +46,7 @@ mod relations;
 mod request;
 mod retention;
 mod run;
+mod stop_safety;
 mod trace;
 mod unsealing;
 

@@ -2,7 +2,6 @@
 
 use crate::accounts;
 use crate::backup;
-use crate::can_stop;
 use crate::clock_steps;
 use crate::cluster::Cluster;
 use crate::committed_log::CommittedLog;
@@ -19,6 +18,7 @@ use crate::panics;
 use crate::policies;
 use crate::read_leases;
 use crate::relations;
+use crate::stop_safety;
 use crate::trace::{Detail, Trace};
 use crate::unsealing;
 use crate::{ca_rotation, retention};
@@ -346,7 +346,7 @@ async fn check_recovered(
             .map_err(|why| ("backup", format!("{why:#}")))?;
     }
     unsealing::check(cluster, options.has_backup()).await.map_err(|what| ("unsealing", what))?;
-    let has_stopped = can_stop::check(cluster).await.map_err(|what| ("can-stop", what))?;
+    let has_stopped = stop_safety::check(cluster).await.map_err(|what| ("can-stop", what))?;
     let mut counts = cluster.operator.counts();
     counts.retain(|_, count| *count > 0);
     counts.insert("safe-stop", has_stopped.into());

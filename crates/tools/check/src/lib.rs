@@ -10,9 +10,9 @@
 //! 3. Too little data makes the verdict inconclusive. [`coverage()`] reports operations that a run never exercised.
 //! 4. Equal histories give byte-identical verdicts.
 
-mod all;
 mod canaries;
 mod cas;
+mod checkers;
 mod coverage;
 mod durability;
 #[cfg(test)]
@@ -37,9 +37,9 @@ mod verdict;
 mod versions;
 mod wgl;
 
-pub use all::{CHECKERS, first_visible_ns, judge_all, judge_restored, overall};
 pub use canaries::{Canaries, CanariesError, PATTERN_BYTES_MIN};
 pub use cas::{cas, duplicates};
+pub use checkers::{CHECKERS, first_visible_ns, judge_all, judge_restored, overall};
 pub use coverage::{Claims, coverage};
 pub use durability::durability;
 pub use linearizability::linearizability;

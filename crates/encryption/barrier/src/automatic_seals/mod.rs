@@ -14,7 +14,7 @@ pub(crate) mod changes;
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
 use crate::key_admin::KeyAdmin;
-use crate::open::OpenKeys;
+use crate::open_keys::OpenKeys;
 use crate::seal::{SealConfig, last_seal};
 use crate::txn::TxnError;
 use crate::wraps::Wraps;

@@ -6,7 +6,7 @@
 
 use super::format::SnapshotHeader;
 use crate::environment::Entropy;
-use crate::open::OpenKeys;
+use crate::open_keys::OpenKeys;
 use crate::txn::{Txn, TxnError};
 use holdfast_crypto::{Recipient, WrapContext, unwrap_bytes};
 use holdfast_machine::{Delete, Key, Row, StorageFault, SystemKey, Write};

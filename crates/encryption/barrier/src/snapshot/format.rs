@@ -17,7 +17,7 @@
 
 use super::carry_over;
 use super::continuous::BrokenChain;
-use crate::open::OpenKeys;
+use crate::open_keys::OpenKeys;
 use holdfast_machine::{Calendar, FormatGate, StorageFault, VALUE_BYTES_MAX};
 use holdfast_types::limits::{KEY_BYTES_MAX, TXN_BYTES_MAX, TXN_WRITES_MAX};
 use holdfast_types::{ClusterId, Date};

@@ -5,7 +5,7 @@ use super::reader::{SnapshotReader, rows_at};
 use crate::barrier::{Barrier, BeginError};
 use crate::keys::after_prefix;
 use crate::name::Name;
-use crate::open::OpenKeys;
+use crate::open_keys::OpenKeys;
 use crate::rotate::open_keyring;
 use crate::seal::SealConfig;
 use crate::txn::{Txn, TxnError};

@@ -12,7 +12,7 @@ use crate::listing::PAGE;
 use crate::name::Name;
 use crate::name_cache::RecentComponents;
 use crate::namespace::NamespaceKeys;
-use crate::open::OpenKeys;
+use crate::open_keys::OpenKeys;
 use crate::rotate_records::place_of;
 use crate::scan_guard::ScanGuard;
 use crate::serialization::{self, Stored};

@@ -9,7 +9,7 @@
 pub(crate) mod period;
 
 use crate::barrier::Barrier;
-use crate::open::OpenKeys;
+use crate::open_keys::OpenKeys;
 use crate::peers::Change;
 use crate::seal::{NodeSeal, SealConfig, SealStatus, last_seal, seal_epoch};
 use crate::shares::{Collected, Origin, ValidShare};

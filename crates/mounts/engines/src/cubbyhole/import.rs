@@ -4,7 +4,7 @@
 //! state only while it differs from what was imported, and that is noted in a record which is deleted with the token.
 
 use crate::support::object;
-use crate::support::place::components;
+use crate::support::secret_path::components;
 use holdfast_contract::{Context, Import, MountName, Object, Refusal, Stored, described};
 use holdfast_types::CanonPath;
 use serde::{Deserialize, Serialize};

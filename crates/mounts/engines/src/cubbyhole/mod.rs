@@ -7,7 +7,7 @@ mod import;
 
 use crate::support::fields::in_path;
 use crate::support::object;
-use crate::support::place::{components, readable, writable};
+use crate::support::secret_path::{components, readable, writable};
 use holdfast_contract::listing::{self, AFTER, LIMIT};
 use holdfast_contract::{Call, Class, Context, Kind, Method, MountName, Refusal, Reply, Route};
 

@@ -5,7 +5,7 @@ use super::config::MountConfig;
 use super::record::{Deletion, SecretRecord, VERSIONS_MAX, VersionRecord, WrittenBy};
 use super::{check_and_set, merge_patch, names, response, rotation, v1_secrets};
 use crate::support::object;
-use crate::support::place::{readable, writable};
+use crate::support::secret_path::{readable, writable};
 use holdfast_contract::{Calendar, Call, Context, Object, Refusal, Reply, SecretRead};
 use serde_json::Value as Json;
 use std::sync::Arc;

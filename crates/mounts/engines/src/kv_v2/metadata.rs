@@ -3,7 +3,7 @@
 use super::config::{MountConfig, nanos, requested_max_versions};
 use super::record::{REMOVED_AT_ONCE_MAX, SecretRecord, WrittenBy};
 use super::{check_and_set, custom_metadata, data, names, response, rotation, v1_secrets};
-use crate::support::place::{readable, writable};
+use crate::support::secret_path::{readable, writable};
 use holdfast_contract::{Call, Context, LastRead, Operation, Refusal, Reply};
 use holdfast_types::parse_duration;
 use holdfast_types::rfc3339_sortable;

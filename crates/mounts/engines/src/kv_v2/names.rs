@@ -3,7 +3,7 @@
 use super::record::SecretRecord;
 use super::v1_secrets;
 use crate::kv_v1;
-use crate::support::place::{components, writable};
+use crate::support::secret_path::{components, writable};
 use holdfast_contract::{Call, Context, MountName, MountTxn, Refusal, TxnError};
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use super::fields::PATH;
 use super::{ROTATE, data, names};
 use crate::rotation::{self, Credential, Rotating, Rotation};
 use crate::support::fields::{joined, secret, text};
-use crate::support::place::writable;
+use crate::support::secret_path::writable;
 use crate::support::{input, object, password};
 use holdfast_connectors::http::{self, Request};
 use holdfast_contract::storage::Collection;

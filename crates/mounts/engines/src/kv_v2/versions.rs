@@ -3,7 +3,7 @@
 use super::authors::{Action, Author};
 use super::record::{Deletion, SecretRecord, WrittenBy};
 use super::{data, names};
-use crate::support::place::writable;
+use crate::support::secret_path::writable;
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use std::collections::BTreeSet;
 

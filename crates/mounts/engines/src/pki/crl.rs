@@ -1,4 +1,4 @@
-//! Revocation lists.
+//! CRLs.
 //!
 //! A list is stored in parts, because it can be larger than a record. Its head record contains the number of the list.
 //! Every transaction that builds a list writes the head, so that an older list cannot replace a newer one.

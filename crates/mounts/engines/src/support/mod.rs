@@ -11,5 +11,5 @@ pub(crate) mod named_records;
 pub mod new_key;
 pub mod object;
 pub(crate) mod password;
-pub(crate) mod place;
+pub(crate) mod secret_path;
 pub mod template;

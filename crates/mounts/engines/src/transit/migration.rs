@@ -4,7 +4,7 @@
 //! have any number of them.
 
 use super::key::{self, Algorithm, KEYS, Version, check_name};
-use super::{backup, certificates, import, manage, rotation};
+use super::{backup, certificates, key_import, manage, rotation};
 use data_encoding::BASE64;
 use holdfast_contract::{Context, Import, MountName, Refusal, described};
 use holdfast_keys::{KeyType, PublicKey};
@@ -29,12 +29,12 @@ pub(super) static IMPORTS: &[Import] = &[
     Import {
         name: "wrapping",
         state: |ctx, _| {
-            let place = import::wrapping_name(ctx);
+            let place = key_import::wrapping_name(ctx);
             version_state(ctx, &place)
         },
         put: put_wrapping,
         remove: |ctx, _| {
-            let place = import::wrapping_name(ctx);
+            let place = key_import::wrapping_name(ctx);
             Ok(ctx.txn.delete(&place)?)
         },
     },
@@ -188,6 +188,6 @@ fn put_wrapping(ctx: &mut Context<'_>, _: &str, data: &Json) -> Result<(), Refus
     if private.is_none_or(|private| private.key_type() != KeyType::Rsa4096) {
         return Err(Refusal::field("entry", "must be a private RSA-4096 key"));
     }
-    let place = import::wrapping_name(ctx);
+    let place = key_import::wrapping_name(ctx);
     Ok(ctx.txn.store(&place, &version)?)
 }

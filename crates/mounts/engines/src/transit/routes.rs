@@ -2,7 +2,7 @@
 
 use super::batch::{BATCH_INPUT, IV, NONCE, PARTIAL_FAILURE, SIGNATURE_CONTEXT};
 use super::key::KEYS;
-use super::{backup, certificates, encrypt, export, import, manage, rotation, sign};
+use super::{backup, certificates, encrypt, export, key_import, manage, rotation, sign};
 use crate::support::fields::{
     duration, flag, in_path, inert, joined, number, refused, secret, text,
 };
@@ -127,7 +127,7 @@ const SIGN: &[Method] = &[Method::query(sign::sign)];
 const VERIFY: &[Method] = &[Method::query(sign::verify)];
 const MAC: &[Method] = &[Method::query(sign::hmac)];
 const EXPORT: &[Method] = &[Method::read(export::export)];
-const EXPORT_WRAPPED: &[Method] = &[Method::read(import::export_wrapped)];
+const EXPORT_WRAPPED: &[Method] = &[Method::read(key_import::export_wrapped)];
 const RESTORE: &[Method] = &[Method::write(backup::restore)];
 
 pub(super) static ROUTES: &[Route] = &[
@@ -333,7 +333,7 @@ pub(super) static ROUTES: &[Route] = &[
         "wrapping_key",
         "Shows the RSA-4096 public key that encrypts keys for import.",
         &[],
-        &[Method::generate(import::wrapping_key)],
+        &[Method::generate(key_import::wrapping_key)],
     ),
     Route::new(
         "keys/{name}/import",
@@ -352,7 +352,7 @@ pub(super) static ROUTES: &[Route] = &[
             flag("allow_rotation", "Allow rotation of the key."),
             inert_secret("context", "Importing derives no key."),
         ],
-        &[Method::write(import::import)],
+        &[Method::write(key_import::import)],
     ),
     Route::new(
         "keys/{name}/import_version",
@@ -364,7 +364,7 @@ pub(super) static ROUTES: &[Route] = &[
             HASH_FUNCTION,
             number("version", "The version that gets the private key."),
         ],
-        &[Method::write(import::import_version)],
+        &[Method::write(key_import::import_version)],
     ),
     Route::new(
         "export/{type}/{name}",

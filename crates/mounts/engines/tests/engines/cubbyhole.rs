@@ -1,6 +1,6 @@
 //! Tests of cubbyhole.
 
-use crate::single_mount::{Delete, List, Mounted, Read, Scan, Write};
+use crate::single_mount_fixture::{Delete, List, Mounted, Read, Scan, Write};
 use serde_json::{Value as Json, json};
 
 #[test]

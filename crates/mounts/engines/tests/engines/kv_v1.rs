@@ -1,6 +1,6 @@
 //! Tests of KV v1.
 
-use crate::single_mount::{Delete, List, Mounted, Patch, Read, Scan, Write};
+use crate::single_mount_fixture::{Delete, List, Mounted, Patch, Read, Scan, Write};
 use serde_json::{Value as Json, json};
 
 fn mounted() -> Mounted {

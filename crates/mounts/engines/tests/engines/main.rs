@@ -14,7 +14,7 @@ mod ldap;
 mod pki;
 mod rabbitmq;
 mod rotation;
-mod single_mount;
+mod single_mount_fixture;
 mod ssh;
 mod totp;
 mod transit;

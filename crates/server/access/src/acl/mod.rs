@@ -12,7 +12,7 @@
 //! - As in Vault, `a/b/+` also matches the directory `a/b/`, unless a rule matches `a/b`.
 
 mod load;
-mod unlike_vault;
+mod vault_differences;
 
 pub use load::{acl_of, acl_of_caller, acl_with};
 

@@ -7,7 +7,7 @@
 use super::retained_mounts;
 use crate::features::anomalies::profiles_of_mount;
 use crate::features::quotas;
-use crate::features::quotas::of_mount::HiddenQuotas;
+use crate::features::quotas::mount_quotas::HiddenQuotas;
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_ceremonies::keyring;
 use holdfast_contract::{MountEntry, Namespace, Refusal, SysContext, mounts, namespaces};
@@ -72,7 +72,7 @@ pub(crate) fn begin(
         holdfast_access::revoke_mount_tokens(txn, mount)?;
     }
     enqueue(txn, namespace, mount.id)?;
-    quotas::of_mount::hide(txn, namespace, mount)
+    quotas::mount_quotas::hide(txn, namespace, mount)
 }
 
 pub(super) fn enqueue(

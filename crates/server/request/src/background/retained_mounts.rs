@@ -4,7 +4,7 @@
 //! them commits, and a mount is either whole or gone.
 
 use super::removal;
-use crate::features::quotas::of_mount::HiddenQuotas;
+use crate::features::quotas::mount_quotas::HiddenQuotas;
 use holdfast_barrier::{ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{MountEntry, mounts};
 use holdfast_core::mount_retention::{self, retained as names};

@@ -127,7 +127,7 @@ fn undelete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         MountEntry { path: format!("{path}/"), generation: old.generation + 1, ..(*old).clone() };
     // As in a move, unless the rate limits of the namespaces above now apply to a successor.
     if !mounts::any_within(ctx.txn, ctx.namespace, &old.path)? {
-        quotas::of_mount::follow(ctx.txn, ctx.namespace, &old, &path)?;
+        quotas::mount_quotas::follow(ctx.txn, ctx.namespace, &old, &path)?;
     }
     let mut warnings = retained.quotas.put_back(ctx.txn, ctx.namespace, &old.path, &entry.path)?;
     if mounts::is_imported(ctx.txn, ctx.namespace, &entry.accessor)? {

@@ -58,7 +58,7 @@ fn remount(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::field("to", &text));
     }
     mounts::relocate(ctx.txn, ctx.namespace, &entry, &to)?;
-    quotas::of_mount::follow(ctx.txn, ctx.namespace, &entry, &to)?;
+    quotas::mount_quotas::follow(ctx.txn, ctx.namespace, &entry, &to)?;
     let reply = Reply::doubled(json!({ "migration_id": entry.id.to_string() }));
     Ok(reply.warn("Policies for the old path do not apply to the new one. Leases keep working under their old IDs, but policies must name the new path."))
 }

@@ -1,6 +1,6 @@
 //! Tests of KV v2: settings, custom metadata and lists.
 
-use crate::single_mount::{Delete, List, Mounted, Patch, START_MS, Scan, Write};
+use crate::single_mount_fixture::{Delete, List, Mounted, Patch, START_MS, Scan, Write};
 use serde_json::{Value as Json, json};
 
 const START: &str = "2018-03-22T02:24:06.945000000Z";

@@ -3,7 +3,7 @@
 mod metadata;
 mod model;
 
-use crate::single_mount::{Delete, List, Mounted, Patch, START_MS, Write};
+use crate::single_mount_fixture::{Delete, List, Mounted, Patch, START_MS, Write};
 use holdfast_barrier::CommitError;
 use holdfast_contract::Refusal;
 use serde_json::{Value as Json, json};

@@ -1,7 +1,7 @@
 //! Compares KV v2 with a simple model. After each operation, all versions, the metadata, the lists and the number of
 //! stored values must agree.
 
-use crate::single_mount::{Answer, Delete, List, Mounted, Patch, START_MS, Write};
+use crate::single_mount_fixture::{Answer, Delete, List, Mounted, Patch, START_MS, Write};
 use proptest::prelude::*;
 use serde_json::{Map, Value as Json, json};
 use std::collections::BTreeMap;

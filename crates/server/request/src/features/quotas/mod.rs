@@ -13,7 +13,7 @@
 //! namespace or one above it.
 
 mod grouping;
-pub(crate) mod of_mount;
+pub(crate) mod mount_quotas;
 pub(crate) mod rate_limit;
 pub(crate) mod routes;
 
