@@ -122,7 +122,7 @@ pub fn restrict(ctx: &mut SysContext<'_>) -> Result<(), TxnError> {
     ctx.txn.store(&name, &Restricted { issued_from_ms: 0 })
 }
 
-/// Updates [`Restricted`] after a handler has succeeded.
+/// Updates the mount's record of its restriction after a handler has succeeded.
 pub fn note(
     ctx: &mut SysContext<'_>,
     route: &Route,

@@ -103,7 +103,7 @@ impl CarriedComparison {
         Ok((encoded.expect("plain data that postcard can encode"), facts))
     }
 
-    /// Stores what was carried. If it does not parse, [`note_loss`] reports the changes as unknown.
+    /// Stores what was carried. If it does not parse, the changes are reported as unknown.
     pub fn store(txn: &mut Txn, carried: &[u8]) -> Result<(), TxnError> {
         let (Ok((carried, unknown_after_ms)), Some(loss)) =
             (postcard::from_bytes::<(FollowUps, Option<u64>)>(carried), txn.history_loss())

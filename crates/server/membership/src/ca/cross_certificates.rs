@@ -100,7 +100,7 @@ pub(crate) fn stored_chain(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
     Ok(txn.load::<CrossCertificates>(&name())?.map_or_else(Vec::new, |stored| stored.chain.clone()))
 }
 
-/// [`chain`] in the local state, also without a leader.
+/// The cross-certificates in the local state, in PEM. This works without a leader.
 pub fn cross_certificates(core: &Core) -> Result<String, Refusal> {
     chain(&mut core.begin_local()?)
 }
