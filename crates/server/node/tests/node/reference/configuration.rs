@@ -60,7 +60,7 @@ impl Schema {
             example: toml::from_str(&example.replace("\n#", "\n")).unwrap(),
         };
         let crates =
-            ["holdfast-node", "holdfast-connectors", "holdfast-contract", "holdfast-request"];
+            ["holdfast-node", "holdfast-connectors", "holdfast-contract", "holdfast-ceremonies"];
         let modules = crates.into_iter().flat_map(source::modules);
         let is_read =
             |attrs: &[Attribute]| attrs.iter().any(|one| text(one).contains("Deserialize"));
