@@ -247,9 +247,32 @@ impl RotationCourse {
                     cluster.operator.count("ca-restore");
                 }
             }
+            48..58 => self.forget_confirmed_step(id, isolate).await,
             _ => self.heal().await,
         }
         sleep(Duration::from_millis(self.rng.number(0..2000))).await;
+    }
+
+    /// The node confirms a new certificate while its disk hangs, so only the others store that. It
+    /// then loses power, and runs alone on the state from before the step.
+    async fn forget_confirmed_step(&self, id: u64, isolate: impl Fn()) {
+        let cluster = &self.cluster;
+        self.heal().await;
+        let issuer = || self.files.lock()[&id].issuer.clone();
+        let (before, delay) = (issuer(), Arc::clone(&cluster.nodes.lock()[&id].sync_delay));
+        delay.set(RECOVERY_TIME);
+        for _ in 0..10 {
+            let is_renewed = issuer() != before;
+            sleep(PAUSE).await;
+            if is_renewed {
+                break;
+            }
+        }
+        delay.set(Duration::ZERO);
+        isolate();
+        cluster.nodes.lock().entry(id).and_modify(|node| node.cut_power(&cluster.setup.network));
+        self.start(id).await;
+        cluster.unseal(id).await;
     }
 
     fn step(&self, step: &str) -> Request {
