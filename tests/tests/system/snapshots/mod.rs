@@ -50,7 +50,7 @@ async fn value(client: &Http, path: &str) -> Json {
     found.body["data"]["data"]["value"].clone()
 }
 
-/// Creates a user who may do everything, because all tokens end with a restore.
+/// Creates a user who may do everything, because a restore revokes all tokens.
 async fn create_operator(root: &Http) {
     root.enable_auth("userpass").await;
     root.write_policy("operator", "path \"*\" { policy = \"sudo\" }").await;
