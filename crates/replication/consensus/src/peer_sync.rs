@@ -3,6 +3,7 @@
 use crate::gossip;
 use crate::host;
 use crate::inner::Inner;
+use crate::panic_alarm::watched;
 use crate::records;
 use crate::recovery;
 use crate::resolver::{self, Resolver};
@@ -32,7 +33,8 @@ impl PingTasks {
         });
         for id in peers {
             self.0.entry(*id).or_insert_with(|| {
-                host::spawn(gossip::ping_loop(Arc::clone(inner), *id)).abort_handle()
+                host::spawn(watched(inner, gossip::ping_loop(Arc::clone(inner), *id)))
+                    .abort_handle()
             });
         }
     }

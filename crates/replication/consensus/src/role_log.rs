@@ -3,8 +3,8 @@
 //! openraft reports states, not their causes, so the reasons are derived from two consecutive states. The task only
 //! reads. It wakes when the role, the vote or the membership changes, and on a follower for each message of the leader.
 
-use crate::host::on_current_host;
 use crate::inner::{Inner, Phase};
+use crate::panic_alarm::watched;
 use crate::raft_types::{Metrics, TypeConfig};
 use crate::unknown_peers::has_no_leader_for;
 use holdfast_proto::peer::v1 as pb;
@@ -55,7 +55,7 @@ impl LastTransfer {
 /// Starts the task, unless the process has no log. So the schedules of simulations do not depend on it.
 pub(crate) fn start(inner: &Arc<Inner>, tasks: &mut JoinSet<()>) {
     if LevelFilter::current() != LevelFilter::OFF {
-        tasks.spawn(on_current_host(run(Arc::clone(inner))));
+        tasks.spawn(watched(inner, run(Arc::clone(inner))));
     }
 }
 

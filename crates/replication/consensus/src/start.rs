@@ -8,14 +8,14 @@ use crate::disk::{self, LOG_BYTES_MAX, SpaceQuery};
 use crate::durability_reports::DurabilityReports;
 use crate::election::{self, Patience};
 use crate::freshness::Freshness;
-use crate::host::{self, Host, SystemHost, hosted, on_current_host};
+use crate::host::{self, Host, SystemHost, hosted};
 use crate::inner::{Inner, Phase};
 use crate::leader_rank::HomeRegion;
 use crate::lease::{self, Leases, ReadLeases};
 use crate::link::{KnownStores, Link};
 use crate::member::{Member, MemberInfo};
 use crate::network::Network;
-use crate::panic_alarm::PanicAlarm;
+use crate::panic_alarm::{PanicAlarm, watched};
 use crate::propose::IN_FLIGHT_KIB_MAX;
 use crate::propose_batch::{self, Attempt, Queued};
 use crate::quorum_gate::QuorumGate;
@@ -209,7 +209,7 @@ impl Consensus {
         } else if inner.configured.len() == 1 {
             join::join(Arc::clone(&inner)).await;
         } else {
-            tasks.spawn(on_current_host(join::join(Arc::clone(&inner))));
+            tasks.spawn(watched(&inner, join::join(Arc::clone(&inner))));
         }
         let fatal = inner.fatal.borrow().clone();
         if let Some(why) = fatal {
@@ -217,26 +217,26 @@ impl Consensus {
             return Err(StartError::Storage(why));
         }
         elect_sole_voter(&inner).await;
-        tasks.spawn(on_current_host(run_reads(Arc::clone(&inner), queues.0)));
-        tasks.spawn(on_current_host(run_writes(Arc::clone(&inner), queues.1)));
-        tasks.spawn(on_current_host(reservations::run(Arc::clone(&inner), queues.2)));
-        tasks.spawn(on_current_host(disk::reclaim(Arc::clone(&inner))));
-        tasks.spawn(on_current_host(election::run(Arc::clone(&inner))));
-        tasks.spawn(on_current_host(lease::run(Arc::clone(&inner))));
-        tasks.spawn(on_current_host(duties::run(Arc::clone(&inner))));
-        tasks.spawn(on_current_host(watch_raft(Arc::clone(&inner))));
-        tasks.spawn(on_current_host(disk::run(Arc::clone(&inner))));
-        tasks.spawn(on_current_host(disk_stall::run(Arc::clone(&inner))));
-        tasks.spawn(on_current_host(digest_check::run(Arc::clone(&inner), check_after)));
-        tasks.spawn(on_current_host(damage::check_doubted_snapshots(Arc::clone(&inner))));
-        tasks.spawn(on_current_host(erasure::run(Arc::clone(&inner), erase_every)));
-        tasks.spawn(on_current_host(stop_on_fault(Arc::clone(&inner))));
+        tasks.spawn(watched(&inner, run_reads(Arc::clone(&inner), queues.0)));
+        tasks.spawn(watched(&inner, run_writes(Arc::clone(&inner), queues.1)));
+        tasks.spawn(watched(&inner, reservations::run(Arc::clone(&inner), queues.2)));
+        tasks.spawn(watched(&inner, disk::reclaim(Arc::clone(&inner))));
+        tasks.spawn(watched(&inner, election::run(Arc::clone(&inner))));
+        tasks.spawn(watched(&inner, lease::run(Arc::clone(&inner))));
+        tasks.spawn(watched(&inner, duties::run(Arc::clone(&inner))));
+        tasks.spawn(watched(&inner, watch_raft(Arc::clone(&inner))));
+        tasks.spawn(watched(&inner, disk::run(Arc::clone(&inner))));
+        tasks.spawn(watched(&inner, disk_stall::run(Arc::clone(&inner))));
+        tasks.spawn(watched(&inner, digest_check::run(Arc::clone(&inner), check_after)));
+        tasks.spawn(watched(&inner, damage::check_doubted_snapshots(Arc::clone(&inner))));
+        tasks.spawn(watched(&inner, erasure::run(Arc::clone(&inner), erase_every)));
+        tasks.spawn(watched(&inner, stop_on_fault(Arc::clone(&inner))));
         let tasks = Arc::new(Mutex::new(tasks));
         Ok(Self { inner, tasks })
     }
 
-    /// Resolves when the process should exit (code 74), because storage failed, Raft stopped by itself or an
-    /// assertion failed. The text is for operators.
+    /// Resolves when the process should exit (code 74), because storage failed, Raft shut down or a
+    /// task panicked. The text is for operators.
     pub async fn fatal(&self) -> String {
         let mut fatal = self.inner.fatal.subscribe();
         loop {
@@ -309,7 +309,7 @@ pub(crate) fn serve_peers(options: Options) -> (Arc<Inner>, Queues, JoinSet<()>)
     // Before the first message, so that a peer with another data directory than recorded is not believed.
     peer_sync::read_known_stores(&inner);
     transport.serve(Arc::new(Server { inner: Arc::clone(&inner) }));
-    tasks.spawn(on_current_host(peer_sync::run(Arc::clone(&inner))));
+    tasks.spawn(watched(&inner, peer_sync::run(Arc::clone(&inner))));
     (inner, queues, tasks)
 }
 
@@ -482,12 +482,12 @@ async fn run_reads(inner: Arc<Inner>, rounds: Rounds) {
     let round = |reads: Vec<()>, time| async move {
         vec![read_index::leased_round(inner, time).await; reads.len()]
     };
-    inner.link.panic_alarm.watch(rounds.run(round)).await;
+    rounds.run(round).await;
 }
 
 async fn run_writes(inner: Arc<Inner>, batches: Batches<Queued, Attempt>) {
     let send = |batch, time| propose_batch::send(&inner, batch, time);
-    inner.link.panic_alarm.watch(batches.run(send)).await;
+    batches.run(send).await;
 }
 
 /// When a quorum last acknowledged this leader; `None` if this node does not lead or is the only voter.

@@ -28,10 +28,6 @@ const ANSWER_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// Keeps this node's lease. Runs until aborted.
 pub(crate) async fn run(inner: Arc<Inner>) {
-    inner.link.panic_alarm.watch(renew(&inner)).await;
-}
-
-async fn renew(inner: &Inner) {
     let leases = &inner.link.leases;
     leases.turned_on.notified().await;
     let (mut applied, mut applied_at) = (0, Instant::now());
@@ -39,7 +35,7 @@ async fn renew(inner: &Inner) {
     loop {
         let next = Instant::now() + (leases.length / 8).min(RENEW_INTERVAL_MAX);
         let asked_at = leases.now();
-        if let Some(grant) = ask(inner, is_first).await {
+        if let Some(grant) = ask(&inner, is_first).await {
             is_first = false;
             leases.holder.write().accept(grant, asked_at);
         }

@@ -38,8 +38,8 @@ async fn raft_that_stops_without_a_cause_stops_the_node() {
 #[tokio::test(start_paused = true)]
 async fn failed_assertion_in_a_watched_task_stops_the_node() {
     let cluster = Cluster::memory(1).up().await;
-    let link = std::sync::Arc::clone(&cluster.node(1).inner.link);
-    let task = tokio::spawn(async move { link.panic_alarm.watch(async { panic!() }).await });
+    let task =
+        tokio::spawn(crate::panic_alarm::watched(&cluster.node(1).inner, async { panic!() }));
     assert!(task.await.is_err());
     let why = tokio::time::timeout(SOON, cluster.node(1).fatal()).await;
     assert_eq!(why.as_deref(), Ok("a task of consensus panicked"));
