@@ -37,8 +37,11 @@ impl RouteFn<Reply> {
         let result = handler(ctx, call);
         let is_allowed = match &result {
             Ok(reply) => stays_within(reply, ctx),
-            // The pipeline would count it against an entity of any namespace.
-            Err(refusal) => !matches!(refusal, Refusal::WrongCode { .. }),
+            // The pipeline counts it against an entity, which could be of any namespace.
+            Err(Refusal::WrongCode { entity }) => {
+                ctx.mount.is_auth() && entity.as_ref().is_some_and(|it| it.0 == ctx.namespace)
+            }
+            Err(_) => true,
         };
         if is_allowed {
             return result;

@@ -7,7 +7,9 @@ use crate::route::Operation;
 use crate::sys_context::SysContext;
 use holdfast_barrier::TxnError;
 use holdfast_keys::{Hash, ModuleTask, PublicKey};
+use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -59,6 +61,27 @@ pub trait Host {
     fn is_user_enabled(&mut self, alias: &str) -> Result<Option<bool>, Refusal>;
     /// Only for auth methods: updates a user's external groups at a renewal.
     fn update_groups(&mut self, alias: &str, groups: &[String]) -> Result<(), Refusal>;
+    /// Only for auth methods: what the caller's invitation of a user may do.
+    fn invitation_rights(&mut self, alias: &str) -> Result<InvitationRights, Refusal>;
+    /// Only for auth methods: checks that the inviter still has access, and returns the TOTP keys that it creates.
+    fn accept_invitation(
+        &mut self,
+        alias: &str,
+        by: &InvitationRights,
+    ) -> Result<Vec<Json>, Refusal>;
+    /// Only for auth methods: checks a user's MFA codes outside a login. They are in `passcode` or in headers.
+    fn check_user_factors(&mut self, alias: &str, passcode: &str) -> Result<(), Refusal>;
+}
+
+/// What an invitation may do besides setting a password. It is stored with the invitation.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct InvitationRights {
+    /// The namespace and ID of the inviter's entity, if there is one.
+    pub inviter: Option<(NamespaceId, String)>,
+    /// The ID of the invited user's entity; empty if there was none.
+    pub entity: String,
+    /// The IDs of the MFA methods for which the inviter could create that entity's key.
+    pub totp_methods: Vec<String>,
 }
 
 /// The items of a batch, each with the name of its managed key.

@@ -312,6 +312,7 @@ impl Kind {
         self.routes.iter().copied().flatten().any(is_sys)
             || self.jobs.iter().any(|job| matches!(job.run, JobFn::Sys(_)))
             || !self.sys_imports.is_empty()
+            || matches!(self.revived, Some((_, Callback::Sys(_))))
     }
 
     /// Adds events.
@@ -334,7 +335,10 @@ pub type RecordMeaning =
     fn(&[String], &[u8], &[u8]) -> Option<Vec<(RecordTopic, RestoreEffect, String)>>;
 
 /// Deletes the credential at a path within its folder, if [`MountTxn::has_ended`] says so.
-pub type DeleteRevived = fn(&mut Context<'_>, &[String]) -> Result<(), Refusal>;
+pub type DeleteRevived = Callback<
+    fn(&mut Context<'_>, &[String]) -> Result<(), Refusal>,
+    fn(&mut SysContext<'_>, &[String]) -> Result<(), Refusal>,
+>;
 
 /// A secret that is changed regularly. Times are milliseconds since the Unix epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]

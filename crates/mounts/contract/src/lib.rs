@@ -54,7 +54,7 @@ pub use holdfast_barrier::{
 };
 pub use holdfast_keys::{KeyModules, NoModules};
 pub use holdfast_wire::undo::{RecordTopic, RestoreEffect};
-pub use host::{Host, ManagedResults, ManagedTasks, NewHost, PluginEntry};
+pub use host::{Host, InvitationRights, ManagedResults, ManagedTasks, NewHost, PluginEntry};
 pub use identity::{Alias, Group, Identity};
 pub use import::{Import, SysImport, described, described_with_dates};
 pub use inert_fields::InertFields;

@@ -138,6 +138,7 @@ impl<'a> MountTxn<'a> {
         fn is_outbound_paused(&self) -> Result<bool, TxnError>;
         fn has_carried(&self) -> Result<bool, TxnError>;
         fn restore_id(&self) -> RestoreId;
+        fn was_restored_since(&self, time_ms: u64) -> bool;
         fn may_have_lost_uses(&self, after_restore: RestoreId, created_ms: u64) -> bool;
     }
 
@@ -188,6 +189,11 @@ impl<'a> MountTxn<'a> {
     /// See [`Txn::has_ended`].
     pub fn has_ended(&mut self, id: &str, after: RestoreId, at_ms: u64) -> Result<bool, TxnError> {
         self.txn.has_ended(self.own(id)?, after, at_ms)
+    }
+
+    /// See [`Txn::credential_ended_ms`].
+    pub fn credential_ended_ms(&mut self, id: &str) -> Result<u64, TxnError> {
+        self.txn.credential_ended_ms(self.own(id)?)
     }
 
     fn own<'c>(&self, credential: &'c str) -> Result<&'c str, TxnError> {

@@ -231,4 +231,7 @@ impl FormatGate {
     pub const THEFT_TRACKING: Self = Self::since(20);
     /// A cron schedule that earlier releases would read differently is stored with a mark.
     pub const VAULT_CRON: Self = Self::since(20);
+
+    /// Users can be invited and offboarded, and can change their own password.
+    pub const INVITATIONS: Self = Self::since(21);
 }

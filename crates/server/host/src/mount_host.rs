@@ -4,11 +4,13 @@ use crate::{kv_transfer, managed_keys, plugin_catalog, sync};
 use holdfast_access::{passwords, tokens};
 use holdfast_barrier::TxnError;
 use holdfast_contract::{
-    Host, Lease, ManagedResults, ManagedTasks, Object, Operation, PluginEntry, Refusal, SysContext,
-    mounts,
+    Host, InvitationRights, Lease, ManagedResults, ManagedTasks, Object, Operation, PluginEntry,
+    Refusal, SysContext, mounts,
 };
+use holdfast_engines::support::object;
 use holdfast_keys::{Hash, PublicKey};
 use holdfast_lease::{Expiring, LeaseId, jobs, leases, reschedule};
+use serde_json::Value as Json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -119,4 +121,32 @@ impl Host for MountHost<'_> {
         require(self.0.mount.is_auth())?;
         holdfast_identity::update_groups(&mut self.0, alias, groups)
     }
+
+    fn invitation_rights(&mut self, alias: &str) -> Result<InvitationRights, Refusal> {
+        require(self.0.mount.is_auth())?;
+        holdfast_identity::invitation_rights(&mut self.0, alias, may_enroll)
+    }
+
+    fn accept_invitation(
+        &mut self,
+        alias: &str,
+        by: &InvitationRights,
+    ) -> Result<Vec<Json>, Refusal> {
+        require(self.0.mount.is_auth())?;
+        holdfast_identity::accept_invitation(&mut self.0, alias, by)
+    }
+
+    fn check_user_factors(&mut self, alias: &str, passcode: &str) -> Result<(), Refusal> {
+        require(self.0.mount.is_auth())?;
+        holdfast_identity::check_user_factors(&mut self.0, alias, passcode)
+    }
+}
+
+/// Whether the caller could create an entity's TOTP key.
+fn may_enroll(ctx: &mut SysContext<'_>, method: &str, entity: &str) -> Result<bool, Refusal> {
+    let (identity, _) = mounts::by_id(ctx.txn, ctx.namespace, mounts::IDENTITY)?
+        .ok_or(Refusal::Internal("no identity mount"))?;
+    let body = object::of([("method_id", method.into()), ("entity_id", entity.into())]);
+    let route = "mfa/method/totp/admin-generate";
+    kv_transfer::allows(&mut ctx.on_mount(&identity), Operation::Write, route, body)
 }

@@ -4,6 +4,7 @@ use crate::input::{
     AFTER, ID, LIMIT, auth_mount, check_name, keys_with_info, map, metadata, namespace_text,
     new_subject, text, update_inert,
 };
+use crate::offboarding;
 use crate::store::{Entity, Group, Id, Record, Store, StoredAlias, name_taken};
 use holdfast_barrier::ScanGuard;
 use holdfast_contract::fields::{self, inert};
@@ -275,6 +276,11 @@ fn write<T: Aliased>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
     if known.is_some() && inert != before {
         let text = "changes to external_id and issuer after alias creation are prohibited";
         return Err(Refusal::Invalid(text.to_owned()));
+    }
+    // A change of an alias's metadata is no decision about its owner.
+    let keeps_owner = known.as_ref().zip(target.as_ref()).is_some_and(|((old, _), new)| old == new);
+    if !T::HAS_ONE && !keeps_owner {
+        offboarding::readmit_alias(&mut store, &alias)?;
     }
     replace(&mut store, known, target, alias, inert)
 }

@@ -4,11 +4,11 @@ use crate::input::{
     ID, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, limited, new_subject, show_subject, text,
     update_inert, update_subject,
 };
-use crate::mfa;
 use crate::records::{
     Managed, ids_route, lookup_route, names_route, record_route, show_aliases, write,
 };
 use crate::store::{Entity, Record, Store};
+use crate::{mfa, offboarding};
 use holdfast_contract::fields::{self, flag, inert, list};
 use holdfast_contract::{
     Call, Field, FieldKind, LeaseReply, Object, Refusal, Reply, Route, SysContext, SysMethod, join,
@@ -25,12 +25,16 @@ const DELETED_AT_ONCE: usize = 100;
 
 const DISABLED: Field =
     flag("disabled", "Refuse logins and requests of the entity. Its tokens are not revoked.");
+const OFFBOARDED: Field = flag(
+    "offboarded",
+    "With `disabled`: also remove the entity from its groups, and keep it disabled after a restore in place.",
+);
 pub(crate) const EXTERNAL_ID: Field =
     inert("external_id", FieldKind::Text, "Only SCIM uses it, which Holdfast does not have.");
 
 /// The fields of a write, after the two that select the record.
-const fn writable(first: Field, second: Field) -> [Field; 7] {
-    join([first, second], [METADATA, POLICIES, DISABLED, EXTERNAL_ID, SCIM_CLIENT])
+const fn writable(first: Field, second: Field) -> [Field; 8] {
+    join([first, second], [METADATA, POLICIES, DISABLED, OFFBOARDED, EXTERNAL_ID, SCIM_CLIENT])
 }
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -125,8 +129,16 @@ impl Managed for Entity {
         };
         update_subject(store.txn, &mut entity.subject, call)?;
         update_inert(&mut entity.inert, &[EXTERNAL_ID], call)?;
-        if let Some(disabled) = call.fields.boolean("disabled") {
-            entity.disabled = disabled;
+        match (call.fields.boolean("disabled"), call.fields.boolean("offboarded") == Some(true)) {
+            (Some(true), true) => offboarding::offboard(store, &mut entity)?,
+            // So a policy that constrains `disabled` covers it too.
+            (_, true) => return Err(Refusal::field("offboarded", "requires disabled=true")),
+            (Some(true), false) => entity.disabled = true,
+            (Some(false), false) => {
+                entity.disabled = false;
+                offboarding::readmit(store, &entity)?;
+            }
+            (None, false) => {}
         }
         store.put(known.as_deref(), &mut entity)?;
         if known.is_some() {
@@ -208,6 +220,9 @@ fn merge(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         mfa::follow_merge(store.txn, namespace, ids.0, ids.1)?;
         merge_aliases(&mut store, &mut target, &source, keep)?;
         store.delete(&*source)?;
+        if !target.disabled {
+            offboarding::readmit(&mut store, &source)?;
+        }
         target.inert_of_aliases.extend(source.inert_of_aliases.clone());
         target.groups.extend_from_slice(&source.groups);
         target.merged.extend_from_slice(&source.merged);

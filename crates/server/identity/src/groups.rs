@@ -38,9 +38,14 @@ const ENTITIES: Field = list(
 );
 const GROUPS: Field = list("member_group_ids", "The IDs of all groups that are members.");
 
+const CAS: Field = fields::number(
+    "cas",
+    "Write only if the group's `modify_index` has this value; 0 if the group must be new.",
+);
+
 /// The fields of a write, after the two that select the record.
-const fn writable(first: Field, second: Field) -> [Field; 8] {
-    join([first, second], [TYPE, METADATA, POLICIES, ENTITIES, GROUPS, SCIM_CLIENT])
+const fn writable(first: Field, second: Field) -> [Field; 9] {
+    join([first, second], [TYPE, METADATA, POLICIES, ENTITIES, GROUPS, CAS, SCIM_CLIENT])
 }
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -108,6 +113,12 @@ impl Managed for Group {
         name: Option<&str>,
     ) -> Result<Reply, Refusal> {
         let external = is_external(call, known.as_deref())?;
+        let index = known.as_ref().map_or(0, |known| known.changes);
+        let cas = call.fields.integer("cas");
+        if cas.is_some_and(|cas| u64::try_from(cas) != Ok(index)) {
+            let text = "check-and-set parameter did not match the group's modify_index";
+            return Err(Refusal::field("cas", text));
+        }
         let mut group = match &known {
             Some(known) => (**known).clone(),
             None => {
@@ -126,6 +137,9 @@ impl Managed for Group {
         if let Some(wanted) = call.fields.texts("member_entity_ids").filter(|_| !external) {
             let changes = Changes::of(store, &mut group, &unique(wanted), (known.is_none(), name))?;
             again = changes.is_partial();
+            if again && cas.is_some() {
+                return Err(Refusal::field("cas", "cannot guard a change of over 1,000 members"));
+            }
             if again {
                 check_ahead(store, &group)?;
             }

@@ -9,6 +9,7 @@ mod login_metadata;
 mod logins;
 mod members;
 mod mfa;
+mod offboarding;
 mod oidc;
 mod policy_holders;
 mod records;
@@ -17,12 +18,12 @@ mod store;
 
 pub use logins::{find, has_aliases, is_enabled, load, login, remove_aliases, update_groups};
 pub use mfa::{
-    Codes, PendingLogin, Resumed, check as check_factors, check_request, lockout as mfa_lockout,
-    resume_login,
+    Codes, PendingLogin, Resumed, accept_invitation, check as check_factors, check_request,
+    check_user_factors, invitation_rights, lockout as mfa_lockout, resume_login,
 };
 pub use policy_holders::{Holder, holders};
 
-use holdfast_contract::{Class, Kind, RecordTopic};
+use holdfast_contract::{Callback, Class, Kind, RecordTopic};
 
 /// The mount kind of `identity/`.
 pub static IDENTITY: Kind = Kind::new(
@@ -43,6 +44,7 @@ pub static IDENTITY: Kind = Kind::new(
     ],
 )
 .held(&[mfa::HELD, oidc::HELD_KEYS, oidc::HELD_CLIENTS])
+.revived("entity", Callback::Sys(offboarding::repeat_after_restore))
 .topics(&[
     ("entity", RecordTopic::Entities),
     ("group", RecordTopic::Groups),

@@ -2,6 +2,7 @@
 
 use crate::aliases::{Aliased, remove};
 use crate::members::{GROUPS_MAX, has_drafts};
+use crate::offboarding;
 use crate::spellings::is_other_form;
 use crate::store::{Entity, Group, Membership, Store, StoredAlias};
 use holdfast_barrier::{ScanGuard, Txn, TxnError};
@@ -40,6 +41,7 @@ pub fn login(ctx: &mut SysContext<'_>, login: &Login) -> Result<Option<Arc<Ident
     if entity.disabled || is_migrated && is_other_form(&entity, mount, &login.alias) {
         return Err(Refusal::Denied);
     }
+    offboarding::check_login(&mut store, &entity, known.is_none())?;
     let now_ms = store.txn.stamp_ms();
     let mut metadata = match &login.alias_metadata {
         AliasMetadata::OfToken => Some(login.metadata.clone()),

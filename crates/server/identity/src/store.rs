@@ -493,7 +493,7 @@ pub(crate) fn name_taken<T: Record>(detail: &str) -> Refusal {
 
 /// The form in which names of aliases are compared. Some auth methods ignore case in the names of users and groups. In
 /// others, names that differ only in case belong to different people.
-fn alias_key(kind: &str, name: &str) -> String {
+pub(crate) fn alias_key(kind: &str, name: &str) -> String {
     match ignores_case(kind) {
         true => normal_name(name),
         false => CanonPath::normalise(name).into_owned(),

@@ -76,6 +76,26 @@ impl Txn {
         Ok(())
     }
 
+    /// When [`Txn::end_credential`] was last called for a credential; 0 = never. The commit verifies it.
+    pub fn credential_ended_ms(&mut self, credential: &str) -> Result<u64, TxnError> {
+        let Some(row) = self.read_row(&self.ended_key(credential).to_bytes())? else {
+            return Ok(0);
+        };
+        Ok(decode(&row.value).ok_or(TxnError::Corrupt("destroyed credential"))?.0)
+    }
+
+    /// Undoes [`Txn::end_credential`], for a credential that an operator can enable again.
+    pub fn reinstate_credential(&mut self, credential: &str) -> Result<(), TxnError> {
+        let key = self.ended_key(credential).to_bytes();
+        // Not asserted: a transaction cannot both assert and write a row.
+        if let Some(row) = self.view.get(&key)?
+            && self.system.iter().all(|write| write.key() != key)
+        {
+            self.system.push(Write::Delete(Delete { key, replaces: row.written_at }));
+        }
+        Ok(())
+    }
+
     /// Whether a credential with this creation time has ended, although a restore has brought its record back.
     pub fn has_ended(
         &mut self,

@@ -42,7 +42,7 @@ pub(crate) static APPROLE: Kind = Kind::new(
 .imports(&[import::IMPORTS])
 .renew_login(login::renew)
 .login_role(login::role_name)
-.revived(secret_id::FOLDER, secret_id::delete_revived)
+.revived(secret_id::FOLDER, holdfast_contract::Callback::Confined(secret_id::delete_revived))
 .without_lockout();
 
 const ROLE: Field = public("role_name", FieldKind::Name, "Name of the role.").in_path();

@@ -50,7 +50,7 @@ pub(crate) static DEVICE: Kind = Kind::new(
 ])
 .renew_login(renew_login)
 .resume_login(resume_login)
-.revived(record::FOLDER, delete_revived)
+.revived(record::FOLDER, holdfast_contract::Callback::Confined(delete_revived))
 .without_lockout();
 
 /// Default TTL of an invitation code.

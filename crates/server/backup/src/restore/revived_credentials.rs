@@ -5,7 +5,7 @@
 
 use holdfast_access::RestoredTokenSweep;
 use holdfast_barrier::{HmacPurpose, Name, ScanGuard, TxnError};
-use holdfast_contract::{MountEntry, Refusal, mounts};
+use holdfast_contract::{Callback, MountEntry, Refusal, mounts};
 use holdfast_core::Core;
 use holdfast_types::{Class, NamespaceId};
 
@@ -65,7 +65,11 @@ async fn delete_in(core: &Core, namespace: NamespaceId, mount: &MountEntry) -> R
             let guard = ScanGuard::Tolerated("a new credential does not predate the restore");
             let paths = ctx.txn.next_below(&below, &mut cursor, AT_ONCE, guard)?;
             for path in &paths {
-                match delete(&mut ctx.confined(), path) {
+                let deleted = match delete {
+                    Callback::Confined(delete) => delete(&mut ctx.confined(), path),
+                    Callback::Sys(delete) => delete(&mut ctx, path),
+                };
+                match deleted {
                     // Nobody can log in with it, and it must not prevent a backup.
                     Err(Refusal::Txn(error @ TxnError::Corrupt(_))) => {
                         tracing::error!(mount = %mount.id, %error, "cannot read a credential");

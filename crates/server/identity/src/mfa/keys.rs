@@ -13,7 +13,7 @@ use holdfast_lease::{Expiring, schedule};
 use holdfast_totp::{Key, Redeemed};
 use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 const ENTITY_ID: Field = text("entity_id", "ID of the entity.").required();
 
@@ -170,11 +170,20 @@ fn create(
     entity: &Identity,
 ) -> Result<Reply, Refusal> {
     let method = method(txn, namespace, call)?;
-    let name = of_method(namespace, &method.id).with(&entity.id);
-    if txn.contains(&name)? {
+    if txn.contains(&of_method(namespace, &method.id).with(&entity.id))? {
         let text = "the entity already has a key for this method; an administrator can delete it";
         return Ok(Reply::none().warn(text));
     }
+    enroll(txn, namespace, &method, entity).map(Reply::json)
+}
+
+/// Creates the key of an entity that has none for this method. Returns its URL and QR code.
+pub(super) fn enroll(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    method: &MfaMethod,
+    entity: &Identity,
+) -> Result<Json, Refusal> {
     let alias = entity.aliases.first();
     let account = alias.map_or(&entity.name, |alias| &alias.name);
     let key = method.new_key(txn, account);
@@ -183,8 +192,8 @@ fn create(
         "url": key.url().as_str(),
         "barcode": key.barcode(method.qr_size).ok_or_else(too_long)?,
     });
-    txn.store(&name, &EnrolledKey(key))?;
-    Ok(Reply::json(reply))
+    txn.store(&of_method(namespace, &method.id).with(&entity.id), &EnrolledKey(key))?;
+    Ok(reply)
 }
 
 fn admin_destroy(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -17,6 +17,7 @@ mod import;
 mod keys;
 mod logins;
 mod methods;
+mod own_password;
 
 pub(crate) use enforcements::ROUTES as ENFORCEMENT_ROUTES;
 pub(crate) use import::IMPORTS;
@@ -25,6 +26,7 @@ pub use keys::lockout;
 pub(crate) use keys::{HELD, move_keys, share_a_method};
 pub use logins::{PendingLogin, Resumed, resume as resume_login};
 pub(crate) use methods::ROUTES as METHOD_ROUTES;
+pub use own_password::{accept_invitation, check_user_factors, invitation_rights};
 
 use enforcements::Enforcement;
 use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};

@@ -33,6 +33,7 @@ const OPEN: &[&str] = &[
     "/auth/oidc/oidc/callback",
     "/auth/oidc/oidc/poll",
     "/auth/userpass/login/{username}",
+    "/auth/userpass/password/{username}",
     "/identity/oidc/.well-known/keys",
     "/identity/oidc/.well-known/openid-configuration",
     "/identity/oidc/provider/{name}/.well-known/keys",
