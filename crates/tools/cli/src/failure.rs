@@ -16,6 +16,8 @@ pub struct Failure {
     pub text: String,
     /// The server's response, for `--json`.
     pub(crate) body: Option<Json>,
+    /// The HTTP status of the server's refusal.
+    pub(crate) status: Option<u16>,
     /// Replaces `code` and `text` in Vault's dialect. `?` converts errors without knowing the dialect, so a failure has both
     /// forms until [`Self::in_dialect`] selects one.
     of_vault: Option<Box<VaultFailure>>,
@@ -34,7 +36,7 @@ impl Failure {
     }
 
     pub(crate) fn new(code: u8, text: impl Into<String>) -> Self {
-        Self { code, text: text.into(), body: None, of_vault: None }
+        Self { code, text: text.into(), body: None, status: None, of_vault: None }
     }
 
     /// A local error with its causes; `attempted` says what failed.
@@ -114,6 +116,7 @@ const REPEATED: &str = "Check whether the change was made before you repeat the 
 
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
+        let status = error.status();
         let failure = match error {
             CallError::Refused(refusal) => refused(*refusal),
             CallError::Unreachable { ref addresses, .. } => {
@@ -133,7 +136,7 @@ impl From<CallError> for Failure {
             }
             other => Self::local(chain(&other)),
         };
-        failure.with_vault_code(EXIT_REFUSED)
+        Self { status, ..failure }.with_vault_code(EXIT_REFUSED)
     }
 }
 
@@ -179,8 +182,12 @@ fn refused(refusal: ServerRefusal) -> Failure {
         _ => "",
     };
     let of_vault = VaultFailure { code: EXIT_REFUSED, text: vault::text::refusal(&refusal) };
-    Failure { code: EXIT_REFUSED, text, body: refusal.body, of_vault: Some(Box::new(of_vault)) }
-        .with_hint(hint)
+    Failure {
+        body: refusal.body,
+        of_vault: Some(Box::new(of_vault)),
+        ..Failure::new(EXIT_REFUSED, text)
+    }
+    .with_hint(hint)
 }
 
 /// Go's clients accept such a certificate, and rustls does not.

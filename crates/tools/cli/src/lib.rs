@@ -17,6 +17,7 @@ mod response;
 pub mod server_commands;
 mod session;
 pub mod signals;
+mod team_api;
 pub mod token_file;
 mod token_helper;
 pub mod unused_flags;

@@ -151,6 +151,11 @@ impl Session {
         }
     }
 
+    /// The address for links and for the audience of CI tokens.
+    pub(crate) fn first_address(&self) -> &str {
+        self.settings.addresses.first().map_or("", String::as_str)
+    }
+
     /// For the end of a command that the output suggests. Without it, the command acts on the same path in another namespace.
     pub(crate) fn namespace_flag(&self) -> String {
         match self.settings.namespace.as_str() {

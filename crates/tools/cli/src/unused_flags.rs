@@ -25,6 +25,7 @@ pub enum Mode {
 #[rustfmt::skip]
 pub const UNUSED: &[(&str, &str, Mode)] = &[
     ("", "ca_path", With("ca_cert")),
+    ("app create", "wrap_ttl", Always),
     ("holdfast apply", "patterns", With("export")),
     ("debug", "namespace wrap_ttl", Always),
     ("dev", "addr token namespace wrap_ttl", Always),
@@ -59,10 +60,12 @@ pub const UNUSED: &[(&str, &str, Mode)] = &[
     ("snapshot restore", "endpoint", OutsideBucket("file")),
     ("snapshot verify", "region virtual_hosted", OutsideS3("file")),
     ("snapshot verify", "endpoint", OutsideBucket("file")),
+    ("user invite", "wrap_ttl", Always),
+    ("user offboard", "wrap_ttl", Always),
     ("webhook", "name", With("cert_file")),
 ];
 /// Commands that change local files or start programs, which `--output-curl-string` would not prevent.
-const LOCAL: &str = "ceremony enroll,cluster certs,device enroll,logout,man,operator migrate-data,policy fmt,run,scan";
+const LOCAL: &str = "app create,ceremony enroll,cluster certs,device enroll,logout,man,operator migrate-data,policy fmt,run,scan";
 
 /// Returns the warnings for a command line that `root` has parsed.
 pub(crate) fn check(root: &Command, mut matches: &ArgMatches) -> Result<Vec<String>, &'static str> {

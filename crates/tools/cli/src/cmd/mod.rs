@@ -2,6 +2,7 @@
 
 mod access;
 mod agent;
+mod app;
 mod apply;
 mod approvals;
 mod audit;
@@ -44,6 +45,7 @@ mod sync;
 mod token;
 mod unusual;
 mod unwrap;
+mod user;
 mod watch;
 mod whoami;
 
@@ -95,6 +97,12 @@ pub(crate) enum Command {
     /// Read and write secrets in a KV engine, version 1 or 2.
     #[command(subcommand)]
     Kv(kv::Kv),
+    /// Set up an application: its environments, groups and roles.
+    #[command(subcommand)]
+    App(app::App),
+    /// Invite people, change their groups, and offboard them.
+    #[command(subcommand)]
+    User(user::User),
     Read(paths::Read),
     /// Write data to an API path.
     Write(paths::Write),
@@ -242,6 +250,12 @@ fn dispatch(cli: Cli, server: ServerCommands, hardening: &Hardening) -> Result<E
         Command::Logout(c) => run_in(Session::open(global)?, false, async |s| c.run(s).await),
         Command::Device(c) => {
             run_in(Session::open(global)?, !c.enrolls(), async |s| c.run(s).await)
+        }
+        Command::App(c) => {
+            run_in(Session::open(global)?, !c.is_offline(), async |s| c.run(s).await)
+        }
+        Command::User(c) => {
+            run_in(Session::open(global)?, c.needs_token(), async |s| c.run(s).await)
         }
         Command::Import(c) => run_in(c.session(global)?, true, async |s| {
             behind_proxy().scope(Box::pin(c.run(s))).await

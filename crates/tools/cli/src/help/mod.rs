@@ -8,10 +8,10 @@ use clap::{Command, CommandFactory};
 /// The visible commands by task, separated by spaces.
 pub const GROUPS: [(&str, &str); 8] = [
     ("Get started", "dev status login logout whoami print version completion man"),
-    ("Manage secrets", "kv secrets lease rotation sync import migrate"),
+    ("Manage secrets", "app kv secrets lease rotation sync import migrate"),
     ("Call the API", "read write patch list delete watch unwrap path-help"),
     ("Deliver secrets", "run agent proxy ssh-agent kubernetes"),
-    ("Control access", "auth token policy access mfa device elevate approvals approve reject"),
+    ("Control access", "user auth token policy access mfa device elevate approvals approve reject"),
     ("Manage configuration", "namespace apply diff plugin"),
     ("Audit and respond", "audit inventory unusual incident scan redact"),
     (

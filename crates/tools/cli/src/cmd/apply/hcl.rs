@@ -19,7 +19,7 @@ pub(super) fn lines(fields: &Map<String, Json>) -> String {
 }
 
 /// A block with a kind, a name and its fields.
-pub(super) fn block(kind: &str, name: &str, fields: &Map<String, Json>) -> String {
+pub(crate) fn block(kind: &str, name: &str, fields: &Map<String, Json>) -> String {
     let head = format!("{kind} {}", Json::from(name));
     if fields.is_empty() {
         return format!("{head} {{}}\n");

@@ -9,6 +9,8 @@ mod references;
 mod schema;
 mod types;
 
+pub(super) use hcl::block;
+
 use super::policy::{as_error, found};
 use crate::failure::Failure;
 use crate::folder::{Exclude, Unread};
@@ -20,6 +22,7 @@ use files::Directory;
 use plan::{Change, Options, Plan, Planner, Verb};
 use schema::Schema;
 use serde_json::{Map, Value as Json, json};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Apply declarative configuration: mounts, roles, policies and identities.
@@ -80,6 +83,12 @@ pub(crate) struct Diff {
     prune: bool,
     #[command(flatten)]
     exclude: Exclude,
+}
+
+/// The API paths of the objects that a directory declares.
+pub(super) fn declared_paths(dir: &Path) -> Result<BTreeSet<String>, Failure> {
+    let (directory, _) = Directory::read(dir, &Exclude::default())?;
+    Ok(directory.objects.into_iter().map(|object| object.path).collect())
 }
 
 /// Reads the files, and what the server says about their fields.

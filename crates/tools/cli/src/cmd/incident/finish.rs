@@ -1,11 +1,12 @@
 //! Does what is left after a credential was revoked, and prints the result.
 
 use super::changes::Changes;
-use super::plan::{Plan, print_some};
+use super::plan::print_some;
 use crate::cli::EXIT_INCOMPLETE;
 use crate::failure::Failure;
 use crate::session::Session;
 use holdfast_client::Request;
+use holdfast_team::LeakPlan;
 use holdfast_wire::OpenIncident;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +20,7 @@ pub(super) struct Contained {
     /// Number of revoked tokens.
     pub(super) tokens: usize,
     /// The plan, if this command made it.
-    pub(super) plan: Option<Plan>,
+    pub(super) plan: Option<LeakPlan>,
 }
 
 impl Contained {

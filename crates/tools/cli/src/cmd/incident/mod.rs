@@ -11,19 +11,19 @@ mod verify;
 
 use crate::failure::Failure;
 use crate::input;
-use crate::output::{plain_text, print_stderr};
+use crate::output::print_stderr;
 use crate::response::optional;
 use crate::session::Session;
 use clap::{Args, Subcommand};
-use holdfast_client::{CallError, Request, Response, Secret};
+use holdfast_client::{Request, Response};
+use holdfast_team::{Among, OPEN_INCIDENTS as OPEN, find_entity};
 use holdfast_types::parse_duration;
 use serde_json::{Value as Json, json};
-use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-const OPEN: &str = "sys/incident/open";
+pub(super) use plan::print_some;
 
 #[derive(Subcommand)]
 pub(crate) enum Incident {
@@ -122,69 +122,14 @@ impl Leaked {
 
 /// The id of the entity with this name, login name or id. An error if a name fits several entities.
 pub(super) async fn entity_id(session: &Session, given: &str) -> Result<String, Failure> {
-    let id = |entity: Option<&Secret>| {
-        let id = entity?.data.as_ref()?.get("id")?.as_str()?;
-        Some(id.to_owned())
-    };
-    let route = format!("identity/entity/name/{given}");
-    let named = session.client.read(&route).await;
-    if !matches!(named, Ok(Some(_))) {
-        let route = format!("identity/entity/id/{given}");
-        let found = session.client.read(&route).await?;
-        if let Some(id) = id(found.as_ref()) {
-            return Ok(id);
-        }
-    }
-    // The entity of a user usually has a random name, and another one can have the user's name.
-    let mut found = logins(session, given).await?;
-    if let Some(id) = id(named?.as_ref()) {
-        found.insert(id, "has this name".to_owned());
-    }
-    let mut ids = found.keys();
-    match (ids.next(), ids.next()) {
-        (Some(id), None) => Ok(id.clone()),
-        (None, _) => Err(Failure::local(
-            "no entity has this name, login name or ID; `holdfast list identity/entity/name` lists them. A user's entity is created at the first login attempt",
-        )),
-        _ => {
-            let line = |(id, why): (&String, &String)| format!("\n  {id}  {why}");
-            let lines: String = found.iter().map(line).collect();
-            Err(Failure::local(format!(
-                "several entities have this name or login name; pass the ID of one:{lines}"
-            )))
-        }
-    }
-}
-
-/// The ids of the entities that log in with a name, each with the auth method.
-async fn logins(session: &Session, name: &str) -> Result<BTreeMap<String, String>, Failure> {
-    /// The server leaves out the details of longer lists.
-    const PAGE: &str = "500";
-    let name = name.to_lowercase();
-    let (mut found, mut last) = (BTreeMap::new(), String::new());
-    loop {
-        let request = Request::list("identity/entity-alias/id").query("limit", PAGE);
-        let page = match session.client.call(request.query("after", last.as_str())).await {
-            Ok(page) => page,
-            Err(CallError::Refused(refusal)) if refusal.status == 404 => return Ok(found),
-            Err(error) => {
-                let hint =
-                    "Without permission to list entity aliases, only an entity ID is accepted.";
-                return Err(Failure::from(error).with_hint(hint));
-            }
-        };
-        let aliases = page.data().and_then(|data| data.get("key_info")?.as_object());
-        for alias in aliases.into_iter().flat_map(|aliases| aliases.values()) {
-            if plain_text(&alias["name"]).to_lowercase() == name {
-                let why = format!("logs in with it at {}", plain_text(&alias["mount_path"]));
-                found.insert(plain_text(&alias["canonical_id"]), why);
-            }
-        }
-        match page.keys().pop() {
-            Some(key) if key > last => last = key,
-            _ => return Ok(found),
-        }
-    }
+    let found = find_entity(session, given, Among::All).await.map_err(|failure| {
+        let hint = "Without permission to list entity aliases, only an entity ID is accepted.";
+        let is_denied = failure.status == Some(403);
+        failure.with_hint(if is_denied { hint } else { "" })
+    })?;
+    found.ok_or_else(|| Failure::local(
+        "no entity has this name, login name or ID; `holdfast list identity/entity/name` lists them. A user's entity is created at the first login attempt",
+    ))
 }
 
 /// A time as RFC 3339, or as a duration before now, in milliseconds since the Unix epoch.

@@ -1,7 +1,7 @@
 //! `holdfast incident revoke`.
 
 use super::finish::Contained;
-use super::plan::{Plan, REACH, ask};
+use super::plan::{self, ask};
 use super::{Leaked, OPEN, parse_time};
 use crate::cmd::kv;
 use crate::failure::Failure;
@@ -9,13 +9,11 @@ use crate::response::typed;
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
+use holdfast_team::{LeakPlan, REACH, revoke_tokens};
 use holdfast_wire::{LeakedTokens, OpenIncident};
 use serde_json::{Value as Json, json};
 use std::io::{BufRead as _, IsTerminal as _};
 use std::time::Instant;
-
-/// Maximum number of requests for the remaining tokens of an entity. Each returns up to 500.
-const TOKEN_ROUNDS_MAX: usize = 1_000;
 
 /// Revoke a leaked credential and rotate every secret that it could read.
 ///
@@ -58,7 +56,7 @@ impl Revoke {
             }
             return self.resume(session, &reach, &fields).await;
         }
-        let mut plan = Plan::find(session, shown, &fields, self.since).await?;
+        let mut plan = LeakPlan::find(session, &shown, &fields, self.since).await?;
         let found = plan.reach.secrets.len() + plan.reach.leases.len() + plan.by_hand.len();
         if self.path.is_some() && found == 0 {
             let text = "there is no secret and no lease at this path";
@@ -74,16 +72,16 @@ impl Revoke {
         }
         if self.dry_run {
             if session.out.is_json() {
-                return session.out.json(&plan.json());
+                return session.out.json(&plan::as_json(&plan, shown));
             }
-            return plan.print(session);
+            return plan::print(session, &plan, &shown);
         }
         if plan.credential().is_some_and(|leaked| leaked.calls) {
             let text = "your own token belongs to the leaked credential; log in with another one";
             return Err(Failure::local(text));
         }
         if !session.out.is_json() {
-            plan.print(session)?;
+            plan::print(session, &plan, &shown)?;
         }
         self.confirm()?;
         let start = Instant::now();
@@ -154,42 +152,11 @@ async fn contain(session: &Session, reach: &LeakedTokens, fields: &Json) -> Resu
                 session.namespace_flag()
             ))?;
         }
-        count = revoke_tokens(session, reach).await?;
-        if fields.get("entity").is_some() {
-            for round in 0.. {
-                let left: LeakedTokens = typed(REACH, &ask(session, REACH, fields.clone()).await?)?;
-                if left.tokens.is_empty() {
-                    break;
-                } else if round == TOKEN_ROUNDS_MAX {
-                    return Err(Failure::local(
-                        "the entity has more tokens; run the command again",
-                    ));
-                }
-                count += revoke_tokens(session, &left).await?;
-            }
-        }
+        count = revoke_tokens(session, reach, fields).await?;
         session.out.done("Revoked the tokens.")?;
     }
     let route = format!("{OPEN}/{id}");
     let contained = Request::post(&route, json!({ "contained": true }));
     session.call(contained).await?;
-    Ok(count)
-}
-
-async fn revoke_tokens(session: &Session, reach: &LeakedTokens) -> Result<usize, Failure> {
-    let mut count = 0;
-    for token in &reach.tokens {
-        // Children end with their parents.
-        if token.child == Some(true) {
-            continue;
-        }
-        let body = json!({ "accessor": token.accessor });
-        let request = Request::post("auth/token/revoke-accessor", body);
-        match session.client.call(request).await.map_err(Failure::from) {
-            // It ended in the meantime.
-            Err(failure) if !failure.text.contains("invalid accessor") => return Err(failure),
-            _ => count += 1,
-        }
-    }
     Ok(count)
 }

@@ -1,0 +1,125 @@
+//! `holdfast user`: invites people, changes their groups, and offboards them.
+
+mod offboard;
+mod password;
+
+use crate::failure::Failure;
+use crate::output::{one_line, quoted};
+use crate::session::Session;
+use clap::{Args, Subcommand};
+use holdfast_team::{Among, InvitationRequest, find_entity, invite, set_member};
+use holdfast_types::parse_duration;
+use serde_json::json;
+use std::time::Duration;
+
+#[derive(Subcommand)]
+pub(crate) enum User {
+    Invite(Invite),
+    Accept(password::Accept),
+    Password(password::Change),
+    /// Add a person to groups.
+    Join(Membership),
+    /// Remove a person from groups.
+    Leave(Membership),
+    Offboard(offboard::Offboard),
+}
+
+/// Create a user, and print a one-time link with which its owner chooses the password.
+///
+/// The link also sets up TOTP if a login needs it, and you may enroll the user. For an existing
+/// user this is a password reset: the current password stops working at once.
+#[derive(Args)]
+pub(crate) struct Invite {
+    /// Login name.
+    name: String,
+    /// Groups of the user, such as shop-developers. Can be repeated.
+    #[arg(long = "group", value_name = "NAME", value_delimiter = ',')]
+    groups: Vec<String>,
+    /// For how long the link is valid, at most 30 days.
+    #[arg(long, value_name = "DURATION", default_value = "72h", value_parser = duration)]
+    ttl: Duration,
+    /// Path of the userpass auth method. The default one is enabled if it is missing.
+    #[arg(long, value_name = "PATH", default_value = "userpass")]
+    mount: String,
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    parse_duration(text).map_err(|why| why.to_string())
+}
+
+#[derive(Args)]
+pub(crate) struct Membership {
+    /// Login name, or an entity's name or ID.
+    name: String,
+    /// Names of the groups.
+    #[arg(required = true)]
+    groups: Vec<String>,
+}
+
+impl User {
+    pub(crate) const fn needs_token(&self) -> bool {
+        !matches!(self, Self::Accept(_) | Self::Password(_))
+    }
+
+    pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let session = &session.without_wrapping()?;
+        match self {
+            Self::Invite(invite) => invite.run(session).await,
+            Self::Accept(accept) => accept.run(session).await,
+            Self::Password(change) => change.run(session).await,
+            Self::Join(membership) => membership.set(session, true).await,
+            Self::Leave(membership) => membership.set(session, false).await,
+            Self::Offboard(offboard) => offboard.run(session).await,
+        }
+    }
+}
+
+impl Invite {
+    async fn run(self, session: &Session) -> Result<(), Failure> {
+        let ttl_s = self.ttl.as_secs();
+        let asked =
+            InvitationRequest { name: &self.name, mount: &self.mount, groups: &self.groups, ttl_s };
+        let mut invited = invite(session, &asked).await?;
+        session.full_path("").trim_matches('/').clone_into(&mut invited.link.namespace);
+        let (link, user) = (invited.link.url(session.first_address()), &invited.link.user);
+        if session.out.is_json() {
+            let (groups, reset, until) = (&self.groups, invited.is_reset, &invited.expire_time);
+            let shown = json!({ "user": user, "groups": groups, "link": link, "expire_time": until, "reset": reset });
+            return session.out.json(&shown);
+        }
+        let reset = if invited.is_reset {
+            " The user existed, and the earlier password no longer works."
+        } else {
+            ""
+        };
+        let until: String = invited.expire_time.chars().take(16).collect();
+        session
+            .out
+            .done(&format!("Send this link to {user}. It works once, until {until} UTC.{reset}"))?;
+        session.out.line(&link)
+    }
+}
+
+impl Membership {
+    async fn set(self, session: &Session, is_member: bool) -> Result<(), Failure> {
+        let id = find_entity(session, &self.name, Among::EnabledFirst).await?.ok_or_else(|| {
+            Failure::local(format!(
+                "nobody has this name yet; invite the person with `holdfast user invite {}{}`",
+                quoted(&self.name),
+                session.namespace_flag()
+            ))
+        })?;
+        for group in &self.groups {
+            let path = format!("identity/group/name/{group}");
+            let text =
+                match (is_member, set_member(session, &path, ("entity", &id), is_member).await?) {
+                    (true, true) => "is now in",
+                    (true, false) => "was already in",
+                    (false, true) => "has left",
+                    (false, false) => "is no direct member of",
+                };
+            session.out.done(&one_line(&format!("{} {text} {group}.", self.name)))?;
+        }
+        Ok(())
+    }
+}
