@@ -188,7 +188,7 @@ for (const form of document.querySelectorAll("[data-open]")) {
     if (!code) return;
     form.querySelector("[name=code]").value = code;
     form.querySelector("[data-code]").hidden = true;
-    history.replaceState(null, "", location.pathname);
+    history.replaceState(null, "", location.pathname + location.search);
   };
   take();
   addEventListener("hashchange", take);

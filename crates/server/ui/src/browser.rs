@@ -15,7 +15,9 @@ use url::form_urlencoded;
 /// Maximum number of fields per form or query in the web UI. A request with more is refused.
 pub(crate) const FIELDS_MAX: usize = 16_384;
 /// The page for one-time links, below `/ui/`. It needs no session.
-pub(crate) const ONE_TIME_LINK: &str = "open";
+const ONE_TIME_LINK: &str = "open";
+/// The same for invitations.
+pub(crate) const INVITATION_LINK: &str = "welcome";
 
 /// The fields of a form or query, in order. Has no `Debug`, because they can be secret.
 pub(crate) struct Form {
@@ -167,6 +169,11 @@ impl<'a> Browser<'a> {
         format!("{scheme}://{}", self.host)
     }
 
+    /// Whether the page gets a code after `#` in its address.
+    pub(crate) fn is_link(&self) -> bool {
+        [ONE_TIME_LINK, INVITATION_LINK].contains(&self.path.as_str())
+    }
+
     /// The token for forms on the page.
     pub(crate) fn form_token(&self) -> String {
         form_token(self.session.as_ref(), &self.visitor)
@@ -184,7 +191,7 @@ impl<'a> Browser<'a> {
         };
         let given = self.form.get("csrf");
         // After a link on another site, the page was made without the session's cookie.
-        let is_link = self.path == ONE_TIME_LINK && is_form_token(given, None, &self.visitor);
+        let is_link = self.is_link() && is_form_token(given, None, &self.visitor);
         from_here && (is_link || is_form_token(given, self.session.as_ref(), &self.visitor))
     }
 

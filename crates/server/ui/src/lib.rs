@@ -23,6 +23,7 @@ mod reply;
 mod route;
 mod secrets;
 mod session;
+mod team_api;
 mod text;
 
 pub use api::{Api, Download, Upload};

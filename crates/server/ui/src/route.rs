@@ -1,7 +1,7 @@
 //! Finds the page for a request.
 
 use crate::api::{Api, Client, Failure, status_of};
-use crate::browser::{Browser, FIELDS_MAX, ONE_TIME_LINK, comes_from_elsewhere};
+use crate::browser::{Browser, FIELDS_MAX, INVITATION_LINK, comes_from_elsewhere};
 use crate::frame::{Tab, forward, plain};
 use crate::reply::{Reply, protected, redirect, with_cookie};
 use crate::{ROOT, admin, api_pages, assets, pages, secrets};
@@ -45,7 +45,7 @@ async fn serve(api: &dyn Api, request: &Request<Bytes>) -> Reply {
         return plain(StatusCode::PAYLOAD_TOO_LARGE, &text, "");
     };
     // A page in between would lose the code of a one-time link, which is after `#`.
-    let needs_cookies = !browser.is_post && path != ONE_TIME_LINK;
+    let needs_cookies = !browser.is_post && !browser.is_link();
     if needs_cookies && browser.session.is_none() && comes_from_elsewhere(&parts.headers) {
         // The next request comes from this page, and thus with cookies.
         return forward(&browser.address, "Holdfast");
@@ -78,6 +78,7 @@ async fn page(browser: &Browser<'_>) -> Result<Reply, Failure> {
         "search" => pages::search::answer(browser).await,
         "share" => pages::share::answer(browser).await,
         "open" => pages::share::open(browser).await,
+        INVITATION_LINK | "password" => pages::password::answer(browser).await,
         "expiring" => pages::expiring::answer(browser).await,
         "access" => pages::access::answer(browser).await,
         "audit" => pages::audit::answer(browser).await,

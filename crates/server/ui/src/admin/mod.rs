@@ -1,6 +1,7 @@
 //! The pages below `/ui/admin/`: what administrators do daily.
 
 pub(crate) mod approvals;
+mod apps;
 mod audit;
 pub(crate) mod calls;
 mod checklist;
@@ -34,6 +35,7 @@ pub(crate) async fn answer(browser: &Browser<'_>, path: &str) -> Result<Reply, F
     match first {
         "" => Box::pin(start::answer(browser, client)).await,
         "approvals" => Box::pin(approvals::answer(browser, client, rest)).await,
+        "apps" if rest.is_empty() => Box::pin(apps::answer(browser, client)).await,
         "audit" => Box::pin(audit::answer(browser, client, rest)).await,
         "auth" => Box::pin(mounts::answer(browser, client, &mounts::AUTH)).await,
         "checklist" => Box::pin(checklist::answer(browser, client, rest)).await,

@@ -24,7 +24,12 @@ const fn tile(
     Tile { title, text, icon, url, needs }
 }
 
-static ACCESS: [Tile; 6] = [
+static ACCESS: [Tile; 7] = [
+    tile(
+        ("New application", "box", "/ui/admin/apps"),
+        "Environments, groups and roles in one step.",
+        &[("update", "sys/policies/acl/NAME")],
+    ),
     tile(
         ("Policies", "shield", "/ui/admin/policies"),
         "Edit, lint and test ACL policies.",
@@ -32,7 +37,7 @@ static ACCESS: [Tile; 6] = [
     ),
     tile(
         ("People", "people", "/ui/admin/people"),
-        "Users, entities and groups.",
+        "Invite and offboard people, and manage groups.",
         &[
             ("list", "identity/entity/id/"),
             ("list", "identity/entity/name/"),

@@ -9,6 +9,7 @@ pub(crate) mod expiring;
 pub(crate) mod holders;
 pub(crate) mod oidc;
 pub(crate) mod overview;
+pub(crate) mod password;
 pub(crate) mod search;
 mod secret_ages;
 pub(crate) mod share;

@@ -8,26 +8,20 @@ use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{Action, Editor, Input, List, Page, Rights, Row, url};
 use crate::pages::access::texts;
-use serde_json::{Value as Json, json};
+use holdfast_team::{login_name, set_member};
+use serde_json::Value as Json;
 
 /// Members on one page.
 const PAGE: usize = 100;
 
-/// Adds a member to a group, or removes it. The API takes only the whole list, so that is read just before.
+/// Adds a member to a group, or removes it.
 async fn set(
     client: Client<'_>,
     group: &str,
     (kind, id): (&Kind, &str),
     is_member: bool,
 ) -> Result<(), Failure> {
-    let path = GROUP.path(group);
-    let field = format!("member_{}_ids", kind.word);
-    let mut ids = texts(&client.read(&path).await?[&field]);
-    ids.retain(|other| other != id);
-    if is_member {
-        ids.push(id.to_owned());
-    }
-    client.write(&path, json!({ field: ids })).await.map(drop)
+    set_member(&client, &GROUP.path(group), (kind.word, id), is_member).await.map(drop)
 }
 
 /// Makes an entity a member of a group that [`find`] has returned.
@@ -122,9 +116,9 @@ pub(super) async fn members_of(
             let remove = Action::new(browser, "remove", "Remove")
                 .hidden("kind", kind.word)
                 .hidden("member", id);
-            let row = match member["name"].as_str() {
-                Some(name) => Row::new(name, &address(kind.word, id)).note(&logins(member)),
-                None => Row::new(id, ""),
+            let row = match login_name(member) {
+                "" => Row::new(id, ""),
+                name => Row::new(name, &address(kind.word, id)).note(&logins(member)),
             };
             rows.push(row.tag("", kind.word).action_if(may_write && !is_external, &remove));
         }
@@ -139,13 +133,13 @@ pub(super) async fn members_of(
     if next < count {
         list = list.next(&url(&browser.without("from"), &[("from", next.to_string().as_str())]));
     }
-    let kinds = [(ENTITY.word, "An entity"), (GROUP.word, "A group, with all its members")];
+    let kinds =
+        [(ENTITY.word, "A person or service"), (GROUP.word, "A group, with all its members")];
     let form = Editor::new(browser, "add", "Add")
         .title("Add a member")
         .closed()
-        .intro("To add a userpass user, you can also use the user's page.")
         .input(Input::choice("kind", "Member", &kinds))
-        .input(Input::text("member", "Name or ID").required())
+        .input(Input::text("member", "Login name, name or ID").required())
         .failed(failure);
     Ok(page.with(&list).with_if(may_write && !is_external, &form))
 }

@@ -2,6 +2,7 @@
 
 mod aliases;
 mod grants;
+mod lifecycle;
 mod members;
 mod records;
 mod users;

@@ -1,7 +1,7 @@
 //! The pages of entities and groups.
 
 use super::grants::Grants;
-use super::{PAGE, address, aliases, members, section};
+use super::{PAGE, address, aliases, lifecycle, members, section};
 use crate::admin::calls::{check_new, component, may_create, optional, text, time};
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
@@ -11,6 +11,7 @@ use crate::kit::{
 };
 use crate::reply::Reply;
 use crate::text::plain;
+use holdfast_team::{Among, REACH, find_entity, login_name};
 use serde_json::{Value as Json, json};
 
 /// What differs between entities and groups.
@@ -69,8 +70,16 @@ pub(super) async fn find(
     if given.is_empty() {
         return Err(Failure::field(field, "is required"));
     }
-    for key in ["name", "id"] {
-        let path = kind.below(&format!("{key}/{given}"));
+    let mut id = None;
+    if kind.word == ENTITY.word {
+        id = match find_entity(&client, given, Among::EnabledFirst).await {
+            // The user may read entities, but not list their aliases.
+            Err(failure) if failure.is_denied() => None,
+            found => found?,
+        };
+    }
+    for key in if id.is_some() { &["id"][..] } else { &["name", "id"] } {
+        let path = kind.below(&format!("{key}/{}", id.as_deref().unwrap_or(given)));
         if let Some(found) = optional(client.read(&path).await)? {
             return Ok(found);
         }
@@ -109,16 +118,19 @@ pub(super) async fn list(
     let listing = Listing::fetch(browser, &kind.below("id")).await?;
     let creates = may_create(client, &kind.below("name"), &[]).await;
     let mut ids: Vec<&String> = listing.names.iter().collect();
-    ids.sort_by_key(|id| text(&listing.info[id.as_str()]["name"]).to_lowercase());
+    ids.sort_by_key(|id| login_name(&listing.info[id.as_str()]).to_lowercase());
     let rows = ids.into_iter().map(|id| {
         let info = &listing.info[id];
         let members = info["num_member_entities"].as_u64().map(|count| match count {
             1 => "1 entity".to_owned(),
             count => format!("{count} entities"),
         });
-        Row::new(info["name"].as_str().unwrap_or(id), &address(kind.word, id))
-            .note(&logins(info))
-            .tag("", &members.unwrap_or_default())
+        Row::new(
+            Some(login_name(info)).filter(|name| !name.is_empty()).unwrap_or(id),
+            &address(kind.word, id),
+        )
+        .note(&logins(info))
+        .tag("", &members.unwrap_or_default())
     });
     let mut form = Editor::new(browser, "create", "Create")
         .title(&format!("New {}", kind.word))
@@ -179,9 +191,9 @@ pub(super) async fn show(
         }
     }
     let failure = failure.as_ref();
-    let rights = Rights::ask(client, &[path.as_str()]).await;
+    let rights = Rights::ask(client, &[path.as_str(), REACH]).await;
     let may_write = rights.may_write(&path);
-    let name = text(&record["name"]);
+    let name = login_name(&record);
     let is_disabled = record["disabled"] == true;
     let mut page = Page::new(name).under(kind.title, &kind.list_address()).tag(if is_disabled {
         "disabled"
@@ -240,6 +252,10 @@ fn with_forms(
     page.beside_if(may_write, &edit)
         .beside_if(may_write && !kind.is_group(), &switch(browser, is_disabled).failed(failure))
         .beside_if(true, &facts)
+        .beside_if(
+            may_write && !kind.is_group() && rights.may(REACH, "sudo"),
+            &lifecycle::offboarding_form(browser, login_name(record)).failed(failure),
+        )
         .beside_if(rights.may(&path, "delete"), &delete)
 }
 
@@ -307,6 +323,10 @@ async fn change(
         ("join", false) => {
             let group = find(client, &GROUP, "group", form.trimmed("group")).await?;
             members::join(client, id, &group).await?;
+        }
+        ("offboard", false) => {
+            confirmed(browser, login_name(record))?;
+            return lifecycle::offboard(browser, client, id).await;
         }
         ("leave", false) => members::leave(browser, client, id).await?,
         ("add" | "remove", true) => members::change(browser, client, id).await?,

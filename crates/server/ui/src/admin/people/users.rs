@@ -2,7 +2,7 @@
 
 use super::grants::Grants;
 use super::records::{ENTITY, GROUP, find, switch};
-use super::{Method, PAGE, address, aliases, members, methods, section};
+use super::{Method, PAGE, address, aliases, lifecycle, members, methods, section};
 use crate::admin::calls::{check_new, component, may_create, optional, text};
 use crate::admin::leases;
 use crate::api::{Client, Failure};
@@ -13,6 +13,7 @@ use crate::kit::{
 };
 use crate::reply::Reply;
 use crate::text::plain;
+use holdfast_team::REACH;
 use serde_json::{Value as Json, json};
 
 const ALIAS: &str = "identity/entity-alias";
@@ -36,16 +37,26 @@ pub(super) async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
     let mounts = mounts(client).await?;
     let wanted = browser.query.get("mount");
     let page = section("Users");
-    let Some(mount) = mounts.iter().find(|mount| wanted.is_empty() || mount.path == wanted) else {
+    let mount = mounts.iter().find(|mount| wanted.is_empty() || mount.path == wanted);
+    let mut failure = None;
+    if browser.action() == "invite" && (mount.is_some() || wanted.is_empty()) {
+        let (path, name) = (mount.map_or("userpass", |it| &it.path), browser.form.trimmed("name"));
+        match correctable(lifecycle::invite(browser, client, path, name).await)? {
+            Ok(reply) => return Ok(reply),
+            Err(failed) => failure = Some(failed),
+        }
+    }
+    let invitation = lifecycle::invitation_form(browser, client).await?.failed(failure.as_ref());
+    let Some(mount) = mount else {
         let enabling = "sys/auth/userpass";
         let enables = Rights::ask(client, &[enabling]).await.may(enabling, "sudo");
         let empty = "There is no userpass auth method here that you have rights in.";
         return page
             .button_if(enables, "Enable an auth method", "/ui/admin/auth?new")
             .with(&List::new("", empty))
+            .beside_if(enables && wanted.is_empty(), &invitation)
             .show(browser);
     };
-    let mut failure = None;
     if browser.action() == "create" {
         match correctable(create(browser, client, mount).await)? {
             Ok(reply) => return Ok(reply),
@@ -60,7 +71,7 @@ pub(super) async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
     let creates = may_create(client, &below, &listing.names).await;
     let rows = listing.names.iter().map(|name| Row::new(name, &user_address(mount, name)));
     let form = Editor::new(browser, "create", "Create")
-        .title("New user")
+        .title("New user with a password")
         .input(Input::text("name", "Name").required())
         .input(Input::text("password", "Password").secret().required())
         .input(Input::area("token_policies", "Policies", 2).help("One on each line."))
@@ -74,6 +85,7 @@ pub(super) async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
         .map(|other| Row::new(&other.path, &list_address(other)));
     page.intro(&format!("People who log in with a password at auth/{}/.", mount.path))
         .with(&listing.list("", "There are no users.").rows(rows))
+        .beside_if(creates, &invitation)
         .beside_if(creates, &form)
         .beside_if(true, &finder)
         .beside_if(mounts.len() > 1, &List::new("Other userpass mounts", "").rows(others))
@@ -191,7 +203,8 @@ impl User<'_> {
         let policies_path = format!("{}/policies", self.path);
         let logins = format!("auth/{}/login/{}", self.mount.path, self.name);
         let logins_path = format!("sys/leases/lookup/{logins}/");
-        let paths = [&self.path, &entity_path, &password_path, &policies_path, &logins_path];
+        let paths: [&str; 6] =
+            [&self.path, &entity_path, &password_path, &policies_path, &logins_path, REACH];
         let rights = Rights::ask(client, &paths).await;
         let policies = self.policies();
         let field = Input::area("token_policies", "Policies of the user", 2)
@@ -213,7 +226,7 @@ impl User<'_> {
         let delete = Editor::new(browser, "delete", "Delete the user")
             .title("Delete")
             .closed()
-            .intro("Tokens of the user stay valid until they expire: revoke them, or disable the user first. The entity stays, so a new user with this name gets its policies and groups.")
+            .intro("Tokens of the user stay valid until they expire. The entity stays, so a new user with this name gets its policies and groups. To end a person's access, offboard the person instead.")
             .confirm(&self.name)
             .failed(failure);
         let is_readable = self.settings.is_some();
@@ -221,9 +234,17 @@ impl User<'_> {
         let edits = rights.may_write(&policies_path) || rights.may(&self.path, "update");
         let sets = rights.may_write(&password_path) || rights.may(&self.path, "update");
         page.beside_if(is_readable && edits, &edit)
+            .beside_if(
+                rights.may_write(&password_path),
+                &lifecycle::reset_form(browser).failed(failure),
+            )
             .beside_if(sets, &password)
             .beside_if(switches, &switch(browser, self.is_disabled()).failed(failure))
             .beside_if(is_readable, &facts)
+            .beside_if(
+                switches && rights.may(REACH, "sudo"),
+                &lifecycle::offboarding_form(browser, &self.name).failed(failure),
+            )
             .beside_if(rights.may(&self.path, "delete"), &delete)
     }
 
@@ -250,6 +271,14 @@ impl User<'_> {
                 let group = find(client, &GROUP, "group", form.trimmed("group")).await?;
                 let id = self.ensure_entity(client).await?;
                 members::join(client, &id, &group).await?;
+            }
+            "invite" => {
+                return lifecycle::invite(browser, client, &self.mount.path, &self.name).await;
+            }
+            "offboard" => {
+                confirmed(browser, &self.name)?;
+                let id = self.ensure_entity(client).await?;
+                return lifecycle::offboard(browser, client, &id).await;
             }
             "leave" => members::leave(browser, client, self.entity_id()).await?,
             "delete" => {
