@@ -100,6 +100,13 @@ impl Checkout {
         cargo.env("RUSTDOC", self.home.join("rustdoc"));
     }
 
+    /// Has a directory outside the build directory deleted with this checkout's results. There can be one.
+    pub(crate) fn own(&self, directory: &Path) -> Result<()> {
+        let note = self.home.join("owned");
+        fs::write(&note, directory.as_os_str().as_encoded_bytes())
+            .with_context(|| format!("cannot write {}", note.display()))
+    }
+
     fn register(&self, root: &Path) -> std::io::Result<()> {
         if !self.home.exists() {
             fs::create_dir(&self.home)?;
@@ -131,6 +138,9 @@ impl Checkout {
 
     /// Deletes everything that was compiled from this checkout.
     fn delete(&self) -> Result<()> {
+        if let Ok(owned) = fs::read_to_string(self.home.join("owned")) {
+            remove(Path::new(&owned))?;
+        }
         let units = fs::read_to_string(self.home.join("units")).unwrap_or_default();
         // Cargo keeps all files of a unit in `PROFILE/build/PACKAGE/HASH`, and its output in `out` below that.
         let outputs = units.lines().map(Path::new);

@@ -100,8 +100,14 @@ pub(crate) fn build_with_mutants(places: &Places, profile: Profile) -> Result<Pa
 /// modification times, or cargo would compile everything again.
 pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
     // Below the checkout, cargo would add the flags of both `.cargo/config.toml`, and compile every dependency again.
-    let copy = places.checkout.home.join("mutants");
+    // Below the build directory, it would record the copy's files as the sources of the shared crates, and then miss
+    // every edit in the checkout.
+    let (home, build) = (&places.checkout.home, &places.checkout.build);
+    let copies = places.cache.join("mutants");
+    let copy = copies.join(home.file_name().unwrap_or_default());
+    ensure!(!copy.starts_with(build), "HOLDFAST_CACHE must not be below CARGO_TARGET_DIR");
     checkout::remove(&copy)?;
+    places.checkout.own(&copy)?;
     fs::create_dir_all(&copy).with_context(|| format!("cannot create {}", copy.display()))?;
     let mut cp = Command::new("cp");
     cp.args(["-a", "--parents", "--target-directory"]).arg(&copy);
@@ -116,7 +122,7 @@ pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
     let mut apply = Command::new("git");
     apply.args(["apply", "--apply", "--reject", "--numstat", MUTANTS]);
     // The cache can be in a repository. Git must not take the copy for a part of it.
-    apply.env("GIT_CEILING_DIRECTORIES", &places.checkout.home);
+    apply.env("GIT_CEILING_DIRECTORIES", &copies);
     let patched = capture(apply.current_dir(&copy)).map_err(|why| {
         let (why, copy) = (why.to_string(), copy.display());
         let errors: Vec<&str> = why.lines().filter_map(|line| line.strip_prefix("error: ")).filter(|error| error.contains("patch")).collect();
