@@ -37,7 +37,11 @@ pub struct TokenWithAccess {
     pub accessor: String,
     pub display_name: String,
     pub entity_id: String,
+    /// What people call the entity.
+    pub entity_name: Option<String>,
+    /// Those with a rule for the path, also of the entity.
     pub policies: Vec<String>,
+    pub capabilities: Option<Vec<String>>,
 }
 
 /// `sys/jobs`.

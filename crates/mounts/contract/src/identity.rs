@@ -19,6 +19,31 @@ pub struct Identity {
     pub policies: Vec<String>,
 }
 
+impl Identity {
+    /// What people call the entity: its name, or a login name if that is a generated one. Only for display.
+    #[must_use]
+    pub fn shown_name(&self) -> &str {
+        let login = self.aliases.iter().find_map(Alias::shown_name);
+        match login.filter(|_| self.name.starts_with("entity_")).unwrap_or(&self.name) {
+            // The display names of tokens that have no entity.
+            "root" => "root (an entity)",
+            "token" => "token (an entity)",
+            name => name,
+        }
+    }
+}
+
+impl Alias {
+    /// The alias of an AppRole is its role ID, which is half of a credential.
+    fn shown_name(&self) -> Option<&str> {
+        if !self.mount_accessor.starts_with("auth_approle_") {
+            return Some(&self.name);
+        }
+        let role = self.metadata.unverified().iter().find(|(key, _)| key == "role_name");
+        role.map(|(_, name)| name.as_str())
+    }
+}
+
 /// The name under which an auth method knows an entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alias {

@@ -64,6 +64,20 @@ pub struct Caller {
     pub last_use: bool,
 }
 
+impl Caller {
+    /// The display name. That of a token which no login has made says nothing about its owner, so it gets the entity's.
+    #[must_use]
+    pub fn shown_name(&self) -> String {
+        let name = &self.display_name;
+        match &self.identity {
+            Some(identity) if name == "token" || name.starts_with("token-") => {
+                format!("{} ({name})", identity.shown_name())
+            }
+            _ => name.clone(),
+        }
+    }
+}
+
 /// The context of one evaluation, with the whole transaction.
 pub struct SysContext<'a> {
     /// The transaction for all reads and writes.

@@ -27,7 +27,8 @@ pub use policy::{
     format as format_policy, lint as lint_policy, lint_kv2, parse as parse_policy,
 };
 pub use routes::{
-    OWN_TOKEN, POLICY_ROUTES, TOKENS, add_identity_policies, auth_reply, versioned_mounts,
+    OWN_TOKEN, POLICY_ROUTES, TOKENS, add_identity_policies, auth_reply, policies_of_role,
+    versioned_mounts,
 };
 pub use token::{
     Budget, Created, RestoredTokenSweep, Revoked, TOKEN_LEN, TokenRecord, authenticate,

@@ -5,6 +5,7 @@ mod contention;
 pub mod create_update;
 pub mod fair_queue;
 pub mod index;
+pub mod kv_path;
 pub mod load;
 pub mod load_shedding;
 mod lookups;

@@ -17,10 +17,11 @@ use zeroize::Zeroizing;
 /// The host of a context's mount.
 #[must_use]
 pub fn of_mount(ctx: SysContext<'_>) -> Box<dyn Host + '_> {
-    Box::new(MountHost(ctx))
+    Box::new(MountHost(ctx, None))
 }
 
-struct MountHost<'a>(SysContext<'a>);
+/// The context, and the caller's rights once a handler has asked about them.
+struct MountHost<'a>(SysContext<'a>, Option<kv_transfer::Rights>);
 
 impl MountHost<'_> {
     fn lease_id(&self, path: &str) -> LeaseId {
@@ -73,7 +74,11 @@ impl Host for MountHost<'_> {
     }
 
     fn allows(&mut self, operation: Operation, path: &str, body: Object) -> Result<bool, Refusal> {
-        kv_transfer::allows(&mut self.0, operation, path, body)
+        let rights = match &mut self.1 {
+            Some(rights) => rights,
+            unknown => unknown.insert(kv_transfer::Rights::of_caller(&mut self.0)?),
+        };
+        rights.allow(&self.0, operation, path, body)
     }
 
     fn secret_deleted(&mut self, path: &str, with_copies: bool) -> Result<Vec<String>, Refusal> {

@@ -12,6 +12,7 @@ mod tokens;
 
 pub use policies::{POLICY_ROUTES, versioned_mounts};
 pub use response::{add_identity_policies, auth as auth_reply};
+pub use token_roles::policies_of_role;
 pub use tokens::{OWN_TOKEN, TOKENS};
 
 use crate::acl::Acl;

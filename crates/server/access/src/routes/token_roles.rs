@@ -10,8 +10,8 @@ use holdfast_contract::{
     TOKEN_FIELDS, TOKEN_POLICIES, TokenSettings, TokenType, check_entries, check_length, join,
     mounts, pattern, shown_networks,
 };
-use holdfast_types::CanonPath;
 use holdfast_types::limits::TOKEN_POLICIES_MAX;
+use holdfast_types::{CanonPath, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::sync::Arc;
@@ -218,6 +218,17 @@ fn roles(ctx: &SysContext<'_>) -> Name {
 pub(super) fn load(ctx: &mut SysContext<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
     let name = roles(ctx).with(name);
     Ok(ctx.txn.load(&name)?)
+}
+
+/// The policies that a role gives to a request that names none. Empty if they are those of the caller.
+pub fn policies_of_role(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    name: &str,
+) -> Result<Vec<String>, Refusal> {
+    let root = mounts::prefix(namespace, mounts::TOKEN);
+    let role = txn.load::<Role>(&root.with("role").with(name))?;
+    Ok(role.map(|role| role.allowed.clone()).unwrap_or_default())
 }
 
 /// The settings that a token's role has now, for a renewal.

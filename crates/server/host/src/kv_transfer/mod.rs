@@ -22,8 +22,7 @@ use holdfast_engines::kv_v2::config::MountConfig;
 use holdfast_engines::kv_v2::record::{Deletion, SecretRecord};
 use holdfast_engines::kv_v2::{KV_V2, data, names, rotation};
 use holdfast_types::CanonPath;
-use rights::Rights;
-pub(crate) use rights::allows;
+pub(crate) use rights::{Rights, allows};
 use serde_json::json;
 use std::sync::Arc;
 

@@ -31,23 +31,34 @@ pub(crate) fn allows(
     path: &str,
     body: Object,
 ) -> Result<bool, Refusal> {
-    let capability = match operation {
-        Operation::Read => Capability::Read,
-        Operation::Write => Capability::Update,
-        Operation::Delete => Capability::Delete,
-        _ => return Err(Refusal::Internal("unsupported question about rights")),
-    };
-    let kind = ctx.mount.kind(ctx.kinds).ok_or(Refusal::Unsupported)?;
-    match Rights::of_caller(ctx)?.check_route((ctx.mount, kind, path), capability, body, "") {
-        Err(Refusal::DeniedWith(_)) => Ok(false),
-        checked => checked.map(|()| true),
-    }
+    Rights::of_caller(ctx)?.allow(ctx, operation, path, body)
 }
 
-pub(super) struct Rights(Acl);
+pub(crate) struct Rights(Acl);
 
 impl Rights {
-    pub(super) fn of_caller(ctx: &mut SysContext<'_>) -> Result<Self, Refusal> {
+    /// Like [`allows`], without loading the policies again.
+    pub(crate) fn allow(
+        &self,
+        ctx: &SysContext<'_>,
+        operation: Operation,
+        path: &str,
+        body: Object,
+    ) -> Result<bool, Refusal> {
+        let capability = match operation {
+            Operation::Read => Capability::Read,
+            Operation::Write => Capability::Update,
+            Operation::Delete => Capability::Delete,
+            _ => return Err(Refusal::Internal("unsupported question about rights")),
+        };
+        let kind = ctx.mount.kind(ctx.kinds).ok_or(Refusal::Unsupported)?;
+        match self.check_route((ctx.mount, kind, path), capability, body, "") {
+            Err(Refusal::DeniedWith(_)) => Ok(false),
+            checked => checked.map(|()| true),
+        }
+    }
+
+    pub(crate) fn of_caller(ctx: &mut SysContext<'_>) -> Result<Self, Refusal> {
         let caller = ctx.caller.ok_or(Refusal::Denied)?;
         acl_of_caller(ctx.txn, caller, ctx.namespace_path).map(Self)
     }

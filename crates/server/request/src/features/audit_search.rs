@@ -5,18 +5,21 @@
 //! barrier, which lets only unsealed nodes ask.
 
 use futures::future::join_all;
+use holdfast_access::Acl;
 use holdfast_audit::Devices;
 use holdfast_audit::{Event, FOUND_MAX, Found, Hasher, Query, Settings, newest};
-use holdfast_barrier::Barrier;
+use holdfast_barrier::{Barrier, Txn};
 use holdfast_contract::{
     Field, FieldKind, Fields, Guard, Method, NodeAction, Operation, Refusal, Reply, Route,
+    namespaces,
 };
 use holdfast_core::Core;
+use holdfast_core::kv_path::kv_api_path;
 use holdfast_membership::status::member;
 use holdfast_types::rfc3339;
-use holdfast_types::{Date, NodeId, parse_duration};
+use holdfast_types::{CanonPath, Date, NodeId, parse_duration};
 use serde_json::{Value as Json, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -44,7 +47,7 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         text("until", "End of the time range, in the same formats as `since`."),
         text(
             "path",
-            "Path prefix, including the namespace.",
+            "Path prefix, including the namespace. The path of a secret of KV version 2 gets its `data/`, unless it begins with a slash.",
         ),
         text(
             "operation",
@@ -125,7 +128,18 @@ pub(crate) async fn search_audit(
     devices: &Devices,
     fields: &Fields,
 ) -> Result<Reply, Refusal> {
-    let query = query(fields, core.barrier.environment().wall_ms())?;
+    let mut query = query(fields, core.barrier.environment().wall_ms())?;
+    let mut warnings = Vec::new();
+    if let Some(meant) = api_path(&mut core.begin_local()?, &query)? {
+        if fields.text("path").is_some_and(|given| given.trim().starts_with('/')) {
+            warnings.push(format!("the requests for this secret have the path {meant}"));
+        } else {
+            warnings.push(format!(
+                "searched for the API path {meant}; begin the path with / to search for it as it is"
+            ));
+            query.path = meant;
+        }
+    }
     let status = core.barrier.replica().status();
     let own = status.node;
     let question = serde_json::to_vec(&query).map_err(|_| Refusal::Internal("audit query"))?;
@@ -157,12 +171,40 @@ pub(crate) async fn search_audit(
             Some((member.id, Err(why)))
         }));
     }
-    let reply = Reply::json(merged(answers, query.limit));
-    Ok(if query.since_ms > query.until_ms {
-        reply.warn("`since` is later than `until`, so nothing matches")
-    } else {
-        reply
-    })
+    let mut data = merged(answers, query.limit);
+    core.begin_local()?.unverified(|txn| add_entity_names(txn, &mut data["records"]))?;
+    if query.since_ms > query.until_ms {
+        warnings.push("`since` is later than `until`, so nothing matches".to_owned());
+    }
+    Ok(Reply { warnings, ..Reply::json(data) })
+}
+
+fn api_path(txn: &mut Txn, query: &Query) -> Result<Option<String>, Refusal> {
+    let (Ok(path), Some(root)) = (CanonPath::parse(&query.path), namespaces::at(txn, "")?) else {
+        return Ok(None);
+    };
+    let route = if ["list", "scan"].contains(&&*query.operation) { "metadata" } else { "data" };
+    kv_api_path(txn, (&root, &Acl::root()), &path, route)
+}
+
+/// Adds what people now call the entity of each record, or null. It belongs to a namespace on the request's path.
+fn add_entity_names(txn: &mut Txn, records: &mut Json) -> Result<(), Refusal> {
+    let mut names: BTreeMap<String, String> = BTreeMap::new();
+    for record in records.as_array_mut().into_iter().flatten() {
+        let [id, path] =
+            ["entity_id", "path"].map(|name| record[name].as_str().unwrap_or_default());
+        for end in std::iter::once(0).chain(path.match_indices('/').map(|(at, _)| at)) {
+            if id.is_empty() || names.contains_key(id) {
+                break;
+            }
+            let Some(namespace) = namespaces::at(txn, &path[..end])? else { break };
+            if let Some((identity, _)) = holdfast_identity::find(txn, namespace.id, id)? {
+                names.insert(id.to_owned(), identity.shown_name().to_owned());
+            }
+        }
+        record["entity_name"] = json!(names.get(id));
+    }
+    Ok(())
 }
 
 /// Nodes that wrote records since this time and are no members any more.

@@ -2,36 +2,33 @@
 //!
 //! All answers come from the evaluation that also decides about requests.
 
+mod access;
 mod changes;
 pub(crate) mod logins;
 mod preview;
 
-use holdfast_access::policies::{self, StoredPolicy};
+pub(crate) use access::who;
+
 use holdfast_access::{
-    Acl, Capability, Inputs, Policy, PolicyName, Rule, TokenRecord, acl_with, parse_policy, tokens,
+    Acl, Capability, Inputs, Policy, PolicyName, Rule, TokenRecord, acl_with, parse_policy,
+    policies, tokens,
 };
 use holdfast_contract::namespaces::Namespace;
 use holdfast_contract::{
     Call, Field, FieldKind, Fields, Guard, Identity, Matched, MountEntry, Object, Operation, Place,
     Refusal, Reply, Route, SysContext, SysMethod, decode, namespaces, route_call,
 };
+use holdfast_core::kv_path::kv_api_path;
 use holdfast_core::request::{add_policies, takes_directory};
 use holdfast_types::CanonPath;
-use holdfast_types::limits::{CAPABILITY_PATHS_MAX, TXN_ASSERTS_MAX};
-use holdfast_wire::{PathAccess, TokenWithAccess, response};
+use holdfast_types::limits::CAPABILITY_PATHS_MAX;
 use serde_json::{Value as Json, json};
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// Maximum number of policies that `sys/access` examines. The transaction reads each.
 const POLICIES_MAX: usize = 2_000;
 /// Maximum number of entities, and of groups, that `sys/access` examines.
 const EXAMINED_MAX: usize = 10_000;
-/// Maximum number of tokens, and of identities, per response of `sys/access`.
-const SHOWN_MAX: usize = 1_000;
-/// Maximum total number of policies, users and roles that `sys/access` reads. The rest of
-/// the transaction's read set is reserved for the request itself.
-const READS_MAX: usize = TXN_ASSERTS_MAX * 3 / 4;
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -60,21 +57,14 @@ pub(crate) static ROUTES: &[Route] = &[
     ).follows_token(),
     Route::new(
         TEST,
-        "Shows whether policies allow a request, and which rule decides. Testing anything but the calling token requires `sudo`, \
+        "Shows whether policies allow a request, and which rule decides. If the path lacks the `data/` of KV version 2, \
+         `api_path` has the one to test. Testing anything but the calling token requires `sudo`, \
          or the right to read the policies, the entity and its groups, and to look up the accessor.",
         TEST_FIELDS,
         &[SysMethod::query(test)],
     ).follows_token(),
     preview::ROUTE,
-    Route::new(
-        "access/{path*}",
-        "Shows which policies apply to a path, and which tokens, entities, groups, users and roles have them.",
-        &[Field::new("path", FieldKind::Text, "The full path.")
-            .in_path()
-            .public()],
-        &[SysMethod::read(access)],
-    )
-    .guard(Guard::Sudo),
+    access::ROUTE,
 ];
 
 const TEST: &str = "policies/test";
@@ -322,6 +312,9 @@ fn test(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let path = parse_path("path", fields.text("path").unwrap_or_default())?;
     let scope = subject.scope(ctx)?;
     let acl = subject.acl(ctx, given_policy(fields)?)?;
+    let is_listing = matches!(operation, Operation::List | Operation::Scan);
+    let part = if is_listing { "metadata" } else { "data" };
+    let api_path = kv_api_path(ctx.txn, (&scope, &acl), &path, part)?;
     let (path, matched) = routed(ctx, &scope, &acl, path, &[operation])?;
     let path = match &matched {
         Some(matched) if !takes_directory(matched) => parse_path("path", path.as_str())?,
@@ -359,6 +352,7 @@ fn test(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::json(json!({
         "allowed": missing.is_none(),
         "path": path.to_string(),
+        "api_path": api_path,
         "operation": capability.as_str(),
         "missing": missing,
         "needs_policy": needs_policy,
@@ -541,98 +535,4 @@ fn shown_rule((policy, rule): (&str, &Rule)) -> Json {
         "capabilities": rule.capabilities.names(),
         "unresolved": rule.pattern.is_unresolved(),
     })
-}
-
-fn access(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let path = parse_path("path", call.param("path"))?;
-    let mut data = match who(ctx, path)? {
-        ControlFlow::Break(data) => data,
-        ControlFlow::Continue(again) => return Ok(again),
-    };
-    let applying: Vec<String> = data["policies"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|policy| policy["policy"].as_str().map(str::to_owned))
-        .collect();
-    let policies_read = policies::list(ctx.txn, ctx.namespace)?.len().min(POLICIES_MAX);
-    let reads_left = READS_MAX.saturating_sub(policies_read);
-    let mut logins = logins::holders(ctx, &applying, reads_left)?;
-    if data["complete"] == false {
-        let gap = "there are too many policies, tokens, entities or groups to examine all";
-        logins.gaps.insert(gap.to_owned());
-    }
-    data.insert("complete".to_owned(), logins.gaps.is_empty().into());
-    data.insert("logins".to_owned(), logins.found.into());
-    data.insert("gaps".to_owned(), logins.gaps.into_iter().collect());
-    Ok(Reply::data(data))
-}
-
-/// The policies that apply to a path, and the tokens, entities and groups that have them. Continues as
-/// [`tokens::search`] does.
-pub(crate) fn who(
-    ctx: &mut SysContext<'_>,
-    path: CanonPath,
-) -> Result<ControlFlow<Object, Reply>, Refusal> {
-    let any = [Operation::Read, Operation::Write, Operation::List];
-    let scope =
-        namespaces::by_id(ctx.txn, ctx.namespace)?.ok_or(Refusal::Internal("unknown namespace"))?;
-    let (path, matched) = routed(ctx, &scope, &Acl::root(), path, &any)?;
-    let in_path = names(&path, matched.as_ref());
-    let names = policies::list(ctx.txn, ctx.namespace)?;
-    let mut complete = names.len() <= POLICIES_MAX;
-    let mut applying = vec!["root".to_owned()];
-    let mut shown = vec![json!({ "policy": "root", "capabilities": ["root"], "rules": [] })];
-    for name in names.into_iter().take(POLICIES_MAX) {
-        if let Some(policy) = policy_on(ctx, &name, (&path, &in_path))? {
-            shown.push(policy);
-            applying.push(name);
-        }
-    }
-    let own = |record: &TokenRecord| -> Vec<String> {
-        record.policies.iter().filter(|own| applying.contains(own)).cloned().collect()
-    };
-    let wanted = |record: &TokenRecord| !own(record).is_empty();
-    let mut all_tokens = true;
-    let found = match tokens::search(ctx, SHOWN_MAX, wanted)? {
-        ControlFlow::Break(found) => found.reported(&mut all_tokens),
-        ControlFlow::Continue(again) => return Ok(ControlFlow::Continue(again)),
-    };
-    let token = |record: &Arc<TokenRecord>| TokenWithAccess {
-        accessor: record.accessor.clone(),
-        display_name: record.display_name.clone(),
-        entity_id: record.entity_id.clone(),
-        policies: own(record),
-    };
-    // Those from before a restore are still stored, but nobody can use them.
-    let is_usable = |record: &&Arc<TokenRecord>| !ctx.txn.was_restored_since(record.created_ms);
-    let tokens = found.values().filter(is_usable).map(token).collect();
-    let holders = holdfast_identity::holders(ctx.txn, ctx.namespace, &applying, EXAMINED_MAX)?
-        .reported(&mut complete);
-    complete &= all_tokens && holders.len() <= SHOWN_MAX;
-    let holders = holders.into_iter().take(SHOWN_MAX).map(|holder| {
-        json!({ "type": holder.kind, "id": holder.id, "name": holder.name, "policies": holder.policies })
-    });
-    let facts = PathAccess { tokens, tokens_complete: Some(all_tokens), complete };
-    let displayed = json!({ "path": path.to_string(), "policies": shown, "identities": holders.collect::<Json>() });
-    let reply = Reply::json(response(&facts, displayed));
-    Ok(ControlFlow::Break(reply.data.unwrap_or_default()))
-}
-
-/// What a stored policy grants on a path, given with its [`names`]; `None` if no rule matches. Templates count as wildcards.
-fn policy_on(
-    ctx: &mut SysContext<'_>,
-    name: &str,
-    (path, names): (&CanonPath, &[usize]),
-) -> Result<Option<Json>, Refusal> {
-    let parsed = PolicyName::parse(name)
-        .map_err(|_| Refusal::Internal("stored policy has an invalid name"))?;
-    let stored = policies::load(ctx.txn, ctx.namespace, &parsed)?;
-    let Some(policy) = stored.as_deref().and_then(StoredPolicy::policy) else {
-        return Ok(None);
-    };
-    let acl = Acl::new(vec![(name.into(), Arc::new(policy.outline()))]).with_names(names);
-    let rules: Vec<Json> = acl.rules_on(path).into_iter().map(shown_rule).collect();
-    Ok((!rules.is_empty())
-        .then(|| json!({ "policy": name, "capabilities": acl.capabilities(path), "rules": rules })))
 }

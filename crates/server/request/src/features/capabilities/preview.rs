@@ -233,8 +233,10 @@ impl Preview {
         let found =
             holdfast_identity::holders(ctx.txn, ctx.namespace, &wanted, super::EXAMINED_MAX)?
                 .reported(&mut is_all);
-        let (groups, entities): (Vec<_>, Vec<_>) =
-            found.into_iter().partition(|holder| holder.kind == "group");
+        let (groups, entities): (Vec<_>, Vec<_>) = found
+            .into_iter()
+            .filter(|holder| holder.is_direct)
+            .partition(|holder| holder.kind == "group");
         let direct: BTreeSet<String> = entities.into_iter().map(|holder| holder.id).collect();
         let mut entities = direct.clone();
         let mut next: Vec<String> = groups.into_iter().map(|holder| holder.id).collect();
@@ -273,7 +275,7 @@ impl Preview {
             let is_known =
                 direct.contains(id) || allows(&self.insight.acl, &path, Capability::Read);
             let identity = subject.identity.as_ref().filter(|_| is_known);
-            let name = identity.map_or(id, |identity| &identity.name);
+            let name = identity.map_or(id.as_str(), |identity| identity.shown_name());
             let holder = json!({ "type": "entity", "id": id, "name": name });
             let changes = self.compare(ctx, &subject.policies, Some(&subject))?;
             self.add(holder, changes);
