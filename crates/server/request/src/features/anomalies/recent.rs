@@ -189,7 +189,7 @@ impl Recent {
 
 /// A name for the caller that stays the same when it logs in again.
 fn caller_name(caller: &Caller) -> String {
-    let mut name = caller.display_name.clone();
+    let mut name = caller.shown_name();
     match &caller.identity {
         // Tokens that were not made by a login often have the same name, but different policies.
         None => {

@@ -22,14 +22,14 @@ mod summary;
 pub(crate) use notify::{JOBS, Settings, Trouble};
 
 use holdfast_access::{
-    ControlGroup, Factor, TokenRecord, create_wrapping_token, find_wrapping_token, revoke_token,
-    tokens, wrapped_name,
+    ControlGroup, Factor, TokenRecord, create_wrapping_token, find_wrapping_token,
+    policies_of_role, revoke_token, tokens, wrapped_name,
 };
 use holdfast_barrier::{Calendar, Freshness, Name, ScanGuard, Stored, Txn};
 use holdfast_connectors::http;
 use holdfast_contract::{
     Call, Caller, Client, FieldKind, Guard, Identity, InlineAuth, Matched, Object, Operation,
-    Place, Refusal, Reply, Sensitivity, SysContext, WrapReply, mounts,
+    Place, Refusal, Reply, Sensitivity, SysContext, WrapReply, mounts, namespaces,
 };
 use holdfast_core::request::{Approved, Request};
 use holdfast_lease::{Expiring, schedule, unschedule};
@@ -460,15 +460,28 @@ impl Waiting {
         Ok(self.factors.iter().filter_map(missing).collect())
     }
 
-    /// The parameters as one line of text.
-    fn parameters(&self) -> String {
+    /// The parameters as one line of text. A token role's policies are those that it has now.
+    fn parameters(&self, txn: &mut Txn, home: NamespaceId) -> Result<String, Refusal> {
         let data: Object = serde_json::from_str(&self.data).unwrap_or_default();
-        summary::parameters(&self.path, &data)
+        let mut of_role = Vec::new();
+        if let (Some(home), Ok(path)) =
+            (namespaces::by_id(txn, home)?, CanonPath::parse(&self.path))
+            && let Ok((namespace, mount, rest)) = namespaces::find_mount(txn, home, &path)?
+            && let Some(role) =
+                rest.as_str().strip_prefix("create/").filter(|_| mount.id == mounts::TOKEN)
+        {
+            of_role = policies_of_role(txn, namespace.id, role)?;
+        }
+        Ok(summary::parameters(&self.path, &data, &of_role))
     }
 
     /// Describes the request without any secret.
-    pub(crate) fn show(&self, calendar: &Calendar) -> Object {
-        let mut shown = Object::new();
+    pub(crate) fn show(&self, txn: &mut Txn, home: NamespaceId) -> Result<Object, Refusal> {
+        let parameters = self.parameters(txn, home)?;
+        let requester = holdfast_identity::find(txn, home, &self.entity_id)?;
+        let requester =
+            requester.as_ref().map_or(&*self.entity_name, |(identity, _)| identity.shown_name());
+        let (calendar, mut shown) = (txn.calendar(), Object::new());
         let operation = match self.operation {
             Operation::Read => "read",
             Operation::List => "list",
@@ -482,15 +495,16 @@ impl Waiting {
         put("request_operation", operation.into());
         put("request_path", self.path.as_str().into());
         put("request_data", data);
-        put("request_summary", self.parameters().into());
+        put("request_summary", parameters.into());
         put(
             "request_entity",
             serde_json::json!({ "id": self.entity_id, "name": self.entity_name }),
         );
         put("requested_by", self.display_name.as_str().into());
+        put("requester_name", requester.into());
         put("creation_time", rfc3339(calendar.date(self.created_ms)).into());
         put("expire_time", rfc3339(calendar.date(self.ends_ms)).into());
-        shown
+        Ok(shown)
     }
 }
 

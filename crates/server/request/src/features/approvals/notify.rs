@@ -6,10 +6,10 @@
 use super::summary::is_word;
 use super::{Waiting, all, name};
 use holdfast_access::tokens;
-use holdfast_barrier::{Calendar, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_connectors::http::Request;
 use holdfast_contract::{
-    BoxFuture, Job, JobFn, Lookup, LookupError, Refusal, SysContext, Work, mounts,
+    BoxFuture, Job, JobFn, Lookup, LookupError, Object, Refusal, SysContext, Work, mounts,
 };
 use holdfast_lease::jobs;
 use holdfast_sanitize::one_line;
@@ -112,7 +112,8 @@ fn announce(ctx: &mut SysContext<'_>) -> Result<Option<Duration>, Refusal> {
         if tokens::key_of_accessor(ctx.txn, home, &accessor)?.is_none() {
             continue;
         }
-        match ctx.lookup(&Message::new(ctx.txn.calendar(), &settings, &accessor, &waiting)) {
+        let shown = waiting.show(ctx.txn, home)?;
+        match ctx.lookup(&Message::new(shown, &settings, &accessor, &waiting)) {
             Ok(_) => {
                 let mut waiting = (*waiting).clone();
                 waiting.is_announced = true;
@@ -145,12 +146,12 @@ struct Message {
 }
 
 impl Message {
-    fn new(calendar: &Calendar, settings: &Settings, accessor: &str, waiting: &Waiting) -> Self {
-        let mut body = waiting.show(calendar);
+    fn new(mut body: Object, settings: &Settings, accessor: &str, waiting: &Waiting) -> Self {
+        let text = text(accessor, waiting, &body);
         body.insert("event".to_owned(), "approval.requested".into());
         body.insert("accessor".to_owned(), accessor.into());
         body.insert("needs".to_owned(), super::list(&waiting.factors).into());
-        body.insert("text".to_owned(), text(accessor, waiting).into());
+        body.insert("text".to_owned(), text.into());
         Self {
             url: settings.webhook_url.clone(),
             key: settings.webhook_key.clone(),
@@ -161,14 +162,15 @@ impl Message {
 }
 
 /// The message as a sentence, which chats show.
-fn text(accessor: &str, waiting: &Waiting) -> String {
-    let parameters = match waiting.parameters().as_str() {
+fn text(accessor: &str, waiting: &Waiting, shown: &Object) -> String {
+    let field = |name: &str| shown[name].as_str().unwrap_or_default();
+    let parameters = match field("request_summary") {
         "" => String::new(),
         parameters => format!(" Parameters: {}.", quoted(parameters)),
     };
     let text = format!(
         "{} asks for access to {}, which needs {}.{parameters} To approve: holdfast approve {accessor}",
-        quoted(&waiting.display_name),
+        quoted(field("requester_name")),
         quoted(&waiting.path),
         one_line(&super::list(&waiting.factors))
     );

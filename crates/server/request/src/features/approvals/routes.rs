@@ -126,10 +126,14 @@ fn show(ctx: &mut SysContext<'_>, waiting: &Waiting) -> Result<Object, Refusal> 
     let mut authorizations = Vec::new();
     for id in &waiting.approved_by {
         let found = holdfast_identity::find(ctx.txn, ctx.namespace, id)?;
-        let name = found.map(|(identity, _)| identity.name.clone());
-        authorizations.push(json!({ "entity_id": id, "entity_name": name }));
+        let identity = found.as_ref().map(|(identity, _)| identity);
+        authorizations.push(json!({
+            "entity_id": id,
+            "entity_name": identity.map(|identity| &identity.name),
+            "approver_name": identity.map(|identity| identity.shown_name()),
+        }));
     }
-    let mut shown = waiting.show(ctx.txn.calendar());
+    let mut shown = waiting.show(ctx.txn, ctx.namespace)?;
     shown.insert("approved".to_owned(), missing.is_empty().into());
     shown.insert("authorizations".to_owned(), authorizations.into());
     shown.insert("missing".to_owned(), approvals::list(&missing).into());

@@ -19,8 +19,8 @@ pub(super) fn is_word(text: &str) -> bool {
 }
 
 /// Such as `policies=["admin"] ttl=1h0m0s`. The shortest come first, so that a long value cannot
-/// push others out of sight.
-pub(super) fn parameters(path: &str, data: &Object) -> String {
+/// push others out of sight. `of_role` are the policies of the token role in the path.
+pub(super) fn parameters(path: &str, data: &Object, of_role: &[String]) -> String {
     let mut shown: Vec<String> =
         data.iter().map(|(name, value)| format!("{name}={}", text(name, value))).collect();
     shown.sort_by_key(String::len);
@@ -35,7 +35,13 @@ pub(super) fn parameters(path: &str, data: &Object) -> String {
             shown.insert(0, "ttl=(default)".to_owned());
         }
         if !is_given("policies") {
-            shown.insert(0, "policies=(all of the role or parent)".to_owned());
+            shown.insert(
+                0,
+                match of_role {
+                    [] => "policies=(all of the role or parent)".to_owned(),
+                    names => format!("policies={}", Json::from(names)),
+                },
+            );
         }
     }
     one_line(&shown.join(" "))
@@ -58,7 +64,7 @@ mod tests {
     use serde_json::json;
 
     fn shown(path: &str, data: &Json) -> String {
-        parameters(path, data.as_object().unwrap())
+        parameters(path, data.as_object().unwrap(), &[])
     }
 
     #[test]
