@@ -62,7 +62,7 @@ impl Author {
             ClientId::Entity(caller.entity_id.clone())
         };
         Ok(Some(Self {
-            actor: caller.display_name.chars().take(ACTOR_CHARS_MAX).collect(),
+            actor: caller.shown_name().chars().take(ACTOR_CHARS_MAX).collect(),
             action,
             client,
         }))

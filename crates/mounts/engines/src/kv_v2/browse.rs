@@ -1,7 +1,7 @@
 //! Lists secrets, optionally with their metadata.
 
 use super::record::SecretRecord;
-use super::{leaks, metadata, names, v1_secrets};
+use super::{leaks, metadata, names, subkeys, v1_secrets};
 use holdfast_contract::{
     Call, Context, LastRead, MountName, Object, Refusal, Reply, ScanGuard, SecretAge, StoredSecret,
     StoredSecrets, listing,
@@ -100,20 +100,36 @@ fn inventory(
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    if !excludes_deleted(call) {
-        return Reply::keys(children(ctx, call)?);
-    }
-    let keys = v1_secrets::keys(ctx, call.param("path"), listing::all_children)?;
-    without_deleted(ctx, call, keys)
+    let keys = if excludes_deleted(call) {
+        let keys = v1_secrets::keys(ctx, call.param("path"), listing::all_children)?;
+        without_deleted(ctx, call, keys)?
+    } else {
+        children(ctx, call)?
+    };
+    listed(ctx, call, keys)
 }
 
 pub(super) fn scan(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    if !excludes_deleted(call) {
-        return Reply::keys(descendants(ctx, call)?);
+    let keys = if excludes_deleted(call) {
+        let mut keys = v1_secrets::keys(ctx, call.param("path"), walk)?;
+        listing::retain_visible(ctx, call, "metadata/", &mut keys);
+        without_deleted(ctx, call, keys)?
+    } else {
+        descendants(ctx, call)?
+    };
+    listed(ctx, call, keys)
+}
+
+fn listed(ctx: &mut Context<'_>, call: &Call, keys: Vec<String>) -> Result<Reply, Refusal> {
+    let filter = call.fields.text("subkey_filter").unwrap_or_default();
+    match call.fields.boolean("include_subkeys") {
+        Some(true) => {
+            let details = subkeys::of_each(ctx, secrets(call, &keys)?, filter)?;
+            Ok(Reply::keys(keys)?.with("key_info", details))
+        }
+        _ if filter.is_empty() => Reply::keys(keys),
+        _ => Err(Refusal::field("subkey_filter", "requires include_subkeys=true")),
     }
-    let mut keys = v1_secrets::keys(ctx, call.param("path"), walk)?;
-    listing::retain_visible(ctx, call, "metadata/", &mut keys);
-    without_deleted(ctx, call, keys)
 }
 
 fn children(ctx: &mut Context<'_>, call: &Call) -> Result<Vec<String>, Refusal> {
@@ -133,11 +149,11 @@ fn without_deleted(
     ctx: &mut Context<'_>,
     call: &Call,
     mut keys: Vec<String>,
-) -> Result<Reply, Refusal> {
+) -> Result<Vec<String>, Refusal> {
     let name = names::record(ctx, call.param("path"));
     let deleted = deleted_below(ctx, &name)?;
     keys.retain(|key| !deleted.contains(key));
-    Reply::keys(listing::page(call, keys))
+    Ok(listing::page(call, keys))
 }
 
 /// The paths, relative to a directory, of the secrets whose current version is deleted.
@@ -176,19 +192,24 @@ pub(super) fn scan_detailed(ctx: &mut Context<'_>, call: &Call) -> Result<Reply,
     detailed(ctx, call, keys)
 }
 
-fn detailed(ctx: &mut Context<'_>, call: &Call, keys: Vec<String>) -> Result<Reply, Refusal> {
+/// The secrets in a page that is to get details: each key with its path in the mount.
+fn secrets<'a>(call: &Call, keys: &'a [String]) -> Result<Vec<(&'a String, String)>, Refusal> {
     // An error, because clients would take a truncated list for a complete one.
     if keys.len() > DETAILED_KEYS_MAX {
         let text =
             format!("must be at most {DETAILED_KEYS_MAX}; use \"after\" to get the next page");
         return Err(Refusal::field("limit", &text));
     }
+    let with_path = |key: &'a String| match call.param("path") {
+        "" => (key, key.clone()),
+        directory => (key, format!("{directory}/{key}")),
+    };
+    Ok(keys.iter().filter(|key| !key.ends_with('/')).map(with_path).collect())
+}
+
+fn detailed(ctx: &mut Context<'_>, call: &Call, keys: Vec<String>) -> Result<Reply, Refusal> {
     let mut details = Object::new();
-    for key in keys.iter().filter(|key| !key.ends_with('/')) {
-        let path = match call.param("path") {
-            "" => key.clone(),
-            directory => format!("{directory}/{key}"),
-        };
+    for (key, path) in secrets(call, &keys)? {
         if let Some(shown) = metadata::show(ctx, &path)? {
             details.insert(key.clone(), shown);
         }

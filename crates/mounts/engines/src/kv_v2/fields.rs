@@ -67,3 +67,14 @@ pub(super) const EXCLUDE_DELETED: Field =
 
 pub(super) const DEPTH: Field =
     number("depth", "Maximum depth to show; unlimited if missing, zero or negative.");
+
+pub(super) const INCLUDE_SUBKEYS: Field = flag(
+    "include_subkeys",
+    "For lists: add `key_info` with the top-level keys of each secret, or null if the caller may not read its `subkeys`.",
+);
+
+pub(super) const SUBKEY_FILTER: Field = text(
+    "subkey_filter",
+    "With `include_subkeys`: only keys that contain this text, in any case. Secrets without one get no `key_info`.",
+)
+.in_query();

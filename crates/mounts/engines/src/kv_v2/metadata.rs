@@ -117,6 +117,11 @@ fn finish(
             );
         }
     }
+    let is_unclear =
+        |(key, value): &(String, String)| key == MAX_AGE && parse_duration(value).is_err();
+    if secret.custom_metadata.iter().any(is_unclear) {
+        reply = reply.warn("the custom metadata \"max_age\" is not a duration such as 90d, so this secret will never be overdue");
+    }
     secret.metadata_version += 1;
     secret.written_by = match call.operation {
         Operation::Patch => WrittenBy::MetadataPatch,

@@ -39,8 +39,8 @@ pub use names::readable_version;
 
 use fields::{
     CAS_REQUIRED, CUSTOM_METADATA, DATA, DELETE_COPIES, DELETE_VERSION_AFTER, DEPTH,
-    EXCLUDE_DELETED, MAX_VERSIONS, METADATA_CAS, METADATA_CAS_REQUIRED, MOUNT_DELETE_VERSION_AFTER,
-    OPTIONS, PATH, VERSION, VERSIONS,
+    EXCLUDE_DELETED, INCLUDE_SUBKEYS, MAX_VERSIONS, METADATA_CAS, METADATA_CAS_REQUIRED,
+    MOUNT_DELETE_VERSION_AFTER, OPTIONS, PATH, SUBKEY_FILTER, VERSION, VERSIONS,
 };
 use holdfast_contract::listing::{AFTER, LIMIT};
 use holdfast_contract::{Class, Job, JobFn, Kind, Method, RecordTopic, Route};
@@ -126,6 +126,8 @@ static ROUTES: &[Route] = &[
             METADATA_CAS_REQUIRED,
             DELETE_COPIES,
             EXCLUDE_DELETED,
+            INCLUDE_SUBKEYS,
+            SUBKEY_FILTER,
             AFTER,
             LIMIT,
         ],
