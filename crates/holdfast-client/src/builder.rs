@@ -73,6 +73,7 @@ pub struct ClientBuilder {
     mfa: Vec<String>,
     headers: Vec<(String, String)>,
     dry_run: Option<Observer>,
+    on_denial: Option<crate::client::DenialObserver>,
     ca_pem: Option<Vec<u8>>,
     client_pem: Option<Vec<u8>>,
     files: TlsFiles,
@@ -99,6 +100,7 @@ impl Default for ClientBuilder {
             mfa: Vec::new(),
             headers: Vec::new(),
             dry_run: None,
+            on_denial: None,
             ca_pem: None,
             client_pem: None,
             files: TlsFiles::default(),
@@ -240,6 +242,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Calls `observer` with the method and the path of each call that fails with 403, because the server's error names
+    /// neither. The method of a listing is `LIST` or `SCAN`.
+    #[must_use]
+    pub fn on_denial(mut self, observer: impl Fn(&str, &str) + Send + Sync + 'static) -> Self {
+        self.on_denial = Some(Box::new(observer));
+        self
+    }
+
     /// Presents this certificate to servers. The PEM text contains the certificate, its intermediates and its key. With a key
     /// in a [`crate::TpmKey`], the server's certificate is always verified.
     #[must_use]
@@ -378,6 +388,7 @@ impl ClientBuilder {
                 last_index: LastIndex::default(),
                 headers: self.headers,
                 dry_run: self.dry_run,
+                on_denial: self.on_denial,
             }),
             token: self.token,
             source: None,

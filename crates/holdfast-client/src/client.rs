@@ -47,7 +47,10 @@ pub(crate) struct Shared {
     /// Further headers of every request.
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) dry_run: Option<Observer>,
+    pub(crate) on_denial: Option<DenialObserver>,
 }
+
+pub(crate) type DenialObserver = Box<dyn Fn(&str, &str) + Send + Sync>;
 
 impl Shared {
     pub(crate) fn nodes(&self) -> Arc<Nodes> {
@@ -232,7 +235,15 @@ impl Client {
     ) -> Result<(Raw, Option<Token>), CallError> {
         let path = (request.method != reqwest::Method::GET).then_some(&*request.path);
         let write = WriteInFlight { client: self, path };
-        self.send_with_valid_token(request).await.inspect_err(|error| write.failed(error.kind()))
+        self.send_with_valid_token(request).await.inspect_err(|error| {
+            write.failed(error.kind());
+            if let (Some(observer), Some(403)) = (&self.shared.on_denial, error.status()) {
+                let is_asked = |name: &str| request.query.iter().any(|(given, _)| *given == name);
+                let listing =
+                    [("list", "LIST"), ("scan", "SCAN")].into_iter().find(|it| is_asked(it.0));
+                observer(listing.map_or(request.method.as_str(), |it| it.1), &request.path);
+            }
+        })
     }
 
     async fn send_with_valid_token(

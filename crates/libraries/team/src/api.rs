@@ -61,6 +61,11 @@ pub(crate) async fn visible_mounts<A: TeamApi>(api: &A) -> Result<Json, A::Error
     api.send(ApiCall::new("GET", "sys/internal/ui/mounts")).await
 }
 
+/// The caller's resultant ACL. Null if the caller may not read it.
+pub(crate) async fn own_rights<A: TeamApi>(api: &A) -> Json {
+    api.send(ApiCall::new("GET", "sys/internal/ui/resultant-acl")).await.unwrap_or_default()
+}
+
 /// A response that a verdict rests on, as a type of `holdfast-wire`.
 pub(crate) fn typed<A: TeamApi, T: DeserializeOwned>(
     path: &str,

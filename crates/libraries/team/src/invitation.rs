@@ -12,6 +12,14 @@ const NAME_BYTES_MAX: usize = 128;
 /// Number of entities, such as `ben` and `ben-2`, after which a new one keeps its generated name.
 const NAMESAKES_MAX: usize = 100;
 
+pub const PASSWORD_TOO_SHORT: &str = "the new password must have at least 8 characters";
+
+/// Whether the server would refuse a chosen password. In a namespace, it does not say why.
+#[must_use]
+pub fn is_too_short(password: &str) -> bool {
+    password.chars().count() < 8
+}
+
 pub struct InvitationRequest<'a> {
     pub name: &'a str,
     /// The path of the userpass mount below `auth/`.

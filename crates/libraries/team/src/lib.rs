@@ -5,13 +5,17 @@
 
 mod api;
 pub mod app;
+mod denial;
 mod invitation;
 mod leak_plan;
 mod offboarding;
 mod people;
 
 pub use api::{ApiCall, TeamApi};
-pub use invitation::{InvitationLink, InvitationRequest, Invited, invite};
+pub use denial::{elevation_request, missing_capability, requestable_roles};
+pub use invitation::{
+    InvitationLink, InvitationRequest, Invited, PASSWORD_TOO_SHORT, invite, is_too_short,
+};
 pub use leak_plan::{LeakPlan, OPEN_INCIDENTS, REACH, revoke_tokens};
 pub use offboarding::{ExposedSecret, Offboarded, Offboarding};
 pub use people::{Among, find_entity, login_name, set_member};

@@ -46,6 +46,50 @@ pub fn parse_env(text: &str) -> Result<EnvFile, String> {
     Ok(found)
 }
 
+/// The text of a file from which [`parse_env`] reads these values, and where another program may read it differently.
+///
+/// # Errors
+/// When a key or a value has no such form.
+pub fn format_env(values: &Map<String, Json>) -> Result<(String, Vec<String>), String> {
+    let (mut file, mut warnings) = (String::new(), Vec::new());
+    for (name, value) in values {
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let line = format!("{name}={}\n", quoted(&text));
+        let is_same = |read: &EnvFile| {
+            read.values.len() == 1 && read.values.get(name).is_some_and(|it| *it == *text)
+        };
+        let Some(read) = parse_env(&line).ok().filter(|read| is_same(read) && !text.contains('\0'))
+        else {
+            return Err(format!(
+                "the key {name:?} or its value cannot be in a dotenv file; use JSON"
+            ));
+        };
+        if !value.is_string() {
+            warnings.push(format!("{name} is not a string, and becomes one"));
+        }
+        if !read.warnings.is_empty() || text.contains('\r') {
+            warnings.push(format!("{name} has characters that some programs read differently"));
+        }
+        file += &line;
+    }
+    Ok((file, warnings))
+}
+
+/// A value in the form that most programs read in the same way.
+fn quoted(text: &str) -> String {
+    if text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.,:/@+=%".contains(c)) {
+        return text.to_owned();
+    }
+    if !text.contains(['\'', '\r']) {
+        return format!("'{text}'");
+    }
+    let mut escaped = text.to_owned();
+    for special in ["\\", "\"", "$", "`"] {
+        escaped = escaped.replace(special, &format!("\\{special}"));
+    }
+    format!("\"{}\"", escaped.replace('\r', "\\r"))
+}
+
 impl EnvFile {
     /// Reads the comment or variable at the start of a text, and returns what follows it.
     fn add<'a>(&mut self, text: &'a str, number: usize) -> Result<&'a str, &'static str> {
@@ -201,6 +245,25 @@ mod tests {
             };
             assert!(warning.starts_with("line 3: ") && !warning.contains("canary"), "{warning}");
         }
+    }
+
+    #[test]
+    fn formatted_values_are_read_back() {
+        let parts = ["", "a", " ", "'", "\"", "\\", "\n", "\r", "\t", "#", "$B", "`", "é", "n"];
+        for (first, second) in parts.iter().flat_map(|first| parts.map(|second| (first, second))) {
+            let values =
+                Map::from_iter([("A".to_owned(), format!("{first}{second}{first}").into())]);
+            let (text, _) = format_env(&values).unwrap();
+            assert!(!text.contains('\r') && parse_env(&text).unwrap().values == values, "{text:?}");
+        }
+        for (name, value) in
+            [("a b", "canary"), ("A=1\nB", "canary"), ("#A", "canary"), ("A", "canary\0")]
+        {
+            let error = format_env(&Map::from_iter([(name.to_owned(), value.into())])).unwrap_err();
+            assert!(!error.contains("canary"), "{error}");
+        }
+        let (text, warnings) = format_env(&Map::from_iter([("A".to_owned(), 1.into())])).unwrap();
+        assert_eq!((text.as_str(), warnings.len()), ("A=1\n", 1));
     }
 
     #[test]

@@ -11,7 +11,7 @@ mod file;
 mod private;
 
 pub use decode::{DecodeError, LineEnds, decode};
-pub use env::{EnvFile, parse_env};
+pub use env::{EnvFile, format_env, parse_env};
 pub use file::{BYTES_MAX, read, read_bytes, read_pem, read_with};
 #[cfg(unix)]
 pub use private::is_private;
