@@ -10,6 +10,9 @@ pub enum Error {
     /// The user has to change something.
     #[error("{0}")]
     Invalid(String),
+    /// A control group holds a read.
+    #[error("{0}")]
+    Held(String),
     /// The cluster refused, or could not be reached.
     #[error("cannot {attempted}")]
     Call {
@@ -69,6 +72,7 @@ impl From<FetchError> for Error {
     fn from(error: FetchError) -> Self {
         match error {
             FetchError::Missing(_) => Self::Invalid(error.to_string()),
+            FetchError::Held { .. } => Self::Held(error.to_string()),
             FetchError::Call { path, source } => {
                 Self::Call { attempted: format!("read {path}"), source }
             }

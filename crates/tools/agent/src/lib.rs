@@ -52,5 +52,5 @@ pub use device::{Device, Enrolled, Invitation};
 pub use error::Error;
 pub use holdfast_os::{OutputFile, WriteMode};
 pub use log::{LogSettings, log_duration, log_level, start_logging};
-pub use run::{Masking, RunOptions, Variable, run};
+pub use run::{Masking, RunOptions, SecretSource, Variable, run};
 pub use ssh::{SshAgent, SshKeys, ssh_public_keys};

@@ -5,12 +5,13 @@ use crate::error::Error;
 use crate::login::Login;
 use crate::memory_files::MemoryFiles;
 use crate::signals::{self, Signals};
-use crate::sources::{Query, Sources, fields};
+use crate::sources::{FetchError, Query, Sources, fields};
 use crate::supervise::{OnChange, Supervisor, Variables};
 use crate::variable_names;
 use holdfast_client::Client;
 use holdfast_os::Signal;
 use serde_json::Value as Json;
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
 use std::sync::Arc;
@@ -43,14 +44,24 @@ pub struct Variable {
     pub path: String,
     /// Key in the secret.
     pub key: String,
+    /// Whether the user has chosen the name. One from a project file is checked like the keys of secrets.
+    pub is_trusted: bool,
+}
+
+/// A secret of which each key becomes a variable.
+pub struct SecretSource {
+    /// Path of the secret.
+    pub path: String,
+    /// Whether the command also runs if the secret is missing or denied.
+    pub is_optional: bool,
 }
 
 /// What to run.
 pub struct RunOptions {
     /// The program and its arguments.
     pub command: Vec<OsString>,
-    /// Secrets of which each key becomes a variable.
-    pub secrets: Vec<String>,
+    /// Later ones override earlier ones.
+    pub secrets: Vec<SecretSource>,
     /// Single variables.
     pub variables: Vec<Variable>,
     /// Begins the names of variables for `secrets`.
@@ -131,35 +142,77 @@ fn on_change(options: &RunOptions) -> Result<OnChange, Error> {
     }
 }
 
+/// The value of a variable, and the secret that has it.
+struct Assignment<'a> {
+    path: &'a str,
+    value: Json,
+    /// Whether the user has chosen the name, and not a secret's writer or a project file.
+    is_trusted: bool,
+}
+
+/// Later secrets override earlier ones, and single variables override all secrets.
 async fn collect(sources: &Sources, options: &RunOptions) -> Result<Variables, Error> {
-    let mut all = Variables::new();
-    let mut add = |name: String, value: &Json| {
-        if all.contains_key(&name) {
-            return Err(Error::invalid(format!("two secrets set {name}: use --prefix or --env")));
-        }
-        all.insert(name, text(value));
-        Ok(())
-    };
-    for path in &options.secrets {
-        let body = sources.get(&Query::Read(path.clone())).await?;
+    let mut all = BTreeMap::new();
+    for SecretSource { path, is_optional } in &options.secrets {
+        let body = match sources.get(&Query::Read(path.clone())).await {
+            Err(FetchError::Missing(_)) if *is_optional => continue,
+            Err(FetchError::Call { source, .. })
+                if *is_optional && source.status() == Some(403) =>
+            {
+                tracing::warn!(path, "leaving out an optional secret that you may not read");
+                continue;
+            }
+            body => body?,
+        };
         let fields = fields(&body)
             .ok_or_else(|| Error::invalid(format!("{path} is not a secret with keys")))?;
+        let mut own = BTreeMap::new();
         for (key, value) in fields {
             let name = variable_name(options, key);
-            let inherited = |name: &str| std::env::var_os(name);
-            check_name(options, &name, value, inherited)
-                .map_err(|why| Error::invalid(format!("{path} has a key that would {why}")))?;
-            add(name, value)?;
+            if own.contains_key(&name) {
+                return Err(Error::invalid(format!(
+                    "two keys of {path} would set {name}: rename one"
+                )));
+            }
+            own.insert(name, Assignment { path, value: value.clone(), is_trusted: false });
         }
+        all.extend(own);
     }
-    for Variable { name, path, key } in &options.variables {
+    for Variable { name, path, key, is_trusted } in &options.variables {
         let body = sources.get(&Query::Read(path.clone())).await?;
         let value = fields(&body)
             .and_then(|fields| fields.get(key))
             .ok_or_else(|| Error::invalid(format!("{path} has no key {key}")))?;
-        add(name.clone(), value)?;
+        let assignment = Assignment { path, value: value.clone(), is_trusted: *is_trusted };
+        if all.insert(name.clone(), assignment).is_some_and(|earlier| earlier.is_trusted) {
+            return Err(Error::invalid(format!("--env sets {name} twice")));
+        }
     }
-    Ok(all)
+    check_names(options, &all)?;
+    Ok(all.into_iter().map(|(name, assignment)| (name, text(&assignment.value))).collect())
+}
+
+/// Names all refused variables at once.
+fn check_names(options: &RunOptions, all: &BTreeMap<String, Assignment<'_>>) -> Result<(), Error> {
+    let (mut lines, mut names) = (Vec::new(), Vec::new());
+    for (name, Assignment { path, value, .. }) in all.iter().filter(|(_, it)| !it.is_trusted) {
+        // A project file can give a variable any name, so the prefix does not show that it is the caller's.
+        let is_single = options.variables.iter().any(|single| single.name == *name);
+        let has_prefix = !options.prefix.is_empty() && !is_single;
+        if let Err((name, effect)) =
+            check_name(options, (name, has_prefix), value, |name| std::env::var_os(name))
+        {
+            lines.push(format!("{path} has a key that would set {name}, which {effect}."));
+            names.push(name);
+        }
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    let (lines, names) = (lines.join("\n"), names.join(","));
+    Err(Error::invalid(format!(
+        "{lines}\nTo allow that, add `--allow-env {names}`; or choose the names with --prefix or --env"
+    )))
 }
 
 fn text(value: &Json) -> Zeroizing<String> {
@@ -185,26 +238,24 @@ fn variable_name(options: &RunOptions, key: &str) -> String {
 /// Those who may write a secret are not always those who may run programs where it is read.
 fn check_name(
     options: &RunOptions,
-    name: &str,
+    (name, has_prefix): (&str, bool),
     value: &Json,
     inherited: impl Fn(&str) -> Option<OsString>,
-) -> Result<(), String> {
+) -> Result<(), (String, &'static str)> {
     // With files, `SSL_CERT` sets `SSL_CERT_FILE` to a file with the writer's content.
     let name = if options.files { format!("{name}_FILE") } else { name.to_owned() };
     let mut allowed = options.allowed.iter();
     if allowed.any(|pattern| variable_names::matches(pattern, &name)) {
         return Ok(());
     }
-    let effect = match variable_names::effect(&name, !options.prefix.is_empty()) {
+    let effect = match variable_names::effect(&name, has_prefix) {
         Some(effect) => effect,
         None if inherited(&name).is_some_and(|old| old != text(value).as_str()) => {
             "is already set in the environment"
         }
         None => return Ok(()),
     };
-    Err(format!(
-        "set {name}, which {effect}. To allow it, add `--allow-env {name}`; or choose the names with --prefix or --env"
-    ))
+    Err((name, effect))
 }
 
 #[cfg(test)]
@@ -234,7 +285,7 @@ mod tests {
             _ => None,
         };
         let name = variable_name(options, key);
-        check_name(options, &name, &"new".into(), inherited).is_ok()
+        check_name(options, (&name, !options.prefix.is_empty()), &"new".into(), inherited).is_ok()
     }
 
     #[test]
@@ -252,12 +303,14 @@ mod tests {
         let options = options();
         let refused = "LD_PRELOAD GIT_CONFIG_COUNT npm_config_script-shell path https-proxy Http_Proxy NO_PROXY \
             SSL_CERT_FILE CURL_CA_BUNDLE REQUESTS_CA_BUNDLE VAULT_ADDR HOLDFAST_CACERT KUBECONFIG DOCKER_HOST \
-            AWS_ENDPOINT_URL_S3 AWS_CONFIG_FILE GOOGLE_APPLICATION_CREDENTIALS PGSSLMODE SOME_TOOL_OPTS API_URL";
+            AWS_ENDPOINT_URL_S3 AWS_CONFIG_FILE GOOGLE_APPLICATION_CREDENTIALS PGSSLMODE SOME_TOOL_OPTS API_URL \
+            NODE_OPTIONS NODE_PATH SSH_AUTH_SOCK SSH_ASKPASS VAULT_TOKEN HOLDFAST_TOKEN";
         for key in refused.split(' ') {
             assert!(!is_accepted(&options, key), "{key}");
         }
         let accepted = "user password host ca_cert DATABASE_URL PGPASSWORD AWS_SECRET_ACCESS_KEY AWS_REGION \
-            AZURE_CLIENT_SECRET GITHUB_TOKEN TF_VAR_password DOCKER_PASSWORD PROXY_PASSWORD SAME";
+            AZURE_CLIENT_SECRET GITHUB_TOKEN TF_VAR_password DOCKER_PASSWORD PROXY_PASSWORD SAME \
+            NODE_ENV NODE_AUTH_TOKEN SSH_PRIVATE_KEY CARGO_REGISTRY_TOKEN GIT_PASSWORD";
         for key in accepted.split(' ') {
             assert!(is_accepted(&options, key), "{key}");
         }

@@ -56,6 +56,12 @@ const CONVENTIONS: &str = "
     *_TLS_VERIFY *_VERIFY_SSL *_ASKPASS *_CONFIG_DIR *_CONFIG_PATH *_EDITOR *_HOME *_LIBRARY_PATH *_OPTS *_PAGER
     *_PLUGINS *_PLUGIN_DIR *_PLUGIN_PATH *_PRELOAD";
 
+/// Settings and credentials that only share their beginning with variables that load code.
+const ORDINARY: &str = "
+    *_API_KEY *_PASSPHRASE *_PASSWORD *_PRIVATE_KEY *_PUBLIC_KEY *_SECRET *_TOKEN *_USERNAME
+    BUN_ENV DENO_ENV DOTNET_ENVIRONMENT NODE_ENV PYTHON_ENV PYTHONDONTWRITEBYTECODE PYTHONUNBUFFERED
+    NODE_AUTH_TOKEN_FILE NODE_ENV_FILE SSH_KEY SSH_KEY_FILE SSH_PRIVATE_KEY_FILE SSH_HOST SSH_PORT SSH_USER";
+
 /// Whether a name fits a pattern that can have a `*` at one end.
 pub(crate) fn matches(pattern: &str, name: &str) -> bool {
     match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
@@ -72,14 +78,16 @@ pub(crate) fn effect(name: &str, has_prefix: bool) -> Option<&'static str> {
     let conventions = if has_prefix { "" } else { CONVENTIONS };
     let of_system = cfg!(windows).then_some(LOADS_CODE_ON_WINDOWS);
     let loads_code = "can make programs load other code";
+    let is_among =
+        |patterns: &str| patterns.split_whitespace().any(|pattern| matches(pattern, &name));
     [
         (of_system.unwrap_or_default(), loads_code),
-        (LOADS_CODE, loads_code),
+        (if is_among(ORDINARY) { "" } else { LOADS_CODE }, loads_code),
         (REDIRECTS, "can redirect the traffic of programs"),
         (CHANGES_TRUST, "can change which servers programs trust"),
         (conventions, "can change what programs load, contact or trust"),
     ]
     .into_iter()
-    .find(|(patterns, _)| patterns.split_whitespace().any(|pattern| matches(pattern, &name)))
+    .find(|(patterns, _)| is_among(patterns))
     .map(|(_, effect)| effect)
 }

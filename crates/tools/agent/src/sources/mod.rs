@@ -77,6 +77,11 @@ pub(crate) enum FetchError {
     /// There is nothing at this path.
     #[error("there is no secret at {0}")]
     Missing(String),
+    /// A control group holds the request. The same request succeeds once it is approved.
+    #[error(
+        "reading {path} needs approval. An approver runs `holdfast approve {accessor}`; then try again"
+    )]
+    Held { path: String, accessor: String },
     /// The cluster refused, or could not be reached.
     #[error("cannot read {path}")]
     Call { path: String, source: CallError },
@@ -319,11 +324,32 @@ impl Sources {
         let wrapping = (path == "sys/wrapping/wrap").then(|| client.with_wrap_ttl("5m"));
         let client = wrapping.as_ref().unwrap_or(client);
         match client.call_and_keep(request, self.options(query)).await {
-            Ok((response, renewal)) => Ok((response.body.unwrap_or_default(), renewal)),
+            Ok((response, renewal)) => match response.body.unwrap_or_default() {
+                body if is_held(&body) => self.resume(client, query, &body["wrap_info"]).await,
+                body => Ok((body, renewal)),
+            },
             Err(error) if error.status() == Some(404) => match query {
                 Query::List(_) => Ok((json!({ "data": { "keys": [] } }), None)),
                 _ => Err(Failed::Missing),
             },
+            Err(error) => Err(Failed::Call(error)),
+        }
+    }
+
+    /// Carries out a held request, if it is approved.
+    async fn resume(
+        &self,
+        client: &Client,
+        query: &Query,
+        held: &Json,
+    ) -> Result<(Json, Option<Renewal>), Failed> {
+        let request = Request::post("sys/wrapping/unwrap", json!({ "token": held["token"] }));
+        match client.call_and_keep(request, self.options(query)).await {
+            Ok((response, renewal)) => Ok((response.body.unwrap_or_default(), renewal)),
+            Err(error) if error.to_string().contains("needs further authorization") => {
+                Err(Failed::Held(held["accessor"].as_str().unwrap_or_default().to_owned()))
+            }
+            Err(error) if error.status() == Some(404) => Err(Failed::Missing),
             Err(error) => Err(Failed::Call(error)),
         }
     }
@@ -394,8 +420,16 @@ impl Sources {
     }
 }
 
+/// Whether a response is that of a control group. Otherwise it is wrapped because the client asked for that.
+fn is_held(body: &Json) -> bool {
+    let mut warnings = body["warnings"].as_array().into_iter().flatten().filter_map(Json::as_str);
+    body["wrap_info"].is_object() && warnings.any(|text| text.starts_with("The request waits for"))
+}
+
 enum Failed {
     Missing,
+    /// With the accessor of the request.
+    Held(String),
     Call(CallError),
 }
 
@@ -410,6 +444,7 @@ impl Failed {
         let path = query.path().to_owned();
         match self {
             Self::Missing => FetchError::Missing(path),
+            Self::Held(accessor) => FetchError::Held { path, accessor },
             Self::Call(source) => FetchError::Call { path, source },
         }
     }
