@@ -188,6 +188,9 @@ pub(crate) fn parse(
     let args: Vec<OsString> = args.into_iter().collect();
     let dialect = args.first().map(|name| Dialect::of(name)).unwrap_or_default();
     let mut command = crate::help::command(server, dialect).args_override_self(dialect.is_vault());
+    if !dialect.is_vault() && args.iter().skip(1).all(|arg| arg == "-h") {
+        command = crate::help::with_short_help(command);
+    }
     let args = match dialect.is_vault() {
         true => vault::args::translated(&command, args),
         false => with_double_dashes(args),

@@ -6,6 +6,8 @@ use crate::output::{one_line, quoted};
 use crate::session::Session;
 use holdfast_client::Request;
 use holdfast_readiness::majority;
+use holdfast_team::{missing_capability, requestable_roles};
+use std::fmt::Write as _;
 
 const DENIED: &str = "answered 403: permission denied";
 const LOGIN_REFUSED: &str = "The login was refused: check the path, the credentials, the role and what the role is bound to. Your own token plays no part in it.";
@@ -104,7 +106,40 @@ fn without_mount(path: &str, flag: &str) -> String {
     format!("there is no {what} at {path}: `holdfast {verb} enable {arguments}{flag}`")
 }
 
+/// What the caller lacks for the last denied request, and which roles the caller may request.
+async fn what_is_missing(session: &Session, (method, path): (String, String)) -> Option<String> {
+    let session = &session.without_wrapping().ok()?;
+    // `kv` commands begin with this request.
+    let (mut text, path) = match path.strip_prefix("sys/internal/ui/mounts/") {
+        Some(path) => {
+            (format!("There is no engine at {path}, or your policies do not allow this."), path)
+        }
+        None => (missing_capability(session, &method, &path).await?, path.as_str()),
+    };
+    text = one_line(&text);
+    let roles = requestable_roles(session, path).await;
+    for role in &roles {
+        let (role, flag) = (one_line(&quoted(role)), session.namespace_flag());
+        let _infallible = write!(
+            text,
+            "\nYou may request a role: holdfast elevate {role} --reason TEXT --wait{flag}"
+        );
+    }
+    if roles.is_empty() {
+        text += " `holdfast whoami` shows what they allow.";
+    }
+    if let Some(elevated) = session.login().and_then(|login| login.remembered.elevated.as_ref()) {
+        let role = one_line(&elevated.role);
+        let _infallible = write!(
+            text,
+            "\nYou are using the role {role}. `holdfast elevate --end` returns to your login."
+        );
+    }
+    Some(text)
+}
+
 async fn why_denied(session: &Session) -> String {
+    let denied = session.last_denied();
     match session.has_valid_token().await {
         Some(true) => {}
         Some(false) => return session.why_logged_out().await,
@@ -112,15 +147,33 @@ async fn why_denied(session: &Session) -> String {
     }
     let rights = Request::get("sys/internal/ui/resultant-acl");
     let namespace = one_line(session.full_path("").trim_end_matches('/'));
+    let home = session.login().map_or("", |login| &login.remembered.namespace);
+    if namespace.is_empty() && !home.is_empty() {
+        let home = one_line(home.trim_end_matches('/'));
+        return format!(
+            "You logged in to {home}: pass --namespace {home}, or set HOLDFAST_NAMESPACE."
+        );
+    }
+    if denied.as_ref().is_some_and(|(_, path)| path.ends_with("sys/control-group/authorize")) {
+        return "Only a person in a group that the request names can approve it.".to_owned();
+    }
     // The server does not say which of the causes it is.
     match session.client.call(rights).await {
         Ok(rights) if rights.data().is_some_and(|data| data["root"] == true) => {
-            "Nothing is enabled at this path: `holdfast secrets enable` adds a secrets engine.".to_owned()
+            "Nothing is enabled at this path: `holdfast secrets enable` adds a secrets engine."
+                .to_owned()
         }
         Err(_) if !namespace.is_empty() => format!(
             "Check the namespace {namespace}: either it does not exist, or your policies do not allow this in it."
         ),
-        _ => "There is no such path, or your policies do not allow this: `holdfast whoami` shows what they allow.".to_owned(),
+        _ => {
+            let known = match denied {
+                Some(denied) => what_is_missing(session, denied).await,
+                None => None,
+            };
+            let unknown = "There is no such path, or your policies do not allow this: `holdfast whoami` shows what they allow.";
+            known.unwrap_or_else(|| unknown.to_owned())
+        }
     }
 }
 

@@ -26,6 +26,16 @@ pub(crate) fn short_time(time: &Json) -> String {
     time.as_str().unwrap_or("never").chars().take(19).collect()
 }
 
+/// A TTL in seconds, in its two largest units. Root tokens need not expire.
+pub(crate) fn shown_ttl(seconds: &Json) -> String {
+    match seconds.as_u64().unwrap_or_default() {
+        0 => "never expires".to_owned(),
+        seconds @ ..3600 => format!("{}m {}s", seconds / 60, seconds % 60),
+        seconds @ ..86_400 => format!("{}h {}m", seconds / 3600, seconds / 60 % 60),
+        seconds => format!("{}d {}h", seconds / 86_400, seconds / 3600 % 24),
+    }
+}
+
 /// The elements of an array, separated by commas.
 pub(crate) fn list(array: &Json) -> String {
     let texts: Vec<_> = elements(array).iter().map(plain_text).collect();

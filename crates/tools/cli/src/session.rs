@@ -1,26 +1,20 @@
-//! The client of a command, configured by flags, then environment variables, then the token file.
+//! The client and the output of a command.
 
 use crate::cli::{EXIT_REFUSED, Global};
 use crate::dialect::Dialect;
-use crate::explain;
 use crate::failure::Failure;
-use crate::input;
 use crate::output::{Output, plain_text, print_stderr, quoted};
-use crate::{curl, token_file, vault};
+use crate::remembered_login::RememberedLogin;
+use crate::settings::{Settings, StoredLogin, StoredTokens};
+use crate::{explain, input, vault};
 use holdfast_agent::Device;
-use holdfast_client::{CallError, Client, ClientBuilder, HttpProxy, Request, Response, Token};
+use holdfast_client::{CallError, Client, Request, Response, Token};
 use holdfast_kubernetes::Connection;
-use holdfast_types::parse_duration;
 use serde_json::{Map, Value as Json};
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
-use zeroize::Zeroizing;
-
-const DEFAULT_ADDR: &str = "https://127.0.0.1:8200";
-const CA_SOURCES: &str = "Check --ca-cert and --ca-path, and the variables HOLDFAST_CACERT and HOLDFAST_CAPATH, or those with VAULT_.";
-const CLIENT_SOURCES: &str = "Check --client-cert and --client-key, and the variables HOLDFAST_CLIENT_CERT and HOLDFAST_CLIENT_KEY, or those with VAULT_.";
+use std::sync::Arc;
+use url::Url;
 
 /// Client and output of one command.
 pub(crate) struct Session {
@@ -39,42 +33,6 @@ pub(crate) fn lockout(result: &Result<Response, CallError>) -> Option<String> {
     Some(format!("warning: {}", crate::output::one_line(text.split(". To change").next()?)))
 }
 
-/// Connection settings.
-#[derive(Clone)]
-struct Settings {
-    addresses: Vec<String>,
-    token: Option<Token>,
-    namespace: String,
-    wrap_ttl: String,
-    mfa: Vec<String>,
-    ca_pem: Option<Vec<u8>>,
-    /// Client certificate with its key.
-    client_pem: Option<Zeroizing<Vec<u8>>>,
-    /// Where those two came from. Commands that keep running follow their changes.
-    ca_file: Option<PathBuf>,
-    client_files: Vec<PathBuf>,
-    skip_verify: bool,
-    server_name: Option<String>,
-    headers: Map<String, Json>,
-    timeout: Option<Duration>,
-    retries: Option<u32>,
-    proxy: HttpProxy,
-    /// Set if requests are printed instead of being sent.
-    dry_run: Option<Arc<DryRun>>,
-    /// The identity of this machine, if the command uses it.
-    device: Option<Device>,
-    /// Where the identity is or would be.
-    device_directory: Option<PathBuf>,
-}
-
-/// The state of `--output-curl-string`.
-struct DryRun {
-    dialect: Dialect,
-    options: Vec<String>,
-    /// The command for the first request.
-    command: OnceLock<String>,
-}
-
 impl Session {
     /// Reads flags, environment and token file. Does not connect yet.
     pub(crate) fn open(global: Global) -> Result<Self, Failure> {
@@ -83,20 +41,31 @@ impl Session {
 
     /// The same, but ignores Vault's variables and token file.
     pub(crate) fn open_without_vault(global: Global) -> Result<Self, Failure> {
-        let home = std::env::home_dir();
-        Self::open_with(global, &|name| match name {
-            "HOLDFAST_TOKEN" => std::env::var(name).ok().or_else(|| {
-                let token = token_file::read_own(home.as_deref()?)?;
-                Some(token.expose().to_owned())
-            }),
-            "HOLDFAST_DEVICE" => {
-                let directory = Device::directory(&|name| std::env::var(name).ok())?;
-                directory.into_os_string().into_string().ok()
-            }
-            holdfast_os::HOME => None,
-            _ if name.starts_with("VAULT_") || name.starts_with("BAO_") => None,
-            _ => std::env::var(name).ok(),
-        })
+        let is_own = |name: &str| !name.starts_with("VAULT_") && !name.starts_with("BAO_");
+        let (out, env) =
+            (global.output(), |name: &str| std::env::var(name).ok().filter(|_| is_own(name)));
+        Self::new(Settings::resolve(global, &env, StoredTokens::Own)?, out)
+    }
+
+    /// For a command that brings its own token, to which the remembered server does not apply.
+    pub(crate) fn open_without_login(global: Global) -> Result<Self, Failure> {
+        let out = global.output();
+        Self::new(
+            Settings::resolve(global, &|name| std::env::var(name).ok(), StoredTokens::None)?,
+            out,
+        )
+    }
+
+    /// For a command that opens a link. Unless the user names a server, it goes to that of the link, which somebody else
+    /// has chosen. So it sends none of the user's credentials.
+    pub(crate) fn open_for_link(mut global: Global, link: &Url) -> Result<Self, Failure> {
+        let (out, env) = (global.output(), |name: &str| std::env::var(name).ok());
+        if !global.clone().with_environment(&env).addr.is_empty() {
+            return Self::open(global);
+        }
+        global.addr = vec![link.origin().ascii_serialization()];
+        let settings = Settings::resolve(global, &env, StoredTokens::Own)?;
+        Self::new(Settings { token: None, device: None, login: None, ..settings }, out)
     }
 
     /// For a command that needs no cluster. It ignores the environment, which after a disaster names files that are lost.
@@ -116,7 +85,7 @@ impl Session {
 
     fn open_with(global: Global, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Failure> {
         let out = global.output();
-        Self::new(Settings::resolve(global, env)?, out)
+        Self::new(Settings::resolve(global, env, StoredTokens::All)?, out)
     }
 
     fn new(settings: Settings, out: Output) -> Result<Self, Failure> {
@@ -156,6 +125,34 @@ impl Session {
         self.settings.addresses.first().map_or("", String::as_str)
     }
 
+    /// The stored login, if the command uses it.
+    pub(crate) const fn login(&self) -> Option<&StoredLogin> {
+        self.settings.login.as_ref()
+    }
+
+    /// This connection, as `login` remembers it.
+    pub(crate) fn to_remember(&self) -> RememberedLogin {
+        RememberedLogin {
+            addresses: self.settings.addresses.clone(),
+            ca_cert: self.settings.ca_file.as_ref().and_then(|file| std::path::absolute(file).ok()),
+            tls_server_name: self.settings.server_name.clone(),
+            namespace: self.settings.namespace.clone(),
+            ..RememberedLogin::default()
+        }
+    }
+
+    /// The same user with the token of the stored login, in place of an elevated one.
+    pub(crate) fn without_elevation(&self) -> Result<Self, Failure> {
+        let token =
+            self.login().map(|login| login.token.clone()).or_else(|| self.settings.token.clone());
+        Self::new(Settings { token, ..self.settings.clone() }, self.out)
+    }
+
+    /// The method and the path of the last request that got a 403.
+    pub(crate) fn last_denied(&self) -> Option<(String, String)> {
+        self.settings.denied.lock().ok()?.clone()
+    }
+
     /// For the end of a command that the output suggests. Without it, the command acts on the same path in another namespace.
     pub(crate) fn namespace_flag(&self) -> String {
         match self.settings.namespace.as_str() {
@@ -166,8 +163,11 @@ impl Session {
 
     /// The same user in the root namespace.
     pub(crate) fn in_root_namespace(&self) -> Result<Self, Failure> {
-        let settings = Settings { namespace: String::new(), ..self.settings.clone() };
-        Self::new(settings, self.out)
+        self.in_namespace("")
+    }
+
+    pub(crate) fn in_namespace(&self, namespace: &str) -> Result<Self, Failure> {
+        Self::new(Settings { namespace: namespace.to_owned(), ..self.settings.clone() }, self.out)
     }
 
     /// The same user, for a response that the command itself needs.
@@ -283,6 +283,13 @@ impl Session {
 
     /// Why the cluster does not accept the token of this command, and what to do.
     pub(crate) async fn why_logged_out(&self) -> String {
+        if let Some(login) = self.login().filter(|login| login.remembered.elevated.is_some()) {
+            let ended =
+                RememberedLogin { elevated: None, ..login.remembered.clone() }.store(&login.home);
+            let text =
+                "Your elevated token was revoked. Repeat the command to use that of your login.";
+            return ended.map_or_else(|failure| failure.text, |()| text.to_owned());
+        }
         let text = match (&self.settings.device, &self.settings.token) {
             // A warning has said why the device cannot log in.
             (Some(_), None) => "",
@@ -412,221 +419,4 @@ fn waiting(response: Response) -> Failure {
         info("token")
     );
     Failure::new(EXIT_REFUSED, text).with_body(Some(body))
-}
-
-/// The value of a variable, if it is set. `expected` describes what `parse` accepts.
-fn parsed_variable<T, E>(
-    dialect: Dialect,
-    env: &dyn Fn(&str) -> Option<String>,
-    name: &str,
-    expected: &str,
-    parse: impl Fn(&str) -> Result<T, E>,
-) -> Result<Option<T>, Failure> {
-    let value = dialect.variable_in(env, name).map(|text| parse(&text)).transpose();
-    value.map_err(|_| Failure::local(format!("HOLDFAST_{name} or VAULT_{name} must be {expected}")))
-}
-
-/// The agent through which a client connects. The agent itself must ignore this variable.
-fn agent_address(global: &Global, env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
-    let is_default = global.addr.is_empty() && env("HOLDFAST_ADDR").is_none();
-    let default = global.dialect.variable_in(env, "AGENT_ADDR").filter(|_| is_default);
-    global.agent_address.clone().or(default)
-}
-
-/// A certificate with its key, unless the same file contains it.
-fn client_pem(certificate: PathBuf, key: Option<PathBuf>) -> Result<Zeroizing<Vec<u8>>, Failure> {
-    let mut pem = input::pem(&certificate)?;
-    if let Some(key) = key {
-        pem.push(b'\n');
-        pem.extend(input::pem(&key)?.iter());
-    }
-    Ok(pem)
-}
-
-impl Settings {
-    fn resolve(mut global: Global, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Failure> {
-        if let Some(agent) = agent_address(&global, env) {
-            global.addr = vec![agent];
-        }
-        let global = global.with_environment(env);
-        let dialect = global.dialect;
-        let dry_run = global.output_curl_string.then(|| DryRun {
-            dialect,
-            options: curl::options(&global),
-            command: OnceLock::new(),
-        });
-        let (mut addresses, ca_file) = (global.addr, global.ca_cert);
-        let stored = || token_file::read(&PathBuf::from(env(holdfast_os::HOME)?), dialect);
-        let token = global.token.map(Token::new).or_else(stored);
-        let (mut certificate, mut key) = (global.client_cert, global.client_key);
-        let skip_verify = global.skip_verify;
-        let uses_device = certificate.is_none() && token.is_none();
-        let by_own_authority = uses_device && ca_file.is_none() && !skip_verify;
-        let device_directory = Device::directory(env);
-        let device = device_directory.as_deref().map(Device::load).transpose()?;
-        // Other clusters must not get its token, and need other settings.
-        let device = device.flatten().filter(|device| device.is_for(&addresses, by_own_authority));
-        let own = device.as_ref().map(Device::connection).unwrap_or_default();
-        if addresses.is_empty() {
-            addresses = own.addresses;
-        }
-        if addresses.is_empty() {
-            addresses.push(DEFAULT_ADDR.to_owned());
-        }
-        if uses_device {
-            (certificate, key) = (own.certificate, own.key);
-        }
-        let ca_hint = if ca_file.is_some() { CA_SOURCES } else { "" };
-        let ca_file = ca_file.or(own.authority);
-        let ca_pem = ca_file
-            .as_deref()
-            .map(input::authorities)
-            .transpose()
-            .map_err(|failure| failure.with_hint(ca_hint))?;
-        let client_files = certificate.iter().chain(&key).cloned().collect();
-        let client_pem = certificate.map(|path| client_pem(path, key)).transpose();
-        let client_hint = if uses_device { "" } else { CLIENT_SOURCES };
-        let client_pem = client_pem.map_err(|failure| failure.with_hint(client_hint))?;
-        Ok(Self {
-            addresses,
-            token,
-            namespace: global.namespace.or(own.namespace).unwrap_or_default(),
-            wrap_ttl: global.wrap_ttl.unwrap_or_default(),
-            mfa: global.mfa,
-            ca_pem,
-            client_pem,
-            ca_file,
-            client_files,
-            skip_verify,
-            server_name: global.tls_server_name,
-            headers: input::text_pairs(&global.request_header, "--request-header")?,
-            timeout: parsed_variable(dialect, env, "CLIENT_TIMEOUT", "a duration", parse_duration)?,
-            retries: parsed_variable(dialect, env, "MAX_RETRIES", "a number", str::parse)?,
-            proxy: dialect.proxy(env)?,
-            dry_run: dry_run.map(Arc::new),
-            device: device.filter(|_| uses_device),
-            device_directory,
-        })
-    }
-
-    fn client(&self, addresses: &[String]) -> Result<Client, Failure> {
-        Ok(self.builder().addrs(addresses.iter().cloned()).build()?)
-    }
-
-    fn builder(&self) -> ClientBuilder {
-        let mut builder = Client::builder()
-            .proxy(self.proxy.clone())
-            .reload_with(holdfast_text::read_pem)
-            .namespace(self.namespace.as_str())
-            .wrap_ttl(self.wrap_ttl.as_str())
-            .mfa(self.mfa.clone())
-            .skip_verify(self.skip_verify);
-        if let Some(token) = &self.token {
-            builder = builder.token(token.clone());
-        }
-        if let (Some(pem), Some(file)) = (&self.ca_pem, &self.ca_file) {
-            builder = builder.ca_cert(pem.clone()).reload_ca_from(file);
-        }
-        if let Some(pem) = &self.client_pem {
-            builder = builder.client_cert(pem.to_vec()).reload_client_cert_from(&self.client_files);
-        }
-        if let Some(name) = &self.server_name {
-            builder = builder.tls_server_name(name);
-        }
-        for (name, value) in &self.headers {
-            builder = builder.header(name, plain_text(value));
-        }
-        if let Some(timeout) = self.timeout.filter(|timeout| !timeout.is_zero()) {
-            builder = builder.timeout(timeout);
-        }
-        if let Some(retries) = self.retries {
-            builder = builder.attempts(retries.saturating_add(1));
-        }
-        if let Some(dry_run) = self.dry_run.clone() {
-            builder = builder.dry_run(move |request| {
-                let command = || curl::command(&dry_run.options, &request, dry_run.dialect);
-                dry_run.command.get_or_init(command);
-            });
-        }
-        builder
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cli::Cli;
-    use clap::Parser;
-
-    fn resolved(flags: &[&str], env: &[(&str, &str)]) -> Settings {
-        let mut line = vec!["holdfast", "status"];
-        line.extend(flags);
-        let global = Cli::try_parse_from(line).ok().unwrap().global;
-        let lookup = |name: &str| {
-            env.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned())
-        };
-        Settings::resolve(global, &lookup).ok().unwrap()
-    }
-
-    #[test]
-    fn flags_precede_holdfast_then_vault_variables() {
-        let env = [
-            ("VAULT_ADDR", "http://v"),
-            ("HOLDFAST_ADDR", "http://a, http://b"),
-            ("VAULT_TOKEN", "vt"),
-        ];
-        assert_eq!(resolved(&[], &env).addresses, ["http://a", "http://b"]);
-        assert_eq!(resolved(&["--addr", "http://f"], &env).addresses, ["http://f"]);
-        assert_eq!(resolved(&[], &env[..1]).addresses, ["http://v"]);
-        assert_eq!(resolved(&[], &[]).addresses, [DEFAULT_ADDR]);
-        assert_eq!(resolved(&[], &env).token.unwrap().expose(), "vt");
-        assert_eq!(resolved(&["--token", "ft"], &env).token.unwrap().expose(), "ft");
-        assert!(resolved(&[], &[("VAULT_SKIP_VERIFY", "true")]).skip_verify);
-        assert!(!resolved(&[], &[("VAULT_SKIP_VERIFY", "0")]).skip_verify);
-        assert_eq!(resolved(&[], &[("VAULT_NAMESPACE", "n")]).namespace, "n");
-    }
-
-    #[test]
-    fn agent_address_replaces_only_vaults_address() {
-        let env = [
-            ("VAULT_ADDR", "http://v"),
-            ("VAULT_AGENT_ADDR", "http://agent"),
-            ("HOLDFAST_ADDR", "http://h"),
-        ];
-        assert_eq!(resolved(&[], &env[..2]).addresses, ["http://agent"]);
-        assert_eq!(resolved(&[], &env).addresses, ["http://h"]);
-        let flag = ["--addr", "http://f"];
-        assert_eq!(resolved(&flag, &env[..2]).addresses, ["http://f"]);
-    }
-
-    #[test]
-    fn timeout_and_retries_come_from_the_environment() {
-        let env = [("VAULT_CLIENT_TIMEOUT", "90"), ("VAULT_MAX_RETRIES", "0")];
-        let settings = resolved(&[], &env);
-        assert_eq!(settings.timeout, Some(Duration::from_secs(90)));
-        assert_eq!(settings.retries, Some(0));
-    }
-
-    #[test]
-    fn identity_is_used_only_for_its_cluster() {
-        let dir = tempfile::tempdir().unwrap();
-        let settings = r#"{ "addresses": ["https://a"], "namespace": "team" }"#;
-        for (name, content) in [("device.json", settings), ("certificate.pem", ""), ("key.pem", "")]
-        {
-            std::fs::write(dir.path().join(name), content).unwrap();
-        }
-        let env = [("HOLDFAST_DEVICE", dir.path().to_str().unwrap())];
-        let own = resolved(&[], &env);
-        assert!(own.device.is_some());
-        assert_eq!((own.addresses[0].as_str(), own.namespace.as_str()), ("https://a", "team"));
-        assert!(resolved(&["--token", "t"], &env).device.is_none());
-        let other = resolved(&["--addr", "https://b"], &env);
-        assert!(other.device.is_none() && other.client_pem.is_none());
-        assert_eq!(other.namespace, "");
-        // The authority from the invitation identifies the other nodes of the cluster.
-        std::fs::write(dir.path().join("authority.pem"), "").unwrap();
-        assert!(resolved(&["--addr", "https://b"], &env).device.is_some());
-        assert!(resolved(&["--addr", "http://b"], &env).device.is_none());
-        assert!(resolved(&["--addr", "https://b", "--skip-verify"], &env).device.is_none());
-    }
 }

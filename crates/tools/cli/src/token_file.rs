@@ -5,6 +5,7 @@ use crate::dialect::Dialect;
 use crate::failure::{Failure, cannot};
 use crate::new_file::{OutputFile, replace};
 use crate::output::print_stderr;
+use crate::remembered_login::RememberedLogin;
 use crate::token_helper::TokenHelper;
 use holdfast_client::Token;
 use std::io::ErrorKind;
@@ -17,14 +18,17 @@ const BYTES_MAX: u64 = 64 * 1024;
 
 /// Reads the stored token, if there is one.
 pub(crate) fn read(home: &Path, dialect: Dialect) -> Option<Token> {
-    let file = || token_in(&home.join(VAULT_FILE));
-    if dialect.is_vault() {
-        return match from_helper(home, dialect) {
-            FromHelper::NoHelper => file(),
-            answer => answer.token(),
-        };
+    let own = (!dialect.is_vault()).then(|| read_own(home));
+    own.flatten().or_else(|| read_of_vault(home, dialect))
+}
+
+/// Reads the token that Vault's CLI has stored.
+pub(crate) fn read_of_vault(home: &Path, dialect: Dialect) -> Option<Token> {
+    match from_helper(home, dialect) {
+        FromHelper::Token(token) => Some(token),
+        FromHelper::NoToken if dialect.is_vault() => None,
+        FromHelper::NoHelper | FromHelper::NoToken => token_in(&home.join(VAULT_FILE)),
     }
-    read_own(home).or_else(|| from_helper(home, dialect).token()).or_else(file)
 }
 
 /// What Vault's token helper has answered.
@@ -33,15 +37,6 @@ enum FromHelper {
     /// The helper has no token, or has failed.
     NoToken,
     Token(Token),
-}
-
-impl FromHelper {
-    fn token(self) -> Option<Token> {
-        match self {
-            Self::Token(token) => Some(token),
-            Self::NoHelper | Self::NoToken => None,
-        }
-    }
 }
 
 /// Asks the token helper. A failure causes only a warning, because the command may need no token.
@@ -92,6 +87,9 @@ pub fn write(home: &Path, token: &Token, dialect: Dialect) -> Result<PathBuf, Fa
 pub(crate) fn erase(home: &Path, dialect: Dialect) -> Result<(), Failure> {
     if let Some(helper) = helper_of_login(home, dialect)? {
         return helper.erase();
+    }
+    if !dialect.is_vault() {
+        RememberedLogin::erase(home)?;
     }
     let path = file_of_login(home, dialect);
     OutputFile::remove(&path).map_err(cannot("delete", &path))

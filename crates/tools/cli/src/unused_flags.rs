@@ -49,7 +49,6 @@ pub const UNUSED: &[(&str, &str, Mode)] = &[
     ("policy test", "operation", With("replay")),
     ("recover", "share key", With("dry_run")),
     ("rekey", "key named replace", With("status")),
-    ("holdfast run", "prefix upper", Without("secret")),
     ("schedule set", "region access_key", OutsideS3("to")),
     ("schedule set", "endpoint", OutsideBucket("to")),
     ("snapshot inspect", "region virtual_hosted", OutsideS3("file")),

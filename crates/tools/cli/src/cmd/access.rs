@@ -6,16 +6,16 @@ use crate::response::{data_of, elements, list};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 /// Show who has access to a path, and through which policies.
 ///
-/// Lists the entities, groups and tokens that have these policies, and the auth method users and
-/// roles that can log in with them. Requires `sudo`, and `list` and `read` on the users and roles.
+/// Lists the people, groups and tokens that have these policies, also through groups, and the auth
+/// method users and roles that can log in with them. Requires `sudo`, and `list` and `read` on the users and roles.
 /// If the result is incomplete, the output ends with the reason.
 #[derive(Args)]
 pub(crate) struct Access {
-    /// API path, such as secret/data/app.
+    /// API path, or the path of a secret, such as secret/app.
     path: String,
 }
 
@@ -40,20 +40,27 @@ impl Access {
             vec![plain_text(&policy["policy"]), capabilities, rules(policy)]
         };
         let policies: Vec<_> = items("policies").iter().map(policy).collect();
+        out.line(&one_line(&format!("Access to {}", plain_text(&data["path"]))))?;
+        out.line("")?;
         out.table(&["Policy", "Capabilities", "Rule"], &policies)?;
         for (name, headings, fields) in [
-            ("logins", &["User or role", "Type", "Path", "Policies"][..], "name type path"),
-            ("identities", &["Identity", "Type", "Policies"], "name type"),
-            ("tokens", &["Token", "Accessor", "Policies"], "display_name accessor"),
+            ("identities", &["Person or group", "Type", "Through groups"][..], "name type groups"),
+            ("logins", &["User or role", "Type", "Path"], "name type path"),
+            ("tokens", &["Token", "Entity", "Accessor"], "display_name entity_name accessor"),
         ] {
             let row = |one: &Json| {
-                let cells = fields.split(' ').map(|field| plain_text(&one[field]));
-                cells.chain([list(&one["policies"])]).collect()
+                let cell = |field| match (field, &one[field]) {
+                    ("name", name) => plain_text(one.get("entity_name").unwrap_or(name)),
+                    (_, Json::String(text)) => text.clone(),
+                    (_, names) => list(names),
+                };
+                fields.split(' ').chain(["capabilities", "policies"]).map(cell).collect()
             };
-            let rows: Vec<_> = items(name).iter().map(row).collect();
+            let has_access = |one: &&Json| one["capabilities"] != json!(["deny"]);
+            let rows: Vec<_> = items(name).iter().filter(has_access).map(row).collect();
             if !rows.is_empty() || name == "tokens" {
                 out.line("")?;
-                out.table(headings, &rows)?;
+                out.table(&[headings, &["Capabilities", "Policies"]].concat(), &rows)?;
             }
         }
         let mut gaps: Vec<String> = items("gaps").iter().map(plain_text).collect();

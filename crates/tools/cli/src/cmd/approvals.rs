@@ -1,4 +1,4 @@
-//! `holdfast approvals | approve | reject | elevate`: requests that need the approval of others.
+//! `holdfast approvals | approve | reject`: requests that need the approval of others.
 
 use super::paths::print_response;
 use crate::failure::Failure;
@@ -7,7 +7,6 @@ use crate::response::data_of;
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::{Request, Response};
-use holdfast_types::parse_duration;
 use serde_json::{Value as Json, json};
 
 const TOKEN_USE: &str = "
@@ -35,25 +34,6 @@ pub(crate) struct Reject {
     id: String,
 }
 
-/// Request a short-lived token with elevated permissions (just-in-time access).
-///
-/// The token gets only the policies of the token role, not your own, and does not outlive the token
-/// that requested it. The policy on the role's path determines who must approve.
-#[derive(Args)]
-pub(crate) struct Elevate {
-    /// Name of the token role.
-    role: String,
-    /// Justification, which is shown to approvers and written to the audit log.
-    #[arg(long, value_name = "TEXT")]
-    reason: String,
-    /// TTL of the token. The role may enforce a shorter one.
-    #[arg(long = "for", value_name = "DURATION", default_value = "1h")]
-    time: String,
-    /// Print only this field, without formatting.
-    #[arg(long, value_name = "NAME")]
-    field: Option<String>,
-}
-
 impl Approvals {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let request = Request::list("sys/control-group/request");
@@ -79,7 +59,7 @@ impl Approvals {
             let request = &data["key_info"][&id];
             let text = |name: &str| plain_text(&request[name]);
             vec![
-                text("requested_by"),
+                requester(request),
                 text("request_operation"),
                 text("request_path"),
                 parameters(request),
@@ -92,6 +72,11 @@ impl Approvals {
         let headings = ["Who", "Operation", "Path", "Parameters", "Needs", "Until (UTC)", "Id"];
         session.out.records(&headings, &rows)
     }
+}
+
+/// Servers of earlier releases send only the token's display name.
+fn requester(request: &Json) -> String {
+    plain_text(request.get("requester_name").unwrap_or(&request["requested_by"]))
 }
 
 /// What a request asks for. Servers of earlier releases send no summary.
@@ -112,14 +97,14 @@ impl Approve {
         }
         let data = data_of(&response);
         if let Some(path) = data["request_path"].as_str() {
-            let who = plain_text(&data["requested_by"]);
+            let who = requester(&data);
             let operation = plain_text(&data["request_operation"]);
             let request = format!("Request of {who}: {operation} {path} {}", parameters(&data));
             session.out.line(one_line(&request).trim_end())?;
         }
         let text = match data.get("missing").and_then(Json::as_str) {
             Some(missing) if !missing.is_empty() => format!("Approved. Still needed: {missing}."),
-            _ => "Approved. The requester can now unwrap the response.".to_owned(),
+            _ => "Approved. The requester can now continue.".to_owned(),
         };
         session.out.line(&text)
     }
@@ -131,47 +116,6 @@ impl Reject {
         let request = Request::post("sys/control-group/reject", body);
         session.call(request).await?;
         session.out.done("Rejected. The request will not be executed.")
-    }
-}
-
-impl Elevate {
-    pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let body = json!({
-            "ttl": self.time,
-            "explicit_max_ttl": self.time,
-            "renewable": false,
-            "meta": { "reason": self.reason },
-        });
-        let path = format!("auth/token/create/{}", self.role);
-        let answer = session.call(Request::post(&path, body)).await;
-        let body = match &answer {
-            Ok(response) => response.body.as_ref(),
-            Err(failure) => failure.body.as_ref(),
-        };
-        // A request that waits for approval also ends with the caller's token.
-        let ends_with_own =
-            |body: &Json| body["auth"]["orphan"] == false || body["wrap_info"].is_object();
-        if body.is_some_and(ends_with_own) {
-            self.warn_of_end(session).await;
-        }
-        print_token(session, &answer?, self.field.as_deref())
-    }
-
-    /// Warns if the caller's own token ends clearly before the time that was asked for.
-    async fn warn_of_end(&self, session: &Session) {
-        let request = Request::get("auth/token/lookup-self");
-        let (Ok(asked), Ok(own)) = (parse_duration(&self.time), session.client.call(request).await)
-        else {
-            return;
-        };
-        let field = |name: &str| own.data().and_then(|data| data.get(name));
-        let left_s = field("ttl").and_then(Json::as_u64).unwrap_or_default();
-        if left_s > 0 && left_s + 60 < asked.as_secs() {
-            let end = field("expire_time").map(plain_text).unwrap_or_default();
-            print_stderr(&format!(
-                "warning: this expires with your own token, at {end} at the latest; log in again to get more time"
-            ));
-        }
     }
 }
 
@@ -187,5 +131,11 @@ pub(super) fn print_token(
     if field.is_some() || !has_token {
         return Ok(());
     }
-    session.out.done(TOKEN_USE)
+    session.out.done(TOKEN_USE)?;
+    match session.login() {
+        Some(_) => session.out.done(
+            "The remembered server applies only to the stored token, so set HOLDFAST_ADDR too.",
+        ),
+        None => Ok(()),
+    }
 }

@@ -130,6 +130,12 @@ async fn read(
         let keys = elements(&data["keys"]);
         for key in keys.iter().filter_map(Json::as_str) {
             let path = location.below(key);
+            let max_age = data["key_info"][key]["custom_metadata"]["max_age"].as_str();
+            if max_age.is_some_and(|text| parse_duration(text).is_err()) {
+                print_stderr(&format!(
+                    "warning: the max_age of {path} is not a duration such as 90d"
+                ));
+            }
             items.push(Item::new(path, &data["key_info"][key]));
         }
         match keys.last().and_then(Json::as_str) {

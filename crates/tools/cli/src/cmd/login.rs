@@ -8,7 +8,8 @@ use crate::dialect::Dialect;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::print_stderr;
-use crate::response::{data_of, elements};
+use crate::remembered_login::{RememberedLogin, digest};
+use crate::response::{data_of, elements, shown_ttl};
 use crate::session::Session;
 use crate::token_file;
 use clap::{Args, ValueEnum};
@@ -21,8 +22,9 @@ use zeroize::Zeroizing;
 
 /// Authenticate and store the token in ~/.holdfast-token.
 ///
-/// Only you can read the file. If the login requires MFA, you are prompted for the passcode. The
-/// arguments depend on --method:
+/// Only you can read the file. Commands that use the token also use the address and the CA of this
+/// login, and `holdfast login` alone repeats it. If the login requires MFA, you are prompted for the
+/// passcode. The arguments depend on --method:
 ///
 ///   token           the token; prompted for if omitted
 ///   userpass, ldap  NAME; the password is prompted for
@@ -41,9 +43,9 @@ pub(crate) struct Login {
     /// standard input, `key=@FILE` for a file, or `key=-` for a prompt or standard input.
     #[arg(value_name = "TOKEN|NAME|KEY=VALUE")]
     args: Vec<String>,
-    /// Auth method.
-    #[arg(long, value_enum, default_value_t = Method::Token)]
-    method: Method,
+    /// Auth method [default: that of the last login, or token].
+    #[arg(long, value_enum)]
+    method: Option<Method>,
     /// Mount path of the auth method. Defaults to its type.
     #[arg(long)]
     path: Option<String>,
@@ -84,7 +86,7 @@ const NOT_ACCEPTED: &str = "the cluster does not accept this token: it has expir
 const STORED: &str = "The token is stored, and later commands use it.";
 const NOT_STORED: &str = "The token was not stored.";
 
-const LIFETIME: &str = "Seconds to live";
+const LIFETIME: &str = "TTL";
 /// Printed fields of a token.
 const TOKEN_FIELDS: [(&str, &str); 5] = [
     ("display_name", "Name"),
@@ -102,7 +104,77 @@ const LOGIN_FIELDS: [(&str, &str); 4] = [
 ];
 
 impl Login {
+    fn method(&self) -> Method {
+        self.method.unwrap_or(Method::Token)
+    }
+
+    fn method_name(&self) -> String {
+        self.method().to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
+    }
+
+    /// Whether an argument is a token, which can be that of another server than the remembered one.
+    pub(crate) fn brings_token(&self) -> bool {
+        let is_token = |arg: &String| !arg.contains('=') || arg.starts_with("token=");
+        self.method() == Method::Token && self.args.iter().any(is_token)
+    }
+
+    /// Takes what the command line leaves out from the last login. Returns the session for its namespace.
+    fn repeat_last(&mut self, session: &Session) -> Result<Option<Session>, Failure> {
+        let Some(last) =
+            session.login().map(|login| &login.remembered).filter(|_| self.method.is_none())
+        else {
+            return Ok(None);
+        };
+        self.method = Method::from_str(&last.method, false).ok();
+        self.path = self.path.take().or_else(|| last.path.clone());
+        let name = |pair: &String| pair.split('=').next().map(str::to_owned);
+        let mut arguments = last.arguments.clone();
+        arguments.retain(|known| self.args.iter().all(|given| name(given) != name(known)));
+        self.args.extend(arguments);
+        print_stderr(&format!(
+            "Logging in to {} with {}",
+            session.first_address(),
+            self.method_name()
+        ));
+        session.full_path("").is_empty().then(|| session.in_namespace(&last.namespace)).transpose()
+    }
+
+    fn remember(&self, session: &Session, token: &Token) -> RememberedLogin {
+        let takes_name = matches!(self.method(), Method::Userpass | Method::Ldap);
+        let is_public = |name: &str| {
+            ["username", "role", "name", "port", "skip_browser", "callback_mode"].contains(&name)
+        };
+        let argument = |(at, arg): (usize, &String)| match arg.split_once('=') {
+            Some((name, _)) => is_public(name).then(|| arg.clone()),
+            None => (takes_name && at == 0 && arg != "-").then(|| format!("username={arg}")),
+        };
+        RememberedLogin {
+            token_sha256: digest(token),
+            method: self.method_name(),
+            path: self.path.clone(),
+            arguments: self.args.iter().enumerate().filter_map(argument).collect(),
+            ..session.to_remember()
+        }
+    }
+
+    fn store(&self, session: &Session, token: &Token) -> Result<PathBuf, Failure> {
+        let home = std::env::var_os(HOME)
+            .filter(|home| !home.is_empty())
+            .map(PathBuf::from)
+            .ok_or_else(|| {
+                Failure::local(format!(
+                    "{HOME} is not set, so the token cannot be stored; use --no-store"
+                ))
+            })?;
+        if !session.is_vault() {
+            self.remember(session, token).store(&home)?;
+        }
+        token_file::write(&home, token, session.dialect())
+    }
+
     pub(crate) async fn run(mut self, session: &Session) -> Result<(), Failure> {
+        let repeated = self.repeat_last(session)?;
+        let session = repeated.as_ref().unwrap_or(session);
         self.no_store |= self.token_only;
         if self.token_only {
             self.field = Some("token".to_owned());
@@ -116,7 +188,7 @@ impl Login {
             .then(|| session.without_wrapping())
             .transpose()?;
         let session = unwrapped.as_ref().unwrap_or(session);
-        if self.method == Method::Token {
+        if self.method() == Method::Token {
             return self.check_token(session).await;
         }
         // An expired token in the environment or the token file must not get in the way.
@@ -138,7 +210,7 @@ impl Login {
             fields.insert("Token".to_owned(), Json::from(token.expose()));
         }
         add_labelled(&mut fields, &auth, &LOGIN_FIELDS);
-        self.finish(session, &token, &response, &fields)
+        self.finish(session, &token, &response, &fields).await
     }
 
     async fn check_token(&self, session: &Session) -> Result<(), Failure> {
@@ -163,16 +235,15 @@ impl Login {
         let data = found.data().cloned().unwrap_or_default();
         add_labelled(&mut fields, &data.into(), &TOKEN_FIELDS);
         if session.is_vault() || self.field.is_some() {
-            return self.finish(session, &token, &as_login(&token, found), &fields);
+            return self.finish(session, &token, &as_login(&token, found), &fields).await;
         }
-        self.finish(session, &token, &found, &fields)
+        self.finish(session, &token, &found, &fields).await
     }
 
     async fn log_in(&self, client: &Client, dialect: Dialect) -> Result<Response, Failure> {
-        let kind = self.method.to_possible_value();
-        let kind = kind.as_ref().map_or("", |kind| kind.get_name());
-        let mount = self.path.as_deref().unwrap_or(kind).trim_matches('/');
-        let (route, body) = match self.method {
+        let kind = self.method_name();
+        let mount = self.path.as_deref().unwrap_or(&kind).trim_matches('/');
+        let (route, body) = match self.method() {
             Method::Oidc => return login_browser::log_in(client, mount, &self.args, dialect).await,
             Method::Userpass | Method::Ldap => {
                 let Credentials { username, password } = Credentials::parse(&self.args)?;
@@ -198,7 +269,7 @@ impl Login {
     /// The fields of a login request, from the arguments and the method's defaults.
     async fn fields(&self, dialect: Dialect) -> Result<Map<String, Json>, Failure> {
         let mut fields = input::credentials(&self.args)?;
-        let default = match self.method {
+        let default = match self.method() {
             Method::Approle if !fields.contains_key("role_id") => {
                 return Err(Failure::local("approle needs role_id=ID and usually secret_id=ID"));
             }
@@ -228,14 +299,17 @@ impl Login {
     }
 
     /// Stores the token and prints the result.
-    fn finish(
+    async fn finish(
         &self,
         session: &Session,
         token: &Token,
         response: &Response,
         fields: &Map<String, Json>,
     ) -> Result<(), Failure> {
-        let stored = (!self.no_store).then(|| store(token, session.dialect())).transpose()?;
+        if !self.no_store {
+            super::elevate::end_earlier(session).await;
+        }
+        let stored = (!self.no_store).then(|| self.store(session, token)).transpose()?;
         let overridden = stored.as_ref().and_then(|_| overriding_variable(session.dialect()));
         if session.is_vault() || self.no_print || self.field.is_some() {
             overridden.iter().for_each(|text| print_stderr(&format!("warning: {text}")));
@@ -245,9 +319,8 @@ impl Login {
             return session.out.body(response.body.as_ref());
         }
         let mut fields = fields.clone();
-        // Root tokens need not expire.
-        if let Some(left) = fields.get_mut(LIFETIME).filter(|left| **left == 0) {
-            *left = "never expires".into();
+        if let Some(left) = fields.get_mut(LIFETIME) {
+            *left = shown_ttl(left).into();
         }
         session.out.pairs(&fields)?;
         let Some(path) = stored else {
@@ -345,13 +418,6 @@ async fn second_factor(client: &Client, response: Response) -> Result<Response, 
     let id = &required["mfa_request_id"];
     let body = json!({ "mfa_request_id": id, "mfa_payload": payload });
     Ok(client.call(Request::post("sys/mfa/validate", body)).await?)
-}
-
-fn store(token: &Token, dialect: Dialect) -> Result<PathBuf, Failure> {
-    let home = std::env::var_os(HOME).filter(|home| !home.is_empty()).ok_or_else(|| {
-        Failure::local(format!("{HOME} is not set, so the token cannot be stored; use --no-store"))
-    })?;
-    token_file::write(&PathBuf::from(home), token, dialect)
 }
 
 /// User name and password from the arguments. No `Debug`: it holds the password.

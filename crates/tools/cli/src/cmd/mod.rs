@@ -14,6 +14,7 @@ mod dashboard;
 mod debug;
 mod deleted_mounts;
 mod device;
+mod elevate;
 mod external_plugin;
 mod gameday;
 mod import;
@@ -148,7 +149,7 @@ pub(crate) enum Command {
     Approvals(approvals::Approvals),
     Approve(approvals::Approve),
     Reject(approvals::Reject),
-    Elevate(approvals::Elevate),
+    Elevate(elevate::Elevate),
     Apply(apply::Apply),
     Diff(apply::Diff),
     Import(import::Import),
@@ -246,17 +247,18 @@ fn dispatch(cli: Cli, server: ServerCommands, hardening: &Hardening) -> Result<E
             run_in(Session::open_offline(global)?, false, async |s| c.run(s).await)
         }
         Command::Status => run_in(Session::open(global)?, false, status::run),
+        Command::Login(c) if c.brings_token() => {
+            run_in(Session::open_without_login(global)?, false, async |s| c.run(s).await)
+        }
         Command::Login(c) => run_in(Session::open(global)?, false, async |s| c.run(s).await),
-        Command::Logout(c) => run_in(Session::open(global)?, false, async |s| c.run(s).await),
+        Command::Logout(c) => run_in(c.session(global)?, false, async |s| c.run(s).await),
         Command::Device(c) => {
             run_in(Session::open(global)?, !c.enrolls(), async |s| c.run(s).await)
         }
         Command::App(c) => {
             run_in(Session::open(global)?, !c.is_offline(), async |s| c.run(s).await)
         }
-        Command::User(c) => {
-            run_in(Session::open(global)?, c.needs_token(), async |s| c.run(s).await)
-        }
+        Command::User(c) => run_in(c.session(global)?, c.needs_token(), async |s| c.run(s).await),
         Command::Import(c) => run_in(c.session(global)?, true, async |s| {
             behind_proxy().scope(Box::pin(c.run(s))).await
         }),
@@ -304,7 +306,7 @@ fn dispatch(cli: Cli, server: ServerCommands, hardening: &Hardening) -> Result<E
         Command::Sync(c) => client(global, async |s| c.run(s).await),
         Command::Token(c) => client(global, async |s| c.run(s).await),
         Command::Unusual(c) => client(global, async |s| c.run(s).await),
-        Command::Unwrap(c) => client(global, async |s| c.run(s).await),
+        Command::Unwrap(c) => run_in(c.session(global)?, true, async |s| c.run(s).await),
         Command::Watch(c) => client(global, async |s| c.run(s).await),
         Command::Whoami(c) => client(global, async |s| c.run(s).await),
     }

@@ -1,5 +1,6 @@
 //! `holdfast logout` and `holdfast print token`: the token that commands use.
 
+use crate::cli::Global;
 use crate::failure::Failure;
 use crate::output::print_stderr;
 use crate::session::Session;
@@ -10,7 +11,7 @@ use holdfast_os::HOME;
 use serde_json::json;
 use std::path::PathBuf;
 
-/// Delete the token that `holdfast login` has stored.
+/// Delete the token that `holdfast login` has stored, and forget its server.
 #[derive(Args)]
 pub(crate) struct Logout {
     /// Also revoke the token, with its child tokens and leases. Otherwise it stays valid.
@@ -25,6 +26,11 @@ pub(crate) enum Print {
 }
 
 impl Logout {
+    /// Without a revocation it needs no server, so it also works if the remembered CA file is gone.
+    pub(super) fn session(&self, global: Global) -> Result<Session, Failure> {
+        if self.revoke { Session::open(global) } else { Session::open_offline(global) }
+    }
+
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let home = std::env::var_os(HOME).filter(|home| !home.is_empty());
         let home = PathBuf::from(home.ok_or_else(|| Failure::local(format!("{HOME} is not set")))?);

@@ -248,6 +248,14 @@ impl Capabilities {
         }
         let accessor = self.accessor;
         let (route, mut body) = Target { token, accessor }.request("sys/capabilities")?;
+        if let Some(path) = path.as_ref().filter(|_| !session.is_vault() && !session.prints_curl())
+            && let Ok(mount) = session.client.sys().mount_of(path.trim_matches('/')).await
+            && let Some(meant) = super::kv::data_path(&mount, path, session)
+        {
+            crate::output::print_stderr(&format!(
+                "note: requests for this secret have the path {meant}"
+            ));
+        }
         body.insert("path".to_owned(), path.into());
         let response = session.call(Request::post(&route, body.into())).await?;
         let capabilities = &data_of(&response)["capabilities"];

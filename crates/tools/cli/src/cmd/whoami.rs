@@ -1,10 +1,11 @@
 //! `holdfast whoami`: the own token, identity and rights.
 
 use crate::failure::Failure;
-use crate::response::list;
+use crate::response::{data_of, list, shown_ttl};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
+use holdfast_team::login_name;
 use serde_json::{Map, Value as Json, json};
 
 /// Show your token, identity, policies and capabilities.
@@ -12,7 +13,9 @@ use serde_json::{Map, Value as Json, json};
 pub(crate) struct Whoami {}
 
 /// Fields of the token to print.
-const FIELDS: [&str; 10] = [
+const FIELDS: [&str; 12] = [
+    "name",
+    "server",
     "display_name",
     "entity_id",
     "policies",
@@ -24,6 +27,13 @@ const FIELDS: [&str; 10] = [
     "type",
     "accessor",
 ];
+
+/// The entity with the ID in the caller's token, which the policy `default` lets the caller read.
+pub(super) async fn own_entity(session: &Session, id: &Json) -> Option<Json> {
+    let id = id.as_str().filter(|id| !id.is_empty())?;
+    let entity = session.client.call(Request::get(&format!("identity/entity/id/{id}"))).await;
+    Some(data_of(&entity.ok()?))
+}
 
 impl Whoami {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
@@ -44,9 +54,14 @@ impl Whoami {
         if out.is_json() {
             return out.json(&json!({ "token": own, "access": rights }));
         }
-        if own.get("ttl").is_some_and(|left| *left == 0) {
-            own.insert("ttl".to_owned(), "never expires".into());
+        if let Some(left) = own.get_mut("ttl") {
+            *left = shown_ttl(left).into();
         }
+        if let Some(entity) = own_entity(session, own.get("entity_id").unwrap_or(&Json::Null)).await
+        {
+            own.insert("name".to_owned(), login_name(&entity).into());
+        }
+        own.insert("server".to_owned(), session.first_address().into());
         let is_set = |value: &&Json| !matches!(value, Json::Null) && **value != json!("");
         let field = |name: &str| {
             let value = own.get(name).filter(is_set)?;

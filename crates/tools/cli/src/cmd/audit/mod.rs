@@ -284,11 +284,17 @@ fn shown(line: &[u8]) -> Option<String> {
     };
     let time = text("/time");
     let seconds = time.get(..19).unwrap_or(&time);
+    // The display name of a token that no login has made does not say whose it is.
+    let caller = match (text("/auth/display_name"), text("/auth/entity_id")) {
+        (name, entity) if name.starts_with("token") && entity != "-" => {
+            format!("{name} of entity {entity}")
+        }
+        (name, _) => name,
+    };
     let mut shown = format!(
-        "{seconds}  {:6}  {}  {}  {}",
+        "{seconds}  {:6}  {}  {caller}  {}",
         text("/request/operation"),
         text("/request/path"),
-        text("/auth/display_name"),
         text("/request/remote_address"),
     );
     if let Some(Json::String(why)) = record.get("error").or(record.get("outcome")) {

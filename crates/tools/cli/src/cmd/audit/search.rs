@@ -15,7 +15,7 @@ use serde_json::Value as Json;
 /// output ends with the reason.
 #[derive(Args)]
 pub(crate) struct Search {
-    /// Path prefix, such as secret/data/app/. Paths in a namespace start with its path.
+    /// Path prefix, such as secret/data/app/ or secret/app/. Paths in a namespace start with its path.
     path: Option<String>,
     /// Start time: RFC 3339, such as 2026-05-04T10:00:00Z, or a duration ago, such as 2h.
     #[arg(long, value_name = "TIME")]
@@ -93,7 +93,8 @@ impl Search {
 fn row(record: &Json) -> Vec<String> {
     let time = plain_text(&record["time"]);
     let mut row = vec![time.chars().take(19).collect(), plain_text(&record["node"])];
-    let columns = ["operation", "path", "display_name", "remote_address", "error"];
+    let caller = if record["entity_name"].is_string() { "entity_name" } else { "display_name" };
+    let columns = ["operation", "path", caller, "remote_address", "error"];
     row.extend(columns.map(|name| plain_text(&record[name])));
     row
 }

@@ -6,6 +6,7 @@ use super::version_numbers::NUMBER_MAX;
 use super::{Secret, refused};
 use crate::cmd::kv::Location;
 use crate::failure::Failure;
+use crate::output::{one_line, print_stderr};
 use crate::session::Session;
 use holdfast_client::Request;
 use holdfast_kubernetes::BASE64_KEYS;
@@ -104,13 +105,24 @@ impl Copier<'_> {
 
     /// Writes the values as the next versions.
     async fn append(&self, target: &Location, secret: &Secret) -> Result<Outcome, Failure> {
-        let wanted = secret.history.values();
+        let mut wanted = secret.history.values();
         let present = self.present(target, wanted.len()).await?;
+        // The write has this version as its check-and-set, so a key that is added meanwhile is not lost.
+        let mut merged = present.values().pop().cloned().unwrap_or_default();
+        let is_removed = |key: &&String| wanted.last().is_some_and(|new| !new.contains_key(*key));
+        let mut removed: Vec<String> = merged.keys().filter(is_removed).cloned().collect();
+        if secret.is_merged {
+            merged.extend(wanted.pop().cloned().unwrap_or_default());
+            (wanted, removed) = (vec![&merged], Vec::new());
+        }
         let left = rest(&wanted, &present.values(), present.current());
         let is_complete = present.exists && left.done == wanted.len();
         let mut settings = Values::new();
         if target.is_versioned() {
             settings = wanted_settings(secret, &present, is_complete);
+            if secret.is_merged {
+                settings = merged_settings(secret, &present);
+            }
             if wanted.len() as u64 > self.mounts.kept(&settings) {
                 settings.insert("max_versions".to_owned(), wanted.len().into());
             }
@@ -121,8 +133,16 @@ impl Copier<'_> {
         }
         // Settings of a secret that was not copied from here belong to somebody else.
         let has_own_settings = is_complete && !present.settings.is_empty();
-        if (left.is_other || has_own_settings) && !self.overwrite {
+        if (left.is_other || has_own_settings) && !self.overwrite && !secret.is_merged {
             return Ok(Outcome::Different);
+        }
+        if !removed.is_empty() {
+            let text = format!(
+                "the new version of {} lacks these keys: {}",
+                target.shown(),
+                removed.join(", ")
+            );
+            print_stderr(&one_line(&text));
         }
         if self.dry_run {
             return Ok(Outcome::Copied);
@@ -206,6 +226,23 @@ fn wanted_settings(secret: &Secret, present: &History, is_complete: bool) -> Val
         settings.entry("custom_metadata").or_insert(Json::Object(custom));
     }
     settings
+}
+
+/// The mark for binary values after a merge: it stays for the keys that keep their values.
+fn merged_settings(secret: &Secret, present: &History) -> Values {
+    let mut custom = present.settings.get("custom_metadata").cloned().unwrap_or_default();
+    let Some(marked) = custom[BASE64_KEYS].as_str() else {
+        return Values::new();
+    };
+    let new = secret.history.values();
+    let kept: Vec<&str> =
+        marked.split(',').filter(|key| new.iter().all(|new| !new.contains_key(*key))).collect();
+    let kept = kept.join(",");
+    match custom.as_object_mut() {
+        Some(custom) if kept.is_empty() => drop(custom.shift_remove(BASE64_KEYS)),
+        _ => custom[BASE64_KEYS] = kept.into(),
+    }
+    Values::from_iter([("custom_metadata".to_owned(), custom)])
 }
 
 /// The wanted settings that the target does not have. Unless `can_lower`, `max_versions` is not

@@ -67,6 +67,9 @@ enum Origin {
     Env {
         /// File, or `-` for standard input.
         file: PathBuf,
+        /// Set the file's keys in an existing secret, and keep its other keys.
+        #[arg(long, conflicts_with = "overwrite")]
+        merge: bool,
         #[command(flatten)]
         target: Target,
     },
@@ -124,7 +127,7 @@ struct Target {
     /// Target path in a KV engine, such as secret/app.
     #[arg(long, value_name = "PATH")]
     to: String,
-    /// Replace secrets that differ. KV version 2 keeps the previous value as an older version.
+    /// Replace secrets that differ, with all their keys. KV version 2 keeps the previous value as an older version.
     #[arg(long)]
     overwrite: bool,
     /// Only report what would be imported.
@@ -234,12 +237,16 @@ impl Import {
                 let (reader, target) = from.open().await?;
                 (Source::Vault(reader), target)
             }
-            Origin::Env { file, target } => {
+            Origin::Env { file, merge, target } => {
                 let found = parsed(&file, holdfast_text::parse_env)?;
                 for warning in &found.warnings {
                     print_stderr(&format!("warning: {warning}"));
                 }
-                let secrets = [(String::new(), Secret::from_values(found.values))];
+                let secrets = [(
+                    String::new(),
+                    Secret { is_merged: merge, ..Secret::from_values(found.values) },
+                )];
+                summary.can_merge = true;
                 (Source::Read(secrets.into()), target)
             }
             Origin::Kubernetes { file, cluster_credentials, target } => {

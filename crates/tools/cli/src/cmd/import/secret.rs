@@ -9,6 +9,8 @@ pub(super) struct Secret {
     pub(super) history: History,
     /// Whether all versions are to be copied, with their numbers.
     pub(super) has_all_versions: bool,
+    /// Whether the target keeps its other keys.
+    pub(super) is_merged: bool,
     /// The keys whose values are binary data in base64.
     pub(super) base64_keys: Vec<String>,
     /// What does not come over, and why.

@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(super) struct Summary {
+    /// Whether the command has `--merge`.
+    pub(super) can_merge: bool,
     copied: usize,
     equal: usize,
     deleted: usize,
@@ -118,7 +120,12 @@ impl Summary {
             return Err(Failure::local(text));
         }
         if !self.different.is_empty() {
-            return Err(Failure::local("some secrets differ; --overwrite replaces them"));
+            return Err(Failure::local(match self.can_merge {
+                true => {
+                    "the secret differs; --merge sets the file's keys in it, and --overwrite replaces all its keys"
+                }
+                false => "some secrets differ; --overwrite replaces them",
+            }));
         }
         if !self.left_out.is_empty() {
             return Err(Failure::new(

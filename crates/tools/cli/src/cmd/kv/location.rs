@@ -31,14 +31,24 @@ impl SecretPath {
     }
 }
 
-/// The `kv` command for a path that lacks the `data/` of the API, after an error about this path; otherwise nothing.
-pub(crate) fn suggestion(mount: &Mount, path: &str, session: &Session) -> String {
+/// The secret at a path of KV version 2 that is no API path.
+fn without_route(mount: &Mount, path: &str, session: &Session) -> Option<Location> {
     let location = Location::new(mount, path, session.dialect()).ok();
     let is_for_kv = |location: &Location| {
         let first = location.path.split('/').next().unwrap_or_default();
         location.is_versioned() && !first.is_empty() && !KV2_ROUTES.contains(&first)
     };
-    match location.filter(is_for_kv) {
+    location.filter(is_for_kv)
+}
+
+/// The API path of such a secret.
+pub(crate) fn data_path(mount: &Mount, path: &str, session: &Session) -> Option<String> {
+    without_route(mount, path, session).map(|location| location.route("data"))
+}
+
+/// The `kv` command for a path that lacks the `data/` of the API, after an error about this path; otherwise nothing.
+pub(crate) fn suggestion(mount: &Mount, path: &str, session: &Session) -> String {
+    match without_route(mount, path, session) {
         Some(location) => format!(
             ". For KV version 2, use `holdfast kv get {}{}` or `kv put`",
             quoted(&location.shown()),
@@ -107,7 +117,7 @@ impl Location {
 
     /// Refuses `secret/data/app`, the API's path of `secret/app`. Otherwise `put` would store another secret, and `delete` would
     /// leave the one that is meant.
-    fn refuse_api_path(&self) -> Result<(), Failure> {
+    pub(crate) fn refuse_api_path(&self) -> Result<(), Failure> {
         let Some(path) = self.path.strip_prefix("data/").filter(|_| self.is_versioned()) else {
             return Ok(());
         };

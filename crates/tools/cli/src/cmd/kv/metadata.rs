@@ -111,17 +111,24 @@ async fn get(session: &Session, path: &SecretPath) -> Result<(), Failure> {
             secret::print_section(session.out, &format!("Version {number}"), version)
         });
     }
+    if let Some(author) = fields.get_mut("last_updated_by").filter(|author| author.is_object()) {
+        *author = author["actor"].take();
+    }
     session.out.heading("Metadata")?;
     session.out.pairs(&fields)?;
     session.out.line("")?;
     session.out.heading("Versions")?;
     let rows: Vec<Vec<String>> =
         versions.as_object().into_iter().flatten().map(|(number, of)| row(number, of)).collect();
-    session.out.table(&["Version", "Created", "Deleted", "Destroyed"], &rows)
+    session
+        .out
+        .table(&["Version", "Created", "Deleted", "Destroyed", "Created by", "Deleted by"], &rows)
 }
 
 fn row(number: &str, of: &Json) -> Vec<String> {
     let text = |name| of.get(name).map(plain_text).unwrap_or_default();
     let fields = ["created_time", "deletion_time", "destroyed"].map(text);
-    [number.to_owned()].into_iter().chain(fields).collect()
+    let authors = ["created_by", "deleted_by"]
+        .map(|name| of[name]["actor"].as_str().unwrap_or_default().to_owned());
+    [number.to_owned()].into_iter().chain(fields).chain(authors).collect()
 }

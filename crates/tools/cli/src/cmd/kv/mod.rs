@@ -2,6 +2,7 @@
 //!
 //! Each command first asks the server for the version of the mount, so that users write the same paths for both.
 
+mod diff;
 mod location;
 mod metadata;
 mod read;
@@ -11,7 +12,7 @@ mod values;
 mod versions;
 mod write;
 
-pub(crate) use location::{Location, api_path, suggestion};
+pub(crate) use location::{Location, api_path, data_path, suggestion};
 pub(crate) use values::{SecretValues, read_below};
 
 use super::mounts::SECRETS;
@@ -32,6 +33,8 @@ pub(crate) enum Kv {
     /// Permanently delete versions.
     Destroy(versions::Versions),
     List(read::List),
+    Diff(diff::Diff),
+    Export(read::Export),
     Rollback(rollback::Rollback),
     /// Move or rename a secret or a folder, with all versions and metadata.
     ///
@@ -73,6 +76,8 @@ impl Kv {
             Self::Undelete(command) => command.run(session, VersionChange::Undelete).await,
             Self::Destroy(command) => command.run(session, VersionChange::Destroy).await,
             Self::List(command) => command.run(session).await,
+            Self::Diff(command) => command.run(session).await,
+            Self::Export(command) => command.run(session).await,
             Self::Rollback(command) => command.run(session).await,
             Self::Mv(command) => command.run(session, &transfer::MOVE).await,
             Self::Cp(command) => command.run(session, &transfer::COPY).await,

@@ -1,17 +1,19 @@
-//! `holdfast kv get | list`.
+//! `holdfast kv get | export | list`.
 
 use super::{Location, SecretPath};
 use crate::cli::EXIT_REFUSED;
 use crate::cmd::paths;
 use crate::explain;
-use crate::failure::Failure;
-use crate::output::quoted;
+use crate::failure::{Failure, cannot};
+use crate::new_file::NewFile;
+use crate::output::{one_line, print_stderr, quoted};
 use crate::response::data_of;
 use crate::session::Session;
 use crate::vault::secret;
 use clap::Args;
 use holdfast_client::{Request, Response};
 use serde_json::Value as Json;
+use std::path::PathBuf;
 
 /// Read a secret.
 #[derive(Args)]
@@ -24,6 +26,18 @@ pub(crate) struct Get {
     /// Print only this field, without formatting.
     #[arg(long, value_name = "NAME")]
     field: Option<String>,
+}
+
+/// Print a secret as a dotenv file (NAME=VALUE lines), which `holdfast import env` reads back.
+///
+/// Prefer `holdfast run`, which leaves no file. With --json, it prints the keys and values as an object.
+#[derive(Args)]
+pub(crate) struct Export {
+    #[command(flatten)]
+    path: SecretPath,
+    /// Write a new file that only you can read, in place of printing.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
 }
 
 /// List the keys below a path.
@@ -119,6 +133,37 @@ impl Get {
             }
         }
     }
+}
+
+impl Export {
+    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let session = &session.without_wrapping()?;
+        let location = self.path.locate(session).await?;
+        let read = session.call(Request::get(&location.route("data"))).await;
+        let mut data =
+            data_of(&read.map_err(|failure| explain_missing(session, failure, &location))?);
+        let values = if location.is_versioned() { data["data"].take() } else { data };
+        let Json::Object(keys) = &values else {
+            return Err(Failure::local("the server's response has no keys"));
+        };
+        let (text, warnings) = match (session.out.is_json(), &self.out) {
+            (true, None) => return session.out.json(&values),
+            (true, Some(_)) => (format!("{values:#}\n"), Vec::new()),
+            (false, _) => holdfast_text::format_env(keys).map_err(Failure::local)?,
+        };
+        warnings.iter().for_each(|warning| print_stderr(&one_line(&format!("warning: {warning}"))));
+        let Some(file) = &self.out else {
+            return session.out.bytes(text.as_bytes());
+        };
+        NewFile::create(file)?.write(&text).map_err(cannot("write", file))?;
+        session.out.done(&format!("Wrote {}. Keys: {}.", file.display(), keys.len()))
+    }
+}
+
+/// Says whether the secret of a failed read is missing or deleted.
+pub(super) fn explain_missing(session: &Session, failure: Failure, location: &Location) -> Failure {
+    let failure = explain_deleted(failure, location, &session.namespace_flag());
+    name_missing(failure, &format!("no secret at {}", location.shown()))
 }
 
 /// Names the path as people write it if nothing is there.

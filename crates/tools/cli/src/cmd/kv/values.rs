@@ -6,7 +6,7 @@ use crate::output::print_stderr;
 use crate::response::optional;
 use crate::session::Session;
 use futures::StreamExt as _;
-use holdfast_client::{CallError, Request};
+use holdfast_client::{CallError, Request, ServerRefusal};
 use serde_json::{Map, Value as Json};
 use zeroize::Zeroizing;
 
@@ -129,6 +129,15 @@ async fn read(session: &Session, place: &Location) -> Result<Option<SecretValues
     let Some(response) = optional(session.client.call(request).await)? else {
         return Ok(None);
     };
+    if response.is_wrapped() {
+        let errors = vec!["the read needs approval".to_owned()];
+        return Err(CallError::Refused(Box::new(ServerRefusal {
+            status: 403,
+            errors,
+            warnings: Vec::new(),
+            body: None,
+        })));
+    }
     let data = response.data().cloned().unwrap_or_default();
     let owner = data
         .get("metadata")

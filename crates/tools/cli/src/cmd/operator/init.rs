@@ -173,6 +173,6 @@ fn print(
         "\nSend each share to its holder, who decrypts it with `holdfast ceremony open --key KEY_FILE` or `base64 -d | gpg -d`."
     };
     session.out.line(&format!(
-        "\nThese are shown only once. Any {threshold} of the shares unseal the cluster: give each to a different person.{hint}"
+        "\nThese are shown only once. Any {threshold} of the shares unseal the cluster: give each to a different person. Their numbers are random, and only identify them.{hint}"
     ))
 }

@@ -4,18 +4,20 @@ use super::files::{as_error, found, policy_name, policy_text};
 use super::replay::replay;
 use crate::failure::Failure;
 use crate::input;
-use crate::output::{Output, plain_text};
+use crate::output::{Output, one_line, plain_text, print_stderr};
 use crate::response::{data_of, elements, list};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
+use holdfast_team::{Among, find_entity};
 use serde_json::{Value as Json, json};
 use std::path::PathBuf;
 
 /// Test whether policies allow a request, and show the deciding rule. Exits with 2 if denied.
 #[derive(Args)]
 pub(crate) struct Test {
-    /// Path of the request, such as secret/data/app.
+    /// Path of the request, such as secret/data/app. The path of a KV secret, such as secret/app, gets
+    /// its `data/`, unless it begins with a slash.
     #[arg(required_unless_present = "replay")]
     path: Option<String>,
     /// Operation: create, read, update, patch, delete, list or scan.
@@ -24,7 +26,7 @@ pub(crate) struct Test {
     /// Request parameter. Can be repeated.
     #[arg(long = "parameter", value_name = "KEY=VALUE")]
     parameters: Vec<String>,
-    /// Subject: policies (`dev,ops`), `accessor=ACCESSOR` or `entity=ID`. Defaults to your token.
+    /// Subject: policies (`dev,ops`), `accessor=ACCESSOR` or `entity=NAME`. Defaults to your token.
     #[arg(long = "as", value_name = "WHO")]
     subject: Option<String>,
     /// Test as if this file, NAME.hcl, were stored as the policy NAME.
@@ -51,18 +53,36 @@ impl Test {
         if let Some(subject) = &self.subject {
             let (kind, value) = subject.split_once('=').unwrap_or(("policies", subject));
             if !matches!(kind, "policies" | "accessor" | "entity") {
-                let text = "--as takes policies, accessor=ACCESSOR or entity=ID";
+                let text = "--as takes policies, accessor=ACCESSOR or entity=NAME";
                 return Err(Failure::local(text));
             }
             body[kind] = Json::from(value);
+            if kind == "entity" {
+                match find_entity(session, value, Among::EnabledFirst).await {
+                    Ok(id) => body[kind] = id.as_deref().unwrap_or(value).into(),
+                    // With `sudo`, an ID can be tested without the right to read its entity.
+                    Err(failure) if failure.status == Some(403) => {}
+                    Err(failure) => return Err(failure),
+                }
+            }
         }
         if let Some((name, text)) = with {
             body["policy_name"] = Json::from(name);
             body["policy"] = Json::from(text);
         }
-        let response =
-            session.call(Request::post("sys/policies/test", body)).await.map_err(as_error)?;
-        let data = data_of(&response);
+        let test = async |body| {
+            session.call(Request::post("sys/policies/test", body)).await.map_err(as_error)
+        };
+        let mut data = data_of(&test(body.clone()).await?);
+        if let Some(meant) = data["api_path"].as_str() {
+            print_stderr(&one_line(&format!(
+                "note: requests for this secret have the path {meant}"
+            )));
+            if !self.path.is_some_and(|given| given.starts_with('/')) {
+                body["path"] = meant.into();
+                data = data_of(&test(body).await?);
+            }
+        }
         if session.out.is_json() {
             session.out.json(&data)?;
         } else {

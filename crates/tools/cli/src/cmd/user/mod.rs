@@ -3,6 +3,7 @@
 mod offboard;
 mod password;
 
+use crate::cli::Global;
 use crate::failure::Failure;
 use crate::output::{one_line, quoted};
 use crate::session::Session;
@@ -11,6 +12,7 @@ use holdfast_team::{Among, InvitationRequest, find_entity, invite, set_member};
 use holdfast_types::parse_duration;
 use serde_json::json;
 use std::time::Duration;
+use url::Url;
 
 #[derive(Subcommand)]
 pub(crate) enum User {
@@ -27,11 +29,13 @@ pub(crate) enum User {
 /// Create a user, and print a one-time link with which its owner chooses the password.
 ///
 /// The link also sets up TOTP if a login needs it, and you may enroll the user. For an existing
-/// user this is a password reset: the current password stops working at once.
+/// user this is a password reset: the current password stops working at once. With --json, each
+/// user gets one object.
 #[derive(Args)]
 pub(crate) struct Invite {
-    /// Login name.
-    name: String,
+    /// Login names.
+    #[arg(required = true, value_name = "NAME")]
+    names: Vec<String>,
     /// Groups of the user, such as shop-developers. Can be repeated.
     #[arg(long = "group", value_name = "NAME", value_delimiter = ',')]
     groups: Vec<String>,
@@ -57,6 +61,15 @@ pub(crate) struct Membership {
 }
 
 impl User {
+    pub(super) fn session(&self, global: Global) -> Result<Session, Failure> {
+        match self {
+            Self::Accept(accept) if let Ok(link) = Url::parse(&accept.link) => {
+                Session::open_for_link(global, &link)
+            }
+            _ => Session::open(global),
+        }
+    }
+
     pub(crate) const fn needs_token(&self) -> bool {
         !matches!(self, Self::Accept(_) | Self::Password(_))
     }
@@ -76,9 +89,19 @@ impl User {
 
 impl Invite {
     async fn run(self, session: &Session) -> Result<(), Failure> {
+        for name in &self.names {
+            let failed = |failure: Failure| {
+                failure.map_text(|text| format!("cannot invite {}: {text}", one_line(name)))
+            };
+            self.invite(session, name).await.map_err(failed)?;
+        }
+        Ok(())
+    }
+
+    /// Prints the link at once, so that a later failure does not lose it.
+    async fn invite(&self, session: &Session, name: &str) -> Result<(), Failure> {
         let ttl_s = self.ttl.as_secs();
-        let asked =
-            InvitationRequest { name: &self.name, mount: &self.mount, groups: &self.groups, ttl_s };
+        let asked = InvitationRequest { name, mount: &self.mount, groups: &self.groups, ttl_s };
         let mut invited = invite(session, &asked).await?;
         session.full_path("").trim_matches('/').clone_into(&mut invited.link.namespace);
         let (link, user) = (invited.link.url(session.first_address()), &invited.link.user);
@@ -93,6 +116,7 @@ impl Invite {
             ""
         };
         let until: String = invited.expire_time.chars().take(16).collect();
+        let until = until.replace('T', " ");
         session
             .out
             .done(&format!("Send this link to {user}. It works once, until {until} UTC.{reset}"))?;

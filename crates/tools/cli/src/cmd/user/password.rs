@@ -7,7 +7,7 @@ use crate::response::{data_of, elements};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
-use holdfast_team::InvitationLink;
+use holdfast_team::{InvitationLink, PASSWORD_TOO_SHORT, is_too_short};
 use serde_json::{Value as Json, json};
 use std::io::IsTerminal as _;
 use zeroize::Zeroizing;
@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 #[derive(Args)]
 pub(crate) struct Accept {
     /// The link of the invitation, in quotes.
-    link: String,
+    pub(super) link: String,
 }
 
 /// Change your own password.
@@ -62,6 +62,9 @@ impl Accept {
                 return Err(Failure::local("standard input must have one line: the password"));
             }
         };
+        if is_too_short(&chosen) {
+            return Err(Failure::local(PASSWORD_TOO_SHORT));
+        }
         let InvitationLink { namespace, mount, user, code } = link;
         let path = format!("{namespace}/auth/{mount}/password/{user}");
         let body = json!({ "password": code, "new_password": *chosen });
@@ -78,7 +81,14 @@ impl Accept {
             ))?;
         }
         let mut command = format!("holdfast login --method userpass username={}", quoted(&user));
-        for (flag, value, default) in [("path", mount, "userpass"), ("namespace", namespace, "")] {
+        let ca = session.to_remember().ca_cert.unwrap_or_default().display().to_string();
+        let address = session.first_address().to_owned();
+        for (flag, value, default) in [
+            ("path", mount, "userpass"),
+            ("namespace", namespace, ""),
+            ("addr", address, ""),
+            ("ca-cert", ca, ""),
+        ] {
             if value != default {
                 command = format!("{command} --{flag} {}", quoted(&value));
             }
