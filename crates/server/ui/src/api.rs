@@ -1,10 +1,9 @@
 //! Calls of the node's HTTP API.
 
-use crate::reply::{Reply, of_type};
+use crate::reply::{Reply, attachment};
 use crate::text::elements;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::header::CONTENT_DISPOSITION;
 use http::{Extensions, HeaderValue, Method, Request, Response, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value as Json, json};
@@ -44,12 +43,14 @@ pub(crate) struct Failure {
     pub(crate) errors: Vec<String>,
     /// `data` of the response: a deleted version of a secret has its metadata there. An OAuth error as a whole.
     pub(crate) data: Json,
+    /// The method and the path of a request that got a 403.
+    pub(crate) denied: Option<Box<(&'static str, String)>>,
 }
 
 impl Failure {
     /// A refusal by the UI itself.
     pub(crate) fn invalid(text: &str) -> Self {
-        Self { status: 400, errors: vec![text.to_owned()], data: Json::Null }
+        Self { status: 400, errors: vec![text.to_owned()], data: Json::Null, denied: None }
     }
 
     /// A refusal by the UI that a form shows at a field.
@@ -214,6 +215,7 @@ impl<'a> Client<'a> {
     /// `None` if the response is a [`Download`].
     async fn exchange(&self, ask: Ask<'_>) -> Result<Option<Json>, Failure> {
         let wraps = ask.headers.iter().any(|(name, _)| *name == WRAP_TTL);
+        let (method, path) = (ask.method, ask.path);
         let Some(request) = ask.request(self) else {
             return Err(Failure::invalid(
                 "The path or the token has characters that are not allowed.",
@@ -229,6 +231,7 @@ impl<'a> Client<'a> {
                     "This needs the approval of others, and nothing was done yet.".to_owned(),
                 ],
                 data: body["wrap_info"].take(),
+                denied: None,
             });
         }
         if status.is_success() {
@@ -240,6 +243,7 @@ impl<'a> Client<'a> {
             status: status.as_u16(),
             errors: errors.map(str::to_owned).collect(),
             data: if body["error"].is_string() { body } else { body["data"].take() },
+            denied: (status == StatusCode::FORBIDDEN).then(|| Box::new((method, path.to_owned()))),
         })
     }
 
@@ -257,10 +261,7 @@ impl<'a> Client<'a> {
         if let Some(body) = self.exchange(ask).await? {
             return Ok(Answer::Json(body));
         }
-        let mut reply = of_type("application/octet-stream", Bytes::new());
-        let saved = HeaderValue::from_bytes(format!("attachment; filename=\"{name}\"").as_bytes())
-            .unwrap_or(HeaderValue::from_static("attachment"));
-        reply.headers_mut().insert(CONTENT_DISPOSITION, saved);
+        let mut reply = attachment(name, Bytes::new());
         reply.extensions_mut().insert(Download);
         Ok(Answer::File(reply))
     }
@@ -292,6 +293,14 @@ impl<'a> Client<'a> {
             Err(failure) if failure.is_missing() => Ok(Json::Null),
             Err(failure) => Err(failure),
         }
+    }
+
+    /// The capabilities of the session's policies, by their patterns. Null if the session may not ask.
+    pub(crate) async fn patterns(&self) -> Json {
+        self.read("sys/internal/ui/resultant-acl")
+            .await
+            .map(|mut acl| acl["patterns"].take())
+            .unwrap_or_default()
     }
 
     /// What the session may do on each path.

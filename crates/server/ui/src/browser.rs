@@ -4,7 +4,7 @@ use crate::api::{Api, Client, Failure};
 use crate::kit::Stamps;
 use crate::reply::{Reply, with_cookie};
 use crate::session::{self, Cookies, Session, Visitor, form_token, is_form_token};
-use http::header::{ACCEPT, COOKIE, HOST, ORIGIN};
+use http::header::{ACCEPT, COOKIE, HOST, ORIGIN, SET_COOKIE};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 use percent_encoding::percent_decode_str;
@@ -86,7 +86,10 @@ impl<'a> Browser<'a> {
         let headers = &parts.headers;
         let secure = text(headers, "x-forwarded-proto") == "https";
         let cookies = Cookies { secure };
-        let session = cookie(headers, cookies.session()).and_then(session::read::<Session>);
+        let mut session = cookie(headers, cookies.session()).and_then(session::read::<Session>);
+        if let Some(session) = &mut session {
+            session.elevated.take_if(|elevated| elevated.expires_s <= now_s());
+        }
         let known = cookie(headers, cookies.visitor()).and_then(session::read::<Visitor>);
         let mut new = None;
         let visitor = known.unwrap_or_else(|| {
@@ -115,15 +118,23 @@ impl<'a> Browser<'a> {
 
     /// The API with the session's token. Fails if nobody is signed in.
     pub(crate) fn client(&self) -> Result<Client<'_>, Failure> {
-        let session = self.session.as_ref().ok_or(Failure {
+        let session = self.session.as_ref().ok_or_else(|| Failure {
             status: 401,
             errors: Vec::new(),
-            data: serde_json::Value::Null,
+            ..Failure::no_page()
         })?;
         Ok(Client { api: self.api, token: &session.token, namespace: &session.namespace })
     }
 
-    /// The same in the namespace in which the user signed in. The policy `default` applies only there.
+    /// The same with the token of a requested role, while there is one for this namespace.
+    pub(crate) fn elevated_client(&self) -> Result<Client<'_>, Failure> {
+        let client = self.client()?;
+        let elevated = self.session.as_ref().and_then(|session| session.elevated.as_ref());
+        let elevated = elevated.filter(|elevated| elevated.namespace == client.namespace);
+        Ok(Client { token: elevated.map_or(client.token, |elevated| &elevated.token), ..client })
+    }
+
+    /// The session's own token in the namespace in which the user signed in. The policy `default` applies only there.
     pub(crate) fn at_home(&self) -> Result<Client<'_>, Failure> {
         let client = self.client()?;
         let session = self.session.as_ref();
@@ -215,9 +226,12 @@ impl<'a> Browser<'a> {
 
     /// Adds the cookie that this request has caused.
     pub(crate) fn finish(&self, reply: Reply) -> Reply {
+        // A page that changes the session starts from the renewed one.
         match &self.cookie {
-            Some(cookie) => with_cookie(reply, cookie),
-            None => reply,
+            Some(cookie) if self.session.is_none() || !reply.headers().contains_key(SET_COOKIE) => {
+                with_cookie(reply, cookie)
+            }
+            _ => reply,
         }
     }
 }

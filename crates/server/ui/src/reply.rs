@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName, LOCATION, REFERRER_POLICY,
-    SET_COOKIE, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
+    CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName,
+    LOCATION, REFERRER_POLICY, SET_COOKIE, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
 };
 use http::{HeaderValue, Response, StatusCode};
 use serde_json::Value as Json;
@@ -39,6 +39,15 @@ pub(crate) fn of_type(kind: &'static str, body: impl Into<Bytes>) -> Reply {
     let mut reply = Response::new(body.into());
     let kind = HeaderValue::from_static(kind);
     reply.headers_mut().insert(CONTENT_TYPE, kind);
+    reply
+}
+
+/// A file to save. `name` has only letters, digits and `-_.`.
+pub(crate) fn attachment(name: &str, body: impl Into<Bytes>) -> Reply {
+    let mut reply = of_type("application/octet-stream", body);
+    let saved = HeaderValue::from_bytes(format!("attachment; filename=\"{name}\"").as_bytes())
+        .unwrap_or(HeaderValue::from_static("attachment"));
+    reply.headers_mut().insert(CONTENT_DISPOSITION, saved);
     reply
 }
 

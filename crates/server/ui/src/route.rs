@@ -7,6 +7,7 @@ use crate::reply::{Reply, protected, redirect, with_cookie};
 use crate::{ROOT, admin, api_pages, assets, pages, secrets};
 use askama::Template;
 use bytes::Bytes;
+use holdfast_team::missing_capability;
 use http::{Method, Request, Response, StatusCode};
 use url::form_urlencoded;
 
@@ -76,6 +77,7 @@ async fn page(browser: &Browser<'_>) -> Result<Reply, Failure> {
         "admin" => Box::pin(admin::answer(browser, rest)).await,
         "api" => Box::pin(api_pages::answer(browser, rest)).await,
         "search" => pages::search::answer(browser).await,
+        "request" => Box::pin(pages::request::answer(browser)).await,
         "share" => pages::share::answer(browser).await,
         "open" => pages::share::open(browser).await,
         INVITATION_LINK | "password" => pages::password::answer(browser).await,
@@ -104,6 +106,23 @@ struct Failed<'a> {
     advice: &'a str,
     address: &'a str,
     can_retry: bool,
+    /// The page on which the user requests access; empty if there is no role for that.
+    request: String,
+}
+
+/// What the user lacks for a denied request, and the page on which to request it.
+async fn explain_denial(browser: &Browser<'_>, failure: &Failure) -> Option<(String, String)> {
+    let (method, path) = failure.denied.as_deref()?;
+    let is_elevated = browser.path.starts_with("secrets/");
+    let client = if is_elevated { browser.elevated_client() } else { browser.client() }.ok()?;
+    let (text, path) = match path.strip_prefix("sys/internal/ui/mounts/") {
+        Some(path) => (
+            format!("Nothing is enabled at {path}, or your policies allow nothing in its engine."),
+            path,
+        ),
+        None => (missing_capability(&client, method, path).await?, path.as_str()),
+    };
+    Some((text, pages::request::address(browser, path).await))
 }
 
 async fn failed(browser: &Browser<'_>, failure: Failure) -> Reply {
@@ -131,6 +150,10 @@ async fn failed(browser: &Browser<'_>, failure: Failure) -> Reply {
             None => reply,
         };
     }
+    failure_page(browser, &failure).await
+}
+
+async fn failure_page(browser: &Browser<'_>, failure: &Failure) -> Reply {
     let (title, advice) = match failure.status {
         400 | 413 => ("That did not work", "Go back to correct it."),
         403 => (
@@ -149,14 +172,23 @@ async fn failed(browser: &Browser<'_>, failure: Failure) -> Reply {
         ),
         _ => ("Something went wrong", "The log of this node has the details."),
     };
+    let (mut text, mut request) = (failure.text(), String::new());
+    if let Some((missing, address)) = Box::pin(explain_denial(browser, failure)).await {
+        (text, request) = (format!("{text}. {missing}"), address);
+    }
     let page = Failed {
         title,
-        text: failure.text(),
-        advice,
+        text,
+        advice: if request.is_empty() {
+            advice
+        } else {
+            "You can request a role for a limited time."
+        },
+        request,
         address: &browser.address,
         can_retry: !browser.is_post && failure.status >= 429,
     };
-    browser.page_with(status_of(&failure), title, Tab::None, &page)
+    browser.page_with(status_of(failure), title, Tab::None, &page)
 }
 
 /// Whether the session's token is not valid any more. Tokens without the policy `default` may not look themselves up, but see

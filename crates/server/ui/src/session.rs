@@ -6,6 +6,7 @@
 //! A form contains a hash of the session's token, or of the visitor's random bytes if nobody is signed in. Other sites know
 //! neither, so they can neither send forms for the user nor sign the user in as somebody else.
 
+use crate::text::When;
 use data_encoding::BASE64URL_NOPAD;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,36 @@ pub(crate) struct Session {
     /// Whether the user could search the audit log when the session began.
     #[serde(rename = "a", default)]
     pub(crate) sees_audit: bool,
+    /// The user's request for a token role, while it waits for approval.
+    #[serde(rename = "q", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) requested: Option<RoleRequest>,
+    /// The token of that role, which the pages of secrets use.
+    #[serde(rename = "e", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) elevated: Option<Elevation>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct RoleRequest {
+    pub(crate) role: String,
+    pub(crate) namespace: String,
+    pub(crate) accessor: String,
+    /// It works only together with the session's token.
+    pub(crate) wrapping_token: String,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Elevation {
+    pub(crate) role: String,
+    pub(crate) namespace: String,
+    pub(crate) token: String,
+    /// Seconds since the Unix epoch.
+    pub(crate) expires_s: u64,
+}
+
+impl Elevation {
+    pub(crate) fn expires(&self) -> Option<When> {
+        When::from_unix(self.expires_s.try_into().ok()?)
+    }
 }
 
 /// Somebody who may not be signed in yet.

@@ -150,7 +150,7 @@ async fn edit_shows_who_loses_access_and_keeps_other_changes(site: &Site) {
     browser.submit("policy", &fields).await;
     let effect = "gains list and loses read on secret/data/app/*";
     site.expect(&row("staff"), effect).await;
-    site.expect("[data-row^=entity_]", effect).await;
+    site.expect(&row(NAME), effect).await;
     browser.screenshot("policy-review").await;
 
     let theirs = json!({ "policy": format!("# Theirs.\n{READS}"), "ttl": "1h" });
@@ -384,7 +384,7 @@ async fn request_is_carried_out_after_its_approval(site: &Site) {
     site.sign_in_as(&lead).await;
     site.open("admin/approvals").await;
     browser.screenshot("approvals").await;
-    let waiting = row("update auth/token/create");
+    let waiting = row("bob: update auth/token/create");
     site.expect(&waiting, NAME).await;
     browser.follow(&format!("{waiting} a")).await;
     browser.screenshot("approval").await;

@@ -21,7 +21,11 @@ impl Site {
             return None;
         }
         let site = Self::start().await;
-        site.sign_in_with("admin", ADMIN).await;
+        site.root.write_policy("admin", ADMIN).await;
+        // The expiry page would list a long-lived token.
+        let made =
+            site.write("auth/token/create", json!({ "policies": "admin", "ttl": "1h" })).await;
+        site.sign_in(made["auth"]["client_token"].as_str().expect("a token")).await;
         Some(site)
     }
 

@@ -13,7 +13,7 @@ use http::StatusCode;
 use serde_json::{Value as Json, json};
 
 const PAGE: &str = "/ui/admin/approvals";
-const REQUESTS: &str = "sys/control-group/request";
+pub(crate) const REQUESTS: &str = "sys/control-group/request";
 
 pub(super) async fn answer(
     browser: &Browser<'_>,
@@ -40,7 +40,7 @@ pub(super) async fn answer(
     }
 }
 
-fn address(accessor: &str) -> String {
+pub(crate) fn address(accessor: &str) -> String {
     url(PAGE, &[("accessor", accessor)])
 }
 
@@ -120,12 +120,6 @@ async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failur
         }
         listed => listed?,
     };
-    let rows = names(&answer["data"]).into_iter().map(|accessor| {
-        let request = &answer["data"]["key_info"][&accessor];
-        Row::new(&title(request), &address(&accessor))
-            .note(&format!("{} {}", requester(request), text(&request["request_summary"])))
-            .when("asked", time(&request["creation_time"]))
-    });
     let form = Editor::new(browser, "fetch", "Carry out")
         .title("Your own request")
         .intro("Once it is approved, make the same request again, or enter its wrapping token here. Both work only in the session that made it.")
@@ -134,9 +128,20 @@ async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failur
     Page::new("Approvals")
         .intro("Requests that wait because a policy has a control group for their path.")
         .with_warnings(&answer)
-        .with(&list.rows(rows))
+        .with(&list.rows(rows(&answer["data"])))
         .beside_if(true, &form)
         .show(browser)
+}
+
+/// The requests in `data` of a list.
+pub(crate) fn rows(data: &Json) -> Vec<Row> {
+    let row = |accessor: String| {
+        let request = &data["key_info"][&accessor];
+        Row::new(&format!("{}: {}", requester(request), title(request)), &address(&accessor))
+            .note(text(&request["request_summary"]))
+            .when("asked", time(&request["creation_time"]))
+    };
+    names(data).into_iter().map(row).collect()
 }
 
 /// The requester chooses the path, and can influence the names.
@@ -146,8 +151,7 @@ fn title(request: &Json) -> String {
 }
 
 fn requester(request: &Json) -> String {
-    let (token, entity) = (&request["requested_by"], &request["request_entity"]["name"]);
-    one_line(&format!("{} ({})", text(token), text(entity)))
+    one_line(text(&request["requester_name"]))
 }
 
 async fn show(browser: &Browser<'_>, client: Client<'_>, accessor: &str) -> Result<Reply, Failure> {
@@ -177,13 +181,15 @@ async fn show(browser: &Browser<'_>, client: Client<'_>, accessor: &str) -> Resu
     let entity = &own["entity_id"];
     let approvers = elements(&request["authorizations"]).iter();
     let has_approved = approvers.clone().any(|one| one["entity_id"] == *entity);
-    let approvers: Vec<String> = approvers.map(|one| one_line(text(&one["entity_name"]))).collect();
+    let approvers: Vec<String> =
+        approvers.map(|one| one_line(text(&one["approver_name"]))).collect();
     let is_own = request["request_entity"]["id"] == *entity;
     let is_approved = request["approved"] == true;
     // A token without an entity, such as a root token, is in no group.
     let approves = !is_own && !has_approved && !is_approved && *entity != "";
     let facts = Facts::new("")
         .text("Requested by", &requester(&request))
+        .text("With the token", &one_line(text(&request["requested_by"])))
         .text("Parameters", text(&request["request_summary"]))
         .when("Asked", time(&request["creation_time"]))
         .when("Expires", time(&request["expire_time"]))

@@ -66,7 +66,7 @@ fn created(
     let row = |(path, outcome): &(String, Outcome)| {
         Row::new(path, "").tag(if *outcome == Outcome::Kept { "warn" } else { "" }, outcome.name())
     };
-    let folder = format!("/ui/secrets/{}/", encoded(&format!("{}/{}", spec.mount, spec.name)));
+    let folder = format!("/ui/secrets/{}/?keys", encoded(&format!("{}/{}", spec.mount, spec.name)));
     let invite = url("/ui/admin/people", &[("group", &spec.group(Role::Developers))]);
     Page::new(&spec.name)
         .button_if(true, "Open the application", &folder)

@@ -30,7 +30,7 @@ pub(crate) fn optional<T>(outcome: Result<T, Failure>) -> Result<Option<T>, Fail
 }
 
 /// `data` of the response to a lookup by one field.
-pub(super) async fn look_up(
+pub(crate) async fn look_up(
     client: Client<'_>,
     path: &str,
     field: &str,
@@ -49,7 +49,7 @@ pub(super) fn or_gone(found: Result<Json, Failure>, text: &str) -> Result<Json, 
 
 /// The details of a list's entries, null where they are [`optional`]. With a `field`, each is looked up at `path`;
 /// otherwise it is read below it.
-pub(super) async fn details(
+pub(crate) async fn details(
     client: Client<'_>,
     path: &str,
     field: Option<&str>,

@@ -19,12 +19,7 @@ pub(super) async fn answer(
     if !rest.is_empty() {
         return Err(Failure::no_page());
     }
-    let status = client.read("sys/ha-status").await.unwrap_or_default();
-    let address = parse::<HaStatus>("", &status).ok().and_then(|status| {
-        let own = status.nodes.into_iter().find(|one| one.node_id == status.answered_by.node_id);
-        own.map(|own| own.api_address)
-    });
-    let report = Report::of(&Box::pin(Facts::collect(&OwnNode { client, address })).await);
+    let report = report(client).await;
     let empty = "The checks that could run found nothing.";
     let findings = report.findings.iter().map(|(check, found)| row(check, found));
     let findings = List::new("Findings", empty).rows(findings);
@@ -45,6 +40,23 @@ pub(super) async fn answer(
         .with_if(!report.passed.is_empty(), &passed)
         .with(&Command::new("", "operator check"))
         .show(browser)
+}
+
+async fn report(client: Client<'_>) -> Report {
+    let status = client.read("sys/ha-status").await.unwrap_or_default();
+    let address = parse::<HaStatus>("", &status).ok().and_then(|status| {
+        let own = status.nodes.into_iter().find(|one| one.node_id == status.answered_by.node_id);
+        own.map(|own| own.api_address)
+    });
+    Report::of(&Box::pin(Facts::collect(&OwnNode { client, address })).await)
+}
+
+/// The serious findings, for the overview.
+pub(crate) async fn serious_findings(client: Client<'_>) -> Vec<Row> {
+    let report = report(client).await;
+    let serious =
+        report.findings.iter().filter(|(_, found)| matches!(found.weight, Weight::Serious));
+    serious.map(|(check, found)| row(check, found).note("")).collect()
 }
 
 fn row(check: &str, found: &Finding) -> Row {

@@ -4,7 +4,7 @@ pub(crate) mod approvals;
 mod apps;
 mod audit;
 pub(crate) mod calls;
-mod checklist;
+pub(crate) mod checklist;
 mod credentials;
 mod deleted_mounts;
 mod fields;
@@ -22,7 +22,7 @@ mod snapshots;
 mod start;
 mod state;
 mod sync;
-mod tokens;
+pub(crate) mod tokens;
 mod transit;
 
 use crate::api::Failure;

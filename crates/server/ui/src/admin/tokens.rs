@@ -34,7 +34,7 @@ pub(super) async fn answer(
 }
 
 /// The address of a token's page. An accessor grants no access.
-pub(super) fn address(accessor: &str) -> String {
+pub(crate) fn address(accessor: &str) -> String {
     url(PAGE, &[("accessor", accessor)])
 }
 
@@ -167,10 +167,20 @@ async fn show(browser: &Browser<'_>, client: Client<'_>, accessor: &str) -> Resu
         .failed(failure.as_ref());
     Page::new(name(&token))
         .under("Tokens", PAGE)
+        .tag(&owner(client, &token).await?)
         .with(&facts("", &token))
         .beside_if(token["renewable"] == true && rights.may_write(RENEW), &renew)
         .beside_if(rights.may_write(REVOKE), &revoke)
         .show(browser)
+}
+
+/// What people call the token's entity. Empty without one, or without the right to read it.
+async fn owner(client: Client<'_>, token: &Json) -> Result<String, Failure> {
+    let entity = match text(&token["entity_id"]) {
+        "" => None,
+        id => optional(client.read(&format!("identity/entity/id/{id}")).await)?,
+    };
+    Ok(entity.map(|entity| holdfast_team::login_name(&entity).to_owned()).unwrap_or_default())
 }
 
 async fn change(browser: &Browser<'_>, client: Client<'_>, token: &Json) -> Result<Reply, Failure> {

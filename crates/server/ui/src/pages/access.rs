@@ -1,6 +1,7 @@
 //! May somebody do something with a path, and which rule decides.
 
-use crate::api::{Client, Failure};
+use crate::admin::calls::optional;
+use crate::api::{Client, Failure, grants};
 use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::kit::Html;
@@ -69,7 +70,9 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let query = &browser.query;
     let mut page = Access {
         path: query.trimmed("path"),
-        operation: query.trimmed("operation"),
+        operation: Some(query.trimmed("operation"))
+            .filter(|name| !name.is_empty())
+            .unwrap_or("read"),
         operations: &OPERATIONS,
         policies: query.trimmed("policies"),
         verdict: None,
@@ -77,49 +80,24 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
         error: String::new(),
     };
     if !page.path.is_empty() {
-        let path = on_route(client, page.path.trim_start_matches('/')).await;
         let subject = json!({ "policies": policy_names(page.policies) });
-        let (verdict, holders) =
-            futures::join!(verdict(client, &path, page.operation, subject), holders(client, &path));
-        match verdict {
-            Ok(verdict) => page.verdict = Some(Html::of(&verdict)),
+        match verdict(client, page.path, page.operation, subject).await {
+            Ok(verdict) => {
+                let is_listing =
+                    ["list", "scan"].contains(&page.operation) && !verdict.path.ends_with('/');
+                let path = format!("{}{}", verdict.path, if is_listing { "/" } else { "" });
+                page.holders = holders(client, &path, page.operation).await?;
+                page.verdict = Some(Html::of(&verdict));
+            }
             Err(failure) if failure.is_denied() => {
                 "Asking about other policies needs the right to read them, or `sudo` on sys/policies/test. Leave the field empty to ask about yourself.".clone_into(&mut page.error);
             }
             Err(failure) if failure.status < 500 => page.error = failure.text(),
             Err(failure) => return Err(failure),
         }
-        page.holders = holders;
     }
     let status = if page.error.is_empty() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
     Ok(browser.page_with(status, "Access", Tab::Access, &page))
-}
-
-/// The path that a policy needs. People think of `secret/app/db`, but the API has it at `secret/data/app/db`.
-pub(crate) async fn on_route(client: Client<'_>, path: &str) -> String {
-    const PARTS: [&str; 9] = [
-        "data",
-        "metadata",
-        "delete",
-        "undelete",
-        "destroy",
-        "subkeys",
-        "config",
-        "rotation",
-        "detailed-metadata",
-    ];
-    let mount = client.read(&format!("sys/internal/ui/mounts/{path}")).await.unwrap_or_default();
-    let at = mount["path"].as_str().unwrap_or_default();
-    let rest = path.strip_prefix(at).filter(|rest| !rest.is_empty());
-    match rest {
-        Some(rest)
-            if mount["options"]["version"] == "2"
-                && !PARTS.contains(&rest.split('/').next().unwrap_or_default()) =>
-        {
-            format!("{at}data/{rest}")
-        }
-        _ => path.to_owned(),
-    }
 }
 
 /// Names that are separated by commas or spaces.
@@ -137,8 +115,12 @@ pub(crate) async fn verdict(
     let operation = if operation.is_empty() { "read" } else { operation };
     body["path"] = json!(path);
     body["operation"] = json!(operation);
-    let mut answer = client.write("sys/policies/test", body).await?;
-    let data = answer["data"].take();
+    let mut data = client.write("sys/policies/test", body.clone()).await?["data"].take();
+    // People think of `secret/app/db`, but the API has it at `secret/data/app/db`.
+    if data["api_path"].is_string() {
+        body["path"] = data["api_path"].take();
+        data = client.write("sys/policies/test", body).await?["data"].take();
+    }
     let text = |name: &str| data[name].as_str().unwrap_or_default().to_owned();
     let policies = texts(&data["policies"]);
     Ok(Verdict {
@@ -170,27 +152,33 @@ fn rules(list: &Json) -> Vec<Rule> {
     elements(list).iter().map(rule).collect()
 }
 
-/// `None` if the user may not know.
-async fn holders(client: Client<'_>, path: &str) -> Option<Holders> {
-    let data = client.read(&format!("sys/access/{path}")).await.ok()?;
-    let holder = |kind: String, name: &Json, holder: &Json| Holder {
-        kind,
-        name: one_line(name.as_str().unwrap_or_default()),
-        policies: texts(&holder["policies"]).join(", "),
+/// Those who have the capability of the operation. `None` if the user may not know.
+async fn holders(
+    client: Client<'_>,
+    path: &str,
+    operation: &str,
+) -> Result<Option<Holders>, Failure> {
+    let Some(data) =
+        optional(client.read(&format!("sys/access/{}", path.trim_start_matches('/'))).await)?
+    else {
+        return Ok(None);
     };
-    let identities = elements(&data["identities"])
-        .iter()
-        .map(|one| holder(one["type"].as_str().unwrap_or_default().to_owned(), &one["name"], one));
-    let tokens = elements(&data["tokens"])
-        .iter()
-        .map(|one| holder("token".to_owned(), &one["display_name"], one));
-    let logins = elements(&data["logins"]).iter().map(|one| {
-        let text = |name: &str| one_line(one[name].as_str().unwrap_or_default());
-        let kind = format!("{} at {}", text("type"), text("path"));
-        holder(kind, &one["name"], one)
-    });
-    Some(Holders {
-        found: logins.chain(identities).chain(tokens).collect(),
-        gaps: texts(&data["gaps"]),
-    })
+    let mut found = Vec::new();
+    for part in ["identities", "logins", "tokens"] {
+        for one in elements(&data[part])
+            .iter()
+            .filter(|one| grants(&texts(&one["capabilities"]), &[operation]))
+        {
+            let text = |name: &str| one_line(one[name].as_str().unwrap_or_default());
+            let (name, kind) = match (part, texts(&one["groups"]).join(", ")) {
+                ("tokens", _) => (text("display_name"), "token".to_owned()),
+                ("logins", _) => (text("name"), format!("{} at {}", text("type"), text("path"))),
+                (_, groups) if groups.is_empty() => (text("name"), text("type")),
+                (_, groups) => (text("name"), format!("{} in {}", text("type"), one_line(&groups))),
+            };
+            let name = if one["entity_name"].is_string() { text("entity_name") } else { name };
+            found.push(Holder { kind, name, policies: texts(&one["policies"]).join(", ") });
+        }
+    }
+    Ok(Some(Holders { found, gaps: texts(&data["gaps"]) }))
 }

@@ -4,8 +4,9 @@ use crate::api::{Ask, Client, Failure, grants};
 use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::reply::Reply;
-use crate::text::{When, elements};
+use crate::text::{When, elements, plain};
 use askama::Template;
+use holdfast_team::{Among, find_entity};
 use http::StatusCode;
 use serde_json::Value as Json;
 use url::form_urlencoded;
@@ -48,6 +49,7 @@ struct Audit<'a> {
     records: Vec<Record>,
     /// What can be missing, and why.
     gaps: Vec<String>,
+    notes: Vec<String>,
     /// The page with older records, if a limit left them out.
     older: String,
     error: String,
@@ -87,16 +89,14 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
         request_id: query.trimmed("request_id"),
         records: Vec::new(),
         gaps: Vec::new(),
+        notes: Vec::new(),
         older: String::new(),
         error: String::new(),
     };
-    let mut ask = Ask::new("GET", ROUTE);
-    for (name, value) in &given {
-        ask = ask.query(name, value);
-    }
     let mut status = StatusCode::OK;
-    match client.send(ask).await {
+    match search(client, &given).await {
         Ok(answer) => {
+            page.notes = elements(&answer["warnings"]).iter().map(plain).collect();
             let data = &answer["data"];
             let list = |name: &str| elements(&data[name]).iter();
             page.records = list("records").map(record).collect();
@@ -113,6 +113,21 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
         Err(failure) => return Err(failure),
     }
     Ok(browser.page_with(status, "Audit log", Tab::Audit, &page))
+}
+
+async fn search(client: Client<'_>, filters: &[(&str, &str)]) -> Result<Json, Failure> {
+    let mut ask = Ask::new("GET", ROUTE);
+    for (name, value) in filters {
+        // An ID also finds the requests of a deleted entity, or of one in a child namespace.
+        let is_id = value.len() == 36 && value.chars().all(|c| c.is_ascii_hexdigit() || c == '-');
+        if *name == "entity_id" && !is_id {
+            let id = find_entity(&client, value, Among::All).await?;
+            ask = ask.query(name, id.ok_or_else(|| Failure::invalid("Nobody has this name."))?);
+        } else {
+            ask = ask.query(name, value);
+        }
+    }
+    client.send(ask).await
 }
 
 fn address<'a>(filters: impl Iterator<Item = (&'a str, &'a str)>) -> String {
@@ -135,7 +150,11 @@ fn record(record: &Json) -> Record {
         request_id: text("request_id"),
         operation: text("operation"),
         path: text("path"),
-        caller: text("display_name"),
+        caller: text(if record["entity_name"].is_string() {
+            "entity_name"
+        } else {
+            "display_name"
+        }),
         caller_url: by.map_or_else(String::new, |by| address([by].into_iter())),
         address: text("remote_address"),
         error: text("error"),

@@ -1,6 +1,6 @@
-//! What expires next: leases, certificates and secrets with a maximum age.
+//! What expires next: leases, certificates, secrets, and the credentials of machines.
 
-use super::{certificates, secret_ages};
+use super::{certificates, machine_credentials, secret_ages};
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::frame::Tab;
@@ -11,7 +11,7 @@ use askama::Template;
 use futures::future::join_all;
 use serde_json::{Value as Json, json};
 
-/// Maximum number of leases, of secrets, and of certificates per CA on the web UI's expiry page.
+/// Maximum number of leases, of secrets, of credentials, and of certificates per CA on the web UI's expiry page.
 pub(super) const EACH_MAX: usize = 100;
 /// Maximum number of lease prefixes that the web UI's expiry page lists.
 const FOLDERS_MAX: usize = 50;
@@ -34,6 +34,17 @@ pub(super) struct Item {
 }
 
 impl Item {
+    pub(super) fn new(
+        kind: &'static str,
+        name: &str,
+        url: String,
+        detail: &str,
+        expires: Option<When>,
+    ) -> Self {
+        let (name, detail) = (name.to_owned(), detail.to_owned());
+        Self { kind, name, url, detail, expires, renewable: String::new(), error: String::new() }
+    }
+
     /// How urgent it is.
     fn state(&self) -> &'static str {
         const DAY: i64 = 24 * 60 * 60;
@@ -52,10 +63,19 @@ pub(super) struct Found {
     /// Whether a limit has left some out.
     pub(super) more: bool,
     /// What could not be read, and why.
-    gaps: Vec<String>,
+    pub(super) gaps: Vec<String>,
+    /// Whether items were left out that expire later than all others of their kind.
+    has_later: bool,
 }
 
 impl Found {
+    /// Drops the latest items beyond the limit. Those without a time are faults, and come first.
+    pub(super) fn keep_earliest(&mut self) {
+        self.items.sort_by_key(|item| item.expires);
+        self.has_later |= self.items.len() > EACH_MAX;
+        self.items.truncate(EACH_MAX);
+    }
+
     /// Notes that something is not shown. `needs` are the capabilities for the request that failed.
     pub(super) fn lacks(&mut self, what: &str, needs: &str, path: &str, failure: &Failure) {
         let gap = if failure.is_denied() {
@@ -74,6 +94,7 @@ impl Found {
 struct Expiring {
     items: Vec<Item>,
     more: bool,
+    has_later: bool,
     gaps: Vec<String>,
     may_renew: bool,
     form_token: String,
@@ -91,7 +112,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     }
     let mut found = Found::default();
     let mounts = match client.read("sys/internal/ui/mounts").await {
-        Ok(mut mounts) => mounts["secret"].take(),
+        Ok(mounts) => mounts,
         // In a namespace, this is the answer to a user who may use no engine.
         Err(failure) if failure.is_denied() => {
             // Fails if the token has expired.
@@ -100,12 +121,14 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
         }
         Err(failure) => return Err(failure),
     };
-    let (leases, certificates, secrets) = futures::join!(
-        leases(client, &mounts),
-        certificates::all(client, &mounts),
-        secret_ages::all(client, &mounts)
+    let (leases, certificates, secrets, credentials) = futures::join!(
+        leases(client, &mounts["secret"]),
+        certificates::all(client, &mounts["secret"]),
+        Box::pin(secret_ages::all(client, &mounts["secret"])),
+        Box::pin(machine_credentials::all(client, &mounts["auth"]))
     );
-    for part in [leases, certificates, secrets] {
+    for part in [leases, certificates, secrets, credentials] {
+        found.has_later |= part.has_later;
         found.items.extend(part.items);
         found.gaps.extend(part.gaps);
         found.more |= part.more;
@@ -115,6 +138,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let page = Expiring {
         items: found.items,
         more: found.more,
+        has_later: found.has_later,
         gaps: found.gaps,
         may_renew: rights.may(RENEW, "update"),
         form_token: browser.form_token(),

@@ -94,6 +94,9 @@ async fn set(browser: &Browser<'_>, form: &PasswordForm<'_>) -> Result<Json, Fai
     if sent.get("new_password") != sent.get("again") {
         return Err(Failure::invalid("The two passwords differ."));
     }
+    if holdfast_team::is_too_short(sent.get("new_password")) {
+        return Err(Failure::invalid("The new password must have at least 8 characters."));
+    }
     let body = json!({
         "password": if form.is_invitation { form.code } else { sent.get("password") },
         "new_password": sent.get("new_password"),

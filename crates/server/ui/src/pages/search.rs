@@ -1,21 +1,34 @@
-//! Finds secrets by name, in all key-value engines that the user sees.
+//! Finds secrets by their paths and by the names of their keys, in all key-value engines that the user sees.
 
 use crate::api::{Client, Failure, encoded};
 use crate::browser::Browser;
 use crate::frame::Tab;
+use crate::pages::access::texts;
 use crate::reply::Reply;
+use crate::secrets::walk;
 use crate::text::members_of;
 use askama::Template;
-use futures::future::join_all;
+use serde_json::Value as Json;
+use std::collections::BTreeMap;
 
 /// Maximum number of search results that the web UI shows.
 const SHOWN_MAX: usize = 200;
-/// Maximum number of folders per mount that the web UI searches for users who may not SCAN it.
-const FOLDERS_MAX: usize = 100;
+/// Maximum number of matching keys that the web UI shows for one secret.
+const KEYS_SHOWN_MAX: usize = 10;
 
 struct Found {
     path: String,
     url: String,
+    keys: String,
+}
+
+#[derive(Default)]
+struct Matches {
+    /// The matching keys, by the path of their secret.
+    secrets: BTreeMap<String, Vec<String>>,
+    /// The number of secrets whose keys were not searched.
+    without_keys: usize,
+    gaps: Vec<String>,
 }
 
 #[derive(Template)]
@@ -23,66 +36,70 @@ struct Found {
 struct Search<'a> {
     query: &'a str,
     found: Vec<Found>,
-    more: bool,
-    /// Engines with folders that were not searched.
-    partly: Vec<String>,
+    matches: &'a Matches,
 }
 
 pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
-    let client = browser.client()?;
-    let query = browser.query.trimmed("q");
-    let mut page = Search { query, found: Vec::new(), more: false, partly: Vec::new() };
+    let client = browser.elevated_client()?;
+    let (query, mut matches) = (browser.query.trimmed("q"), Matches::default());
     if !query.is_empty() {
-        let mounts = client.read("sys/internal/ui/mounts").await?;
-        let mounts = members_of(&mounts["secret"]).filter(|(_, mount)| mount["type"] == "kv");
-        let searches =
-            mounts.map(|(path, mount)| names(client, path, mount["options"]["version"] == "2"));
-        let wanted = query.to_lowercase();
-        for (mount, names, complete) in join_all(searches).await {
-            let paths = names.into_iter().map(|name| format!("{mount}{name}"));
-            page.found.extend(
-                paths
-                    .filter(|path| path.to_lowercase().contains(&wanted))
-                    .map(|path| Found { url: format!("/ui/secrets/{}", encoded(&path)), path }),
-            );
-            if !complete {
-                page.partly.push(mount.to_owned());
-            }
+        let (mounts, patterns) =
+            (client.read("sys/internal/ui/mounts").await?, client.patterns().await);
+        for (path, mount) in
+            members_of(&mounts["secret"]).filter(|(_, mount)| mount["type"] == "kv")
+        {
+            matches.add(client, (path, mount), &patterns, &query.to_lowercase()).await;
         }
-        // Short paths first: they match best.
-        page.found.sort_by_key(|found| found.path.len());
-        page.more = page.found.len() > SHOWN_MAX;
-        page.found.truncate(SHOWN_MAX);
     }
-    browser.page("Search", Tab::Secrets, &page)
+    let mut best: Vec<_> = matches.secrets.iter().collect();
+    // Short paths first: they match best.
+    best.sort_by_key(|(path, _)| path.len());
+    let found = best.into_iter().take(SHOWN_MAX).map(|(path, keys)| {
+        let more = if keys.len() > KEYS_SHOWN_MAX { ", and more" } else { "" };
+        let keys = format!("{}{more}", keys[..keys.len().min(KEYS_SHOWN_MAX)].join(", "));
+        Found { url: format!("/ui/secrets/{}", encoded(path)), path: path.clone(), keys }
+    });
+    browser.page(
+        "Search",
+        Tab::Secrets,
+        &Search { query, found: found.collect(), matches: &matches },
+    )
 }
 
-/// All names in an engine, and whether these are all.
-async fn names<'a>(
-    client: Client<'_>,
-    mount: &'a str,
-    versioned: bool,
-) -> (&'a str, Vec<String>, bool) {
-    let root = if versioned { format!("{mount}metadata/") } else { mount.to_owned() };
-    let scanned = client.listing(crate::api::Ask::new("SCAN", &root)).await;
-    if let Ok(data) = scanned {
-        return (mount, crate::api::names(&data), true);
-    }
-    let (mut folders, mut names, mut complete) = (vec![String::new()], Vec::new(), true);
-    let mut at = 0;
-    while let Some(folder) = folders.get(at).cloned() {
-        at += 1;
-        if at > FOLDERS_MAX {
-            return (mount, names, false);
+impl Matches {
+    async fn add(
+        &mut self,
+        client: Client<'_>,
+        (mount, about): (&str, &Json),
+        patterns: &Json,
+        wanted: &str,
+    ) {
+        let is_versioned = about["options"]["version"] == "2";
+        let root = if is_versioned { format!("{mount}metadata/") } else { mount.to_owned() };
+        let (listings, gaps) = walk(client, &root, patterns).await;
+        self.gaps.extend(gaps);
+        for listing in listings {
+            let path = |name: &str| format!("{mount}{}{name}", listing.folder);
+            for path in listing.secrets().map(|name| path(name)) {
+                self.without_keys += usize::from(!is_versioned);
+                if path.to_lowercase().contains(wanted) {
+                    self.secrets.entry(path).or_default();
+                }
+            }
+            let visit = |name: &str, info: &Json| match &info["subkeys"] {
+                Json::Null => self.without_keys += 1,
+                keys => drop(self.secrets.insert(path(name), texts(keys))),
+            };
+            let query = [("include_subkeys", "true"), ("subkey_filter", wanted)];
+            if is_versioned
+                && let Err(failure) = listing.details(client, &root, &query, visit).await
+            {
+                self.gaps.push(format!(
+                    "Could not search all keys in {}: {}",
+                    path(""),
+                    failure.text()
+                ));
+            }
         }
-        let Ok(listed) = client.list(&format!("{root}{folder}")).await else {
-            complete = false;
-            continue;
-        };
-        for name in listed {
-            let list = if name.ends_with('/') { &mut folders } else { &mut names };
-            list.push(format!("{folder}{name}"));
-        }
     }
-    (mount, names, complete)
 }

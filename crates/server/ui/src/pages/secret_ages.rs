@@ -1,51 +1,62 @@
-//! Secrets with a maximum age.
+//! Secrets with a maximum age, and those whose current version is deleted automatically.
 
-use super::expiring::{EACH_MAX, Found, Item};
-use crate::api::{Ask, Client, encoded};
+use super::expiring::{Found, Item};
+use crate::api::{Client, encoded};
+use crate::secrets::{FolderListing, walk};
 use crate::text::{When, members_of};
 use serde_json::Value as Json;
 
-/// Maximum number of secrets per KV mount that the web UI checks against their maximum age.
-const EXAMINED_MAX: usize = 1_000;
-
-/// The secrets that must be changed first.
+/// Examines all secrets that the user may list with their metadata.
 pub(super) async fn all(client: Client<'_>, mounts: &Json) -> Found {
-    let mounts: Vec<&String> = members_of(mounts)
+    let (mut found, patterns) = (Found::default(), client.patterns().await);
+    for (mount, _) in members_of(mounts)
         .filter(|(_, about)| about["type"] == "kv" && about["options"]["version"] == "2")
-        .map(|(mount, _)| mount)
-        .collect();
-    let mut found = Found::default();
-    for mount in mounts {
-        let path = format!("{mount}detailed-metadata/");
-        let ask = Ask::new("SCAN", &path).query("limit", EXAMINED_MAX);
-        let listed = match client.listing(ask).await {
-            Ok(listed) => listed,
-            Err(failure) => {
-                let what = format!("the ages of the secrets in {mount}");
-                found.lacks(&what, "scan", &path, &failure);
-                continue;
+    {
+        let (root, what) =
+            (format!("{mount}detailed-metadata/"), format!("the ages of the secrets in {mount}"));
+        let (mut listings, gaps) = walk(client, &format!("{mount}metadata/"), &patterns).await;
+        found.gaps.extend(gaps);
+        // A policy can allow the details without the names.
+        if listings.first().is_none_or(|first| !first.folder.is_empty()) {
+            let visit = |name: &str, about: &Json| {
+                found.items.extend(items(&format!("{mount}{name}"), about))
+            };
+            match FolderListing::unknown().details(client, &root, &[], visit).await {
+                Ok(()) => listings.clear(),
+                Err(failure) => found.lacks(&what, "scan", &root, &failure),
             }
-        };
-        let secrets = listed["key_info"].as_object();
-        found.more |= secrets.is_some_and(|secrets| secrets.len() == EXAMINED_MAX);
-        let secrets = secrets.into_iter().flatten();
-        found.items.extend(secrets.filter_map(|(name, about)| one(mount, name, about)));
+            found.keep_earliest();
+        }
+        for listing in listings {
+            let visit = |name: &str, about: &Json| {
+                found.items.extend(items(&format!("{mount}{}{name}", listing.folder), about))
+            };
+            if let Err(failure) = listing.details(client, &root, &[], visit).await {
+                found.lacks(&what, "scan", &root, &failure);
+            }
+            found.keep_earliest();
+        }
     }
-    found.items.sort_by_key(|item| item.expires);
-    found.more |= found.items.len() > EACH_MAX;
-    found.items.truncate(EACH_MAX);
     found
 }
 
-fn one(mount: &str, name: &str, about: &Json) -> Option<Item> {
+fn items(path: &str, about: &Json) -> Vec<Item> {
     let owner = about["custom_metadata"]["owner"].as_str();
-    Some(Item {
-        kind: "secret to change",
-        name: format!("{mount}{name}"),
-        url: format!("/ui/secrets/{}", encoded(&format!("{mount}{name}"))),
-        detail: owner.map_or_else(|| "no owner".to_owned(), |owner| format!("owner {owner}")),
-        expires: Some(When::parse(about["change_by"].as_str()?)?),
-        renewable: String::new(),
-        error: String::new(),
-    })
+    let detail = owner.map_or_else(|| "no owner".to_owned(), |owner| format!("owner {owner}"));
+    let item = |kind, expires| {
+        Item::new(kind, path, format!("/ui/secrets/{}", encoded(path)), &detail, expires)
+    };
+    let time = |time: &Json| time.as_str().and_then(When::parse);
+    let current = &about["versions"][about["current_version"].to_string()];
+    let deletion = time(&current["deletion_time"])
+        .filter(|when| when.seconds_left() > 0 && current["destroyed"] != true);
+    let is_unclear = about["custom_metadata"]["max_age"]
+        .as_str()
+        .is_some_and(|age| holdfast_types::parse_duration(age).is_err());
+    let all = [
+        time(&about["change_by"]).map(|when| item("secret to change", Some(when))),
+        deletion.map(|when| item("version to be deleted", Some(when))),
+        is_unclear.then(|| item("secret whose max_age is not a duration such as 90d", None)),
+    ];
+    all.into_iter().flatten().collect()
 }

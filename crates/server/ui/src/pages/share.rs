@@ -43,14 +43,22 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let client = browser.client()?;
     let text = browser.form.get("text").replace("\r\n", "\n");
     if browser.is_post && !text.is_empty() {
-        let body = json!({ "text": text });
-        let ask = Ask::new("POST", "sys/wrapping/wrap").body(body);
-        let answer = client.send(ask.wrapped(lifetime(&browser.form))).await?;
-        return link(browser, &answer, "/ui/share");
+        return values(browser, client, json!({ "text": text }), "/ui/share").await;
     }
     let error = if browser.is_post { "Enter the text to share." } else { "" };
     let page = Share { error, form_token: browser.form_token() };
     browser.page("Share", Tab::Share, &page)
+}
+
+/// Stores the members of an object for one reader, and shows the link.
+pub(crate) async fn values(
+    browser: &Browser<'_>,
+    client: Client<'_>,
+    values: Json,
+    back: &str,
+) -> Result<Reply, Failure> {
+    let ask = Ask::new("POST", "sys/wrapping/wrap").body(values);
+    link(browser, &client.send(ask.wrapped(lifetime(&browser.form))).await?, back)
 }
 
 /// Shows the link to a wrapped response.

@@ -160,6 +160,8 @@ async fn by_token(browser: &Browser<'_>, namespace: &str) -> Result<Reply, Failu
         renew_at_s: 0,
         sees_audit: false,
         home: None,
+        requested: None,
+        elevated: None,
     };
     begin(browser, session, browser.form.get("next")).await
 }
@@ -249,6 +251,8 @@ pub(super) async fn logged_in(
         renew_at_s: if renews { now_s() + left_s / 2 } else { 0 },
         sees_audit: false,
         home: None,
+        requested: None,
+        elevated: None,
     };
     begin(browser, session, next).await
 }
@@ -297,7 +301,7 @@ pub(crate) async fn begin(
 }
 
 /// The page to continue with, if it is one of ours.
-fn local(next: &str) -> &str {
+pub(super) fn local(next: &str) -> &str {
     let is_page = next.starts_with(ROOT)
         && !next.starts_with("/ui/sign-")
         && !next.contains(['\\', '\r', '\n']);
@@ -309,6 +313,7 @@ pub(crate) async fn sign_out(browser: &Browser<'_>) -> Result<Reply, Failure> {
     if !browser.is_post {
         return Ok(redirect(ROOT));
     }
+    super::request::revoke(browser).await?;
     if let Some(session) = browser.session.as_ref().filter(|session| session.by_login) {
         let client = Client {
             api: browser.api,

@@ -1,5 +1,6 @@
 //! The engines, and the folders of a key-value engine.
 
+use super::walk::granted_folders;
 use super::{Crumb, Place, edit};
 use crate::api::{Ask, Client, Failure, encoded, grants, names};
 use crate::browser::Browser;
@@ -98,6 +99,8 @@ struct Folder<'a> {
     can_move: bool,
     /// Whether the user may not list the names.
     is_hidden: bool,
+    /// Whether the page offers the table of keys.
+    can_compare: bool,
 }
 
 pub(super) async fn folder(
@@ -118,8 +121,11 @@ pub(super) async fn folder(
         Err(failure) if failure.is_denied() => (Json::Null, true),
         listed => (listed?, false),
     };
-    let keys = names(&data);
+    let mut keys = names(&data);
     let more = keys.len() == PAGE;
+    if is_hidden {
+        keys.extend(granted_folders(&client.patterns().await, &place.api("metadata")));
+    }
     // The rights on the secret that is listed first, or on a new one, stand for those on all.
     let new = place.at(format!("{}x", place.path)).api("data");
     let first = keys.iter().find(|name| !name.ends_with('/'));
@@ -145,6 +151,7 @@ pub(super) async fn folder(
         name: place.name(),
         full: place.full(),
         url: place.url(),
+        can_compare: place.versioned && entries.iter().filter(|entry| !entry.is_folder).count() > 1,
         entries,
         after: keys.last().filter(|_| more).map(|last| encoded(last)),
         is_first: after.is_empty(),

@@ -309,6 +309,6 @@ pub(super) async fn store(
     client.write(&place.api("data"), body).await.map(drop)
 }
 
-fn is_conflict(failure: &Failure) -> bool {
+pub(super) fn is_conflict(failure: &Failure) -> bool {
     failure.status == 400 && failure.errors.iter().any(|text| text.contains("check-and-set"))
 }

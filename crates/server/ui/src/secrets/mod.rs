@@ -2,17 +2,23 @@
 //!
 //! Pages list the keys of a secret. Values are sent only in the response to a form that asks for them.
 
+mod applications;
 mod browse;
 mod compare;
 mod edit;
 mod engine;
+mod key_form;
 mod merge;
 mod metadata;
 mod show;
+mod table;
 mod transfer;
 mod values;
+mod walk;
 
+pub(crate) use applications::applications;
 pub(crate) use engine::engine_page;
+pub(crate) use walk::{FolderListing, walk};
 
 use crate::api::{Client, Failure, encoded};
 use crate::browser::Browser;
@@ -101,7 +107,7 @@ impl Place {
 }
 
 pub(crate) async fn answer(browser: &Browser<'_>, path: &str) -> Result<Reply, Failure> {
-    let client = browser.client()?;
+    let client = browser.elevated_client()?;
     if path.is_empty() {
         return browse::engines(browser, client).await;
     }
@@ -123,6 +129,13 @@ pub(crate) async fn answer(browser: &Browser<'_>, path: &str) -> Result<Reply, F
         }
     }
     if place.is_folder() {
+        let is_plain = !browser.is_post
+            && ["new", "open", "list", "after"].iter().all(|it| !browser.query.has(it));
+        if place.versioned && browser.query.has("keys")
+            || is_plain && applications::is_application(client, &place).await
+        {
+            return Box::pin(table::answer(browser, client, &place)).await;
+        }
         return browse::folder(browser, client, &place).await;
     }
     if browser.query.has("edit") || browser.query.has("json") {

@@ -6,9 +6,9 @@ use crate::api::{Ask, Client, Failure, grants};
 use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::kit::{Editor, Html, Note, confirmed};
-use crate::pages::share;
+use crate::pages::{request, share};
 use crate::reply::{self, Reply, redirect};
-use crate::text::{When, members_of};
+use crate::text::{When, members_of, plain};
 use askama::Template;
 use http::StatusCode;
 use serde_json::{Map, Value as Json, json};
@@ -24,12 +24,15 @@ struct Version {
     created: Option<When>,
     /// When it is deleted automatically.
     expires: Option<When>,
+    /// Who has created it; empty if that is unknown.
+    author: String,
     deleted: bool,
     destroyed: bool,
 }
 
 /// What the session may do with the secret.
 struct Rights {
+    read: bool,
     edit: bool,
     write_only: bool,
     edit_metadata: bool,
@@ -60,7 +63,16 @@ struct Secret<'a> {
     rights: Rights,
     /// The forms that delete something.
     deletions: Vec<Html>,
+    /// The page on which the user requests access to the values, if there is one.
+    request: String,
     form_token: String,
+}
+
+impl Key {
+    /// A form would alter some names.
+    fn as_json(&self) -> String {
+        Json::from(self.name.as_str()).to_string()
+    }
 }
 
 impl Secret<'_> {
@@ -134,6 +146,11 @@ async fn show(
         versions: versions(&metadata),
         notes: notes.map(|(name, value)| (name.clone(), shown(value))).collect(),
         deletions,
+        request: if rights.read {
+            String::new()
+        } else {
+            request::address(browser, &place.full()).await
+        },
         rights,
         form_token: browser.form_token(),
     };
@@ -235,6 +252,7 @@ async fn rights(client: Client<'_>, place: &Place) -> Rights {
         |at: usize, wanted: &[&str]| granted.get(at).is_some_and(|granted| grants(granted, wanted));
     let write = ["create", "update"];
     Rights {
+        read: may(0, &["read"]),
         edit: may(0, &write) && may(0, &["read"]),
         write_only: may(0, &["update", "patch"]) && !may(0, &["read"]),
         edit_metadata: place.versioned && may(4, &["read"]) && may(4, &["update"]),
@@ -255,6 +273,7 @@ fn versions(metadata: &Json) -> Vec<Version> {
             number: number.parse().ok()?,
             created: about["created_time"].as_str().and_then(When::parse),
             expires: deletion.filter(is_later),
+            author: plain(&about["created_by"]["actor"]),
             deleted: deletion.is_some_and(|when| !is_later(&when)),
             destroyed: about["destroyed"] == true,
         })
@@ -299,6 +318,23 @@ async fn act(browser: &Browser<'_>, client: Client<'_>, place: &Place) -> Result
             client.delete(&place.api("metadata")).await?;
             let folder = place.crumbs().pop().map(|crumb| crumb.url);
             Ok(redirect(&format!("{}?done=removed", folder.unwrap_or_default())))
+        }
+        "download" => {
+            let values = read(client, place, version).await?.values;
+            let (text, warnings) =
+                holdfast_text::format_env(&values).map_err(|why| Failure::invalid(&why))?;
+            let comments: String =
+                warnings.iter().flat_map(|warning| ["# ", warning, "\n"]).collect();
+            Ok(reply::attachment("secret.env", comments + &text))
+        }
+        "share" if !form.get("only").is_empty() => {
+            let key: Option<String> = serde_json::from_str(form.get("only")).ok();
+            let mut values = read(client, place, version).await?.values;
+            values.retain(|name, _| Some(name) == key.as_ref());
+            if values.is_empty() {
+                return Err(Failure::invalid("The secret no longer has this key."));
+            }
+            share::values(browser, client, values.into(), &place.url()).await
         }
         "share" => {
             let path = place.api("data");

@@ -6,9 +6,10 @@ use crate::admin::calls::{finish, optional, text, time};
 use crate::api::{Client, Failure};
 use crate::browser::{Browser, Form};
 use crate::kit::{Command, Facts, Html, Note, Page, Rights, done, restored, url, with_line_feeds};
-use crate::pages::access::{OPERATIONS, on_route, policy_names, verdict};
+use crate::pages::access::{OPERATIONS, policy_names, verdict};
 use crate::reply::Reply;
 use askama::Template;
+use holdfast_team::{Among, find_entity};
 use serde_json::{Value as Json, json};
 
 #[derive(Template)]
@@ -255,16 +256,11 @@ impl<'a> Draft<'a> {
         let mut subject =
             json!({ "policies": policies, "policy": self.text, "policy_name": self.name });
         if !self.entity.is_empty() {
-            let path = format!("identity/entity/name/{}", self.entity);
-            subject["entity"] = match client.read(&path).await {
-                Err(failure) if failure.is_missing() => {
-                    return Err(Failure::invalid("There is no entity with this name."));
-                }
-                entity => entity?["id"].take(),
-            };
+            let id = find_entity(&client, self.entity, Among::EnabledFirst).await?;
+            subject["entity"] =
+                id.ok_or_else(|| Failure::invalid("There is no entity with this name."))?.into();
         }
-        let path = on_route(client, self.path.trim_start_matches('/')).await;
-        let verdict = verdict(client, &path, self.operation, subject).await?;
+        let verdict = verdict(client, self.path, self.operation, subject).await?;
         Ok(Html::of(&verdict))
     }
 }
