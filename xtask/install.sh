@@ -221,6 +221,16 @@ azurite)
   fi
   echo "$home/node_modules/.bin/azurite-blob"
   ;;
+axe-core)
+  # The script that finds barriers to accessibility in a page.
+  need_node
+  home=$HOLDFAST_CACHE/node/axe-core@4.14.2
+  if [ ! -e "$home/complete" ]; then
+    npm install --ignore-scripts --no-audit --no-fund --prefix "$home" axe-core@4.14.2
+    touch "$home/complete"
+  fi
+  echo "$home/node_modules/axe-core/axe.min.js"
+  ;;
 js-linters)
   need_node
   home=$HOLDFAST_CACHE/node/eslint@10.17.0-typescript@7.1.2

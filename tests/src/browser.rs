@@ -275,11 +275,7 @@ impl Browser {
         std::fs::create_dir_all(&directory).expect("a directory for screenshots");
         let looks = [("dark", "dark", 1280), ("phone", "light", 390), ("light", "light", 1280)];
         for (look, scheme, width) in looks {
-            let media = json!({ "features": [
-                { "name": "prefers-color-scheme", "value": scheme },
-                { "name": "prefers-reduced-motion", "value": "reduce" },
-            ] });
-            self.devtools("Emulation.setEmulatedMedia", media).await;
+            self.emulate(scheme).await;
             self.resize(width, json!(800)).await;
             let height = "return document.documentElement.scrollHeight";
             self.resize(width, self.run(height, json!([])).await).await;
@@ -289,6 +285,34 @@ impl Browser {
             std::fs::write(file, image.expect("base64")).expect("the screenshot is saved");
         }
         self.devtools("Emulation.clearDeviceMetricsOverride", json!({})).await;
+    }
+
+    /// Gives the window the size of a phone's screen.
+    pub async fn narrow(&self) {
+        self.resize(375, json!(700)).await;
+    }
+
+    /// What axe-core finds in the page, in light and dark mode, and whether the page is wider than the window. `axe` is
+    /// the text of its script.
+    pub async fn barriers(&self, axe: &str) -> Vec<Value> {
+        let check = "const found = (await axe.run()).violations.flatMap((rule) => rule.nodes.map((node) => [rule.id, node.html, node.failureSummary]));
+            return document.documentElement.scrollWidth > innerWidth ? [...found, 'the page is too wide'] : found;";
+        self.run(&format!("{axe}\nreturn null"), json!([])).await;
+        let mut all = Vec::new();
+        for scheme in ["dark", "light"] {
+            self.emulate(scheme).await;
+            let found = self.run(&format!("return (async () => {{ {check} }})()"), json!([])).await;
+            all.extend(found.as_array().expect("a list").iter().cloned());
+        }
+        all
+    }
+
+    async fn emulate(&self, scheme: &str) {
+        let media = json!({ "features": [
+            { "name": "prefers-color-scheme", "value": scheme },
+            { "name": "prefers-reduced-motion", "value": "reduce" },
+        ] });
+        self.devtools("Emulation.setEmulatedMedia", media).await;
     }
 
     async fn resize(&self, width: u32, height: Value) {

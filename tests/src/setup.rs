@@ -1,9 +1,18 @@
 //! Requests that must succeed, with which tests prepare a cluster and look at it. They panic otherwise.
 
 use crate::Http;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
 impl Http {
+    /// The text of a page below `/ui/`, in a session with this token.
+    pub async fn page(&self, token: &str, page: &str) -> String {
+        let session = URL_SAFE_NO_PAD.encode(json!({ "t": token }).to_string());
+        let cookies = format!("holdfast={session}; __Host-holdfast={session}");
+        self.with_header("cookie", &cookies).get(&format!("../ui/{page}")).await.text
+    }
+
     /// Sends a POST request that must get a status of 2xx. Returns the body.
     pub async fn write(&self, path: &str, body: Value) -> Value {
         let answer = self.post(path, body).await;

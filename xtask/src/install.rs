@@ -18,7 +18,7 @@ const NO_APT: &str = "HOLDFAST_NO_APT";
 const APT_NEEDED: &str = "system packages are needed: ";
 
 /// Programs that tests find by a variable.
-const CLIENTS: [(&str, &str); 15] = [
+const CLIENTS: [(&str, &str); 16] = [
     ("actionlint", "HOLDFAST_ACTIONLINT"),
     ("clippy", "HOLDFAST_CLIPPY"),
     ("moto", "HOLDFAST_MOTO"),
@@ -29,6 +29,7 @@ const CLIENTS: [(&str, &str); 15] = [
     ("kubernetes", "HOLDFAST_KUBERNETES"),
     ("seaweedfs", "HOLDFAST_SEAWEEDFS"),
     ("azurite", "HOLDFAST_AZURITE"),
+    ("axe-core", "HOLDFAST_AXE"),
     ("cosign", "HOLDFAST_COSIGN"),
     ("vault", "HOLDFAST_VAULT"),
     ("terraform", "HOLDFAST_TERRAFORM"),
@@ -41,6 +42,7 @@ pub(crate) const PROGRAMS: &[&str] =
     &["servers", "HOLDFAST_ACTIONLINT", "HOLDFAST_CLIPPY", "HOLDFAST_MOTO", "HOLDFAST_RELEASE_BIN"];
 /// What only the tests of `cargo xtask ci --interop` may ask for, because it takes long to install or to run.
 pub(crate) const INTEROP_PROGRAMS: &[&str] = &[
+    "HOLDFAST_AXE",
     "HOLDFAST_AZURITE",
     "/usr/bin/chromedriver",
     "HOLDFAST_COSIGN",

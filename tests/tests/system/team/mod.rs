@@ -1,8 +1,10 @@
-//! A team's setup with `holdfast app` and `holdfast user`.
+//! A team's setup with `holdfast app` and `holdfast user`, and its daily work.
 
 mod approvals;
 mod apps;
+mod day;
 mod people;
+mod reports;
 
 use holdfast_tests::{Cluster, Http, printed, run_with_input};
 use serde_json::{Value as Json, json};

@@ -6,6 +6,7 @@ mod forms;
 mod holders;
 mod operate;
 mod site;
+mod team;
 mod transfer;
 
 use holdfast_tests::{Browser, CHROMEDRIVER, Cluster, are_installed};
