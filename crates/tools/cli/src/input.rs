@@ -249,6 +249,12 @@ impl Builder<'_> {
                 }
             }
             _ => match value.strip_prefix('@') {
+                // The rest may be a secret that begins with @, so the error leaves it out.
+                Some(path) if Path::new(path).try_exists().is_ok_and(|exists| !exists) => {
+                    return Err(Failure::local(printable(&format!(
+                        "cannot read the file for {key}: it does not exist. For a value that begins with @, write \\@"
+                    ))));
+                }
                 Some(path) if self.purpose == Purpose::Login => file_value(Path::new(path))?,
                 Some(path) => self.text(&file_bytes(Path::new(path))?, path)?.to_string(),
                 None if value.starts_with("\\@") => value.replacen('\\', "", 1),
