@@ -2,6 +2,7 @@
 
 use crate::api::{TeamApi, elements, has_status, read, text, visible_mounts, write};
 use crate::people::{alias_owner, internal_group, set_member};
+use crate::sessions::revoke_issued;
 use data_encoding::HEXLOWER;
 use serde_json::{Value as Json, json};
 use url::{Url, form_urlencoded};
@@ -26,14 +27,16 @@ pub struct InvitationRequest<'a> {
     pub mount: &'a str,
     pub groups: &'a [String],
     pub ttl_s: u64,
+    /// Whether an existing user gets a password reset. Otherwise the name is refused.
+    pub may_reset: bool,
 }
 
 /// No `Debug`: it has the invitation.
 pub struct Invited {
     /// Its namespace is empty.
     pub link: InvitationLink,
-    /// The user existed, and the earlier password no longer works.
-    pub is_reset: bool,
+    /// For a user that existed: what has become of the earlier password and its sessions.
+    pub reset: Option<String>,
     pub expire_time: String,
 }
 
@@ -82,36 +85,48 @@ fn new_invitation<A: TeamApi>(ttl_s: u64) -> Result<(Json, String), A::Error> {
     Ok((json!({ "password": code, "invitation_ttl": ttl_s }), code))
 }
 
+/// The login name in the form in which userpass stores it.
+pub fn invited_name<A: TeamApi>(given: &str) -> Result<String, A::Error> {
+    let name = given.to_lowercase();
+    let is_allowed = |c: char| c.is_alphanumeric() || "._-@".contains(c);
+    let is_valid = name.starts_with(char::is_alphanumeric) && name.chars().all(is_allowed);
+    if !is_valid || name.len() > NAME_BYTES_MAX {
+        let text = "must begin with a letter or digit, and have at most 128 of these and . _ - @";
+        return Err(A::refusal("name", text));
+    }
+    Ok(name)
+}
+
 /// Invites a person. For an existing user, this is a password reset.
 pub async fn invite<A: TeamApi>(
     api: &A,
     asked: &InvitationRequest<'_>,
 ) -> Result<Invited, A::Error> {
-    let (name, mount) = (asked.name.to_lowercase(), asked.mount.trim_matches('/'));
-    let is_allowed = |c: char| c.is_alphanumeric() || "._-@".contains(c);
-    if !name.starts_with(char::is_alphanumeric)
-        || !name.chars().all(is_allowed)
-        || name.len() > NAME_BYTES_MAX
-    {
-        let text = "must begin with a letter or digit, and have at most 128 of these and . _ - @";
-        return Err(A::refusal("name", text));
-    }
+    let (name, mount) = (invited_name::<A>(asked.name)?, asked.mount.trim_matches('/'));
     let groups: Vec<_> =
         asked.groups.iter().map(|it| format!("identity/group/name/{it}")).collect();
+    let mut group_ids = Vec::new();
     for group in &groups {
-        internal_group(api, group, true).await?;
+        group_ids.push(internal_group(api, group, true).await?["id"].take());
     }
     let accessor = userpass_accessor(api, mount).await?;
     let user_path = format!("auth/{mount}/users/{name}");
-    let is_reset = match read(api, &user_path).await {
+    let user = match read(api, &user_path).await {
         // Somebody who may only set passwords.
-        Err(error) if has_status::<A>(&error, 403) && groups.is_empty() => true,
-        found => found?.is_some(),
+        Err(error) if has_status::<A>(&error, 403) && groups.is_empty() => Some(Json::Null),
+        found => found?,
     };
+    let is_reset = user.is_some();
+    if is_reset && !asked.may_reset {
+        return Err(A::refusal("name", "is taken; that user's page can reset the password"));
+    }
     if !is_reset || !groups.is_empty() {
         let known = alias_owner(api, "entity", &accessor, &name).await?;
         if let Some(entity) = &known {
             check_reusable::<A>(entity, &accessor, is_reset)?;
+        }
+        if let Some(user) = &user {
+            check_has_only::<A>(&group_ids, user, known.as_ref().unwrap_or(&Json::Null))?;
         }
         if !is_reset {
             // Nobody gets this code. The real invitation comes last, when it can be bound to the entity.
@@ -131,9 +146,37 @@ pub async fn invite<A: TeamApi>(
         let text = "this server has no invitations, and has set a random password; upgrade it";
         return Err(A::refusal("", text));
     };
+    let reset = if is_reset { Some(sign_out(api, (mount, &accessor), &name).await) } else { None };
     let link =
         InvitationLink { namespace: String::new(), mount: mount.to_owned(), user: name, code };
-    Ok(Invited { link, is_reset, expire_time })
+    Ok(Invited { link, reset, expire_time })
+}
+
+/// A link that was meant for a new colleague must not log in as a namesake who has further rights.
+fn check_has_only<A: TeamApi>(groups: &[Json], user: &Json, entity: &Json) -> Result<(), A::Error> {
+    let policies = [&user["token_policies"], &entity["policies"]].into_iter().flat_map(elements);
+    if elements(&entity["direct_group_ids"]).iter().all(|id| groups.contains(id))
+        && policies.map(text).all(|name| name == "default")
+    {
+        return Ok(());
+    }
+    let text = "is taken by a user with other rights. Choose another name for a new person. \
+        To reset this user's password, name no group. To add a group, use `holdfast user join`";
+    Err(A::refusal("name", text))
+}
+
+/// Revokes the sessions of a password that was reset, because it may have been stolen. Returns a sentence about the outcome.
+async fn sign_out<A: TeamApi>(api: &A, (mount, accessor): (&str, &str), name: &str) -> String {
+    let login = format!("auth/{mount}/login/");
+    let revoked = async {
+        let Some(entity) = alias_owner(api, "entity", accessor, name).await? else { return Ok(0) };
+        revoke_issued(api, text(&entity["id"]), |path| path.contains(&login)).await
+    };
+    let sessions = match revoked.await {
+        Ok(count) => format!("Sessions revoked: {count}."),
+        Err(error) => format!("Its sessions were NOT revoked: {}", A::describe(&error).1),
+    };
+    format!("The user existed, and the earlier password no longer works. {sessions}")
 }
 
 /// Enables the default mount if it is missing.

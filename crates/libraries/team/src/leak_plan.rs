@@ -182,17 +182,18 @@ pub async fn revoke_tokens<A: TeamApi>(
 
 async fn revoke_listed<A: TeamApi>(api: &A, reach: &LeakedTokens) -> Result<usize, A::Error> {
     let mut count = 0;
-    for token in &reach.tokens {
-        // Children end with their parents.
-        if token.child == Some(true) {
-            continue;
-        }
-        let body = json!({ "accessor": token.accessor });
-        match write(api, "auth/token/revoke-accessor", body).await {
-            // It ended in the meantime.
-            Err(error) if !A::describe(&error).1.contains("invalid accessor") => return Err(error),
-            _ => count += 1,
-        }
+    // Children end with their parents.
+    for token in reach.tokens.iter().filter(|token| token.child != Some(true)) {
+        revoke_accessor(api, &token.accessor).await?;
+        count += 1;
     }
     Ok(count)
+}
+
+pub(crate) async fn revoke_accessor<A: TeamApi>(api: &A, accessor: &str) -> Result<(), A::Error> {
+    match write(api, "auth/token/revoke-accessor", json!({ "accessor": accessor })).await {
+        // It ended in the meantime.
+        Err(error) if !A::describe(&error).1.contains("invalid accessor") => Err(error),
+        _ => Ok(()),
+    }
 }

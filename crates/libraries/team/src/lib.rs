@@ -10,12 +10,15 @@ mod invitation;
 mod leak_plan;
 mod offboarding;
 mod people;
+mod sessions;
 
 pub use api::{ApiCall, TeamApi};
 pub use denial::{elevation_request, missing_capability, requestable_roles};
 pub use invitation::{
-    InvitationLink, InvitationRequest, Invited, PASSWORD_TOO_SHORT, invite, is_too_short,
+    InvitationLink, InvitationRequest, Invited, PASSWORD_TOO_SHORT, invite, invited_name,
+    is_too_short,
 };
 pub use leak_plan::{LeakPlan, OPEN_INCIDENTS, REACH, revoke_tokens};
 pub use offboarding::{ExposedSecret, Offboarded, Offboarding};
 pub use people::{Among, find_entity, login_name, set_member};
+pub use sessions::leave_group;

@@ -20,6 +20,9 @@ pub struct LeakedToken {
     /// It is revoked with another token of the list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub child: Option<bool>,
+    /// The API path that issued it, with the namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
 }
 
 /// `reach`, unless an incident is open.

@@ -62,6 +62,51 @@ async fn invitation_sets_one_password_once() {
 }
 
 #[tokio::test]
+async fn reset_and_leaving_end_the_access_that_they_took_away() {
+    let cluster = Cluster::ready(1).await;
+    let http = cluster.http(1);
+    run(&cluster, SHOP, 0);
+    let mia = member(&cluster, "mia", "shop-maintainers").await;
+    let ben = member(&cluster, "ben", "shop-developers").await;
+    cluster.root(1).put_secret("shop/prod", json!({ "k": "v" })).await;
+    let reads =
+        async |token: &str| http.with_token(token).get("secret/data/shop/prod").await.status;
+
+    // Neither a namesake nor a bad name later in the list resets anybody.
+    assert!(run(&cluster, "user invite Mia --group shop-developers", 1).contains("is taken"));
+    run(&cluster, "user invite mia a/b", 1);
+    assert!(log_in(&http, "mia").await.is_some());
+
+    let approved = elevated(&cluster, &ben, &mia).await;
+    let body = json!({ "meta": { "reason": "for later" } });
+    let held = http.with_token(&ben).write("auth/token/create/shop-prod", body).await;
+    run_as(
+        &cluster,
+        &mia,
+        &format!("approve {}", held["wrap_info"]["accessor"].as_str().unwrap()),
+        0,
+    );
+    assert_eq!(reads(&approved).await, 200);
+    run(&cluster, "user leave ben shop-developers", 0);
+    assert_eq!(reads(&approved).await, 403);
+    let wrapped = json!({ "token": held["wrap_info"]["token"] });
+    http.with_token(&ben).post("sys/wrapping/unwrap", wrapped).await.expect(400);
+    http.with_token(&ben).get("auth/token/lookup-self").await.expect(200);
+
+    let other_case = log_in(&http, "MIA").await.unwrap();
+    assert!(run(&cluster, "user invite mia", 0).contains("Sessions revoked: 3."));
+    assert_eq!([reads(&mia).await, reads(&other_case).await], [403, 403]);
+
+    // Who may not revoke tokens is told so.
+    let rules = r#"path "auth/userpass/users/+/password" { capabilities = ["update"] }
+        path "identity/*" { capabilities = ["read", "update", "list"] }"#;
+    let helpdesk = cluster.root(1).token_with_policy("helpdesk", rules).await;
+    assert!(run_as(&cluster, &helpdesk, "user invite ben", 0).contains("NOT revoked"));
+    let left = run_as(&cluster, &helpdesk, "user leave ben shop-developers", 1);
+    assert!(left.contains("was not revoked"), "{left}");
+}
+
+#[tokio::test]
 async fn inviter_gives_no_more_than_it_may() {
     let cluster = Cluster::ready(1).await;
     let (root, http) = (cluster.root(1), cluster.http(1));

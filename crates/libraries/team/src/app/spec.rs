@@ -24,6 +24,9 @@ pub struct AppInput {
     pub service: String,
     /// `github:OWNER/REPOSITORY` or `gitlab:GROUP/PROJECT`.
     pub ci: String,
+    /// Lets `ci` take the place of the earlier repository.
+    #[serde(skip_serializing)]
+    pub replace_ci: bool,
     pub ci_branch: String,
     pub ci_audience: String,
     pub ci_issuer: String,
@@ -104,6 +107,11 @@ impl AppInput {
         let is_same =
             earlier.ci.is_empty() || self.ci.split(':').next() == earlier.ci.split(':').next();
         require("ci", is_same, "cannot change the platform of an application")?;
+        let text = format!(
+            "is {} for this application, which has one repository; --replace-ci moves its access",
+            earlier.ci
+        );
+        require("ci", earlier.ci.is_empty() || self.ci == earlier.ci || self.replace_ci, &text)?;
         self.env.splice(0..0, earlier.env.clone());
         self.protect.extend(earlier.protect.clone());
         Ok(self)
@@ -248,6 +256,9 @@ mod tests {
         assert_eq!(read, first);
         let later = spec(json!({ "env": ["qa", "dev"] }), Some(&read)).unwrap();
         assert_eq!(later.env, ["dev", "prod", "qa"]);
+        let moved = |replace| json!({ "ci": "github:acme/other", "replace_ci": replace });
+        assert_eq!(spec(moved(false), Some(&read)), Err("ci"));
+        assert_eq!(spec(moved(true), Some(&read)).unwrap().ci, "github:acme/other");
         assert_eq!((&later.protect, &later.ci), (&first.protect, &first.ci));
         assert_eq!(spec(json!({ "mount": "other" }), Some(&read)), Err("mount"));
     }

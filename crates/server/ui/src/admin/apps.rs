@@ -23,6 +23,7 @@ pub(super) async fn answer(browser: &Browser<'_>, client: Client<'_>) -> Result<
             protect: names(&text("protect")),
             service: text("service"),
             ci: text("ci"),
+            replace_ci: browser.form.has("replace-ci"),
             ci_branch: text("ci-branch"),
             ci_audience: text("ci-audience"),
             ci_issuer: text("ci-issuer"),
@@ -53,6 +54,7 @@ fn form<'a>(browser: &'a Browser<'_>) -> Editor<'a> {
         .folded(text("service", "How services log in", "approle").help(service))
         .folded(text("developers-from", "Developers from single sign-on", "oidc:engineering"))
         .folded(text("maintainers-from", "Maintainers from single sign-on", "oidc:leads"))
+        .folded(Input::check("replace-ci", "Replace the earlier repository (--replace-ci)", false))
         .folded(text("ci-branch", "Protected branch", "main"))
         .folded(Input::text("ci-audience", "Audience of CI tokens").placeholder(&browser.origin()))
         .folded(text("ci-issuer", "Issuer of a self-hosted CI", "https://gitlab.example.com"))

@@ -28,8 +28,10 @@ const STORED_PAGE: usize = 10_000;
 pub(super) fn reach(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     match Selected::find(ctx, &call.fields)? {
         Selected::Open { id, tokens } => {
-            let tokens =
-                tokens.into_iter().map(|accessor| LeakedToken { accessor, child: None }).collect();
+            let tokens = tokens
+                .into_iter()
+                .map(|accessor| LeakedToken { accessor, child: None, path: None })
+                .collect();
             let open = Some(true);
             Ok(Reply::json(json!(LeakedTokens { id, open, tokens })))
         }
@@ -66,6 +68,7 @@ fn of_credential(ctx: &mut SysContext<'_>, credential: &Credential) -> Result<Re
         let token = LeakedToken {
             accessor: record.accessor.clone(),
             child: Some(is_child(&record.parent)),
+            path: Some(record.path.clone()),
         };
         let displayed = json!({
             "display_name": record.display_name,

@@ -33,7 +33,7 @@ pub(super) fn reset_form<'a>(browser: &'a Browser<'_>) -> Editor<'a> {
     Editor::new(browser, "invite", "Make the link")
         .title("Reset the password")
         .closed()
-        .intro("The current password stops working, and the user chooses a new one with a one-time link.")
+        .intro("The current password and its sessions stop working, and the user chooses a new one with a one-time link.")
         .input(Input::choice("ttl", "Valid for", &TTLS))
 }
 
@@ -42,23 +42,24 @@ pub(super) async fn invite(
     client: Client<'_>,
     mount: &str,
     name: &str,
+    may_reset: bool,
 ) -> Result<Reply, Failure> {
     let groups = browser.form.get("group").split(',').map(str::trim);
     let groups: Vec<String> = groups.filter(|name| !name.is_empty()).map(str::to_owned).collect();
     let ttl_s =
         browser.form.get("ttl").parse().map_err(|_| Failure::field("ttl", "is required"))?;
-    let asked = InvitationRequest { name, mount, groups: &groups, ttl_s };
+    let asked = InvitationRequest { name, mount, groups: &groups, ttl_s, may_reset };
     let mut invited = holdfast_team::invite(&client, &asked).await?;
     client.namespace.trim_matches('/').clone_into(&mut invited.link.namespace);
     let facts = Facts::new("")
         .copy("Link", &invited.link.url(&browser.origin()))
         .when("Expires", time(&invited.expire_time.as_str().into()))
         .text("Groups", &groups.join(", "));
-    let reset = Note::new("warn", "The user existed, and the earlier password no longer works.");
+    let reset = Note::new("warn", invited.reset.as_deref().unwrap_or_default());
     Page::new(&format!("Invitation for {}", invited.link.user))
         .under("Users", PAGE)
         .intro("Send this link to the person. It works once, and is not shown again.")
-        .with_if(invited.is_reset, &reset)
+        .with_if(invited.reset.is_some(), &reset)
         .with(&facts)
         .show(browser)
 }

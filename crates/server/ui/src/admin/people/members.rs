@@ -8,7 +8,7 @@ use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{Action, Editor, Input, List, Page, Rights, Row, url};
 use crate::pages::access::texts;
-use holdfast_team::{login_name, set_member};
+use holdfast_team::{leave_group, login_name, set_member};
 use serde_json::Value as Json;
 
 /// Members on one page.
@@ -21,7 +21,11 @@ async fn set(
     (kind, id): (&Kind, &str),
     is_member: bool,
 ) -> Result<(), Failure> {
-    set_member(&client, &GROUP.path(group), (kind.word, id), is_member).await.map(drop)
+    let group = GROUP.path(group);
+    if !is_member && kind.word == ENTITY.word {
+        return leave_group(&client, &group, id).await.map(drop);
+    }
+    set_member(&client, &group, (kind.word, id), is_member).await.map(drop)
 }
 
 /// Makes an entity a member of a group that [`find`] has returned.

@@ -41,7 +41,7 @@ pub(super) async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
     let mut failure = None;
     if browser.action() == "invite" && (mount.is_some() || wanted.is_empty()) {
         let (path, name) = (mount.map_or("userpass", |it| &it.path), browser.form.trimmed("name"));
-        match correctable(lifecycle::invite(browser, client, path, name).await)? {
+        match correctable(lifecycle::invite(browser, client, path, name, false).await)? {
             Ok(reply) => return Ok(reply),
             Err(failed) => failure = Some(failed),
         }
@@ -273,7 +273,8 @@ impl User<'_> {
                 members::join(client, &id, &group).await?;
             }
             "invite" => {
-                return lifecycle::invite(browser, client, &self.mount.path, &self.name).await;
+                return lifecycle::invite(browser, client, &self.mount.path, &self.name, true)
+                    .await;
             }
             "offboard" => {
                 confirmed(browser, &self.name)?;

@@ -44,6 +44,9 @@ pub(crate) struct Create {
     /// Let CI jobs of github:OWNER/REPOSITORY or gitlab:GROUP/PROJECT read their environment.
     #[arg(long, value_name = "PLATFORM:REPOSITORY")]
     ci: Option<String>,
+    /// Let --ci take the place of the application's earlier repository.
+    #[arg(long, requires = "ci")]
+    replace_ci: bool,
     /// The protected branch whose jobs may read protected environments [default: main].
     #[arg(long, value_name = "BRANCH")]
     ci_branch: Option<String>,
@@ -78,6 +81,7 @@ impl App {
             protect: flags.protect,
             service: flags.service.unwrap_or_default(),
             ci: flags.ci.unwrap_or_default(),
+            replace_ci: flags.replace_ci,
             ci_branch: flags.ci_branch.unwrap_or_default(),
             ci_audience: flags.ci_audience.unwrap_or_default(),
             ci_issuer: flags.ci_issuer.unwrap_or_default(),

@@ -5,12 +5,17 @@ mod password;
 
 use crate::cli::Global;
 use crate::failure::Failure;
-use crate::output::{one_line, quoted};
+use crate::input;
+use crate::output::{one_line, print_stderr, quoted};
 use crate::session::Session;
 use clap::{Args, Subcommand};
-use holdfast_team::{Among, InvitationRequest, find_entity, invite, set_member};
+use holdfast_client::Request;
+use holdfast_team::{
+    Among, InvitationRequest, find_entity, invite, invited_name, leave_group, set_member,
+};
 use holdfast_types::parse_duration;
 use serde_json::json;
+use std::io::IsTerminal as _;
 use std::time::Duration;
 use url::Url;
 
@@ -21,7 +26,7 @@ pub(crate) enum User {
     Password(password::Change),
     /// Add a person to groups.
     Join(Membership),
-    /// Remove a person from groups.
+    /// Remove a person from groups. A developer also loses approved access to the application.
     Leave(Membership),
     Offboard(offboard::Offboard),
 }
@@ -29,7 +34,7 @@ pub(crate) enum User {
 /// Create a user, and print a one-time link with which its owner chooses the password.
 ///
 /// The link also sets up TOTP if a login needs it, and you may enroll the user. For an existing
-/// user this is a password reset: the current password stops working at once. With --json, each
+/// user this is a password reset: the current password and its sessions stop working at once. With --json, each
 /// user gets one object.
 #[derive(Args)]
 pub(crate) struct Invite {
@@ -89,11 +94,20 @@ impl User {
 
 impl Invite {
     async fn run(self, session: &Session) -> Result<(), Failure> {
+        let failed = |name: &str, failure: Failure| {
+            failure.map_text(|text| format!("cannot invite {}: {text}", one_line(name)))
+        };
         for name in &self.names {
-            let failed = |failure: Failure| {
-                failure.map_text(|text| format!("cannot invite {}: {text}", one_line(name)))
-            };
-            self.invite(session, name).await.map_err(failed)?;
+            let name = invited_name::<Session>(name).map_err(|failure| failed(name, failure))?;
+            // With groups, the command was probably meant for a new person.
+            let user = Request::get(&format!("auth/{}/users/{name}", self.mount.trim_matches('/')));
+            let asks = !self.groups.is_empty() && std::io::stdin().is_terminal();
+            if asks && session.client.call(user).await.is_ok() {
+                input::confirm(&format!("{name} exists. Reset that user's password?"), false)?;
+            }
+        }
+        for name in &self.names {
+            self.invite(session, name).await.map_err(|failure| failed(name, failure))?;
         }
         Ok(())
     }
@@ -101,20 +115,24 @@ impl Invite {
     /// Prints the link at once, so that a later failure does not lose it.
     async fn invite(&self, session: &Session, name: &str) -> Result<(), Failure> {
         let ttl_s = self.ttl.as_secs();
-        let asked = InvitationRequest { name, mount: &self.mount, groups: &self.groups, ttl_s };
+        let asked = InvitationRequest {
+            name,
+            mount: &self.mount,
+            groups: &self.groups,
+            ttl_s,
+            may_reset: true,
+        };
         let mut invited = invite(session, &asked).await?;
         session.full_path("").trim_matches('/').clone_into(&mut invited.link.namespace);
         let (link, user) = (invited.link.url(session.first_address()), &invited.link.user);
         if session.out.is_json() {
-            let (groups, reset, until) = (&self.groups, invited.is_reset, &invited.expire_time);
+            let (groups, reset, until) =
+                (&self.groups, invited.reset.is_some(), &invited.expire_time);
             let shown = json!({ "user": user, "groups": groups, "link": link, "expire_time": until, "reset": reset });
+            invited.reset.iter().for_each(|text| print_stderr(&one_line(text)));
             return session.out.json(&shown);
         }
-        let reset = if invited.is_reset {
-            " The user existed, and the earlier password no longer works."
-        } else {
-            ""
-        };
+        let reset = invited.reset.map(|text| format!(" {}", one_line(&text))).unwrap_or_default();
         let until: String = invited.expire_time.chars().take(16).collect();
         let until = until.replace('T', " ");
         session
@@ -135,13 +153,17 @@ impl Membership {
         })?;
         for group in &self.groups {
             let path = format!("identity/group/name/{group}");
-            let text =
-                match (is_member, set_member(session, &path, ("entity", &id), is_member).await?) {
-                    (true, true) => "is now in",
-                    (true, false) => "was already in",
-                    (false, true) => "has left",
-                    (false, false) => "is no direct member of",
-                };
+            let is_changed = if is_member {
+                set_member(session, &path, ("entity", &id), true).await?
+            } else {
+                leave_group(session, &path, &id).await?
+            };
+            let text = match (is_member, is_changed) {
+                (true, true) => "is now in",
+                (true, false) => "was already in",
+                (false, true) => "has left",
+                (false, false) => "is no direct member of",
+            };
             session.out.done(&one_line(&format!("{} {text} {group}.", self.name)))?;
         }
         Ok(())
