@@ -100,6 +100,8 @@ enum Part {
     BackupSearch,
     /// `holdfast migrate` with many secrets and tokens.
     Migrate,
+    /// The table of keys, the search and the access review, with 10,000 secrets and 200 people.
+    Team,
     /// With `--publish`, only rewrites the manual.
     Nothing,
 }
@@ -182,6 +184,7 @@ async fn measure(part: Part, args: &Args, results: &mut BenchResults) -> anyhow:
         Part::BackupSearch => crate::backup_search::measure(results).await?,
         Part::BackupCost => backup::measure_cost(span, results).await?,
         Part::Migrate => migrate::measure(&args.vault, &args.migrate, results).await?,
+        Part::Team => crate::team::measure(plan, results).await?,
         Part::Nothing => {}
     }
     Ok(())

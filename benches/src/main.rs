@@ -25,6 +25,7 @@ mod results;
 mod scale;
 mod stampede;
 mod store;
+mod team;
 mod usage;
 mod vault;
 
