@@ -1,4 +1,4 @@
-//! Offboards a person. It is the response to a leaked entity, but rotates nothing by itself.
+//! Offboards a person. It uses the incident plan for an entity, without automatic rotation.
 //!
 //! The plan is stored first, because the person's rights are unknown afterwards. The userpass names are
 //! freed last, so that an interrupted run still finds the person by them.

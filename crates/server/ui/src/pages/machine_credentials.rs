@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 /// Maximum number of tokens, and of AppRoles and their secret IDs, that the web UI's expiry page examines.
 const EXAMINED_MAX: usize = 2_000;
-/// Whoever has a shorter TTL than this renews or replaces the credential automatically.
+/// Minimum TTL of a listed credential. Clients renew or rotate shorter-lived ones automatically.
 const TTL_MIN_S: u64 = 24 * 3600;
 const ACCESSORS: &str = "auth/token/accessors/";
 
